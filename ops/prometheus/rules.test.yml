@@ -67,7 +67,7 @@ tests:
             exp_annotations:
               summary: "Nobody leads l"
               description: "For 2 minutes no replica of feed has held the lease l: its work stands still."
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdnoleader
+              runbook_url: docs/runbook.md#leaseholdnoleader
 
   - name: all replicas are down, which is no leader; a service that was taken away is not
     interval: 15s
@@ -87,7 +87,7 @@ tests:
             exp_annotations:
               summary: "Nobody leads l"
               description: "For 2 minutes no replica of feed has held the lease l: its work stands still."
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdnoleader
+              runbook_url: docs/runbook.md#leaseholdnoleader
 
   - name: two replicas lead, and both are alive; the same name in another job is another lease
     interval: 15s
@@ -107,7 +107,7 @@ tests:
             exp_annotations:
               summary: "2 replicas lead l"
               description: "For 2 minutes 2 living replicas of feed have trusted the lease l. Only fences keep their writes apart."
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdtwoleaders
+              runbook_url: docs/runbook.md#leaseholdtwoleaders
 
   # Processes come and go, so no counter of theirs ever tells more than one term.
   - name: flapping is seen though the replicas crash, and its cause is named
@@ -126,7 +126,7 @@ tests:
             exp_annotations:
               summary: "The leader of l changes all the time"
               description: "8 new terms of l in 15 minutes; most often the term before was: crashed."
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdflapping
+              runbook_url: docs/runbook.md#leaseholdflapping
 
   - name: the margin is low in one replica for a moment
     interval: 15s
@@ -143,7 +143,7 @@ tests:
             exp_annotations:
               summary: "a nearly lost l"
               description: "In the last 5 minutes only 20% of the lease l was left when a was looked at; two renewals in a row had failed or came late."
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdmarginlow
+              runbook_url: docs/runbook.md#leaseholdmarginlow
       - { alertname: LeaseholdMarginLow, eval_time: 8m, exp_alerts: [] }
 
   # Four renewals a quarter minute at first, so 3.75 s between them; then every 7.5 s.
@@ -162,7 +162,7 @@ tests:
             exp_annotations:
               summary: "Renewals of l come late"
               description: "Between two successful renewals of l lies 66.67% of the lease; a third is right, and at all of it the lease is lost."
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdrenewalslate
+              runbook_url: docs/runbook.md#leaseholdrenewalslate
 
   - name: the very first refusal is told, too
     interval: 15s
@@ -178,7 +178,7 @@ tests:
             exp_annotations:
               summary: "ledger refused writes of a former leader"
               description: "1 writes to ledger came with the fence of a term that is over. They were refused; nothing was damaged."
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdstalewritesrefused
+              runbook_url: docs/runbook.md#leaseholdstalewritesrefused
       - { alertname: LeaseholdStaleWritesRefused, eval_time: 30m, exp_alerts: [] }
 
   - name: a slot was missed, and others were run
@@ -195,5 +195,5 @@ tests:
             exp_annotations:
               summary: "Schedule nightly: a slot was missed"
               description: "In the last 15 minutes 2 slots or tries of the schedule nightly were missed."
-              runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdslotmissed
+              runbook_url: docs/runbook.md#leaseholdslotmissed
       - { alertname: LeaseholdSlotMissed, eval_time: 35m, exp_alerts: [] }

@@ -1,4 +1,5 @@
 # Recording rules and alerts for leasehold's metrics. Load it with `rule_files`; docs/runbook.md says what to do.
+# Each `runbook_url` is a path in the repository: put the address of your copy in front.
 #
 # Leases are told apart by their name and the scrape's `job`: two deployments that use the same name need two jobs.
 # Right for scrape intervals up to a minute.
@@ -44,7 +45,7 @@ groups:
         annotations:
           summary: "Nobody leads {{ $labels.lease }}"
           description: "For 2 minutes no replica of {{ $labels.job }} has held the lease {{ $labels.lease }}: its work stands still."
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdnoleader
+          runbook_url: docs/runbook.md#leaseholdnoleader
 
       - alert: LeaseholdTwoLeaders
         expr: lease:leasehold_leaders:live > 1
@@ -55,7 +56,7 @@ groups:
         annotations:
           summary: "{{ $value }} replicas lead {{ $labels.lease }}"
           description: "For 2 minutes {{ $value }} living replicas of {{ $labels.job }} have trusted the lease {{ $labels.lease }}. Only fences keep their writes apart."
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdtwoleaders
+          runbook_url: docs/runbook.md#leaseholdtwoleaders
 
       - alert: LeaseholdFlapping
         expr: changes(lease:leasehold_fence:max[15m]) > 5
@@ -67,7 +68,7 @@ groups:
             {{ $value }} new terms of {{ $labels.lease }} in 15 minutes
             {{- $causes := printf "topk(1, sum by (cause) (increase(leasehold_transitions_total{job=%q,lease=%q}[15m])) > 0)" $labels.job $labels.lease | query }}
             {{- with $causes }}; most often the term before was: {{ . | first | label "cause" }}{{ end }}.
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdflapping
+          runbook_url: docs/runbook.md#leaseholdflapping
 
       - alert: LeaseholdMarginLow
         expr: min_over_time(replica:leasehold_trust:ratio[5m]) < 0.33
@@ -76,7 +77,7 @@ groups:
         annotations:
           summary: "{{ $labels.replica }} nearly lost {{ $labels.lease }}"
           description: "In the last 5 minutes only {{ $value | humanizePercentage }} of the lease {{ $labels.lease }} was left when {{ $labels.replica }} was looked at; two renewals in a row had failed or came late."
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdmarginlow
+          runbook_url: docs/runbook.md#leaseholdmarginlow
 
       - alert: LeaseholdRenewalsLate
         expr: lease:leasehold_renewal_gap:ratio > 0.5
@@ -86,7 +87,7 @@ groups:
         annotations:
           summary: "Renewals of {{ $labels.lease }} come late"
           description: "Between two successful renewals of {{ $labels.lease }} lies {{ $value | humanizePercentage }} of the lease; a third is right, and at all of it the lease is lost."
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdrenewalslate
+          runbook_url: docs/runbook.md#leaseholdrenewalslate
 
       - alert: LeaseholdStaleWritesRefused
         # A counter begins with its first refusal, which would be no increase.
@@ -100,7 +101,7 @@ groups:
         annotations:
           summary: "{{ $labels.resource }} refused writes of a former leader"
           description: "{{ $value | humanize }} writes to {{ $labels.resource }} came with the fence of a term that is over. They were refused; nothing was damaged."
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdstalewritesrefused
+          runbook_url: docs/runbook.md#leaseholdstalewritesrefused
 
       - alert: LeaseholdSlotMissed
         # A counter begins with its first slot, which would be no increase.
@@ -115,4 +116,4 @@ groups:
         annotations:
           summary: "Schedule {{ $labels.lease }}: a slot was {{ $labels.outcome }}"
           description: "In the last 15 minutes {{ $value | humanize }} slots or tries of the schedule {{ $labels.lease }} were {{ $labels.outcome }}."
-          runbook_url: https://github.com/leasehold/leasehold/blob/main/docs/runbook.md#leaseholdslotmissed
+          runbook_url: docs/runbook.md#leaseholdslotmissed

@@ -21,7 +21,7 @@ fn each_alert_is_tested_and_says_what_to_do() {
     for alert in alerts {
         let name = alert.lines().next().unwrap();
         assert!(runbook.contains(&format!("\n## {name}\n")), "{name} is not in the runbook");
-        let link = format!("/docs/runbook.md#{}\n", name.to_lowercase());
+        let link = format!("runbook_url: docs/runbook.md#{}\n", name.to_lowercase());
         assert!(alert.contains(&link), "{name} does not link to its place in the runbook");
         assert!(
             alert.contains("summary: ") && alert.contains("description: "),
