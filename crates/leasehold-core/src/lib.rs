@@ -1,6 +1,6 @@
 //! The types, rules and pure state machines of leasehold.
 //!
-//! This crate contains no actors, and no network or disk access. Store crates implement [`driver::Driver`]; the crate `leasehold` runs the
+//! This crate contains no actors, and no network access. Store crates implement [`driver::Driver`]; the crate `leasehold` runs the
 //! state machines in supervised actors.
 //!
 //! # Map
@@ -14,41 +14,22 @@
 //! * The contract of a store: [`store`] (rules and traits), [`outcome`] (its answers), [`StoreError`], [`LeaseRecord`],
 //!   [`Watch`], [`Capabilities`].
 
-pub mod backoff;
-pub mod bounds;
-pub mod campaign;
-pub mod capabilities;
-pub mod claim;
-pub mod clock;
+mod contract;
 pub mod driver;
 pub mod driver_store;
-pub mod error;
-pub mod fence;
 pub mod fenced;
-pub mod gate;
-pub mod grant;
-pub mod handoff;
 pub mod lease;
+mod machines;
 pub mod memory;
-pub mod message;
-pub mod name;
-pub mod name_set;
-mod nonce;
-pub mod note;
+mod model;
 mod notify_on_drop;
-pub mod outcome;
-pub mod predecessor;
-pub mod record;
-pub mod roster;
 pub mod schedule;
-pub mod stalls;
-pub mod standing;
-pub mod store;
-pub mod tenure;
-pub mod term_end;
-pub mod timing;
-pub mod trace;
-pub mod watch;
+mod time;
+
+pub use contract::{bounds, capabilities, error, gate, message, outcome, record, roster, store, watch};
+pub use machines::{campaign, grant, handoff, standing, tenure, term_end};
+pub use model::{claim, fence, name, name_set, note, predecessor, trace};
+pub use time::{backoff, clock, stalls, timing};
 
 pub use capabilities::{Capabilities, Durability, Reach};
 pub use claim::{AcquireRequest, AttemptId, Claim};

@@ -1,8 +1,15 @@
 //! The state that all actors of a node share.
 
 use crate::{
-    event::Events, measurement::Meters, messenger::MessengerMsg, node::Worst, origins::Origins, probe::Probe,
-    store_client::StoreClientMsg, telemetry::Traces, watcher::WatcherMsg,
+    client::{messenger::MessengerMsg, store_client::StoreClientMsg, watcher::WatcherMsg},
+    observe::{
+        event::Events,
+        measurement::Meters,
+        origins::{Origins, REMEMBERED},
+        probe::Probe,
+        telemetry::Traces,
+    },
+    stopped::Worst,
 };
 use leasehold_core::{Clock, Fence, LeaseName, Moment, ReplicaId, SharedStore, WallClock};
 use ractor::ActorRef;
@@ -64,10 +71,6 @@ impl Context {
         at.since(self.now())
     }
 }
-
-/// The most names that are remembered, for services that use a new lease name for each order, for example. Forgetting a trace only costs
-/// links. Forgetting a fence matters only while a store loses its counter, because such stores issue no fence below their clock.
-pub(crate) const REMEMBERED: usize = 1 << 14;
 
 /// The highest fence that this process has seen of each name. It repairs a store that has lost its counter.
 #[derive(Debug, Clone, Default)]

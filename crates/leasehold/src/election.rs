@@ -21,19 +21,16 @@ pub(crate) use candidate::CampaignOptions;
 pub use handle::{Election, Position};
 pub(crate) use handle::{shut, stop};
 pub use leader::Leader;
-pub(crate) use succession::{WarmUp, Warmed};
+pub(crate) use succession::WarmUp;
 
 use crate::{
+    client::messenger::MessengerMsg,
     context::Context,
-    ended::ended,
     handoff::Asker,
-    holder::{HolderMsg, Settings, TermNews, TermReport},
-    measurement::Measurement,
-    messenger::MessengerMsg,
-    node::Worst,
-    reply::Callback,
-    seed,
-    standing::StandingFeed,
+    holding::holder::{HolderMsg, Settings, TermNews, TermReport},
+    observe::{measurement::Measurement, standing::StandingFeed},
+    stopped::Worst,
+    support::{ended::ended, reply::Callback, seed},
     worker::WorkerFactory,
 };
 use candidate::{CampaignMsg, Candidate, Verdict, given_up};

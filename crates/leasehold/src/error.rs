@@ -1,6 +1,6 @@
 //! The errors of this crate.
 
-use crate::lease::Finished;
+use crate::finished::Finished;
 use leasehold_core::{
     LeaseName, Lost, LostCause, NameError, StoreError, TimingError, campaign::Defeat, causes,
 };

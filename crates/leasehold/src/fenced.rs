@@ -1,6 +1,6 @@
 //! An in-process resource that checks fences.
 
-use crate::{context::Context, error::StartError, event::Happening, node::Node};
+use crate::{context::Context, error::StartError, node::Node, observe::event::Happening};
 use leasehold_core::{Admit, Fence, FencedError, Mark, Writer, fenced::compare};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{fmt, marker::PhantomData};

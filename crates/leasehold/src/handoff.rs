@@ -2,7 +2,7 @@
 
 pub use leasehold_core::handoff::{Ending, HandoffId, Kept, Preference, Refusal, Step, To, Vacated};
 
-use crate::reply::Callback;
+use crate::support::reply::Callback;
 use leasehold_core::LeaseName;
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The settings of leases and elections, and the setters that both share.
 
-use crate::{context::Context, error::ConfigError, holder::Settings};
+use crate::{context::Context, error::ConfigError, holding::holder::Settings};
 use leasehold_core::Timing;
 use std::time::Duration;
 

@@ -37,50 +37,42 @@
 //! * `session_lock` (feature `postgres`): work under the lock of a PostgreSQL session.
 //! * [`store`]: the interface of stores, for authors of stores and of tools.
 
-mod calls;
+mod client;
 mod connect;
 mod context;
 mod election;
-mod ended;
 mod error;
-mod event;
 mod fenced;
+mod finished;
 pub mod handoff;
-mod holder;
+mod holding;
 mod lease;
 mod lease_options;
-mod measurement;
-mod messenger;
 mod node;
 pub mod observe;
-mod origins;
-mod probe;
-mod renewer;
-mod reply;
 pub mod schedule;
-mod seed;
 #[cfg(feature = "postgres")]
 pub mod session_lock;
 pub mod shutdown;
-mod standing;
-mod store_client;
-mod telemetry;
+mod stopped;
+mod support;
 mod term;
-mod watcher;
 mod worker;
 
 pub use connect::{connect, connect_on};
 pub use election::{ElectError, Election, ElectionBuilder, Leader, Position};
 pub use error::{ConfigError, HoldError, StartError};
 pub use fenced::Fenced;
-pub use lease::{Finished, Lease};
+pub use finished::Finished;
+pub use lease::Lease;
 pub use leasehold_core as store;
 pub use leasehold_core::{
     Fence, FencedError, LeaseName, Lost, Mark, MemoryStore, Permit, Predecessor, ReplicaId, SharedStore,
     WorkEnd, Writer,
 };
-pub use node::{Node, NodeBuilder, Stopped};
+pub use node::{Node, NodeBuilder};
 /// The version that [`Worker`]s are written for.
 pub use ractor;
+pub use stopped::Stopped;
 pub use term::Term;
 pub use worker::{BoxError, Notice, WorkResult, Worker};

@@ -6,10 +6,8 @@ mod root;
 mod stop;
 
 pub use builder::NodeBuilder;
-pub use stop::Stopped;
-pub(crate) use stop::Worst;
 
-use crate::{context::Context, error::StartError};
+use crate::{context::Context, error::StartError, stopped::Stopped};
 use leasehold_core::{ReplicaId, SharedStore};
 use members::{Member, Members, Place};
 use ractor::{Actor, ActorRef};

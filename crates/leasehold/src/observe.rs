@@ -3,7 +3,14 @@
 //! Do not base decisions on them, because they may be out of date when you read them. The worker calls
 //! [`Term::check`](crate::Term::check) instead.
 
-pub use crate::{
+pub(crate) mod event;
+pub(crate) mod measurement;
+pub(crate) mod origins;
+pub(crate) mod probe;
+pub(crate) mod standing;
+pub(crate) mod telemetry;
+
+pub use self::{
     event::{Event, Happening, WorkerOutcome},
     measurement::Measurement,
     standing::{Standings, Stood},

@@ -35,7 +35,8 @@ use crate::{
     lease::Lease,
     lease_options::LeaseOptions,
     node::WeakNode,
-    seed, telemetry,
+    observe::telemetry,
+    support::seed,
 };
 use attempt::{Attempted, Settings};
 use lane::{Ended, Lane, StandingBy, lease_name};

@@ -18,7 +18,7 @@ pub use leasehold_postgres_locks::{
 };
 
 use crate::{
-    renewer::{KillOnDrop, WorkerCell},
+    holding::renewer::{KillOnDrop, WorkerCell},
     term::{Scope, Term, panic_text},
     worker::{Returned, TaskFactory, WorkResult, once},
 };

@@ -1,6 +1,6 @@
 //! An orderly end when the process gets a signal.
 
-use crate::node::{Node, Stopped};
+use crate::{node::Node, stopped::Stopped};
 use std::{io, time::Duration};
 
 /// Waits for SIGTERM or SIGINT, then [shuts the node down](Node::shutdown) within the given time.

@@ -4,7 +4,7 @@ mod belongings;
 mod progress;
 mod scope;
 
-pub(crate) use scope::Scope;
+pub(crate) use scope::{Scope, Warmed};
 
 use leasehold_core::{
     EncodeError, Fence, Grant, LeaseName, Lost, LostCause, Note, NoteTooLarge, Permit, PermitError,

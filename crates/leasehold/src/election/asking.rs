@@ -2,11 +2,11 @@
 
 use super::{Electing, Phase};
 use crate::{
+    client::messenger::MessengerMsg,
     handoff::{Asker, Handover, Progress},
-    holder::HolderMsg,
-    messenger::MessengerMsg,
-    reply::Callback,
-    telemetry,
+    holding::holder::HolderMsg,
+    observe::telemetry,
+    support::reply::Callback,
 };
 use leasehold_core::{
     Message, ReplicaId,

@@ -7,8 +7,9 @@ use super::{
 use crate::{
     error::{ConfigError, StartError},
     lease_options::{LeaseOptions, lease_option_setters},
-    node::{Node, Worst},
-    standing::Standings,
+    node::Node,
+    observe::standing::Standings,
+    stopped::Worst,
     term::Term,
     worker::{ActorFactory, TaskFactory, WorkResult, Worker, WorkerFactory},
 };

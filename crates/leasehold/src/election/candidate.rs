@@ -6,14 +6,18 @@ pub(super) use trouble::given_up;
 
 use super::ElectionMsg;
 use crate::{
+    client::{
+        messenger::MessengerMsg,
+        store_client::{Acquired, StoreClientMsg},
+        watcher::WatcherMsg,
+    },
     context::Context,
-    event::Happening,
-    messenger::MessengerMsg,
-    reply::{Callback, Reply},
-    seed,
-    store_client::{Acquired, StoreClientMsg},
+    observe::event::Happening,
+    support::{
+        reply::{Callback, Reply},
+        seed,
+    },
     term::Scope,
-    watcher::WatcherMsg,
 };
 use leasehold_core::{
     AcquireRequest, AttemptId, Candidacy, Fence, GrantWriter, Granted, LeaseName, LeaseRecord, Moment,

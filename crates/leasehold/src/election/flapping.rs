@@ -1,7 +1,7 @@
 //! Detects leadership that changes too often.
 
 use super::Electing;
-use crate::event::Happening;
+use crate::observe::event::Happening;
 use leasehold_core::{EndReason, Fence, Moment};
 use std::{collections::VecDeque, time::Duration};
 

@@ -2,11 +2,11 @@
 
 use super::{ElectionMsg, Leader, Stop, SuccessionMsg};
 use crate::{
-    event::WorkerOutcome,
     handoff::{Asker, HandOffError, Handover, Progress},
-    node::{Node, Stopped, Worst},
-    reply::Callback,
-    standing::Standings,
+    node::Node,
+    observe::{event::WorkerOutcome, standing::Standings},
+    stopped::{Stopped, Worst},
+    support::reply::Callback,
 };
 use leasehold_core::{
     Fence, LeaseName, TraceContext,

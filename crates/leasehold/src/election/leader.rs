@@ -1,7 +1,11 @@
 //! The leader, as a candidate sees it.
 
 use super::{CampaignMsg, Electing, ElectionMsg};
-use crate::{context::Context, reply::Callback, seed, watcher::WatcherMsg};
+use crate::{
+    client::watcher::WatcherMsg,
+    context::Context,
+    support::{reply::Callback, seed},
+};
 use leasehold_core::{Fence, LeaseName, LeaseRecord, ReplicaId};
 use ractor::ActorRef;
 

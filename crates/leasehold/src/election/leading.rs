@@ -2,9 +2,9 @@
 
 use super::{Electing, ElectionMsg, Following, Leader, Phase, Position, SHORTEST_REST, candidate::Win};
 use crate::{
-    holder::{HolderArgs, LeaseHolder, TermReport},
-    node::Stopped,
-    reply::Callback,
+    holding::holder::{HolderArgs, LeaseHolder, TermReport},
+    stopped::Stopped,
+    support::reply::Callback,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 

@@ -1,7 +1,7 @@
 //! While this replica leads, checks whether another candidate is preferred.
 
 use super::{Electing, ElectionMsg, Phase};
-use crate::{handoff::Asker, messenger::MessengerMsg, reply::Reply};
+use crate::{client::messenger::MessengerMsg, handoff::Asker, support::reply::Reply};
 use leasehold_core::{
     Candidacy, TraceContext,
     handoff::{Ask, Otherwise, To, preference::Preferring},

@@ -1,7 +1,7 @@
 //! How long an election rests after a term before it campaigns again.
 
 use super::{Electing, SHORTEST_REST};
-use crate::{event::WorkerOutcome, holder::TermReport};
+use crate::{holding::holder::TermReport, observe::event::WorkerOutcome};
 use leasehold_core::handoff::Ending;
 use std::time::Duration;
 

@@ -2,11 +2,10 @@
 
 use super::ElectionMsg;
 use crate::{
+    client::messenger::MessengerMsg,
     context::Context,
-    event::Happening,
-    messenger::MessengerMsg,
-    telemetry,
-    term::panic_text,
+    observe::{event::Happening, telemetry},
+    term::{Warmed, panic_text},
     worker::{BoxError, WorkResult},
 };
 use futures_util::FutureExt;
@@ -19,7 +18,7 @@ use leasehold_core::{
     },
 };
 use ractor::ActorRef;
-use std::{any::Any, fmt, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
+use std::{fmt, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 use tokio::{task::AbortHandle, time::timeout};
 use tracing::{Instrument, Span};
 
@@ -28,9 +27,6 @@ use tracing::{Instrument, Span};
 pub(crate) struct WarmUp(Arc<WarmUpFn>);
 
 type WarmUpFn = dyn Fn() -> Pin<Box<dyn Future<Output = Result<Warmed, BoxError>> + Send>> + Send + Sync;
-
-/// The result of a warm-up, for the worker.
-pub(crate) type Warmed = Box<dyn Any + Send>;
 
 impl WarmUp {
     pub(crate) fn new<F, Fut>(warm_up: F) -> Self

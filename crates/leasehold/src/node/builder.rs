@@ -1,18 +1,21 @@
 //! Setting up a node.
 
 use super::{
-    Node, Seat, Unclaimed, Worst,
+    Node, Seat, Unclaimed,
     members::Members,
     root::{Root, RootArgs},
 };
 use crate::{
     context::{Context, Floors, Shared},
     error::StartError,
-    event::{Event, Events, Observer},
-    measurement::{Measurement, Meter, Meters},
-    origins::Origins,
-    probe::Probe,
-    telemetry::{Propagator, Traces},
+    observe::{
+        event::{Event, Events, Observer},
+        measurement::{Measurement, Meter, Meters},
+        origins::Origins,
+        probe::Probe,
+        telemetry::{Propagator, Traces},
+    },
+    stopped::Worst,
 };
 use leasehold_core::{BootClock, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock};
 use ractor::{Actor, ActorCell};

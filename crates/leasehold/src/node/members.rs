@@ -1,6 +1,6 @@
 //! The actors that a shutdown must stop before the root, and the result of the shutdown.
 
-use super::Stopped;
+use crate::stopped::Stopped;
 use ractor::{ActorCell, ActorId, ActorStatus};
 use std::{
     collections::{HashMap, HashSet},

@@ -2,13 +2,13 @@
 
 use super::members::Members;
 use crate::{
-    ended::ended,
-    event::Events,
-    measurement::Meters,
-    messenger::{Messenger, MessengerArgs, MessengerMsg},
-    store_client::{StoreClient, StoreClientArgs, StoreClientMsg},
-    telemetry::Traces,
-    watcher::{Watcher, WatcherMsg},
+    client::{
+        messenger::{Messenger, MessengerArgs, MessengerMsg},
+        store_client::{StoreClient, StoreClientArgs, StoreClientMsg},
+        watcher::{Watcher, WatcherMsg},
+    },
+    observe::{event::Events, measurement::Meters, telemetry::Traces},
+    support::ended::ended,
 };
 use leasehold_core::{Clock, ReplicaId, SharedStore};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent};

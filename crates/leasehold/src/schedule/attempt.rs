@@ -1,7 +1,7 @@
 //! One attempt under the lease of a lane: claims the next due slot, runs it, and records the outcome.
 
 use super::{Occasion, Run, job::Job};
-use crate::{context::Context, event::Happening, term::Term};
+use crate::{context::Context, observe::event::Happening, term::Term};
 use leasehold_core::{
     LeaseName, StoreError,
     schedule::{Author, Begun, LATE, Ledger, Slot, SlotId, SlotOutcome, SlotReport, StoredLedger, change},

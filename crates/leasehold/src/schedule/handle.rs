@@ -6,10 +6,7 @@ use super::{
     reading::{bounded_change, read},
 };
 use crate::{
-    event::Happening,
-    lease::Lease,
-    lease_options::LeaseOptions,
-    node::{Node, Stopped},
+    lease::Lease, lease_options::LeaseOptions, node::Node, observe::event::Happening, stopped::Stopped,
     term::Term,
 };
 use leasehold_core::{

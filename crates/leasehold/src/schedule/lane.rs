@@ -5,13 +5,14 @@ use super::{
     attempt::{Attempted, Settings, attempt},
 };
 use crate::{
+    client::{store_client::StoreClientMsg, watcher::WatcherMsg},
     election::{self, ElectionMsg},
     error::HoldError,
     lease::Lease,
-    reply::{Callback, Reply},
-    seed,
-    store_client::StoreClientMsg,
-    watcher::WatcherMsg,
+    support::{
+        reply::{Callback, Reply},
+        seed,
+    },
 };
 use leasehold_core::{
     LeaseName, LeaseRecord, LeaseState, NameError, TraceContext, campaign::Defeat, schedule::StoredLedger,

@@ -4,7 +4,7 @@ use super::{
     Promise, Run, ScheduleBuilder, ScheduleError,
     attempt::{Settings, run_claimed},
 };
-use crate::{calls::bounded, lease::Lease, term::Term, worker::BoxError};
+use crate::{client::calls::bounded, lease::Lease, term::Term, worker::BoxError};
 use leasehold_core::schedule::{Claimed, Ledger, Skipped, Slot, SlotOutcome, StoredLedger, Timetable};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Reading and creating the ledger of a schedule.
 
 use super::{ScheduleMsg, Scheduling, attempt::Settings};
-use crate::{calls::bounded, telemetry};
+use crate::{client::calls::bounded, observe::telemetry};
 use leasehold_core::{
     StoreError, Verb,
     schedule::{Definition, Ledger, StoredLedger},

@@ -1,7 +1,7 @@
 //! The holder: the worker's parent, for as long as the lock is held.
 
 use crate::{
-    renewer::KillOnDrop,
+    holding::renewer::KillOnDrop,
     term::{Scope, Term},
     worker::{SpawnedWorker, WorkerFactory},
 };

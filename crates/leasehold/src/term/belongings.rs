@@ -1,7 +1,7 @@
 //! What a worker has started, and what therefore ends with its term: tasks, blocking calls and actors.
 
 use super::panic_text;
-use crate::reply::Callback;
+use crate::support::reply::Callback;
 use futures_util::FutureExt;
 use ractor::{Actor, ActorCell, ActorRef, ActorRuntime, ActorStatus, SpawnErr};
 use std::{

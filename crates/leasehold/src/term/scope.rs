@@ -1,10 +1,11 @@
 //! The state that the worker and the holder of a term share.
 
 use super::{belongings::Belongings, progress::Progress};
-use crate::{election::Warmed, reply::Callback};
+use crate::support::reply::Callback;
 use leasehold_core::{Clock, GrantWriter, Moment, Note, Predecessor, Stale, TraceContext, WorkEnd};
 use ractor::RpcReplyPort;
 use std::{
+    any::Any,
     pin::pin,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
@@ -13,6 +14,9 @@ use std::{
     time::Duration,
 };
 use tokio::{runtime::Handle, sync::Notify};
+
+/// The result of a warm-up, for the worker.
+pub(crate) type Warmed = Box<dyn Any + Send>;
 
 /// The state that the worker and the holder of a term share.
 pub(crate) struct Scope {

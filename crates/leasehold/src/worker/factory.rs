@@ -1,7 +1,7 @@
 //! Starts workers without exposing their types to the rest of the crate.
 
 use super::{Notice, Worker, watched::Watched};
-use crate::{reply::Callback, telemetry, term::Term};
+use crate::{observe::telemetry, support::reply::Callback, term::Term};
 use ractor::{Actor, ActorCell, ActorRef, ActorRuntime, SpawnErr};
 use std::{
     marker::PhantomData,

@@ -2,7 +2,7 @@
 
 use super::{BoxError, Notice, SpawnedWorker, WorkerFactory, factory::start};
 use crate::{
-    reply::Callback,
+    support::reply::Callback,
     term::{Scope, Term},
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};

@@ -1,0 +1,45 @@
+//! Identifies a handoff.
+
+use crate::model::nonce;
+use std::fmt;
+
+/// A random 128-bit number that distinguishes one handoff from every other. It is not a secret: messages,
+/// events and spans contain it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct HandoffId(u128);
+
+impl HandoffId {
+    /// A fresh id from the operating system's random number generator.
+    ///
+    /// # Panics
+    /// If that generator fails, which no supported system does after boot.
+    #[must_use]
+    pub fn random() -> Self {
+        Self(nonce::random())
+    }
+
+    /// An id from its number.
+    #[must_use]
+    pub const fn from_u128(number: u128) -> Self {
+        Self(number)
+    }
+
+    /// Parses the 32 lower-case hex digits that `Display` writes; `None` for anything else.
+    #[must_use]
+    pub fn from_hex(text: &str) -> Option<Self> {
+        nonce::from_hex(text).map(Self)
+    }
+}
+
+/// All 32 lower-case hex digits.
+impl fmt::Display for HandoffId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&nonce::to_hex(self.0))
+    }
+}
+
+impl fmt::Debug for HandoffId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

@@ -1,0 +1,144 @@
+//! Acquire requests, and the claims that they become.
+
+use crate::{Fence, LeaseName, ReplicaId, TraceContext, model::nonce};
+use serde::{Deserialize, Serialize};
+use std::{fmt, time::Duration};
+
+/// A random 128-bit number that distinguishes one acquisition from every other, even if names are reused.
+///
+/// The same attempt id always gets the same answer: if the reply to an acquire was lost, asking again with the
+/// same id settles it. It is the only secret of a claim: `Debug` and `Display` show 8 hex digits.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct AttemptId([u8; 16]);
+
+/// The text is not an attempt id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("an attempt id must have 32 hexadecimal digits")]
+pub struct AttemptIdError;
+
+impl AttemptId {
+    /// A fresh id from the operating system's random number generator.
+    ///
+    /// If that generator fails, which no supported system does after boot.
+    #[must_use]
+    pub fn random() -> Self {
+        Self(nonce::random().to_be_bytes())
+    }
+
+    /// An id from its 16 bytes, as stored.
+    #[must_use]
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(bytes)
+    }
+
+    /// The 16 bytes.
+    #[must_use]
+    pub const fn as_bytes(&self) -> &[u8; 16] {
+        &self.0
+    }
+
+    /// All 32 lower-case hex digits, for stores that keep text.
+    #[must_use]
+    pub fn to_hex(&self) -> String {
+        nonce::to_hex(u128::from_be_bytes(self.0))
+    }
+
+    /// Parses the output of [`AttemptId::to_hex`]; `None` for anything else.
+    #[must_use]
+    pub fn from_hex(text: &str) -> Option<Self> {
+        nonce::from_hex(text).map(|nonce| Self(nonce.to_be_bytes()))
+    }
+}
+
+impl TryFrom<String> for AttemptId {
+    type Error = AttemptIdError;
+    fn try_from(text: String) -> Result<Self, AttemptIdError> {
+        Self::from_hex(&text).ok_or(AttemptIdError)
+    }
+}
+
+impl From<AttemptId> for String {
+    fn from(id: AttemptId) -> Self {
+        id.to_hex()
+    }
+}
+
+impl fmt::Display for AttemptId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0[..4].iter().try_for_each(|b| write!(f, "{b:02x}"))
+    }
+}
+
+impl fmt::Debug for AttemptId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self}…")
+    }
+}
+
+/// A candidate's request for a lease.
+#[derive(Debug, Clone, PartialEq)]
+pub struct AcquireRequest {
+    /// The lease.
+    pub name: LeaseName,
+    /// The candidate, in readable form.
+    pub replica: ReplicaId,
+    /// The id of this attempt. A new attempt takes a new id; a retry after a lost reply repeats the old one.
+    pub attempt: AttemptId,
+    /// How long the claim lives without renewal.
+    pub ttl: Duration,
+    /// The highest fence of this lease that the candidate has ever seen. The store issues a higher one, even if
+    /// it has lost its counter.
+    pub floor: Option<Fence>,
+    /// Asks the store to end the claim as soon as the operating system ends this process (see
+    /// [`Capabilities::crash_witness`](crate::Capabilities)). Stores that cannot do so ignore it.
+    pub crash_witness: bool,
+    /// The trace that the request belongs to; stored with the claim.
+    pub trace: TraceContext,
+}
+
+/// One acquisition: which replica holds which lease under which fence. Renewals and releases always name the
+/// whole claim.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Claim {
+    /// The lease held.
+    pub name: LeaseName,
+    /// The holder, in readable form.
+    pub replica: ReplicaId,
+    /// The id of the attempt that acquired it.
+    pub attempt: AttemptId,
+    /// The fence issued with it.
+    pub fence: Fence,
+}
+
+impl AcquireRequest {
+    /// The claim that this request becomes when it is granted under `fence`.
+    #[must_use]
+    pub fn granted(&self, fence: Fence) -> Claim {
+        Claim { name: self.name.clone(), replica: self.replica.clone(), attempt: self.attempt, fence }
+    }
+}
+
+impl fmt::Display for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "lease {} under fence {} for replica {}", self.name, self.fence, self.replica)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attempt_id_survives_its_hex_form_and_shows_only_a_quarter() {
+        let id = AttemptId::random();
+        assert_eq!(AttemptId::from_hex(&id.to_hex()), Some(id));
+        assert_eq!(format!("{id}").len(), 8);
+        assert!(!format!("{id:?}").contains(&id.to_hex()));
+        let signed = format!("+{}", "a".repeat(31));
+        for damaged in ["", "zz", &"g".repeat(32), &"é".repeat(16), &"a".repeat(33), &"A".repeat(32), &signed]
+        {
+            assert_eq!(AttemptId::from_hex(damaged), None);
+        }
+    }
+}

@@ -1,0 +1,318 @@
+//! The messenger announces this replica's candidacies in the rosters, and reads its messages.
+
+mod candidacies;
+mod inbox;
+mod readers;
+
+use crate::{
+    client::calls::{Calls, bounded},
+    observe::telemetry,
+    support::reply::{Callback, Reply},
+};
+use leasehold_core::{
+    AttemptId, Candidacy, LeaseName, Message, ReplicaId, SharedStore, Store, StoreError, Verb,
+    handoff::request,
+};
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
+use tokio::task::AbortHandle;
+
+use candidacies::Candidacies;
+use futures_util::{StreamExt, stream};
+use readers::Readers;
+
+#[derive(Debug)]
+pub(crate) enum MessengerMsg {
+    /// Announce a candidacy, and refresh it. `ttl` is the lease's; `ranked` receives the candidacy's position.
+    Enlist {
+        candidacy: Candidacy,
+        ttl: Duration,
+        ranked: Callback<usize>,
+    },
+    Withdraw {
+        id: AttemptId,
+    },
+    Announce,
+    /// Candidacies may be due for a refresh.
+    Refresh,
+    /// The number of candidates before each of ours.
+    Ranked(Vec<(AttemptId, usize)>),
+    /// An announcement has finished.
+    Announced {
+        batch: u64,
+    },
+    /// Pass the messages about a lease to this reader.
+    Subscribe {
+        name: LeaseName,
+        id: u64,
+        reader: Callback<Message>,
+    },
+    Unsubscribe {
+        name: LeaseName,
+        id: u64,
+    },
+    /// Read messages from now on: other replicas may ask about a lease that is held here.
+    Listen,
+    Received(Message),
+    /// Send a message, with best effort.
+    Send {
+        to: ReplicaId,
+        message: Message,
+    },
+    /// Read the candidates of a lease, in order of rank. `None` if they could not be read.
+    Candidates {
+        name: LeaseName,
+        done: Reply<Option<Vec<Candidacy>>>,
+    },
+    TaskEnded,
+    /// Withdraw all candidacies, then reply.
+    Close {
+        done: Reply<()>,
+    },
+}
+
+#[cfg(feature = "cluster")]
+impl ractor::Message for MessengerMsg {}
+
+pub(crate) struct MessengerArgs {
+    pub(crate) store: SharedStore,
+    pub(crate) replica: ReplicaId,
+}
+
+pub(crate) struct Messenger;
+
+pub(crate) struct Messaging {
+    me: ActorRef<MessengerMsg>,
+    store: SharedStore,
+    replica: ReplicaId,
+    candidacies: Candidacies,
+    readers: Readers,
+    calls: Calls,
+    /// Reads messages, once there may be some. A replica that has only asked for a lease receives none.
+    reader: Option<AbortHandle>,
+    closing: Vec<Reply<()>>,
+}
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for Messenger {
+    type Msg = MessengerMsg;
+    type State = Messaging;
+    type Arguments = MessengerArgs;
+
+    async fn pre_start(
+        &self,
+        me: ActorRef<MessengerMsg>,
+        args: MessengerArgs,
+    ) -> Result<Messaging, ActorProcessingErr> {
+        Ok(Messaging {
+            candidacies: Candidacies::new(me.clone()),
+            me,
+            store: args.store,
+            replica: args.replica,
+            readers: Readers::default(),
+            calls: Calls::default(),
+            reader: None,
+            closing: Vec::new(),
+        })
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<MessengerMsg>,
+        msg: MessengerMsg,
+        messaging: &mut Messaging,
+    ) -> Result<(), ActorProcessingErr> {
+        match msg {
+            MessengerMsg::Listen => messaging.listen(),
+            MessengerMsg::Enlist { candidacy, ttl, ranked } => {
+                messaging.listen();
+                messaging.candidacies.enter(candidacy, ttl, ranked);
+            }
+            MessengerMsg::Announce => messaging.announce(),
+            MessengerMsg::Refresh => messaging.candidacies.refresh(),
+            MessengerMsg::Ranked(places) => messaging.candidacies.ranked(places),
+            MessengerMsg::Announced { batch } => messaging.candidacies.announced(batch),
+            MessengerMsg::Withdraw { id } => messaging.withdraw(id),
+            MessengerMsg::Subscribe { name, id, reader } => {
+                messaging.listen();
+                messaging.readers.add(name, id, reader);
+            }
+            MessengerMsg::Unsubscribe { name, id } => messaging.readers.remove(&name, id),
+            MessengerMsg::Received(message) => messaging.message(&message),
+            MessengerMsg::Send { to, message } => messaging.send(to, message),
+            MessengerMsg::Candidates { name, done } => messaging.candidates(name, done),
+            MessengerMsg::TaskEnded => messaging.task_ended(),
+            MessengerMsg::Close { done } => messaging.close(done),
+        }
+        Ok(())
+    }
+
+    async fn post_stop(
+        &self,
+        _: ActorRef<MessengerMsg>,
+        messaging: &mut Messaging,
+    ) -> Result<(), ActorProcessingErr> {
+        messaging.end();
+        Ok(())
+    }
+}
+
+impl Messaging {
+    fn listen(&mut self) {
+        // No messages are read after closing has begun.
+        if self.reader.is_none() && self.closing.is_empty() {
+            self.reader = Some(inbox::read(self.store.clone(), self.replica.clone(), self.me.clone()));
+        }
+    }
+
+    fn announce(&mut self) {
+        let (batch, fresh) = self.candidacies.take_fresh();
+        if fresh.is_empty() {
+            return;
+        }
+        let (me, store) = (self.me.clone(), self.store.clone());
+        let task = self.task(async move {
+            if let Some((first, _)) = fresh.first()
+                && let Err(error) = asked(&*store, Verb::Announce, || store.announce_all(&fresh)).await
+            {
+                telemetry::roster_troubled(&first.name, &error);
+            }
+            let mut names: BTreeMap<LeaseName, Vec<AttemptId>> = BTreeMap::new();
+            for (candidacy, _) in fresh {
+                names.entry(candidacy.name).or_default().push(candidacy.id);
+            }
+            let (store, me) = (&*store, &me);
+            let reading = stream::iter(names).for_each_concurrent(READINGS, |(name, ids)| async move {
+                let _ = me.cast(MessengerMsg::Ranked(places(store, &name, ids).await));
+            });
+            reading.await;
+            let _ = me.cast(MessengerMsg::Announced { batch });
+        });
+        self.candidacies.announcing(batch, task);
+    }
+
+    fn withdraw(&mut self, id: AttemptId) {
+        let Some(candidacy) = self.candidacies.leave(id) else { return };
+        let store = self.store.clone();
+        self.task(async move {
+            // An entry that could not be withdrawn expires.
+            if let Err(error) = asked(&*store, Verb::Withdraw, || store.withdraw(&candidacy)).await {
+                telemetry::roster_troubled(&candidacy.name, &error);
+            }
+        });
+    }
+
+    fn message(&mut self, message: &Message) {
+        if self.readers.deliver(message) {
+            return;
+        }
+        telemetry::message_ignored(&message.kind, &message.from);
+        // Answer, so that the requester does not wait in vain.
+        if let Ok(request) = request::decode(message) {
+            let news = request::refusal(
+                request.id,
+                "it is not held by an election of this replica: work that runs once is not handed over",
+            );
+            let answer = request::encode_news(&news, &message.lease, &self.replica, &message.trace);
+            self.send(message.from.clone(), answer);
+        }
+    }
+
+    fn send(&mut self, to: ReplicaId, message: Message) {
+        let store = self.store.clone();
+        self.task(async move {
+            if let Err(error) = asked(&*store, Verb::Send, || store.send(&to, &message)).await {
+                telemetry::message_lost(&message, &to, &error);
+            }
+        });
+    }
+
+    fn candidates(&mut self, name: LeaseName, done: Reply<Option<Vec<Candidacy>>>) {
+        let store = self.store.clone();
+        self.task(async move {
+            let line = asked(&*store, Verb::Candidates, || store.candidates(&name)).await;
+            done.send(match line {
+                Ok(line) => Some(line),
+                Err(error) => {
+                    telemetry::roster_troubled(&name, &error);
+                    None
+                }
+            });
+        });
+    }
+
+    fn task(&mut self, call: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        let me = self.me.clone();
+        self.calls.start(call, move || drop(me.cast(MessengerMsg::TaskEnded)))
+    }
+
+    fn task_ended(&mut self) {
+        self.calls.one_ended();
+        self.tidy();
+    }
+
+    fn tidy(&mut self) {
+        if self.calls.are_over() {
+            self.closing.drain(..).for_each(|done| done.send(()));
+        }
+    }
+
+    fn close(&mut self, done: Reply<()>) {
+        self.stop_listening();
+        for id in self.candidacies.ids() {
+            self.withdraw(id);
+        }
+        self.closing.push(done);
+        self.tidy();
+    }
+
+    fn stop_listening(&self) {
+        if let Some(reader) = &self.reader {
+            reader.abort();
+        }
+    }
+
+    fn end(&mut self) {
+        self.stop_listening();
+        self.calls.abort();
+    }
+}
+
+/// Also runs if the messenger was killed. Otherwise its tasks would keep reading forever (I11).
+impl Drop for Messaging {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+/// The timeout of a request about a roster.
+const QUESTION: Duration = Duration::from_secs(5);
+async fn asked<T, F>(store: &dyn Store, verb: Verb, question: impl FnOnce() -> F) -> Result<T, StoreError>
+where
+    F: Future<Output = Result<T, StoreError>>,
+{
+    bounded(QUESTION, question).await.unwrap_or_else(|fault| Err(fault.error(verb, store)))
+}
+
+/// The number of candidates before each of ours. If the roster cannot be read, the order is unknown, and the positions are
+/// random, so that the candidates do not all ask at once.
+async fn places(store: &dyn Store, name: &LeaseName, ours: Vec<AttemptId>) -> Vec<(AttemptId, usize)> {
+    match asked(store, Verb::Candidates, || store.candidates(name)).await {
+        Ok(line) => {
+            let places: HashMap<_, _> = line.iter().enumerate().map(|(place, c)| (c.id, place)).collect();
+            ours.into_iter().map(|id| (id, places.get(&id).copied().unwrap_or(line.len()))).collect()
+        }
+        Err(error) => {
+            telemetry::roster_troubled(name, &error);
+            ours.into_iter().map(|id| (id, usize::from(id.as_bytes()[0]) % LOTS)).collect()
+        }
+    }
+}
+
+/// How many rosters are read at once.
+const READINGS: usize = 64;
+/// The number of random positions.
+const LOTS: usize = 16;

@@ -1,0 +1,187 @@
+//! This replica's candidacies, and their entries in the rosters.
+//!
+//! An entry lives for four ttls, and is refreshed every one to two ttls. All entries of a process are refreshed together, so waiting
+//! for a thousand leases costs as many requests as waiting for one.
+
+use super::MessengerMsg;
+use crate::support::{reply::Callback, seed};
+use leasehold_core::{AttemptId, Candidacy, backoff::Backoff};
+use ractor::ActorRef;
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
+use tokio::{task::AbortHandle, time::Instant};
+
+/// The shortest refresh interval, for very short leases.
+const SHORTEST_REFRESH: Duration = Duration::from_secs(5);
+/// The longest refresh interval, for very long leases, so that the order of waiters stays accurate.
+const LONGEST_REFRESH: Duration = Duration::from_secs(600);
+
+pub(super) struct Candidacies {
+    me: ActorRef<MessengerMsg>,
+    present: HashMap<AttemptId, Present>,
+    /// The candidacies to announce now.
+    fresh: Vec<AttemptId>,
+    /// When each candidacy must be refreshed.
+    due: BTreeSet<(Instant, AttemptId)>,
+    batches: HashMap<u64, Batch>,
+    last_batch: u64,
+    timer: Option<(Instant, AbortHandle)>,
+    // Spreads the refreshes of processes that started together, for example by a deployment.
+    spread: Backoff,
+}
+
+struct Present {
+    candidacy: Candidacy,
+    every: Duration,
+    ranked: Callback<usize>,
+    state: State,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    Fresh,
+    Announcing(u64),
+    Due(Instant),
+}
+
+struct Batch {
+    ids: Vec<AttemptId>,
+    task: AbortHandle,
+}
+
+impl Candidacies {
+    pub(super) fn new(me: ActorRef<MessengerMsg>) -> Self {
+        Self {
+            me,
+            present: HashMap::new(),
+            fresh: Vec::new(),
+            due: BTreeSet::new(),
+            batches: HashMap::new(),
+            last_batch: 0,
+            timer: None,
+            // Only its jitter is used.
+            spread: Backoff::new(Duration::ZERO, Duration::ZERO, seed::fresh()),
+        }
+    }
+
+    /// Adds a candidacy. `ttl` is the lease's; `ranked` receives the candidacy's position.
+    pub(super) fn enter(&mut self, candidacy: Candidacy, ttl: Duration, ranked: Callback<usize>) {
+        let (id, every) = (candidacy.id, (ttl * 2).clamp(SHORTEST_REFRESH, LONGEST_REFRESH));
+        self.present.insert(id, Present { candidacy, every, ranked, state: State::Fresh });
+        self.announce(id);
+    }
+
+    /// Schedules an announcement. All that are added before `Announce` is handled share one request.
+    fn announce(&mut self, id: AttemptId) {
+        if self.fresh.is_empty() {
+            let _ = self.me.cast(MessengerMsg::Announce);
+        }
+        self.fresh.push(id);
+    }
+
+    /// Removes a candidacy and returns it. The caller must withdraw it from the store.
+    pub(super) fn leave(&mut self, id: AttemptId) -> Option<Candidacy> {
+        let Present { candidacy, state, .. } = self.present.remove(&id)?;
+        match state {
+            State::Fresh => self.fresh.retain(|fresh| *fresh != id),
+            State::Due(at) => _ = self.due.remove(&(at, id)),
+            State::Announcing(batch) => {
+                // The announcement must not arrive after the withdrawal. The others in the same request are announced again.
+                if let Some(Batch { ids, task }) = self.batches.remove(&batch) {
+                    task.abort();
+                    for id in ids {
+                        if let Some(present) = self.present.get_mut(&id) {
+                            present.state = State::Fresh;
+                            self.announce(id);
+                        }
+                    }
+                }
+            }
+        }
+        Some(candidacy)
+    }
+
+    pub(super) fn ids(&self) -> Vec<AttemptId> {
+        self.present.keys().copied().collect()
+    }
+
+    /// The candidacies to announce now, each with its ttl: twice the refresh interval, so that one refresh may fail.
+    pub(super) fn take_fresh(&mut self) -> (u64, Vec<(Candidacy, Duration)>) {
+        self.last_batch += 1;
+        let batch = self.last_batch;
+        let fresh = self.fresh.iter().filter_map(|id| {
+            let present = self.present.get_mut(id)?;
+            present.state = State::Announcing(batch);
+            Some((present.candidacy.clone(), present.every * 2))
+        });
+        (batch, fresh.collect())
+    }
+
+    pub(super) fn announcing(&mut self, batch: u64, task: AbortHandle) {
+        self.batches.insert(batch, Batch { ids: std::mem::take(&mut self.fresh), task });
+    }
+
+    /// The positions were read.
+    pub(super) fn ranked(&self, places: Vec<(AttemptId, usize)>) {
+        for (id, before) in places {
+            if let Some(present) = self.present.get(&id) {
+                present.ranked.call(before);
+            }
+        }
+    }
+
+    /// An announcement has finished, successfully or not.
+    pub(super) fn announced(&mut self, batch: u64) {
+        let Some(Batch { ids, .. }) = self.batches.remove(&batch) else { return };
+        let now = Instant::now();
+        for id in ids {
+            if let Some(present) = self.present.get_mut(&id) {
+                let at = now + present.every - self.spread.jitter(present.every / 2);
+                present.state = State::Due(at);
+                self.due.insert((at, id));
+            }
+        }
+        self.set_timer();
+    }
+
+    /// Refreshes the candidacies that are due, and those that are due soon.
+    pub(super) fn refresh(&mut self) {
+        self.timer = None;
+        let now = Instant::now();
+        if self.due.first().is_some_and(|(at, _)| *at <= now) {
+            while let Some((at, id)) = self.due.first().copied()
+                && let Some(present) = self.present.get_mut(&id)
+                && at <= now + present.every / 2
+            {
+                self.due.pop_first();
+                present.state = State::Fresh;
+                self.announce(id);
+            }
+        }
+        self.set_timer();
+    }
+
+    fn set_timer(&mut self) {
+        let Some((first, _)) = self.due.first().copied() else { return };
+        if self.timer.as_ref().is_none_or(|(set, _)| first < *set) {
+            self.stop_timer();
+            let wait = first.saturating_duration_since(Instant::now());
+            let timer = self.me.send_after(wait, || MessengerMsg::Refresh);
+            self.timer = Some((first, timer.abort_handle()));
+        }
+    }
+
+    fn stop_timer(&mut self) {
+        if let Some((_, timer)) = self.timer.take() {
+            timer.abort();
+        }
+    }
+}
+
+impl Drop for Candidacies {
+    fn drop(&mut self) {
+        self.stop_timer();
+    }
+}

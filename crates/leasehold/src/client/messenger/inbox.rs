@@ -1,0 +1,38 @@
+//! Reading this replica's messages.
+
+use super::MessengerMsg;
+use crate::{client::calls::bounded, observe::telemetry, support::seed};
+use leasehold_core::{ReplicaId, SharedStore, Verb};
+use ractor::ActorRef;
+use std::time::Duration;
+use tokio::task::AbortHandle;
+
+/// The timeout for opening the inbox.
+const OPENING: Duration = Duration::from_secs(10);
+
+/// Reads messages until it is aborted.
+pub(super) fn read(store: SharedStore, replica: ReplicaId, me: ActorRef<MessengerMsg>) -> AbortHandle {
+    let task = tokio::spawn(async move {
+        let mut backoff = leasehold_core::backoff::Backoff::new(
+            Duration::from_millis(200),
+            Duration::from_secs(10),
+            seed::fresh(),
+        );
+        loop {
+            let opened = bounded(OPENING, || store.inbox(&replica)).await;
+            match opened.unwrap_or_else(|fault| Err(fault.error(Verb::Inbox, &*store))) {
+                Ok(mut inbox) => {
+                    backoff.reset();
+                    while let Some(message) = inbox.next().await {
+                        if me.cast(MessengerMsg::Received(message)).is_err() {
+                            return;
+                        }
+                    }
+                }
+                Err(error) => telemetry::inbox_troubled(&error),
+            }
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
+    });
+    task.abort_handle()
+}

@@ -1,0 +1,147 @@
+//! The store client sends all requests about leases to the store.
+//!
+//! It is outside of every subtree that may be killed. A request that is cut off may still have been carried out by the
+//! store, and the store client finds that out. Every call runs in its own task, has the caller's timeout, and returns
+//! exactly one answer.
+
+mod in_flight;
+mod overdue;
+mod renewals;
+mod settle;
+
+pub(crate) use renewals::{Keep, LastSeen, News};
+
+use crate::{
+    client::watcher::WatcherMsg,
+    observe::{event::Events, measurement::Meters, telemetry::Traces},
+    support::reply::Reply,
+};
+use in_flight::InFlight;
+use leasehold_core::{
+    Acquire, AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, Moment, Release,
+    ReleaseOptions, Renew, SharedStore, StoreError, TraceContext, tenure::Action,
+};
+use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use renewals::Renewals;
+use std::{sync::Arc, time::Duration};
+
+/// The answer to an acquire request, and when the request was sent, because trust is counted from then.
+#[derive(Debug)]
+pub(crate) struct Acquired {
+    pub(crate) sent: Moment,
+    pub(crate) answer: Acquire,
+    /// The trace context of the acquire. Everything later in the term belongs or links to it.
+    pub(crate) trace: TraceContext,
+}
+
+#[derive(Debug)]
+pub(crate) enum StoreClientMsg {
+    /// Acquire a lease.
+    Acquire { request: AcquireRequest, within: Duration, done: Reply<Acquired> },
+    /// The task of an acquire has ended.
+    AcquireDone { attempt: AttemptId, acquired: Acquired },
+    /// The result of this attempt is not needed: if it was granted, or is granted later, release it in the background (I7). After an
+    /// unknown outcome, the claim is looked for during 2 s, because the request may arrive late.
+    Undo { name: LeaseName, attempt: AttemptId, ttl: Duration },
+    /// Renew a claim until its tenure is over, or until `Forget`. `begun` are the first actions of the tenure.
+    Keep { keep: Box<Keep>, begun: Vec<Action> },
+    /// The renewer of a claim has ended.
+    Forget { attempt: AttemptId },
+    /// A claim is in doubt: ask the store now.
+    Recheck { attempt: AttemptId },
+    /// Renewals may be due.
+    RenewalsDue,
+    /// Send the due renewals.
+    SendRenewals,
+    /// The store's answers to renewals, with the times at which they were sent.
+    Renewed(Vec<(AttemptId, Moment, Renew)>),
+    /// Release a claim. The caller has joined its worker (I6). The answer comes within `within`. If the store has not
+    /// confirmed the release by then, it is repeated in the background while the claim may be live, at most `lives` from
+    /// now.
+    Release { claim: Claim, options: ReleaseOptions, within: Duration, lives: Duration, done: Reply<Release> },
+    /// Read a record.
+    Inspect { name: LeaseName, within: Duration, done: Reply<Result<LeaseRecord, StoreError>> },
+    /// The answer to `Inspect`.
+    Inspected { name: LeaseName, answer: Result<LeaseRecord, StoreError> },
+    /// A task has ended.
+    TaskEnded,
+    /// Accept no more requests, and reply when the last one has ended. Undone attempts are checked a last time, at least 250
+    /// ms after they were given up. Overdue releases are repeated at once, and then for as long as that can help. The reply
+    /// says whether the store has confirmed every release.
+    Close { done: Reply<bool> },
+}
+
+#[cfg(feature = "cluster")]
+impl ractor::Message for StoreClientMsg {}
+
+pub(crate) struct StoreClientArgs {
+    pub(crate) store: SharedStore,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) events: Events,
+    pub(crate) meters: Meters,
+    pub(crate) traces: Traces,
+    pub(crate) watcher: ActorRef<WatcherMsg>,
+}
+
+pub(crate) struct StoreClient;
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for StoreClient {
+    type Msg = StoreClientMsg;
+    type State = InFlight;
+    type Arguments = StoreClientArgs;
+
+    async fn pre_start(
+        &self,
+        me: ActorRef<StoreClientMsg>,
+        args: StoreClientArgs,
+    ) -> Result<InFlight, ActorProcessingErr> {
+        Ok(InFlight::new(me, args))
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<StoreClientMsg>,
+        msg: StoreClientMsg,
+        in_flight: &mut InFlight,
+    ) -> Result<(), ActorProcessingErr> {
+        match msg {
+            StoreClientMsg::Acquire { request, within, done } => in_flight.acquire(request, within, done),
+            StoreClientMsg::AcquireDone { attempt, acquired } => in_flight.acquire_done(attempt, acquired),
+            StoreClientMsg::Undo { name, attempt, ttl } => in_flight.undo(name, attempt, ttl),
+            StoreClientMsg::Keep { keep, begun } => in_flight.renew(|renewals| renewals.keep(keep, begun)),
+            StoreClientMsg::Forget { attempt } => in_flight.renew(|renewals| renewals.forget(attempt)),
+            StoreClientMsg::Recheck { attempt } => in_flight.renew(|renewals| renewals.recheck(attempt)),
+            StoreClientMsg::RenewalsDue => in_flight.renew(Renewals::wake),
+            StoreClientMsg::Renewed(answers) => in_flight.renew(|renewals| renewals.answered(answers)),
+            StoreClientMsg::SendRenewals => in_flight.send_renewals(),
+            StoreClientMsg::Release { claim, options, within, lives, done } => {
+                in_flight.release(claim, options, within, lives, done);
+            }
+            StoreClientMsg::Inspect { name, within, done } => in_flight.inspect(name, within, done),
+            StoreClientMsg::Inspected { name, answer } => in_flight.inspected(&name, &answer),
+            StoreClientMsg::TaskEnded => in_flight.task_ended(),
+            StoreClientMsg::Close { done } => in_flight.close(done),
+        }
+        Ok(())
+    }
+
+    async fn post_stop(
+        &self,
+        _: ActorRef<StoreClientMsg>,
+        in_flight: &mut InFlight,
+    ) -> Result<(), ActorProcessingErr> {
+        // ractor may keep the state in a supervision event, but its tasks must end now (I11).
+        in_flight.abort();
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<StoreClientMsg>,
+        _: SupervisionEvent,
+        _: &mut InFlight,
+    ) -> Result<(), ActorProcessingErr> {
+        Ok(())
+    }
+}

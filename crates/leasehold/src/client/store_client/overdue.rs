@@ -1,0 +1,119 @@
+//! Releases that the store did not confirm within the caller's timeout. They are repeated in the background, so that other
+//! replicas need not wait for the ttl after a short outage.
+//!
+//! This is always safe: a release names its whole claim, so a repeated or late one does not affect a later holder.
+
+#[cfg(test)]
+mod tests;
+
+use super::settle::{QUESTION, ended_by_us};
+use crate::{
+    client::calls::bounded,
+    observe::{
+        event::{Events, Happening},
+        telemetry,
+    },
+    support::seed,
+};
+use leasehold_core::{Claim, Release, ReleaseOptions, Retry, Store, StoreError, Verb, backoff::Backoff};
+use std::time::Duration;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until},
+};
+
+/// The first and the longest pause between two repetitions. If the store fails, many leases of one node may be released
+/// together, and must not overload it.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// A release that was not confirmed.
+pub(super) struct Overdue {
+    pub(super) claim: Claim,
+    pub(super) options: ReleaseOptions,
+    pub(super) error: StoreError,
+    /// When the claim has certainly expired, because it is no longer renewed.
+    pub(super) until: Instant,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    /// The store confirmed that the claim is over.
+    Over,
+    /// Unconfirmed, but the claim has expired by now.
+    Expired,
+    /// The store client is closing, and a repetition would not help.
+    GivenUp,
+}
+
+impl Overdue {
+    /// Repeats the release until the store confirms that the claim is over, or the claim has expired. When `closing` is set, it
+    /// is repeated at once.
+    pub(super) async fn settle(
+        mut self,
+        store: &dyn Store,
+        events: &Events,
+        mut closing: watch::Receiver<bool>,
+    ) -> End {
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE, seed::of(self.claim.attempt));
+        let mut repeats = 0;
+        loop {
+            let pause = match self.error.retry() {
+                Retry::Soon => backoff.next_delay(),
+                // An operator must repair the store first, and a shutdown does not wait for that.
+                Retry::AfterRepair | Retry::Never if *closing.borrow() => return End::GivenUp,
+                Retry::AfterRepair => backoff.next_delay(),
+                Retry::Never => self.left(),
+            };
+            let then = self.until.min(Instant::now() + pause);
+            if *closing.borrow() {
+                sleep_until(then).await;
+            } else {
+                tokio::select! {
+                    () = sleep_until(then) => {}
+                    _ = closing.wait_for(|closing| *closing) => backoff.reset(),
+                }
+            }
+            if self.left().is_zero() {
+                telemetry::release_expired(&self.claim, repeats);
+                return End::Expired;
+            }
+            if self.error.retry() != Retry::Never {
+                repeats += 1;
+                if let Some(answer) = self.repeat(store).await {
+                    self.emit(events, &answer, repeats);
+                    return End::Over;
+                }
+            }
+        }
+    }
+
+    /// Repeats the release once. Returns the answer if it is final.
+    async fn repeat(&mut self, store: &dyn Store) -> Option<Release> {
+        let patience = self.left().min(QUESTION);
+        self.error = match bounded(patience, || store.release(&self.claim, &self.options)).await {
+            Ok(Release::Released) => return Some(Release::Released),
+            // An earlier attempt may have released the claim.
+            Ok(Release::NotHolder(answer)) => {
+                let error = self.error.clone();
+                return Some(ended_by_us(store, &self.claim, answer, error, patience).await);
+            }
+            Ok(Release::Refused(error) | Release::Unknown(error)) => error,
+            Err(fault) => fault.error(Verb::Release, store).on(&self.claim.name),
+        };
+        telemetry::release_open(&self.claim, &self.error);
+        None
+    }
+
+    fn emit(&self, events: &Events, answer: &Release, repeats: u32) {
+        telemetry::released_late(&self.claim, answer, repeats);
+        if *answer == Release::Released {
+            let successor = self.options.successor.as_ref().map(|(successor, _)| successor.clone());
+            events.emit(&self.claim.name, Some(self.claim.fence), Happening::Released { successor });
+        }
+    }
+
+    fn left(&self) -> Duration {
+        self.until.saturating_duration_since(Instant::now())
+    }
+}

@@ -1,0 +1,294 @@
+//! The claims that this process renews, with one timer for all of them.
+//!
+//! Each claim has a [`Tenure`], which decides when to renew it. Renewals that are due at about the same time share one
+//! request. A successful renewal only moves the deadline of its grant. All other events are sent to the renewer that
+//! supervises the worker.
+
+use super::{StoreClientArgs, StoreClientMsg};
+use crate::{
+    observe::{
+        measurement::{Measurement, Meters},
+        probe::Probe,
+        telemetry::{self, Traces},
+    },
+    support::reply::Callback,
+    term::Scope,
+};
+use leasehold_core::{
+    AttemptId, Clock, Moment, Renew, Renewal, Standing, Timing,
+    tenure::{Action, Answer, Event, Tenure},
+};
+use ractor::ActorRef;
+use std::{
+    collections::{BTreeSet, HashMap},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::task::AbortHandle;
+
+/// The longest sleep without checking the clock. Timers stop while the machine is suspended, but trust does not (B03).
+/// Otherwise, workers would keep running after a resume until the timer fires.
+const LONGEST_SLEEP: Duration = Duration::from_secs(1);
+
+/// A claim to renew.
+pub(crate) struct Keep {
+    pub(crate) tenure: Tenure,
+    pub(crate) timing: Timing,
+    pub(crate) scope: Arc<Scope>,
+    /// Determines when the worker last made progress.
+    pub(crate) last_seen: LastSeen,
+    /// When the last successful request was sent.
+    pub(crate) renewed: Moment,
+    pub(crate) news: Callback<News>,
+}
+
+impl fmt::Debug for Keep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Keep({})", self.scope.grant.claim())
+    }
+}
+
+/// Determines when a worker last made progress.
+#[derive(Debug, Clone)]
+pub(crate) struct LastSeen {
+    /// Whether the worker must finish a unit of work now and then. If not, it only has to yield its thread.
+    pub(crate) strictly: bool,
+    /// The probe of the worker's runtime: if the runtime is stuck, so is the worker.
+    pub(crate) probe: Probe,
+}
+
+impl LastSeen {
+    fn at(&self, scope: &Scope, now: Moment) -> Moment {
+        let progress = &scope.progress;
+        let worker = if self.strictly { progress.last_progress(now) } else { progress.last_gave_way(now) };
+        worker.min(self.probe.workers_seen(now))
+    }
+}
+
+/// What a renewer learns about its claim.
+#[derive(Debug)]
+pub(crate) enum News {
+    /// A renewal succeeded as expected: trust now ends at this moment.
+    Renewed(Moment),
+    /// All other actions, in this order.
+    Happened(Vec<Action>),
+}
+
+pub(super) struct Due {
+    pub(super) attempt: AttemptId,
+    pub(super) sent: Moment,
+    /// The time until the end of trust, because a late success still counts from its sending.
+    pub(super) within: Duration,
+    pub(super) renewal: Renewal,
+}
+
+pub(super) struct Renewals {
+    me: ActorRef<StoreClientMsg>,
+    clock: Arc<dyn Clock>,
+    meters: Meters,
+    traces: Traces,
+    kept: HashMap<AttemptId, Kept>,
+    /// When each claim needs attention, the next one first.
+    schedule: BTreeSet<(Moment, AttemptId)>,
+    /// The renewals to send now.
+    due: Vec<Due>,
+    timer: Option<(Moment, AbortHandle)>,
+}
+
+struct Kept {
+    keep: Box<Keep>,
+    wake_at: Moment,
+    /// Whether the renewer was told of a failure, but not yet of a success after it.
+    is_troubled: bool,
+}
+
+impl Renewals {
+    pub(super) fn new(me: ActorRef<StoreClientMsg>, args: &StoreClientArgs) -> Self {
+        Self {
+            me,
+            clock: args.clock.clone(),
+            meters: args.meters.clone(),
+            traces: args.traces.clone(),
+            kept: HashMap::new(),
+            schedule: BTreeSet::new(),
+            due: Vec::new(),
+            timer: None,
+        }
+    }
+
+    /// Renews a claim from now on. `begun` are the first actions of its tenure.
+    pub(super) fn keep(&mut self, keep: Box<Keep>, begun: Vec<Action>) {
+        let (attempt, now) = (keep.scope.grant.claim().attempt, self.clock.now());
+        self.kept.insert(attempt, Kept { keep, wake_at: now, is_troubled: false });
+        self.perform(attempt, now, begun);
+        self.set_timer(now);
+    }
+
+    pub(super) fn forget(&mut self, attempt: AttemptId) {
+        if let Some(kept) = self.kept.remove(&attempt) {
+            self.schedule.remove(&(kept.wake_at, attempt));
+        }
+    }
+
+    /// A claim is in doubt: the store is asked at once.
+    pub(super) fn recheck(&mut self, attempt: AttemptId) {
+        let now = self.clock.now();
+        self.step(attempt, now, Event::Recheck);
+        self.set_timer(now);
+    }
+
+    /// Handles the claims that are due, and those that may join them.
+    pub(super) fn wake(&mut self) {
+        self.timer = None;
+        let now = self.clock.now();
+        let mut woken = Vec::new();
+        if self.schedule.first().is_some_and(|(at, _)| *at <= now) {
+            while let Some((at, attempt)) = self.schedule.first().copied()
+                && (at <= now || self.may_go_with_others(attempt, now))
+            {
+                self.schedule.pop_first();
+                woken.push((attempt, if at <= now { Event::Wake } else { Event::Batch }));
+            }
+        }
+        for (attempt, event) in woken {
+            self.renew_or_end(attempt, now, event);
+        }
+        self.set_timer(now);
+    }
+
+    fn may_go_with_others(&self, attempt: AttemptId, now: Moment) -> bool {
+        let from = self.kept.get(&attempt).and_then(|kept| kept.keep.tenure.batched_from());
+        from.is_some_and(|from| from <= now)
+    }
+
+    fn renew_or_end(&mut self, attempt: AttemptId, now: Moment, event: Event) {
+        let Some(Kept { keep, .. }) = self.kept.get_mut(&attempt) else { return };
+        // A renewer checks in once per ttl. If it hangs, it cannot end its worker, so the claim is no longer renewed, and
+        // expires.
+        let is_trusted = now < keep.tenure.trusted_until();
+        if is_trusted && now.since(keep.scope.supervised()) > keep.timing.ttl() * 2 {
+            telemetry::renewer_hangs(keep.scope.grant.claim());
+            return self.forget(attempt);
+        }
+        keep.tenure.heartbeat(keep.last_seen.at(&keep.scope, now));
+        self.step(attempt, now, event);
+    }
+
+    pub(super) fn answered(&mut self, answers: Vec<(AttemptId, Moment, Renew)>) {
+        let now = self.clock.now();
+        for (attempt, sent, answer) in answers {
+            let Some(Kept { keep, .. }) = self.kept.get_mut(&attempt) else { continue };
+            keep.measure(now, sent, &answer, &self.meters, &self.traces);
+            let answer = match answer {
+                Renew::Renewed { remaining } => Answer::Renewed { remaining },
+                Renew::NotHolder(answer) => Answer::NotHolder(answer),
+                // Neither a refusal nor an unknown outcome extends trust (I7).
+                Renew::Refused(error) | Renew::Unknown(error) => Answer::Failed(error),
+            };
+            self.step(attempt, now, Event::Answered { sent, answer });
+        }
+        self.set_timer(now);
+    }
+
+    fn step(&mut self, attempt: AttemptId, now: Moment, event: Event) {
+        if let Some(kept) = self.kept.get_mut(&attempt) {
+            let todo = kept.keep.tenure.step(now, event);
+            self.perform(attempt, now, todo);
+        }
+    }
+
+    fn perform(&mut self, attempt: AttemptId, now: Moment, todo: Vec<Action>) {
+        let Some(Kept { keep, wake_at, is_troubled }) = self.kept.get_mut(&attempt) else { return };
+        let grant = &keep.scope.grant;
+        let mut happened = Vec::new();
+        for action in todo {
+            match action {
+                // The tenure limits an attempt so that there is time for the next one. The request itself may continue until
+                // the end of trust.
+                Action::Renew { sent, .. } => self.due.push(Due {
+                    attempt,
+                    sent,
+                    within: keep.tenure.trusted_until().since(now),
+                    renewal: Renewal { claim: grant.claim().clone(), ttl: keep.timing.ttl() },
+                }),
+                Action::Extend(until) => grant.extend(until),
+                Action::WakeAt(at) => {
+                    self.schedule.remove(&(*wake_at, attempt));
+                    self.schedule.insert((at, attempt));
+                    *wake_at = at;
+                }
+                Action::Announce(Standing::Held { until }) if !*is_troubled => {
+                    keep.news.call(News::Renewed(until));
+                }
+                action => {
+                    if let Action::Announce(standing) = &action {
+                        *is_troubled = matches!(standing, Standing::Jeopardy { .. });
+                    }
+                    if let Action::End(cause) = &action {
+                        // All checks fail from now on, even before the renewer has handled this.
+                        grant.end(cause.clone());
+                    }
+                    happened.push(action);
+                }
+            }
+        }
+        let is_over = keep.tenure.is_over();
+        if !happened.is_empty() {
+            keep.news.call(News::Happened(happened));
+        }
+        if is_over {
+            self.forget(attempt);
+        }
+    }
+
+    /// Takes the renewals to send now.
+    pub(super) fn take_due(&mut self) -> Vec<Due> {
+        std::mem::take(&mut self.due)
+    }
+
+    pub(super) const fn is_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    /// Sets one timer for all claims.
+    fn set_timer(&mut self, now: Moment) {
+        let Some((first, _)) = self.schedule.first() else { return self.stop_timer() };
+        let at = (*first).min(now.after(LONGEST_SLEEP));
+        if self.timer.as_ref().is_none_or(|(set, _)| at < *set) {
+            self.stop_timer();
+            let timer = self.me.send_after(at.since(now), || StoreClientMsg::RenewalsDue);
+            self.timer = Some((at, timer.abort_handle()));
+        }
+    }
+
+    pub(super) fn stop_timer(&mut self) {
+        if let Some((_, timer)) = self.timer.take() {
+            timer.abort();
+        }
+    }
+}
+
+/// Also runs if the store client was killed, because nothing of it may keep running (I11).
+impl Drop for Renewals {
+    fn drop(&mut self) {
+        self.stop_timer();
+    }
+}
+
+impl Keep {
+    fn measure(&mut self, now: Moment, sent: Moment, answer: &Renew, meters: &Meters, traces: &Traces) {
+        let is_renewed = matches!(answer, Renew::Renewed { .. });
+        // A late answer to an earlier request does not extend trust further than a later one did.
+        let gap = (is_renewed && sent > self.renewed).then(|| {
+            let before = std::mem::replace(&mut self.renewed, sent);
+            sent.since(before)
+        });
+        let (took, ttl, claim) = (now.since(sent), self.timing.ttl(), self.scope.grant.claim());
+        // A third of the ttl is the usual renewal interval.
+        if !is_renewed || took > ttl / 3 {
+            traces.renewed(claim, answer, took, &self.scope.acquired_in);
+        }
+        meters.record(&Measurement::Renewal { lease: &claim.name, outcome: answer.as_str(), took, gap, ttl });
+    }
+}

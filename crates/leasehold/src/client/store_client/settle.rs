@@ -1,0 +1,152 @@
+//! Settling requests whose answers were lost.
+
+#[cfg(test)]
+mod tests;
+
+use crate::{client::calls::bounded, observe::telemetry, support::seed};
+use leasehold_core::{
+    AttemptId, Claim, LeaseName, NotHolder, Predecessor, Release, ReleaseOptions, Retry, Store, StoreError,
+    Verb, backoff::Backoff,
+};
+use std::time::Duration;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until, timeout_at},
+};
+
+/// The timeout of one request.
+pub(super) const QUESTION: Duration = Duration::from_secs(2);
+
+/// How long to look for a missing claim. Its request may still be on the network, or in a store that waits for its
+/// disk.
+const SEARCH: Duration = QUESTION;
+/// The same, if the store client is closing.
+const LAST_SEARCH: Duration = Duration::from_millis(250);
+
+/// What a missing claim proves about its attempt.
+pub(super) enum Absence {
+    /// The attempt has no claim: either its request was answered, or its answer will cause another search.
+    Proves,
+    /// Nothing yet, because the answer was lost. The claim must stay missing for a while. The signal shortens that
+    /// time.
+    MustLast(watch::Receiver<bool>),
+}
+
+/// Releases the claim of an attempt that is no longer needed. Repeats the search until the outcome is certain, for at
+/// most one ttl: by then, a claim would have expired (I7).
+pub(super) async fn undo(
+    store: &dyn Store,
+    name: &LeaseName,
+    attempt: AttemptId,
+    ttl: Duration,
+    mut absence: Absence,
+) {
+    let begun = Instant::now();
+    let end = begun + ttl;
+    let mut backoff = backoff(attempt);
+    loop {
+        let asked = Instant::now();
+        let Ok(seen) = timeout_at(end, find_and_release(store, name, attempt)).await else { return };
+        let again = Instant::now() + backoff.next_delay();
+        match (seen, &mut absence) {
+            (Seen::Released, _) | (Seen::Absent, Absence::Proves) => return,
+            (Seen::Nothing, _) => sleep_until(again.min(end)).await,
+            (Seen::Absent, Absence::MustLast(closing)) => {
+                // A claim that was missing earlier may still appear, so the last search begins after this time.
+                let enough = begun + ttl.min(if *closing.borrow() { LAST_SEARCH } else { SEARCH });
+                if asked >= enough {
+                    return;
+                }
+                if !*closing.borrow() {
+                    tokio::select! {
+                        () = sleep_until(again.min(enough)) => continue,
+                        _ = closing.wait_for(|closing| *closing) => {}
+                    }
+                }
+                sleep_until(again.min(begun + ttl.min(LAST_SEARCH))).await;
+            }
+        }
+    }
+}
+
+/// The result of one search.
+enum Seen {
+    /// The claim existed, and has been released.
+    Released,
+    /// The claim does not exist.
+    Absent,
+    /// The store gave no certain answer.
+    Nothing,
+}
+
+async fn find_and_release(store: &dyn Store, name: &LeaseName, attempt: AttemptId) -> Seen {
+    let Ok(Ok(record)) = bounded(QUESTION, || store.inspect(name)).await else { return Seen::Nothing };
+    let Some(claim) = record.claim().filter(|claim| claim.attempt == attempt) else { return Seen::Absent };
+    let nothing = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
+    match bounded(QUESTION, || store.release(claim, &nothing)).await {
+        Ok(Release::Released | Release::NotHolder(_)) => Seen::Released,
+        _ => Seen::Nothing,
+    }
+}
+
+/// Releases a claim. Repeats it while the outcome is unknown and time is left, because a repeated release does no harm.
+pub(super) async fn release(
+    store: &dyn Store,
+    claim: &Claim,
+    options: &ReleaseOptions,
+    within: Duration,
+) -> Release {
+    let end = Instant::now() + within;
+    let mut backoff = backoff(claim.attempt);
+    let mut open: Option<StoreError> = None;
+    loop {
+        let left = end.saturating_duration_since(Instant::now()).min(QUESTION);
+        let error: StoreError = match bounded(left, || store.release(claim, options)).await {
+            Ok(Release::NotHolder(answer)) => match open {
+                None => return Release::NotHolder(answer),
+                // An earlier attempt, whose answer was lost, may have released the claim.
+                Some(error) => return ended_by_us(store, claim, answer, error, left).await,
+            },
+            Ok(Release::Released) => return Release::Released,
+            Ok(Release::Refused(error)) if open.is_none() && error.retry() != Retry::Soon => {
+                telemetry::release_failed(claim, &error);
+                return Release::Refused(error);
+            }
+            Ok(Release::Refused(error) | Release::Unknown(error)) => error,
+            Err(fault) => fault.error(Verb::Release, store).on(&claim.name),
+        };
+        let delay = backoff.next_delay();
+        if Instant::now() + delay >= end {
+            telemetry::release_failed(claim, &error);
+            return Release::Unknown(error);
+        }
+        open = Some(error);
+        sleep(delay).await;
+    }
+}
+
+/// Finds out whether a claim is over because of our own release, whose answer was lost. The predecessor in the record
+/// shows it, even if another replica holds the lease now. If the record no longer names our term, the claim is over for
+/// an unknown reason.
+pub(super) async fn ended_by_us(
+    store: &dyn Store,
+    claim: &Claim,
+    answer: NotHolder,
+    error: StoreError,
+    within: Duration,
+) -> Release {
+    let Ok(Ok(record)) = bounded(within, || store.inspect(&claim.name)).await else {
+        return Release::Unknown(error);
+    };
+    match record.predecessor {
+        Predecessor::Released(ended) | Predecessor::HandedOff(ended) if ended.fence == claim.fence => {
+            Release::Released
+        }
+        predecessor if predecessor.fence() == Some(claim.fence) => Release::NotHolder(answer),
+        _ => Release::Unknown(error),
+    }
+}
+
+fn backoff(attempt: AttemptId) -> Backoff {
+    Backoff::new(Duration::from_millis(20), Duration::from_secs(1), seed::of(attempt))
+}

@@ -1,0 +1,168 @@
+//! The watcher subscribes to leases: once for each name with waiting subscribers, and once for all leases that this process
+//! holds.
+
+mod holdings;
+mod listen;
+
+use crate::support::reply::{Callback, Reply};
+use holdings::Holdings;
+use leasehold_core::{AttemptId, Claim, LeaseName, LeaseRecord, LeaseState, Scope, SharedStore};
+use listen::listen;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use std::{collections::HashMap, time::Duration};
+use tokio::{task::AbortHandle, time::Instant};
+
+#[derive(Debug)]
+pub(crate) enum WatcherMsg {
+    /// Report the states of this lease to this subscriber, beginning with the present one.
+    Subscribe {
+        id: u64,
+        name: LeaseName,
+        subscriber: Callback<LeaseRecord>,
+    },
+    Unsubscribe {
+        id: u64,
+        name: LeaseName,
+    },
+    Observed {
+        name: LeaseName,
+        record: LeaseRecord,
+    },
+    /// A lease was read by another actor.
+    Inspected(LeaseRecord),
+    /// Report to the holder of this claim when its lease is seen in another state; `None` if the lease was granted to this
+    /// process again.
+    Hold {
+        claim: Claim,
+        holder: Callback<Option<LeaseRecord>>,
+    },
+    LetGo {
+        name: LeaseName,
+        attempt: AttemptId,
+    },
+    ObservedHeld(LeaseRecord),
+    Close {
+        done: Reply<()>,
+    },
+}
+
+#[cfg(feature = "cluster")]
+impl ractor::Message for WatcherMsg {}
+
+pub(crate) struct Watcher;
+
+pub(crate) struct Subscriptions {
+    store: SharedStore,
+    names: HashMap<LeaseName, Subscription>,
+    holdings: Holdings,
+}
+
+struct Subscription {
+    subscribers: HashMap<u64, Callback<LeaseRecord>>,
+    // The last state and when it was seen, for later subscribers, which would otherwise never learn of earlier changes (B98).
+    // Renewals are not reported, so the remaining time may be outdated.
+    last: Option<(LeaseRecord, Instant)>,
+    listener: AbortHandle,
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.listener.abort();
+    }
+}
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for Watcher {
+    type Msg = WatcherMsg;
+    type State = Subscriptions;
+    type Arguments = SharedStore;
+
+    async fn pre_start(
+        &self,
+        _: ActorRef<WatcherMsg>,
+        store: SharedStore,
+    ) -> Result<Subscriptions, ActorProcessingErr> {
+        Ok(Subscriptions { store, names: HashMap::new(), holdings: Holdings::default() })
+    }
+
+    async fn handle(
+        &self,
+        me: ActorRef<WatcherMsg>,
+        msg: WatcherMsg,
+        state: &mut Subscriptions,
+    ) -> Result<(), ActorProcessingErr> {
+        match msg {
+            WatcherMsg::Subscribe { id, name, subscriber } => {
+                let Subscriptions { store, names, .. } = state;
+                let subscription = names.entry(name.clone()).or_insert_with(|| Subscription {
+                    subscribers: HashMap::new(),
+                    last: None,
+                    listener: listen(store.clone(), Scope::Names(vec![name.clone()]), me, move |record| {
+                        WatcherMsg::Observed { name: name.clone(), record }
+                    }),
+                });
+                if let Some((record, seen)) = &subscription.last {
+                    subscriber.call(aged(record, seen.elapsed()));
+                }
+                subscription.subscribers.insert(id, subscriber);
+            }
+            WatcherMsg::Unsubscribe { id, name } => {
+                if let Some(subscription) = state.names.get_mut(&name) {
+                    subscription.subscribers.remove(&id);
+                    if subscription.subscribers.is_empty() {
+                        state.names.remove(&name);
+                    }
+                }
+            }
+            WatcherMsg::Observed { name, record } => {
+                if let Some(subscription) = state.names.get_mut(&name) {
+                    subscription.subscribers.values().for_each(|subscriber| subscriber.call(record.clone()));
+                    subscription.last = Some((record, Instant::now()));
+                }
+            }
+            WatcherMsg::Inspected(record) => {
+                // Only used to confirm that a known term continues, which the watch does not report. All other changes come
+                // from the watch, in order.
+                if let Some(subscription) = state.names.get_mut(&record.name)
+                    && subscription.last.as_ref().is_some_and(|(last, _)| last.same_standing(&record))
+                {
+                    subscription.subscribers.values().for_each(|subscriber| subscriber.call(record.clone()));
+                    subscription.last = Some((record, Instant::now()));
+                }
+            }
+            WatcherMsg::Hold { claim, holder } => state.holdings.add(claim, holder, &state.store, &me),
+            WatcherMsg::LetGo { name, attempt } => state.holdings.remove(&name, attempt),
+            WatcherMsg::ObservedHeld(record) => state.holdings.observed(&record),
+            WatcherMsg::Close { done } => {
+                state.clear();
+                done.send(());
+            }
+        }
+        Ok(())
+    }
+
+    async fn post_stop(
+        &self,
+        _: ActorRef<WatcherMsg>,
+        state: &mut Subscriptions,
+    ) -> Result<(), ActorProcessingErr> {
+        state.clear();
+        Ok(())
+    }
+}
+
+impl Subscriptions {
+    fn clear(&mut self) {
+        self.names.clear();
+        self.holdings.close();
+    }
+}
+
+/// The record, with its remaining time reduced by its age.
+fn aged(record: &LeaseRecord, by: Duration) -> LeaseRecord {
+    let mut record = record.clone();
+    if let LeaseState::Held { remaining, .. } | LeaseState::Reserved { remaining, .. } = &mut record.state {
+        *remaining = remaining.saturating_sub(by);
+    }
+    record
+}

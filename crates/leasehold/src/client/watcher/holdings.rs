@@ -1,0 +1,133 @@
+//! The leases that this process holds, with one subscription for all of them.
+//!
+//! A holder learns from its next renewal that its claim is over. An event from the store makes it renew at once. This
+//! only saves time; after a missed event, the renewal still finds out.
+
+use super::{WatcherMsg, listen::listen};
+use crate::support::reply::Callback;
+use leasehold_core::{AttemptId, Claim, Fence, LeaseName, LeaseRecord, NameSet, Scope, SharedStore};
+use ractor::ActorRef;
+use std::collections::HashMap;
+use tokio::task::AbortHandle;
+
+#[derive(Default)]
+pub(super) struct Holdings {
+    held: HashMap<LeaseName, Holding>,
+    // The same names, as the store watches them.
+    names: NameSet,
+    // Set once the first lease is held.
+    listener: Option<AbortHandle>,
+}
+
+/// What is needed to compare a term with events. Kept small, because there may be ten thousand.
+struct Holding {
+    fence: Fence,
+    attempt: AttemptId,
+    holder: Callback<Option<LeaseRecord>>,
+}
+
+impl Holdings {
+    pub(super) fn add(
+        &mut self,
+        claim: Claim,
+        holder: Callback<Option<LeaseRecord>>,
+        store: &SharedStore,
+        me: &ActorRef<WatcherMsg>,
+    ) {
+        let Claim { name, fence, attempt, .. } = claim;
+        self.names.insert(name.clone());
+        let earlier = self.held.insert(name, Holding { fence, attempt, holder });
+        if let Some(earlier) = earlier {
+            // An earlier term of this process, whose lease was granted again.
+            earlier.holder.call(None);
+        }
+        self.listener.get_or_insert_with(|| {
+            listen(store.clone(), Scope::Live(self.names.clone()), me.clone(), WatcherMsg::ObservedHeld)
+        });
+    }
+
+    pub(super) fn remove(&mut self, name: &LeaseName, attempt: AttemptId) {
+        // A later term of this process may have replaced it.
+        if self.held.get(name).is_some_and(|holding| holding.attempt == attempt) {
+            self.held.remove(name);
+            self.names.remove(name);
+        }
+    }
+
+    pub(super) fn observed(&self, record: &LeaseRecord) {
+        if let Some(holding) =
+            self.held.get(&record.name).filter(|holding| holding.is_contradicted_by(record))
+        {
+            holding.holder.call(Some(record.clone()));
+        }
+    }
+
+    /// Ends the subscription and all reports.
+    pub(super) fn close(&mut self) {
+        if let Some(listener) = self.listener.take() {
+            listener.abort();
+        }
+        self.held.clear();
+    }
+}
+
+impl Holding {
+    /// Whether the record shows anything but this claim. Records from before the claim do not count.
+    fn is_contradicted_by(&self, record: &LeaseRecord) -> bool {
+        let is_same = record.claim().is_some_and(|claim| claim.attempt == self.attempt);
+        let is_older = record.counter.is_some_and(|counter| counter < self.fence);
+        !is_same && !is_older
+    }
+}
+
+impl Drop for Holdings {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use leasehold_core::{LeaseState, ReplicaId};
+    use std::time::Duration;
+
+    fn record(counter: Option<u64>, state: LeaseState) -> LeaseRecord {
+        let counter = counter.map(|counter| Fence::new(counter).unwrap());
+        LeaseRecord { counter, state, ..LeaseRecord::unknown(LeaseName::new("l").unwrap()) }
+    }
+
+    fn held(fence: u64, attempt: u8) -> LeaseRecord {
+        let claim = Claim {
+            name: LeaseName::new("l").unwrap(),
+            replica: ReplicaId::new("a").unwrap(),
+            attempt: AttemptId::from_bytes([attempt; 16]),
+            fence: Fence::new(fence).unwrap(),
+        };
+        let (remaining, held_for) = (Duration::ZERO, Duration::ZERO);
+        record(Some(fence), LeaseState::Held { claim, remaining, held_for, crash_witness: false })
+    }
+
+    #[test]
+    fn what_is_not_our_claim_casts_doubt_unless_it_is_older() {
+        let (fence, attempt) = (Fence::new(7).unwrap(), AttemptId::from_bytes([1; 16]));
+        let holding = Holding { fence, attempt, holder: Callback::new(drop) };
+        let successor =
+            || LeaseState::Reserved { successor: ReplicaId::new("b").unwrap(), remaining: Duration::ZERO };
+        for (doubtful, seen) in [
+            (false, held(7, 1)),
+            (true, held(8, 2)),
+            // The store lost its counter, and issued the number again.
+            (true, held(7, 2)),
+            (true, record(Some(7), LeaseState::Vacant)),
+            (true, record(Some(7), successor())),
+            (true, record(Some(9), LeaseState::Vacant)),
+            (true, record(None, LeaseState::Vacant)),
+            (false, held(6, 2)),
+            (false, record(Some(6), LeaseState::Vacant)),
+            (false, record(Some(6), successor())),
+        ] {
+            assert_eq!(holding.is_contradicted_by(&seen), doubtful, "{seen:?}");
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! The result of work under a lease.
+
+use crate::observe::standing::Stood;
+use leasehold_core::{Fence, LostCause, Release};
+
+/// Work that returned, and how its lease was held.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+#[must_use = "it says whether the lease was held to the end of the work"]
+pub struct Finished<T> {
+    /// What the work returned.
+    pub output: T,
+    /// The fence token under which the work ran.
+    pub fence: Fence,
+    /// Set if the lease was lost before the work returned. Then another replica may have held the lease during the
+    /// last steps of the work. If these steps wrote to a resource that does not check fence tokens, look for
+    /// conflicting writes.
+    pub lost: Option<LostCause>,
+    /// The store's answer to the release, if a release was sent. Unless it is `Released`, the next holder may have to
+    /// wait until the lease expires.
+    pub release: Option<Release>,
+    /// The standings of the term, in order. The last one is the end of the term. Repeated standings of one kind are
+    /// merged.
+    pub standings: Vec<Stood>,
+}

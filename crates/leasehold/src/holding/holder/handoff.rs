@@ -1,0 +1,76 @@
+//! Handing the term over: its requesters, and the requests to the store.
+
+use super::{HolderMsg, held::Asked, observers::HandoffObservers, term::HeldTerm};
+use crate::{
+    client::{messenger::MessengerMsg, store_client::StoreClientMsg},
+    handoff::{Asker, Progress},
+    support::reply::Reply,
+};
+use leasehold_core::{
+    Candidacy, LeaseRecord, LostCause, ReplicaId, StoreError, TraceContext,
+    handoff::{Ask, HandoffId, HandoffMessage, Plan, Refusal, wire},
+    term_end::{Event, Phase},
+};
+
+impl HeldTerm {
+    pub(super) fn hand_off(&mut self, mut ask: Ask, asker: Asker) {
+        let id = asker.id;
+        if self.observers.handoff.is_none() && self.end.phase() == Phase::Working {
+            let (by, reason) = (ask.by.clone(), ask.reason.clone());
+            self.asked = Some(Asked { by, reason, cause: LostCause::Released });
+            self.observers.handoff = Some(Box::new(HandoffObservers::new(&self.ctx, self.claim(), id, &ask)));
+        }
+        if self.asked_in == TraceContext::NONE {
+            self.asked_in = ask.trace.clone();
+        }
+        if let Some(handoff) = &self.observers.handoff {
+            // The following steps belong to the handoff's trace, here and at the successor.
+            let own = self.ctx.traces.of(&handoff.span);
+            if own.traceparent().is_some() {
+                ask.trace = own;
+            }
+        }
+        self.observers.askers.push(asker);
+        self.step(Event::HandOff { id, ask });
+    }
+
+    pub(super) fn refuse(&mut self, id: HandoffId, why: Refusal) {
+        let askers = &mut self.observers.askers;
+        askers
+            .extract_if(.., |asker| asker.id == id)
+            .for_each(|asker| asker.progress.call(Progress::Refused(why)));
+    }
+
+    pub(super) fn send(&self, to: ReplicaId, message: &HandoffMessage) {
+        let message = wire::encode(message, &self.ctx.replica);
+        let _ = self.ctx.messenger.cast(MessengerMsg::Send { to, message });
+    }
+
+    pub(super) fn read_candidates(&self) {
+        let me = self.me.clone();
+        let done = Reply::new(move |line: Option<Vec<Candidacy>>| {
+            let line = line.map(|line| line.into_iter().map(|c| c.replica).collect());
+            let _ = me.cast(HolderMsg::Candidates(line));
+        });
+        let name = self.claim().name.clone();
+        let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
+    }
+
+    pub(super) fn read_record(&self) {
+        let me = self.me.clone();
+        let done = Reply::new(move |answer: Result<LeaseRecord, StoreError>| {
+            drop(me.cast(HolderMsg::Inspected(answer.map(Box::new))));
+        });
+        let (name, within) = (self.claim().name.clone(), Plan::default().answer);
+        let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within, done });
+    }
+
+    pub(super) fn observed(&mut self, record: &LeaseRecord) {
+        let ours = self.claim().fence;
+        // The new leader's term may be over already. Then the record names it as the predecessor.
+        let gone = || record.predecessor.ended().filter(|last| last.fence > ours);
+        let holder = record.claim().map(|claim| (claim.replica.clone(), claim.fence));
+        let holder = holder.or_else(|| gone().map(|last| (last.replica.clone(), last.fence)));
+        self.step(Event::Observed(holder));
+    }
+}

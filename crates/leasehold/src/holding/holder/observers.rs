@@ -1,0 +1,60 @@
+//! The observers of a term. No decision depends on them.
+
+use super::{TermNews, followers::Followers};
+use crate::{context::Context, handoff::Asker, observe::standing::StandingFeed, support::reply::Callback};
+use leasehold_core::{
+    Claim, Moment,
+    handoff::{Ask, Ending, HandoffId, Otherwise, To},
+};
+use tracing::Span;
+
+pub(super) struct Observers {
+    /// The election that started this holder.
+    pub(super) owner: Callback<TermNews>,
+    pub(super) standings: StandingFeed,
+    /// Whether the first standing was seen. It only repeats the grant.
+    pub(super) knows_grant: bool,
+    /// Set from the first request for a handoff.
+    pub(super) handoff: Option<Box<HandoffObservers>>,
+    /// The requesters that wait for the end of the handoff.
+    pub(super) askers: Vec<Asker>,
+    /// The processes that follow every handoff.
+    pub(super) followers: Followers,
+}
+
+impl Observers {
+    pub(super) fn new(owner: Callback<TermNews>, standings: StandingFeed) -> Self {
+        let followers = Followers::default();
+        Self { owner, standings, knows_grant: false, handoff: None, askers: Vec::new(), followers }
+    }
+}
+
+/// What is reported about one handoff.
+pub(super) struct HandoffObservers {
+    pub(super) id: HandoffId,
+    pub(super) to: To,
+    /// Whether to report nothing yet: a leader that leaves, and finds no successor, simply releases the
+    /// lease.
+    pub(super) quiet: bool,
+    pub(super) begun: Moment,
+    pub(super) joined: Option<Moment>,
+    pub(super) span: Span,
+    /// The span of the present step, if it has one.
+    pub(super) step: Option<Span>,
+    pub(super) ending: Option<Ending>,
+}
+
+impl HandoffObservers {
+    pub(super) fn new(ctx: &Context, claim: &Claim, id: HandoffId, ask: &Ask) -> Self {
+        Self {
+            id,
+            to: ask.to.clone(),
+            quiet: ask.otherwise == Otherwise::Leave,
+            begun: ctx.now(),
+            joined: None,
+            span: ctx.traces.handoff(claim, id, &ask.reason, &ask.trace),
+            step: None,
+            ending: None,
+        }
+    }
+}

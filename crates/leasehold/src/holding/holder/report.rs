@@ -1,0 +1,42 @@
+//! Reports of a term, for its election.
+
+use crate::{observe::event::WorkerOutcome, stopped::Stopped};
+use leasehold_core::{Fence, LostCause, Release, handoff::Ending};
+use std::time::Duration;
+
+#[derive(Debug)]
+pub(crate) enum TermNews {
+    Started(Fence),
+    /// The term is over, but its worker may not have ended yet. May be sent twice.
+    Ending(Fence),
+    /// The term is over, and the worker has ended.
+    Ended(Box<TermReport>),
+}
+
+#[derive(Debug)]
+pub(crate) struct TermReport {
+    pub(crate) fence: Fence,
+    pub(crate) worker: WorkerOutcome,
+    pub(crate) cause: LostCause,
+    pub(crate) release: Option<Release>,
+    pub(crate) lasted: Duration,
+    /// How the handoff ended, if one was requested.
+    pub(crate) handed: Option<Ending>,
+}
+
+impl TermReport {
+    /// The ending of the term, as the result of a stop.
+    pub(crate) fn stopped(&self) -> Stopped {
+        match self.worker {
+            _ if !self.confirmed() => Stopped::Unconfirmed,
+            WorkerOutcome::Killed => Stopped::Interrupted,
+            _ => Stopped::Clean,
+        }
+    }
+
+    /// Whether the store knows that the term is over, so that no replica has to wait for its expiry.
+    pub(crate) const fn confirmed(&self) -> bool {
+        matches!(self.cause, LostCause::NotHolder(_))
+            || matches!(self.release, Some(Release::Released | Release::NotHolder(_)))
+    }
+}

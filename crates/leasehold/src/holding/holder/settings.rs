@@ -1,0 +1,69 @@
+//! The settings of a holder, and the term that it holds.
+
+use super::TermNews;
+use crate::{
+    context::Context, observe::standing::StandingFeed, support::reply::Callback, term::Scope,
+    worker::WorkerFactory,
+};
+use leasehold_core::{Moment, Timing, handoff::Plan};
+use std::{sync::Arc, time::Duration};
+
+/// The settings for every term of a lease or election.
+#[derive(Debug, Clone)]
+pub(crate) struct Settings {
+    pub(crate) timing: Timing,
+    /// How long to wait for a killed worker before an overrun is reported.
+    pub(crate) join_within: Duration,
+    /// The timeout of a release.
+    pub(crate) release_within: Duration,
+    pub(crate) abort_on_overrun: bool,
+    /// The longest time without progress of the worker. `None`: one ttl without yielding its thread.
+    pub(crate) max_silence: Option<Duration>,
+    /// How late candidates may notice a message or a release.
+    pub(crate) noticed_within: Duration,
+}
+
+impl Settings {
+    /// The time limits for the steps that end a term.
+    pub(super) fn plan(&self) -> Plan {
+        let Plan { answer, window, .. } = Plan::default();
+        Plan {
+            answer: answer.max(self.noticed_within),
+            // The worker gets all the time that is left after choosing a successor.
+            quiesce: Duration::MAX,
+            join: self.join_within,
+            // With `abort_on_overrun`, the process must end before the store grants the lease to another replica. Half of the
+            // margin is for the worker, and half for clocks of different rates.
+            join_after_loss: match self.abort_on_overrun {
+                true => self.join_within.min(self.timing.margin() / 2),
+                false => self.join_within,
+            },
+            commit: self.release_within,
+            // The store client itself repeats a release for this long.
+            retry: self.release_within,
+            // At most a ttl, so that a lost successor costs no more than a crash.
+            window: window.max(self.noticed_within).min(self.timing.ttl()),
+            ..Plan::default()
+        }
+    }
+
+    /// The longest wait for a successor that does not take over.
+    pub(crate) fn taking_over(&self) -> Duration {
+        let plan = self.plan();
+        plan.window + plan.answer
+    }
+}
+
+pub(crate) struct HolderArgs {
+    pub(crate) ctx: Context,
+    pub(crate) settings: Settings,
+    pub(crate) scope: Arc<Scope>,
+    pub(crate) factory: Arc<dyn WorkerFactory>,
+    pub(crate) standings: StandingFeed,
+    /// When the granted request was sent.
+    pub(crate) sent: Moment,
+    /// The remaining time that the store reported.
+    pub(crate) remaining: Duration,
+    /// The election that started this holder. It receives news of the term.
+    pub(crate) owner: Callback<TermNews>,
+}

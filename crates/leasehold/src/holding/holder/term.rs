@@ -1,0 +1,281 @@
+//! The holder's state. It passes events to the state machine, and carries out its actions.
+//!
+//! * `worker`: asking the worker to finish or to resume, killing and joining it. * `release`: what a term leaves, and its release.
+//!   * `handoff`: reporting a handoff to observers.
+
+mod handoff;
+mod release;
+mod worker;
+
+use super::{
+    HolderArgs, HolderMsg, Settings, TermNews, TermReport,
+    held::{Asked, HeldWorker, Leaving},
+    observers::Observers,
+};
+use crate::{
+    client::{messenger::MessengerMsg, watcher::WatcherMsg},
+    context::Context,
+    holding::renewer::{Renewer, RenewerArgs, RenewerMsg},
+    observe::event::{Happening, WorkerOutcome},
+    stopped::Stopped,
+    support::reply::Callback,
+    term::Scope,
+};
+use leasehold_core::{
+    Claim, LeaseRecord, LostCause, Moment, Standing, TraceContext,
+    term_end::{Action, Event, Phase, TermEnd},
+};
+use ractor::{Actor, ActorRef, SpawnErr};
+use std::sync::Arc;
+use tokio::task::AbortHandle;
+
+pub(crate) struct HeldTerm {
+    pub(super) me: ActorRef<HolderMsg>,
+    pub(super) ctx: Context,
+    pub(super) settings: Settings,
+    pub(super) scope: Arc<Scope>,
+    begun: Moment,
+    /// Decides when the lease may be released.
+    pub(super) end: TermEnd,
+    timer: Option<AbortHandle>,
+    renewer: Child,
+    pub(super) worker: HeldWorker,
+    pub(super) asked: Option<Asked>,
+    /// The trace of the request to end the term, which the release belongs to.
+    pub(super) asked_in: TraceContext,
+    /// Why the term is over, once that is decided.
+    pub(super) cause: Option<LostCause>,
+    pub(super) leaving: Option<Leaving>,
+    pub(super) observers: Observers,
+}
+
+enum Child {
+    // Boxed, because it is needed only once, while the state is kept for the whole term.
+    ToStart(Box<(Renewer, RenewerArgs)>),
+    Runs(ActorRef<RenewerMsg>),
+    Ended,
+}
+
+impl HeldTerm {
+    pub(super) fn new(me: ActorRef<HolderMsg>, args: HolderArgs) -> Self {
+        let HolderArgs { ctx, settings, scope, standings, owner, factory, sent, remaining } = args;
+        let claim = scope.grant.claim().clone();
+        let end = TermEnd::new(claim.replica.clone(), claim.name.clone(), claim.fence, settings.plan());
+        let holder = me.clone();
+        let changed = Callback::new(move |record: Option<LeaseRecord>| {
+            drop(holder.cast(HolderMsg::LeaseChanged(record.map(Box::new))));
+        });
+        let _ = ctx.watcher.cast(WatcherMsg::Hold { claim, holder: changed });
+        let _ = ctx.messenger.cast(MessengerMsg::Listen);
+        let holder = me.clone();
+        scope.belongings.on_panic(move |message| drop(holder.cast(HolderMsg::TaskPanicked { message })));
+        let holder = me.clone();
+        let worker = HeldWorker::default();
+        let probing = ctx.probe.during(settings.timing);
+        let renewer = Renewer::new(worker.slot.clone(), scope.clone(), probing);
+        let to_start = RenewerArgs {
+            ctx: ctx.clone(),
+            timing: settings.timing,
+            scope: scope.clone(),
+            factory,
+            holder: Callback::new(move |news| drop(holder.cast(HolderMsg::Renewer(news)))),
+            standings: standings.clone(),
+            sent,
+            remaining,
+            max_silence: settings.max_silence,
+        };
+        Self {
+            me,
+            begun: ctx.now(),
+            ctx,
+            settings,
+            scope,
+            end,
+            timer: None,
+            renewer: Child::ToStart(Box::new((renewer, to_start))),
+            worker,
+            asked: None,
+            asked_in: TraceContext::NONE,
+            cause: None,
+            leaving: None,
+            observers: Observers::new(owner, standings),
+        }
+    }
+
+    /// Starts the renewer as the holder's child.
+    pub(super) async fn start_renewer(&mut self) -> Result<(), SpawnErr> {
+        if let Child::ToStart(to_start) = std::mem::replace(&mut self.renewer, Child::Ended) {
+            let (renewer, args) = *to_start;
+            let (actor, _) = Actor::spawn_linked(None, renewer, args, self.me.get_cell()).await?;
+            self.renewer = Child::Runs(actor);
+        }
+        Ok(())
+    }
+
+    pub(super) const fn renewer(&self) -> Option<&ActorRef<RenewerMsg>> {
+        if let Child::Runs(renewer) = &self.renewer { Some(renewer) } else { None }
+    }
+
+    pub(super) fn claim(&self) -> &Claim {
+        self.scope.grant.claim()
+    }
+
+    pub(super) fn event(&self, what: Happening) {
+        self.ctx.events.emit(&self.claim().name, Some(self.claim().fence), what);
+    }
+
+    /// Passes an event to the state machine, and carries out its actions.
+    pub(super) fn step(&mut self, event: Event) {
+        let mut next = Some(event);
+        while let Some(event) = next.take() {
+            for action in self.end.step(self.ctx.now(), event) {
+                next = self.perform(action).or(next);
+            }
+        }
+    }
+
+    /// Returns the answer if it is known immediately.
+    fn perform(&mut self, action: Action) -> Option<Event> {
+        match action {
+            Action::Quiesce { within } => self.quiesce(within),
+            Action::Resume => return self.resume(),
+            Action::KillWorker => self.kill_worker(),
+            Action::Overrun { waited } => self.overrun(waited),
+            Action::StopRenewer => self.stop_renewer(),
+            Action::Release { successor } => return self.release(successor),
+            Action::ReadCandidates => self.read_candidates(),
+            Action::ReadRecord => self.read_record(),
+            Action::Send { to, message } => self.send(to, &message),
+            Action::ReportStep(step) => self.report_step(&step),
+            Action::Refuse { id, why } => self.refuse(id, why),
+            Action::EndHandoff { ending, .. } => self.handoff_ended(ending),
+            Action::WakeAt(at) => {
+                let timer = self.me.send_after(self.ctx.until(at), || HolderMsg::Wake).abort_handle();
+                if let Some(old) = self.timer.replace(timer) {
+                    old.abort();
+                }
+            }
+            Action::End => self.report(),
+        }
+        None
+    }
+
+    pub(super) fn stood(&mut self, standing: Standing) {
+        if self.cause.is_some() {
+            // The end was already reported. This standing was overtaken, and is outdated.
+            return;
+        }
+        match &standing {
+            // The first one only repeats the grant.
+            Standing::Held { .. } if !std::mem::replace(&mut self.observers.knows_grant, true) => {}
+            Standing::Held { until } => {
+                self.event(Happening::Renewed { remaining: self.ctx.until(*until) });
+            }
+            Standing::Jeopardy { until, cause } => {
+                let remaining = self.ctx.until(*until);
+                self.event(Happening::Jeopardy { cause: cause.clone(), remaining });
+            }
+            // The holder sends this standing itself.
+            Standing::HandingOver { .. } => {}
+            Standing::Lost { cause } => {
+                self.over(cause.clone());
+                return self.step(Event::Lost);
+            }
+        }
+        self.observers.standings.send(self.claim().fence, standing);
+    }
+
+    /// Asks the store at once, so that a forced release, or a new holder after a false crash report, is noticed before the next
+    /// renewal. An observation does not end the term, because it may be outdated.
+    pub(super) fn lease_changed(&mut self, record: Option<&LeaseRecord>) {
+        if let Some(record) = record {
+            self.observed(record);
+        }
+        if let Some(renewer) = self.renewer() {
+            let _ = renewer.cast(RenewerMsg::Recheck);
+        }
+    }
+
+    /// If the renewer was not asked to end, the lease is lost.
+    pub(super) fn renewer_ended(&mut self) {
+        self.renewer = Child::Ended;
+        let cause = self.scope.grant.cause().cloned().unwrap_or(LostCause::RenewerEnded);
+        if !cause.is_voluntary() {
+            self.over(cause);
+        }
+        self.step(Event::RenewerEnded);
+        if !self.worker.slot.is_taken() {
+            // The renewer ended before it started a worker, so no worker will be reported.
+            self.step(Event::WorkerJoined);
+        }
+    }
+
+    /// Records why the term is over, unless that is known, and reports it at once.
+    pub(super) fn over(&mut self, cause: LostCause) {
+        if self.cause.is_some() {
+            return;
+        }
+        if !cause.is_voluntary() {
+            self.ctx.traces.lost(self.claim(), cause.as_str(), &self.scope.acquired_in);
+            self.event(Happening::Lost { cause: cause.clone() });
+        }
+        if let LostCause::Stale(stale) = &cause {
+            // The resource knows a higher fence than the store issued. Campaigning for a fence above it repairs that. An
+            // implausibly high one is ignored, because one damaged mark would otherwise exhaust the fences.
+            if stale.highest.get().saturating_sub(self.claim().fence.get())
+                <= leasehold_core::fenced::MAX_JUMP
+            {
+                self.ctx.floors.raise(&self.claim().name, Some(stale.highest));
+            }
+        }
+        self.observers.standings.send(self.claim().fence, Standing::Lost { cause: cause.clone() });
+        self.emit_ending();
+        self.cause = Some(cause);
+    }
+
+    /// Why the term will be over, if nothing else ends it first.
+    pub(super) fn expected_cause(&self) -> LostCause {
+        let asked = self.asked.as_ref().map(|asked| &asked.cause);
+        self.cause.as_ref().or(asked).cloned().unwrap_or(LostCause::Released)
+    }
+
+    /// Reports that the term is ending, so that `position` no longer says `Leading`, however long the worker takes to end.
+    pub(super) fn emit_ending(&self) {
+        self.observers.owner.call(TermNews::Ending(self.claim().fence));
+    }
+
+    /// The term is over, and nothing is left to do.
+    fn report(&mut self) {
+        self.over(LostCause::Released);
+        let report = TermReport {
+            fence: self.claim().fence,
+            worker: self.worker.outcome.clone().unwrap_or(WorkerOutcome::Killed),
+            cause: self.cause.clone().unwrap_or(LostCause::Released),
+            release: self.leaving.take().and_then(|leaving| leaving.answer),
+            lasted: self.ctx.now().since(self.begun),
+            handed: self.observers.handoff.as_ref().and_then(|handoff| handoff.ending.clone()),
+        };
+        if report.release.is_none() && !report.confirmed() {
+            // After any answer, the store client knows of the release and repeats it if necessary.
+            self.ctx.worst_end.add(Stopped::Unconfirmed);
+        } else if report.worker == WorkerOutcome::Killed {
+            self.ctx.worst_end.add(Stopped::Interrupted);
+        }
+        self.observers.owner.call(TermNews::Ended(Box::new(report)));
+        self.me.stop(None);
+    }
+}
+
+impl Drop for HeldTerm {
+    fn drop(&mut self) {
+        if let Some(timer) = self.timer.take() {
+            timer.abort();
+        }
+        let Claim { name, attempt, .. } = self.claim().clone();
+        let _ = self.ctx.watcher.cast(WatcherMsg::LetGo { name, attempt });
+        // The holder was killed with its supervision tree, or panicked. The worker is killed by the supervision tree (I5), the
+        // lease expires, and the observers learn that the term is over.
+        let joined = self.end.phase() >= Phase::Joined;
+        self.over(if joined { LostCause::Released } else { LostCause::RenewerEnded });
+    }
+}

@@ -1,0 +1,293 @@
+//! The renewer is responsible for a claim, and is the worker's parent.
+//!
+//! When the renewer ends, the lease is lost. Whatever ends it (a refusal, the deadline, a panic, a kill) also ends the worker,
+//! because ractor kills an actor's children inside its lifecycle guard (I5).
+//!
+//! The store client sends the renewals of all claims together. While they succeed, the renewer is not involved. It is notified when
+//! they fail, and when the term is over. In addition, it checks the clock about once per ttl: if the end of trust has passed without
+//! a notification, it ends by itself (I4). This check also shows the store client that the worker is still supervised.
+
+mod news;
+mod worker_cell;
+
+pub(crate) use news::RenewerNews;
+pub(crate) use worker_cell::{KillOnDrop, WorkerCell};
+
+use crate::{
+    client::store_client::{Keep, LastSeen, News, StoreClientMsg},
+    context::Context,
+    observe::{
+        event::{Happening, WorkerOutcome},
+        probe::Probing,
+        standing::StandingFeed,
+    },
+    support::{reply::Callback, seed},
+    term::{Scope, Term},
+    worker::{Notice, SpawnedWorker, WorkerFactory},
+};
+use leasehold_core::{
+    Lost, LostCause, Moment, Stale, Standing, Timing,
+    tenure::{Action, Tenure},
+};
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
+use std::{sync::Arc, time::Duration};
+use tokio::task::AbortHandle;
+
+#[derive(Debug)]
+pub(crate) enum RenewerMsg {
+    /// Check the clock.
+    Guard,
+    /// Actions that follow from an event of the claim.
+    Happened(Vec<Action>),
+    /// A fenced resource has accepted a higher fence.
+    Outranked(Stale),
+    /// The claim is in doubt: ask the store now.
+    Recheck,
+}
+
+#[cfg(feature = "cluster")]
+impl ractor::Message for RenewerMsg {}
+
+pub(crate) struct RenewerArgs {
+    pub(crate) ctx: Context,
+    pub(crate) timing: Timing,
+    pub(crate) scope: Arc<Scope>,
+    pub(crate) factory: Arc<dyn WorkerFactory>,
+    pub(crate) holder: Callback<RenewerNews>,
+    pub(crate) standings: StandingFeed,
+    /// When the granted request was sent.
+    pub(crate) sent: Moment,
+    /// The remaining time that the store reported.
+    pub(crate) remaining: Duration,
+    /// See [`Settings::max_silence`].
+    pub(crate) max_silence: Option<Duration>,
+}
+
+pub(crate) struct Renewer {
+    // Stored in the handler, not in the state. The handler is dropped with the actor's task, whatever ended it, while the state may
+    // be moved into a supervision event.
+    kill_on_drop: KillOnDrop,
+    _probing: Probing,
+}
+
+impl Renewer {
+    pub(crate) const fn new(slot: Arc<WorkerCell>, scope: Arc<Scope>, probing: Probing) -> Self {
+        Self { kill_on_drop: KillOnDrop::new(slot, scope), _probing: probing }
+    }
+}
+
+pub(crate) struct Renewing {
+    args: RenewerArgs,
+    /// Set until the store client takes over the tenure.
+    // Boxed, because the state is kept for a whole term.
+    begun: Option<Box<(Tenure, Vec<Action>)>>,
+    timer: Option<AbortHandle>,
+    notify: Option<Callback<Notice>>,
+}
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for Renewer {
+    type Msg = RenewerMsg;
+    type State = Renewing;
+    type Arguments = RenewerArgs;
+
+    async fn pre_start(
+        &self,
+        me: ActorRef<RenewerMsg>,
+        args: RenewerArgs,
+    ) -> Result<Renewing, ActorProcessingErr> {
+        let seed = seed::of(args.scope.grant.claim().attempt);
+        let (tenure, begun) = Tenure::begin(args.timing, args.sent, args.remaining, args.ctx.now(), seed);
+        let tenure = tenure.with_heartbeats(args.max_silence.unwrap_or_else(|| args.timing.ttl()));
+        args.scope.belongings.supervised_by(me.get_cell());
+        args.scope.on_outranked(move |stale| drop(me.cast(RenewerMsg::Outranked(stale))));
+        Ok(Renewing { args, begun: Some(Box::new((tenure, begun))), timer: None, notify: None })
+    }
+
+    /// The worker is spawned here and not in `pre_start`, which runs even if the renewer's own spawn is refused.
+    async fn post_start(&self, me: ActorRef<RenewerMsg>, s: &mut Renewing) -> Result<(), ActorProcessingErr> {
+        let Some((tenure, begun)) = s.begun.take().map(|begun| *begun) else { return Ok(()) };
+        if !tenure.is_over() {
+            s.spawn_worker(&me, &self.kill_on_drop);
+        }
+        let renews = |action: &Action| matches!(action, Action::Renew { .. } | Action::WakeAt(_));
+        let (renewals, others) = begun.into_iter().partition(renews);
+        s.perform(others)?;
+        s.guard(&me)?;
+        s.keep(&me, tenure, renewals)
+    }
+
+    async fn handle(
+        &self,
+        me: ActorRef<RenewerMsg>,
+        msg: RenewerMsg,
+        s: &mut Renewing,
+    ) -> Result<(), ActorProcessingErr> {
+        s.args.scope.supervise(s.args.ctx.now());
+        match msg {
+            RenewerMsg::Guard => s.guard(&me),
+            RenewerMsg::Happened(todo) => s.perform(todo),
+            RenewerMsg::Outranked(stale) => s.end(LostCause::Stale(stale)),
+            RenewerMsg::Recheck => {
+                let attempt = s.args.scope.grant.claim().attempt;
+                Ok(s.args.ctx.store_client.cast(StoreClientMsg::Recheck { attempt })?)
+            }
+        }
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<RenewerMsg>,
+        event: SupervisionEvent,
+        s: &mut Renewing,
+    ) -> Result<(), ActorProcessingErr> {
+        let is_worker = |child: &ActorCell| self.kill_on_drop.kills(child);
+        let outcome = match event {
+            // An actor that the worker started. If it stops normally, the worker does not need it any more.
+            SupervisionEvent::ActorTerminated(child, ..) if !is_worker(&child) => return Ok(()),
+            SupervisionEvent::ActorFailed(child, error) if !is_worker(&child) => {
+                s.args.scope.belongings.broke(format!("an actor of the term failed: {error}").into());
+                return Ok(());
+            }
+            SupervisionEvent::ActorTerminated(_, state, reason) => {
+                // The state may own running tasks, so it must not be kept here.
+                drop(state);
+                match reason.as_deref() {
+                    Some("killed" | "actor_task_cancelled") => WorkerOutcome::Killed,
+                    _ => WorkerOutcome::Finished,
+                }
+            }
+            SupervisionEvent::ActorFailed(_, error) => WorkerOutcome::Failed(error.to_string().into()),
+            _ => return Ok(()),
+        };
+        s.args.holder.call(RenewerNews::WorkerEnded(outcome));
+        Ok(())
+    }
+}
+
+impl Renewing {
+    fn spawn_worker(&mut self, me: &ActorRef<RenewerMsg>, kill_on_drop: &KillOnDrop) {
+        let RenewerArgs { ctx, scope, factory, holder, .. } = &self.args;
+        let holder = holder.clone();
+        match factory.spawn_worker(Term::new(scope.clone()), me.get_cell(), &ctx.app) {
+            Ok(SpawnedWorker { cell, join, notify }) => {
+                kill_on_drop.fill(cell);
+                if let Some(note) = &scope.inherited {
+                    notify.call(Notice::Inherited { note: note.clone() });
+                }
+                self.notify = Some(notify.clone());
+                let scope = scope.clone();
+                // Spawned outside of the supervision tree, so that the end of the worker is reported even if the tree is killed.
+                ctx.own.spawn(async move {
+                    let not_started = match join.await {
+                        Ok(Ok(worker)) => {
+                            let _ = worker.await;
+                            None
+                        }
+                        Ok(Err(error)) => Some(error.to_string().into()),
+                        Err(error) => Some(error.to_string().into()),
+                    };
+                    scope.join_tasks().await;
+                    holder.call(RenewerNews::WorkerJoined { not_started });
+                });
+                self.args.holder.call(RenewerNews::WorkerStarted { notify });
+            }
+            Err(error) => {
+                kill_on_drop.fill_with_none();
+                holder.call(RenewerNews::WorkerJoined { not_started: Some(error.to_string().into()) });
+            }
+        }
+    }
+
+    /// Lets the store client renew the claim from now on.
+    fn keep(
+        &self,
+        me: &ActorRef<RenewerMsg>,
+        tenure: Tenure,
+        begun: Vec<Action>,
+    ) -> Result<(), ActorProcessingErr> {
+        let RenewerArgs { ctx, scope, holder, standings, timing, max_silence, sent, .. } = &self.args;
+        let (me, holder, standings, events) =
+            (me.clone(), holder.clone(), standings.clone(), ctx.events.clone());
+        let fence = scope.grant.fence();
+        let news = Callback::new(move |news| match news {
+            // The holder reports this standing, so that observers see it in order with the other events of the term.
+            News::Renewed(until) if events.want_renewals() => {
+                holder.call(RenewerNews::Stood(Standing::Held { until }));
+            }
+            News::Renewed(until) => standings.send(fence, Standing::Held { until }),
+            News::Happened(todo) => drop(me.cast(RenewerMsg::Happened(todo))),
+        });
+        let keep = Keep {
+            tenure,
+            timing: *timing,
+            scope: scope.clone(),
+            last_seen: LastSeen { strictly: max_silence.is_some(), probe: ctx.probe.clone() },
+            renewed: *sent,
+            news,
+        };
+        Ok(ctx.store_client.cast(StoreClientMsg::Keep { keep: Box::new(keep), begun })?)
+    }
+
+    /// Enforces the end of trust even without the store or the store client (I4). The store client usually reports it in time; half
+    /// of the margin is left to it, and the other half for clocks of different rates.
+    fn guard(&mut self, me: &ActorRef<RenewerMsg>) -> Result<(), ActorProcessingErr> {
+        let RenewerArgs { ctx, scope, timing, .. } = &self.args;
+        let (now, end) = (ctx.now(), scope.grant.trusted_until().after(timing.margin() / 2));
+        scope.supervise(now);
+        // If the grant has ended, there is nothing to enforce. The holder is still joining the worker, and the claim is renewed
+        // until then.
+        let has_ended = scope.grant.cause().is_some();
+        if now >= end && !has_ended {
+            return self.end(LostCause::Expired);
+        }
+        let wait = if has_ended { timing.ttl() } else { end.since(now) };
+        self.timer = Some(me.send_after(wait, || RenewerMsg::Guard).abort_handle());
+        Ok(())
+    }
+
+    fn end(&self, cause: LostCause) -> Result<(), ActorProcessingErr> {
+        self.perform(vec![Action::Announce(Standing::Lost { cause: cause.clone() }), Action::End(cause)])
+    }
+
+    fn perform(&self, todo: Vec<Action>) -> Result<(), ActorProcessingErr> {
+        let RenewerArgs { ctx, scope, holder, .. } = &self.args;
+        let claim = scope.grant.claim();
+        for action in todo {
+            match action {
+                Action::Extend(until) => scope.grant.extend(until),
+                Action::Announce(standing) => {
+                    if let (Standing::Jeopardy { until, .. }, Some(notify)) = (&standing, &self.notify) {
+                        notify.call(Notice::Jeopardy { remaining: ctx.until(*until) });
+                    }
+                    holder.call(RenewerNews::Stood(standing));
+                }
+                Action::LastCall { within } => holder.call(RenewerNews::LastCall { within }),
+                Action::Anomaly(anomaly) => {
+                    let (asked, remaining) = (anomaly.asked, anomaly.remaining);
+                    let happening = Happening::ClockAnomaly { asked, remaining };
+                    ctx.events.emit(&claim.name, Some(claim.fence), happening);
+                }
+                Action::End(cause) => {
+                    // First the grant, so that all checks fail; then the tasks; then the worker, which ends with this actor.
+                    scope.grant.end(cause.clone());
+                    scope.abort_tasks();
+                    return Err(Box::new(Lost { name: claim.name.clone(), fence: claim.fence, cause }));
+                }
+                // Carried out by the store client.
+                Action::Renew { .. } | Action::WakeAt(_) => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Renewing {
+    fn drop(&mut self) {
+        if let Some(timer) = self.timer.take() {
+            timer.abort();
+        }
+        let attempt = self.args.scope.grant.claim().attempt;
+        let _ = self.args.ctx.store_client.cast(StoreClientMsg::Forget { attempt });
+    }
+}

@@ -1,0 +1,312 @@
+//! Events: what happens to the leases of a node.
+
+use crate::observe::telemetry;
+use leasehold_core::{
+    EndReason, Fence, JeopardyCause, LeaseName, LostCause, Predecessor, ReplicaId, Stale, WorkEnd,
+    handoff::{HandoffId, Step},
+    schedule::{SlotOutcome, SlotReport},
+};
+use std::{
+    fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+use tracing::{debug, info, warn};
+
+/// Users filter logs by it, so it does not follow the path of this module.
+const TARGET: &str = "leasehold::event";
+
+/// One event. Names and fields are those of the program's `--events`.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Event {
+    /// The wall clock at the event, for people to read. leasehold never uses it to decide about a lease.
+    pub at: SystemTime,
+    /// The lease.
+    pub lease: LeaseName,
+    /// The replica that emitted the event.
+    pub replica: ReplicaId,
+    /// The fence token of the term, if there is one.
+    pub fence: Option<Fence>,
+    /// What happened.
+    pub what: Happening,
+}
+
+/// What happened.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub enum Happening {
+    /// A campaign began.
+    Campaigning,
+    /// This replica acquired the lease.
+    Acquired {
+        /// How the previous term ended.
+        predecessor: Predecessor,
+        /// The time since the campaign began.
+        waited: Duration,
+        /// How long the lease can be trusted without a renewal.
+        trusted: Duration,
+    },
+    /// A renewal failed. The lease is still held.
+    Jeopardy {
+        /// The reason.
+        cause: JeopardyCause,
+        /// The time until the end of trust.
+        remaining: Duration,
+    },
+    /// A renewal succeeded.
+    Renewed {
+        /// The time until the end of trust.
+        remaining: Duration,
+    },
+    /// The store reported a longer remaining time than the requested ttl. Its clock may have jumped.
+    ClockAnomaly {
+        /// The requested ttl.
+        asked: Duration,
+        /// The time that is left, as the store reported it.
+        remaining: Duration,
+    },
+    /// The term is over.
+    Lost {
+        /// The reason.
+        cause: LostCause,
+    },
+    /// The worker was asked to stop.
+    Quiescing {
+        /// The requester: a replica, or a part of this process.
+        by: Arc<str>,
+        /// The reason.
+        reason: Arc<str>,
+    },
+    /// The worker has ended, and everything that it started through its term.
+    WorkerEnded {
+        /// The outcome.
+        outcome: WorkerOutcome,
+    },
+    /// The worker did not end in time. Code that blocks its thread cannot be stopped from outside.
+    Overrun {
+        /// The time since the worker was killed.
+        waited: Duration,
+    },
+    /// The lease was released.
+    Released {
+        /// The replica for which the lease is reserved for a while, if there is one.
+        successor: Option<ReplicaId>,
+    },
+    /// A handoff reached its next step on this replica.
+    Handoff {
+        /// The id of the handoff. Both replicas use the same one.
+        id: HandoffId,
+        /// The step.
+        step: Step,
+        /// The time since this replica was asked.
+        elapsed: Duration,
+        /// In the leader's last event of a handoff: how long no replica led. See
+        /// [`Handover::gap`](crate::handoff::Handover::gap).
+        gap: Option<Duration>,
+    },
+    /// Leadership changes too often. Each candidate that sees this emits the event at most once for this many changes.
+    Flapping {
+        /// The number of terms that began.
+        changes: usize,
+        /// The time in which they began.
+        within: Duration,
+        /// How most of the terms before them ended.
+        cause: EndReason,
+    },
+    /// A fenced resource refused a fence token.
+    StaleRefused {
+        /// The resource.
+        resource: Arc<str>,
+        /// The token that was sent, and the highest one that the resource has accepted.
+        stale: Stale,
+    },
+    /// A slot of a schedule was run or skipped. The event's lease has the name of the schedule.
+    Slot(SlotReport),
+}
+
+/// How a worker ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WorkerOutcome {
+    /// The worker returned, or stopped itself.
+    Finished,
+    /// The worker returned an error, or panicked. Contains its message.
+    Failed(Arc<str>),
+    /// The worker could not be started. Contains its message.
+    NotStarted(Arc<str>),
+    /// The worker was killed, because its term was over, or because it did not stop in time.
+    Killed,
+}
+
+impl WorkerOutcome {
+    /// The result that the next term is told.
+    #[must_use]
+    pub const fn end(&self) -> WorkEnd {
+        match self {
+            Self::Finished => WorkEnd::Finished,
+            Self::Failed(_) | Self::NotStarted(_) => WorkEnd::Failed,
+            Self::Killed => WorkEnd::Killed,
+        }
+    }
+
+    /// Its name: `finished`, `failed`, `not-started`, `killed`.
+    #[must_use]
+    pub const fn as_str(&self) -> &'static str {
+        match self {
+            Self::Finished => "finished",
+            Self::Failed(_) => "failed",
+            Self::NotStarted(_) => "not-started",
+            Self::Killed => "killed",
+        }
+    }
+}
+
+impl Happening {
+    /// Its name, as in `--events`.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Campaigning => "campaigning",
+            Self::Acquired { .. } => "acquired",
+            Self::Jeopardy { .. } => "jeopardy",
+            Self::Renewed { .. } => "renewed",
+            Self::ClockAnomaly { .. } => "clock-anomaly",
+            Self::Lost { .. } => "lost",
+            Self::Quiescing { .. } => "quiescing",
+            Self::WorkerEnded { .. } => "worker-ended",
+            Self::Overrun { .. } => "overrun",
+            Self::Released { .. } => "released",
+            Self::Handoff { .. } => "handoff",
+            Self::Flapping { .. } => "flapping",
+            Self::StaleRefused { .. } => "stale-refused",
+            Self::Slot(_) => "slot",
+        }
+    }
+}
+
+impl Event {
+    /// Logs the event, with the lease, the fence and the replica as fields.
+    fn log(&self) {
+        let (lease, replica) = (&self.lease, &self.replica);
+        let fence = self.fence.map(Fence::get);
+        match &self.what {
+            Happening::Campaigning => info!(target: TARGET, %lease, %replica, "campaigning"),
+            Happening::Acquired { predecessor, waited, trusted } => {
+                info!(target: TARGET, %lease, %replica, fence, predecessor = %predecessor.end_reason(), ?waited, ?trusted, "acquired");
+            }
+            Happening::Jeopardy { cause, remaining } => {
+                warn!(target: TARGET, %lease, %replica, fence, %cause, ?remaining, "not renewed; still held");
+            }
+            Happening::Renewed { remaining } => {
+                debug!(target: TARGET, %lease, %replica, fence, ?remaining, "renewed");
+            }
+            Happening::ClockAnomaly { asked, remaining } => {
+                warn!(target: TARGET, %lease, %replica, fence, ?asked, ?remaining, "the store's clock is inconsistent");
+            }
+            Happening::Lost { cause } => warn!(target: TARGET, %lease, %replica, fence, %cause, "lost"),
+            Happening::Quiescing { by, reason } => {
+                info!(target: TARGET, %lease, %replica, fence, by = &**by, reason = &**reason, "quiescing");
+            }
+            Happening::WorkerEnded { outcome } => {
+                let why = match outcome {
+                    WorkerOutcome::Failed(why) | WorkerOutcome::NotStarted(why) => Some(&**why),
+                    WorkerOutcome::Finished | WorkerOutcome::Killed => None,
+                };
+                let outcome_word = outcome.as_str();
+                match outcome {
+                    WorkerOutcome::Finished => {
+                        info!(target: TARGET, %lease, %replica, fence, outcome = outcome_word, "worker ended");
+                    }
+                    _ => {
+                        warn!(target: TARGET, %lease, %replica, fence, outcome = outcome_word, why, "worker did not finish");
+                    }
+                }
+            }
+            Happening::Overrun { waited } => {
+                warn!(target: TARGET, %lease, %replica, fence, ?waited, "the worker does not end, because it blocks its thread; its lease is not released");
+            }
+            Happening::Released { successor } => {
+                info!(target: TARGET, %lease, %replica, fence, successor = successor.as_ref().map(AsRef::<str>::as_ref), "released");
+            }
+            Happening::Handoff { id, step, elapsed, gap } => {
+                let (to, why) = (step.partner().map(tracing::field::display), step.why());
+                let (step_word, gap) = (step.as_str(), gap.map(tracing::field::debug));
+                // The beginning and the end are logged at level info, the steps in between at level debug.
+                if matches!(step, Step::Asked(_) | Step::Ended(_)) {
+                    info!(target: TARGET, %lease, %replica, fence, handoff = %id, step = step_word, to, why, ?elapsed, gap, "handoff");
+                } else {
+                    debug!(target: TARGET, %lease, %replica, fence, handoff = %id, step = step_word, to, why, ?elapsed, "handoff");
+                }
+            }
+            Happening::Flapping { changes, within, cause } => {
+                warn!(target: TARGET, %lease, %replica, fence, changes, ?within, %cause, "leadership flaps");
+            }
+            Happening::Slot(SlotReport { slot, attempt, outcome, is_open }) => {
+                let outcome_word = outcome.as_str();
+                match outcome {
+                    SlotOutcome::Done => {
+                        info!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_word, "slot run");
+                    }
+                    SlotOutcome::Failed(why) => {
+                        warn!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_word, why = &**why, again = is_open, "slot run");
+                    }
+                    SlotOutcome::Crashed | SlotOutcome::Interrupted => {
+                        warn!(target: TARGET, %lease, %replica, fence, %slot, attempt, outcome = outcome_word, again = is_open, "slot run");
+                    }
+                    SlotOutcome::Skipped(_) => {
+                        warn!(target: TARGET, %lease, %replica, fence, %slot, outcome = outcome_word, "slot not run");
+                    }
+                }
+            }
+            Happening::StaleRefused { resource, stale } => {
+                warn!(target: TARGET, %lease, %replica, resource = &**resource, presented = %stale.presented, highest = %stale.highest, "stale fence refused");
+            }
+        }
+    }
+}
+
+pub(crate) type Observer = dyn Fn(&Event) + Send + Sync;
+
+/// Receives the events of one node's actors.
+#[derive(Clone)]
+pub(crate) struct Events {
+    replica: ReplicaId,
+    observers: Arc<[Box<Observer>]>,
+}
+
+impl Events {
+    pub(crate) fn new(replica: ReplicaId, observers: Vec<Box<Observer>>) -> Self {
+        Self { replica, observers: observers.into() }
+    }
+
+    /// Whether renewals are logged or observed.
+    pub(crate) fn want_renewals(&self) -> bool {
+        !self.observers.is_empty() || telemetry::logs_renewals()
+    }
+
+    pub(crate) fn emit(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening) {
+        let event =
+            Event { at: wall_clock(), lease: lease.clone(), replica: self.replica.clone(), fence, what };
+        telemetry::shielded(|| event.log());
+        for observe in self.observers.iter() {
+            // A panic in an observer must not end a renewer.
+            if catch_unwind(AssertUnwindSafe(|| observe(&event))).is_err() {
+                telemetry::observer_panicked(&event.lease, event.what.name());
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Events {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Events({} observers)", self.observers.len())
+    }
+}
+
+/// The only place in this crate that reads the wall clock.
+#[allow(clippy::disallowed_methods, reason = "what people read may use the wall clock; no lease logic does")]
+fn wall_clock() -> SystemTime {
+    SystemTime::now()
+}

@@ -1,0 +1,92 @@
+//! Measurements of leases, for statistics.
+
+use leasehold_core::{LeaseName, ReplicaId};
+use std::{
+    fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::Duration,
+};
+
+/// One measurement. Measurements are too frequent to be an [`Event`](crate::observe::Event), or are useful only in
+/// large numbers.
+///
+/// Events report each change. Measurements report how long things took. `leasehold-otel` turns both into OpenTelemetry
+/// metrics.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub enum Measurement<'a> {
+    /// A request to acquire a lease was answered, or timed out.
+    Acquire {
+        /// The lease.
+        lease: &'a LeaseName,
+        /// `granted`, `held`, `refused` or `unknown`.
+        outcome: &'static str,
+        /// From sending the request to receiving the answer.
+        took: Duration,
+    },
+    /// A renewal was answered, or timed out.
+    Renewal {
+        /// The lease.
+        lease: &'a LeaseName,
+        /// `renewed`, `not-holder`, `refused` or `unknown`.
+        outcome: &'static str,
+        /// The time from the request until the node had the answer. This includes the time in which the request waited
+        /// to be sent with others.
+        took: Duration,
+        /// For a successful renewal: the time between the sending of the previous successful request and the sending
+        /// of this one. Trust is counted from the sending.
+        gap: Option<Duration>,
+        /// The ttl, to compare both with.
+        ttl: Duration,
+    },
+    /// A worker has ended, and everything that it started through its term.
+    WorkerStop {
+        /// The lease.
+        lease: &'a LeaseName,
+        /// The time since the worker was asked to stop, or else since it was killed or ended by itself.
+        took: Duration,
+    },
+    /// A replica no longer wants a lease, and does not hold it: its work is done, or its election has ended. Remove
+    /// the gauges for both.
+    Left {
+        /// The lease.
+        lease: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
+    },
+    /// A timer of a runtime fired late. A busy runtime delays renewals in the same way.
+    RuntimeLag {
+        /// `workers` for the runtime of the workers, or `renewals` if renewals have their own runtime.
+        runtime: &'static str,
+        /// How late.
+        late: Duration,
+    },
+}
+
+pub(crate) type Meter = dyn Fn(&Measurement<'_>) + Send + Sync;
+
+/// Receives the measurements of one node's actors. Without a meter, a measurement costs one comparison.
+#[derive(Clone, Default)]
+pub(crate) struct Meters(Option<Arc<[Box<Meter>]>>);
+
+impl Meters {
+    pub(crate) fn new(meters: Vec<Box<Meter>>) -> Self {
+        Self((!meters.is_empty()).then(|| meters.into()))
+    }
+
+    pub(crate) fn record(&self, measurement: &Measurement<'_>) {
+        for measure in self.0.iter().flat_map(|meters| meters.iter()) {
+            // A panic in a meter must not end a renewer.
+            if catch_unwind(AssertUnwindSafe(|| measure(measurement))).is_err() {
+                crate::observe::telemetry::meter_panicked(&measurement);
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Meters {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Meters({})", self.0.as_ref().map_or(0, |meters| meters.len()))
+    }
+}

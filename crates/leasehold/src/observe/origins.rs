@@ -1,0 +1,53 @@
+//! The traces in which the terms of a lease were acquired, for span links.
+
+use leasehold_core::{Fence, LeaseName, Predecessor, TraceContext};
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+/// The most names that are remembered, for services that use a new lease name for each order, for example. Forgetting a trace only costs
+/// links. Forgetting a fence matters only while a store loses its counter, because such stores issue no fence below their clock.
+pub(crate) const REMEMBERED: usize = 1 << 14;
+
+/// The traces of the latest terms of each lease, as far as this process knows them. A stale write is linked to the trace of
+/// its term. Empty without a propagator.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Origins(Arc<Mutex<HashMap<LeaseName, RecentTerms>>>);
+
+type RecentTerms = VecDeque<(Fence, TraceContext)>;
+
+/// How many terms of each lease are remembered.
+const KEPT: usize = 8;
+
+impl Origins {
+    pub(crate) fn remember(&self, name: &LeaseName, fence: Fence, trace: &TraceContext) {
+        if trace.traceparent().is_none() {
+            return;
+        }
+        let mut origins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if origins.len() >= REMEMBERED && !origins.contains_key(name) {
+            origins.clear();
+        }
+        let terms = origins.entry(name.clone()).or_default();
+        if terms.iter().any(|(known, _)| *known == fence) {
+            return;
+        }
+        if terms.len() == KEPT {
+            terms.pop_front();
+        }
+        terms.push_back((fence, trace.clone()));
+    }
+
+    pub(crate) fn remember_ended(&self, name: &LeaseName, predecessor: &Predecessor) {
+        if let Some(ended) = predecessor.ended() {
+            self.remember(name, ended.fence, &ended.trace);
+        }
+    }
+
+    pub(crate) fn of(&self, name: &LeaseName, fence: Fence) -> TraceContext {
+        let origins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = origins.get(name).and_then(|terms| terms.iter().find(|(known, _)| *known == fence));
+        known.map(|(_, trace)| trace.clone()).unwrap_or_default()
+    }
+}

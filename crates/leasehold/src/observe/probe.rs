@@ -1,0 +1,170 @@
+//! Measures how late the timers of a node's runtimes fire while leases are held.
+//!
+//! A busy runtime delays renewals. The probe measures the delay, and warns if stalls would often cost the lease with the shortest
+//! ttl. It runs only while this node holds a lease, so a candidate costs nothing.
+
+use crate::observe::{
+    measurement::{Measurement, Meters},
+    telemetry,
+};
+use leasehold_core::{BootClock, Clock, Moment, Stalls, Timing};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{
+    runtime::Handle,
+    task::AbortHandle,
+    time::{Instant, sleep_until},
+};
+
+const WORKERS: &str = "workers";
+/// The interval between two samples.
+const PERIOD: Duration = Duration::from_millis(100);
+/// How many samples are taken before they are evaluated.
+const VERDICT_AFTER: u32 = 600;
+/// Warn if stalls would cost a lease more often than once in this time.
+const RARELY: Duration = Duration::from_hours(24);
+/// Do not warn if the longest stall is shorter than this fraction (1/4) of what the lease survives, however often stalls occur.
+const DANGER: u32 = 4;
+
+/// A runtime, with its name in measurements.
+#[derive(Clone)]
+struct Probed {
+    name: &'static str,
+    runtime: Handle,
+    /// Whether renewals are sent from this runtime.
+    renews: bool,
+}
+
+/// The probe of a node's runtimes. Cloning it copies one pointer, because each held lease has one.
+#[derive(Clone)]
+pub(crate) struct Probe(Arc<Probes>);
+
+struct Probes {
+    runtimes: Vec<Probed>,
+    /// When a timer last ran on the runtime of the workers, in nanoseconds of the boot clock. `None` if renewals have no runtime
+    /// of their own.
+    workers_seen: Option<AtomicU64>,
+    meters: Meters,
+    holding: Mutex<Holding>,
+}
+
+/// The number of held leases by ttl, and the tasks that run while there are any.
+#[derive(Default)]
+struct Holding {
+    terms: BTreeMap<Duration, (Timing, usize)>,
+    running: Vec<AbortHandle>,
+}
+
+impl Probe {
+    /// Creates a probe for the runtime of the workers and, if it is a separate one, that of the renewals.
+    pub(crate) fn new(app: &Handle, own: &Handle, apart: bool, meters: Meters) -> Self {
+        let mut runtimes = vec![Probed { name: WORKERS, runtime: app.clone(), renews: !apart }];
+        if apart {
+            runtimes.push(Probed { name: "renewals", runtime: own.clone(), renews: true });
+        }
+        let workers_seen = apart.then(|| AtomicU64::new(BootClock.now().as_nanos()));
+        Self(Arc::new(Probes { runtimes, workers_seen, meters, holding: Mutex::default() }))
+    }
+
+    /// A probe that never runs, for clocks that do not match the runtime's timers.
+    pub(crate) fn idle() -> Self {
+        let (runtimes, meters) = (Vec::new(), Meters::default());
+        Self(Arc::new(Probes { runtimes, workers_seen: None, meters, holding: Mutex::default() }))
+    }
+
+    /// When the runtime of the workers was last seen running. If the caller runs on it, that is now.
+    pub(crate) fn workers_seen(&self, now: Moment) -> Moment {
+        let seen = self.0.workers_seen.as_ref().map(|seen| Moment::from_nanos(seen.load(Ordering::Relaxed)));
+        // A sample is due in every period.
+        seen.filter(|seen| now.since(*seen) > 2 * PERIOD).unwrap_or(now)
+    }
+
+    fn saw(&self, runtime: &'static str) {
+        if let Some(seen) = self.0.workers_seen.as_ref().filter(|_| runtime == WORKERS) {
+            seen.store(BootClock.now().as_nanos(), Ordering::Relaxed);
+        }
+    }
+
+    /// Keeps the probe running until the returned guard is dropped.
+    pub(crate) fn during(&self, timing: Timing) -> Probing {
+        let mut holding = self.lock();
+        holding.terms.entry(timing.ttl()).or_insert((timing, 0)).1 += 1;
+        if holding.running.is_empty() {
+            self.saw(WORKERS);
+            let start =
+                |probed: &Probed| probed.runtime.spawn(watch(self.clone(), probed.clone())).abort_handle();
+            holding.running = self.0.runtimes.iter().map(start).collect();
+        }
+        drop(holding);
+        Probing { probe: self.clone(), ttl: timing.ttl() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Holding> {
+        self.0.holding.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Keeps the probe running.
+pub(crate) struct Probing {
+    probe: Probe,
+    ttl: Duration,
+}
+
+impl Drop for Probing {
+    fn drop(&mut self) {
+        let mut holding = self.probe.lock();
+        if let Some((_, count)) = holding.terms.get_mut(&self.ttl) {
+            *count -= 1;
+            if *count == 0 {
+                holding.terms.remove(&self.ttl);
+            }
+        }
+        if holding.terms.is_empty() {
+            holding.running.drain(..).for_each(|task| task.abort());
+        }
+    }
+}
+
+async fn watch(probe: Probe, probed: Probed) {
+    let (runtime, mut stalls) = (probed.name, Stalls::default());
+    loop {
+        for _ in 0..VERDICT_AFTER {
+            let begun = Instant::now();
+            sleep_until(begun + PERIOD).await;
+            probe.saw(runtime);
+            let passed = begun.elapsed();
+            let late = passed.saturating_sub(PERIOD);
+            probe.0.meters.record(&Measurement::RuntimeLag { runtime, late });
+            stalls.add(passed, late);
+        }
+        // The shortest ttl is lost first.
+        let shortest = probe.lock().terms.values().next().map(|(timing, _)| *timing);
+        if let Some(timing) = shortest.filter(|_| probed.renews)
+            && stalls.longest() >= timing.longest_stall() / DANGER
+            && let Some(every) = stalls.loses(&timing).filter(|every| *every < RARELY)
+        {
+            telemetry::stalls(
+                runtime,
+                &timing,
+                every,
+                stalls.longest(),
+                stalls.ttl(timing.ttl(), 30 * RARELY),
+            );
+            // Warn once, then start a new evaluation.
+            stalls = Stalls::default();
+        }
+    }
+}
+
+impl fmt::Debug for Probe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Probe({} runtimes)", self.0.runtimes.len())
+    }
+}

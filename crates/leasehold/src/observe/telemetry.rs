@@ -1,0 +1,335 @@
+//! All spans, and all log messages except those of [events](crate::Event). `docs/telemetry.md` lists their names.
+//!
+//! No span lives as long as a term, because a killed holder could not end it. Each span covers one request, or one loss.
+
+use leasehold_core::{
+    Claim, Fence, LeaseName, Message, Release, Renew, ReplicaId, ResourceName, Retry, Scope, Stale,
+    StoreError, Timing, TraceContext,
+    handoff::{HandoffId, Step},
+    schedule::{Definition, SlotId, SlotOutcome},
+};
+use std::{
+    fmt,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::Duration,
+};
+use tracing::{Instrument, Span};
+
+/// Users filter logs by it, so it does not follow the path of this module.
+const TARGET: &str = "leasehold::telemetry";
+
+// Like the macros of `tracing`, but a panic in a subscriber ends only the log message, not the actor.
+macro_rules! debug { ($($said:tt)*) => { shielded(|| tracing::debug!(target: TARGET, $($said)*)).unwrap_or_default() } }
+macro_rules! info { ($($said:tt)*) => { shielded(|| tracing::info!(target: TARGET, $($said)*)).unwrap_or_default() } }
+macro_rules! warn { ($($said:tt)*) => { shielded(|| tracing::warn!(target: TARGET, $($said)*)).unwrap_or_default() } }
+macro_rules! debug_span { ($($said:tt)*) => { shielded(|| tracing::debug_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
+macro_rules! info_span { ($($said:tt)*) => { shielded(|| tracing::info_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
+
+/// Runs `report`. `None` if a subscriber panicked.
+pub(crate) fn shielded<T>(report: impl FnOnce() -> T) -> Option<T> {
+    catch_unwind(AssertUnwindSafe(report)).ok()
+}
+
+/// Converts between `tracing` spans and the W3C `traceparent` strings in messages and records.
+///
+/// This library depends on no telemetry crate. A program that sets up an exporter gives the node a propagator. Without one,
+/// every [`TraceContext`] is empty.
+pub trait Propagator: Send + Sync + fmt::Debug + 'static {
+    /// The trace context of a span, to send with a message.
+    fn inject(&self, span: &Span) -> TraceContext;
+    /// Makes `parent`, which came with a message, the parent of `span`.
+    fn adopt(&self, span: &Span, parent: &TraceContext);
+    /// Links `span` to another trace, such as that of the previous term.
+    fn link(&self, span: &Span, other: &TraceContext);
+}
+
+/// The propagator of a node, if it has one.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Traces(Option<Arc<dyn Propagator>>);
+
+impl Traces {
+    pub(crate) const fn new(propagator: Option<Arc<dyn Propagator>>) -> Self {
+        Self(propagator)
+    }
+
+    /// The context of the caller's span.
+    pub(crate) fn here(&self) -> TraceContext {
+        self.of(&Span::current())
+    }
+
+    pub(crate) fn of(&self, span: &Span) -> TraceContext {
+        self.0.as_ref().map_or(TraceContext::NONE, |p| p.inject(span))
+    }
+
+    fn child(&self, span: Span, parent: &TraceContext) -> Span {
+        if let (Some(p), Some(_)) = (&self.0, parent.traceparent()) {
+            p.adopt(&span, parent);
+        }
+        span
+    }
+
+    pub(crate) fn link(&self, span: &Span, other: &TraceContext) {
+        if let (Some(p), Some(_)) = (&self.0, other.traceparent()) {
+            p.link(span, other);
+        }
+    }
+
+    pub(crate) fn acquire(&self, name: &LeaseName, replica: &ReplicaId, parent: &TraceContext) -> Span {
+        let span = info_span!(
+            "lease.acquire", lease = %name, %replica,
+            outcome = tracing::field::Empty, fence = tracing::field::Empty, predecessor = tracing::field::Empty,
+            otel.status_code = tracing::field::Empty, "error.type" = tracing::field::Empty,
+        );
+        self.child(span, parent)
+    }
+
+    /// One request with renewals. Only failed or slow renewals also have their own spans.
+    pub(crate) fn renew_batch(&self, batch: usize) -> Span {
+        debug_span!("lease.renew.batch", batch)
+    }
+
+    /// A renewal that failed or was slow. For all others, metrics suffice.
+    pub(crate) fn renewed(&self, claim: &Claim, answer: &Renew, took: Duration, acquired_in: &TraceContext) {
+        let span = info_span!(
+            "lease.renew", lease = %claim.name, replica = %claim.replica, fence = claim.fence.get(),
+            outcome = answer.as_str(), took_ms = took.as_millis() as u64,
+            otel.status_code = tracing::field::Empty, "error.type" = tracing::field::Empty,
+        );
+        match answer {
+            Renew::Renewed { .. } => {}
+            Renew::NotHolder(_) => failed(&span, "not-holder"),
+            Renew::Refused(error) | Renew::Unknown(error) => failed(&span, error.kind().as_str()),
+        }
+        self.link(&span, acquired_in);
+        let _entered = span.enter();
+    }
+
+    /// A refused write, as a child of the caller's span, linked to the term of its stale fence.
+    pub(crate) fn refused(
+        &self,
+        lease: &LeaseName,
+        resource: &ResourceName,
+        stale: &Stale,
+        origin: &TraceContext,
+    ) {
+        let span = info_span!(
+            "fence.check", %lease, %resource, outcome = "stale", presented = stale.presented.get(),
+            highest = stale.highest.get(),
+        );
+        self.link(&span, origin);
+        let _entered = span.enter();
+    }
+
+    pub(crate) fn release(&self, claim: &Claim, parent: &TraceContext) -> Span {
+        let span = info_span!(
+            "lease.release", lease = %claim.name, replica = %claim.replica, fence = claim.fence.get(),
+            outcome = tracing::field::Empty, otel.status_code = tracing::field::Empty,
+            "error.type" = tracing::field::Empty,
+        );
+        self.child(span, parent)
+    }
+
+    /// A whole handoff, at the leader. Its duration is limited, unlike that of a term.
+    pub(crate) fn handoff(&self, claim: &Claim, id: HandoffId, reason: &str, parent: &TraceContext) -> Span {
+        let span = info_span!(
+            "handoff", lease = %claim.name, replica = %claim.replica, fence = claim.fence.get(), handoff = %id, reason,
+            outcome = tracing::field::Empty, to = tracing::field::Empty, gap_us = tracing::field::Empty,
+        );
+        self.child(span, parent)
+    }
+
+    /// The span that begins with this step of the leader, if there is one. It ends with the next step.
+    pub(crate) fn handoff_step(handoff: &Span, step: &Step) -> Option<Span> {
+        match step {
+            Step::Proposed(to) => {
+                Some(info_span!(parent: handoff, "handoff.propose", %to, outcome = tracing::field::Empty))
+            }
+            Step::Quiescing => Some(info_span!(parent: handoff, "handoff.quiesce")),
+            Step::Joined => {
+                Some(info_span!(parent: handoff, "handoff.commit", successor = tracing::field::Empty))
+            }
+            // Lasts until the leader learns that the successor leads.
+            Step::Released(Some(successor)) => Some(
+                info_span!(parent: handoff, "handoff.confirm", %successor, outcome = tracing::field::Empty),
+            ),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn warm_up(&self, lease: &LeaseName, id: HandoffId, parent: &TraceContext) -> Span {
+        let span = info_span!("handoff.warm_up", %lease, handoff = %id, outcome = tracing::field::Empty);
+        self.child(span, parent)
+    }
+
+    /// The successor takes over, from the first hint until its worker has started.
+    pub(crate) fn assume(&self, lease: &LeaseName, parent: &TraceContext) -> Span {
+        let span = info_span!("handoff.assume", %lease, fence = tracing::field::Empty);
+        self.child(span, parent)
+    }
+
+    /// One attempt to run a slot. It has no parent, because the schedule starts it, and is linked to the acquire of its
+    /// lease.
+    pub(crate) async fn slot_run(
+        &self,
+        SlotTry { id, attempt, late, replica, fence, acquired_in }: SlotTry<'_>,
+        job: impl Future<Output = SlotOutcome> + Send,
+    ) -> SlotOutcome {
+        let span = info_span!(
+            parent: None, "slot.run", lease = %id.schedule, %replica, fence = fence.get(), slot = %id.slot, attempt,
+            late_ms = late.as_millis() as u64, outcome = tracing::field::Empty, otel.status_code = tracing::field::Empty,
+            "error.type" = tracing::field::Empty,
+        );
+        self.link(&span, acquired_in);
+        let outcome = job.instrument(span.clone()).await;
+        span.record("outcome", outcome.as_str());
+        if outcome != SlotOutcome::Done {
+            failed(&span, outcome.as_str());
+        }
+        outcome
+    }
+
+    /// A lease that was lost: a short span, linked to the acquire of the term.
+    pub(crate) fn lost(&self, claim: &Claim, cause: &str, acquired_in: &TraceContext) {
+        let span = info_span!(
+            "lease.lost", lease = %claim.name, replica = %claim.replica, fence = claim.fence.get(), cause,
+            otel.status_code = "ERROR", "error.type" = cause,
+        );
+        self.link(&span, acquired_in);
+        let _entered = span.enter();
+    }
+}
+
+/// The fields of a slot's span.
+pub(crate) struct SlotTry<'a> {
+    pub(crate) id: &'a SlotId,
+    pub(crate) attempt: u32,
+    pub(crate) late: Duration,
+    pub(crate) replica: &'a ReplicaId,
+    pub(crate) fence: Fence,
+    pub(crate) acquired_in: &'a TraceContext,
+}
+
+/// Marks a span as failed. A lease that another replica holds is not a failure.
+pub(crate) fn failed(span: &Span, kind: &str) {
+    span.record("otel.status_code", "ERROR");
+    span.record("error.type", kind);
+}
+
+pub(crate) fn observer_panicked(lease: &LeaseName, event: &str) {
+    warn!(%lease, event, "an observer panicked; the event was logged, and is passed to the next observer");
+}
+
+pub(crate) fn meter_panicked(measurement: &dyn fmt::Debug) {
+    warn!(?measurement, "a meter panicked; the measurement is passed to the next meter");
+}
+
+/// Whether successful renewals are logged.
+pub(crate) fn logs_renewals() -> bool {
+    shielded(|| tracing::enabled!(target: TARGET, tracing::Level::DEBUG)).unwrap_or_default()
+}
+
+pub(crate) fn renewer_hangs(claim: &Claim) {
+    warn!(lease = %claim.name, fence = claim.fence.get(), "the actor that supervises the worker does not answer, \
+                                                           perhaps because a notice to the worker blocks; the lease \
+                                                           will expire");
+}
+
+/// Warns that a runtime stalls so much that healthy leases will be lost.
+pub(crate) fn stalls(runtime: &str, timing: &Timing, every: Duration, longest: Duration, advised: Duration) {
+    let (ttl, lost_after) = (timing.ttl(), timing.longest_stall());
+    let every = Duration::from_secs(every.as_secs());
+    warn!(
+        runtime,
+        ?every,
+        "this runtime was blocked for {longest:?}, and a lease with a ttl of {ttl:?} is lost after {lost_after:?}: use \
+         a ttl of {advised:?}, or run renewals on a separate runtime"
+    );
+}
+
+pub(crate) fn release_failed(claim: &Claim, error: &StoreError) {
+    let (lease, fence) = (&claim.name, claim.fence.get());
+    if error.retry() == Retry::Never {
+        warn!(%lease, fence, %error, "the store did not confirm the release, and a retry cannot succeed; the lease will expire");
+    } else {
+        warn!(%lease, fence, %error, "the store did not confirm the release; retrying in the background until the lease expires");
+    }
+}
+
+pub(crate) fn release_open(claim: &Claim, error: &StoreError) {
+    debug!(lease = %claim.name, fence = claim.fence.get(), %error, "the release was retried, and is still not confirmed");
+}
+
+pub(crate) fn released_late(claim: &Claim, answer: &Release, repeats: u32) {
+    let (lease, fence) = (&claim.name, claim.fence.get());
+    if *answer == Release::Released {
+        info!(%lease, fence, repeats, "the store confirmed the release after retries");
+    } else {
+        info!(%lease, fence, repeats, "the lease ended before its release was confirmed");
+    }
+}
+
+pub(crate) fn release_expired(claim: &Claim, repeats: u32) {
+    warn!(lease = %claim.name, fence = claim.fence.get(), repeats, "the store never confirmed the release; the lease has expired");
+}
+
+pub(crate) fn note_dropped(claim: &Claim, error: &dyn fmt::Display) {
+    warn!(lease = %claim.name, fence = claim.fence.get(), %error, "the worker's note was dropped");
+}
+
+pub(crate) fn notice_panicked(claim: &Claim) {
+    warn!(lease = %claim.name, fence = claim.fence.get(), "`Worker::notice` panicked; the worker missed a notice");
+}
+
+pub(crate) fn watch_troubled(scope: &Scope, error: &dyn fmt::Display) {
+    match scope {
+        Scope::Names(names) => {
+            let lease = names.first().map(tracing::field::display);
+            warn!(lease, %error, "the watch of the lease failed, and is being restored; until then, a release is noticed late");
+        }
+        // Renewals continue, and show whether the store works.
+        Scope::All | Scope::Live(_) => {
+            debug!(%error, "the watch of the held leases failed, and is being restored; until then, only renewals \
+                            notice a forced release");
+        }
+    }
+}
+
+/// Replicas have different definitions of a schedule.
+pub(crate) fn schedule_differs(name: &LeaseName, ours: &Definition, theirs: &Definition, is_ours: bool) {
+    let (ours, theirs) = (tracing::field::display(ours), tracing::field::display(theirs));
+    if is_ours {
+        warn!(schedule = %name, definition = ours, before = theirs, "the schedule has changed; all replicas use this definition from now on");
+    } else {
+        warn!(schedule = %name, definition = theirs, ours, "another replica has a newer definition of the schedule, and this replica uses it");
+    }
+}
+
+pub(crate) fn schedule_troubled(name: &LeaseName, error: &dyn fmt::Display) {
+    warn!(schedule = %name, %error, "no slot can be run now; retrying");
+}
+
+pub(crate) fn roster_troubled(name: &LeaseName, error: &dyn fmt::Display) {
+    debug!(lease = %name, %error, "the roster could not be read or written; leadership may be distributed less evenly \
+                                   among the candidates");
+}
+
+pub(crate) fn inbox_troubled(error: &dyn fmt::Display) {
+    debug!(%error, "the inbox could not be opened; messages from other replicas are not read until it is");
+}
+
+pub(crate) fn message_lost(message: &Message, to: &ReplicaId, error: &dyn fmt::Display) {
+    warn!(lease = %message.lease, kind = &*message.kind, %to, %error, "a message was not sent; a handoff may take longer or fail");
+}
+
+pub(crate) fn message_unsent(lease: &LeaseName) {
+    debug!(%lease, "a message was not sent, because the node has ended");
+}
+
+pub(crate) fn message_unreadable(message: &Message, why: &dyn fmt::Display) {
+    warn!(lease = %message.lease, kind = &*message.kind, from = %message.from, %why, "a message was ignored");
+}
+
+pub(crate) fn message_ignored(kind: &str, from: &ReplicaId) {
+    debug!(kind, %from, "a message of an unknown kind was ignored");
+}

@@ -1,0 +1,41 @@
+//! How a node or an election ended.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// How a node or an election ended. A worse end compares as greater.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+#[must_use = "it says whether the work was finished and every lease released"]
+pub enum Stopped {
+    /// Every worker had finished, and the store confirmed every release.
+    Clean,
+    /// The store confirmed every release, but a worker did not finish in its time and was dropped. The next term is
+    /// [told so](leasehold_core::Predecessor::work).
+    Interrupted,
+    /// The store did not confirm every release in time. Leases that it did not release expire within their ttl. After
+    /// the stop of an election, its node keeps repeating the release until then.
+    Unconfirmed,
+    /// Something did not end within the given time. What a node still ran was killed. An election is still ending, or
+    /// its worker blocks its thread and cannot be ended. Leases that were not released expire within their ttl.
+    Killed,
+}
+
+/// The worst ending of any term since a certain moment. Clones share the same value.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Worst(Arc<Mutex<Option<Stopped>>>);
+
+impl Worst {
+    /// Starts again, without the earlier endings.
+    pub(crate) fn forget(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    pub(crate) fn add(&self, stopped: Stopped) {
+        let mut worst = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *worst = (*worst).max(Some(stopped));
+    }
+
+    pub(crate) fn get(&self) -> Stopped {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or(Stopped::Clean)
+    }
+}

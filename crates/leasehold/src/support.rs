@@ -1,0 +1,5 @@
+//! Small tools of the actors.
+
+pub(crate) mod ended;
+pub(crate) mod reply;
+pub(crate) mod seed;
