@@ -30,8 +30,8 @@ pub(crate) fn run(options: &[String]) -> Result<bool> {
     servers::ready()?;
     // Cargo's own runner: it puts no limit on a test's time.
     let mut test = step::cargo();
-    test.args(["test", "--locked", "--package", "leasehold-tests", "--test", "chaos", "--"]);
-    test.args([&format!("{store}::"), "--nocapture"]).env("LEASEHOLD_CHAOS", format!("{minutes}m"));
+    test.args(["test", "--locked", "--package", "leasehold-tests", "--test", "it", "--"]);
+    test.args([&format!("chaos::{store}::"), "--nocapture"]).env("LEASEHOLD_CHAOS", format!("{minutes}m"));
     if let Some(seed) = seed {
         test.env("LEASEHOLD_SEED", seed.to_string());
     }

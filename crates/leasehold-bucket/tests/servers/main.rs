@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
 mod access;
+mod conformance;
 mod front;
 mod outages;
 

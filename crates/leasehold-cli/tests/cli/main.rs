@@ -17,6 +17,7 @@ mod handoff;
 mod kubernetes;
 mod launch;
 mod losing;
+mod operated;
 mod parent_death;
 mod paused;
 mod postgres;

@@ -4,6 +4,7 @@
 
 mod access;
 mod common;
+mod conformance;
 mod limits;
 mod outages;
 mod removals;

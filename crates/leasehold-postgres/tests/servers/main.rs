@@ -4,6 +4,7 @@
 
 mod answers;
 mod common;
+mod conformance;
 
 mod layout;
 mod login;

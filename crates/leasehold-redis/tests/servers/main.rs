@@ -5,6 +5,7 @@
 mod candidates;
 mod cluster;
 mod common;
+mod conformance;
 mod counters;
 mod deployments;
 mod doctor;

@@ -5,6 +5,7 @@
 
 mod boot;
 mod cancel;
+mod conformance;
 mod crowd;
 mod damage;
 mod disk;

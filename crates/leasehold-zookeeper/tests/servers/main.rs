@@ -4,5 +4,6 @@
 
 mod access;
 mod common;
+mod conformance;
 mod outages;
 mod time;

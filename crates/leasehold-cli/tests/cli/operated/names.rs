@@ -1,0 +1,60 @@
+//! Many names: of our own, and of others on the same server.
+
+use super::servers::{on, postgres, redis};
+use crate::launch::{Running, Store, output};
+use leasehold_testkit::{postgres::Postgres, redis::Redis};
+
+/// A lease for each order: each leaves its fence behind.
+fn names_that_nobody_uses_can_be_removed(url: &str) {
+    let fence = || {
+        let (code, out, err) =
+            output(&mut on(url, &["run", "order 1", "--", "sh", "-c", "echo $LEASEHOLD_FENCE"]));
+        assert_eq!(code, 0, "{err}");
+        out.trim().parse::<u64>().unwrap()
+    };
+    let before = fence();
+    let held = Running::start(on(url, &["run", "duty", "--", "sh", "-c", "echo up; exec sleep 100"]));
+    held.expect_line("up");
+    let prune = |age: &str| output(&mut on(url, &["prune", "--unused-for", age]));
+    assert_eq!(prune("1h"), (0, String::new(), String::new()));
+    assert_eq!(prune("1ms"), (0, "order 1\n".into(), String::new()));
+    let (_, left, _) = output(&mut on(url, &["status"]));
+    assert!(left.contains("duty") && !left.contains("order 1"), "{left}");
+    assert!(fence() > before, "no fence is issued twice");
+}
+
+#[test]
+fn names_on_redis_that_nobody_uses_can_be_removed() {
+    names_that_nobody_uses_can_be_removed(&redis(Redis::new()).server.url());
+}
+
+#[test]
+fn names_on_postgresql_that_nobody_uses_can_be_removed() {
+    names_that_nobody_uses_can_be_removed(&postgres(Postgres::new()).server.url());
+}
+
+#[test]
+fn names_in_a_file_stay_for_their_fences_are_counted() {
+    let store = Store::new();
+    assert_eq!(output(&mut store.run(&[], "true")).0, 0);
+    let (code, out, err) = output(&mut store.leasehold(["prune", "--unused-for=1ms"]));
+    assert!(code == 64 && out.is_empty() && err.contains("counts fence tokens"), "{code} {err}");
+    assert_eq!(store.status()["fence"], 1);
+}
+
+/// The server is a cache as well, with millions of keys.
+#[test]
+fn a_status_looks_at_no_keys_of_others() {
+    let host = redis(Redis::new());
+    let url = host.server.url();
+    let slot = ["slot", "nightly", "--at=2026-03-01T02:00Z", "--", "true"];
+    for words in [&["run", "duty", "--", "true"][..], &slot] {
+        let (code, _, err) = output(&mut on(&url, words));
+        assert_eq!(code, 0, "{err}");
+    }
+    host.server.cli(&["CONFIG", "RESETSTAT"]);
+    let (code, out, err) = output(&mut on(&url, &["status"]));
+    assert!(code == 0 && out.contains("duty") && out.contains("nightly"), "{out}{err}");
+    let asked = host.server.cli(&["INFO", "commandstats"]).text();
+    assert!(asked.contains("cmdstat_sunion") && !asked.contains("cmdstat_scan"), "{asked}");
+}

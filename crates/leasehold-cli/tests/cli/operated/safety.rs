@@ -1,0 +1,111 @@
+//! Two at work at once, and how it comes to that.
+
+use super::containers::where_it_reads;
+use crate::launch::{GUARD, JOB, Running, Store, eventually, leasehold, output, runs, state};
+use rustix::process::{Pid, Signal, kill_process};
+use std::process::Command;
+
+/// A container, or a hardened unit, may have a boot id of its own over the kernel's. It is the same boot all the same.
+#[test]
+fn a_lease_is_held_for_neighbours_that_were_told_of_another_boot() {
+    const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+    const ANOTHER: &str = "01234567-89ab-4cde-8f01-23456789abcd\n";
+    for holder_is_inside in [true, false] {
+        let store = Store::new();
+        let inside = |command: Command| where_it_reads(BOOT_ID, ANOTHER, &store.path("boot"), &command);
+        let (holder, rival) =
+            (store.run(&[], "echo up; exec sleep 100"), store.run(&["--try"], "echo beside it"));
+        let (holder, mut rival) = match holder_is_inside {
+            true => (inside(holder), rival),
+            false => (holder, inside(rival)),
+        };
+        let holder = Running::start(holder);
+        holder.expect_line("up");
+        let (code, out, err) = output(&mut rival);
+        assert_eq!((code, &*out), (75, ""), "the holder is inside: {holder_is_inside}: {err}");
+        assert_eq!(store.status()["fence"], 1);
+    }
+}
+
+/// Without a store of their own, hosts would each run the job on a file that no other one sees.
+#[test]
+fn a_store_that_was_not_named_is_said_and_one_that_keeps_nobody_out_is_refused() {
+    let home = tempfile::tempdir().unwrap();
+    let run = |named: Option<&str>| {
+        let mut command = leasehold();
+        command.env("XDG_STATE_HOME", home.path()).args(["run", JOB, "--", "echo", "ran"]);
+        if let Some(url) = named {
+            command.env("LEASEHOLD_STORE", url);
+        }
+        output(&mut command)
+    };
+    let (code, out, err) = run(None);
+    assert_eq!((code, &*out), (0, "ran\n"), "{err}");
+    let file = format!("sqlite:{}/leasehold/leases.db", home.path().display());
+    assert!(err.contains(&file) && err.contains("LEASEHOLD_STORE") && err.lines().count() == 1, "{err}");
+    assert_eq!(run(Some(&file)), (0, "ran\n".into(), String::new()), "asked for by name, it is no news");
+    for (url, why) in [("", "empty"), ("memory:", "cannot exclude other processes")] {
+        let (code, out, err) = run(Some(url));
+        assert!(code == 64 && out.is_empty() && err.contains(why), "{url:?}: {code} {err}");
+    }
+}
+
+/// The guard of a wrapper, unless it is this one.
+fn another_guard(wrapper: Pid, than: Pid) -> Option<Pid> {
+    let parent = format!("PPid:\t{}\n", wrapper.as_raw_pid());
+    std::fs::read_dir("/proc").unwrap().find_map(|entry| {
+        let entry = entry.ok()?;
+        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+        let is_guard =
+            std::fs::read_to_string(entry.path().join("cmdline")).ok()?.starts_with("leasehold-guard")
+                && std::fs::read_to_string(entry.path().join("status")).ok()?.contains(&parent);
+        (is_guard && pid != than && runs(pid)).then_some(pid)
+    })
+}
+
+/// The guard may be the one that is killed for want of memory. Then the wrapper is paused.
+#[test]
+fn a_guard_that_was_killed_is_replaced_and_the_new_one_knows_its_work() {
+    let store = Store::new();
+    let script = format!("{GUARD}; echo $$; exec sleep 100");
+    let mut running = Running::start(store.run(&["--ttl=2s"], &script));
+    let (guard, command) = (running.pid_line(), running.pid_line());
+    kill_process(guard, Signal::KILL).unwrap();
+    eventually("there is another guard", || another_guard(running.pid(), guard).is_some());
+    // It is told all at once, before the wrapper does anything else.
+    assert_eq!(store.status()["state"], "held");
+    running.signal(Signal::STOP);
+    eventually("the command ends with the trust", || !runs(command));
+    assert_eq!(state(running.pid()), Some('T'));
+    running.signal(Signal::CONT);
+    assert_eq!(running.code(), 76);
+    assert!(running.stderr().contains("guard of the command was killed"));
+}
+
+/// 0 means that the one who was asked for leads.
+#[test]
+fn a_handoff_to_one_replica_is_none_if_another_leads() {
+    let store = Store::new();
+    let replica = |id: &str, options: &[&str]| {
+        let id = format!("--replica={id}");
+        let options = [&[&*id, "--crash-witness"], options].concat();
+        Running::start(store.elect(&options, "echo leads; exec sleep 100"))
+    };
+    let one = replica("one", &[]);
+    one.expect_line("leads");
+    let two = replica("two", &[]);
+    let three = replica("three", &["--priority=9"]);
+    eventually("both are in line", || store.status()["candidates"].as_array().map(Vec::len) == Some(2));
+    one.signal(Signal::STOP);
+    let mut handoff = Running::start(store.leasehold(["handoff", JOB, "--to=two"]));
+    let entries = rusqlite::Connection::open(store.path("leases.db")).unwrap();
+    let asked = "SELECT count(*) FROM entry WHERE collection = 'message' AND name = 'one'";
+    eventually("one is asked", || entries.query_row(asked, [], |row| row.get::<_, u32>(0)).unwrap() > 0);
+    // The order of those who wait is no promise: on a busy machine the one who was to lead might be first after all.
+    two.signal(Signal::STOP);
+    one.signal(Signal::KILL);
+    three.expect_line("leads");
+    assert_eq!(handoff.code(), 78);
+    let said = handoff.stderr();
+    assert!(said.contains("three leads") && said.contains("not the requested successor"), "{said}");
+}

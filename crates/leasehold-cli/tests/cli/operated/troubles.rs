@@ -1,0 +1,99 @@
+//! What is wrong with a store has a sentence of its own: what happened, and what to do.
+
+use super::servers::{etcd, on, postgres, redis};
+use crate::launch::{Store, output};
+use leasehold_testkit::{etcd::Etcd, postgres::Postgres, redis::Redis};
+
+/// No name of a host is so long, so that no name server is asked.
+const NAMELESS: &str = "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
+
+/// Each address, and what the program says of it. The numbers of the system's errors are for nobody, and passwords, too.
+fn are_told(troubles: &[(&str, &str)]) {
+    for (url, sentence) in troubles {
+        let (code, _, err) = output(&mut on(url, &["run", "job", "--try", "--", "true"]));
+        assert!(matches!(code, 64 | 69) && err.contains(sentence), "{url}: {code} {err}, not {sentence:?}");
+        assert!(!err.contains("os error") && !err.contains("canary"), "{url}: {err}");
+    }
+}
+
+#[test]
+fn each_trouble_with_postgresql_has_its_own_sentence() {
+    let host = postgres(Postgres::new().password("right"));
+    let (url, addr) = (host.server.url(), host.server.addr());
+    are_told(&[
+        (&format!("postgres://{NAMELESS}/app"), "cannot be resolved"),
+        ("postgres://127.0.0.1:1/app", "connection refused; check the port"),
+        ("postgres://app@%2Fno%2Fsuch/app", "the socket does not exist"),
+        (&format!("postgres://postgres@{addr}/postgres"), "requires a password"),
+        (&format!("postgres://postgres:canary@{addr}/postgres"), "check the user and the password"),
+        (&format!("{url}x"), "the database does not exist"),
+        (&format!("{url}?sslmode=require"), "does not support TLS"),
+    ]);
+    host.server.sql("ALTER DATABASE postgres SET default_transaction_read_only = on");
+    are_told(&[(&url, "use the address of the primary")]);
+}
+
+#[test]
+fn each_trouble_with_redis_has_its_own_sentence() {
+    let host = redis(Redis::new());
+    let url = host.server.url();
+    are_told(&[
+        (&format!("redis://{NAMELESS}"), "cannot be resolved"),
+        ("redis://127.0.0.1:1", "connection refused; check the port"),
+        ("redis+cluster://127.0.0.1:1", "connection refused; check the port"),
+        ("redis+unix:///no/such", "the socket does not exist"),
+        (&format!("redis://:canary@{}", host.server.addr()), "or the server expects none"),
+        (&format!("{url}/99"), "no database with this number"),
+        (&url.replace("redis://", "redis+cluster://"), "is not part of a Cluster"),
+    ]);
+    for (name, value, before, sentence) in [
+        ("maxmemory", "1", "0", "the store is full"),
+        ("min-replicas-to-write", "1", "0", "NOREPLICAS"),
+        ("requirepass", "right", "", "requires a password"),
+    ] {
+        host.server.cli(&["CONFIG", "SET", name, value]);
+        are_told(&[(&url, sentence)]);
+        host.server.try_cli(&["CONFIG", "SET", name, before]).ok();
+    }
+    let host = redis(Redis::new().tls());
+    let port = host.server.addr().port();
+    let ca = host.server.certificates().ca.display().to_string();
+    are_told(&[
+        (&format!("rediss://localhost:{port}"), "signed by an unknown authority"),
+        (&format!("rediss://localhost:{port}?ca={ca}"), "requires a client certificate"),
+        (&format!("redis://127.0.0.1:{port}"), "accepts only encrypted connections"),
+    ]);
+}
+
+#[test]
+fn each_trouble_with_etcd_has_its_own_sentence() {
+    let host = etcd(Etcd::new().password("right").arg("--quota-backend-bytes=1"));
+    let (url, addr) = (host.server.url(), host.server.addr());
+    are_told(&[
+        (&format!("etcd://{NAMELESS}"), "cannot be resolved"),
+        ("etcd://127.0.0.1:1", "connection refused; check the port"),
+        (&format!("etcd://{addr}"), "requires a user and a password"),
+        (&format!("etcd://app:canary@{addr}"), "invalid user ID or password"),
+        (&format!("{url}?prefix=elsewhere/"), "below the prefix"),
+        (&format!("etcds://{addr}"), "does not support TLS"),
+        (&url, "etcdctl alarm disarm"),
+    ]);
+}
+
+#[test]
+fn each_trouble_with_a_file_has_its_own_sentence() {
+    let store = Store::new();
+    std::fs::write(store.path("text"), "no database, and longer than the first words of one").unwrap();
+    assert_eq!(output(&mut store.run(&[], "true")).0, 0);
+    let mut damaged = std::fs::read(store.path("leases.db")).unwrap();
+    damaged[100..4000].fill(0xff);
+    std::fs::write(store.path("damaged"), damaged).unwrap();
+    let at = |name: &str| format!("sqlite:{}", store.path(name).display());
+    are_told(&[
+        (&at(""), "a directory"),
+        (&at("text"), "not a SQLite database"),
+        (&at("damaged"), "is damaged"),
+    ]);
+    let (code, _, err) = output(&mut on(&at("text/leases.db"), &["run", "job", "--try", "--", "true"]));
+    assert!(code == 64 && err.contains("a part of the store's path is a file"), "{code} {err}");
+}

@@ -1,0 +1,11 @@
+//! The types, machines and stores of this crate, through its public API.
+#![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
+
+mod driver;
+mod grant_race;
+mod handoff;
+mod properties;
+mod public_types;
+mod scripts;
+mod timetable;
+mod typed_notes;

@@ -1,0 +1,252 @@
+//! An object behind a fence: in memory, and on a real server that speaks S3, with a connection that loses answers.
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use leasehold_core::{BoxFuture, Fence, FencedError, LeaseName, Lost, Mark, ResourceName, Writer};
+use leasehold_fence::object::Fenced;
+use leasehold_testkit::s3::S3;
+use object_store::{
+    ClientOptions, ObjectStore, ObjectStoreExt,
+    aws::AmazonS3Builder,
+    client::{
+        HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody,
+        HttpService,
+    },
+    local::LocalFileSystem,
+    memory::InMemory,
+    path::Path,
+};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+fn fence(number: u64) -> Fence {
+    Fence::new(number).unwrap()
+}
+
+async fn open(store: &Arc<dyn ObjectStore>) -> Fenced {
+    under(store, "compaction").await.unwrap()
+}
+
+async fn under(store: &Arc<dyn ObjectStore>, lease: &str) -> Result<Fenced, FencedError> {
+    let mark =
+        Mark { resource: ResourceName::new("manifest").unwrap(), lease: LeaseName::new(lease).unwrap() };
+    Fenced::open(store.clone(), "tables/manifest", mark).await
+}
+
+/// What happens to a write between a client and its server.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Fault {
+    /// The server makes the write, and the client hears of an error, after which it repeats the write.
+    Error,
+    /// The server makes the write, and the client hears nothing.
+    Silence,
+    /// The server does not see the condition.
+    Unconditional,
+}
+
+/// The connection to a server, with a fault for the next write.
+#[derive(Debug, Clone, Default)]
+struct Wire {
+    client: reqwest::Client,
+    fault: Arc<Mutex<Option<Fault>>>,
+}
+
+impl Wire {
+    fn next(&self, fault: Fault) {
+        *self.fault.lock().unwrap() = Some(fault);
+    }
+
+    fn store(&self, server: &S3) -> Arc<dyn ObjectStore> {
+        self.bucket(server, S3::BUCKET)
+    }
+
+    fn bucket(&self, server: &S3, name: &str) -> Arc<dyn ObjectStore> {
+        let builder = AmazonS3Builder::new().with_endpoint(server.url()).with_allow_http(true);
+        let builder = builder.with_region("us-east-1").with_bucket_name(name);
+        let builder = builder.with_access_key_id("test").with_secret_access_key("test");
+        Arc::new(builder.with_http_connector(self.clone()).build().unwrap())
+    }
+
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (mut parts, body) = request.into_parts();
+        let is_write = parts.method == http::Method::PUT;
+        let fault = if is_write { self.fault.lock().unwrap().take() } else { None };
+        if fault == Some(Fault::Unconditional) {
+            parts.headers.remove("if-match");
+        }
+        let body = body.collect().await.unwrap().to_bytes();
+        let request =
+            self.client.request(parts.method, parts.uri.to_string()).headers(parts.headers).body(body);
+        let answer = request.send().await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        match fault {
+            Some(Fault::Error) => {
+                Ok(http::Response::builder().status(503).body(Bytes::new().into()).unwrap())
+            }
+            Some(Fault::Silence) => std::future::pending().await,
+            _ => {
+                let (parts, body) = http::Response::from(answer).into_parts();
+                let body = body.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error));
+                Ok(HttpResponse::from_parts(parts, HttpResponseBody::new(body)))
+            }
+        }
+    }
+}
+
+impl HttpConnector for Wire {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+impl HttpService for Wire {
+    fn call<'a: 'c, 'c>(&'a self, request: HttpRequest) -> BoxFuture<'c, Result<HttpResponse, HttpError>> {
+        Box::pin(self.send(request))
+    }
+}
+
+/// Adds a line, and so shows whatever is lost, doubled or late.
+async fn append(object: &Fenced, writer: &impl Writer, line: &str) -> Result<(), FencedError> {
+    let add =
+        |content: Option<Bytes>| [content.unwrap_or_default(), format!("{line}\n").into()].concat().into();
+    object.update(writer, add).await
+}
+
+async fn lines(object: &Fenced) -> Vec<String> {
+    let content = object.get().await.unwrap().unwrap();
+    str::from_utf8(&content).unwrap().lines().map(ToOwned::to_owned).collect()
+}
+
+/// I1: many writers of rising fences, each write made once or refused.
+async fn none_is_late_lost_or_doubled(store: Arc<dyn ObjectStore>, wire: Option<Wire>) {
+    let writers = (1..=6_u64).map(|number| {
+        let (store, wire) = (store.clone(), wire.clone());
+        tokio::spawn(async move {
+            let object = open(&store).await;
+            let mut made = Vec::new();
+            for at in 0..5 {
+                if let Some(wire) = &wire {
+                    wire.next(Fault::Error);
+                }
+                let line = format!("{number} {at}");
+                match append(&object, &fence(number), &line).await {
+                    Ok(()) => made.push(line),
+                    Err(FencedError::Stale(_)) => {}
+                    Err(other) => panic!("{other}"),
+                }
+            }
+            made
+        })
+    });
+    let mut made = Vec::new();
+    for writer in writers.collect::<Vec<_>>() {
+        made.extend(writer.await.unwrap());
+    }
+    assert!(made.ends_with(&["6 4".to_owned()]), "the highest is never refused");
+    let lines = lines(&open(&store).await).await;
+    assert_eq!(lines, made, "sorted by fence, as they were collected");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn writers_in_memory_are_never_late_lost_or_doubled() {
+    none_is_late_lost_or_doubled(Arc::new(InMemory::new()), None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn writers_to_s3_are_never_late_lost_or_doubled_though_answers_are() {
+    let server = S3::start().await.unwrap();
+    let wire = Wire::default();
+    none_is_late_lost_or_doubled(wire.store(&server), Some(wire)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_repeated_write_that_meets_itself_was_made() {
+    let server = S3::start().await.unwrap();
+    let wire = Wire::default();
+    let object = open(&wire.store(&server)).await;
+    for line in ["created", "replaced"] {
+        wire.next(Fault::Error);
+        append(&object, &fence(7), line).await.unwrap();
+        assert_eq!(*wire.fault.lock().unwrap(), None, "there was a fault");
+    }
+    assert_eq!(lines(&object).await, ["created", "replaced"]);
+}
+
+/// May write for so long.
+struct Limited(Duration);
+
+impl Writer for Limited {
+    fn present(&self) -> Result<(Fence, Option<Duration>), Lost> {
+        Ok((fence(7), Some(self.0)))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_write_without_an_answer_is_unknown_when_the_time_of_its_writer_is_over() {
+    let server = S3::start().await.unwrap();
+    let wire = Wire::default();
+    let object = open(&wire.store(&server)).await;
+    wire.next(Fault::Silence);
+    let late = append(&object, &Limited(Duration::from_secs(5)), "made").await.unwrap_err();
+    assert!(matches!(late, FencedError::Unknown(_)), "{late}");
+    assert_eq!(lines(&object).await, ["made"]);
+}
+
+// S3 hashes the content only: a condition on the hash does not see who wrote it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_late_write_is_refused_though_the_successor_wrote_the_same_content() {
+    let server = S3::start().await.unwrap();
+    let object = open(&Wire::default().store(&server)).await;
+    object.put(&fence(1), "same").await.unwrap();
+    let runtime = tokio::runtime::Handle::current();
+    let writes_late = |_| {
+        // The old holder has compared, and now sleeps.
+        let put = async { object.put(&fence(2), "same").await };
+        tokio::task::block_in_place(|| runtime.block_on(put)).unwrap();
+        "late".into()
+    };
+    let late = object.update(&fence(1), writes_late).await;
+    assert!(matches!(late, Err(FencedError::Stale(stale)) if stale.highest == fence(2)));
+    assert_eq!(object.get().await.unwrap().unwrap(), "same");
+}
+
+#[tokio::test]
+async fn a_store_that_cannot_compare_is_refused_at_the_door() {
+    let dir = tempfile::tempdir().unwrap();
+    let files: Arc<dyn ObjectStore> = Arc::new(LocalFileSystem::new_with_prefix(dir.path()).unwrap());
+    let refused = under(&files, "l").await.unwrap_err().to_string();
+    assert!(refused.contains("for files, use `leasehold_fence::file`"), "{refused}");
+
+    let server = S3::start().await.unwrap();
+    let wire = Wire::default();
+    wire.next(Fault::Unconditional);
+    let refused = under(&wire.store(&server), "l").await.unwrap_err().to_string();
+    assert!(refused.contains("ignores the condition"), "{refused}");
+
+    let object = open(&wire.bucket(&server, "missing")).await;
+    let refused = object.put(&fence(1), "new").await.unwrap_err();
+    assert!(
+        matches!(refused, FencedError::Failed(_)) && refused.to_string().contains("NoSuchBucket"),
+        "{refused}"
+    );
+}
+
+#[tokio::test]
+async fn an_object_without_a_readable_mark_is_left_alone() {
+    let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let object = open(&store).await;
+    let path = Path::from("tables/manifest");
+    let long = "x".repeat(5_000);
+    for bad in ["plain", "\n", "{}\n", "{\"lease\":\"compaction\",\"fence\":0,\"writes\":[]}\n", &long] {
+        store.put(&path, bad.to_owned().into()).await.unwrap();
+        let refused = object.put(&fence(9), "new").await.unwrap_err();
+        assert!(matches!(refused, FencedError::Unreadable { .. }), "{refused}");
+        assert_eq!(store.get(&path).await.unwrap().bytes().await.unwrap(), bad);
+    }
+    store.delete(&path).await.unwrap();
+    object.put(&fence(3), "kept").await.unwrap();
+    let other = under(&store, "another").await.unwrap().put(&fence(9), "new").await.unwrap_err();
+    assert!(other.to_string().contains("it belongs to lease compaction"), "{other}");
+    assert_eq!(object.get().await.unwrap().unwrap(), "kept");
+}

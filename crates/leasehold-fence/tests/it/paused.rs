@@ -1,0 +1,53 @@
+//! A holder is paused at any point of its writes, its successor writes, and the holder wakes and writes on: behind a fence none of that is
+//! accepted. The same without the fence shows that there was something to refuse.
+//!
+//! Holders are real processes. Nobody waits for a lease to expire: the successor simply has the higher fence.
+
+mod actor;
+mod file;
+mod holder;
+mod http;
+mod idempotent;
+mod object;
+mod postgres;
+mod redis;
+mod resource;
+mod rounds;
+mod sqlite;
+
+/// Makes a test of each resource, and the process that they share.
+macro_rules! resources {
+    ($($test:ident: $resource:ty,)*) => {
+        mod a_paused_holder_changes_nothing {
+            $(
+                #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+                async fn $test() {
+                    crate::paused::rounds::play::<$resource>(stringify!($test)).await;
+                }
+            )*
+        }
+
+        #[tokio::test]
+        #[ignore = "the part of a holder that is paused"]
+        async fn writes_on() {
+            if !leasehold_testkit::process::is_role(holder::ROLE) {
+                return;
+            }
+            match std::env::var("RESOURCE").unwrap().as_str() {
+                $(stringify!($test) => holder::write_on::<$resource>().await,)*
+                other => panic!("there is no {other}"),
+            }
+        }
+    };
+}
+
+resources! {
+    in_a_file: crate::paused::file::Lines,
+    in_an_object: crate::paused::object::Lines,
+    in_a_service: crate::paused::http::Requests,
+    in_an_actor: crate::paused::actor::Value,
+    in_idempotent_requests: crate::paused::idempotent::Payments,
+    in_postgres: crate::paused::postgres::Rows,
+    in_redis: crate::paused::redis::List,
+    in_sqlite: crate::paused::sqlite::Rows,
+}

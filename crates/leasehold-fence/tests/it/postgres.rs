@@ -1,0 +1,7 @@
+//! Writes to the user's own database, on real servers.
+
+mod contract;
+mod fenced;
+mod once;
+mod support;
+mod triggers;

@@ -1,0 +1,383 @@
+//! The effect of a slot, made once.
+
+use crate::postgres::support::{client, server, with_layout, within};
+use leasehold_core::schedule::{Slot, SlotId};
+use leasehold_fence::postgres::{
+    CommitError, Identifier, OnceError, SlotTransaction, exactly_once, grants_sql,
+};
+use leasehold_testkit::{
+    Proxy,
+    faults::Direction,
+    postgres::{PgBouncer, PoolMode, Postgres, PostgresServer, framing},
+};
+use std::{convert::Infallible, future::pending, time::Duration};
+use tokio::sync::oneshot;
+use tokio_postgres::{Client, Error, IsolationLevel, Transaction};
+
+const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
+const INVOICES: &str = "SELECT count(*) FROM invoice";
+const LEVELS: [IsolationLevel; 3] =
+    [IsolationLevel::ReadCommitted, IsolationLevel::RepeatableRead, IsolationLevel::Serializable];
+
+fn id(schedule: &str, slot: &str) -> SlotId {
+    SlotId { schedule: schedule.try_into().expect("a name"), slot: slot.parse().expect("a slot") }
+}
+
+fn march() -> SlotId {
+    id("invoices", "2026-03-01T02:00:00Z")
+}
+
+async fn ready() -> PostgresServer {
+    let server = with_layout().await;
+    server.sql("CREATE TABLE invoice (id bigserial PRIMARY KEY)");
+    server
+}
+
+async fn bill(tx: &Transaction<'_>) -> Result<u64, Error> {
+    tx.execute("INSERT INTO invoice DEFAULT VALUES", &[]).await
+}
+
+async fn run(client: &mut Client, id: &SlotId) -> bool {
+    let committed = within(exactly_once(client, id, bill)).await.expect("nothing is in the way");
+    assert_eq!(committed.id(), id);
+    committed.is_new()
+}
+
+#[tokio::test]
+async fn a_slot_has_its_effect_once_and_whoever_repeats_it_is_told() {
+    let server = ready().await;
+    let mut client = client(&server.url()).await;
+    let slots =
+        [march(), id("invoices", "2026-04-01T02:00:00Z"), id("it's \\ a 'name", "1969-12-31T23:59:59Z")];
+    for (made, slot) in slots.iter().enumerate() {
+        assert!(run(&mut client, slot).await);
+        assert!(!run(&mut client, slot).await);
+        assert_eq!(server.sql(INVOICES), (made + 1).to_string());
+    }
+    assert_eq!(
+        server.sql("SELECT slot AT TIME ZONE 'UTC' FROM leasehold.slot_mark WHERE schedule LIKE 'it%'"),
+        "1969-12-31 23:59:59"
+    );
+}
+
+#[tokio::test]
+async fn an_effect_that_failed_leaves_no_mark() {
+    let server = ready().await;
+    let mut client = client(&server.url()).await;
+    let failed = exactly_once(&mut client, &march(), async |tx| {
+        bill(tx).await?;
+        tx.execute("INSERT INTO invoice VALUES (1), (1)", &[]).await
+    })
+    .await
+    .unwrap_err();
+    assert!(matches!(failed, OnceError::Effect(_)), "{failed}");
+
+    let overlooked = exactly_once(&mut client, &march(), async |tx| {
+        let _ = tx.execute("INSERT INTO invoice VALUES (1), (1)", &[]).await;
+        Ok::<_, Infallible>(())
+    })
+    .await
+    .unwrap_err();
+    assert!(matches!(overlooked, OnceError::Commit(CommitError::Aborted)), "{overlooked}");
+
+    assert_eq!(server.sql(INVOICES), "0");
+    assert!(run(&mut client, &march()).await);
+}
+
+/// A paused holder wakes beside its successor.
+#[tokio::test]
+async fn of_two_runs_at_once_the_later_one_waits_and_does_what_the_earlier_one_did_not() {
+    let server = ready().await;
+    let (mut one, mut two) = (client(&server.url()).await, client(&server.url()).await);
+    for level in LEVELS {
+        for first_commits in [true, false] {
+            server.sql("TRUNCATE invoice, leasehold.slot_mark");
+            let (begun, beginning) = oneshot::channel();
+            let (go_on, waiting) = oneshot::channel::<()>();
+            let first = tokio::spawn(async move {
+                let done = SlotTransaction::new(&march()).isolation_level(level).run(&mut one, async |tx| {
+                    bill(tx).await.unwrap();
+                    begun.send(()).unwrap();
+                    waiting.await.unwrap();
+                    if first_commits { Ok(()) } else { Err("it fails") }
+                });
+                let done = done.await.is_ok_and(|committed| committed.is_new());
+                (one, done)
+            });
+            within(beginning).await.unwrap();
+            let second = tokio::spawn(async move {
+                let done = SlotTransaction::new(&march()).isolation_level(level).run(&mut two, bill).await;
+                (two, done.unwrap().is_new())
+            });
+            server.until(BLOCKED, "1").await;
+            go_on.send(()).unwrap();
+            let done;
+            (one, done) = within(first).await.unwrap();
+            assert_eq!(done, first_commits, "{level:?}");
+            let done;
+            (two, done) = within(second).await.unwrap();
+            assert_eq!(done, !first_commits, "{level:?}");
+            assert_eq!(server.sql(INVOICES), "1", "{level:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn runs_of_different_slots_do_not_wait_for_each_other() {
+    let server = ready().await;
+    // A backfill, and marks to be removed by whoever comes first.
+    server.sql(
+        "INSERT INTO leasehold.slot_mark SELECT 'old', now() - n * interval '1 day', now(), now() - interval '1 hour' \
+         FROM generate_series(1, 500) n",
+    );
+    for level in LEVELS {
+        server.sql("TRUNCATE invoice");
+        let all_begun = std::sync::Arc::new(tokio::sync::Barrier::new(8));
+        let mut runs = Vec::new();
+        for year in 2018..2026 {
+            let mut client = client(&server.url()).await;
+            let all_begun = all_begun.clone();
+            runs.push(tokio::spawn(async move {
+                let id = id(&format!("{level:?}"), &format!("{year}-01-01T00:00:00Z"));
+                let run = SlotTransaction::new(&id).isolation_level(level).run(&mut client, async |tx| {
+                    all_begun.wait().await;
+                    bill(tx).await
+                });
+                run.await.unwrap().is_new()
+            }));
+        }
+        for run in runs {
+            assert!(within(run).await.unwrap(), "{level:?}");
+        }
+        assert_eq!(server.sql(INVOICES), "8", "{level:?}");
+    }
+    assert_eq!(server.sql("SELECT count(*) FROM leasehold.slot_mark WHERE schedule = 'old'"), "0");
+}
+
+#[tokio::test]
+async fn a_commit_whose_answer_was_lost_is_settled_by_the_next_run() {
+    let server = ready().await;
+    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
+    let mut other = client(&server.url()).await;
+    for (slot, arrives) in [("2026-03-01T02:00:00Z", true), ("2026-04-01T02:00:00Z", false)] {
+        let id = id("invoices", slot);
+        let mut client = client(&server.url_at(proxy.addr())).await;
+        let lost = exactly_once(&mut client, &id, async |tx| {
+            bill(tx).await?;
+            if arrives {
+                proxy.lose_reply_to(1, "COMMIT");
+            } else {
+                proxy.hold(Direction::Up);
+                proxy.reset();
+            }
+            Ok::<_, Error>(())
+        });
+        let lost = within(lost).await.unwrap_err();
+        assert!(matches!(lost, OnceError::Commit(CommitError::Unknown(_))), "{lost}");
+        assert!(lost.to_string().contains("run the slot again"), "{lost}");
+        proxy.heal();
+        assert_eq!(run(&mut other, &id).await, !arrives);
+    }
+    assert_eq!(server.sql(INVOICES), "2");
+}
+
+/// A look at the mark would find none yet, and the effect would be made twice.
+#[tokio::test]
+async fn a_commit_that_is_still_on_its_way_is_waited_for() {
+    let server = ready().await;
+    let set = |name: &str| {
+        server.sql(&format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'"));
+        server.sql("SELECT pg_reload_conf()");
+    };
+    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
+    let mut cut = client(&server.url_at(proxy.addr())).await;
+    let mut other = client(&server.url()).await;
+    // The commit waits for a standby that is not there.
+    set("nobody");
+    server.until("SHOW synchronous_standby_names", "nobody").await;
+    proxy.cut_after(1, "COMMIT");
+    let lost = within(exactly_once(&mut cut, &march(), bill)).await.unwrap_err();
+    assert!(matches!(lost, OnceError::Commit(CommitError::Unknown(_))), "{lost}");
+    let again = tokio::spawn(async move { run(&mut other, &march()).await });
+    server.until(BLOCKED, "1").await;
+    set("");
+    assert!(!within(again).await.unwrap());
+    assert_eq!(server.sql(INVOICES), "1");
+}
+
+#[tokio::test]
+async fn a_run_that_is_killed_or_paused_in_the_middle_does_not_keep_out_the_next() {
+    let server = ready().await;
+    let mut other = client(&server.url()).await;
+    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
+    let url = server.url_at(proxy.addr());
+    #[expect(clippy::async_yields_async, reason = "the run stays where it is stuck")]
+    let stuck = async |url: String, id: SlotId| {
+        let mut client = client(&url).await;
+        let (begun, beginning) = oneshot::channel();
+        let run = tokio::spawn(async move {
+            exactly_once(&mut client, &id, async |tx| {
+                bill(tx).await?;
+                begun.send(()).unwrap();
+                pending::<Result<(), Error>>().await
+            })
+            .await
+        });
+        within(beginning).await.unwrap();
+        run
+    };
+    // As by SIGKILL: the connection ends, and nothing else is said.
+    let killed = stuck(url.clone(), march()).await;
+    proxy.reset();
+    assert!(run(&mut other, &march()).await);
+    killed.abort();
+    // As by SIGSTOP: the connection stays.
+    let april = id("invoices", "2026-04-01T02:00:00Z");
+    let paused =
+        stuck(format!("{url}?options=-c%20idle_in_transaction_session_timeout%3D100"), april.clone()).await;
+    assert!(run(&mut other, &april).await);
+    paused.abort();
+    // Dropped, as by the loss of the lease: the client can be used again.
+    let may = id("invoices", "2026-05-01T02:00:00Z");
+    let mut client = client(&server.url()).await;
+    let (begun, beginning) = oneshot::channel();
+    let dropped = exactly_once(&mut client, &may, async |tx| {
+        bill(tx).await?;
+        begun.send(()).unwrap();
+        pending::<Result<(), Error>>().await
+    });
+    tokio::select! {
+        _ = dropped => panic!("it is pending"),
+        begun = within(beginning) => begun.unwrap(),
+    }
+    assert!(run(&mut client, &may).await);
+    assert_eq!(server.sql(INVOICES), "3");
+}
+
+#[tokio::test]
+async fn a_transaction_that_idles_is_ended_by_the_server_unless_the_session_has_its_own_limit() {
+    let server = ready().await;
+    let mut client = client(&server.url()).await;
+    let limit = "SHOW idle_in_transaction_session_timeout";
+    for (slot, own, within_it) in
+        [("2026-03-01T00:00:00Z", "0", "5min"), ("2026-04-01T00:00:00Z", "7s", "7s")]
+    {
+        client.batch_execute(&format!("SET idle_in_transaction_session_timeout = '{own}'")).await.unwrap();
+        let mut seen = String::new();
+        let done = exactly_once(&mut client, &id("limits", slot), async |tx| {
+            seen = tx.query_one(limit, &[]).await?.get(0);
+            Ok::<_, Error>(())
+        })
+        .await;
+        assert!(done.unwrap().is_new());
+        assert_eq!(seen, within_it);
+        assert_eq!(client.query_one(limit, &[]).await.unwrap().get::<_, String>(0), own);
+    }
+}
+
+#[tokio::test]
+async fn it_works_behind_a_pooler_in_transaction_mode() {
+    let server = ready().await;
+    let pooler = PgBouncer::new(PoolMode::Transaction).config("default_pool_size", "3");
+    let pooler = pooler.in_front_of(&server).await.unwrap();
+    let mut runs = Vec::new();
+    for _ in 0..6 {
+        let mut client = client(&pooler.url()).await;
+        runs.push(tokio::spawn(async move {
+            let mut new = 0;
+            for day in 10..20 {
+                new += u32::from(run(&mut client, &id("daily", &format!("2026-03-{day}T00:00:00Z"))).await);
+            }
+            new
+        }));
+    }
+    let mut new = 0;
+    for run in runs {
+        new += within(run).await.unwrap();
+    }
+    assert_eq!((new, server.sql(INVOICES).as_str()), (10, "10"));
+}
+
+#[tokio::test]
+async fn marks_are_removed_when_they_have_expired_and_no_sooner() {
+    let server = ready().await;
+    let mut client = client(&server.url()).await;
+    let april = id("invoices", "2026-04-01T02:00:00Z");
+    let kept = SlotTransaction::new(&april).keep_for(Duration::ZERO);
+    assert!(kept.run(&mut client, bill).await.unwrap().is_new());
+    assert!(run(&mut client, &march()).await);
+    let left =
+        "SELECT string_agg((expires_at - marked_at)::text, ', ' ORDER BY slot) FROM leasehold.slot_mark";
+    assert_eq!(server.sql(left), "90 days, 1 day");
+    // A role that may remove none leaves it to others.
+    server
+        .sql("UPDATE leasehold.slot_mark SET expires_at = now() - interval '1 s' WHERE slot < '2026-04-01'");
+    server.sql("CREATE ROLE app LOGIN; GRANT ALL ON invoice, invoice_id_seq TO app; GRANT USAGE ON SCHEMA leasehold TO app; \
+                GRANT INSERT ON leasehold.slot_mark TO app");
+    let mut app =
+        crate::postgres::support::client(&format!("postgres://app@{}/postgres", server.addr())).await;
+    assert!(!run(&mut app, &april).await);
+    assert!(!run(&mut app, &march()).await);
+    assert!(!run(&mut client, &april).await);
+    assert_eq!(server.sql(left), "1 day");
+}
+
+#[tokio::test]
+async fn a_database_without_the_marks_or_a_role_without_the_rights_is_told_what_to_do() {
+    let bare = server().await;
+    let refused = exactly_once(&mut client(&bare.url()).await, &march(), bill).await.unwrap_err();
+    assert!(matches!(refused, OnceError::NoMarks(_)), "{refused}");
+    assert!(refused.to_string().contains("doctor --migrate"), "{refused}");
+
+    let server = ready().await;
+    server.sql("CREATE ROLE \"my-app\" LOGIN; GRANT ALL ON invoice, invoice_id_seq TO \"my-app\"");
+    let mut app = client(&format!("postgres://my-app@{}/postgres", server.addr())).await;
+    let schema = Identifier::new("leasehold").unwrap();
+    let grants = grants_sql(&schema, "my-app");
+    for statement in ["SELECT 1", grants.lines().next().unwrap()] {
+        server.sql(statement);
+        let refused = exactly_once(&mut app, &march(), bill).await.unwrap_err();
+        assert!(refused.to_string().contains("permission denied"), "{refused}");
+        assert!(refused.to_string().contains("--print-sql --role"), "{refused}");
+    }
+    server.sql(&grants);
+    assert!(run(&mut app, &march()).await);
+}
+
+#[tokio::test]
+async fn what_the_server_cannot_keep_is_refused_before_the_effect() {
+    let server = ready().await;
+    let mut client = client(&server.url()).await;
+    let never = async |_: &Transaction<'_>| -> Result<(), Infallible> { panic!("no mark, no effect") };
+    let before_time = SlotId { slot: Slot::from_unix(i64::MIN), ..march() };
+    let refused = exactly_once(&mut client, &before_time, never).await.unwrap_err();
+    assert!(refused.to_string().contains("timestamp out of range"), "{refused}");
+    client.batch_execute("SET default_transaction_read_only = on").await.unwrap();
+    let refused = exactly_once(&mut client, &march(), never).await.unwrap_err();
+    assert!(refused.to_string().contains("read-only transaction"), "{refused}");
+    assert!(refused.to_string().contains("nothing was written"), "{refused}");
+}
+
+#[tokio::test]
+async fn no_search_path_leads_it_astray() {
+    let server = Postgres::new().start().await.unwrap();
+    server.sql(
+        "CREATE SCHEMA evil;
+         CREATE FUNCTION evil.now() RETURNS timestamptz LANGUAGE sql AS 'SELECT timestamptz ''1999-01-01''';
+         CREATE FUNCTION evil.add(timestamptz, interval) RETURNS timestamptz LANGUAGE sql AS 'SELECT $1';
+         CREATE OPERATOR evil.+ (LEFTARG = timestamptz, RIGHTARG = interval, FUNCTION = evil.add);
+         CREATE FUNCTION evil.yes(timestamptz, timestamptz) RETURNS boolean LANGUAGE sql AS 'SELECT true';
+         CREATE OPERATOR evil.< (LEFTARG = timestamptz, RIGHTARG = timestamptz, FUNCTION = evil.yes);
+         CREATE DOMAIN evil.text AS pg_catalog.text CHECK (false);",
+    );
+    server.sql("ALTER ROLE postgres SET search_path = evil, pg_catalog, public");
+    let marks = leasehold_fence::postgres::marks_sql(&Identifier::new("leasehold").unwrap());
+    server.sql(&format!(
+        "CREATE SCHEMA leasehold; {marks}; CREATE TABLE public.invoice (id bigserial PRIMARY KEY)"
+    ));
+    let mut client = client(&server.url()).await;
+    assert!(run(&mut client, &march()).await);
+    assert!(!run(&mut client, &march()).await);
+    let sound = "SELECT pg_catalog.count(*) FROM leasehold.slot_mark WHERE expires_at OPERATOR(pg_catalog.>) pg_catalog.now()";
+    assert_eq!(server.sql(sound), "1");
+}

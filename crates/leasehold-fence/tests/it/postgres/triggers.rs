@@ -1,0 +1,106 @@
+//! Tables that take writes only under a fence, whoever writes, and by whichever name.
+
+use crate::postgres::{
+    fenced::{TABLE, fence, invoices},
+    support::{client, with_layout},
+};
+use leasehold_fence::{
+    FencedError,
+    postgres::{FenceTrigger, TableName, accept, present, refused},
+};
+use leasehold_testkit::postgres::PostgresServer;
+use tokio_postgres::Client;
+
+fn guard(table: &str) -> FenceTrigger {
+    FenceTrigger::new(TableName::new(table).unwrap(), invoices())
+}
+
+/// One statement in a transaction of its own; without a fence if `number` is 0.
+async fn write(client: &mut Client, number: u64, statement: &str) -> Result<(), FencedError> {
+    let tx = client.transaction().await.unwrap();
+    if number > 0 {
+        present(&tx, fence(number)).await?;
+    }
+    tx.execute(statement, &[]).await.map_err(refused)?;
+    tx.commit().await.map_err(refused)
+}
+
+fn needs_a_fence(error: &FencedError) -> bool {
+    matches!(error, FencedError::Failed(_)) && error.to_string().contains("present the fence token first")
+}
+
+#[tokio::test]
+async fn a_guarded_table_takes_writes_only_under_a_fence_whoever_writes() {
+    let server = with_layout().await;
+    server.sql(TABLE);
+    server.sql(&guard("invoice").to_string());
+    let mut client = client(&server.url()).await;
+    guard("invoice").install(&client).await.unwrap();
+    // Somebody who knows nothing of fences, with no right to the marks.
+    server.sql("CREATE ROLE app LOGIN; GRANT ALL ON invoice, invoice_id_seq TO app; SET ROLE app; \
+                BEGIN; SELECT set_config('leasehold.fence', '7', true); INSERT INTO invoice (fence) VALUES (7); COMMIT");
+    for statement in ["INSERT INTO invoice (fence) VALUES (7)", "DELETE FROM invoice", "TRUNCATE invoice"] {
+        let refused = write(&mut client, 0, statement).await.unwrap_err();
+        assert!(needs_a_fence(&refused), "{statement}: {refused}");
+        let whose = "public.invoice accepts writes only under a fence token of lease it's a run";
+        assert!(refused.to_string().contains(whose), "{refused}");
+    }
+    for (number, accepted) in [(8, true), (7, false), (8, true)] {
+        match write(&mut client, number, &format!("UPDATE invoice SET fence = {number}")).await {
+            Ok(()) if accepted => {}
+            Err(FencedError::Stale(stale)) if !accepted => assert_eq!(stale.highest, fence(8)),
+            other => panic!("{number}: {other:?}"),
+        }
+    }
+    // What was presented ended with its transaction.
+    assert!(client.execute("UPDATE invoice SET fence = 1", &[]).await.is_err());
+    assert_eq!(server.sql("SELECT fence FROM invoice"), "8");
+}
+
+/// PostgreSQL fires the triggers of the table that a statement names, and of no other.
+async fn no_name_leads_around_the_guard(server: &PostgresServer, names: &[(&str, &[&str])]) {
+    let mut client = client(&server.url()).await;
+    let (old, new) = (7, 8);
+    accept(&client, &invoices(), fence(new)).await.unwrap();
+    for (table, statements) in names {
+        for statement in *statements {
+            let statement = statement.replace('@', table);
+            let late = write(&mut client, old, &statement).await;
+            assert!(matches!(late, Err(FencedError::Stale(_))), "{statement}: {late:?}");
+            let bare = write(&mut client, 0, &statement).await.unwrap_err();
+            assert!(needs_a_fence(&bare), "{statement}: {bare}");
+            write(&mut client, new, &statement).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
+        }
+    }
+}
+
+const ROWS: [&str; 3] = ["INSERT INTO @ VALUES (1, 1)", "UPDATE @ SET fence = 2", "DELETE FROM @"];
+const ALL: [&str; 4] = [ROWS[0], ROWS[1], "TRUNCATE @", "INSERT INTO @ VALUES (1, 1)"];
+
+#[tokio::test]
+async fn a_partition_that_is_written_by_its_own_name_is_guarded_also_one_that_is_made_later() {
+    let server = with_layout().await;
+    server.sql(
+        "CREATE TABLE invoice (id bigint, fence bigint) PARTITION BY LIST (id);
+         CREATE TABLE \"it's 1\" PARTITION OF invoice FOR VALUES IN (1) PARTITION BY LIST (fence);
+         CREATE TABLE below PARTITION OF \"it's 1\" DEFAULT",
+    );
+    server.sql(&guard("invoice").to_string());
+    server.sql(&guard("invoice").to_string());
+    server.sql("CREATE TABLE later PARTITION OF invoice DEFAULT");
+    let later = ["INSERT INTO @ VALUES (2, 1)", ROWS[1], ROWS[2]];
+    let names: [(&str, &[&str]); 4] =
+        [("invoice", &ALL), ("\"it's 1\"", &ALL), ("below", &ALL), ("later", &later)];
+    no_name_leads_around_the_guard(&server, &names).await;
+    // Made anew, it guards all of the later one.
+    server.sql(&guard("invoice").to_string());
+    no_name_leads_around_the_guard(&server, &[("later", &["TRUNCATE @"])]).await;
+}
+
+#[tokio::test]
+async fn a_table_that_inherits_is_guarded_too() {
+    let server = with_layout().await;
+    server.sql("CREATE TABLE invoice (id bigint, fence bigint); CREATE TABLE special () INHERITS (invoice)");
+    server.sql(&guard("invoice").to_string());
+    no_name_leads_around_the_guard(&server, &[("invoice", &ALL), ("special", &ALL)]).await;
+}

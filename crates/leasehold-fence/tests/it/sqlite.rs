@@ -1,0 +1,4 @@
+//! Writes to a SQLite file of the user's own.
+
+mod fenced;
+mod once;

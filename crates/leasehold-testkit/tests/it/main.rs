@@ -1,0 +1,14 @@
+//! The tools of the test kit, and that its suites find what they should.
+#![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
+
+mod faultless;
+mod faulty_store;
+mod flawed_stores;
+mod kubernetes;
+mod memory;
+mod observed;
+mod postgres;
+mod process;
+mod proxy;
+mod server;
+mod simulation;

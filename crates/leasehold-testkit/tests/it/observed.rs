@@ -1,0 +1,308 @@
+//! The contract of a store, on documents in memory whose time is judged by who watches them.
+
+use leasehold_core::{
+    Acquire, AcquireRequest, AttemptId, BoxFuture, Capabilities, Clock, DriverStore, Durability, Finding,
+    LeaseName, LeaseStore, ManualClock, Moment, Reach, Renew, Renewal, StoreErrorKind, TraceContext,
+    driver::{
+        Change, Changes, Collection, Condition, Content, Document, Documents, Driver, DriverError, Key,
+        ListedDocuments, ObservedDriver, Revision, Selection, Swap, Swapped, Topic,
+    },
+};
+use leasehold_testkit::conformance::{Observing, Subject, won};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+type Store = DriverStore<ObservedDriver<Shelf>>;
+
+/// Documents, and the clock of the place where they are.
+#[derive(Debug, Clone)]
+struct Shelf {
+    documents: Arc<Mutex<BTreeMap<Key, Document>>>,
+    clock: ManualClock,
+    skew: Duration,
+    capabilities: Arc<Capabilities>,
+    /// Whether somebody reads and removes what is written before its writer hears that it was.
+    is_read_at_once: Arc<AtomicBool>,
+}
+
+impl Shelf {
+    fn by(clock: &ManualClock) -> Self {
+        let mut capabilities = Capabilities::new("shelf", Reach::Network, Durability::Process);
+        capabilities.wake_up = Duration::from_millis(20);
+        let skew = Duration::from_secs(30);
+        let (documents, is_read_at_once) = Default::default();
+        Self { documents, clock: clock.clone(), skew, capabilities: Arc::new(capabilities), is_read_at_once }
+    }
+
+    /// Another process that uses it.
+    fn visitor(&self, clock: &ManualClock) -> Store {
+        DriverStore::on(ObservedDriver::with_clock(self.clone(), Arc::new(clock.clone())))
+    }
+}
+
+impl Documents for Shelf {
+    type Changes = Polling;
+
+    fn address(&self) -> &str {
+        "shelf:"
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        &self.capabilities
+    }
+
+    fn time(&self) -> Option<u64> {
+        let since_1970 = Duration::from_hours(24 * 365 * 57) + self.clock.now().since(Moment::ORIGIN);
+        Some(since_1970.as_millis().try_into().unwrap())
+    }
+
+    fn clock_skew(&self) -> Duration {
+        self.skew
+    }
+
+    async fn read(&self, key: &Key) -> Result<Option<Document>, DriverError> {
+        let document = self.documents.lock().unwrap().get(key).cloned();
+        if document.as_ref().is_some_and(|document| document.content.value.is_empty()) {
+            return Err(DriverError::corrupt(key.to_string(), "it is empty"));
+        }
+        Ok(document)
+    }
+
+    async fn write(
+        &self,
+        key: &Key,
+        content: &Content,
+        revision: Option<&Revision>,
+    ) -> Result<Option<Revision>, DriverError> {
+        let mut documents = self.documents.lock().unwrap();
+        if documents.get(key).map(|document| &document.revision) != revision {
+            return Ok(None);
+        }
+        if self.is_read_at_once.load(Ordering::Relaxed) {
+            documents.remove(key);
+            return Err(DriverError::unknown(StoreErrorKind::Unreachable));
+        }
+        // As a bucket does it: two documents that say the same have the same revision.
+        let json = content.to_json();
+        let revision: Revision = String::from_utf8(json.clone()).unwrap().into();
+        let content = Content::from_json(&json).unwrap();
+        documents.insert(key.clone(), Document { revision: revision.clone(), content });
+        Ok(Some(revision))
+    }
+
+    async fn remove(&self, key: &Key, document: &Document) -> Result<bool, DriverError> {
+        let mut documents = self.documents.lock().unwrap();
+        let is_so = documents.get(key).is_some_and(|present| present.revision == document.revision);
+        if is_so {
+            documents.remove(key);
+        }
+        Ok(is_so)
+    }
+
+    async fn list(
+        &self,
+        collection: Collection,
+        selection: Selection<'_>,
+    ) -> Result<ListedDocuments, DriverError> {
+        let keys: Vec<_> = self.documents.lock().unwrap().keys().cloned().collect();
+        let mut listed = Vec::new();
+        for key in keys.into_iter().filter(|key| key.collection == collection && selection.covers(&key.group))
+        {
+            let read = self.read(&key).await;
+            listed.extend(read.transpose().map(|read| (key, read)));
+        }
+        Ok(listed)
+    }
+
+    async fn changes(&self) -> Result<Polling, DriverError> {
+        Ok(Polling(tokio::time::interval(self.capabilities.wake_up)))
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
+        Ok(Vec::new())
+    }
+}
+
+#[derive(Debug)]
+struct Polling(tokio::time::Interval);
+
+impl Changes for Polling {
+    async fn update(&mut self, _add: &[Topic], _remove: &[Topic]) -> Result<(), DriverError> {
+        Ok(())
+    }
+
+    async fn next(&mut self) -> Result<Change, DriverError> {
+        self.0.tick().await;
+        Ok(Change::Missed)
+    }
+}
+
+mod conformance {
+    use super::*;
+
+    leasehold_testkit::conformance!(fresh);
+
+    async fn fresh() -> Subject {
+        let clock = ManualClock::default();
+        let shelf = Shelf::by(&clock);
+        let (one, other) = (shelf.visitor(&clock), shelf.visitor(&clock));
+        let time = Observing::by(clock, [one.clone(), other.clone()]);
+        Subject::new(Arc::new(one), Arc::new(other), time).damaged_by(move |name| damage(&shelf, &name))
+    }
+
+    fn damage(shelf: &Shelf, name: &LeaseName) -> BoxFuture<'static, ()> {
+        let mut documents = shelf.documents.lock().unwrap();
+        let document = documents.get_mut(&Key::lease(name)).unwrap();
+        (document.content.value, document.revision) = ("".into(), "damaged".into());
+        Box::pin(std::future::ready(()))
+    }
+}
+
+mod time {
+    use super::*;
+    use leasehold_testkit::conformance::{lease, replica};
+
+    const TTL: Duration = Duration::from_secs(10);
+
+    struct Scene {
+        clock: ManualClock,
+        shelf: Shelf,
+        holder: Store,
+    }
+
+    impl Scene {
+        fn new() -> Self {
+            let clock = ManualClock::default();
+            let shelf = Shelf::by(&clock);
+            Self { holder: shelf.visitor(&clock), clock, shelf }
+        }
+    }
+
+    async fn ask(store: &Store, by: &str) -> Acquire {
+        let request = AcquireRequest {
+            name: lease("feed"),
+            replica: replica(by),
+            attempt: AttemptId::random(),
+            ttl: TTL,
+            floor: None,
+            crash_witness: false,
+            trace: TraceContext::NONE,
+        };
+        store.acquire(&request).await
+    }
+
+    #[tokio::test]
+    async fn whoever_watched_a_lease_takes_it_when_it_was_not_renewed_for_its_ttl() {
+        let Scene { clock, shelf, holder } = Scene::new();
+        let candidate = shelf.visitor(&clock);
+        let claim = won(ask(&holder, "a").await).claim;
+        assert!(matches!(ask(&candidate, "b").await, Acquire::Held(held) if held.remaining == TTL));
+        clock.advance(TTL / 2);
+        assert!(matches!(ask(&candidate, "b").await, Acquire::Held(held) if held.remaining == TTL / 2));
+        let renewed = holder.renew(&[Renewal { claim: claim.clone(), ttl: TTL }]).await;
+        assert!(matches!(renewed[..], [Renew::Renewed { .. }]), "{renewed:?}");
+        assert!(matches!(ask(&candidate, "b").await, Acquire::Held(held) if held.remaining == TTL));
+        clock.advance(TTL);
+        assert!(won(ask(&candidate, "b").await).claim.fence > claim.fence, "I2");
+    }
+
+    /// It cannot know when the lease was renewed last: only that nobody has done it since it looks.
+    #[tokio::test]
+    async fn whoever_comes_later_waits_for_the_whole_ttl() {
+        let Scene { clock, shelf, holder } = Scene::new();
+        let claim = won(ask(&holder, "a").await).claim;
+        clock.advance(TTL + Duration::from_secs(29));
+        let candidate = shelf.visitor(&clock);
+        assert!(matches!(ask(&candidate, "b").await, Acquire::Held(held) if held.remaining == TTL));
+        clock.advance(TTL);
+        assert!(won(ask(&candidate, "b").await).claim.fence > claim.fence, "I2");
+    }
+
+    /// A command that is started every minute looks once and ends: it would never take the lease of a holder that was killed.
+    #[tokio::test]
+    async fn whoever_comes_long_after_the_end_takes_the_lease_at_once() {
+        let Scene { clock, shelf, holder } = Scene::new();
+        let claim = won(ask(&holder, "a").await).claim;
+        clock.advance(TTL + Duration::from_secs(31));
+        let command = shelf.visitor(&clock);
+        assert!(won(ask(&command, "b").await).claim.fence > claim.fence, "I2");
+    }
+
+    /// Each host may have a clock of its own, and be told the time by that.
+    #[tokio::test]
+    async fn where_clocks_may_be_far_apart_the_end_must_be_as_long_ago() {
+        let Scene { clock, mut shelf, holder } = Scene::new();
+        shelf.skew = Duration::from_mins(5);
+        let _ = won(ask(&holder, "a").await);
+        clock.advance(TTL + shelf.skew - Duration::from_secs(1));
+        assert!(matches!(ask(&shelf.visitor(&clock), "b").await, Acquire::Held(_)));
+        clock.advance(Duration::from_secs(1));
+        let _ = won(ask(&shelf.visitor(&clock), "b").await);
+    }
+
+    /// Only what a process saw itself counts once it has looked, however the store's clock is set.
+    #[tokio::test]
+    async fn a_clock_that_leaps_ahead_ends_no_lease_that_is_watched() {
+        let Scene { clock, shelf, holder } = Scene::new();
+        let own = ManualClock::starting_at(Moment::from_nanos(77));
+        let candidate = shelf.visitor(&own);
+        let _ = won(ask(&holder, "a").await);
+        assert!(matches!(ask(&candidate, "b").await, Acquire::Held(_)));
+        clock.advance(Duration::from_hours(5));
+        own.advance(TTL - Duration::from_millis(1));
+        assert!(matches!(ask(&candidate, "b").await, Acquire::Held(_)));
+        own.advance(Duration::from_millis(1));
+        let _ = won(ask(&candidate, "b").await);
+    }
+}
+
+mod messages {
+    use super::*;
+
+    const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
+
+    fn key() -> Key {
+        Key::new(Collection::Message, "b", &AttemptId::random().to_hex())
+    }
+
+    async fn change(store: &Store, swap: Swap) -> Result<Swapped, DriverError> {
+        store.driver().compare_and_swap(&[swap]).await.remove(0)
+    }
+
+    #[tokio::test]
+    async fn one_that_may_have_been_read_is_not_sent_again() {
+        let clock = ManualClock::default();
+        let shelf = Shelf::by(&clock);
+        let sender = shelf.visitor(&clock);
+        shelf.is_read_at_once.store(true, Ordering::Relaxed);
+        let sent = change(&sender, Swap::put(key(), Condition::Absent, "hello", MINUTE)).await;
+        assert!(sent.is_err_and(|error| error.is_unknown()));
+        assert!(shelf.documents.lock().unwrap().is_empty());
+    }
+
+    #[tokio::test]
+    async fn one_that_two_have_seen_is_taken_by_one_of_them() {
+        let clock = ManualClock::default();
+        let shelf = Shelf::by(&clock);
+        let readers = [shelf.visitor(&clock), shelf.visitor(&clock)];
+        change(&readers[0], Swap::put(key(), Condition::Absent, "hello", MINUTE)).await.unwrap();
+        let mut taking = Vec::new();
+        for reader in &readers {
+            let (key, entry) =
+                reader.driver().list(Collection::Message, Selection::Group("b")).await.unwrap().remove(0);
+            let condition = Condition::Unchanged { version: entry.unwrap().version, live: true };
+            taking.push((reader, Swap::delete(key, condition)));
+        }
+        let mut taken = 0;
+        for (reader, swap) in taking {
+            taken += i32::from(matches!(change(reader, swap).await, Ok(Swapped::Done(_))));
+        }
+        assert_eq!(taken, 1);
+    }
+}

@@ -1,0 +1,35 @@
+//! The contract of a store, over a real server that is seen through two sessions.
+
+use leasehold_core::{BoxFuture, LeaseName};
+use leasehold_testkit::{
+    conformance::{RealTime, Subject},
+    zookeeper::{ZooKeeper, ZooKeeperServer},
+};
+use leasehold_zookeeper::ZooKeeperStore;
+use std::{sync::Arc, time::Duration};
+use zookeeper_client::Client;
+
+/// Its clock is known to be no earlier than so much before what it is: the time of an answer. Claims live longer by that.
+const LATE: Duration = Duration::from_millis(200);
+
+leasehold_testkit::conformance!(fresh);
+
+async fn fresh() -> Subject {
+    let server = Arc::new(ZooKeeper::new().password("secret").start().await.unwrap());
+    let open = async || Arc::new(ZooKeeperStore::open(&server.url()).await.unwrap());
+    let (store, other, damaged) = (open().await, open().await, server.clone());
+    Subject::new(store, other, RealTime)
+        .expiring_late(LATE)
+        .damaged_by(move |name| damage(damaged.clone(), name))
+        .keeping(server)
+}
+
+/// What no program of ours would write.
+fn damage(server: Arc<ZooKeeperServer>, name: LeaseName) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let login = format!("{}:secret", ZooKeeperServer::USER);
+        let client = Client::connector().with_auth("digest", login.as_bytes());
+        let client = client.connect(&server.addr().to_string()).await.unwrap();
+        client.set_data(&format!("/leasehold/lease/{name}"), b"fence=-1", None).await.unwrap();
+    })
+}

@@ -1,0 +1,24 @@
+//! The actors over a store with faults, under tokio's paused clock: an hour of leases takes milliseconds.
+//!
+//! One theme a module. Comments name the invariants (I…) and the cases (B…) that a test is about.
+
+mod blocking;
+mod clockwork;
+mod elections;
+mod events;
+mod fenced;
+mod handoffs;
+mod losses;
+mod notices;
+mod observations;
+mod overdue;
+mod refusals;
+mod renewals;
+mod runtimes;
+mod schedules;
+mod shutdown;
+pub(crate) mod stage;
+mod tree;
+mod unknown;
+mod watching;
+mod workers;

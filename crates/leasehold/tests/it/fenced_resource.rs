@@ -1,0 +1,45 @@
+//! The contract of a fenced resource, over the actors of a node.
+
+use leasehold::{Fenced, FencedError, Mark, Node, Writer};
+use leasehold_testkit::fenced::Resource;
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+};
+
+type Number = Arc<Mutex<Option<u64>>>;
+
+struct Actors {
+    node: Node,
+    numbers: tokio::sync::Mutex<HashMap<Mark, (Fenced<Number>, Number)>>,
+}
+
+impl Actors {
+    async fn of(&self, mark: &Mark) -> (Fenced<Number>, Number) {
+        let mut numbers = self.numbers.lock().await;
+        if !numbers.contains_key(mark) {
+            let number = Number::default();
+            let actor = self.node.fenced(&mark.resource, &mark.lease, number.clone()).await.unwrap();
+            numbers.insert(mark.clone(), (actor, number));
+        }
+        numbers[mark].clone()
+    }
+}
+
+impl Resource for Actors {
+    async fn write(&self, mark: &Mark, writer: &dyn Writer, value: u64) -> Result<(), FencedError> {
+        let (actor, _) = self.of(mark).await;
+        actor.write(writer, move |number| *number.lock().unwrap() = Some(value)).await
+    }
+
+    async fn read(&self, mark: &Mark) -> Option<u64> {
+        let (_, number) = self.of(mark).await;
+        *number.lock().unwrap()
+    }
+}
+
+async fn actors() -> Actors {
+    Actors { node: Node::connect("memory:").await.unwrap(), numbers: Default::default() }
+}
+
+leasehold_testkit::fenced_resource!(actors);

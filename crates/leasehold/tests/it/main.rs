@@ -1,0 +1,8 @@
+//! The actors, through the public API. Tests of traces are apart, because they set subscribers.
+#![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
+
+mod actors;
+mod fenced_resource;
+mod hold;
+mod measured;
+mod ractor_semantics;

@@ -1,0 +1,258 @@
+//! The candidates, and what is done to them.
+
+use crate::chaos::trouble::Trouble;
+use leasehold_testkit::history::{Event, What as Happened};
+use leasehold_tests::{Deadline, Entry, FencedLog, History, Order, Replica, Site, Verdict, What, Wire};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    thread,
+    time::Duration,
+};
+
+/// Shorter where the store can keep it: then more happens in a minute.
+const TTL: Duration = Duration::from_millis(300);
+/// What the test itself may keep at the server: far less than some hundred replicas would leave.
+const OWN_CONNECTIONS: usize = 6;
+/// In nanoseconds.
+const A_MOMENT: u64 = 100_000_000;
+
+pub(crate) struct Arena<'a> {
+    site: &'a Site,
+    ttl: Duration,
+    /// The way of some replicas to a store that has a server.
+    wire: Option<Wire>,
+    log: FencedLog,
+    dice: StdRng,
+    history: History,
+    troubles: BTreeMap<Trouble, usize>,
+    /// From when to when connections were ended.
+    severed: Vec<(u64, u64)>,
+    /// Those with a crash witness.
+    witnessed: BTreeSet<String>,
+    running: Vec<Replica>,
+    // What they said is part of the history.
+    gone: Vec<Replica>,
+    born: usize,
+}
+
+/// What there is to judge.
+pub(crate) struct Report {
+    pub(crate) history: Vec<Event>,
+    pub(crate) troubles: BTreeMap<Trouble, usize>,
+    pub(crate) longest_silence: Duration,
+}
+
+impl<'a> Arena<'a> {
+    pub(crate) fn open(site: &'a Site, seed: u64) -> Self {
+        let ttl = site.least_ttl().max(TTL);
+        let mut arena = Self {
+            site,
+            ttl,
+            wire: site.server().is_some().then(|| site.wire()),
+            log: FencedLog::open(),
+            dice: StdRng::seed_from_u64(seed),
+            history: History::new(ttl),
+            troubles: BTreeMap::new(),
+            severed: Vec::new(),
+            witnessed: BTreeSet::new(),
+            running: Vec::new(),
+            gone: Vec::new(),
+            born: 0,
+        };
+        for _ in 0..3 {
+            arena.bear();
+        }
+        arena
+    }
+
+    pub(crate) const fn ttl(&self) -> Duration {
+        self.ttl
+    }
+
+    /// Starts one more candidate. Every other one has a crash witness, if the store can have one.
+    fn bear(&mut self) {
+        self.born += 1;
+        let mut casting = self.site.replica(&format!("r{}", self.born)).ttl(self.ttl).writing_to(&self.log);
+        if self.born.is_multiple_of(2) && self.site.sees_crashes() {
+            casting = casting.crash_witness();
+            self.witnessed.insert(format!("r{}", self.born));
+        }
+        if let Some(wire) = &self.wire
+            && self.dice.random_bool(0.5)
+        {
+            casting = casting.over(wire);
+        }
+        let mut replica = casting.writing_every(Duration::from_millis(5)).elect();
+        replica.campaigning();
+        self.running.push(replica);
+    }
+
+    /// Waits until somebody leads and has written, behind everything so far.
+    fn goes_on(&self) {
+        let so_far = self.log.journal().len();
+        let taken = |entry: &Entry| entry.verdict == Verdict::Taken;
+        self.log.wait_behind(so_far + 25, "the work goes on", taken);
+    }
+
+    fn leader(&self) -> Option<usize> {
+        self.running.iter().position(Replica::leads)
+    }
+
+    /// Not left to the dice: the fence is put to the test once in any case.
+    pub(crate) fn pause_with_a_write_in_hand(&mut self) {
+        self.goes_on();
+        let at = self.leader().expect("somebody leads, and nothing was done to it");
+        self.running[at].order(Order::InHand("in hand".into()));
+        let hand =
+            self.running[at].wait("the write in hand", |said| matches!(said.what, What::InHand { .. }));
+        let fence = hand.fence.expect("a worker's fence");
+        self.pause(at);
+        self.log.wait("another term's line", |entry| entry.fence > fence);
+        self.running[at].order(Order::Go);
+        self.resume(at);
+        self.running[at].wait("the refusal", |said| matches!(said.what, What::Stale { .. }));
+    }
+
+    /// One trouble after the other, for so long.
+    pub(crate) fn trouble(&mut self, length: Duration) {
+        let end = Deadline::within(length);
+        while !end.left().is_zero() {
+            let trouble = Trouble::any(self.site, &mut self.dice);
+            *self.troubles.entry(trouble).or_default() += 1;
+            self.meet(trouble);
+            self.goes_on();
+        }
+    }
+
+    fn meet(&mut self, trouble: Trouble) {
+        let anyone = self.dice.random_range(0..self.running.len());
+        // The leader is worth most trouble.
+        let at = if self.dice.random_bool(0.7) { self.leader().unwrap_or(anyone) } else { anyone };
+        let a_while = self.ttl.mul_f64(self.dice.random_range(0.2..2.5));
+        match trouble {
+            Trouble::Kill => self.kill(at),
+            Trouble::Terminate => self.terminate(at),
+            Trouble::Pause => {
+                self.pause(at);
+                thread::sleep(a_while);
+                self.resume(at);
+            }
+            // Nobody waits for its end: more trouble comes in the middle of it.
+            Trouble::HandOver => drop(self.site.hand_over(&self.running[at], None, a_while)),
+            Trouble::Force => {
+                let asked = History::now();
+                if let Some((replica, fence)) = self.site.force_if_held() {
+                    self.history.mark(asked, &replica, fence, Happened::Revoked);
+                }
+            }
+            Trouble::Cut => self.end_connections(|arena| {
+                let wire = arena.wire.as_ref().expect("a store on a server");
+                wire.cut();
+                thread::sleep(a_while);
+                wire.mend();
+            }),
+            Trouble::Restart => self.end_connections(|arena| arena.site.restart_server()),
+        }
+    }
+
+    fn end_connections(&mut self, end: impl Fn(&Self)) {
+        let begun = History::now();
+        end(self);
+        self.severed.push((begun, History::now()));
+    }
+
+    /// A claim with a crash witness may end with the connection that is the witness, though its holder lives.
+    fn excuse_lost_witnesses(&mut self) {
+        for replica in self.gone.iter().filter(|replica| self.witnessed.contains(replica.id())) {
+            // When each term was heard of first and last.
+            let mut terms: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
+            for said in replica.said() {
+                if let Some(fence) = said.fence {
+                    terms.entry(fence).or_insert((said.at, said.at)).1 = said.at;
+                }
+            }
+            for (fence, (first, last)) in terms {
+                // The store may see the end of a connection a little later.
+                let severed =
+                    self.severed.iter().find(|(begun, over)| *begun <= last && first <= *over + A_MOMENT);
+                if let Some((begun, _)) = severed {
+                    self.history.mark(*begun, replica.id(), fence, Happened::Revoked);
+                }
+            }
+        }
+    }
+
+    fn kill(&mut self, at: usize) {
+        let mut replica = self.running.remove(at);
+        let killed = History::now();
+        replica.kill();
+        self.history.mark(killed, replica.id(), 0, Happened::Unwanted);
+        // With a session its claim may end from here on, and need not wait for its expiry.
+        let last = replica.said().iter().rev().find_map(|said| said.fence);
+        self.history.mark(killed, replica.id(), last.unwrap_or(0), Happened::Vacated);
+        self.gone.push(replica);
+        self.bear();
+    }
+
+    fn terminate(&mut self, at: usize) {
+        let mut replica = self.running.remove(at);
+        self.history.mark(History::now(), replica.id(), 0, Happened::Unwanted);
+        replica.terminate();
+        assert!(replica.exit().success(), "{}", replica.complaints());
+        self.gone.push(replica);
+        self.bear();
+    }
+
+    fn pause(&mut self, at: usize) {
+        let now = History::now();
+        self.running[at].pause();
+        let id = self.running[at].id();
+        self.history.mark(now, id, 0, Happened::Paused);
+        self.history.mark(now, id, 0, Happened::Unwanted);
+    }
+
+    fn resume(&mut self, at: usize) {
+        self.running[at].resume();
+        let now = History::now();
+        let id = self.running[at].id();
+        self.history.mark(now, id, 0, Happened::Resumed);
+        self.history.mark(now, id, 0, Happened::Wanted);
+    }
+
+    /// No more trouble, but one orderly change; then everybody is asked to end, and nothing of them is left at the store.
+    pub(crate) fn heal_and_report(mut self) -> Report {
+        self.history.mark(History::now(), "test", 0, Happened::Healed);
+        self.goes_on();
+        if let Some(at) = self.leader() {
+            self.terminate(at);
+        }
+        self.goes_on();
+        let end = History::now();
+        for mut replica in std::mem::take(&mut self.running) {
+            replica.terminate();
+            assert!(replica.exit().success(), "{}", replica.complaints());
+            self.gone.push(replica);
+        }
+        self.site.wait_until_vacant();
+        self.site.wait_until_nobody_is_in_line();
+        let is_left = || (self.site.connections() <= OWN_CONNECTIONS).then_some(());
+        Deadline::patient().poll("no replica's connection is left at the server", is_left);
+        self.excuse_lost_witnesses();
+        for replica in &self.gone {
+            assert!(!replica.complaints().contains("panicked"), "{}", replica.complaints());
+            self.history.add_replica(replica);
+        }
+        self.history.add_log(&self.log);
+        let mut history = self.history.events();
+        history.retain(|event| event.at <= end);
+        let journal = self.log.journal();
+        let taken: Vec<u64> = journal
+            .iter()
+            .filter(|entry| entry.verdict == Verdict::Taken && entry.at <= end)
+            .map(|entry| entry.at)
+            .collect();
+        let longest = taken.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0);
+        Report { history, troubles: self.troubles, longest_silence: Duration::from_nanos(longest) }
+    }
+}

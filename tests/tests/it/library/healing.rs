@@ -1,0 +1,119 @@
+//! A store that lost everything it knew, under leaders who work. What they write to has forgotten nothing (B36; I1, I2).
+
+use crate::library::{PATIENCE, soon};
+use leasehold::{BoxError, Election, Fence, FencedError, Mark, Node, Term};
+use leasehold_fence::sqlite;
+use leasehold_testkit::{etcd::Etcd, postgres::Postgres, redis::Redis, steps::eventually};
+use rusqlite::Connection;
+use std::{path::PathBuf, time::Duration};
+use tempfile::TempDir;
+
+/// A file with a line for each write that was accepted, and its mark.
+#[derive(Clone)]
+struct Journal(PathBuf);
+
+fn lines() -> Mark {
+    Mark::new("lines", "feed").unwrap()
+}
+
+impl Journal {
+    fn open(&self) -> Connection {
+        let db = Connection::open(&self.0).unwrap();
+        db.busy_timeout(PATIENCE).unwrap();
+        db.execute_batch("CREATE TABLE IF NOT EXISTS line (id INTEGER PRIMARY KEY, by TEXT, fence INTEGER)")
+            .unwrap();
+        db
+    }
+
+    /// Writes as long as it may, and says so to the term when it is told that it is stale.
+    async fn write(self, term: Term) -> Result<(), BoxError> {
+        let mut db = self.open();
+        while !term.is_quiescing() {
+            let line = (term.replica().to_string(), i64::from(term.fence()));
+            let insert = "INSERT INTO line (by, fence) VALUES (?1, ?2)";
+            match sqlite::write(&mut db, &lines(), &term, |tx| tx.execute(insert, line)) {
+                Err(FencedError::Stale(stale)) => term.outranked(stale),
+                written => drop(written?),
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        Ok(())
+    }
+
+    async fn lead(&self, node: &Node) -> Election {
+        let journal = self.clone();
+        let election = node.election("feed").ttl(Duration::from_secs(2));
+        election.lead(move |term| journal.clone().write(term)).await.unwrap()
+    }
+
+    fn highest(&self, by: &str) -> Option<i64> {
+        let highest = "SELECT max(fence) FROM line WHERE by = ?1";
+        self.open().query_row(highest, [by], |row| row.get(0)).unwrap()
+    }
+
+    async fn written_above(&self, by: &str, fence: i64) -> i64 {
+        eventually("a line above the mark", async || self.highest(by) > Some(fence)).await;
+        self.highest(by).unwrap()
+    }
+}
+
+/// Forgets everything twice: under a leader who remembers, and before one who has never heard of anybody.
+async fn heals(address: &str, wipe: impl Fn()) {
+    let dir = TempDir::new().unwrap();
+    let journal = Journal(dir.path().join("journal.db"));
+    let node = async |id: &str| {
+        Node::builder(leasehold::connect(address).await.unwrap()).replica(id).start().await.unwrap()
+    };
+    let a = node("a").await;
+    let leading = journal.lead(&a).await;
+    let first = journal.written_above("a", 0).await;
+
+    // What an earlier store had issued, by a clock that was an hour ahead: its holder has written last.
+    let ahead = first + 3_600_000;
+    sqlite::write(&mut journal.open(), &lines(), Fence::try_from(ahead).unwrap(), |_| Ok::<_, BoxError>(()))
+        .unwrap();
+    let healed = journal.written_above("a", ahead).await;
+
+    wipe();
+    let after = journal.written_above("a", healed).await;
+
+    drop(leading);
+    let _ = soon(a.shutdown(PATIENCE)).await;
+    wipe();
+    let b = node("b").await;
+    let _leading = journal.lead(&b).await;
+    journal.written_above("b", after).await;
+    let back =
+        "SELECT count(*) FROM (SELECT fence < lag(fence) OVER (ORDER BY id) AS back FROM line) WHERE back";
+    assert_eq!(journal.open().query_row(back, [], |row| row.get::<_, i64>(0)).unwrap(), 0, "I1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_sqlite_file_heals() {
+    let dir = TempDir::new().unwrap();
+    let file = dir.path().join("leases.db");
+    heals(&format!("sqlite:{}", file.display()), || {
+        for end in ["", "-wal", "-shm"] {
+            let _ = std::fs::remove_file(format!("{}{end}", file.display()));
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flushed_redis_heals() {
+    let server = Redis::new().start().await.unwrap();
+    heals(&server.url(), || drop(server.cli(&["FLUSHALL"]))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncated_postgresql_heals() {
+    let server = Postgres::new().start().await.unwrap();
+    heals(&format!("{}?migrate=yes", server.url()), || drop(server.sql("TRUNCATE leasehold.entry"))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_etcd_heals() {
+    let server = Etcd::new().start().await.unwrap();
+    heals(&server.url(), || drop(server.ctl(&["del", "--prefix", "leasehold/"]))).await;
+}

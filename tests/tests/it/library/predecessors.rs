@@ -1,0 +1,77 @@
+//! What a term is told of the one before.
+
+use crate::library::{soon, two};
+use leasehold::{BoxError, Node, Stopped, Term, WorkEnd, store::EndReason};
+use std::{future::pending, time::Duration};
+use tokio::{sync::oneshot, time::timeout};
+
+const MOMENT: Duration = Duration::from_millis(20);
+
+async fn told(to: &Node) -> (EndReason, WorkEnd) {
+    let look = |term: Term| async move {
+        let seen = (term.predecessor().end_reason(), term.predecessor().work());
+        // Whoever comes next is to see the same.
+        term.pass_on();
+        Ok::<_, BoxError>(seen)
+    };
+    soon(to.lease("job").hold(look)).await.unwrap().output
+}
+
+/// Whoever repairs what a predecessor left half done must hear of each case in which that may be.
+#[tokio::test]
+async fn the_next_term_is_told_how_the_work_ended() {
+    let (a, b) = two().await;
+    assert_eq!(told(&b).await, (EndReason::None, WorkEnd::Finished), "nobody left anything");
+
+    a.lease("job").hold(|_| async {}).await.map(drop).unwrap();
+    assert_eq!(told(&b).await, (EndReason::Released, WorkEnd::Finished));
+
+    let fails = a.lease("job").hold(|_| async { Err::<(), _>("no paper") }).await;
+    assert!(fails.unwrap_err().to_string().contains("no paper"));
+    assert_eq!(told(&b).await, (EndReason::Released, WorkEnd::Failed));
+
+    let panics = a.lease("job").hold(async |_: Term| -> () { panic!("in the middle") }).await;
+    assert!(panics.is_err());
+    assert_eq!(told(&b).await, (EndReason::Released, WorkEnd::Failed));
+
+    let cut_off = timeout(MOMENT, a.lease("job").hold(|_| pending::<()>())).await;
+    assert!(cut_off.is_err());
+    assert_eq!(told(&b).await, (EndReason::Released, WorkEnd::Killed));
+
+    let says = |term: Term| async move { term.work_ended(WorkEnd::Failed) };
+    a.lease("job").hold(says).await.map(drop).unwrap();
+    assert_eq!(told(&b).await, (EndReason::Released, WorkEnd::Failed));
+    assert_eq!(told(&a).await, (EndReason::Released, WorkEnd::Failed), "nobody has looked after it yet");
+}
+
+/// A worker that ignores the request to leave is dropped in the middle of its work, and nobody is told otherwise.
+#[tokio::test]
+async fn work_that_was_cut_off_is_no_clean_end() {
+    let (a, b) = two().await;
+    let (begins, begun) = oneshot::channel();
+    let begins = std::sync::Mutex::new(Some(begins));
+    let deaf = a.election("job").lead(move |_| {
+        if let Some(begins) = begins.lock().unwrap().take() {
+            let _ = begins.send(());
+        }
+        pending::<()>()
+    });
+    let election = deaf.await.unwrap();
+    soon(begun).await.unwrap();
+    assert_eq!(soon(election.stop(MOMENT)).await, Stopped::Interrupted);
+    assert_eq!(told(&b).await, (EndReason::Released, WorkEnd::Killed));
+}
+
+/// A note is for whoever works next, not for whoever is granted next.
+#[tokio::test]
+async fn a_note_outlives_a_term_that_did_not_come_to_work() {
+    let (a, b) = two().await;
+    let leave = |term: Term| async move { term.leave_as(1, "page 7") };
+    a.lease("job").hold(leave).await.map(drop).unwrap();
+    for _ in 0..2 {
+        let _ = told(&b).await;
+    }
+    let read = |term: Term| async move { term.inherited_as::<String>(1) };
+    assert_eq!(b.lease("job").hold(read).await.unwrap().output.as_deref(), Some("page 7"));
+    assert_eq!(b.lease("job").hold(read).await.unwrap().output, None);
+}
