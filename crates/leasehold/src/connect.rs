@@ -64,7 +64,7 @@ const STORES: [Store; 9] = [
     },
     Store {
         feature: "kubernetes",
-        is_built_in: cfg!(feature = "kubernetes"),
+        is_built_in: cfg!(feature = "kubernetes-any-version"),
         schemes: &["kubernetes"],
         form: "kubernetes:NAMESPACE",
     },
@@ -88,7 +88,8 @@ const STORES: [Store; 9] = [
 /// * `s3://…`: a bucket in S3 or a compatible store, shared by many hosts. See the crate `leasehold-bucket`. Feature
 ///   `bucket`.
 /// * `kubernetes:NAMESPACE`: the leases of a Kubernetes cluster, as `kubectl get lease` shows them. See the crate
-///   `leasehold-kubernetes`. Feature `kubernetes`.
+///   `leasehold-kubernetes`. Feature `kubernetes`, or `kubernetes-any-version` if your program selects a version of
+///   `k8s-openapi`.
 ///
 /// # Errors
 /// [`StoreError`]. Its kind is `Config` if no compiled-in store understands the address. Errors never show a password
@@ -125,7 +126,7 @@ pub async fn connect(url: &str) -> Result<SharedStore, StoreError> {
         _ if leasehold_bucket::Config::SCHEMES.contains(&scheme) => {
             Ok(Arc::new(leasehold_bucket::BucketStore::open(url).await?))
         }
-        #[cfg(feature = "kubernetes")]
+        #[cfg(feature = "kubernetes-any-version")]
         _ if leasehold_kubernetes::Config::SCHEMES.contains(&scheme) => {
             Ok(Arc::new(leasehold_kubernetes::KubernetesStore::open(url).await?))
         }
@@ -196,7 +197,7 @@ mod tests {
         feature = "zookeeper",
         feature = "consul",
         feature = "bucket",
-        feature = "kubernetes"
+        feature = "kubernetes-any-version"
     ))]
     #[test]
     fn the_schemes_are_those_of_the_stores() {

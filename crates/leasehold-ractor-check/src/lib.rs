@@ -1,0 +1,61 @@
+//! Fails to compile if `ractor` has the feature `cluster` or `async-trait`, and `leasehold` does not.
+//!
+//! These features change ractor's traits for every crate of a build, and no crate can ask for the features of another.
+//! The check is a crate of its own so that the build stops here, with one error that names the remedy, before
+//! `leasehold` fails with dozens that do not.
+//!
+//! Both checks rely on the compiler preferring an inherent item, where one applies, to that of a trait.
+
+#![allow(dead_code, reason = "only ever type-checked")]
+
+/// Without `cluster`, every type is a message.
+#[cfg(not(feature = "cluster"))]
+mod cluster {
+    struct Probe<T>(T);
+    struct Plain;
+
+    impl<T: ractor::Message> Probe<T> {
+        const IS_MESSAGE: bool = true;
+    }
+
+    trait Fallback {
+        const IS_MESSAGE: bool = false;
+    }
+    impl<T> Fallback for Probe<T> {}
+
+    const _: () = assert!(
+        Probe::<Plain>::IS_MESSAGE,
+        "ractor has its feature `cluster` in this build: enable the feature `cluster` of leasehold too"
+    );
+}
+
+/// With `async-trait`, the hooks of an actor return boxed futures.
+#[cfg(not(feature = "async-trait"))]
+mod async_trait {
+    use ractor::{Actor, ActorRef};
+    use std::pin::Pin;
+
+    struct Probe<F>(F);
+    struct Boxed;
+
+    impl<F: ?Sized> Probe<Pin<Box<F>>> {
+        fn kind(&self) -> Boxed {
+            Boxed
+        }
+    }
+
+    trait Fallback {
+        fn kind(&self) {}
+    }
+    impl<F> Fallback for Probe<F> {}
+
+    #[diagnostic::on_unimplemented(
+        message = "ractor has its feature `async-trait` in this build: enable the feature `async-trait` of leasehold too"
+    )]
+    trait Unboxed {}
+    impl Unboxed for () {}
+
+    fn check<A: Actor>(actor: &A, me: ActorRef<A::Msg>, arguments: A::Arguments) -> impl Unboxed {
+        Probe(actor.pre_start(me, arguments)).kind()
+    }
+}
