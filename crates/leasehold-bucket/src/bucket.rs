@@ -5,6 +5,7 @@ use crate::{
     error::{failure, is_conflict, is_missing},
     paths::Paths,
     read_before::ReadBefore,
+    revision::{condition, revision},
     wire::Wire,
 };
 use futures_util::TryStreamExt;
@@ -13,8 +14,7 @@ use leasehold_core::{
     driver::{Content, Document, DriverError, Key, Revision},
 };
 use object_store::{
-    Error, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutPayload, UpdateVersion,
-    path::Path,
+    Error, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutPayload, path::Path,
 };
 use std::sync::Arc;
 
@@ -187,15 +187,4 @@ async fn put(
         Err(error) if is_conflict(&error) => Ok(None),
         Err(error) => Err(failure(&error)),
     }
-}
-
-/// Each kind of service compares one of the two values.
-fn revision(e_tag: Option<String>, version: Option<String>) -> Revision {
-    format!("{}\n{}", e_tag.unwrap_or_default(), version.unwrap_or_default()).into()
-}
-
-pub(crate) fn condition(revision: &Revision) -> UpdateVersion {
-    let (e_tag, version) = revision.split_once('\n').unwrap_or((revision, ""));
-    let known = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    UpdateVersion { e_tag: known(e_tag), version: known(version) }
 }

@@ -1,13 +1,14 @@
 //! Documents in a bucket, each as one object.
 
 use crate::{
-    bucket::{Bucket, Found, condition},
+    bucket::{Bucket, Found},
     changes::BucketChanges,
     conditions,
     config::Config,
     diagnose,
     error::misconfigured,
     listing::removes_names,
+    revision::condition,
     wire::Wire,
 };
 use leasehold_core::{

@@ -1,6 +1,6 @@
 //! Remembers documents that were read, so that they are read again only after they have changed.
 
-use crate::bucket::condition;
+use crate::revision::condition;
 use leasehold_core::driver::{Document, Key, ListedDocuments};
 use object_store::ObjectMeta;
 use std::{

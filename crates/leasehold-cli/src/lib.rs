@@ -46,6 +46,16 @@ pub fn main() -> ExitCode {
     exit.into()
 }
 
+// Here, so that `child` need not know the exit statuses, which are built on it.
+impl child::Guard {
+    /// Is a guard, to the end.
+    #[must_use]
+    pub fn stand() -> Exit {
+        Self::run();
+        Exit::Done
+    }
+}
+
 fn program() -> Exit {
     if child::Guard::is_asked_for(std::env::args_os()) {
         return child::Guard::stand();

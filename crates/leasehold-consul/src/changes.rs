@@ -5,7 +5,7 @@
 
 mod query;
 
-use crate::documents::Shared;
+use crate::kv::Shared;
 use leasehold_core::driver::{Change, Changes, Collection, DriverError, Topic};
 use query::Query;
 use std::{

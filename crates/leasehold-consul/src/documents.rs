@@ -5,11 +5,10 @@ use crate::{
     config::Config,
     diagnose,
     keys::Keys,
+    kv::{ENCODED, Shared, below},
     link::Link,
-    pairs::{self, Pair, Transaction},
+    pairs::{self, Transaction},
 };
-use bytes::Bytes;
-use http::Method;
 use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
@@ -17,11 +16,8 @@ use leasehold_core::{
         Selection,
     },
 };
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use percent_encoding::utf8_percent_encode;
 use std::{fmt, sync::Arc, time::Duration};
-
-/// The only character of these paths that has a meaning in the path of a request.
-const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The largest difference between the clocks of hosts that is allowed for, as in Kerberos.
 const SKEW: Duration = Duration::from_mins(5);
@@ -31,31 +27,6 @@ pub struct ConsulDocuments {
     pub(crate) shared: Arc<Shared>,
     address: String,
     capabilities: Capabilities,
-}
-
-/// Shared by the subscriptions and the requests.
-pub(crate) struct Shared {
-    pub(crate) link: Link,
-    pub(crate) keys: Keys,
-}
-
-/// The request path to read all documents with this prefix.
-pub(crate) fn below(beginning: &str) -> String {
-    format!("kv/{}?recurse", utf8_percent_encode(beginning, ENCODED))
-}
-
-impl Shared {
-    /// Reads documents from the leader, after most of the servers have confirmed that it still leads.
-    async fn read(&self, target: &str) -> Result<Vec<Pair>, DriverError> {
-        let answer = self.link.call(&Method::GET, target, Bytes::new()).await?;
-        pairs::pairs(&answer).map(|(pairs, _)| pairs)
-    }
-
-    async fn change(&self, transaction: Transaction<'_>) -> Result<Option<u64>, DriverError> {
-        let body = transaction.to_json(self.link.namespace()).into();
-        let answer = self.link.call(&Method::PUT, "txn", body).await?;
-        pairs::outcome(&answer)
-    }
 }
 
 impl fmt::Debug for ConsulDocuments {

@@ -15,6 +15,7 @@
 //! ```text
 //! documents ── ConsulDocuments: each entry one key, compared by its index; an ObservedDriver judges their time
 //! ├─ keys, pairs    where a document is, and how Consul tells and changes it
+//! ├─ kv             reads and transactions
 //! ├─ changes        queries that are answered when something has changed
 //! ├─ diagnose       what in the cluster endangers leases
 //! └─ link           a few connections to the agent
@@ -27,6 +28,7 @@ mod diagnose;
 mod documents;
 mod error;
 mod keys;
+mod kv;
 mod link;
 mod pairs;
 

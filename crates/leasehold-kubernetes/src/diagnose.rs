@@ -1,6 +1,9 @@
 //! Finds conditions of a cluster that endanger leases.
 
-use crate::{documents::by_us, error::failure, link::Link};
+use crate::{
+    error::failure,
+    link::{Link, by_us},
+};
 use futures_util::future::try_join_all;
 use k8s_openapi::api::{
     authorization::v1::{ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec},

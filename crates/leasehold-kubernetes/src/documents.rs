@@ -7,14 +7,14 @@ use crate::{
     changes::KubernetesChanges,
     config::{Config, access},
     diagnose, error,
-    link::Link,
+    link::{Link, by_us},
     names,
     object::{self, COLLECTION, GROUP},
 };
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
     Error,
-    api::{DeleteParams, ListParams, PostParams, Preconditions},
+    api::{DeleteParams, ListParams, Preconditions},
 };
 use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
@@ -53,11 +53,6 @@ impl fmt::Debug for KubernetesDocuments {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("KubernetesDocuments").field(&self.address).finish()
     }
-}
-
-/// The name of leasehold as a field manager, in the server's record of who wrote an object.
-pub(crate) fn by_us() -> PostParams {
-    PostParams { field_manager: Some("leasehold".into()), ..PostParams::default() }
 }
 
 impl Documents for KubernetesDocuments {

@@ -2,7 +2,7 @@
 
 use crate::{error, time};
 use k8s_openapi::api::coordination::v1::Lease;
-use kube::{Api, Client, Error, client::ClientBuilder};
+use kube::{Api, Client, Error, api::PostParams, client::ClientBuilder};
 use leasehold_core::driver::{DriverError, ServerClock, or_doubt};
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -12,6 +12,11 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
     time::timeout,
 };
+
+/// The name of leasehold as a field manager, in the server's record of who wrote an object.
+pub(crate) fn by_us() -> PostParams {
+    PostParams { field_manager: Some("leasehold".into()), ..PostParams::default() }
+}
 
 pub(crate) struct Link {
     access: kube::Config,

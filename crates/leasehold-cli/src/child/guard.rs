@@ -22,7 +22,6 @@ mod watchdog;
 
 pub(super) use guarded::Guarded;
 
-use crate::exit::Exit;
 use leasehold::store::Moment;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
@@ -107,10 +106,8 @@ impl Guard {
     }
 
     /// Is a guard, to the end.
-    #[must_use]
-    pub fn stand() -> Exit {
+    pub(crate) fn run() {
         watchdog::run(std::env::args_os().nth(2).map(PathBuf::from));
-        Exit::Done
     }
 }
 

@@ -4,8 +4,8 @@
 //! the later the next query starts. With a few leases, changes are reported at once; with a thousand, twice a second.
 
 use crate::{
-    documents::{Shared, below},
     error::Failure,
+    kv::{Shared, below},
     link::{Answer, Connections},
     pairs::{self, Pair},
 };
