@@ -1,6 +1,6 @@
 //! Traces in the JSON that Jaeger reads: its page opens a file of it, under *Search*, *Upload*.
 
-use crate::tree::{Trace, process};
+use super::tree::{Trace, process};
 use leasehold_testkit::collector::Span;
 use serde::Serializer;
 use serde_json::{Value, json};

@@ -6,11 +6,10 @@
 //!  │ play       starts, signals, kills         ├──────▶│ replica   campaigns; writes while it  │
 //!  │ ledger     refuses lower fences           │◀──────┤           leads; hands over on SIGUSR1│
 //!  │ collector  takes spans, by OTLP           │◀──────┤ leasehold-otel: spans, /metrics       │
-//!  │   ├ waterfall: as text                    │       └───────────────────────────────────────┘
+//!  │   ├ tree: as text                         │       └───────────────────────────────────────┘
 //!  │   └ jaeger: as a file for Jaeger          │
 //!  └───────────────────────────────────────────┘
 //! ```
-//! What a service would copy is in [`replica`]: all else is the stage.
 
 pub mod args;
 pub mod jaeger;
@@ -18,4 +17,3 @@ pub mod play;
 pub mod replica;
 pub mod said;
 pub mod tree;
-pub mod waterfall;

@@ -1,6 +1,6 @@
 //! What happens: two replicas, a handoff, a late write, a crash.
 
-use crate::{args::Args, jaeger, replica::LEASE, said::Said, tree::Trace};
+use super::{args::Args, jaeger, replica::LEASE, said::Said, tree::Trace};
 use leasehold::{
     BoxError, LeaseName, Node, Stopped,
     schedule::{AtMostOnce, Schedule},

@@ -4,6 +4,7 @@ use crate::stage::{file, path};
 use std::process::Command;
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn the_alerts_fire_when_they_should_and_only_then() {
     let mut promtool = Command::new("promtool");
     promtool.args(["test", "rules", "rules.test.yml"]).current_dir(path("ops/prometheus"));

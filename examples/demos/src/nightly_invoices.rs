@@ -5,7 +5,7 @@
 //!   B  stands by ────────────────────────────────lease expires── slot 7 again: marked already ── 8, 9, 10 ── …
 //! ```
 //! # Map
-//! * [`replica`]: what each replica does: the part to copy. * [`books`]: the invoices, in PostgreSQL or SQLite.
+//! * [`replica`]: what each replica does. * [`books`]: the invoices, in PostgreSQL or SQLite.
 //! * [`scene`]: what is done to the replicas, and what is expected.
 
 pub mod books;

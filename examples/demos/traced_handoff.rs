@@ -9,9 +9,9 @@
 
 use clap::Parser;
 use leasehold::BoxError;
-use leasehold_examples_traced::{args::Args, play, replica, waterfall};
+use leasehold_demos::traced::{args::Args, play, replica};
 use std::{
-    io::{IsTerminal, Write, stdout},
+    io::{Write, stdout},
     process::ExitCode,
 };
 
@@ -39,8 +39,7 @@ async fn run(args: &Args) -> Result<(), BoxError> {
     if args.json {
         say(&serde_json::to_string(seen)?);
     } else {
-        let coloured = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty());
-        say(&waterfall::draw(&seen.traces, coloured));
+        seen.traces.iter().for_each(|trace| say(&trace.to_string()));
         say("To see them in Jaeger, write what --json prints to a file, and open it there.");
     }
     if args.keep {

@@ -1,7 +1,7 @@
 //! One replica: campaigns, writes while it leads, hands over when it is told to. Its traces and metrics are leasehold's own;
 //! the spans added here are the call that asks, and two writes.
 
-use crate::{
+use super::{
     args::{Args, Part},
     said::Said,
 };

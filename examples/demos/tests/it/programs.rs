@@ -20,6 +20,7 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_late_refresh_of_a_shared_cache_is_refused_and_no_reader_goes_back() {
     let output = example("shared_cache").args(["--seconds", "1", "--json"]).output().unwrap();
     assert!(output.status.success(), "{}", text(&output));
@@ -30,6 +31,7 @@ fn a_late_refresh_of_a_shared_cache_is_refused_and_no_reader_goes_back() {
 
 /// I1 over runs: the mark of a run before stays, also where the store has lost the lease since.
 #[test]
+#[ignore = "needs Redis"]
 fn a_shared_cache_goes_on_where_the_run_before_ended_though_the_lease_was_lost() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let server = runtime.block_on(leasehold_testkit::redis::Redis::new().start()).unwrap();

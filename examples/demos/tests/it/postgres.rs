@@ -1,7 +1,5 @@
 //! The examples that play in PostgreSQL, run as people run them: real processes and signals, on a real server.
 
-#![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
-
 use leasehold_testkit::postgres::Postgres;
 use std::{path::PathBuf, process::Command};
 
@@ -32,6 +30,7 @@ fn refuses(result: &serde_json::Value) -> bool {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn no_job_of_a_queue_is_lost_with_a_killed_worker_or_done_twice_by_a_paused_one() {
     let result = play("job_queue", &["--jobs", "300", "--ttl", "500ms"]);
     assert!(refuses(&result), "{result}");
@@ -39,6 +38,7 @@ fn no_job_of_a_queue_is_lost_with_a_killed_worker_or_done_twice_by_a_paused_one(
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn no_customer_of_a_nightly_run_is_billed_twice_by_a_paused_replica() {
     let result = play("invoices", &["--customers", "200", "--ttl", "500ms"]);
     assert!(refuses(&result), "{result}");
@@ -50,6 +50,7 @@ fn no_customer_of_a_nightly_run_is_billed_twice_by_a_paused_replica() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn each_night_is_billed_once_in_the_transaction_that_marks_it() {
     let result = play("nightly_invoices", &["--ttl", "500ms"]);
     assert!(result["nights"].as_u64() >= Some(4), "{result}");

@@ -6,7 +6,7 @@
 //!         7            2  B              03:00:05     │ 03:00:03   the claim expired, and B finished it under the next fence
 //! ```
 //! # Map
-//! * [`worker`]: what each worker does: the part to copy. * [`scene`]: what is done to the workers, and what is expected.
+//! * [`worker`]: what each worker does. * [`scene`]: what is done to the workers, and what is expected.
 
 pub mod scene;
 pub mod worker;

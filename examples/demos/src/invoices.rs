@@ -5,7 +5,7 @@
 //!   B  waits ────────────────────────────────expired─────└─ holds (2) ── bills the rest ─┘
 //! ```
 //! # Map
-//! * [`replica`]: what each replica does: the part to copy. * [`scene`]: what is done to them, and what is expected.
+//! * [`replica`]: what each replica does. * [`scene`]: what is done to them, and what is expected.
 
 pub mod replica;
 pub mod scene;

@@ -5,13 +5,12 @@
 //!   reader   ◄── looks every few milliseconds: versions only grow ──────────────────┘
 //! ```
 //! # Map
-//! * [`server`]: a Redis server of the example's own. * [`replica`]: what each replica does: the part to copy.
+//! * [`replica`]: what each replica does.
 //! * [`reader`]: who checks it. * [`scene`]: what is done to the leaders, and what is expected.
 
 pub mod reader;
 pub mod replica;
 pub mod scene;
-pub mod server;
 
 /// The lease.
 pub const LEASE: &str = "shared-cache";

@@ -13,7 +13,7 @@
 
 use clap::Parser;
 use leasehold::BoxError;
-use leasehold_examples::invoices::{
+use leasehold_demos::invoices::{
     replica::{self, Part},
     scene,
 };

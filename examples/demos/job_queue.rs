@@ -13,7 +13,7 @@
 
 use clap::Parser;
 use leasehold::BoxError;
-use leasehold_examples::job_queue::{
+use leasehold_demos::job_queue::{
     scene,
     worker::{self, Part},
 };

@@ -48,6 +48,7 @@ fn the_dashboard_names_no_data_source_of_its_own_and_its_panels_do_not_overlap()
 }
 
 #[tokio::test]
+#[ignore = "needs Prometheus"]
 async fn every_panel_of_the_dashboard_and_every_recording_rule_has_data_of_a_real_run() {
     let stage = Stage::set().await;
     let prometheus = Prometheus::of(&stage.seen.metrics).await;

@@ -3,7 +3,8 @@
 use leasehold_testkit::collector::Span;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, SystemTime},
+    fmt,
+    time::SystemTime,
 };
 
 /// One trace.
@@ -68,22 +69,19 @@ impl Trace {
         self.spans().map(|span| span.began).min().unwrap_or(SystemTime::UNIX_EPOCH)
     }
 
-    /// How long it took, all in all.
-    #[must_use]
-    pub fn took(&self) -> Duration {
-        let ended = self.spans().map(|span| span.ended).max();
-        ended.and_then(|ended| ended.duration_since(self.began()).ok()).unwrap_or_default()
-    }
-
-    /// The processes that took part.
-    #[must_use]
-    pub fn processes(&self) -> BTreeSet<&str> {
-        self.spans().map(process).collect()
-    }
-
     /// Whether all it says is that a candidate asked while somebody else held the lease.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.spans().all(|span| span.attributes.get("outcome").is_some_and(|outcome| outcome == "held"))
+    }
+}
+
+impl fmt::Display for Trace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "trace {}", self.id)?;
+        self.rows.iter().try_for_each(|(depth, span)| {
+            let took = span.ended.duration_since(span.began).unwrap_or_default();
+            writeln!(f, "  {} {took:>9.1?}  {}{}", process(span), "  ".repeat(*depth), span.name)
+        })
     }
 }

@@ -12,11 +12,11 @@
 
 use clap::Parser;
 use leasehold::BoxError;
-use leasehold_examples::shared_cache::{
+use leasehold_demos::shared_cache::{
     replica::{self, Part},
     scene,
-    server::OwnServer,
 };
+use leasehold_testkit::redis::{Redis, RedisServer};
 use std::{process::ExitCode, time::Duration};
 
 /// A shared cache, refreshed by one replica at a time; a late refresh is refused by its fence.
@@ -64,9 +64,13 @@ async fn run(args: Args) -> Result<(), BoxError> {
     }
     let own = match args.store {
         Some(_) => None,
-        None => Some(OwnServer::start().await?),
+        None => Some(Redis::new().appendonly("always").start().await.map_err(|error| {
+            format!(
+                "no Redis server of its own can be started: {error}; or name one: --store redis://HOST:PORT"
+            )
+        })?),
     };
-    let store = args.store.or_else(|| own.as_ref().map(OwnServer::url)).unwrap_or_default();
+    let store = args.store.or_else(|| own.as_ref().map(RedisServer::url)).unwrap_or_default();
     let plan = scene::Plan {
         store,
         replicas: args.replicas,

@@ -13,7 +13,7 @@
 
 use clap::Parser;
 use leasehold::BoxError;
-use leasehold_examples::nightly_invoices::{
+use leasehold_demos::nightly_invoices::{
     replica::{self, Part},
     scene,
 };
