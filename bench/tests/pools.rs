@@ -1,16 +1,50 @@
-//! A session lock on a pooled connection (cases B44 and B46): what the pools do is measured anew, and the book says the same.
+//! What a pool does to a session lock that a borrower forgot (B44, B46), as `docs/semantics/postgres.md` reports it.
 
-use std::{path::Path, process::Command};
+use anyhow::Result;
+use leasehold_testkit::postgres::{PgBouncer, PoolMode, Postgres};
+use sqlx::postgres::PgPoolOptions;
+use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
-#[test]
-fn the_book_says_what_pools_do_to_session_locks() {
-    let run = Command::new(env!("CARGO_BIN_EXE_pools")).output().unwrap();
-    let said = String::from_utf8(run.stdout).unwrap();
-    assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
-    let rows: Vec<&str> = said.lines().filter(|line| line.starts_with("| ")).collect();
-    assert!(rows.len() == 12 && rows.iter().any(|row| row.contains("still held")), "{said}");
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/semantics/postgres.md");
-    let page = std::fs::read_to_string(page).unwrap();
-    let missing: Vec<&&str> = rows.iter().filter(|row| !page.contains(**row)).collect();
-    assert!(missing.is_empty(), "the book does not say\n{missing:#?}\nof\n{said}");
+const TRY_LOCK: &str = "SELECT pg_try_advisory_lock(1)";
+const LOCKS: &str = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'";
+
+#[tokio::test]
+async fn a_pool_lends_a_forgotten_lock_to_the_next_borrower_unless_a_hook_frees_it() -> Result<()> {
+    let hooked = PgPoolOptions::new().after_release(|connection, _| {
+        Box::pin(async {
+            sqlx::query("SELECT pg_advisory_unlock_all()").execute(connection).await.map(|_| true)
+        })
+    });
+    for (options, left) in [(PgPoolOptions::new(), "1"), (hooked, "0")] {
+        let server = Postgres::new().start().await?;
+        let pool = options.max_connections(1).connect(&server.url()).await?;
+        assert!(sqlx::query_scalar::<_, bool>(TRY_LOCK).fetch_one(&pool).await?);
+        let mut next = pool.acquire().await?;
+        assert_eq!(server.sql(LOCKS), left);
+        assert!(sqlx::query_scalar::<_, bool>(TRY_LOCK).fetch_one(&mut *next).await?);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_pooler_grants_one_lock_to_two_connected_clients() -> Result<()> {
+    for mode in [PoolMode::Transaction, PoolMode::Statement] {
+        let server = Postgres::new().start().await?;
+        let pooler = PgBouncer::new(mode).config("default_pool_size", "1").in_front_of(&server).await?;
+        let (_first, first) = try_lock(&pooler.url()).await?;
+        let (_second, second) = try_lock(&pooler.url()).await?;
+        let (_direct, direct) = try_lock(&server.url()).await?;
+        assert_eq!((first, second, direct), (true, true, false), "{mode}");
+    }
+    Ok(())
+}
+
+/// A new client, and whether it was granted the lock.
+async fn try_lock(url: &str) -> Result<(Client, bool)> {
+    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
+    tokio::spawn(connection);
+    let answer = client.simple_query(TRY_LOCK).await?;
+    let granted =
+        answer.iter().any(|part| matches!(part, SimpleQueryMessage::Row(row) if row.get(0) == Some("t")));
+    Ok((client, granted))
 }

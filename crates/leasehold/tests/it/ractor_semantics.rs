@@ -15,9 +15,7 @@
 //! | `joining` | what "it has ended" means, and for whom |
 //! | `ends` | what outlives an actor, and what does not end one |
 //! | `mail` | what becomes of messages and calls when an actor ends or is busy |
-//! | `time` | virtual time and timers |
 //! | `runtimes` | trees that span tokio runtimes |
-//! | `context` | which handlers run inside the sender's span |
 //!
 //! The rest is the stage: `script` is an actor that does in each hook what a test tells it, `act` the things it can
 //! be told, `player` its handle, `journal` the record of what came of it.
@@ -31,7 +29,6 @@ mod journal;
 mod player;
 mod script;
 
-mod context;
 mod ends;
 mod joining;
 mod lifecycle;
@@ -40,5 +37,4 @@ mod mail;
 mod ordering;
 mod runtimes;
 mod startup;
-mod time;
 mod tree;

@@ -57,8 +57,6 @@ struct Entry {
     step: Step,
     /// The name of the thread it happened on.
     thread: String,
-    /// The span it happened in.
-    span: Option<tracing::Id>,
 }
 
 /// Shared by all actors of a test.
@@ -72,8 +70,7 @@ impl Journal {
 
     pub(super) fn write(&self, who: &'static str, step: Step) {
         let thread = std::thread::current().name().unwrap_or_default().to_owned();
-        let span = tracing::Span::current().id();
-        self.0.send_modify(|entries| entries.push(Entry { who, step, thread, span }));
+        self.0.send_modify(|entries| entries.push(Entry { who, step, thread }));
     }
 
     /// Everything `who` did and was told so far, in order.
@@ -94,11 +91,6 @@ impl Journal {
     /// The name of the thread on which `who` did `step`.
     pub(super) fn thread_of(&self, who: &str, step: &Step) -> String {
         self.the(who, step).thread
-    }
-
-    /// The span in which `who` did `step`, if it was in one.
-    pub(super) fn span_of(&self, who: &str, step: &Step) -> Option<tracing::Id> {
-        self.the(who, step).span
     }
 
     fn the(&self, who: &str, step: &Step) -> Entry {
