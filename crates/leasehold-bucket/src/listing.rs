@@ -6,7 +6,6 @@ use crate::{
 };
 use futures_util::{StreamExt, future::join_all, stream};
 use leasehold_core::{
-    StoreErrorKind,
     driver::{Collection, Document, DriverError, Key, ListedDocuments, Selection},
     message::MAX_MESSAGE_AGE,
 };
@@ -65,7 +64,7 @@ impl Bucket {
         let mut documents = Vec::new();
         while let Some((key, read)) = reads.next().await {
             match read.transpose() {
-                Some(Err(error)) if !matches!(error.kind(), StoreErrorKind::Corrupt { .. }) => {
+                Some(Err(error)) if !error.is_unreadable() => {
                     return Err(error);
                 }
                 Some(read) => documents.push((key, read)),

@@ -2,10 +2,7 @@
 
 use crate::bucket::{Bucket, Found};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use leasehold_core::{
-    StoreErrorKind,
-    driver::{Change, Collection, DriverError, Key, Revision, Selection, Topic},
-};
+use leasehold_core::driver::{Change, Collection, DriverError, Key, Revision, Selection, Topic};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// This many reads cost as much as a list of a thousand leases.
@@ -111,9 +108,7 @@ async fn look_at(
         }
         // The error is reported to the caller that reads the document.
         Ok(Found::Nothing | Found::Tombstone(..)) => Ok(known.take().map(|_| Change::Removed(key.clone()))),
-        Err(error) if matches!(error.kind(), StoreErrorKind::Corrupt { .. }) => {
-            Ok(known.take().map(|_| Change::Removed(key.clone())))
-        }
+        Err(error) if error.is_unreadable() => Ok(known.take().map(|_| Change::Removed(key.clone()))),
         Err(error) => Err(error),
     }
 }

@@ -34,6 +34,7 @@ mod documents;
 mod doubt;
 mod entry;
 mod error;
+mod layout;
 mod observed;
 mod server_clock;
 mod subscription;
@@ -45,6 +46,8 @@ pub use documents::{Change, Changes, Content, Document, Documents, ListedDocumen
 pub use doubt::{or_doubt, renewal_patience};
 pub use entry::{Collection, Entry, Key, Liveness, Selection, SessionId, Version};
 pub use error::{DriverError, root_cause};
+#[doc(hidden)]
+pub use layout::check_layout;
 pub use observed::{ObservedDriver, ObservedSubscription};
 pub use server_clock::ServerClock;
 pub use subscription::{Event, Subscription, Topic};

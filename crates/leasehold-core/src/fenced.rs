@@ -111,7 +111,11 @@ impl FencedError {
 
     /// The stored mark is not a fence.
     pub fn unreadable(mark: &Mark, problem: impl Into<Arc<str>>) -> Self {
-        Self::Unreadable { mark: mark.clone(), problem: problem.into() }
+        let problem = problem.into();
+        match crate::format::newer(&format!("the record of {mark}"), &problem) {
+            Some(newer) => Self::failed(newer),
+            None => Self::Unreadable { mark: mark.clone(), problem },
+        }
     }
 }
 

@@ -11,11 +11,10 @@ mod change;
 mod text;
 
 pub use change::{Decision, Next};
-pub(crate) use text::Format;
 
 use crate::{
     AttemptId, Claim, Fence, LeaseName, LeaseRecord, LeaseState, NotHolder, Predecessor, ReplicaId,
-    TraceContext, driver::Liveness,
+    TraceContext, driver::Liveness, format::Format,
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -24,7 +23,6 @@ use std::time::Duration;
 ///
 /// It is never removed when a term ends, because the fence counter must outlive every term.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Lease {
     #[serde(rename = "v")]
     format: Format,
@@ -60,7 +58,6 @@ pub enum Owner {
 
 /// A claim, without the lease's name and fence.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Holder {
     /// The replica.
     pub replica: ReplicaId,

@@ -18,6 +18,8 @@ mod contract;
 pub mod driver;
 pub mod driver_store;
 pub mod fenced;
+#[doc(hidden)]
+pub mod format;
 pub mod lease;
 mod machines;
 pub mod memory;

@@ -63,7 +63,7 @@ pub enum StoreErrorKind {
     NotLaidOut(Arc<str>),
     /// The schema of the store belongs to a newer version of leasehold.
     #[error(
-        "the store has layout version {found}, but this program supports only versions up to {known}: update this program"
+        "the store has layout version {found}, but this program supports only versions up to {known}: upgrade this program"
     )]
     NewerSchema {
         /// The version of its schema.
@@ -111,6 +111,19 @@ pub enum StoreErrorKind {
     /// Any other error. The cause says what happened.
     #[error("the store failed")]
     Other,
+    /// A later version of leasehold wrote a record in a format that this one must not use. Other records are not affected.
+    #[error(
+        "{key} has format {found}, of a later version of leasehold, and was not changed: upgrade this program, which reads formats up to {known}"
+    )]
+    #[non_exhaustive]
+    NewerFormat {
+        /// Which key, row or file.
+        key: Arc<str>,
+        /// The format of the record.
+        found: u64,
+        /// The newest format that this library supports.
+        known: u64,
+    },
 }
 
 impl StoreErrorKind {
@@ -129,6 +142,7 @@ impl StoreErrorKind {
             Self::Foreign { .. } => "foreign",
             Self::NotLaidOut(_) => "not-laid-out",
             Self::NewerSchema { .. } => "newer-schema",
+            Self::NewerFormat { .. } => "newer-format",
             Self::FenceExhausted(_) => "fence-exhausted",
             Self::NeverIssued { .. } => "never-issued",
             Self::SpentAttempt => "spent-attempt",
@@ -287,6 +301,7 @@ impl StoreError {
             | StoreErrorKind::FenceExhausted(_) => Retry::AfterRepair,
             StoreErrorKind::Foreign { .. }
             | StoreErrorKind::NewerSchema { .. }
+            | StoreErrorKind::NewerFormat { .. }
             | StoreErrorKind::NeverIssued { .. }
             | StoreErrorKind::Config(_)
             | StoreErrorKind::Closed => Retry::Never,

@@ -140,6 +140,7 @@ impl Content {
     /// # Errors
     /// What is wrong with it, in a few words.
     pub fn from_json(json: &[u8]) -> Result<Self, String> {
+        crate::format::check(json)?;
         let json: Json = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         let attachment = json.attachment.map(|text| BASE64_STANDARD.decode(text)).transpose();
         Ok(Self {

@@ -24,10 +24,20 @@ impl DriverError {
         Self { kind, is_unknown: true, source: None }
     }
 
-    /// An unreadable entry. `key` names it such that an operator finds it with the store's own tools.
+    /// An unreadable entry. `key` names it such that an operator finds it with the store's own tools. If `problem` comes
+    /// from a parser of this crate that has met a later format, the kind is [`StoreErrorKind::NewerFormat`].
     #[must_use]
     pub fn corrupt(key: impl Into<Arc<str>>, problem: impl Into<Arc<str>>) -> Self {
-        Self::refused(StoreErrorKind::Corrupt { key: key.into(), problem: problem.into() })
+        let (key, problem) = (key.into(), problem.into());
+        Self::refused(
+            crate::format::newer(&key, &problem).unwrap_or(StoreErrorKind::Corrupt { key, problem }),
+        )
+    }
+
+    /// Whether an entry is damaged or of a later format. Reading it again does not help, and other entries are not affected.
+    #[must_use]
+    pub const fn is_unreadable(&self) -> bool {
+        matches!(self.kind, StoreErrorKind::Corrupt { .. } | StoreErrorKind::NewerFormat { .. })
     }
 
     /// Adds the cause: an error, or plain text. Its text must not contain a secret.

@@ -223,7 +223,13 @@ impl<D: Driver> Shared<D> {
         let mut findings = self.driver.diagnose().await?;
         // If listing fails, the driver's findings explain why.
         let listed = self.list("").await.unwrap_or_default();
-        let damaged: Vec<_> = listed.into_iter().filter_map(Result::err).collect();
+        let is_newer = |error: &StoreError| matches!(error.kind(), StoreErrorKind::NewerFormat { .. });
+        let (newer, damaged): (Vec<_>, Vec<_>) =
+            listed.into_iter().filter_map(Result::err).partition(is_newer);
+        if let [first, ..] = &newer[..] {
+            let text = format!("Leases of a later version: {}. The first: {first}.", newer.len());
+            findings.push(Finding { severity: Severity::Warning, code: "newer-leases", text });
+        }
         if let [first, ..] = &damaged[..] {
             let text = format!(
                 "Leases that cannot be read: {}. No replica can acquire them; other leases are not affected. Repair or \
@@ -231,8 +237,8 @@ impl<D: Driver> Shared<D> {
                 damaged.len()
             );
             findings.push(Finding { severity: Severity::Warning, code: "damaged-leases", text });
-            findings.sort_by_key(|finding| Reverse(finding.severity));
         }
+        findings.sort_by_key(|finding| Reverse(finding.severity));
         Ok(findings)
     }
 

@@ -3,8 +3,8 @@
 
 use super::{DriverStore, Shared};
 use crate::{
-    AttemptId, BoxFuture, Inbox, LeaseName, Message, Messages, ReplicaId, StoreError, StoreErrorKind,
-    TraceContext, Verb, bounds,
+    AttemptId, BoxFuture, Inbox, LeaseName, Message, Messages, ReplicaId, StoreError, TraceContext, Verb,
+    bounds,
     driver::{Collection, Condition, Driver, DriverError, Entry, Key, Selection, Swap, Swapped},
     message::{MAX_MESSAGE_AGE, MAX_MESSAGES},
 };
@@ -66,7 +66,7 @@ impl<D: Driver> Shared<D> {
             match entry {
                 Ok(entry) => waiting.push((key, entry)),
                 // A damaged message does not hide the others, and is removed when it expires.
-                Err(error) if matches!(error.kind(), StoreErrorKind::Corrupt { .. }) => {}
+                Err(error) if error.is_unreadable() => {}
                 Err(error) => return Err(error),
             }
         }

@@ -156,7 +156,7 @@ impl Lease {
         let (Some(holder), Some(fence)) = (self.holder(), self.fence) else { return self.clone() };
         let trace = if trace.is_none() { holder.trace.clone() } else { trace };
         Self {
-            format: self.format,
+            format: self.format.clone(),
             fence: Some(fence),
             owner: Owner::Nobody,
             predecessor: fate(Ended { fence, replica: holder.replica.clone(), work, trace }),

@@ -60,10 +60,6 @@ fn a_text_that_is_not_understood_whole_is_refused_with_its_reason() {
     let sound = handed_off().to_text();
     let refused = |text: &str| Lease::from_text(text).unwrap_err();
     assert!(refused(&sound.replace("\"v\":1", "\"v\":2")).contains("it has format 2"));
-    assert!(
-        refused(&sound.replace("\"spent\"", "\"capacity\"")).contains("capacity"),
-        "a newer program's word"
-    );
     assert!(refused(&sound.replace("\"fence\":1,", "\"fence\":-1,")).contains("invalid"));
     assert!(refused("{\"v\":1}").contains("no fence"));
     for damaged in ["", "?", "fence=1", &sound[..sound.len() - 1]] {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 /// A term that has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Ended {
     /// Its fence token.
     pub fence: Fence,

@@ -7,7 +7,6 @@ use std::{fmt, time::Duration};
 /// The definition that all replicas of a schedule share. It is stored in the [ledger](super::Ledger), so that replicas of
 /// different versions notice each other's definition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Definition {
     /// If two definitions differ, the one with the higher revision is newer. If both have the same, the replica that started last
     /// decides.

@@ -1,7 +1,7 @@
 //! The stored state of a schedule: which slots are decided, and which are running.
 
 use super::{Definition, PastRun, Slot};
-use crate::{Fence, ReplicaId, lease::Format};
+use crate::{Fence, ReplicaId, format::Format};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, sync::Arc};
 
@@ -11,7 +11,6 @@ use std::{collections::VecDeque, sync::Arc};
 /// only moves forward, and each change of the ledger is a compare-and-swap at the store. So each slot is claimed only once, however
 /// much the clocks of the replicas differ and however short the run is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Ledger {
     #[serde(rename = "v")]
     pub(super) format: Format,
@@ -44,7 +43,6 @@ const fn is_zero(number: &u32) -> bool {
 
 /// A slot that is running or will be retried.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct OpenRun {
     /// The slot.
     pub slot: Slot,
@@ -65,7 +63,6 @@ pub struct OpenRun {
 
 /// Why a schedule is paused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Paused {
     /// The replica that paused it.
     pub by: ReplicaId,
@@ -85,7 +82,7 @@ impl Ledger {
     #[must_use]
     pub const fn new(definition: Definition, now: Slot) -> Self {
         Self {
-            format: Format,
+            format: Format::NEW,
             definition,
             through: now,
             last_run: now,
@@ -101,8 +98,7 @@ impl Ledger {
     /// out.
     #[must_use]
     pub fn to_text(&self) -> Arc<str> {
-        // Serializing numbers and strings cannot fail.
-        let text = |ledger: &Self| serde_json::to_string(ledger).unwrap_or_default();
+        let text = |ledger: &Self| self.format.write(ledger);
         let mut written = text(self);
         let mut shorter = self.clone();
         while written.len() > LONGEST && shorter.past.pop_back().is_some() {
@@ -111,12 +107,12 @@ impl Ledger {
         written.into()
     }
 
-    /// Parses the value of an entry.
+    /// Parses the value of an entry. Fields of later versions are kept for [`to_text`](Self::to_text).
     ///
     /// # Errors
     /// What is wrong with it, in a few words.
     pub fn from_text(text: &str) -> Result<Self, String> {
-        serde_json::from_str(text).map_err(|error| error.to_string())
+        Format::read(text).map(|(ledger, format)| Self { format, ..ledger })
     }
 
     pub(super) fn remember(&mut self, run: PastRun) {

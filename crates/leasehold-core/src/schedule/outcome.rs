@@ -64,7 +64,6 @@ pub struct SlotReport {
 
 /// A finished run, as the ledger remembers it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct PastRun {
     /// The slot.
     pub slot: Slot,

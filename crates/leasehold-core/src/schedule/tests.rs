@@ -295,8 +295,6 @@ fn a_ledger_of_another_format_is_refused() {
     let story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
     let newer = story.ledger.to_text().replacen("\"v\":1", "\"v\":2", 1);
     assert!(Ledger::from_text(&newer).unwrap_err().contains("format 2"), "{newer}");
-    let unknown = story.ledger.to_text().replacen("\"v\":1", "\"v\":1,\"new\":true", 1);
-    assert!(Ledger::from_text(&unknown).is_err());
 }
 
 /// A schedule whose slots the cron of each host names.

@@ -2,7 +2,7 @@
 
 use super::{EXPIRIES_WITHIN, Subscriber, now};
 use crate::{
-    LeaseName, LeaseState, StoreErrorKind, Verb,
+    LeaseName, LeaseState, Verb,
     driver::{Collection, Driver, DriverError, Entry, Key, Liveness, Selection, SessionId},
     driver_store::known::Seen,
 };
@@ -49,7 +49,7 @@ impl<D: Driver> Subscriber<D> {
     ) {
         match found.and_then(|entry| Ok((self.shared.read(key, entry.as_ref())?, entry))) {
             Ok((seen, entry)) => self.show(name, seen, entry.and_then(|entry| entry.session)),
-            Err(error) if matches!(error.kind(), StoreErrorKind::Corrupt { .. }) => {
+            Err(error) if error.is_unreadable() => {
                 self.watches.damage(name, &self.shared.error(error, Verb::Watch, Some(name)));
             }
             Err(error) => {
@@ -82,7 +82,7 @@ impl<D: Driver> Subscriber<D> {
             match self.shared.fetch(&me).await {
                 Ok(messages) => self.inboxes.deliver(&me, messages),
                 Err(error) => {
-                    if matches!(error.kind(), StoreErrorKind::Corrupt { .. }) {
+                    if error.is_unreadable() {
                         // Reading them again would fail again, and messages only speed things up.
                         tracing::warn!(replica = %me, error = %error.kind(), "its messages cannot be read");
                     } else {

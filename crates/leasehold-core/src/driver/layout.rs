@@ -1,0 +1,34 @@
+//! The layout version of stores that have nothing but entries to keep it in.
+
+use super::{Collection, Driver, DriverError, Key};
+use crate::StoreErrorKind;
+use serde::Deserialize;
+
+/// The layout of a store that names none.
+const LAYOUT: i64 = 1;
+
+#[derive(Deserialize)]
+struct Text {
+    layout: i64,
+}
+
+/// Refuses a store whose entries a later version keeps elsewhere: this program would find every lease vacant.
+///
+/// That version leaves `{"layout":2}` in the place of a fence mark. A real mark there is a number, and is ignored.
+///
+/// # Errors
+/// [`StoreErrorKind::NewerSchema`], or the failure of the read.
+pub async fn check_layout<D: Driver>(driver: D) -> Result<D, DriverError> {
+    let found = driver.get(&[Key::new(Collection::FenceMark, "leasehold", "layout")]).await.pop();
+    let entry = match found.transpose() {
+        // Rights that were given for single leases stay sufficient.
+        Err(error) if *error.kind() == StoreErrorKind::Denied => None,
+        found => found?.flatten(),
+    };
+    match entry.and_then(|entry| serde_json::from_str(&entry.value).ok()) {
+        Some(Text { layout }) if layout > LAYOUT => {
+            Err(StoreErrorKind::NewerSchema { found: layout, known: LAYOUT }.into())
+        }
+        _ => Ok(driver),
+    }
+}

@@ -1,0 +1,152 @@
+//! How stored JSON records grow. For the crates of leasehold; not part of the public API.
+//!
+//! A later version may add fields, which readers keep. It raises `v` for a change that readers must not ignore. A record
+//! without `v` has format 1.
+
+use crate::StoreErrorKind;
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{DeserializeOwned, Error},
+};
+use serde_json::Value;
+use std::sync::Arc;
+
+/// The format that this program writes.
+const FORMAT: u64 = 1;
+/// The problem of a later record ends with this text and its format.
+const LATER: &str = "upgrade this program: it has format ";
+/// The first of these fields that a part of a record has tells it from the part that replaces it: one holder from the next.
+const IDENTITY: [&str; 6] = ["attempt", "slot", "fence", "ended", "since", "timetable"];
+
+/// Refuses a text that begins with a record of a later format, whatever its other fields are.
+///
+/// # Errors
+/// A problem that [`DriverError::corrupt`](crate::driver::DriverError::corrupt) and
+/// [`FencedError::unreadable`](crate::FencedError::unreadable) do not report as damage.
+pub fn check(text: &[u8]) -> Result<(), String> {
+    #[derive(Deserialize)]
+    struct Preface {
+        v: u64,
+    }
+    match Preface::deserialize(&mut serde_json::Deserializer::from_slice(text)) {
+        Ok(Preface { v }) if v > FORMAT && text.starts_with(b"{") => Err(format!("{LATER}{v}")),
+        _ => Ok(()),
+    }
+}
+
+/// The error for a problem from [`check`]. The public parsers return text, and drivers of other crates pass it on.
+pub(crate) fn newer(key: &str, problem: &str) -> Option<StoreErrorKind> {
+    let found = problem.rsplit_once(LATER)?.1.parse().ok()?;
+    Some(StoreErrorKind::NewerFormat { key: key.into(), found, known: FORMAT })
+}
+
+/// The error for a store with data of layout 1.
+#[must_use]
+pub fn not_migrated(what: impl std::fmt::Display) -> StoreErrorKind {
+    let problem = format!(
+        "{what} has layout version 1, of an earlier version of leasehold, and was not changed: stop the programs of that \
+         version, then run `leasehold doctor --migrate`, which keeps tokens, marks and notes"
+    );
+    StoreErrorKind::NotLaidOut(problem.into())
+}
+
+/// The error of a migration that has met a holder.
+#[must_use]
+pub fn still_held(what: impl std::fmt::Display) -> StoreErrorKind {
+    let problem = format!(
+        "the store cannot be migrated while {what} is held: stop its holder, or wait for the ttl if that has crashed, \
+         then run `leasehold doctor --migrate` again"
+    );
+    StoreErrorKind::NotLaidOut(problem.into())
+}
+
+/// The field `v` of a record. It also carries the unknown fields of all parts, whose public types have no room for them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Format(Option<Arc<Read>>);
+
+#[derive(Debug)]
+struct Read {
+    stored: Value,
+    understood: Value,
+}
+
+impl Format {
+    pub(crate) const NEW: Self = Self(None);
+
+    /// Parses a record, and returns it with the value for its field `v`.
+    pub(crate) fn read<T: Serialize + DeserializeOwned>(text: &str) -> Result<(T, Self), String> {
+        let read = || {
+            let record: T = serde_json::from_str(text)?;
+            if serde_json::to_string(&record)? == text {
+                return Ok((record, Self::NEW));
+            }
+            let read =
+                Read { stored: serde_json::from_str(text)?, understood: serde_json::to_value(&record)? };
+            Ok((record, Self((read.stored != read.understood).then(|| Arc::new(read)))))
+        };
+        read()
+            .or_else(|error: serde_json::Error| check(text.as_bytes()).and_then(|()| Err(error.to_string())))
+    }
+
+    /// The text of a record, with the unknown fields of those parts that it still has.
+    pub(crate) fn write(&self, record: &impl Serialize) -> String {
+        // Serializing numbers and strings cannot fail.
+        let Some(read) = &self.0 else { return serde_json::to_string(record).unwrap_or_default() };
+        let mut next = serde_json::to_value(record).unwrap_or_default();
+        restore(&mut next, &read.understood, &read.stored);
+        next.to_string()
+    }
+}
+
+/// Adds to `next` what `stored` has and `understood` lacks.
+fn restore(next: &mut Value, understood: &Value, stored: &Value) {
+    match (next, understood, stored) {
+        (Value::Object(next), Value::Object(understood), Value::Object(stored)) => {
+            for (name, stored) in stored {
+                match (next.get_mut(name), understood.get(name)) {
+                    (None, None) => _ = next.insert(name.clone(), stored.clone()),
+                    (Some(next), Some(known)) if identity(next) == identity(known) => {
+                        restore(next, known, stored)
+                    }
+                    _ => {}
+                }
+            }
+        }
+        (Value::Array(next), Value::Array(understood), Value::Array(stored)) => {
+            for (known, stored) in understood.iter().zip(stored) {
+                if let Some(next) = next.iter_mut().find(|next| identity(next) == identity(known)) {
+                    restore(next, known, stored);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn identity(part: &Value) -> Option<&Value> {
+    IDENTITY.iter().find_map(|name| part.get(name))
+}
+
+/// Records are compared by what this program understands of them.
+impl PartialEq for Format {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Format {}
+
+impl Serialize for Format {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u64(FORMAT)
+    }
+}
+
+impl<'de> Deserialize<'de> for Format {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match u64::deserialize(deserializer)? {
+            FORMAT => Ok(Self::NEW),
+            found => Err(D::Error::custom(format_args!("it has format {found}, not {FORMAT}"))),
+        }
+    }
+}
