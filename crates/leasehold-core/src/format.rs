@@ -106,7 +106,7 @@ fn restore(next: &mut Value, understood: &Value, stored: &Value) {
                 match (next.get_mut(name), understood.get(name)) {
                     (None, None) => _ = next.insert(name.clone(), stored.clone()),
                     (Some(next), Some(known)) if identity(next) == identity(known) => {
-                        restore(next, known, stored)
+                        restore(next, known, stored);
                     }
                     _ => {}
                 }

@@ -55,7 +55,7 @@ impl<D: Driver> Shared<D> {
             Swapped::Done(version) => {
                 WriteLedger::Written(StoredLedger { ledger: Arc::new(next.clone()), version })
             }
-            // A failover may lose this claim, so it must not be used. A retry finds what was written.
+            // A failover may lose this claim, so it must not be used. A retry finds it, and writes it again.
             Swapped::Unconfirmed(_, kind) => return Err(DriverError::unknown(kind)),
             Swapped::Conflict(entry) => {
                 let seen = entry.map(|entry| self.read_ledger(&key, &entry)).transpose()?;

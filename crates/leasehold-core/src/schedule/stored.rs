@@ -52,6 +52,8 @@ pub trait Ledgers: Send + Sync + 'static {
 
 /// The first and the longest pause between two attempts.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
+/// How often a write is repeated that too few copies of the store confirm: for a few seconds.
+const DOUBTS: u32 = 8;
 
 /// Changes the ledger of a schedule: decides on the `known` state and writes; after a conflict, decides again. `begin` creates a ledger if
 /// there is none. If the answer to a write is lost, the write is retried for as long as the caller waits, so use a timeout.
@@ -73,12 +75,20 @@ pub async fn change<A>(
         Some(known) => Some(known),
         None => store.ledger(schedule).await?,
     };
-    // The ledger that an earlier attempt may have written.
-    let mut sent: Option<Ledger> = None;
+    // The ledger that an earlier attempt may have written. Finding it in the store does not show that enough of the store's
+    // copies have it, so from then on only a write that succeeds ends the change.
+    let mut sent: Option<(Ledger, A)> = None;
+    let mut doubts = 0_u32;
     loop {
-        let mut next = seen.as_ref().map_or_else(&begin, |seen| (*seen.ledger).clone());
-        let answer = decide(&mut next);
-        if let Some(stored) = seen.as_ref().filter(|seen| *seen.ledger == next) {
+        let found = sent
+            .take_if(|(sent, _)| seen.as_ref().is_some_and(|seen| seen.ledger.to_text() == sent.to_text()));
+        let is_found = found.is_some();
+        let (next, answer) = found.unwrap_or_else(|| {
+            let mut next = seen.as_ref().map_or_else(&begin, |seen| (*seen.ledger).clone());
+            let answer = decide(&mut next);
+            (next, answer)
+        });
+        if let Some(stored) = seen.as_ref().filter(|seen| doubts == 0 && *seen.ledger == next) {
             if is_certain {
                 return Ok((answer, stored.clone()));
             }
@@ -86,18 +96,22 @@ pub async fn change<A>(
             is_certain = true;
             continue;
         }
-        match store.write_ledger(schedule, seen.as_ref(), &next).await {
+        let written = store.write_ledger(schedule, seen.as_ref(), &next).await;
+        let is_unknown = matches!(written, WriteLedger::Unknown(_));
+        match written {
             WriteLedger::Written(stored) => return Ok((answer, stored)),
-            WriteLedger::Conflict(Some(stored)) if sent.as_ref() == Some(&*stored.ledger) => {
-                return Ok((answer, stored));
-            }
             WriteLedger::Conflict(stored) => (seen, is_certain) = (stored, true),
             WriteLedger::Refused(error) if error.retry() != Retry::Soon => return Err(error),
-            WriteLedger::Refused(_) => tokio::time::sleep(backoff.next_delay()).await,
-            WriteLedger::Unknown(_) => {
-                sent = Some(next);
+            WriteLedger::Unknown(error) if error.retry() != Retry::Soon && doubts >= DOUBTS => {
+                return Err(error);
+            }
+            WriteLedger::Refused(_) | WriteLedger::Unknown(_) => {
                 tokio::time::sleep(backoff.next_delay()).await;
             }
+        }
+        if is_found || is_unknown {
+            sent = Some((next, answer));
+            doubts = doubts.saturating_add(is_unknown.into());
         }
     }
 }
