@@ -98,6 +98,20 @@ impl Bucket {
         }
     }
 
+    /// Reads an object that is no document.
+    pub(crate) async fn text(&self, path: &Path) -> Result<Option<(Revision, String)>, DriverError> {
+        let read = async {
+            let found = self.store.get(path).await?;
+            let revision = revision(found.meta.e_tag.clone(), found.meta.version.clone());
+            Ok((revision, String::from_utf8_lossy(&found.bytes().await?).into_owned()))
+        };
+        match read.await {
+            Ok(found) => Ok(Some(found)),
+            Err(error) if is_missing(&error) => Ok(None),
+            Err(error) => Err(failure(&error).with_unknown(false)),
+        }
+    }
+
     /// Writes an object on a condition. Returns its revision, or `None` if the condition did not hold.
     pub(crate) async fn put(
         &self,

@@ -1,14 +1,117 @@
-//! Checks that a service respects the conditions of writes.
+//! Checks that a service respects the conditions of writes, also of concurrent ones.
 
-use crate::bucket::Bucket;
-use leasehold_core::{StoreErrorKind, driver::DriverError};
-use object_store::{PutMode, UpdateVersion};
+use crate::{bucket::Bucket, revision::condition};
+use futures_util::future::join_all;
+use leasehold_core::{
+    AttemptId, StoreErrorKind,
+    driver::{DriverError, Revision},
+};
+use object_store::{PutMode, UpdateVersion, path::Path};
+use std::time::Duration;
+use tokio::time::Instant;
 
-/// Makes two writes whose conditions cannot hold. A service that ignores conditions carries them out, and would grant
-/// one lease to two holders.
+/// The contents of the probe object: before the races, and with their result.
+const UNTESTED: &str = "whether writes are compared";
+const ATOMIC: &str = "conditional writes are atomic";
+const NOT_ATOMIC: &str = "conditional writes are not atomic";
+
+/// Each round is one race to create an object, and one to replace it.
+const ROUNDS: usize = 5;
+const WRITERS: usize = 6;
+
+/// A write that fails sooner has met a closed connection. After a timeout, a repetition would only delay the error.
+const QUICK: Duration = Duration::from_secs(1);
+
+/// What a lost race means.
+pub(crate) const TWO_WINNERS: &str = "accepted several concurrent writes on the same condition, so two holders could get \
+                                      one lease at once: use a newer version of the service, or another store";
+
+/// Refuses a service that would grant one lease to two holders.
+///
+/// The result of the races is stored: they cost requests, and a faulty service must not pass later by chance.
 pub(crate) async fn prove(bucket: &Bucket) -> Result<(), DriverError> {
     let path = bucket.paths.probe();
-    let write = |mode| bucket.put_again(&path, b"whether writes are compared".to_vec(), mode);
+    refuses_false_conditions(bucket, &path).await?;
+    let is_fit = match bucket.text(&path).await? {
+        Some((_, result)) if result == ATOMIC || result == NOT_ATOMIC => result == ATOMIC,
+        untested if is_atomic(bucket).await? => {
+            // On a condition, because another process may have seen the fault meanwhile.
+            let mode =
+                untested.map_or(PutMode::Create, |(revision, _)| PutMode::Update(condition(&revision)));
+            // If the result is not stored, the next process races again.
+            _ = put(bucket, &path, ATOMIC, mode).await;
+            bucket.text(&path).await?.is_none_or(|(_, result)| result != NOT_ATOMIC)
+        }
+        _ => {
+            _ = put(bucket, &path, NOT_ATOMIC, PutMode::Overwrite).await;
+            false
+        }
+    };
+    if is_fit {
+        return Ok(());
+    }
+    let why = format!("this service {TWO_WINNERS}. To have it tested again, delete the object {path}");
+    Err(StoreErrorKind::Config(why.into()).into())
+}
+
+/// Races writes that could each succeed alone. `false` is certain; `true` only means that no race had two winners.
+pub(crate) async fn is_atomic(bucket: &Bucket) -> Result<bool, DriverError> {
+    for _ in 0..ROUNDS {
+        let path = bucket.paths.scratch();
+        let is_atomic = round(bucket, &path).await;
+        // Nothing reads an object that is left over.
+        _ = bucket.delete(&path).await;
+        if !is_atomic? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+async fn round(bucket: &Bucket, path: &Path) -> Result<bool, DriverError> {
+    match &*winners(bucket, path, PutMode::Create).await? {
+        // The winner's answer was lost.
+        [] => Ok(true),
+        [created] => {
+            // A service that allows one write a second for each object refuses them all.
+            let replaced = winners(bucket, path, PutMode::Update(condition(created))).await;
+            Ok(replaced.unwrap_or_default().len() <= 1)
+        }
+        _ => Ok(false),
+    }
+}
+
+/// Some services answer the losers of a race with errors, so it only fails if all writes do.
+async fn winners(bucket: &Bucket, path: &Path, mode: PutMode) -> Result<Vec<Revision>, DriverError> {
+    // Equal contents would have equal ETags.
+    let write = |_| bucket.put(path, AttemptId::random().to_hex(), mode.clone());
+    let mut answers = join_all((0..WRITERS).map(write)).await;
+    if answers.iter().all(Result::is_err) {
+        answers.swap_remove(0)?;
+    }
+    Ok(answers.into_iter().flatten().flatten().collect())
+}
+
+/// Writes the probe object. The client does not repeat a conditional write whose connection was closed; here it is harmless.
+async fn put(
+    bucket: &Bucket,
+    path: &Path,
+    text: &'static str,
+    mode: PutMode,
+) -> Result<Option<Revision>, DriverError> {
+    let begun = Instant::now();
+    for _ in 0..2 {
+        match bucket.put_again(path, text, mode.clone()).await {
+            Err(error) if error.is_unknown() && begun.elapsed() < QUICK => {}
+            answer => return answer,
+        }
+    }
+    bucket.put_again(path, text, mode).await
+}
+
+/// Makes two writes whose conditions cannot hold. A service that ignores conditions carries them out.
+async fn refuses_false_conditions(bucket: &Bucket, path: &Path) -> Result<(), DriverError> {
+    let write = |mode| put(bucket, path, UNTESTED, mode);
     // Each kind of service uses one of the two values.
     let never = UpdateVersion { e_tag: Some(format!("\"{:032}\"", 0)), version: Some("1".to_owned()) };
     for is_first in [true, false] {

@@ -1,7 +1,7 @@
 //! Finds conditions of a bucket that endanger leases.
 
-use crate::{bucket::Bucket, config::Config};
-use leasehold_core::{Finding, Severity, driver::DriverError};
+use crate::{bucket::Bucket, conditions, config::Config};
+use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError};
 
 /// Conditions that endanger leases, the worst first.
 pub(crate) async fn all(bucket: &Bucket, config: &Config) -> Result<Vec<Finding>, DriverError> {
@@ -10,7 +10,13 @@ pub(crate) async fn all(bucket: &Bucket, config: &Config) -> Result<Vec<Finding>
     let host = endpoint.as_ref().and_then(http::Uri::host).unwrap_or_default();
     let is_local = matches!(host, "localhost" | "127.0.0.1" | "[::1]");
     let is_plain = endpoint.as_ref().and_then(http::Uri::scheme_str) == Some("http");
+    let is_atomic = match conditions::is_atomic(bucket).await {
+        Err(error) if *error.kind() == StoreErrorKind::Denied => None,
+        raced => Some(raced?),
+    };
+    let two_winners = format!("The service {}.", conditions::TWO_WINNERS);
     let found = [
+        (is_atomic == Some(false), Severity::Danger, "not-atomic", &*two_winners),
         (
             bucket.expires(),
             Severity::Danger,
@@ -31,6 +37,12 @@ pub(crate) async fn all(bucket: &Bucket, config: &Config) -> Result<Vec<Finding>
             "no-encryption",
             "The connection to the endpoint is not encrypted, so anyone on the network path can read and change every \
              lease. Use an https endpoint.",
+        ),
+        (
+            is_atomic.is_none(),
+            Severity::Info,
+            "conditions-untested",
+            "This user may not write, so conditional writes were not tested. Ask again as a user that holds leases.",
         ),
         (
             is_versioned,

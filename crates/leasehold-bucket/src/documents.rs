@@ -79,7 +79,7 @@ impl BucketDocuments {
     }
 
     async fn prove(&self) -> Result<(), DriverError> {
-        self.proven.get_or_try_init(|| conditions::prove(&self.bucket)).await.copied()
+        self.proven.get_or_try_init(|| Box::pin(conditions::prove(&self.bucket))).await.copied()
     }
 
     /// Notifies a replica that it has a message. The message is stored already. So this is repeated in the background until the message expires.

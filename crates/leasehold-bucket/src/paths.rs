@@ -1,7 +1,10 @@
 //! The keys of objects in the bucket, and which entry they belong to.
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use leasehold_core::driver::{Collection, Key};
+use leasehold_core::{
+    AttemptId,
+    driver::{Collection, Key},
+};
 use object_store::path::{Path, PathPart};
 use percent_encoding::percent_decode_str;
 
@@ -51,6 +54,11 @@ impl Paths {
     /// The object that is used to check whether a service respects conditions.
     pub(crate) fn probe(&self) -> Path {
         self.prefix.clone().join("conditions")
+    }
+
+    /// A new name for an object that writes race for.
+    pub(crate) fn scratch(&self) -> Path {
+        self.prefix.clone().join(format!("conditions-{}", AttemptId::random().to_hex()))
     }
 
     /// The entry of an object in a collection; `None` if another program wrote it.

@@ -2,11 +2,17 @@
 
 use crate::error::WrongRegion;
 use futures_util::future::BoxFuture;
-use http::{Response, header::DATE};
+use http::{
+    Response, StatusCode,
+    header::{DATE, SERVER},
+};
 use http_body_util::BodyExt;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector as Tcp},
+    client::legacy::{
+        Client,
+        connect::{HttpConnector as Tcp, capture_connection},
+    },
     rt::TokioExecutor,
 };
 use leasehold_core::{
@@ -97,12 +103,20 @@ impl Shared {
         }
     }
 
-    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         // At this address, a cloud host gets its credentials. The time there is from another clock.
         let is_service = request.uri().host().is_some_and(|host| !host.starts_with("169.254."));
         let connections = self.connections().clone();
+        let connection = capture_connection(&mut request);
         let answer = async {
             let (parts, body) = connections.request(request).await.map_err(failed)?.into_parts();
+            // MinIO closes the connection after this answer without saying so, and the next request on it would be lost.
+            if parts.status == StatusCode::PRECONDITION_FAILED
+                && parts.headers.get(SERVER).is_some_and(|server| server.as_bytes().starts_with(b"MinIO"))
+                && let Some(connection) = &*connection.connection_metadata()
+            {
+                connection.poison();
+            }
             let body =
                 body.collect().await.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
             Ok::<_, HttpError>(Response::from_parts(parts, body.to_bytes()))

@@ -1,5 +1,6 @@
 //! The contract of a store, on a server that speaks S3 and on a bucket in memory. Both keep no time: it is in the hands of the tests.
 
+mod conditions;
 mod removal;
 mod requests;
 mod witness;

@@ -38,7 +38,7 @@ async fn a_renewal_and_a_release_are_one_write_each() {
     let witness = Arc::new(Witness::default());
     let store = open(&witness, POLL).await;
     let conditions = "PUT leasehold/conditions";
-    assert_eq!(witness.requests(), [conditions; 4], "the first one of all makes the object");
+    assert_eq!(witness.requests().len(), 65 + 2, "the first one of all races writes");
     let claim = win(&store, "feed").await.claim;
     assert_eq!(witness.requests(), [format!("GET {LEASE}"), format!("PUT {LEASE}")]);
     for _ in 0..3 {
@@ -48,7 +48,7 @@ async fn a_renewal_and_a_release_are_one_write_each() {
     release(&store, &claim).await;
     assert_eq!(witness.requests(), [format!("PUT {LEASE}")]);
     open(&witness, POLL).await;
-    assert_eq!(witness.requests(), [conditions; 2]);
+    assert_eq!(witness.requests(), ["GET leasehold/conditions", conditions, conditions]);
 }
 
 /// The store refuses the repetition of a write that it has made: that says nothing of the write (I7).

@@ -4,7 +4,8 @@ use async_trait::async_trait;
 use futures_util::{StreamExt, stream::BoxStream};
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
-    PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, memory::InMemory, path::Path,
+    ObjectStoreExt, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    memory::InMemory, path::Path,
 };
 use std::{
     fmt,
@@ -23,6 +24,10 @@ pub(crate) struct Witness {
     pub(crate) is_blind: AtomicBool,
     /// Whether the next notification of a message fails.
     pub(crate) loses_a_notification: AtomicBool,
+    /// Whether `If-None-Match`, and `If-Match`, are checked apart from the write.
+    pub(crate) is_racy: [AtomicBool; 2],
+    /// Whether the next write fails, as on a connection that the server has closed.
+    pub(crate) loses_a_write: AtomicBool,
     requests: Mutex<Vec<String>>,
 }
 
@@ -61,6 +66,19 @@ impl ObjectStore for Witness {
             && self.loses_a_notification.swap(false, Ordering::Relaxed)
         {
             return Err(out_of_order());
+        }
+        if self.loses_a_write.swap(false, Ordering::Relaxed) {
+            return Err(out_of_order());
+        }
+        let expected = match &options.mode {
+            PutMode::Update(version) => version.e_tag.clone(),
+            _ => None,
+        };
+        if self.is_racy[usize::from(expected.is_some())].load(Ordering::Relaxed)
+            && self.store.head(path).await.ok().and_then(|found| found.e_tag) == expected
+        {
+            tokio::task::yield_now().await;
+            return self.store.put(path, payload).await;
         }
         let put = self.store.put_opts(path, payload.clone(), options.clone()).await;
         if self.repeats { self.store.put_opts(path, payload, options).await } else { put }
