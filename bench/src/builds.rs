@@ -11,19 +11,17 @@ use std::{
 pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
     let demonstration = Build::cold(&["--package", "fanout"])?;
     table.row(
-        "the demonstration, built from nothing (`cargo build -p fanout`): crates; processor time",
-        format!("{}; {:.1} min", demonstration.crates, demonstration.minutes),
+        "the demonstration, built from nothing (`cargo build -p fanout`): processor time",
+        format!("{:.1} min", demonstration.minutes),
         "–",
-        "less than 5 min",
         1,
     );
     let program = Build::cold(&["--package", "leasehold-cli", "--release"])?;
     let size = std::fs::metadata(program.target.path().join("release/leasehold"))?.len() as f64 / 1e6;
     table.row(
-        "the program, built from nothing (`cargo install --path crates/leasehold-cli`): crates; processor time; size",
-        format!("{}; {:.1} min; {size:.1} MB", program.crates, program.minutes),
+        "the program, built from nothing (`cargo install --path crates/leasehold-cli`): processor time; size",
+        format!("{:.1} min; {size:.1} MB", program.minutes),
         "–",
-        "below 15 MB",
         1,
     );
     Ok(())
@@ -31,7 +29,6 @@ pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
 
 struct Build {
     target: tempfile::TempDir,
-    crates: usize,
     minutes: f64,
 }
 
@@ -41,22 +38,21 @@ impl Build {
         let target = tempfile::tempdir()?;
         cargo(&["fetch"], target.path())?;
         let before = children()?;
-        let told = cargo(&[&["build"], what].concat(), target.path())?;
-        let crates = told.lines().filter(|line| line.trim_start().starts_with("Compiling ")).count();
-        Ok(Self { crates, minutes: (children()? - before) / 60.0, target })
+        cargo(&[&["build"], what].concat(), target.path())?;
+        Ok(Self { minutes: (children()? - before) / 60.0, target })
     }
 }
 
-/// Runs cargo on this workspace, and gives what it told.
-fn cargo(arguments: &[&str], target: &Path) -> anyhow::Result<String> {
+/// Runs cargo on this workspace.
+fn cargo(arguments: &[&str], target: &Path) -> anyhow::Result<()> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
     cargo.args(arguments).args(["--locked", "--color", "never"]).current_dir(env!("CARGO_MANIFEST_DIR"));
     let output = cargo.env("CARGO_TARGET_DIR", target).stdout(Stdio::null()).output()?;
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
+    let told = String::from_utf8_lossy(&output.stderr);
     if !output.status.success() {
         bail!("cargo {} failed:\n{told}", arguments.join(" "));
     }
-    Ok(told)
+    Ok(())
 }
 
 /// Processor time of all children that have ended, and of theirs, in seconds.

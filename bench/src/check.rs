@@ -26,7 +26,6 @@ pub(crate) fn run(table: &mut Table) {
         "`Grant::check()`",
         format!("{check:.1} ns"),
         format!("one reading of the boot clock: {reading:.1} ns ({:.2}×)", check / reading),
-        "below 50 ns",
         ROUNDS * CALLS as usize,
     );
 }

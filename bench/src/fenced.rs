@@ -66,7 +66,6 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
         "`Fenced::write()`, one after another",
         format!("{write:.2} µs"),
         format!("a bare ractor call: {call:.2} µs ({:.2}×)", write / call),
-        "at most 3× a bare call",
         ROUNDS * CALLS as usize,
     );
     bare.stop(None);

@@ -18,7 +18,6 @@ use std::time::Duration;
 
 /// Many short turns, of each kind one after the other, so that a busy moment meets all of them.
 const ROUNDS: usize = 200;
-const GOAL: &str = "at least 0.8 of the bare writes";
 
 pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
     sqlite::run(table)?;

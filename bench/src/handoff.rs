@@ -35,21 +35,15 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
     };
     let dir = tempfile::tempdir()?;
     let url = format!("sqlite:{}", dir.path().join("leases.db").display());
-    on(table, "SQLite", &url, &elected, "median below 30 ms").await?;
+    on(table, "SQLite", &url, &elected).await?;
     let server = Redis::new().start().await?;
-    on(table, "Redis", &server.url(), &elected, "median below 3 ms, p99 below 10 ms").await?;
+    on(table, "Redis", &server.url(), &elected).await?;
     let server = Postgres::new().fsync().start().await?;
     let url = format!("{}?migrate=yes", server.url());
-    on(table, "PostgreSQL", &url, &elected, "median below 8 ms, p99 below 25 ms").await
+    on(table, "PostgreSQL", &url, &elected).await
 }
 
-async fn on(
-    table: &mut Table,
-    kind: &str,
-    url: &str,
-    elected: &str,
-    goal: &'static str,
-) -> anyhow::Result<()> {
+async fn on(table: &mut Table, kind: &str, url: &str, elected: &str) -> anyhow::Result<()> {
     let (mut gaps, mut told) =
         handoffs(url, HANDOFFS).await.with_context(|| format!("handoffs on {kind}"))?;
     let mut released = releases(url, Way::Leasehold, SECOND, RELEASES).await?;
@@ -66,7 +60,6 @@ async fn on(
             of(&mut released),
             of(&mut polled)
         ),
-        goal,
         HANDOFFS,
     );
     Ok(())

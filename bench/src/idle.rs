@@ -31,7 +31,6 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
             "a polling coordinator: 3 attempts a ttl; all requests, reads too: {:.2}",
             requests as f64 / f64::from(TTLS)
         ),
-        "less than 1",
         TTLS as usize,
     );
     let _ = waiting.stop(Duration::from_secs(1)).await;

@@ -1,6 +1,6 @@
 //! What leasehold costs, measured beside something else in the same run.
 //!
-//! `cargo xtask bench` runs it and keeps the table in `docs/performance.md`. No test asserts any of these numbers: a
+//! `cargo xtask bench` runs it and keeps the tables in `docs/performance.md`. No test asserts any of these numbers: a
 //! busy machine is not a bug. Every row has a yardstick from the same run where there is one, so that a ratio survives
 //! a change of machine.
 //!
@@ -19,7 +19,7 @@
 //! | `renewals` | ten thousand renewals on Redis, together and one by one |
 //! | `postgres` | pairs, transactions and renewals on PostgreSQL, beside bare statements and sqlx |
 //! | `waiters` | what a thousand candidates ask of a Redis server |
-//! | `stores` | four numbers of each kind of store: the table of the README |
+//! | `stores` | four numbers of each kind of store |
 //! | `schedules` | ten thousand schedules, their punctuality, and a claim beside a bare conditional write |
 //! | `telemetry` | what metrics and spans add to a renewal and to a fenced write |
 //! | `cores` | a server on one core, its clients on the others |
@@ -46,33 +46,40 @@ mod takeover;
 mod telemetry;
 mod waiters;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use table::Table;
+
+/// The headings of `docs/performance.md`, and the parts that each table has.
+const TOPICS: [(&str, &[&str]); 10] = [
+    ("Takeover", &["takeover"]),
+    ("Handoff", &["handoff"]),
+    ("Waiting", &["idle", "waiters"]),
+    ("Checks and fenced writes", &["check", "fenced", "fences"]),
+    ("Redis", &["pairs", "renewals"]),
+    ("PostgreSQL", &["postgres"]),
+    ("Many leases", &["memory", "scale"]),
+    ("Schedules", &["schedules"]),
+    ("Telemetry", &["telemetry"]),
+    ("Builds", &["builds"]),
+];
 
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {
-        [] => print!("{}", measure()?.markdown()),
-        ["--keep", path] => {
-            let page = measure()?.markdown();
-            print!("{page}");
-            // What people have written below the table stays.
-            let before = std::fs::read_to_string(path).unwrap_or_default();
-            let notes = before.find("\n## ").map_or("", |at| &before[at..]);
-            std::fs::write(path, page + notes)?;
-        }
-        ["--only", part] => print!("{}", measure_only(part)?.markdown()),
-        ["--only", "scale", store, leases] => {
+        [] => measure_all(None)?,
+        ["--keep", path] => measure_all(Some(path))?,
+        ["--only", "scale", store, leases] if leases.starts_with(char::is_numeric) => {
             let mut table = Table::default();
             scale::row(&mut table, store, leases.parse()?)?;
             print!("{}", table.markdown());
         }
-        ["--only", "pairs", url] => {
+        ["--only", "pairs", url] if url.contains(':') => {
             let mut table = Table::default();
             pairs::at(&mut table, url)?;
             print!("{}", table.markdown());
         }
+        ["--only", parts @ ..] if !parts.is_empty() => print!("{}", measure(parts)?.markdown()),
         ["stores"] => stores::run(None)?,
         ["stores", kind] => stores::run(Some(kind))?,
         // The parts that need a process of their own.
@@ -83,55 +90,63 @@ fn main() -> anyhow::Result<()> {
         ["schedules"] => schedules::child()?,
         ["telemetry", what] => telemetry::child(what)?,
         _ => bail!(
-            "usage: leasehold-bench [--keep FILE | --only PART | stores [KIND] | --only pairs REDIS_URL | --only scale STORE LEASES]"
+            "usage: leasehold-bench [--keep FILE | --only PART… | stores [KIND] | --only pairs REDIS_URL | --only scale STORE LEASES]"
         ),
     }
     Ok(())
 }
 
-/// One part, for whoever works on it.
-fn measure_only(part: &str) -> anyhow::Result<Table> {
+fn measure(parts: &[&str]) -> anyhow::Result<Table> {
     let mut table = Table::default();
-    match part {
-        "builds" => builds::run(&mut table)?,
-        "check" => check::run(&mut table),
-        "fenced" => fenced::run(&mut table)?,
-        "fences" => fences::run(&mut table)?,
-        "memory" => memory::run(&mut table)?,
-        "scale" => scale::run(&mut table)?,
-        "schedules" => schedules::run(&mut table)?,
-        "telemetry" => telemetry::run(&mut table)?,
-        "idle" => idle::run(&mut table)?,
-        "takeover" => takeover::run(&mut table, None)?,
-        "takeover-sqlite" => takeover::run(&mut table, Some("sqlite"))?,
-        "takeover-redis" => takeover::run(&mut table, Some("redis"))?,
-        "takeover-postgres" => takeover::run(&mut table, Some("postgres"))?,
-        "handoff" => handoff::run(&mut table)?,
-        "pairs" => pairs::run(&mut table)?,
-        "renewals" => renewals::run(&mut table)?,
-        "waiters" => waiters::run(&mut table)?,
-        "postgres" => postgres::run(&mut table)?,
-        _ => bail!("there is no part {part}"),
+    for part in parts {
+        match *part {
+            "builds" => builds::run(&mut table)?,
+            "check" => check::run(&mut table),
+            "fenced" => fenced::run(&mut table)?,
+            "fences" => fences::run(&mut table)?,
+            "memory" => memory::run(&mut table)?,
+            "scale" => scale::run(&mut table)?,
+            "schedules" => schedules::run(&mut table)?,
+            "telemetry" => telemetry::run(&mut table)?,
+            "idle" => idle::run(&mut table)?,
+            "takeover" => takeover::run(&mut table, None)?,
+            "takeover-sqlite" => takeover::run(&mut table, Some("sqlite"))?,
+            "takeover-redis" => takeover::run(&mut table, Some("redis"))?,
+            "takeover-postgres" => takeover::run(&mut table, Some("postgres"))?,
+            "handoff" => handoff::run(&mut table)?,
+            "pairs" => pairs::run(&mut table)?,
+            "renewals" => renewals::run(&mut table)?,
+            "waiters" => waiters::run(&mut table)?,
+            "postgres" => postgres::run(&mut table)?,
+            _ => bail!("there is no part {part}"),
+        }
     }
     Ok(table)
 }
 
-fn measure() -> anyhow::Result<Table> {
+fn measure_all(page: Option<&str>) -> anyhow::Result<()> {
+    for (heading, parts) in TOPICS {
+        let table = measure(parts)?;
+        println!("## {heading}\n\n{}", table.markdown());
+        if let Some(path) = page {
+            let updated = table.replace_in(&std::fs::read_to_string(path)?, heading);
+            std::fs::write(path, updated.with_context(|| format!("{path} has no table `{heading}`"))?)?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_run_replaces_the_table_of_each_topic_and_keeps_the_prose() {
+    let page = include_str!("../../docs/performance.md");
+    let is_prose = |line: &&str| !line.starts_with('|') && !line.starts_with("Machine: ");
     let mut table = Table::default();
-    check::run(&mut table);
-    fenced::run(&mut table)?;
-    fences::run(&mut table)?;
-    telemetry::run(&mut table)?;
-    memory::run(&mut table)?;
-    scale::run(&mut table)?;
-    idle::run(&mut table)?;
-    takeover::run(&mut table, None)?;
-    handoff::run(&mut table)?;
-    pairs::run(&mut table)?;
-    renewals::run(&mut table)?;
-    waiters::run(&mut table)?;
-    postgres::run(&mut table)?;
-    schedules::run(&mut table)?;
-    builds::run(&mut table)?;
-    Ok(table)
+    table.row("a pair", "1 ms", "2 ms", 3);
+    for (heading, _) in TOPICS {
+        let updated = table.replace_in(page, heading).unwrap();
+        let section = updated.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
+        assert!(section.contains("---|\n| a pair | 1 ms | 2 ms | 3 |\n"), "{section}");
+        assert_eq!(section.matches("\n|").count(), 3, "{section}");
+        assert!(updated.lines().filter(is_prose).eq(page.lines().filter(is_prose)));
+    }
 }

@@ -21,7 +21,6 @@ pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
             "the same records in the memory store without actors: {:.1} KB, not counted on the left",
             kb(bare)
         ),
-        "at most 30 KB",
         LEASES,
     );
     Ok(())

@@ -64,7 +64,6 @@ async fn measure(table: &mut Table, url: &str, place: &str) -> anyhow::Result<()
             ours / least,
             ours / rslock
         ),
-        "at least 0.9 of the bare commands",
         ROUNDS * PAIRS as usize,
     );
     Ok(())

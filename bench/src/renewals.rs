@@ -41,7 +41,6 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
             each.round_trips as f64 / together.round_trips as f64,
             each.cpu / together.cpu
         ),
-        "at most 1/20 and 1/5",
         LEASES,
     );
     Ok(())

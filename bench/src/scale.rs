@@ -46,7 +46,6 @@ pub(crate) fn row(table: &mut Table, store: &str, leases: usize) -> anyhow::Resu
             held.lost
         ),
         format!("the same renewals without actors, 512 a request: {:.1} % of a core", bare.share * 100.0),
-        "100,000 within 20 s, for half a core, 20 KB each, none lost",
         leases,
     );
     Ok(())

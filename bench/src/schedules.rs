@@ -41,7 +41,6 @@ pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
         format!("{IDLE} schedules of one process, of which one is due in each second (memory store): processor; start after the slot"),
         format!("{:.2} % of a core; {median} ms (p99 {p99} ms)", share.parse::<f64>()? * 100.0),
         "of this a random pause of at most 10 ms, by which replicas take turns",
-        "less than 1 % of a core; median below 10 ms",
         runs.parse()?,
     );
     let cores = Cores::share_out()?;
@@ -107,7 +106,6 @@ async fn row(table: &mut Table, place: &str, store: SharedStore, bare: Bare) -> 
             ms(theirs),
             theirs.as_secs_f64() / ours.as_secs_f64()
         ),
-        "at least 0.8 of the bare writes",
         ROUNDS * CLAIMS as usize,
     );
     Ok(())

@@ -1,4 +1,4 @@
-//! What each kind of store is like to use, in four numbers: the table of the README.
+//! What each kind of store is like to use, in four numbers: the table *Stores compared* of `docs/performance.md`.
 
 use crate::{
     handoff::handoffs,

@@ -13,7 +13,6 @@ struct Row {
     what: String,
     ours: String,
     beside: String,
-    goal: &'static str,
     samples: usize,
 }
 
@@ -24,42 +23,31 @@ impl Table {
         what: impl Into<String>,
         ours: impl Into<String>,
         beside: impl Into<String>,
-        goal: &'static str,
         samples: usize,
     ) {
-        let row = Row { what: what.into(), ours: ours.into(), beside: beside.into(), goal, samples };
+        let row = Row { what: what.into(), ours: ours.into(), beside: beside.into(), samples };
         eprintln!("{}: {} ({})", row.what, row.ours, row.beside);
         self.rows.push(row);
     }
 
     pub(crate) fn markdown(&self) -> String {
-        let mut page = String::from(HEAD);
-        let _ = writeln!(page, "{}\n", machine());
-        page.push_str(
-            "| what | leasehold | beside it, in the same run | goal | samples |\n|---|---|---|---|---|\n",
-        );
-        for Row { what, ours, beside, goal, samples } in &self.rows {
-            let _ = writeln!(page, "| {what} | {ours} | {beside} | {goal} | {samples} |");
+        let mut table =
+            String::from("| what | leasehold | beside it, in the same run | samples |\n|---|---|---|---|\n");
+        for Row { what, ours, beside, samples } in &self.rows {
+            let _ = writeln!(table, "| {what} | {ours} | {beside} | {samples} |");
         }
-        page.push_str(FOOT);
-        page
+        table
+    }
+
+    /// The page with this table in place of the one below the heading, and with this machine. Its prose stays.
+    pub(crate) fn replace_in(&self, page: &str, heading: &str) -> Option<String> {
+        let section = page.find(&format!("\n## {heading}\n"))?;
+        let start = section + page[section..].find("\n|")? + 1;
+        let rest = page[start..].find("\n\n").map_or("", |end| &page[start + end + 1..]);
+        let old_machine = page.lines().find(|line| line.starts_with("Machine: "))?;
+        Some(format!("{}{}{rest}", page[..start].replace(old_machine, &machine()), self.markdown()))
     }
 }
-
-const HEAD: &str = "\
-# Performance
-
-`cargo xtask bench` measures these numbers and writes them to this page. They are medians, with the 99th percentile where
-there are enough samples. No test asserts them.
-
-";
-
-const FOOT: &str = "
-*Takeover* is the time in which no replica leads: from the end of the old holder's work (or its kill, or the expiry at the
-store) to the start of the new holder's work, by the boot clock of the host. The *polling coordinator* is the usual recipe,
-on the same store and ttl: try to acquire every ttl/3. For comparison: such a coordinator in Python on Redis took 842 to
-1,170 ms from SIGKILL to the next leader, at a ttl of 1,000 ms, on two cores.
-";
 
 fn machine() -> String {
     let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();

@@ -25,53 +25,49 @@ pub(crate) async fn run(table: &mut Table, only: Option<&str>) -> anyhow::Result
     if wanted("sqlite") {
         let dir = tempfile::tempdir()?;
         let url = format!("sqlite:{}", dir.path().join("leases.db").display());
-        let goals = ["median below 30 ms", "median below 50 ms", "median below 30 ms"];
-        on(table, "SQLite", &url, goals).await?;
+        on(table, "SQLite", &url).await?;
     }
     if wanted("redis") {
         let server = Redis::new().start().await?;
-        let goals = ["median below 5 ms", "median below 20 ms", "median below 10 ms"];
-        on(table, "Redis", &server.url(), goals).await?;
+        on(table, "Redis", &server.url()).await?;
     }
     if wanted("postgres") {
         let server = Postgres::new().fsync().start().await?;
         let url = format!("{}?migrate=yes", server.url());
-        let goals = ["median below 10 ms", "median below 20 ms", "median below 30 ms"];
-        on(table, "PostgreSQL", &url, goals).await?;
+        on(table, "PostgreSQL", &url).await?;
     }
     Ok(())
 }
 
 /// After a release, a kill, an expiry.
-async fn on(table: &mut Table, kind: &str, url: &str, goals: [&'static str; 3]) -> anyhow::Result<()> {
+async fn on(table: &mut Table, kind: &str, url: &str) -> anyhow::Result<()> {
     let store = leasehold::connect(url).await?;
     let mut ours = releases(url, Way::Leasehold, SECOND, RELEASES).await?;
     let mut theirs = releases(url, Way::Polling, SECOND, 20).await?;
     let what = format!("takeover after a release ({kind}, ttl 1 s)");
-    row(table, &what, &mut ours, &mut theirs, goals[0]);
+    row(table, &what, &mut ours, &mut theirs);
 
     let mut ours = kills(url, Way::CrashWitness, LONG, KILLS, &store).await?;
     let mut theirs = kills(url, Way::Polling, SECOND, 10, &store).await?;
     let what = format!(
         "takeover after SIGKILL ({kind}, ttl 30 s with the crash witness; the coordinator at ttl 1 s)"
     );
-    row(table, &what, &mut ours, &mut theirs, goals[1]);
+    row(table, &what, &mut ours, &mut theirs);
 
     let mut ours = expiries(url, Way::Leasehold, EXPIRIES, &store).await?;
     let mut theirs = expiries(url, Way::Polling, EXPIRIES / 2, &store).await?;
     let what = format!("takeover after an expiry, beyond the expiry ({kind}, ttl 500 ms)");
-    row(table, &what, &mut ours, &mut theirs, goals[2]);
+    row(table, &what, &mut ours, &mut theirs);
     Ok(())
 }
 
-fn row(table: &mut Table, what: &str, ours: &mut [Duration], theirs: &mut [Duration], goal: &'static str) {
+fn row(table: &mut Table, what: &str, ours: &mut [Duration], theirs: &mut [Duration]) {
     let (mine, beside) = (median(ours), median(theirs));
     let ratio = beside.as_secs_f64() / mine.as_secs_f64();
     table.row(
         what,
         format!("{} (p99 {})", ms(mine), ms(p99(ours))),
         format!("a polling coordinator: {} (p99 {}), {ratio:.0}× as long", ms(beside), ms(p99(theirs))),
-        goal,
         ours.len(),
     );
 }

@@ -32,7 +32,7 @@ pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
         on.push(in_child("on")?);
     }
     let (without, off, on) = (middle(&without), middle(&off), middle(&on));
-    let mut row = |what: &str, of: fn(&Cost) -> f64, goal, samples| {
+    let mut row = |what: &str, of: fn(&Cost) -> f64, samples| {
         table.row(
             format!("what telemetry adds to {what}, processor time (metrics on, spans not sampled)"),
             format!("{:+.2} µs", of(&on) - of(&without)),
@@ -41,12 +41,11 @@ pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
                 of(&without),
                 of(&off) - of(&without)
             ),
-            goal,
             samples,
         );
     };
-    row("a renewal", |cost| cost.renewal, "less than 5 µs", TRIES * (LEASES * ROUNDS) as usize);
-    row("a fenced write", |cost| cost.write, "less than 1 µs", TRIES * TURNS * WRITES as usize);
+    row("a renewal", |cost| cost.renewal, TRIES * (LEASES * ROUNDS) as usize);
+    row("a fenced write", |cost| cost.write, TRIES * TURNS * WRITES as usize);
     Ok(())
 }
 

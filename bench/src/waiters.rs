@@ -55,7 +55,6 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
         "1,000 candidates of one lease on Redis (10 processes' worth, ttl 10 s): requests a second while idle; a vacancy",
         format!("{idle:.0}; {a_vacancy:.1}"),
         "candidates that poll every ttl/3: 300 a second; 1,000 a vacancy",
-        "O(1) a vacancy",
         VACANCIES,
     );
     for election in waiting {

@@ -30,7 +30,6 @@ pub(super) async fn run(table: &mut Table) -> anyhow::Result<()> {
         "what the fence of a service adds to a request (its mark in the process)",
         format!("+{:.2} µs", through - without),
         format!("the service without it, and without a network: {without:.2} µs"),
-        "less than 20 µs",
         ROUNDS * REQUESTS as usize,
     );
     Ok(())

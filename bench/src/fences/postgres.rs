@@ -1,6 +1,6 @@
 //! Transactions of one write on PostgreSQL.
 
-use super::{GOAL, ROUNDS, a_second, holder, mark};
+use super::{ROUNDS, a_second, holder, mark};
 use crate::{cores::Cores, table::Table};
 use leasehold::store::{BootClock, Clock};
 use leasehold_fence::postgres::{self, Identifier, marks_sql};
@@ -34,7 +34,6 @@ pub(super) async fn run(table: &mut Table, cores: &Cores) -> anyhow::Result<()> 
             format!("a write behind a fence, transactions a second (PostgreSQL, {how})"),
             format!("{fenced:.0}"),
             format!("the same transaction without the fence: {bare:.0} ({:.2}×)", fenced / bare),
-            GOAL,
             ROUNDS * times as usize,
         );
     }

@@ -1,6 +1,6 @@
 //! Scripts of one write on Redis.
 
-use super::{GOAL, ROUNDS, a_second, holder, mark};
+use super::{ROUNDS, a_second, holder, mark};
 use crate::{cores::Cores, table::Table};
 use leasehold::store::{BootClock, Clock};
 use leasehold_fence::redis::Fenced;
@@ -30,7 +30,6 @@ pub(super) async fn run(table: &mut Table, cores: &Cores) -> anyhow::Result<()> 
             fenced / script,
             fenced / command
         ),
-        GOAL,
         ROUNDS * TIMES as usize,
     );
     Ok(())

@@ -1,6 +1,6 @@
 //! Transactions of one write on SQLite.
 
-use super::{GOAL, ROUNDS, a_second, holder, mark};
+use super::{ROUNDS, a_second, holder, mark};
 use crate::table::Table;
 use leasehold::store::{BootClock, Clock};
 use leasehold_fence::sqlite;
@@ -37,7 +37,6 @@ pub(super) fn run(table: &mut Table) -> anyhow::Result<()> {
         "a write behind a fence, transactions a second (SQLite, write-ahead log)",
         format!("{fenced:.0}"),
         format!("the same transaction without the fence: {bare:.0} ({:.2}×)", fenced / bare),
-        GOAL,
         ROUNDS * TIMES as usize,
     );
     Ok(())

@@ -45,7 +45,6 @@ pub(super) async fn run(
             ours / bare,
             ours / theirs
         ),
-        "at least 0.9 of the bare transaction",
         ROUNDS * count as usize,
     );
     Ok(())

@@ -45,7 +45,6 @@ pub(super) async fn run(
             ours / bare,
             ours / advisory
         ),
-        "at least 0.9 of the bare statements",
         ROUNDS * pairs as usize,
     );
     Ok(())

@@ -51,7 +51,6 @@ pub(super) async fn run(table: &mut Table) -> anyhow::Result<()> {
             each.took.as_secs_f64() * 1e3,
             each.round_trips as f64 / together.round_trips as f64,
         ),
-        "at most 1/20 of the round trips, one commit a batch",
         LEASES,
     );
     Ok(())
