@@ -37,3 +37,14 @@ fn the_page_about_drivers_shows_the_one_that_is_tested() {
         assert!(driver.contains(&without_indents(piece)), "not in guide/store.rs:\n{piece}");
     }
 }
+
+/// The pages are compiled with the dependencies of this crate, so a reader must be told of each.
+#[test]
+fn the_guide_names_every_crate_that_its_code_can_use() {
+    let page = include_str!("guide/dependencies.md");
+    let (_, manifest) = include_str!("Cargo.toml").split_once("[dev-dependencies]\n").unwrap();
+    for line in manifest.lines().take_while(|line| !line.is_empty()) {
+        let name = line.split(['.', ' ']).next().unwrap();
+        assert!(page.contains(&format!("\n{name} = ")), "guide/dependencies.md does not name {name}");
+    }
+}

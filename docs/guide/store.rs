@@ -1,6 +1,6 @@
 //! The driver that `store.md` explains: entries in a map, behind a lock.
 
-use leasehold_core::{
+use leasehold::store::{
     Capabilities, Clock, Durability, Finding, Moment, Reach,
     driver::{
         Attachment, Collection, Driver, DriverError, Entry, Event, Found, Key, Listed, Liveness, Selection,
@@ -162,7 +162,7 @@ impl Subscription for Polling {
 
 mod conformance {
     use super::MapDriver;
-    use leasehold_core::{DriverStore, ManualClock};
+    use leasehold::store::{DriverStore, ManualClock};
     use leasehold_testkit::conformance::Subject;
     use std::sync::Arc;
 
