@@ -37,6 +37,7 @@ mod async_trait {
 
     struct Probe<F>(F);
     struct Boxed;
+    struct Native;
 
     impl<F: ?Sized> Probe<Pin<Box<F>>> {
         fn kind(&self) -> Boxed {
@@ -45,7 +46,9 @@ mod async_trait {
     }
 
     trait Fallback {
-        fn kind(&self) {}
+        fn kind(&self) -> Native {
+            Native
+        }
     }
     impl<F> Fallback for Probe<F> {}
 
@@ -53,7 +56,7 @@ mod async_trait {
         message = "ractor has its feature `async-trait` in this build: enable the feature `async-trait` of leasehold too"
     )]
     trait Unboxed {}
-    impl Unboxed for () {}
+    impl Unboxed for Native {}
 
     fn check<A: Actor>(actor: &A, me: ActorRef<A::Msg>, arguments: A::Arguments) -> impl Unboxed {
         Probe(actor.pre_start(me, arguments)).kind()
