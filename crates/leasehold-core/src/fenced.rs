@@ -19,6 +19,17 @@ pub struct Mark {
 }
 
 impl Mark {
+    /// The fence that a writer presents to this mark, and how long its write may take, if that is known.
+    ///
+    /// # Errors
+    /// [`FencedError::OtherLease`] for a term of another lease, and [`FencedError::Lost`] for one that is over.
+    pub fn present(&self, writer: &(impl Writer + ?Sized)) -> Result<(Fence, Option<Duration>), FencedError> {
+        if !writer.is_of(&self.lease) {
+            return Err(FencedError::OtherLease { expected: self.lease.clone() });
+        }
+        Ok(writer.present()?)
+    }
+
     /// Compares a fence with this mark, like [`compare`], and logs a refusal so that metrics count it.
     ///
     /// # Errors
@@ -95,6 +106,15 @@ pub enum FencedError {
     /// The answer was lost. The write was made, may still be made, or was refused; it can only happen under this fence.
     #[error("it is unknown whether the write was made{}", causes("", &**.0))]
     Unknown(Arc<dyn Error + Send + Sync>),
+    /// The writer holds another lease than the one that protects the resource. Nothing was written.
+    #[error(
+        "the resource is protected by lease {expected}, but the writer holds another lease; nothing was written: the \
+         tokens of two leases cannot be compared"
+    )]
+    OtherLease {
+        /// The lease that protects the resource.
+        expected: LeaseName,
+    },
 }
 
 /// For adapters of resources.
@@ -126,6 +146,16 @@ pub trait Writer: Sync {
     /// # Errors
     /// [`Lost`] if the term is over.
     fn present(&self) -> Result<(Fence, Option<Duration>), Lost>;
+
+    /// The lease that issued the fence, if the writer has its name.
+    fn issuer(&self) -> Option<&LeaseName> {
+        None
+    }
+
+    /// Whether the fence may be one of this lease. A bare fence may be one of any.
+    fn is_of(&self, lease: &LeaseName) -> bool {
+        self.issuer().is_none_or(|issuer| issuer == lease)
+    }
 }
 
 impl Writer for Fence {
@@ -138,17 +168,33 @@ impl Writer for Permit {
     fn present(&self) -> Result<(Fence, Option<Duration>), Lost> {
         Ok((self.fence(), None))
     }
+
+    fn is_of(&self, lease: &LeaseName) -> bool {
+        self.is_from(lease)
+    }
 }
 
 impl Writer for Grant {
     fn present(&self) -> Result<(Fence, Option<Duration>), Lost> {
         Ok((self.check()?.fence(), Some(self.remaining())))
     }
+
+    fn issuer(&self) -> Option<&LeaseName> {
+        Some(self.name())
+    }
 }
 
 impl<W: Writer + ?Sized> Writer for &W {
     fn present(&self) -> Result<(Fence, Option<Duration>), Lost> {
         (*self).present()
+    }
+
+    fn issuer(&self) -> Option<&LeaseName> {
+        (*self).issuer()
+    }
+
+    fn is_of(&self, lease: &LeaseName) -> bool {
+        (*self).is_of(lease)
     }
 }
 

@@ -54,8 +54,12 @@ use tokio::sync::Mutex;
 #[derive(Debug, Clone)]
 pub struct Fenced {
     path: PathBuf,
-    mark: Mark,
+    pub(crate) mark: Mark,
     /// Held by an asynchronous caller's write until it has ended, also if the caller has gone: a later write must not be overtaken by it.
+    #[cfg_attr(
+        not(feature = "idempotent"),
+        expect(dead_code, reason = "only a journal calls asynchronously")
+    )]
     pub(crate) turn: Arc<Mutex<()>>,
 }
 
@@ -130,7 +134,7 @@ impl Fenced {
 
     /// Acquires the lock, and compares the fence. The mark is raised later, together with the write.
     fn admit(&self, writer: &impl Writer) -> Result<(Lock, Fence, Option<Record>), FencedError> {
-        let (fence, time) = writer.present()?;
+        let (fence, time) = self.mark.present(writer)?;
         let lock = Lock::wait(&self.beside(".lock"), time)?;
         let last = self.recover()?;
         self.mark.admit(last.as_ref().map(|last| last.fence), fence)?;

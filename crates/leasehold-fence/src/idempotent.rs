@@ -80,6 +80,7 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// # Errors
     /// [`FencedError`]: `Unreadable` if the storage contains something else.
     pub async fn open(storage: S, mark: Mark, writer: &impl Writer) -> Result<Self, FencedError> {
+        mark.present(writer)?;
         let pages = match storage.take_over(writer).await? {
             Some(content) if !content.is_empty() => serde_json::from_slice(&content).map_err(|error| {
                 FencedError::unreadable(&mark, format!("the journal cannot be read: {error}"))
@@ -102,7 +103,7 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// [`FencedError`]. After `Unknown`, the request may be in the journal: the next change removes it, but a holder that opens the journal
     /// earlier finds it.
     pub async fn note(&mut self, writer: &impl Writer, request: T) -> Result<Key, FencedError> {
-        let (fence, _) = writer.present().map_err(FencedError::Lost)?;
+        let (fence, _) = self.mark.present(writer)?;
         let entry = Entry { fence, sequence: self.pages.next, request };
         let key = entry.key(&self.mark);
         self.pages.next += 1;
@@ -120,6 +121,7 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// # Errors
     /// [`FencedError`]. The request may then be sent again, which has no further effect.
     pub async fn finish(&mut self, writer: &impl Writer, key: &Key) -> Result<(), FencedError> {
+        self.mark.present(writer)?;
         self.pages.unfinished.retain(|entry| entry.key(&self.mark) != *key);
         self.storage.replace(writer, self.content()?).await
     }

@@ -137,7 +137,7 @@ impl Fenced {
         read: Option<u64>,
         change: impl FnMut(Option<Bytes>) -> Bytes + Send,
     ) -> Result<(), FencedError> {
-        let (fence, time) = writer.present()?;
+        let (fence, time) = self.mark.present(writer)?;
         within(time, self.write_under(fence, read, change)).await
     }
 

@@ -197,7 +197,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         keys: &[impl ToRedisArgs],
         args: impl FnOnce(&mut Cmd),
     ) -> Result<Value, FencedError> {
-        let (fence, trusted_for) = writer.present()?;
+        let (fence, trusted_for) = self.mark.present(&writer)?;
         let mut call = script.begin(&self.key, keys);
         call.arg(fence.get()).arg(MAX_JUMP);
         args(&mut call);

@@ -33,6 +33,7 @@ use tokio::sync::oneshot;
 /// ```
 pub struct Fenced<R> {
     actor: ActorRef<FencedMsg<R>>,
+    mark: Mark,
 }
 
 /// The resource's actor has ended.
@@ -137,7 +138,7 @@ impl<R: Send + 'static> Fenced<R> {
         writer: impl Writer,
         write: impl FnOnce(&mut R) -> T + Send + 'static,
     ) -> Result<T, FencedError> {
-        let (fence, _) = writer.present()?;
+        let (fence, _) = self.mark.present(&writer)?;
         let (answer, answered) = oneshot::channel();
         let write: Write<R> = Box::new(move |resource| drop(answer.send(resource.map(write))));
         self.actor.cast(FencedMsg { fence, write }).map_err(|_| FencedError::failed(Ended))?;
@@ -182,15 +183,16 @@ impl Node {
         resource: R,
         is_durable: bool,
     ) -> Result<Fenced<R>, StartError> {
-        let guarded = Guarded { ctx: self.context().clone(), mark, resource, highest: None, is_durable };
+        let guarded =
+            Guarded { ctx: self.context().clone(), mark: mark.clone(), resource, highest: None, is_durable };
         let actor = self.spawn(FencedActor(PhantomData), guarded).await?;
-        Ok(Fenced { actor })
+        Ok(Fenced { actor, mark })
     }
 }
 
 impl<R> Clone for Fenced<R> {
     fn clone(&self) -> Self {
-        Self { actor: self.actor.clone() }
+        Self { actor: self.actor.clone(), mark: self.mark.clone() }
     }
 }
 

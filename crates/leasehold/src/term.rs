@@ -287,6 +287,10 @@ impl Writer for Term {
     fn present(&self) -> Result<(Fence, Option<Duration>), Lost> {
         self.grant().present()
     }
+
+    fn issuer(&self) -> Option<&LeaseName> {
+        Some(self.name())
+    }
 }
 
 impl From<&Term> for Fence {

@@ -6,6 +6,7 @@ use crate::{
 };
 use std::{
     fmt,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -26,6 +27,7 @@ pub struct Grant(Arc<Shared>);
 
 struct Shared {
     claim: Claim,
+    name_hash: u64,
     clock: Arc<dyn Clock>,
     // Nanoseconds on `clock`. OVER once the term has ended, so that the hot path reads one word.
     trusted_until: AtomicU64,
@@ -39,9 +41,19 @@ const OVER: u64 = 0;
 pub struct Permit {
     fence: Fence,
     until: Moment,
+    // A permit is `Copy`, so it cannot have the name of its lease.
+    name_hash: u64,
+}
+
+fn hash(name: &LeaseName) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(name)
 }
 
 impl Permit {
+    pub(crate) fn is_from(self, lease: &LeaseName) -> bool {
+        self.name_hash == hash(lease)
+    }
+
     /// The fence token, to be sent to the resource.
     #[must_use]
     pub const fn fence(self) -> Fence {
@@ -97,6 +109,7 @@ impl GrantWriter {
     #[must_use]
     pub fn new(claim: Claim, trusted_until: Moment, clock: Arc<dyn Clock>) -> Self {
         Self(Grant(Arc::new(Shared {
+            name_hash: hash(&claim.name),
             claim,
             clock,
             trusted_until: AtomicU64::new(trusted_until.as_nanos()),
@@ -176,7 +189,11 @@ impl Grant {
     /// [`Lost`] if the claim can no longer be trusted.
     pub fn check(&self) -> Result<Permit, Lost> {
         let until = self.trusted_until();
-        if self.0.clock.now() < until { Ok(Permit { fence: self.fence(), until }) } else { Err(self.lost()) }
+        if self.0.clock.now() < until {
+            Ok(Permit { fence: self.fence(), until, name_hash: self.0.name_hash })
+        } else {
+            Err(self.lost())
+        }
     }
 
     /// Returns permission to begin an operation that takes at most `op_budget`.

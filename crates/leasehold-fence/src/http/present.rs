@@ -1,6 +1,6 @@
 //! The client's side: sends the token of a term, and sends nothing once the term is over.
 
-use super::{HIGHEST, TOKEN, presented};
+use super::{HIGHEST, LEASE, TOKEN, presented};
 use crate::deadline::within;
 use ::http::{HeaderMap, Request, StatusCode};
 use leasehold_core::{BoxFuture, FencedError, LeaseName, Lost, Stale, Writer};
@@ -16,8 +16,8 @@ type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Adds the token of a writer to each request, and limits the request to the time for which the writer's lease can be trusted.
 ///
-/// Errors are those of the client, or [`FencedError`]: `Lost` if nothing was sent, `Unknown` if no response arrived in time. The body of a
-/// response has no time limit.
+/// Errors are those of the client, or [`FencedError`]: `Lost` or `OtherLease` if nothing was sent, `Unknown` if no response arrived in
+/// time. The body of a response has no time limit.
 #[derive(Debug, Clone)]
 pub struct PresentLayer<W> {
     lease: LeaseName,
@@ -33,12 +33,19 @@ pub struct Present<W, S> {
 
 /// The headers for a request, and its timeout, if that is known. For clients without `tower` layers, such as `reqwest`.
 ///
+/// A term of another lease sends the name of its own, so that the service refuses it.
+///
 /// # Errors
 /// [`Lost`] if the term is over: do not send the request.
 pub fn headers(lease: &LeaseName, writer: &impl Writer) -> Result<(HeaderMap, Option<Duration>), Lost> {
     let (fence, time) = writer.present()?;
     let mut headers = HeaderMap::with_capacity(2);
+    let lease = writer.issuer().unwrap_or(lease);
     presented::write(&mut headers, lease, fence);
+    if !writer.is_of(lease) {
+        // A permit cannot name its lease. A token without one is refused too.
+        headers.remove(LEASE);
+    }
     Ok((headers, time))
 }
 
@@ -83,6 +90,10 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
+        if !self.layer.writer.is_of(&self.layer.lease) {
+            let expected = self.layer.lease.clone();
+            return Box::pin(async { Err(FencedError::OtherLease { expected }.into()) });
+        }
         let (headers, time) = match headers(&self.layer.lease, &self.layer.writer) {
             Ok(presented) => presented,
             Err(lost) => return Box::pin(async { Err(FencedError::Lost(lost).into()) }),

@@ -57,7 +57,7 @@ mod file {
         write: impl FnOnce(Fenced, Presented) -> Result<T, FencedError> + Send + 'static,
     ) -> Result<T, FencedError> {
         let turn = file.turn.clone().lock_owned().await;
-        let (fence, time) = writer.present()?;
+        let (fence, time) = file.mark.present(writer)?;
         let file = file.clone();
         let write = move || {
             let _turn = turn;

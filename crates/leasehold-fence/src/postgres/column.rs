@@ -61,7 +61,7 @@ impl FenceColumn {
         C: GenericClient + Sync,
         K: ToSql + Sync,
     {
-        let (fence, trusted_for) = writer.present()?;
+        let (fence, trusted_for) = mark.present(&writer)?;
         let params: [(&(dyn ToSql + Sync), Type); 3] =
             [(&idle(trusted_for), Type::TEXT), (key, key_type.clone()), (&number(fence), Type::INT8)];
         let raised = tx.query_typed(&self.raise, &params).await.map_err(refused)?;

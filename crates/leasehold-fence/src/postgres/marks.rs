@@ -97,7 +97,7 @@ impl Marks {
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
         // Checked before anything is sent.
-        writer.present()?;
+        mark.present(&writer)?;
         let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
         let tx = begin.await.map_err(refused)?;
         let worked = self.accept_and(&tx, mark, writer, work).await;
@@ -156,7 +156,7 @@ impl Marks {
     where
         C: GenericClient + Sync,
     {
-        let (fence, trusted_for) = writer.present()?;
+        let (fence, trusted_for) = mark.present(&writer)?;
         // With explicit types, no statement is prepared. This matters behind a pooler, which may send the next statement to another
         // session.
         let answer = tx

@@ -28,7 +28,7 @@ where
     F: FnOnce(&Transaction<'_>) -> Result<T, E>,
 {
     // Checked before waiting for the write lock.
-    writer.present()?;
+    mark.present(&writer)?;
     let tx = db.transaction_with_behavior(TransactionBehavior::Immediate).map_err(refused)?;
     accept(&tx, mark, writer)?;
     let worked = work(&tx).map_err(|error| match error.into().downcast::<FencedError>() {
@@ -48,7 +48,7 @@ where
 /// # Errors
 /// [`FencedError`]. Unlike PostgreSQL, SQLite does not abort the transaction: roll it back.
 pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<(), FencedError> {
-    let (presented, _) = writer.present()?;
+    let (presented, _) = mark.present(&writer)?;
     let names = (mark.resource.as_str(), mark.lease.as_str());
     // The three statements are cached per connection, because compiling them takes longer than running them.
     tx.prepare_cached(include_str!("fence_mark.sql"))
