@@ -35,6 +35,7 @@ pub use install::install_marks;
 pub use marks::{Marks, accept, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
 pub use refused::{refused, sql_state};
+#[allow(deprecated, reason = "it stays for those who use it")]
 pub use trigger::{FenceTrigger, present};
 
 use leasehold_core::Fence;

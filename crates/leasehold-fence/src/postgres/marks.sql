@@ -70,19 +70,37 @@ END$$;
 
 -- For tables that other programs write: see guard_table. The writer's fence token is the transaction's setting
 -- leasehold.fence, or the setting that the trigger names as its third argument. Without a token, the write is refused
--- (LH002).
+-- (LH002), and so it is if leasehold.issued says that the token is from another lease.
 CREATE OR REPLACE FUNCTION @schema@.guard() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
   setting CONSTANT text := coalesce(TG_ARGV[2], 'leasehold.fence');
   presented CONSTANT text := coalesce(current_setting(setting, true), '');
+  issued CONSTANT text := current_setting('leasehold.issued', true);
+  place CONSTANT bigint := hashtextextended(TG_ARGV[0], hashtextextended(TG_ARGV[1], 1279349576));
+  has_waited boolean := false;
 BEGIN
-  IF presented !~ '^[0-9]{1,16}$' THEN
+  IF presented !~ '^[0-9]{1,16}$'
+    OR TG_ARGV[2] IS NULL AND starts_with(issued, presented || ' ') AND issued <> presented || ' ' || TG_ARGV[1] THEN
     RAISE EXCEPTION USING ERRCODE = 'LH002', DETAIL = TG_ARGV[0],
       MESSAGE = format('%I.%I accepts writes only under a fence token of lease %s', TG_TABLE_SCHEMA, TG_TABLE_NAME, TG_ARGV[1]),
-      HINT = format('In the transaction of the write: SELECT set_config(%L, the fence, true)', setting);
+      HINT = format('First in the transaction: SELECT fenced(%L, %L, the fence), set_config(%L, the fence, true)',
+        TG_ARGV[0], TG_ARGV[1], setting);
   END IF;
+  -- The statement has its snapshot already. If it must wait for a former holder, it cannot see what that one commits.
+  WHILE NOT EXISTS (SELECT FROM @schema@.mark m
+    WHERE m.resource = TG_ARGV[0] AND m.lease = TG_ARGV[1] AND m.fence >= presented::bigint)
+  LOOP
+    IF has_waited THEN
+      RAISE EXCEPTION USING ERRCODE = 'serialization_failure',
+        MESSAGE = format('a former holder of lease %s was writing when this statement began', TG_ARGV[1]),
+        HINT = format('Repeat the transaction, and begin it with: SELECT fenced(%L, %L, %s)', TG_ARGV[0], TG_ARGV[1], presented);
+    END IF;
+    EXIT WHEN pg_try_advisory_xact_lock(place);
+    PERFORM pg_advisory_xact_lock(place);
+    has_waited := true;
+  END LOOP;
   PERFORM @schema@.fenced(TG_ARGV[0], TG_ARGV[1], presented::bigint);
   -- For the rows that this transaction writes under the same token: see guard_table.
   PERFORM set_config('leasehold.guarded', concat_ws(E'\n', TG_ARGV[0], TG_ARGV[1], presented), true);

@@ -13,9 +13,13 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 
+/// Tells the triggers the fence, `$2`, and where it is from, `$3`.
+const SET: &str = "pg_catalog.set_config('leasehold.fence', $2::pg_catalog.text, true),
+    pg_catalog.set_config('leasehold.issued', $3, true)";
+
 /// Triggers that make a table check the fence of every write: for tables that are written by an ORM, by another service, or manually.
 ///
-/// Each INSERT, UPDATE, DELETE and TRUNCATE then needs a fence that its transaction has [presented](present). Otherwise it fails with an
+/// Each INSERT, UPDATE, DELETE and TRUNCATE then needs a fence that its transaction has [presented](Self::present). Otherwise it fails with an
 /// error that [`refused`] converts. This also applies to the table's partitions and to tables that inherit from it, even if they are
 /// written directly.
 ///
@@ -52,6 +56,32 @@ impl FenceTrigger {
         self
     }
 
+    /// Accepts the writer's fence, and lets this transaction write to the guarded tables of its lease. Call it first in the transaction:
+    /// it waits for the transactions of former holders, so at `READ COMMITTED` the next statement sees all that they wrote.
+    ///
+    /// In SQL: `SELECT leasehold.fenced('invoices', 'invoice-run', 7), set_config('leasehold.fence', '7', true)`.
+    ///
+    /// # Errors
+    /// Like [`Marks::accept`](super::Marks::accept). The role needs the rights of [`grants_sql`](super::grants_sql).
+    pub async fn present<C: GenericClient + Sync>(
+        &self,
+        tx: &C,
+        writer: impl Writer,
+    ) -> Result<(), FencedError> {
+        let (fence, trusted_for) = self.mark.present(&writer)?;
+        let Mark { resource, lease } = &self.mark;
+        let params: [(&(dyn ToSql + Sync), Type); 5] = [
+            (&idle(trusted_for), Type::TEXT),
+            (&number(fence), Type::INT8),
+            (&format!("{fence} {lease}"), Type::TEXT),
+            (&resource.as_str(), Type::TEXT),
+            (&lease.as_str(), Type::TEXT),
+        ];
+        let present = format!("SELECT {}.fenced($4, $5, $2), {SET}, {IDLE}", self.schema);
+        let answer = tx.query_typed(&present, &params).await.map_err(refused)?;
+        keep_lower(tx, &answer, trusted_for).await
+    }
+
     /// Creates or replaces the triggers.
     ///
     /// # Errors
@@ -75,18 +105,23 @@ fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', r"\\").replace('\'', "''"))
 }
 
-/// Presents the writer's fence to the guarded tables that this transaction will write. It is valid until the transaction ends.
+/// Sets the writer's fence for the guarded tables that this transaction will write. It is valid until the transaction ends.
 ///
-/// In SQL, for programs in other languages: `SELECT set_config('leasehold.fence', '7', true)`.
+/// The mark is only raised by the first write, so what is read until then may lack the last commits of a former holder. If that write has
+/// to wait for a former holder, it fails with a serialization failure.
 ///
 /// # Errors
 /// [`FencedError::Lost`] if the writer's term is over; or the server's error. The fence is compared at the first write.
+#[deprecated(
+    since = "0.1.1",
+    note = "use `FenceTrigger::present`, which raises the mark before anything is read"
+)]
 pub async fn present<C: GenericClient + Sync>(tx: &C, writer: impl Writer) -> Result<(), FencedError> {
     let (fence, trusted_for) = writer.present()?;
-    let set = format!("SELECT pg_catalog.set_config('leasehold.fence', $2, true), {IDLE}");
-    let params =
-        [(&idle(trusted_for) as &(dyn ToSql + Sync), Type::TEXT), (&number(fence).to_string(), Type::TEXT)];
-    let answer = tx.query_typed(&set, &params).await.map_err(refused)?;
+    let issued = writer.issuer().map(|lease| format!("{fence} {lease}")).unwrap_or_default();
+    let params: [(&(dyn ToSql + Sync), Type); 3] =
+        [(&idle(trusted_for), Type::TEXT), (&number(fence), Type::INT8), (&issued, Type::TEXT)];
+    let answer = tx.query_typed(&format!("SELECT {SET}, {IDLE}"), &params).await.map_err(refused)?;
     keep_lower(tx, &answer, trusted_for).await
 }
 
