@@ -54,7 +54,7 @@ pub use subscription::{Event, Subscription, Topic};
 pub use swap::{Attachment, Condition, Swap, Swapped, Write};
 
 use crate::{Capabilities, Finding, StoreErrorKind};
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 /// The result of looking up one entry: present, absent or unreadable.
 pub type Found = Result<Option<Entry>, DriverError>;
@@ -83,6 +83,17 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
     /// Where many hosts share the store, fences follow this clock, because a server can lose its latest fences. No entry expires
     /// by it.
     fn time(&self) -> Option<u64>;
+
+    /// The largest difference between the [times](Self::time) that two processes see, beyond a round trip.
+    fn max_skew(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// When each of these leases was last written or extended, or when it expired after that, in milliseconds of [`time`](Self::time).
+    /// `None`, the default, if that is unknown: `prune` then counts from the beginning of the last term.
+    fn used_until(&self, keys: &[Key]) -> impl Future<Output = Result<Vec<Option<u64>>, DriverError>> + Send {
+        std::future::ready(Ok(vec![None; keys.len()]))
+    }
 
     /// Reads entries: one answer for each key, in the same order.
     fn get(&self, keys: &[Key]) -> impl Future<Output = Vec<Found>> + Send;

@@ -3,7 +3,9 @@
 //! ```text
 //! leases      acquire, renew, release, …: decide on the known state (`lease`), compare and swap; after a conflict decide again
 //! ├─ known    the last known state of each lease, which saves reads
-//! fences      fence marks and gates of resources
+//! prune       removes unused leases
+//! fences      fence marks of resources
+//! ├─ gate     keeps other writers out; `shared_gates` has one for all callers of a process
 //! candidates  the candidates for each lease
 //! ledgers     the slots of each schedule that have run
 //! messages    messages between replicas
@@ -12,11 +14,14 @@
 
 mod candidates;
 mod fences;
+mod gate;
 mod known;
 mod leases;
 mod ledgers;
 mod messages;
 mod outcome;
+mod prune;
+mod shared_gates;
 mod subscriber;
 
 use crate::{
@@ -24,6 +29,7 @@ use crate::{
     driver::{Connect, Driver, DriverError, Swap, Swapped},
 };
 use known::Known;
+use shared_gates::SharedGates;
 use std::{fmt, sync::Arc};
 use subscriber::Subscribers;
 
@@ -39,6 +45,7 @@ pub struct DriverStore<D: Driver> {
 struct Shared<D> {
     driver: D,
     known: Known,
+    gates: SharedGates,
 }
 
 impl<D: Driver> Clone for DriverStore<D> {
@@ -57,7 +64,7 @@ impl<D: Driver> DriverStore<D> {
     /// Creates a store on this driver.
     #[must_use]
     pub fn on(driver: D) -> Self {
-        let shared = Arc::new(Shared { driver, known: Known::default() });
+        let shared = Arc::new(Shared { driver, known: Known::default(), gates: SharedGates::default() });
         Self { subscribers: Arc::new(Subscribers::new(shared.clone())), shared }
     }
 

@@ -124,6 +124,10 @@ impl Driver for PostgresDriver {
         found.into_iter().map(|found| Ok(found?.map(|stored| stored.entry))).collect()
     }
 
+    async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
+        self.read(keys).await.into_iter().map(|read| Ok(read?.and_then(|stored| stored.until))).collect()
+    }
+
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
         let (collection, name, item) = (key.collection.as_str(), &*key.group, &*key.item);
         let rows = self.rows(&self.pool.server.statements.attachment, &[&collection, &name, &item]).await?;

@@ -35,6 +35,8 @@ pub(crate) struct Stored {
     pub(crate) entry: Entry,
     /// The server's clock at the time of reading.
     pub(crate) now: SystemTime,
+    /// Its expiry, in milliseconds since 1970.
+    pub(crate) until: Option<u64>,
 }
 
 impl Stored {
@@ -56,7 +58,9 @@ impl Stored {
             liveness,
             session: session.map(|session| session.to_string().into()),
         };
-        Ok(Self { stamp, entry, now })
+        let until = expires_at
+            .and_then(|end| end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_millis().try_into().ok());
+        Ok(Self { stamp, entry, now, until })
     }
 }
 

@@ -159,7 +159,8 @@ impl Statements {
                        attachment = CASE WHEN $8 THEN e.attachment ELSE $9 END \
                      WHERE {key} AND e.version {eq} $11 AND {live} {eq} $12 AND {} AND {patience} \
                      RETURNING e.version, {heard}",
-                    after("$6"),
+                    // A released lease expires now, so that `prune` finds the end of its use.
+                    after(&format!("COALESCE($6, CASE WHEN $1 {eq} 'lease' THEN 0 END)")),
                     seen("$7")
                 ),
                 &written([Type::INT8, Type::BOOL]),

@@ -119,16 +119,14 @@ impl RedisDriver {
         if self.client.is_to_a_cluster() { 1 } else { PORTION }
     }
 
-    async fn get_strings(&self, keys: &[Key]) -> Vec<Found> {
+    async fn get_strings(&self, keys: &[Key]) -> Vec<Shown> {
         let asked = BootClock.now();
         let names: Vec<_> = keys.iter().map(|key| self.client.names().key(key)).collect();
         let answer = self.client.ask(GET.call(&names)).await;
         match answer.and_then(|Answer { value, .. }| self.split_time(value, asked)) {
             Ok((server_time, values)) => {
                 let found = keys.iter().zip(values).map(|(key, value)| {
-                    let found =
-                        self.shown(key, value, server_time).map_err(|error| error.with_unknown(false));
-                    found.map(|stored| stored.map(|stored| stored.entry))
+                    self.shown(key, value, server_time).map_err(|error| error.with_unknown(false))
                 });
                 found.collect()
             }
@@ -200,13 +198,18 @@ impl Driver for RedisDriver {
         let (strings, fields): (Vec<_>, Vec<_>) =
             keys.iter().cloned().partition(|key| key.collection.is_permanent());
         let found = join_all(strings.chunks(self.portion()).map(|keys| self.get_strings(keys))).await;
-        let mut strings = found.into_iter().flatten();
+        let mut strings = found.into_iter().flatten().map(|found| Ok(found?.map(|stored| stored.entry)));
         let mut fields = join_all(fields.iter().map(|key| self.get_field(key))).await.into_iter();
         let next = |key: &Key| if key.collection.is_permanent() { strings.next() } else { fields.next() };
         keys.iter()
             .map(next)
             .map(|found| found.unwrap_or_else(|| Err(StoreErrorKind::Other.into())))
             .collect()
+    }
+
+    async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
+        let found = join_all(keys.chunks(self.portion()).map(|keys| self.get_strings(keys))).await;
+        found.into_iter().flatten().map(|found| Ok(found?.map(|stored| stored.until))).collect()
     }
 
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {

@@ -7,11 +7,13 @@ use std::{str::from_utf8, time::Duration};
 pub(crate) const NONE: &str = "----------------";
 
 /// An entry, and the other parts of its first line.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Stored {
     pub(crate) entry: Entry,
     /// Its previous version. For a field of a hash: when it was created.
     pub(crate) before: String,
+    /// Its expiry in ms of the server's time; 0 for none.
+    pub(crate) until: u64,
 }
 
 impl Stored {
@@ -24,14 +26,15 @@ impl Stored {
         if [version, before, session].iter().any(|word| word.len() != 16) || words.next().is_some() {
             return None;
         }
+        let until: u64 = until.parse().ok()?;
         // An entry is still live in its last millisecond, so no ttl is shorter than requested.
-        let liveness = match until.parse::<u64>().ok()?.saturating_sub(now) {
+        let liveness = match until.saturating_sub(now) {
             0 => Liveness::Expired,
             left => Liveness::Live(Duration::from_millis((left - 1).max(1))),
         };
         let session = (session != NONE).then(|| session.into());
         let entry = Entry { version: version.into(), value: value.into(), liveness, session };
-        Some(Self { entry, before: before.to_owned() })
+        Some(Self { entry, before: before.to_owned(), until })
     }
 }
 
@@ -47,7 +50,7 @@ mod tests {
     #[test]
     fn an_entry_is_read_as_it_was_written_and_nothing_else_is_one() {
         let text = written("0123456789abcdef", 1_500, NONE, "{}\n");
-        let Stored { entry, before } = Stored::read(text.as_bytes(), 1_000).unwrap();
+        let Stored { entry, before, .. } = Stored::read(text.as_bytes(), 1_000).unwrap();
         assert_eq!((&*entry.version, &*entry.value, &*before), ("0123456789abcdef", "{}\n", NONE));
         assert_eq!((entry.liveness, entry.session), (Liveness::Live(Duration::from_millis(499)), None));
         assert_eq!(Stored::read(text.as_bytes(), 1_500).unwrap().entry.liveness, Liveness::Expired);

@@ -228,6 +228,13 @@ impl Driver for ZooKeeperDriver {
         keys.iter().zip(read).map(shown).collect()
     }
 
+    async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
+        let written =
+            |stored: Stored| stored.time.map_or(0, |time| time.mtime).max(stored.node.mtime).cast_unsigned();
+        let reads = self.read(&keys.iter().collect::<Vec<_>>(), false).await;
+        reads.into_iter().map(|read| Ok(read?.map(written))).collect()
+    }
+
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
         let client = self.link.client().await?;
         let path = nodes::attachment(key);

@@ -257,8 +257,8 @@ pub struct Release {
 /// `prune`
 #[derive(Debug, Args)]
 pub struct Prune {
-    /// Remove leases whose last term began longer ago than this. Leases that are held or reserved, or have a note for the
-    /// next holder, are kept.
+    /// Remove leases whose last term ended longer ago than this. Leases that are held or reserved, or have a note for the
+    /// next holder, are kept. Because their clocks are inexact, Kubernetes and S3 add about 30 s, and Consul 5 min.
     #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
     pub unused_for: Duration,
 }

@@ -11,7 +11,7 @@ use crate::{
     signals::Signals,
     supervise::{Passing, Supervised, supervise},
 };
-use leasehold::store::{Admit, BootClock, Clock, GateGuard};
+use leasehold::store::{Admit, GateGuard};
 use std::{future::pending, io::IsTerminal, pin::pin, time::Duration};
 use tokio::time::timeout;
 
@@ -127,10 +127,11 @@ async fn run(
             return error.into();
         }
     };
-    let is_shut = || !gate.trusted_until().since(BootClock.now()).is_zero();
+    let is_shut = || gate.is_trusted();
     let lost = async {
         gate.lost().await;
-        (LAST_GRACE, ())
+        // Another command may be writing already.
+        (if gate.is_removed() { Duration::ZERO } else { LAST_GRACE }, ())
     };
     let telling = child.keep_trusted(end);
     let Supervised { ended, why, .. } = tokio::select! {
@@ -141,8 +142,12 @@ async fn run(
     if why.is_none() && is_shut() {
         return Exit::Child(ended.status);
     }
+    let cause = match gate.is_removed() {
+        true => "the store has lost the gate (by an eviction, a failover or a deletion)",
+        false => "the store could not be reached, or this process was paused",
+    };
     say::note(format_args!(
-        "the store could not be reached, so a command with a higher token may now write to resource {}; this command was stopped",
+        "{cause}, so a command with a higher token may now write to resource {}; this command was stopped",
         check.resource
     ));
     Exit::Lost(Exit::LOST)

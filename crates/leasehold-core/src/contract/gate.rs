@@ -1,6 +1,6 @@
 //! Gates, which let one writer of a resource through at a time.
 
-use crate::{BootClock, Clock, Moment};
+use crate::{BootClock, Clock, Fence, Moment};
 use std::{
     fmt,
     future::pending,
@@ -10,7 +10,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 /// The gate of a resource, held. Dropping it opens the gate; where a store must be told, in the background, for which the
 /// runtime must go on. A program that ends now calls [`open`](Self::open).
@@ -21,13 +21,16 @@ pub struct GateGuard {
     opened: Option<oneshot::Receiver<()>>,
     /// Nanoseconds on the boot clock. `None` if the gate cannot open by itself.
     trusted_until: Option<Arc<AtomicU64>>,
+    /// Becomes true if the store loses the gate while it is trusted.
+    removed: Option<watch::Receiver<bool>>,
+    highest: Option<watch::Receiver<Fence>>,
 }
 
 impl GateGuard {
     /// Wraps whatever opens the gate at once when it is dropped.
     #[must_use]
     pub fn new(held: impl Send + Sync + 'static) -> Self {
-        Self { held: Box::new(held), opened: None, trusted_until: None }
+        Self { held: Box::new(held), opened: None, trusted_until: None, removed: None, highest: None }
     }
 
     /// Wraps what has a store open the gate when it is dropped. The other end of `opened` is dropped when that is done. `trusted_until`
@@ -38,7 +41,46 @@ impl GateGuard {
         opened: oneshot::Receiver<()>,
         trusted_until: Arc<AtomicU64>,
     ) -> Self {
-        Self { held: Box::new(held), opened: Some(opened), trusted_until: Some(trusted_until) }
+        Self { opened: Some(opened), trusted_until: Some(trusted_until), ..Self::new(held) }
+    }
+
+    /// Adds the source of [`highest`](Self::highest).
+    #[must_use]
+    pub fn with_highest(self, highest: watch::Receiver<Fence>) -> Self {
+        Self { highest: Some(highest), ..self }
+    }
+
+    pub(crate) fn with_removed(self, removed: watch::Receiver<bool>) -> Self {
+        Self { removed: Some(removed), ..self }
+    }
+
+    /// Another guard of the same gate. `held` must keep this one alive.
+    pub(crate) fn shared(&self, held: impl Send + Sync + 'static) -> Self {
+        Self {
+            trusted_until: self.trusted_until.clone(),
+            removed: self.removed.clone(),
+            highest: self.highest.clone(),
+            ..Self::new(held)
+        }
+    }
+
+    /// The mark of the resource, if the gate follows it. When it rises, a newer holder waits for this guard. A
+    /// [shared gate](crate::FenceChecks::share_gate) reads it every two seconds.
+    #[must_use]
+    pub fn highest(&self) -> Option<watch::Receiver<Fence>> {
+        self.highest.clone()
+    }
+
+    /// Whether the store has answered that the gate is gone before its time. Another writer may be through already.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.removed.as_ref().is_some_and(|removed| *removed.borrow())
+    }
+
+    /// Whether others are surely kept out now. Unlike [`lost`](Self::lost), this needs no timer, and so is right just after a pause.
+    #[must_use]
+    pub fn is_trusted(&self) -> bool {
+        self.trusted_until.is_none() || BootClock.now() < self.trusted_until()
     }
 
     /// Until when others are surely kept out, on the [boot clock](crate::BootClock). It moves on while the store can be reached. Two
@@ -49,7 +91,8 @@ impl GateGuard {
         Moment::from_nanos(nanos)
     }
 
-    /// Resolves when others are not surely kept out any more, since the store could not be reached for some seconds.
+    /// Resolves when others are not surely kept out any more: the store could not be reached for some seconds, or has
+    /// [lost the gate](Self::is_removed).
     pub async fn lost(&self) {
         if self.trusted_until.is_none() {
             // Without a timer, which a runtime may not have.
@@ -60,8 +103,12 @@ impl GateGuard {
             if left.is_zero() {
                 return;
             }
-            // Timers do not count the time that the host is suspended.
-            tokio::time::sleep(left.min(Duration::from_secs(1))).await;
+            let removed = async { self.removed.clone()?.wait_for(|removed| *removed).await.ok().map(drop) };
+            tokio::select! {
+                // Timers do not count the time that the host is suspended.
+                () = tokio::time::sleep(left.min(Duration::from_secs(1))) => {}
+                Some(()) = removed => return,
+            }
         }
     }
 

@@ -101,8 +101,8 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     ) -> BoxFuture<'a, Result<Vec<Result<LeaseRecord, StoreError>>, StoreError>>;
 
     /// Removes leases that were not used for a long time, and returns their names. They are neither held nor reserved, have no note for the
-    /// next holder, and their last term began longer ago than `unused_for`. This is meant for names that contain ids, which would otherwise
-    /// accumulate forever.
+    /// next holder, and their last term ended longer ago than `unused_for`. This is meant for names that contain ids, which would otherwise
+    /// accumulate forever. Stores that cannot judge time add their [clock skew](crate::driver::Documents::clock_skew) to `unused_for`.
     ///
     /// No fence is issued twice (I2), because the next fence of such a name follows the store's clock. Stores that count their fences
     /// instead, such as files and servers that report no time, refuse. The fence marks of resources stay.
@@ -199,6 +199,19 @@ pub trait FenceChecks: Send + Sync + 'static {
         lease: &'a LeaseName,
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>>;
+
+    /// Like [`hold_gate`](Self::hold_gate), but callers with the same fence pass together, from up to 100 processes. The mark is raised
+    /// before the wait, so that callers with a lower fence cannot keep the gate closed.
+    ///
+    /// The default lets one caller pass at a time.
+    fn share_gate<'a>(
+        &'a self,
+        resource: &'a ResourceName,
+        lease: &'a LeaseName,
+        fence: Fence,
+    ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
+        self.hold_gate(resource, lease, fence)
+    }
 }
 
 /// All that leasehold asks of a store.

@@ -252,6 +252,16 @@ impl<D: Documents> Driver for ObservedDriver<D> {
         stream::iter(found).buffered(AT_ONCE).collect().await
     }
 
+    fn max_skew(&self) -> Duration {
+        self.shared.documents.clock_skew()
+    }
+
+    async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
+        let reads: Vec<_> = keys.iter().map(|key| self.shared.read(key)).collect();
+        let reads: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
+        reads.into_iter().map(|read| Ok(read?.and_then(|read| read.document.content.written))).collect()
+    }
+
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
         let read = self.shared.read(key).await?;
         Ok(read.filter(|read| read.shown(key).is_some()).and_then(|read| read.document.content.attachment))

@@ -1,9 +1,9 @@
 //! A server's clock, as its clients know it.
 
-use crate::{BootClock, Clock, Moment};
+use crate::{BootClock, Clock, Moment, SystemWallClock, WallClock};
 use std::{
     sync::atomic::{AtomicI64, Ordering},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 const MS: Duration = Duration::from_millis(1);
@@ -34,8 +34,18 @@ impl ServerClock {
 
     /// Like [`Self::learn`], for a server that reports whole seconds, as in the `Date` header. The known time is kept while it agrees
     /// with the report, so it becomes more exact than one second after a few answers.
+    ///
+    /// The fraction of the first second comes from this host's clock, if that agrees with the report. Otherwise all processes that start
+    /// within one second would take the same time for now, and issue the same fences. So this time can be behind the server's by as much
+    /// as the host's clock is, but by less than a second.
     pub fn learn_seconds(&self, time: Duration, asked: Moment) {
-        self.learn_seconds_at(time, asked, BootClock.now());
+        let answered = BootClock.now();
+        if self.time().is_none()
+            && let Ok(own) = SystemWallClock.time().duration_since(SystemTime::UNIX_EPOCH)
+        {
+            self.learn(own, answered);
+        }
+        self.learn_seconds_at(time, asked, answered);
     }
 
     fn learn_seconds_at(&self, time: Duration, asked: Moment, answered: Moment) {
@@ -84,6 +94,19 @@ mod tests {
             let (told, is) = (clock.time_at(now).unwrap(), servers(part, now));
             assert!((is..=is + 2).contains(&told), "{told} at {is}");
         }
+    }
+
+    #[test]
+    fn a_new_process_takes_the_fraction_of_a_second_from_a_host_that_agrees() {
+        let host = || SystemWallClock.time().duration_since(SystemTime::UNIX_EPOCH).unwrap();
+        let told = |ahead: u64| {
+            let (clock, asked) = (ServerClock::default(), BootClock.now());
+            clock.learn_seconds(Duration::from_secs(host().as_secs() + ahead), asked);
+            Duration::from_millis(clock.time().unwrap())
+        };
+        // Not every time: a second may end between two readings.
+        assert!((0..10).any(|_| told(0) <= host() + 2 * MS));
+        assert!(told(3_600) > host() + Duration::from_secs(3_000));
     }
 
     #[test]

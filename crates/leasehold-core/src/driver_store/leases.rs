@@ -25,12 +25,13 @@ impl<D: Driver> Shared<D> {
         verb: Verb,
         decide: impl Fn(&Lease, Liveness) -> Decision<A> + Send + Sync,
     ) -> A {
-        self.try_to_change(name, decide).await.unwrap_or_else(|error| self.failed(error, verb, name))
+        self.try_to_change(name, verb, decide).await.unwrap_or_else(|error| self.failed(error, verb, name))
     }
 
     async fn try_to_change<A>(
         &self,
         name: &LeaseName,
+        verb: Verb,
         decide: impl Fn(&Lease, Liveness) -> Decision<A> + Send + Sync,
     ) -> Result<A, DriverError> {
         let key = Key::lease(name);
@@ -38,6 +39,11 @@ impl<D: Driver> Shared<D> {
         // Whether `seen` was just read from the store. A remembered state may be outdated.
         let mut is_certain = false;
         for _ in 0..TRIES {
+            if verb == Verb::Acquire && seen.version.is_none() && self.past().is_none() {
+                // Its entry may have been deleted. Where fences are counted, only the marks then show how far they were.
+                let highest = self.highest_mark(name).await.map_err(|error| error.with_unknown(false))?;
+                Arc::make_mut(&mut seen.lease).fence = highest;
+            }
             let (swap, next, answer) = match decide(&seen.lease, seen.liveness) {
                 Decision::Answer(answer) if is_certain => return Ok(answer),
                 Decision::Refuse(kind) if is_certain => return Err(kind.into()),
@@ -127,7 +133,7 @@ impl<D: Driver> Shared<D> {
 
     /// A floor for new fences, just below the server's clock: any fence that the server lost, by a failover or a restored backup, was
     /// issued before now.
-    fn past(&self) -> Option<Fence> {
+    pub(super) fn past(&self) -> Option<Fence> {
         let time = self.driver.time().filter(|_| self.driver.capabilities().reach == Reach::Network)?;
         Fence::new(time.saturating_sub(1)).ok()
     }
@@ -149,7 +155,7 @@ impl<D: Driver> Shared<D> {
             ..request.clone()
         };
         let decide = |lease: &Lease, liveness| lease.acquire(liveness, self.driver.time(), &request);
-        let mut answer = self.try_to_change(&request.name, decide).await?;
+        let mut answer = self.try_to_change(&request.name, Verb::Acquire, decide).await?;
         if let Acquire::Granted(granted) = &mut answer {
             // The lease is already granted, so the outcome is unknown, and the caller repeats the same attempt.
             granted.inherited =
@@ -255,41 +261,6 @@ impl<D: Driver> Shared<D> {
             })
         };
         Ok(entries.into_iter().filter_map(record).collect())
-    }
-}
-
-/// How many leases one request removes.
-const PRUNED_TOGETHER: usize = 256;
-
-impl<D: Driver> Shared<D> {
-    async fn prune(&self, unused_for: Duration) -> Result<Vec<LeaseName>, DriverError> {
-        let Some(now) = self.past() else {
-            let why = "this store counts fence tokens per lease: if a lease were removed, its count would restart, and \
-                       old tokens would be valid again";
-            return Err(StoreErrorKind::Config(why.into()).into());
-        };
-        let unused_for = u64::try_from(unused_for.as_millis()).unwrap_or(u64::MAX);
-        let then = now.get().saturating_sub(unused_for);
-        let entries = self.driver.list(Collection::Lease, Selection::Prefix("")).await?;
-        let removal = |(key, entry): (Key, Result<Entry, DriverError>)| {
-            // Unreadable leases are left for an operator to check.
-            let (name, seen) =
-                (LeaseName::new(key.group.clone()).ok()?, self.read(&key, Some(&entry.ok()?)).ok()?);
-            let is_unused = seen.lease.is_unused_since(seen.liveness, then);
-            is_unused.then(|| (name, Swap::delete(key, seen.condition())))
-        };
-        let (names, swaps): (Vec<_>, Vec<_>) = entries.into_iter().filter_map(removal).unzip();
-        let mut pruned = Vec::new();
-        for (names, swaps) in names.chunks(PRUNED_TOGETHER).zip(swaps.chunks(PRUNED_TOGETHER)) {
-            for (name, swapped) in names.iter().zip(self.driver.compare_and_swap(swaps).await) {
-                // A lease that was acquired in the meantime stays.
-                if !matches!(swapped?, Swapped::Conflict(_)) {
-                    pruned.push(name.clone());
-                }
-            }
-        }
-        pruned.sort();
-        Ok(pruned)
     }
 }
 

@@ -45,7 +45,10 @@ for i = 1, #ARGV, 6 do
   is_mixed = is_mixed or answer ~= 1
 end
 if longest > 0 then
-  if call('PTTL', key) < longest then call('PEXPIRE', key, longest) end
+  -- A server that is short of memory may evict keys with an expiry. A gate must last as long as its mark, so it
+  -- has one only if an older program has set it.
+  local left = call('PTTL', key)
+  if left < longest and (left >= 0 or sub(key, -6) ~= '}:gate') then call('PEXPIRE', key, longest) end
   local others = pcall('HRANDFIELD', key, math.max(OTHERS, #ARGV / 6), 'WITHVALUES')
   for i = 1, #others, 2 do
     if is_expired(others[i + 1]) then call('HDEL', key, others[i]) end

@@ -28,6 +28,8 @@ if text == '' then
 end
 
 local ends = ttl == '0' and '0000000000000' or format('%013d', now + ttl + 1)
+-- A released lease expires now, so that `prune` finds the end of its use.
+if ttl == '0' and sub(key, -7) == '}:lease' then ends = format('%013d', now) end
 local entry = ARGV[2] .. ' ' .. ends .. ' ' .. (found and #version == 16 and version or NONE) .. ' ' .. text
 local orphaned = is_orphaned(entry)
 if orphaned then return type(orphaned) == 'table' and orphaned or 'unseen' end

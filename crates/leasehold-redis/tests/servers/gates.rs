@@ -14,7 +14,9 @@ const GATE: &str = "leasehold:{job}:gate";
 
 /// How long the gate stays shut if nobody opens it, in ms; `None` if it is open.
 fn shut(server: &RedisServer) -> Option<i64> {
-    server.cli(&["PTTL", GATE]).number().filter(|left| *left > 0)
+    let left = "local gate = redis.call('HGET', KEYS[1], 'disk') \
+                return gate and string.sub(gate, 18, 30) - redis.call('TIME')[1] * 1000 or 0";
+    server.cli(&["EVAL", left, "1", GATE]).number().filter(|left| *left > 0)
 }
 
 /// Waits until the gate is open, and says how much of its time was left when it was seen shut for the last time.
@@ -116,6 +118,7 @@ async fn a_gate_that_was_opened_is_open() {
     let (disk, job) = (ResourceName::new("disk").unwrap(), lease("job"));
     let guard = store.hold_gate(&disk, &job, fence).await.expect("its gate");
     assert!(shut(&server) > Some(5_000), "for as long as it is kept shut");
+    assert_eq!(server.cli(&["PTTL", GATE]).number(), Some(-1), "the volatile policies cannot evict it");
     guard.open().await;
     assert_eq!(shut(&server), None);
 }

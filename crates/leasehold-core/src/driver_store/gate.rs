@@ -1,0 +1,236 @@
+//! The gate of a resource: an entry that expires, and that names its holders.
+//!
+//! Its value is `HOLDER`, or `FENCE HOLDER HOLDER…` if it is shared. Every write gives it the whole ttl, so no holder shortens the time
+//! that another one trusts. The last holder deletes it. If one has crashed, it expires after the others have left.
+
+use super::Shared;
+use crate::{
+    AttemptId, BootClock, Clock, Fence, GateGuard, Moment, Stale, StoreErrorKind,
+    driver::{Collection, Condition, Driver, DriverError, Entry, Key, Swap, Swapped, Version},
+};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+use tokio::{
+    sync::{oneshot, watch},
+    time::sleep,
+};
+
+/// How long a gate stays closed after its process has ended.
+const SHUT_FOR: Duration = Duration::from_secs(10);
+/// How long the holder of a gate trusts it after a successful request was sent. The rest of the time is for ending its work.
+const TRUSTED_FOR: Duration = Duration::from_secs(8);
+/// The shortest pause between two attempts to close a gate.
+const POLL_EVERY: Duration = Duration::from_millis(20);
+/// On stores that report changes late, requests are expensive. There, a gate is polled this often per `wake_up`.
+const POLLS: u32 = 20;
+/// A caller that waits for a gate gets an error after this many failures in a row.
+const FAILURES: usize = 3;
+/// So many fit into the value of an entry.
+const MAX_HOLDERS: usize = 100;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Exclusive,
+    /// With other holders of the same fence.
+    Shared,
+}
+
+/// `Stale` if a higher fence has the gate, which may then never open.
+type Closed<T> = Result<Result<T, Stale>, DriverError>;
+
+/// Waits until the gate beside a mark is open, and keeps it closed until the guard is dropped.
+pub(super) async fn close<D: Driver>(
+    shared: Arc<Shared<D>>,
+    mark: Key,
+    fence: Fence,
+    mode: Mode,
+) -> Closed<GateGuard> {
+    let key = Key { collection: Collection::Gate, ..mark };
+    let holder = Holder { shared, key, id: AttemptId::random().to_hex(), fence, mode };
+    let (wanted, closed) = oneshot::channel();
+    // In a task of its own, so that the gate opens again even if the caller stops waiting.
+    tokio::spawn(holder.run(wanted));
+    closed.await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into()))
+}
+
+/// The entry, as last seen.
+struct Gate {
+    version: Version,
+    value: Arc<str>,
+}
+
+impl From<Entry> for Gate {
+    fn from(Entry { version, value, .. }: Entry) -> Self {
+        Self { version, value }
+    }
+}
+
+impl Gate {
+    fn shared_under(&self) -> Option<Fence> {
+        Fence::new(self.value.split_once(' ')?.0.parse().ok()?).ok()
+    }
+
+    fn holders(&self) -> impl Iterator<Item = &str> {
+        self.value.split_once(' ').map_or(&*self.value, |(_, holders)| holders).split(' ')
+    }
+
+    fn unchanged(&self) -> Condition {
+        Condition::Unchanged { version: self.version.clone(), live: true }
+    }
+}
+
+struct Holder<D> {
+    shared: Arc<Shared<D>>,
+    key: Key,
+    id: String,
+    fence: Fence,
+    mode: Mode,
+}
+
+impl<D: Driver> Holder<D> {
+    async fn run(self, wanted: oneshot::Sender<Closed<GateGuard>>) {
+        let (mut gate, sent) = match self.enter(|| wanted.is_closed()).await {
+            Ok(Ok(entered)) => entered,
+            Ok(Err(stale)) => return drop(wanted.send(Ok(Err(stale)))),
+            Err(error) => return drop(wanted.send(Err(error))),
+        };
+        let (held, mut dropped) = oneshot::channel::<()>();
+        let (_opening, opened) = oneshot::channel();
+        let trusted_until = Arc::new(AtomicU64::new(sent.after(TRUSTED_FOR).as_nanos()));
+        let (removed, highest) = (watch::Sender::new(false), watch::Sender::new(self.fence));
+        let mut guard =
+            GateGuard::opening(held, opened, trusted_until.clone()).with_removed(removed.subscribe());
+        if self.mode == Mode::Shared {
+            guard = guard.with_highest(highest.subscribe());
+        }
+        // If the caller has stopped waiting, this drops the guard, and the gate is opened below.
+        drop(wanted.send(Ok(Ok(guard))));
+        loop {
+            tokio::select! {
+                _ = &mut dropped => return self.leave(gate).await,
+                () = sleep(SHUT_FOR / 5) => {}
+            }
+            let sent = BootClock.now();
+            match tokio::join!(self.extend(&mut gate), self.follow_mark(&highest)).0 {
+                Ok(true) => trusted_until.store(sent.after(TRUSTED_FOR).as_nanos(), Ordering::Relaxed),
+                Ok(false) => {
+                    let now = BootClock.now().as_nanos();
+                    // After the end of trust, it has merely expired.
+                    removed.send_modify(|removed| {
+                        *removed = now < trusted_until.fetch_min(now, Ordering::Relaxed);
+                    });
+                    return;
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn holds(&self, gate: &Gate) -> bool {
+        gate.holders().any(|holder| holder == self.id)
+    }
+
+    fn may_join(&self, gate: &Gate) -> bool {
+        self.mode == Mode::Shared
+            && gate.shared_under() == Some(self.fence)
+            && gate.holders().count() < MAX_HOLDERS
+    }
+
+    /// Becomes a holder. Returns the gate, and the time since when it is surely closed.
+    async fn enter(&self, is_given_up: impl Fn() -> bool) -> Closed<(Gate, Moment)> {
+        let every = POLL_EVERY.max(self.shared.driver.capabilities().wake_up / POLLS);
+        let (mut failures, mut found) = (0, None::<Gate>);
+        // A failed attempt may have closed the gate. Keep trying until that is known, because it must be opened again.
+        while !is_given_up() || failures > 0 {
+            let value: Arc<str> = match (&found, self.mode) {
+                // An attempt whose answer was lost has closed it, but the store's replicas may not have that.
+                (Some(gate), _) if self.holds(gate) => gate.value.clone(),
+                (Some(gate), _) => format!("{} {}", gate.value, self.id).into(),
+                (None, Mode::Shared) => format!("{} {}", self.fence, self.id).into(),
+                (None, Mode::Exclusive) => self.id.as_str().into(),
+            };
+            let condition = found.take().map_or(Condition::Absent, |gate| gate.unchanged());
+            let put = Swap::put(self.key.clone(), condition, value.clone(), Some(SHUT_FOR));
+            let sent = BootClock.now();
+            match self.shared.swap(Swap { confirmed: true, ..put }).await {
+                Ok(Swapped::Done(version)) => return Ok(Ok((Gate { version, value }, sent))),
+                Ok(Swapped::Unconfirmed(version, kind)) => {
+                    self.leave(Gate { version, value }).await;
+                    return Err(DriverError::unknown(kind));
+                }
+                Ok(Swapped::Conflict(entry)) => match entry.map(Gate::from) {
+                    Some(gate) if self.holds(&gate) || self.may_join(&gate) => {
+                        found = Some(gate);
+                        continue;
+                    }
+                    Some(gate) => match gate.shared_under().filter(|highest| *highest > self.fence) {
+                        Some(highest) => return Ok(Err(Stale { presented: self.fence, highest })),
+                        None => failures = 0,
+                    },
+                    // Its last holder has just left.
+                    None => continue,
+                },
+                Err(error) if failures == FAILURES => return Err(error),
+                Err(_) => failures += 1,
+            }
+            sleep(every).await;
+        }
+        Err(StoreErrorKind::Closed.into())
+    }
+
+    /// Gives the gate its whole ttl again. Returns whether this is still a holder.
+    async fn extend(&self, gate: &mut Gate) -> Result<bool, DriverError> {
+        // After a conflict, another holder has written, or the answer to an earlier extension was lost.
+        while self.holds(gate) {
+            match self.shared.swap(Swap::extend(self.key.clone(), gate.version.clone(), SHUT_FOR)).await? {
+                Swapped::Done(version) | Swapped::Unconfirmed(version, _) => {
+                    gate.version = version;
+                    return Ok(true);
+                }
+                Swapped::Conflict(Some(entry)) if entry.liveness.is_live() => *gate = entry.into(),
+                Swapped::Conflict(_) => break,
+            }
+        }
+        Ok(false)
+    }
+
+    async fn follow_mark(&self, highest: &watch::Sender<Fence>) {
+        if highest.is_closed() {
+            return;
+        }
+        let key = Key { collection: Collection::FenceMark, ..self.key.clone() };
+        if let Some(Ok(mark)) = self.shared.driver.get(std::slice::from_ref(&key)).await.pop()
+            && let Ok(Some(fence)) = self.shared.accepted(mark.as_ref(), &key)
+            && fence > self.fence
+        {
+            highest.send_replace(fence);
+        }
+    }
+
+    /// If this fails, the gate opens when its entry expires.
+    async fn leave(&self, mut gate: Gate) {
+        let mut failures = 0;
+        while self.holds(&gate) {
+            let swap = if gate.holders().count() == 1 {
+                Swap::delete(self.key.clone(), gate.unchanged())
+            } else {
+                let others = gate.value.replace(&format!(" {}", self.id), "");
+                Swap::put(self.key.clone(), gate.unchanged(), others, Some(SHUT_FOR))
+            };
+            match self.shared.swap(swap).await {
+                Ok(Swapped::Conflict(Some(entry))) if entry.liveness.is_live() => gate = entry.into(),
+                // Another holder may have had the entry locked.
+                Err(_) if failures < FAILURES => {
+                    failures += 1;
+                    sleep(POLL_EVERY).await;
+                }
+                _ => return,
+            }
+        }
+    }
+}

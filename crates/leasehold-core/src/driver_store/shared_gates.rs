@@ -1,0 +1,43 @@
+//! Callers of one process with the same fence hold a gate together, so that they do not compete for its entry.
+
+use crate::{Admit, Fence, GateGuard, driver::Key};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError, Weak},
+};
+use tokio::sync::OnceCell;
+
+/// The answer that the first caller got, for all who came while it waited or works.
+type Answer = OnceCell<Result<GateGuard, Admit>>;
+
+#[derive(Debug, Default)]
+pub(super) struct SharedGates(Mutex<HashMap<(Key, Fence), Weak<Answer>>>);
+
+impl SharedGates {
+    /// Joins those who hold the gate or wait for it. `close` runs only if there are none, or if they give up.
+    pub(super) async fn join(
+        &self,
+        key: Key,
+        fence: Fence,
+        close: impl Future<Output = Result<GateGuard, Admit>>,
+    ) -> Result<GateGuard, Admit> {
+        let answer = self.answer((key, fence));
+        match answer.get_or_init(|| close).await {
+            Ok(guard) => Ok(guard.shared(answer.clone())),
+            Err(refusal) => Err(refusal.clone()),
+        }
+    }
+
+    fn answer(&self, key: (Key, Fence)) -> Arc<Answer> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(answer) = all.get(&key).and_then(Weak::upgrade)
+            && answer.get().is_none_or(|answer| answer.as_ref().is_ok_and(GateGuard::is_trusted))
+        {
+            return answer;
+        }
+        all.retain(|_, answer| answer.strong_count() > 0);
+        let answer = Arc::default();
+        all.insert(key, Arc::downgrade(&answer));
+        answer
+    }
+}
