@@ -44,11 +44,18 @@
 //! # What is guaranteed
 //! After a fence was accepted, no handler starts under a lower one. A handler under a higher fence starts only after all handlers under
 //! lower fences have ended. So the effects of handlers do not interleave, although comparing and handling are two steps. Requests with the
-//! same fence run concurrently.
+//! same fence run concurrently, also on several replicas.
+//!
+//! An admitted handler runs to its end, even if its client disconnects. If it waits for the body of its request while a higher fence waits,
+//! the body fails, and the response is 409; for servers other than axum and tonic, see [`interruptible`].
 //!
 //! # What is not guaranteed
 //! * Tasks that a handler spawns, and the body of its response, are not waited for.
-//! * A handler that never ends blocks all higher fences. Put a timeout layer between this one and the handlers.
+//! * A handler that never ends blocks all higher fences. Limit its time where the effect is made, as with `statement_timeout`.
+//! * A timeout layer between this one and the handlers drops them, while their statements run on unguarded. Put it outside of this layer.
+//! * If the store of the marks is not reached for 8 s, or has lost the gate (noticed within 2 s), the handler is dropped, and the response
+//!   is 503. What it has sent by then may still take effect, as after a crash of the service. To exclude that, compare the token where the
+//!   data is stored.
 //! * [`InProcess`], the default, covers only one process, and is lost when that ends. For several replicas, or for lasting marks, pass a
 //!   leasehold store to [`FenceLayer::marks`], or compare again where the data is stored.
 //! * A token does not authenticate its sender. Every client that may send requests can also send a high token.
@@ -59,11 +66,14 @@ mod present;
 mod presented;
 mod refusal;
 mod serve;
+mod uncancellable;
+mod upload;
 
 pub use in_process::InProcess;
 pub use marks::Marks;
 pub use present::{Present, PresentLayer, headers, stale};
 pub use serve::{FenceLayer, Fenced};
+pub use upload::interruptible;
 
 use ::http::HeaderName;
 

@@ -6,7 +6,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, PoisonError},
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// Marks in the memory of this process. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -21,7 +21,7 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Gate {
-    highest: Option<Fence>,
+    highest: Option<watch::Sender<Fence>>,
     /// The number of requests in progress under each fence.
     running: BTreeMap<Fence, usize>,
 }
@@ -43,16 +43,17 @@ impl Shared {
 }
 
 impl Gate {
-    /// Whether a request with this fence may start now. Lower fences are refused from now on, even if this
+    /// The mark to follow, if a request with this fence may start now. Lower fences are refused from now on, even if this
     /// request has to wait.
-    fn enter(&mut self, fence: Fence) -> Result<bool, FencedError> {
-        compare(self.highest, fence)?;
-        self.highest = Some(fence);
+    fn enter(&mut self, fence: Fence) -> Result<Option<watch::Receiver<Fence>>, FencedError> {
+        let highest = self.highest.get_or_insert_with(|| watch::Sender::new(fence));
+        compare(Some(*highest.borrow()), fence)?;
+        highest.send_if_modified(|highest| std::mem::replace(highest, fence) < fence);
         let is_free = self.running.range(..fence).next().is_none();
         if is_free {
             *self.running.entry(fence).or_default() += 1;
         }
-        Ok(is_free)
+        Ok(is_free.then(|| highest.subscribe()))
     }
 
     fn leave(&mut self, fence: Fence) {
@@ -72,14 +73,16 @@ impl Marks for InProcess {
                 // Registered before the gate is checked, so that no notification in between is missed.
                 let mut ended = std::pin::pin!(self.0.ended.notified());
                 ended.as_mut().enable();
-                let is_in = self.0.with(mark, |gate| gate.enter(fence)).inspect_err(|refusal| {
+                let entered = self.0.with(mark, |gate| gate.enter(fence)).inspect_err(|refusal| {
                     if let FencedError::Stale(stale) = refusal {
                         let _ = stale.logged(&mark.resource);
                     }
                 })?;
-                if is_in {
+                if let Some(highest) = entered {
                     let shared = self.0.clone();
-                    return Ok(GateGuard::new(Handling { shared, mark: mark.clone(), fence }));
+                    return Ok(
+                        GateGuard::new(Handling { shared, mark: mark.clone(), fence }).with_highest(highest)
+                    );
                 }
                 ended.await;
             }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// The highest fences that a service has accepted.
 ///
-/// A leasehold store implements this. All replicas of a service then share the marks, and each mark admits one request at a time.
+/// A leasehold store implements this. All replicas of a service then share the marks.
 pub trait Marks: Send + Sync + 'static {
     /// Accepts and remembers `presented`, or refuses it. Requests with a higher fence wait until the guard is dropped.
     ///
@@ -20,7 +20,7 @@ pub trait Marks: Send + Sync + 'static {
 impl<C: FenceChecks + ?Sized> Marks for Arc<C> {
     fn admit<'a>(&'a self, mark: &'a Mark, fence: Fence) -> BoxFuture<'a, Result<GateGuard, FencedError>> {
         Box::pin(async move {
-            self.hold_gate(&mark.resource, &mark.lease, fence).await.map_err(|refusal| match refusal {
+            self.share_gate(&mark.resource, &mark.lease, fence).await.map_err(|refusal| match refusal {
                 Admit::Stale(stale) => stale.into(),
                 Admit::Refused(error) | Admit::Unknown(error) => match error.kind() {
                     StoreErrorKind::NeverIssued { fence: presented, highest: Some(highest), .. } => {

@@ -7,7 +7,7 @@ use ::http::{
 };
 use bytes::Bytes;
 use http_body_util::Full;
-use leasehold_core::{Fence, FencedError};
+use leasehold_core::{Fence, FencedError, GateGuard, Stale};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::json;
 
@@ -40,10 +40,20 @@ impl Refusal {
     }
 
     /// The request was being handled, and is given up.
-    pub(super) fn unguarded() -> Self {
-        let detail = "the store of the fence marks was unreachable for so long that a newer holder may write now: the \
-                      request was stopped, and may have been carried out in part";
+    pub(super) fn unguarded(guard: &GateGuard) -> Self {
+        let cause = if guard.is_removed() { "has lost the gate" } else { "was not reached in time" };
+        let detail = format!(
+            "the store of the fence marks {cause}, so a newer holder may write now: the request was stopped, and may \
+             have been carried out in part"
+        );
         Self { status: StatusCode::SERVICE_UNAVAILABLE, grpc: UNAVAILABLE, ..Self::bad(detail) }
+    }
+
+    /// The request's body was cut off, because a newer holder waits.
+    pub(super) fn interrupted(stale: Stale) -> Self {
+        let detail =
+            format!("{stale}; the upload was interrupted, and the handler has seen only its beginning");
+        Self { detail, ..FencedError::Stale(stale).into() }
     }
 
     /// The answer to a request with this content type.

@@ -1,12 +1,14 @@
 //! The service's side: compares the token, then handles the request.
 
-use super::{InProcess, Marks, presented, refusal::Refusal};
+use super::{InProcess, Marks, presented, refusal::Refusal, uncancellable::Uncancellable, upload::Upload};
 use ::http::{Request, Response, header::CONTENT_TYPE};
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use leasehold_core::{BoxFuture, Fence, GateGuard, Mark};
 use std::{
     fmt,
+    future::poll_fn,
+    pin::pin,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -51,7 +53,7 @@ impl FenceLayer {
     }
 
     /// Checks whether a request may be handled. Keep the returned guard until it has been handled.
-    async fn admit<B>(&self, request: &mut Request<B>) -> Result<Option<GateGuard>, Refusal> {
+    async fn admit<B>(&self, request: &mut Request<B>) -> Result<Option<(Fence, GateGuard)>, Refusal> {
         let Some((lease, fence)) = presented::read(request.headers()).map_err(Refusal::bad)? else {
             let needs_none = self.is_optional || request.method().is_safe();
             return if needs_none { Ok(None) } else { Err(Refusal::missing()) };
@@ -64,7 +66,7 @@ impl FenceLayer {
         }
         let guard = self.marks.admit(&self.mark, fence).await?;
         request.extensions_mut().insert::<Fence>(fence);
-        Ok(Some(guard))
+        Ok(Some((fence, guard)))
     }
 }
 
@@ -95,20 +97,38 @@ where
         let mut inner = std::mem::replace(&mut self.inner, next);
         let layer = self.layer.clone();
         let content_type = request.headers().get(CONTENT_TYPE).cloned();
+        let refuse = move |refusal: Refusal| Ok(refusal.answer(content_type.as_ref()).map(Either::Right));
         Box::pin(async move {
-            match layer.admit(&mut request).await {
-                Ok(None) => Ok(inner.call(request).await?.map(Either::Left)),
-                Ok(Some(guard)) => {
-                    tokio::select! {
-                        biased;
-                        answer = inner.call(request) => Ok(answer?.map(Either::Left)),
-                        () = guard.lost() => Ok(Refusal::unguarded().answer(content_type.as_ref()).map(Either::Right)),
+            let (fence, guard) = match layer.admit(&mut request).await {
+                Ok(Some(admitted)) => admitted,
+                Ok(None) => return Ok(inner.call(request).await?.map(Either::Left)),
+                Err(refusal) => return refuse(refusal),
+            };
+            let upload = guard.highest().map(|highest| Upload::attach(&mut request, fence, highest));
+            // A dropped handler would free the guard, while a statement that it has sent runs on.
+            Uncancellable::new(async move {
+                let answer = while_trusted(&guard, async move { inner.call(request).await }).await;
+                match (answer, upload.and_then(|upload| upload.interrupted())) {
+                    (None, _) => refuse(Refusal::unguarded(&guard)),
+                    (Some(_), Some(stale)) => {
+                        refuse(Refusal::interrupted(stale.logged(&layer.mark.resource)))
                     }
+                    (Some(answer), None) => Ok(answer?.map(Either::Left)),
                 }
-                Err(refusal) => Ok(refusal.answer(content_type.as_ref()).map(Either::Right)),
-            }
+            })
+            .await
         })
     }
+}
+
+/// Runs a handler while its guard keeps others out. The clock is read before each step, because timers fire late after a pause.
+async fn while_trusted<F: Future>(guard: &GateGuard, handler: F) -> Option<F::Output> {
+    let (mut handler, mut lost) = (pin!(handler), pin!(guard.lost()));
+    poll_fn(|cx| match guard.is_trusted() && lost.as_mut().poll(cx).is_pending() {
+        true => handler.as_mut().poll(cx).map(Some),
+        false => Poll::Ready(None),
+    })
+    .await
 }
 
 impl fmt::Debug for FenceLayer {

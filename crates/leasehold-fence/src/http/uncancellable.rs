@@ -1,0 +1,38 @@
+//! A future that runs to its end, whatever its caller does.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+};
+use tokio::runtime::Handle;
+
+/// Runs in its caller's task, and moves to a task of its own if it is dropped before its end.
+pub(super) struct Uncancellable<F: Future + Send + 'static>(Option<Pin<Box<F>>>);
+
+impl<F: Future + Send + 'static> Uncancellable<F> {
+    pub(super) fn new(future: F) -> Self {
+        Self(Some(Box::pin(future)))
+    }
+}
+
+impl<F: Future + Send + 'static> Future for Uncancellable<F> {
+    type Output = F::Output;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        // Taken out, so that a future that panics is not continued.
+        let mut future = self.0.take().expect("not polled after its end");
+        let polled = future.as_mut().poll(cx);
+        self.0 = polled.is_pending().then_some(future);
+        polled
+    }
+}
+
+impl<F: Future + Send + 'static> Drop for Uncancellable<F> {
+    fn drop(&mut self) {
+        if let Some(future) = self.0.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(async move { drop(future.await) });
+        }
+    }
+}

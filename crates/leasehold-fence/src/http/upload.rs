@@ -1,0 +1,116 @@
+//! Fails the unfinished body of a request when a higher fence waits. Otherwise a paused client would block its successor.
+
+use ::http::Request;
+use http_body::{Body, Frame, SizeHint};
+use http_body_util::{BodyExt, combinators::UnsyncBoxBody};
+use leasehold_core::{BoxFuture, Fence, Stale};
+use std::{
+    any::Any,
+    error::Error,
+    future::pending,
+    mem::take,
+    pin::Pin,
+    sync::{Arc, OnceLock},
+    task::{Context, Poll, ready},
+};
+use tokio::sync::watch;
+
+type BoxError = Box<dyn Error + Send + Sync>;
+
+/// Makes the body of an admitted request fail when its client stalls while a higher fence waits.
+///
+/// [`FenceLayer`](super::FenceLayer) does this by itself for the bodies of axum and tonic. It cannot replace a body of another type, such as
+/// hyper's `Incoming`. There, call this between the layer and the handler: `ServiceBuilder::new().layer(fence).map_request(interruptible)`.
+pub fn interruptible<B>(request: Request<B>) -> Request<UnsyncBoxBody<B::Data, BoxError>>
+where
+    B: Body<Error: Into<BoxError>> + Send + 'static,
+{
+    let upload = request.extensions().get::<Upload>().cloned();
+    request.map(|body| match upload {
+        Some(upload) => upload.wrap(Box::pin(body)).boxed_unsync(),
+        None => body.map_err(Into::into).boxed_unsync(),
+    })
+}
+
+/// What the layer and the body of one request share.
+#[derive(Clone)]
+pub(super) struct Upload {
+    presented: Fence,
+    highest: watch::Receiver<Fence>,
+    interrupted: Arc<OnceLock<Stale>>,
+}
+
+impl Upload {
+    pub(super) fn attach<B: 'static>(
+        request: &mut Request<B>,
+        presented: Fence,
+        highest: watch::Receiver<Fence>,
+    ) -> Self {
+        let upload = Self { presented, highest, interrupted: Arc::default() };
+        // The inner service takes the same type of body, so only types that can contain another body are replaced.
+        let body: &mut dyn Any = request.body_mut();
+        if let Some(body) = body.downcast_mut::<axum_core::body::Body>() {
+            *body = axum_core::body::Body::new(upload.wrap(take(body)));
+        } else if let Some(body) = body.downcast_mut::<tonic::body::Body>() {
+            *body = tonic::body::Body::new(upload.wrap(take(body)));
+        } else {
+            request.extensions_mut().insert(upload.clone());
+        }
+        upload
+    }
+
+    pub(super) fn interrupted(&self) -> Option<Stale> {
+        self.interrupted.get().copied()
+    }
+
+    fn wrap<B>(&self, body: B) -> Interruptible<B> {
+        Interruptible { body, upload: self.clone(), outranked: None }
+    }
+
+    async fn outranked(mut self) -> Stale {
+        let presented = self.presented;
+        let raised = self.highest.wait_for(|highest| *highest > presented).await.map(|highest| *highest);
+        // The guard is gone, so this body blocks nobody.
+        let Ok(highest) = raised else { return pending().await };
+        *self.interrupted.get_or_init(|| Stale { presented, highest })
+    }
+}
+
+struct Interruptible<B> {
+    body: B,
+    upload: Upload,
+    /// Made when the body first has to wait.
+    outranked: Option<BoxFuture<'static, Stale>>,
+}
+
+impl<B: Body<Error: Into<BoxError>> + Unpin> Body for Interruptible<B> {
+    type Data = B::Data;
+    type Error = BoxError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<B::Data>, BoxError>>> {
+        let Self { body, upload, outranked } = self.get_mut();
+        let stale = match upload.interrupted() {
+            Some(stale) => stale,
+            None => {
+                if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
+                    return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
+                }
+                ready!(
+                    outranked.get_or_insert_with(|| Box::pin(upload.clone().outranked())).as_mut().poll(cx)
+                )
+            }
+        };
+        Poll::Ready(Some(Err(stale.into())))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
