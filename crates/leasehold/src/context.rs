@@ -12,14 +12,14 @@ use crate::{
     stopped::Worst,
 };
 use leasehold_core::{Clock, Fence, LeaseName, Moment, ReplicaId, SharedStore, WallClock};
-use ractor::ActorRef;
+use ractor::{ActorId, ActorRef};
 use std::{
     collections::HashMap,
     ops::Deref,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::watch};
 
 /// The state that all actors of a node share. Cloning it copies one pointer, because every actor of every term has one.
 #[derive(Debug, Clone)]
@@ -45,6 +45,8 @@ pub(crate) struct Shared {
     pub(crate) origins: Origins,
     /// The worst ending of a term since shutdown began, for the result of the shutdown.
     pub(crate) worst_end: Worst,
+    /// Why elections have given up, for as long as their handles exist.
+    pub(crate) failures: watch::Sender<Vec<(ActorId, String)>>,
     pub(crate) store_client: ActorRef<StoreClientMsg>,
     pub(crate) watcher: ActorRef<WatcherMsg>,
     pub(crate) messenger: ActorRef<MessengerMsg>,

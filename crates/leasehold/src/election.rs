@@ -349,6 +349,11 @@ impl Electing {
                     let _ = once.send(Err(defeat));
                 } else {
                     given_up(&self.args.options.name, &defeat);
+                    if !self.args.position.is_closed() {
+                        let why =
+                            format!("the election for lease {} has failed: {defeat}", self.args.options.name);
+                        self.args.ctx.failures.send_modify(|failures| failures.push((me.get_id(), why)));
+                    }
                     self.args.position.send_replace(Position::Failed(defeat));
                 }
                 me.stop(None);

@@ -74,7 +74,7 @@ impl Lease {
     ///
     /// # Errors
     /// [`HoldError`]: the lease was not acquired, or was lost; the node was stopped; or the work panicked or returned
-    /// an error. The error of the work is the [source](std::error::Error::source).
+    /// an error. The error of the work is in [`HoldError::Failed`].
     // Declared `Send`: the compiler cannot prove it for work that fails with a `BoxError` inside a spawned task.
     pub fn hold<R, F, Fut>(
         self,

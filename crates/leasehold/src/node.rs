@@ -153,6 +153,19 @@ impl Node {
         }
     }
 
+    /// Resolves when the node has ended or one of its elections has failed. Returns the cause, unless that is a shutdown.
+    pub(crate) async fn failure(&self) -> Option<String> {
+        let mut failures = self.seat.ctx.failures.subscribe();
+        let failed = async { Some(failures.wait_for(|all| !all.is_empty()).await.ok()?.first()?.1.clone()) };
+        tokio::select! {
+            why = failed => why,
+            () = self.stopped() => {
+                let is_unasked = self.seat.members.close();
+                is_unasked.then(|| "the node has ended, because one of its actors or its supervisor did".to_owned())
+            }
+        }
+    }
+
     /// Ends the node in order: asks the workers to stop and waits for them, releases the leases, withdraws the
     /// candidacies, and waits for the last requests to the store. This takes at most `within`. What has not ended by
     /// then is killed, and its leases expire. The elections and leases of this node end with it.

@@ -14,13 +14,22 @@ use std::{io, time::Duration};
 /// # Errors
 /// If the signal handlers cannot be installed. The node then continues to run.
 ///
+/// Also without a signal, if the node has [ended](Node::stopped) by itself, or if an election whose handle still exists
+/// has [failed](crate::Position::Failed). The node is shut down first. The process would otherwise run on and never
+/// lead. To wait for a signal alone, use [`signalled`].
+///
 /// # Panics
 /// Outside a tokio runtime, or in a runtime without I/O.
 pub fn on_signal(node: &Node, within: Duration) -> impl Future<Output = io::Result<Stopped>> + Send + use<> {
     let (signals, node) = (Signals::install(), node.clone());
     async move {
-        signals?.wait().await;
-        Ok(node.shutdown(within).await)
+        let mut signals = signals?;
+        let failure = tokio::select! {
+            () = signals.wait() => None,
+            failure = node.failure() => failure,
+        };
+        let stopped = node.shutdown(within).await;
+        failure.map_or(Ok(stopped), |why| Err(io::Error::other(why)))
     }
 }
 

@@ -210,6 +210,10 @@ impl Election {
 
 impl Drop for Election {
     fn drop(&mut self) {
+        self.node
+            .context()
+            .failures
+            .send_modify(|failures| failures.retain(|(id, _)| *id != self.actor.get_id()));
         if !self.stopped {
             self.ask_to_stop(DROPPED_WITHIN, "its handle was dropped");
         }

@@ -175,6 +175,7 @@ impl NodeBuilder {
             floors,
             origins: Origins::default(),
             worst_end: Worst::default(),
+            failures: tokio::sync::watch::Sender::default(),
             store_client: staff.store_client,
             watcher: staff.watcher,
             messenger: staff.messenger,

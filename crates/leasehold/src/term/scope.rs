@@ -36,6 +36,8 @@ pub(crate) struct Scope {
     work_end: Mutex<WorkEnd>,
     // Set if no work was done: the next term is then told what this one was told.
     unused: AtomicBool,
+    // Set when the user's code is given the term.
+    begun: AtomicBool,
     pub(crate) belongings: Belongings,
     pub(crate) progress: Progress,
     // When the renewer last checked in, in nanoseconds on the clock.
@@ -91,6 +93,7 @@ impl Scope {
             warmed: Mutex::new(None),
             work_end: Mutex::default(),
             unused: AtomicBool::new(false),
+            begun: AtomicBool::new(false),
             belongings: Belongings::new(app),
             progress: Progress::new(clock),
             supervised: AtomicU64::new(now),
@@ -165,12 +168,16 @@ impl Scope {
         *lock(&self.work_end)
     }
 
+    pub(crate) fn begin(&self) {
+        self.begun.store(true, Ordering::Relaxed);
+    }
+
     pub(super) fn pass_on(&self) {
         self.unused.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn is_unused(&self) -> bool {
-        self.unused.load(Ordering::Relaxed)
+        self.unused.load(Ordering::Relaxed) || !self.begun.load(Ordering::Relaxed)
     }
 
     pub(crate) fn take_note(&self) -> Option<Note> {

@@ -54,6 +54,7 @@ where
     F: Fn(Term) -> (W, W::Arguments) + Send + Sync + 'static,
 {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
+        term.scope.begin();
         let making = {
             // Tasks that the closure spawns run on the worker's runtime.
             let _on_app = app.enter();

@@ -30,7 +30,10 @@ where
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         let scope = term.scope.clone();
         let make = self.work.clone();
-        let work: Work = Box::pin(async move { make(term).await });
+        let work: Work = Box::pin(async move {
+            term.scope.begin();
+            make(term).await
+        });
         let (actor, join) = start(TaskWorker, (work, scope.clone()), renewer, app)?;
         let notify = Callback::new(move |notice| {
             // A future has no mailbox. It reads these requests from its term.
