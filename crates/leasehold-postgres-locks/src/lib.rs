@@ -9,19 +9,24 @@
 //! session            a lock for one session, on its own connection
 //! claims             rows that a worker claims for a limited time
 //! commit             a commit that reports its outcome
+//! connector, pooler  how a session reaches the server, and whether it is its own
 //! key, identifier    keys of locks; names of tables and columns
 //! ```
 
 mod claims;
 mod commit;
+mod connector;
 mod exclusive;
 mod identifier;
 mod key;
+#[doc(hidden)] // Shared with `leasehold-postgres`, which documents it.
+pub mod pooler;
 mod session;
 mod wire;
 
 pub use claims::{ClaimError, ClaimTable, MAX_CLAIM_TTL, Renewed, RowClaim, RowKey};
 pub use commit::{CommitError, commit};
+pub use connector::Connector;
 pub use exclusive::{DEFAULT_WAIT, Interrupt, LockError, MAX_WAIT, TransactionLock, exclusive, shared};
 pub use identifier::{Identifier, IdentifierError, TableName};
 pub use key::Key;

@@ -1,6 +1,6 @@
 //! Connection settings and timeouts.
 
-mod address;
+pub(crate) mod address;
 mod schema;
 mod tls;
 
@@ -91,6 +91,12 @@ impl Config {
             other => format!("?schema={other}"),
         };
         format!("postgres://{}/{database}{schema}", hosts.join(",")).into()
+    }
+}
+
+impl leasehold_postgres_locks::Connector for Config {
+    fn connector(&self) -> Result<(tokio_postgres::Config, MakeRustlsConnect), StoreErrorKind> {
+        Self::connector(self)
     }
 }
 

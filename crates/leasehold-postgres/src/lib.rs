@@ -33,6 +33,8 @@
 //! ```
 
 mod channel;
+#[doc(hidden)]
+mod compat;
 mod config;
 mod connection;
 mod diagnose;
@@ -49,6 +51,8 @@ mod statements;
 mod subscription;
 mod swap;
 
+#[doc(hidden)]
+pub use compat::*;
 pub use config::{Config, Schema};
 pub use driver::{PostgresDriver, PostgresStore};
 pub use layout::{LAYOUT_VERSION, grants_sql, layout_sql, migrate};

@@ -1,11 +1,8 @@
 //! Detects whether a connection is one session of the server, or goes through a pooler that shares sessions.
 
+use leasehold_postgres_locks::pooler;
 use std::time::Duration;
-use tokio::time::timeout;
-use tokio_postgres::{Client, Error, error::SqlState};
-
-/// How often this is checked. One check is enough if no other client uses the pooler, but others may interfere.
-const CHECKS: usize = 3;
+use tokio_postgres::{Client, Error};
 
 /// Why there is no crash witness behind a pooler in transaction mode.
 pub(crate) const POOLED: &str = "the connection to PostgreSQL goes through a pooler in transaction mode, where \
@@ -14,10 +11,6 @@ pub(crate) const POOLED: &str = "the connection to PostgreSQL goes through a poo
                                  or a pool in session mode";
 
 /// Whether every statement of `ours` reaches the session that answered its first one, as session locks need it.
-///
-/// A pooler in transaction mode reassigns a session as soon as its transaction ends. So `other` begins a transaction
-/// just after a statement of ours. Either it gets our session, or it occupies another one while our next statement
-/// needs one. Both can be seen. If each connection has its own session, the two never affect each other.
 ///
 /// `first` is the process that answered its first statement: see [`backend`]. `within` limits each wait for a session.
 ///
@@ -29,31 +22,7 @@ pub async fn is_one_session(
     other: &Client,
     within: Duration,
 ) -> Result<bool, Error> {
-    for _ in 0..CHECKS {
-        if backend(ours).await? != first {
-            return Ok(false);
-        }
-        // A pool with one session cannot give us another. We would wait for `other`, and `other` for us.
-        let begun = timeout(within, async {
-            other.batch_execute("BEGIN").await?;
-            let theirs = backend(other).await?;
-            Ok::<_, Error>((theirs, timeout(within / 2, backend(ours)).await))
-        });
-        let answer = begun.await;
-        let ended = timeout(within, other.batch_execute("ROLLBACK")).await;
-        match answer {
-            // In statement mode, PgBouncer refuses transactions.
-            Ok(Err(error)) if error.code() == Some(&SqlState::PROTOCOL_VIOLATION) => return Ok(false),
-            Ok(Ok((theirs, Ok(Ok(mine))))) if mine == first && theirs != first => {}
-            Ok(Err(error)) | Ok(Ok((_, Ok(Err(error))))) => return Err(error),
-            // Another session, or none.
-            _ => return Ok(false),
-        }
-        if !matches!(ended, Ok(Ok(()))) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    pooler::is_one_session(ours, first, other, within).await
 }
 
 /// The server process that answers now.
@@ -61,6 +30,5 @@ pub async fn is_one_session(
 /// # Errors
 /// The server's error, or the end of the connection.
 pub async fn backend(client: &Client) -> Result<i32, Error> {
-    let rows = client.query_typed("SELECT pg_catalog.pg_backend_pid()", &[]).await?;
-    rows.first().map_or(Ok(0), |row| row.try_get(0))
+    pooler::backend(client).await
 }

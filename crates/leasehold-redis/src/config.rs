@@ -1,6 +1,6 @@
 //! Connection settings and timeouts.
 
-mod address;
+pub(crate) mod address;
 
 use leasehold_core::{
     StoreErrorKind,

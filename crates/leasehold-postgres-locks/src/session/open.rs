@@ -36,7 +36,7 @@ impl Opened {
 
     /// The server process that answers now.
     pub(super) async fn backend(&self) -> Result<i32, Error> {
-        leasehold_postgres::backend(&self.client).await
+        crate::pooler::backend(&self.client).await
     }
 
     /// Why the connection has ended; `None` if it is open.

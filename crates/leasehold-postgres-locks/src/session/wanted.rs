@@ -2,8 +2,8 @@
 
 use super::{NotLocked, SessionLock, open::Opened, trust};
 use crate::key::Key;
+use crate::{Connector, pooler::is_one_session};
 use leasehold_core::{BootClock, Clock, Fence};
-use leasehold_postgres::is_one_session;
 use std::{sync::atomic::AtomicU64, time::Duration};
 use tokio::time::timeout;
 use tokio_postgres::{Config, Socket, error::SqlState, tls::MakeTlsConnect};
@@ -56,7 +56,7 @@ impl WantedLock {
     ///
     /// # Errors
     /// [`NotLocked`] with the reason.
-    pub async fn open(&self, config: &leasehold_postgres::Config) -> Result<SessionLock, NotLocked> {
+    pub async fn open(&self, config: &impl Connector) -> Result<SessionLock, NotLocked> {
         let (server, tls) = config.connector().map_err(NotLocked::Config)?;
         self.take(&server, tls).await
     }

@@ -10,7 +10,7 @@ use std::{path::Path, time::Duration};
 use tokio_postgres::config::TargetSessionAttrs;
 
 /// The largest number of connections of a store.
-const MAX_CONNECTIONS: usize = 64;
+pub(crate) const MAX_CONNECTIONS: usize = 64;
 /// Parameters that are passed to the client unchanged.
 const THEIRS: [&str; 15] = [
     "host",
