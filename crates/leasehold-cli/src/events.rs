@@ -51,6 +51,9 @@ struct Line<'a> {
     at: String,
     #[serde(flatten)]
     event: &'a Event,
+    /// `successor`, under its name in release 883b39d.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    heir: Option<&'a str>,
     lease: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     replica: Option<&'a str>,
@@ -126,7 +129,8 @@ pub fn line(
     event: &Event,
 ) -> String {
     let (lease, replica) = (lease.as_str(), replica.map(ReplicaId::as_str));
-    let line = Line { at: format!("{at:.3}"), event, lease, replica, fence: fence.map(Fence::get) };
+    let heir = if let Event::Released { successor } = event { successor.as_deref() } else { None };
+    let line = Line { at: format!("{at:.3}"), event, heir, lease, replica, fence: fence.map(Fence::get) };
     // Strings and numbers under string keys: there is no such value that JSON cannot write.
     serde_json::to_string(&line).map_or_else(|_| String::new(), |json| json + "\n")
 }

@@ -25,7 +25,7 @@ pub struct Holding {
 
     /// A shell command that runs as often as the lease is renewed. If it fails or hangs, the command is ended and the lease
     /// released.
-    #[arg(long, value_name = "CMD")]
+    #[arg(long, alias = "pulse-cmd", value_name = "CMD")]
     pub health_cmd: Option<String>,
 
     /// Let the store notice a crash of this process, so that the next replica does not wait for the ttl. Use it only if

@@ -1,5 +1,7 @@
 //! Acquire requests, and the claims that they become.
 
+#[doc(hidden)] // As release 883b39d had it.
+pub use self::AcquireRequest as Bid;
 use crate::{Fence, LeaseName, ReplicaId, TraceContext, model::nonce};
 use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};

@@ -228,7 +228,8 @@ impl Event {
                 warn!(target: TARGET, %lease, %replica, fence, ?waited, "the worker does not end, because it blocks its thread; its lease is not released");
             }
             Happening::Released { successor } => {
-                info!(target: TARGET, %lease, %replica, fence, successor = successor.as_ref().map(AsRef::<str>::as_ref), "released");
+                let successor = successor.as_ref().map(AsRef::<str>::as_ref);
+                info!(target: TARGET, %lease, %replica, fence, successor, heir = successor, "released");
             }
             Happening::Handoff { id, step, elapsed, gap } => {
                 let (to, why) = (step.partner().map(tracing::field::display), step.why());

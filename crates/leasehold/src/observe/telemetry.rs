@@ -146,12 +146,12 @@ impl Traces {
                 Some(info_span!(parent: handoff, "handoff.propose", %to, outcome = tracing::field::Empty))
             }
             Step::Quiescing => Some(info_span!(parent: handoff, "handoff.quiesce")),
-            Step::Joined => {
-                Some(info_span!(parent: handoff, "handoff.commit", successor = tracing::field::Empty))
-            }
+            Step::Joined => Some(
+                info_span!(parent: handoff, "handoff.commit", successor = tracing::field::Empty, heir = tracing::field::Empty),
+            ),
             // Lasts until the leader learns that the successor leads.
             Step::Released(Some(successor)) => Some(
-                info_span!(parent: handoff, "handoff.confirm", %successor, outcome = tracing::field::Empty),
+                info_span!(parent: handoff, "handoff.confirm", %successor, heir = %successor, outcome = tracing::field::Empty),
             ),
             _ => None,
         }

@@ -29,7 +29,7 @@ impl HeldTerm {
         if let Some(before) = std::mem::replace(&mut handoff.step, next) {
             before.record("outcome", step.as_str());
             if let Step::Released(Some(successor)) = step {
-                before.record("successor", successor.as_str());
+                before.record("successor", successor.as_str()).record("heir", successor.as_str());
             }
         }
         if *step == Step::Joined {
