@@ -73,10 +73,12 @@ pub fn term(mark: &Mark, fence: Fence, trusted_for: Duration) -> GrantWriter {
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Makes a `#[test]` of each case of the [suite](mod@crate::fenced), over the resource that an `async fn` builds.
+///
+/// Attributes before the function's name, such as `#[ignore = "needs Redis"]`, go to each test.
 #[macro_export]
 macro_rules! fenced_resource {
-    ($build:path) => {
-        $crate::fenced_resource! { $build;
+    ($(#[$attribute:meta])* $build:path) => {
+        $crate::fenced_resource! { @cases [$(#[$attribute])*] $build;
             an_equal_or_a_higher_fence_is_accepted
             a_lower_fence_is_told_the_highest_and_changes_nothing
             an_absurd_fence_shuts_nobody_out
@@ -88,10 +90,17 @@ macro_rules! fenced_resource {
         }
     };
     ($build:path; $($case:ident)*) => {
-        $(#[test]
+        $crate::fenced_resource! { @cases [] $build; $($case)* }
+    };
+    (@cases $attributes:tt $build:path; $($case:ident)*) => {
+        $($crate::fenced_resource! { @case $attributes $build; $case })*
+    };
+    (@case [$($attribute:tt)*] $build:path; $case:ident) => {
+        #[test]
+        $($attribute)*
         fn $case() {
             $crate::fenced::run(stringify!($case), async { $crate::fenced::cases::$case($build().await).await });
-        })*
+        }
     };
 }
 

@@ -12,6 +12,7 @@ fn host() -> (S3, Runtime) {
 }
 
 #[test]
+#[ignore = "needs MinIO"]
 fn run_status_release_and_fence_check_work_as_on_any_store() {
     let (server, _runtime) = host();
     anywhere::run_status_release_and_fence_check_work_as_on_any_store(&format!(
@@ -33,6 +34,7 @@ fn policy() -> String {
 }
 
 #[test]
+#[ignore = "needs MinIO"]
 fn keys_come_from_the_environment_and_are_in_no_output() {
     let (server, _runtime) = host();
     let Keys { id, secret } = server.user(&policy()).unwrap();

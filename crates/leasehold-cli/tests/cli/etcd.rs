@@ -11,12 +11,14 @@ fn host(etcd: Etcd) -> (EtcdServer, Runtime) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn run_status_release_and_fence_check_work_as_on_any_store() {
     let (server, _runtime) = host(Etcd::new());
     anywhere::run_status_release_and_fence_check_work_as_on_any_store(&server.url());
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_password_is_in_no_argument_and_in_no_output() {
     let (server, _runtime) = host(Etcd::new().password("canary"));
     anywhere::a_password_is_in_no_argument_and_in_no_output(&server.url(), || {
@@ -26,6 +28,7 @@ fn a_password_is_in_no_argument_and_in_no_output() {
 
 /// A ttl that it cannot keep is refused with the one that it can, and what it cannot tell is left out.
 #[test]
+#[ignore = "needs etcd"]
 fn what_etcd_cannot_do_is_said() {
     let (server, _runtime) = host(Etcd::new());
     let job = ["run", "job", "--ttl=1s", "--", "true"];

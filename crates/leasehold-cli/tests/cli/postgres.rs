@@ -32,12 +32,14 @@ impl Host {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_killed_wrapper_is_followed_at_once_by_one_that_knows_of_the_crash() {
     let host = Host::ready(Postgres::new());
     anywhere::a_killed_wrapper_is_followed_at_once_by_one_that_knows_of_the_crash(&host.server.url());
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn run_status_release_and_fence_check_work_as_on_any_store() {
     let host = Host::ready(Postgres::new());
     anywhere::run_status_release_and_fence_check_work_as_on_any_store(&host.server.url());
@@ -45,6 +47,7 @@ fn run_status_release_and_fence_check_work_as_on_any_store() {
 
 /// The first start on a database where nobody has made the layout: what to do is said, and doing it twice is no harm.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_database_without_the_layout_is_refused_with_what_to_do() {
     let host = Host::new(Postgres::new());
     let (code, out, err) = output(&mut host.run(&["run", "job", "--", "echo", "worked"]));
@@ -60,6 +63,7 @@ fn a_database_without_the_layout_is_refused_with_what_to_do() {
 
 /// An init container of each pod does it.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn any_number_of_hosts_may_lay_out_a_database_at_once() {
     let host = Host::new(Postgres::new());
     // A snapshot from before the others had finished must not be looked at.
@@ -79,6 +83,7 @@ fn any_number_of_hosts_may_lay_out_a_database_at_once() {
 
 /// What an administrator runs by hand does as much as `--migrate`, and a role needs no more than what is printed for it.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn the_printed_statements_lay_out_a_database_for_a_role_that_may_nothing_else() {
     let host = Host::new(Postgres::new());
     let (code, text, err) = output(&mut host.run(&["doctor", "--print-sql", "--role", "app"]));
@@ -100,6 +105,7 @@ fn the_printed_statements_lay_out_a_database_for_a_role_that_may_nothing_else() 
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_password_is_in_no_argument_and_in_no_output() {
     let host = Host::ready(Postgres::new().password("canary"));
     anywhere::a_password_is_in_no_argument_and_in_no_output(&host.server.url(), || {

@@ -24,12 +24,14 @@ impl Host {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_killed_wrapper_is_followed_at_once_by_one_that_knows_of_the_crash() {
     let host = Host::new(Redis::new());
     anywhere::a_killed_wrapper_is_followed_at_once_by_one_that_knows_of_the_crash(&host.server.url());
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn run_status_release_and_fence_check_work_as_on_any_store() {
     let host = Host::new(Redis::new());
     anywhere::run_status_release_and_fence_check_work_as_on_any_store(&host.server.url());
@@ -37,6 +39,7 @@ fn run_status_release_and_fence_check_work_as_on_any_store() {
 
 /// What endangers leases is told to those who hold some, and by `doctor`, once.
 #[test]
+#[ignore = "needs Redis"]
 fn a_server_that_forgets_is_told_by_those_who_hold_leases_and_by_doctor_once() {
     let host = Host::new(Redis::new());
     let (code, out, err) = output(&mut host.run(&["doctor"]));
@@ -57,6 +60,7 @@ fn a_server_that_forgets_is_told_by_those_who_hold_leases_and_by_doctor_once() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_password_is_in_no_argument_and_in_no_output() {
     let host = Host::new(Redis::new().password("canary"));
     anywhere::a_password_is_in_no_argument_and_in_no_output(&host.server.url(), || {

@@ -11,12 +11,14 @@ fn host() -> (ZooKeeperServer, Runtime) {
 }
 
 #[test]
+#[ignore = "needs ZooKeeper"]
 fn run_status_release_and_fence_check_work_as_on_any_store() {
     let (server, _runtime) = host();
     anywhere::run_status_release_and_fence_check_work_as_on_any_store(&server.url());
 }
 
 #[test]
+#[ignore = "needs ZooKeeper"]
 fn a_password_is_in_no_output_and_a_run_in_which_nothing_was_wrong_writes_nothing() {
     let (server, _runtime) = host();
     let job = ["run", "job", "--", "true"];

@@ -17,10 +17,11 @@ mod sqlite;
 
 /// Makes a test of each resource, and the process that they share.
 macro_rules! resources {
-    ($($test:ident: $resource:ty,)*) => {
+    ($($(#[$need:meta])? $test:ident: $resource:ty,)*) => {
         mod a_paused_holder_changes_nothing {
             $(
                 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+                $(#[$need])?
                 async fn $test() {
                     crate::paused::rounds::play::<$resource>(stringify!($test)).await;
                 }
@@ -43,11 +44,14 @@ macro_rules! resources {
 
 resources! {
     in_a_file: crate::paused::file::Lines,
+    #[ignore = "needs MinIO"]
     in_an_object: crate::paused::object::Lines,
     in_a_service: crate::paused::http::Requests,
     in_an_actor: crate::paused::actor::Value,
     in_idempotent_requests: crate::paused::idempotent::Payments,
+    #[ignore = "needs PostgreSQL"]
     in_postgres: crate::paused::postgres::Rows,
+    #[ignore = "needs Redis"]
     in_redis: crate::paused::redis::List,
     in_sqlite: crate::paused::sqlite::Rows,
 }

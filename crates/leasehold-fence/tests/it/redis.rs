@@ -42,6 +42,7 @@ fn stale(error: &FencedError) -> Stale {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn every_kind_of_write_is_refused_under_a_lower_fence_and_leaves_nothing() {
     let server = Redis::new().start().await.unwrap();
     let data = fenced(&server).await;
@@ -78,6 +79,7 @@ async fn every_kind_of_write_is_refused_under_a_lower_fence_and_leaves_nothing()
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_script_of_ones_own_sees_its_own_keys_and_arguments() {
     let server = Redis::new().start().await.unwrap();
     let data = fenced(&server).await;
@@ -102,6 +104,7 @@ async fn a_script_of_ones_own_sees_its_own_keys_and_arguments() {
 
 /// I1, with writers in any order: what is accepted never goes back.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn accepted_fences_never_go_down_however_many_write() {
     let server = Redis::new().start().await.unwrap();
     let data = fenced(&server).await;
@@ -123,6 +126,7 @@ async fn accepted_fences_never_go_down_however_many_write() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn what_is_no_fence_accepts_nothing_and_is_left_alone() {
     let server = Redis::new().start().await.unwrap();
     let data = fenced(&server).await;
@@ -144,6 +148,7 @@ async fn what_is_no_fence_accepts_nothing_and_is_left_alone() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_mark_may_have_a_key_of_its_own() {
     let server = Redis::new().start().await.unwrap();
     fenced(&server).await.with_key("mine").set(fence(5), "data", "x").await.unwrap();
@@ -152,6 +157,7 @@ async fn a_mark_may_have_a_key_of_its_own() {
 
 /// The server has the write, and does not answer while the lease is surely held.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn the_answer_is_waited_for_as_long_as_the_lease_is_surely_held() {
     let server = Redis::new().start().await.unwrap();
     let data = fenced(&server).await;
@@ -164,6 +170,7 @@ async fn the_answer_is_waited_for_as_long_as_the_lease_is_surely_held() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_mark_survives_a_restart_and_a_full_server_refuses_the_whole() {
     let mut server = Redis::new().appendonly("always").start().await.unwrap();
     let data = fenced(&server).await;
@@ -182,6 +189,7 @@ async fn a_mark_survives_a_restart_and_a_full_server_refuses_the_whole() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn in_a_cluster_mark_and_data_share_a_slot_or_the_error_says_how() {
     let cluster = Cluster::start().await.unwrap();
     let nodes: Vec<String> = cluster.nodes.iter().map(RedisServer::url).collect();
@@ -194,6 +202,7 @@ async fn in_a_cluster_mark_and_data_share_a_slot_or_the_error_says_how() {
 
 /// Every version of the servers has its own words for what a script may not do.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn each_reason_for_a_refusal_is_told_by_its_name_on_every_version() {
     let none: [&str; 0] = [];
     for flavour in Flavour::ALL {
@@ -271,6 +280,7 @@ async fn each_reason_for_a_refusal_is_told_by_its_name_on_every_version() {
 
 /// As `docs/semantics/redis.md` gives them.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_user_with_the_rights_that_are_named_writes_on_every_version() {
     for flavour in Flavour::ALL {
         let server = Redis::new().flavour(flavour).start().await.unwrap();
@@ -290,6 +300,7 @@ async fn a_user_with_the_rights_that_are_named_writes_on_every_version() {
 
 /// I7: whatever the answer would have been, nobody knows it.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_write_whose_answer_was_lost_is_unknown_and_may_be_made_again() {
     let server = Redis::new().start().await.unwrap();
     let proxy = Proxy::start(server.addr()).await.unwrap();
@@ -306,6 +317,7 @@ async fn a_write_whose_answer_was_lost_is_unknown_and_may_be_made_again() {
 
 /// Whoever refreshes a cache writes much of it at once.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_script_takes_as_many_arguments_as_the_server_does() {
     let server = Redis::new().start().await.unwrap();
     let fenced = fenced(&server).await;

@@ -31,6 +31,7 @@ fn a_leader_outlives_its_certificates(url: &str, files: &Certificates, restart: 
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connection_to_postgresql() {
     let mut host = postgres(Postgres::new().tls());
     let (url, files) = (host.server.url(), host.server.certificates());
@@ -40,6 +41,7 @@ fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connection_to_po
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connection_to_redis() {
     let mut host = redis(Redis::new().tls().appendonly("always"));
     let (url, files) = (host.server.url(), host.server.certificates());
@@ -49,6 +51,7 @@ fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connection_to_re
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connection_to_etcd() {
     let mut host = etcd(Etcd::new().tls());
     let (url, files) = (host.server.url(), host.server.certificates());
@@ -59,6 +62,7 @@ fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connection_to_et
 
 /// Its client connects to the nodes by itself.
 #[test]
+#[ignore = "needs Redis"]
 fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connections_to_a_cluster() {
     let runtime = Runtime::new().unwrap();
     let cluster = runtime.block_on(Cluster::start_with_tls()).unwrap();

@@ -15,6 +15,7 @@ fn whoever_only_asks_needs_one(url: &str, proxy: &Proxy, by_proxy: &str) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn whoever_only_asks_needs_one_connection_to_postgresql() {
     let host = postgres(Postgres::new());
     let (proxy, by_proxy) = host.behind_a_proxy();
@@ -22,6 +23,7 @@ fn whoever_only_asks_needs_one_connection_to_postgresql() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn whoever_only_asks_needs_one_connection_to_redis() {
     let host = redis(Redis::new());
     let (proxy, by_proxy) = host.behind_a_proxy();
@@ -29,6 +31,7 @@ fn whoever_only_asks_needs_one_connection_to_redis() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn whoever_only_asks_needs_one_connection_to_etcd() {
     let host = etcd(Etcd::new());
     let (proxy, by_proxy) = host.behind_a_proxy();
@@ -57,6 +60,7 @@ fn replicas_have(url: &str, service: &str, options: &[&str], each: usize, connec
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn whoever_waits_or_leads_needs_two_connections_to_postgresql_and_one_if_asked_for() {
     let host = postgres(Postgres::new());
     let count = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'leasehold'";
@@ -69,6 +73,7 @@ fn whoever_waits_or_leads_needs_two_connections_to_postgresql_and_one_if_asked_f
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn whoever_waits_or_leads_needs_two_connections_to_redis() {
     let host = redis(Redis::new());
     for (service, options, each) in [("a", &[][..], 2), ("b", &["--crash-witness"], 3)] {
@@ -79,6 +84,7 @@ fn whoever_waits_or_leads_needs_two_connections_to_redis() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn whoever_waits_or_leads_needs_one_connection_to_etcd() {
     let host = etcd(Etcd::new());
     let (proxy, by_proxy) = host.behind_a_proxy();

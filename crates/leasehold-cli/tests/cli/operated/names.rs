@@ -24,11 +24,13 @@ fn names_that_nobody_uses_can_be_removed(url: &str) {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn names_on_redis_that_nobody_uses_can_be_removed() {
     names_that_nobody_uses_can_be_removed(&redis(Redis::new()).server.url());
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn names_on_postgresql_that_nobody_uses_can_be_removed() {
     names_that_nobody_uses_can_be_removed(&postgres(Postgres::new()).server.url());
 }
@@ -44,6 +46,7 @@ fn names_in_a_file_stay_for_their_fences_are_counted() {
 
 /// The server is a cache as well, with millions of keys.
 #[test]
+#[ignore = "needs Redis"]
 fn a_status_looks_at_no_keys_of_others() {
     let host = redis(Redis::new());
     let url = host.server.url();

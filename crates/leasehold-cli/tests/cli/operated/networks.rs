@@ -28,6 +28,7 @@ fn a_lease_outlives_its_connections(proxy: &Proxy, url: &str, ttl: &str, twice: 
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_lease_on_postgresql_outlives_its_connections() {
     let host = postgres(Postgres::new());
     let (proxy, url) = host.behind_a_proxy();
@@ -35,6 +36,7 @@ fn a_lease_on_postgresql_outlives_its_connections() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_lease_on_redis_outlives_its_connections() {
     let host = redis(Redis::new());
     let (proxy, url) = host.behind_a_proxy();
@@ -42,6 +44,7 @@ fn a_lease_on_redis_outlives_its_connections() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_lease_on_etcd_outlives_its_connections() {
     let host = etcd(Etcd::new());
     let (proxy, url) = host.behind_a_proxy();
@@ -50,6 +53,7 @@ fn a_lease_on_etcd_outlives_its_connections() {
 
 /// A name leads to two addresses, and the first one takes connections and says nothing.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn each_address_of_a_name_has_its_turn() {
     let host = postgres(Postgres::new());
     let port = host.server.addr().port();
@@ -65,6 +69,7 @@ fn each_address_of_a_name_has_its_turn() {
 
 /// The host starts its services before its database. Whoever has time waits; whoever asks only once says why not.
 #[test]
+#[ignore = "needs Redis"]
 fn a_store_that_comes_up_late_is_waited_for() {
     let host = redis(Redis::new());
     let (proxy, url) = host.behind_a_proxy();
@@ -84,6 +89,7 @@ fn a_store_that_comes_up_late_is_waited_for() {
 
 /// A database that sleeps takes connections at once and answers after some seconds.
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_database_that_wakes_up_slowly_is_waited_for_by_those_who_ask_once_too() {
     let host = postgres(Postgres::new());
     let (proxy, url) = host.behind_a_proxy();
@@ -96,6 +102,7 @@ fn a_database_that_wakes_up_slowly_is_waited_for_by_those_who_ask_once_too() {
 
 /// The store opens the gate of a host that it does not hear of any more.
 #[test]
+#[ignore = "needs Redis"]
 fn a_command_behind_a_gate_has_ended_before_the_next_one_is_let_through() {
     let host = redis(Redis::new());
     let (proxy, url) = host.behind_a_proxy();

@@ -7,6 +7,7 @@ use std::process::Command;
 
 /// A container, or a hardened unit, may have a boot id of its own over the kernel's. It is the same boot all the same.
 #[test]
+#[ignore = "needs namespaces"]
 fn a_lease_is_held_for_neighbours_that_were_told_of_another_boot() {
     const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
     const ANOTHER: &str = "01234567-89ab-4cde-8f01-23456789abcd\n";

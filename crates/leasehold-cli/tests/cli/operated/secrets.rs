@@ -30,6 +30,7 @@ fn a_lease_outlives_a_password(url: &str, change: impl FnOnce()) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_password_that_was_changed_in_its_file_is_used_by_the_next_connection_to_postgresql() {
     let host = postgres(Postgres::new().password("old"));
     let dir = tempfile::tempdir().unwrap();
@@ -44,6 +45,7 @@ fn a_password_that_was_changed_in_its_file_is_used_by_the_next_connection_to_pos
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn a_password_that_was_changed_in_its_file_is_used_by_the_next_connection_to_redis() {
     let host = redis(Redis::new().password("old"));
     let dir = tempfile::tempdir().unwrap();

@@ -17,6 +17,7 @@ fn are_told(troubles: &[(&str, &str)]) {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn each_trouble_with_postgresql_has_its_own_sentence() {
     let host = postgres(Postgres::new().password("right"));
     let (url, addr) = (host.server.url(), host.server.addr());
@@ -34,6 +35,7 @@ fn each_trouble_with_postgresql_has_its_own_sentence() {
 }
 
 #[test]
+#[ignore = "needs Redis"]
 fn each_trouble_with_redis_has_its_own_sentence() {
     let host = redis(Redis::new());
     let url = host.server.url();
@@ -66,6 +68,7 @@ fn each_trouble_with_redis_has_its_own_sentence() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn each_trouble_with_etcd_has_its_own_sentence() {
     let host = etcd(Etcd::new().password("right").arg("--quota-backend-bytes=1"));
     let (url, addr) = (host.server.url(), host.server.addr());

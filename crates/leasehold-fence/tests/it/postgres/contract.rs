@@ -31,4 +31,7 @@ async fn rows() -> Rows {
     Rows(server)
 }
 
-leasehold_testkit::fenced_resource!(rows);
+leasehold_testkit::fenced_resource!(
+    #[ignore = "needs PostgreSQL"]
+    rows
+);

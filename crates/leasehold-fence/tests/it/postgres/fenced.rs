@@ -37,6 +37,7 @@ fn is_contended(error: &FencedError) -> bool {
 pub(crate) const TABLE: &str = "CREATE TABLE invoice (id bigserial PRIMARY KEY, fence bigint)";
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_lower_fence_is_refused_and_its_transaction_cannot_be_committed_by_oversight() {
     let server = with_layout().await;
     server.sql(TABLE);
@@ -64,6 +65,7 @@ async fn a_lower_fence_is_refused_and_its_transaction_cannot_be_committed_by_ove
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_higher_fence_waits_for_the_lower_ones_transaction_and_what_comes_after_is_stale() {
     let server = with_layout().await;
     server.sql(TABLE);
@@ -91,6 +93,7 @@ async fn a_higher_fence_waits_for_the_lower_ones_transaction_and_what_comes_afte
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_snapshot_from_before_the_raise_cannot_get_past_it() {
     let server = with_layout().await;
     server.sql(TABLE);
@@ -113,6 +116,7 @@ async fn a_snapshot_from_before_the_raise_cannot_get_past_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn many_writers_under_many_fences_commit_in_the_order_of_their_fences() {
     let server = with_layout().await;
     // The order of commits, as far as a table can tell it: each id is drawn behind the fence.
@@ -146,6 +150,7 @@ async fn many_writers_under_many_fences_commit_in_the_order_of_their_fences() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_is_no_fence_accepts_nothing_and_is_left_alone() {
     let server = with_layout().await;
     let client = client(&server.url()).await;
@@ -167,6 +172,7 @@ async fn what_is_no_fence_accepts_nothing_and_is_left_alone() {
 
 /// A paused process holds the locks of its transaction, and the next holder needs them.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_lasted() {
     let server = with_layout().await;
     server.sql(TABLE);
@@ -202,6 +208,7 @@ async fn a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_
 
 /// The work does not wait for the fence's answer, and gains nothing by it.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn work_that_began_before_its_fence_was_refused_changes_nothing_and_is_ended() {
     let server = with_layout().await;
     server.sql(TABLE);
@@ -238,6 +245,7 @@ async fn work_that_began_before_its_fence_was_refused_changes_nothing_and_is_end
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_new_holder_reads_what_was_committed_under_the_fence_that_it_waited_for() {
     let server = with_layout().await;
     server.sql(TABLE);
@@ -269,6 +277,7 @@ async fn a_new_holder_reads_what_was_committed_under_the_fence_that_it_waited_fo
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_write_is_committed_whole_or_not_at_all_and_says_which() {
     let server = with_layout().await;
     server.sql(TABLE);
@@ -304,6 +313,7 @@ async fn a_write_is_committed_whole_or_not_at_all_and_says_which() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_database_without_the_marks_says_so() {
     let server = crate::postgres::support::server().await;
     let client = client(&server.url()).await;
@@ -312,6 +322,7 @@ async fn a_database_without_the_marks_says_so() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_row_remembers_its_own_fence() {
     let server = crate::postgres::support::server().await;
     server.sql("CREATE TABLE shard (id bigint PRIMARY KEY, fence bigint, load int); INSERT INTO shard VALUES (1), (2)");
@@ -343,6 +354,7 @@ async fn a_row_remembers_its_own_fence() {
 /// The case that fences exist for: the old holder's writers overlap, so that one of them is always at it. Whoever shares the lock of
 /// a row passes by those who wait to change it.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_new_holder_gets_through_though_the_old_ones_writes_never_pause() {
     let server = with_layout().await;
     server.sql(TABLE);

@@ -44,6 +44,7 @@ async fn run(client: &mut Client, id: &SlotId) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_slot_has_its_effect_once_and_whoever_repeats_it_is_told() {
     let server = ready().await;
     let mut client = client(&server.url()).await;
@@ -61,6 +62,7 @@ async fn a_slot_has_its_effect_once_and_whoever_repeats_it_is_told() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_effect_that_failed_leaves_no_mark() {
     let server = ready().await;
     let mut client = client(&server.url()).await;
@@ -86,6 +88,7 @@ async fn an_effect_that_failed_leaves_no_mark() {
 
 /// A paused holder wakes beside its successor.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn of_two_runs_at_once_the_later_one_waits_and_does_what_the_earlier_one_did_not() {
     let server = ready().await;
     let (mut one, mut two) = (client(&server.url()).await, client(&server.url()).await);
@@ -123,6 +126,7 @@ async fn of_two_runs_at_once_the_later_one_waits_and_does_what_the_earlier_one_d
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn runs_of_different_slots_do_not_wait_for_each_other() {
     let server = ready().await;
     // A backfill, and marks to be removed by whoever comes first.
@@ -155,6 +159,7 @@ async fn runs_of_different_slots_do_not_wait_for_each_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_commit_whose_answer_was_lost_is_settled_by_the_next_run() {
     let server = ready().await;
     let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
@@ -183,6 +188,7 @@ async fn a_commit_whose_answer_was_lost_is_settled_by_the_next_run() {
 
 /// A look at the mark would find none yet, and the effect would be made twice.
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_commit_that_is_still_on_its_way_is_waited_for() {
     let server = ready().await;
     let set = |name: &str| {
@@ -206,6 +212,7 @@ async fn a_commit_that_is_still_on_its_way_is_waited_for() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_run_that_is_killed_or_paused_in_the_middle_does_not_keep_out_the_next() {
     let server = ready().await;
     let mut other = client(&server.url()).await;
@@ -255,6 +262,7 @@ async fn a_run_that_is_killed_or_paused_in_the_middle_does_not_keep_out_the_next
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_transaction_that_idles_is_ended_by_the_server_unless_the_session_has_its_own_limit() {
     let server = ready().await;
     let mut client = client(&server.url()).await;
@@ -276,6 +284,7 @@ async fn a_transaction_that_idles_is_ended_by_the_server_unless_the_session_has_
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn it_works_behind_a_pooler_in_transaction_mode() {
     let server = ready().await;
     let pooler = PgBouncer::new(PoolMode::Transaction).config("default_pool_size", "3");
@@ -299,6 +308,7 @@ async fn it_works_behind_a_pooler_in_transaction_mode() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn marks_are_removed_when_they_have_expired_and_no_sooner() {
     let server = ready().await;
     let mut client = client(&server.url()).await;
@@ -323,6 +333,7 @@ async fn marks_are_removed_when_they_have_expired_and_no_sooner() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_database_without_the_marks_or_a_role_without_the_rights_is_told_what_to_do() {
     let bare = server().await;
     let refused = exactly_once(&mut client(&bare.url()).await, &march(), bill).await.unwrap_err();
@@ -345,6 +356,7 @@ async fn a_database_without_the_marks_or_a_role_without_the_rights_is_told_what_
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_the_server_cannot_keep_is_refused_before_the_effect() {
     let server = ready().await;
     let mut client = client(&server.url()).await;
@@ -359,6 +371,7 @@ async fn what_the_server_cannot_keep_is_refused_before_the_effect() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn no_search_path_leads_it_astray() {
     let server = Postgres::new().start().await.unwrap();
     server.sql(

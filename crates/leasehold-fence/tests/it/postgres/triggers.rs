@@ -30,6 +30,7 @@ fn needs_a_fence(error: &FencedError) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_guarded_table_takes_writes_only_under_a_fence_whoever_writes() {
     let server = with_layout().await;
     server.sql(TABLE);
@@ -78,6 +79,7 @@ const ROWS: [&str; 3] = ["INSERT INTO @ VALUES (1, 1)", "UPDATE @ SET fence = 2"
 const ALL: [&str; 4] = [ROWS[0], ROWS[1], "TRUNCATE @", "INSERT INTO @ VALUES (1, 1)"];
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_partition_that_is_written_by_its_own_name_is_guarded_also_one_that_is_made_later() {
     let server = with_layout().await;
     server.sql(
@@ -98,6 +100,7 @@ async fn a_partition_that_is_written_by_its_own_name_is_guarded_also_one_that_is
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_that_inherits_is_guarded_too() {
     let server = with_layout().await;
     server.sql("CREATE TABLE invoice (id bigint, fence bigint); CREATE TABLE special () INHERITS (invoice)");

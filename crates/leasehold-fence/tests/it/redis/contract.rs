@@ -33,4 +33,7 @@ async fn strings() -> Strings {
     Strings { connection: client.get_multiplexed_async_connection().await.unwrap(), _server: server }
 }
 
-leasehold_testkit::fenced_resource!(strings);
+leasehold_testkit::fenced_resource!(
+    #[ignore = "needs Redis"]
+    strings
+);
