@@ -65,6 +65,7 @@ struct Silence(Duration);
 impl Wire {
     /// For `http://`, and for `https://` with the authorities that this host trusts.
     pub(crate) fn new(patience: Duration) -> io::Result<Self> {
+        #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
         let provider = rustls::crypto::ring::default_provider();
         let connector = HttpsConnectorBuilder::new().with_provider_and_native_roots(provider)?;
         let connector = connector.https_or_http().enable_http1().build();

@@ -52,6 +52,7 @@ fn read(tls: &Tls) -> Result<ClientConfig, StoreErrorKind> {
         .or_else(|error| refuse(format!("cert and key do not match: {error}")))
 }
 
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, StoreErrorKind> {
     ClientConfig::builder_with_provider(ring::default_provider().into())
         .with_safe_default_protocol_versions()

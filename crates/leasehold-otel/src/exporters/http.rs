@@ -15,6 +15,7 @@ struct OnRuntime {
 
 /// A client for `http://` and `https://`. For the latter, it trusts the certificate authorities of this host.
 pub(super) fn client(timeout: Duration, on: &Handle) -> io::Result<impl HttpClient + 'static> {
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
     let provider = rustls::crypto::ring::default_provider();
     let connector = HttpsConnectorBuilder::new().with_provider_and_native_roots(provider)?;
     let connector = connector.https_or_http().enable_http1().build();

@@ -74,6 +74,7 @@ impl Trust {
 impl Tls {
     /// Creates the TLS connector.
     pub(crate) fn connector(&self) -> Result<MakeRustlsConnect, StoreErrorKind> {
+        #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
         let provider = Arc::new(ring::default_provider());
         let verifier = Arc::new(Verifier::new(self, provider.clone())?);
         let builder = ClientConfig::builder_with_provider(provider)

@@ -59,6 +59,7 @@ impl Servers {
     pub(super) fn new(config: &Config) -> Result<Self, DriverError> {
         if config.tls.is_some() && rustls::crypto::CryptoProvider::get_default().is_none() {
             // Another thread may have installed another one already, which works as well.
+            #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
             rustls::crypto::ring::default_provider().install_default().ok();
         }
         Ok(Self { config: config.clone(), known: Known::new(config)?.into() })
