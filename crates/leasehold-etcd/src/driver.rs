@@ -300,6 +300,8 @@ impl Connect for EtcdDriver {
         let mut capabilities = Capabilities::new("etcd", Reach::Network, Durability::PowerLoss);
         capabilities.min_ttl = MIN_TTL;
         let leases = Leases::new(link.clone());
-        Ok(Self { link, keys, leases, config: config.clone(), address: config.address(), capabilities })
+        let driver =
+            Self { link, keys, leases, config: config.clone(), address: config.address(), capabilities };
+        leasehold_core::driver::check_layout(driver).await
     }
 }

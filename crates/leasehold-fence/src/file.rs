@@ -87,8 +87,8 @@ impl Fenced {
         prepared.map_err(FencedError::failed)?;
         lock.in_time(writer)?;
         // The mark is saved first: if the process is killed in between, nothing was written, and older writers are already refused.
-        if !last.is_some_and(|last| last.says_only(fence)) {
-            self.save(&Record::new(&self.mark, fence, None), &[])?;
+        if !last.as_ref().is_some_and(|last| last.says_only(fence)) {
+            self.save(&Record::new(&self.mark, fence, None, last), &[])?;
         }
         fs::rename(&new, &self.path).map_err(FencedError::failed)?;
         sync_folder(&self.path).map_err(FencedError::unknown)
@@ -99,7 +99,7 @@ impl Fenced {
     /// # Errors
     /// [`FencedError`]. After `Unknown`, for example on a full disk, the next write or [`read`](Self::read) first completes this append.
     pub fn append(&self, writer: &impl Writer, content: impl AsRef<[u8]>) -> Result<(), FencedError> {
-        let (lock, fence, _) = self.admit(writer)?;
+        let (lock, fence, last) = self.admit(writer)?;
         let content = content.as_ref();
         let at = match fs::metadata(&self.path) {
             Ok(file) => file.len(),
@@ -108,7 +108,8 @@ impl Fenced {
         };
         lock.in_time(writer)?;
         // From here on, the append is accepted. Its content is stored with the mark, so the next process completes it if this one does not.
-        let record = Record::new(&self.mark, fence, Some(Appending { at, bytes: content.len() as u64 }));
+        let record =
+            Record::new(&self.mark, fence, Some(Appending { at, bytes: content.len() as u64 }), last);
         self.save(&record, content)?;
         record.complete(&self.path, &self.beside(".fence"), content).map_err(FencedError::unknown)
     }

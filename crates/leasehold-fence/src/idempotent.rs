@@ -47,8 +47,9 @@ mod storage;
 pub use key::Key;
 pub use storage::Storage;
 
-use leasehold_core::{Fence, FencedError, Mark, Writer};
+use leasehold_core::{Fence, FencedError, Mark, Writer, format};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Map, Value};
 
 /// The requests of type `T` whose outcome is not known yet.
 ///
@@ -65,6 +66,9 @@ struct Pages<T> {
     /// Never reused, not even under another fence.
     next: u64,
     unfinished: Vec<Entry<T>>,
+    /// The fields of later versions.
+    #[serde(flatten)]
+    unknown: Map<String, Value>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -72,6 +76,9 @@ struct Entry<T> {
     fence: Fence,
     sequence: u64,
     request: T,
+    /// The fields of later versions.
+    #[serde(flatten)]
+    unknown: Map<String, Value>,
 }
 
 impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<S, T> {
@@ -81,11 +88,14 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// [`FencedError`]: `Unreadable` if the storage contains something else.
     pub async fn open(storage: S, mark: Mark, writer: &impl Writer) -> Result<Self, FencedError> {
         mark.present(writer)?;
-        let pages = match storage.take_over(writer).await? {
+        let content = storage.take_over(writer).await?;
+        format::check(content.as_deref().unwrap_or_default())
+            .map_err(|later| FencedError::unreadable(&mark, later))?;
+        let pages = match content {
             Some(content) if !content.is_empty() => serde_json::from_slice(&content).map_err(|error| {
                 FencedError::unreadable(&mark, format!("the journal cannot be read: {error}"))
             })?,
-            _ => Pages { next: 0, unfinished: Vec::new() },
+            _ => Pages { next: 0, unfinished: Vec::new(), unknown: Map::new() },
         };
         Ok(Self { storage, mark, pages })
     }
@@ -104,7 +114,7 @@ impl<S: Storage, T: Serialize + DeserializeOwned + Clone + Send + Sync> Journal<
     /// earlier finds it.
     pub async fn note(&mut self, writer: &impl Writer, request: T) -> Result<Key, FencedError> {
         let (fence, _) = self.mark.present(writer)?;
-        let entry = Entry { fence, sequence: self.pages.next, request };
+        let entry = Entry { fence, sequence: self.pages.next, request, unknown: Map::new() };
         let key = entry.key(&self.mark);
         self.pages.next += 1;
         self.pages.unfinished.push(entry);

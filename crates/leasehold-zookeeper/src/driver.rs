@@ -311,6 +311,7 @@ impl Connect for ZooKeeperDriver {
         let told = clock.told(&link, &client, 0).await;
         told.map_err(|error| failure(&error).with_unknown(false))?;
         let capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
-        Ok(Self { link, clock, config: config.clone(), address: config.address(), capabilities })
+        let driver = Self { link, clock, config: config.clone(), address: config.address(), capabilities };
+        leasehold_core::driver::check_layout(driver).await
     }
 }

@@ -329,6 +329,6 @@ impl<D: Documents + Connect> Connect for ObservedDriver<D> {
     }
 
     async fn connect(config: &Self::Config) -> Result<Self, DriverError> {
-        D::connect(config).await.map(Self::on)
+        super::check_layout(Self::on(D::connect(config).await?)).await
     }
 }

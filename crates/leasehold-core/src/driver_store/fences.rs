@@ -27,7 +27,8 @@ impl<D: Driver> Shared<D> {
     /// The highest fence that a resource has accepted.
     pub(super) fn accepted(&self, mark: Option<&Entry>, key: &Key) -> Result<Option<Fence>, DriverError> {
         let Some(mark) = mark else { return Ok(None) };
-        let number = mark.value.parse::<u64>().map_err(|error| error.to_string());
+        let number = crate::format::check(mark.value.as_bytes())
+            .and_then(|()| mark.value.parse::<u64>().map_err(|error| error.to_string()));
         let fence = number.and_then(|number| Fence::new(number).map_err(|error| error.to_string()));
         fence.map(Some).map_err(|problem| DriverError::corrupt(self.driver.name(key), problem))
     }

@@ -229,9 +229,11 @@ impl<D: Driver> Shared<D> {
         let mut findings = self.driver.diagnose().await?;
         // If listing fails, the driver's findings explain why.
         let listed = self.list("").await.unwrap_or_default();
+        // The driver reports data of an earlier layout.
+        let is_ours = |error: &StoreError| !matches!(error.kind(), StoreErrorKind::NotLaidOut(_));
         let is_newer = |error: &StoreError| matches!(error.kind(), StoreErrorKind::NewerFormat { .. });
         let (newer, damaged): (Vec<_>, Vec<_>) =
-            listed.into_iter().filter_map(Result::err).partition(is_newer);
+            listed.into_iter().filter_map(Result::err).filter(is_ours).partition(is_newer);
         if let [first, ..] = &newer[..] {
             let text = format!("Leases of a later version: {}. The first: {first}.", newer.len());
             findings.push(Finding { severity: Severity::Warning, code: "newer-leases", text });

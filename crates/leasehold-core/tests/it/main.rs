@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
 mod driver;
+mod formats;
 mod grant_race;
 mod handoff;
 mod properties;

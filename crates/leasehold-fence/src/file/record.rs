@@ -1,8 +1,9 @@
 //! The content of the mark's file: one line of JSON, followed by the content of an append in progress.
 
 use super::folder::sync_folder;
-use leasehold_core::{Fence, LeaseName, Mark};
+use leasehold_core::{Fence, LeaseName, Mark, format};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use std::{
     fs::File,
     io::{self, Seek, SeekFrom, Write},
@@ -15,6 +16,9 @@ pub(super) struct Record {
     pub(super) fence: Fence,
     #[serde(skip_serializing_if = "Option::is_none")]
     appending: Option<Appending>,
+    /// The fields of later versions.
+    #[serde(flatten)]
+    unknown: Map<String, Value>,
 }
 
 /// An append. It is complete once its content has been removed from the mark's file.
@@ -26,8 +30,9 @@ pub(super) struct Appending {
 }
 
 impl Record {
-    pub(super) fn new(mark: &Mark, fence: Fence, appending: Option<Appending>) -> Self {
-        Self { lease: mark.lease.clone(), fence, appending }
+    pub(super) fn new(mark: &Mark, fence: Fence, appending: Option<Appending>, last: Option<Self>) -> Self {
+        let unknown = last.map(|last| last.unknown).unwrap_or_default();
+        Self { lease: mark.lease.clone(), fence, appending, unknown }
     }
 
     /// Whether the record need not be saved again. A completed append may reappear after a power loss, and must not be applied to a
@@ -44,6 +49,7 @@ impl Record {
 
     /// Parses the record, and the content that must still be appended. The error says what is wrong.
     pub(super) fn read<'a>(kept: &'a [u8], mark: &Mark) -> Result<(Self, Option<&'a [u8]>), String> {
+        format::check(kept)?;
         let end = kept.iter().position(|byte| *byte == b'\n').ok_or("its first line is incomplete")?;
         let (line, content) = (&kept[..end], &kept[end + 1..]);
         let record: Self = serde_json::from_slice(line).map_err(|error| error.to_string())?;
@@ -81,6 +87,7 @@ impl Record {
         file.sync_all()?;
         sync_folder(path)?;
         // A single step if the process is killed. A power loss may undo it, and then the same bytes are written again.
-        File::options().write(true).open(place)?.set_len(self.line().len() as u64)
+        let record = File::options().write(true).open(place)?;
+        record.set_len(record.metadata()?.len().saturating_sub(bytes))
     }
 }

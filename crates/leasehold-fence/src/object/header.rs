@@ -1,8 +1,9 @@
 //! The first line of an object: the fence and the latest writes.
 
 use bytes::Bytes;
-use leasehold_core::{AttemptId, Fence, LeaseName, Mark};
+use leasehold_core::{AttemptId, Fence, LeaseName, Mark, format};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 /// An upper limit for the length of the line, in bytes.
 pub(super) const LONGEST: u64 = 2048;
@@ -15,6 +16,9 @@ pub(super) struct Header {
     pub(super) fence: Fence,
     /// The latest first.
     writes: Vec<AttemptId>,
+    /// The fields of later versions.
+    #[serde(flatten)]
+    unknown: Map<String, Value>,
 }
 
 /// The outcome of a write that was not confirmed.
@@ -33,7 +37,8 @@ impl Header {
     pub(super) fn new(mark: &Mark, fence: Fence, id: AttemptId, before: Option<&Self>) -> Self {
         let earlier = before.map_or(&[][..], |before| &before.writes).iter().copied();
         let writes = std::iter::once(id).chain(earlier).take(REMEMBERED).collect();
-        Self { lease: mark.lease.clone(), fence, writes }
+        let unknown = before.map(|before| before.unknown.clone()).unwrap_or_default();
+        Self { lease: mark.lease.clone(), fence, writes, unknown }
     }
 
     pub(super) fn line(&self) -> Bytes {
@@ -44,6 +49,7 @@ impl Header {
 
     /// Parses the header, and returns it with the content. The error says what is wrong.
     pub(super) fn read(body: &Bytes, mark: &Mark) -> Result<(Self, Bytes), String> {
+        format::check(body)?;
         let end = body.iter().take(LONGEST as usize).position(|byte| *byte == b'\n');
         let header = end.and_then(|end| serde_json::from_slice::<Self>(&body[..end]).ok());
         let (Some(end), Some(header)) = (end, header) else {
