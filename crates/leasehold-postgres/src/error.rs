@@ -137,6 +137,9 @@ fn advice(code: &SqlState) -> Option<&'static str> {
         SqlState::INSUFFICIENT_PRIVILEGE => {
             "the user needs the privileges that `leasehold doctor --print-sql --role USER` prints"
         }
+        SqlState::DEPENDENT_OBJECTS_STILL_EXIST => {
+            "a view or function of yours uses the old layout: drop it, and migrate again"
+        }
         SqlState::ADMIN_SHUTDOWN => "the server is shut down, or an operator ended the connection",
         SqlState::CANNOT_CONNECT_NOW => "the server is starting up or recovering",
         SqlState::READ_ONLY_SQL_TRANSACTION => STANDBY,

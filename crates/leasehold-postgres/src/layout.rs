@@ -1,5 +1,7 @@
 //! The schema of a store, and how it is created or updated.
 
+mod migrate;
+
 use crate::{
     config::{Config, Schema},
     connection::Connection,
@@ -8,7 +10,8 @@ use crate::{
     server::Server,
     statements::{Effect, Statement, Statements},
 };
-use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError};
+use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError, format::not_migrated};
+use leasehold_fence::postgres::{Identifier, marks_sql};
 use std::{cmp::Ordering, sync::Arc};
 use tokio_postgres::types::Type;
 
@@ -28,6 +31,10 @@ fn tables_sql(schema: &Schema) -> String {
     LAYOUT.replace("@schema@", &schema.quoted())
 }
 
+fn identifier(schema: &Schema) -> Result<Identifier, StoreErrorKind> {
+    Identifier::new(schema.as_str()).map_err(|error| StoreErrorKind::Config(error.to_string().into()))
+}
+
 /// The SQL that lets a role use a store: the role may read and write entries, and change nothing else.
 ///
 /// # Errors
@@ -43,15 +50,16 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
     ))
 }
 
-/// Creates the schema in the database of an address. If it already exists, nothing changes. Several replicas may do
-/// this at once.
+/// Creates the schema in the database of an address, or brings that of an earlier version to the present layout, with
+/// its tokens, marks, notes, predecessors, grants, and the triggers on your tables. It is one transaction, so it may be
+/// interrupted, repeated, and run by several replicas at once.
 ///
-/// This needs the right to create a schema in the database, or an empty schema that the role owns. For all other roles,
+/// This needs the right to create a schema in the database, or a schema that the role owns. For all other roles,
 /// see [`grants_sql`].
 ///
 /// # Errors
 /// By kind: no connection (`Unreachable`, `TimedOut`), no permission (`Denied`), a schema of another program
-/// (`Foreign`), the layout of an earlier version (`NotLaidOut`, which says what to do) or of a newer one
+/// (`Foreign`), a lease or gate that an earlier version holds (`NotLaidOut`), the layout of a newer version
 /// (`NewerSchema`).
 pub async fn migrate(config: &Config) -> Result<(), StoreError> {
     let done = async { lay_out(&Arc::new(Server::new(config)?)).await };
@@ -63,13 +71,17 @@ pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
     // Every pooler keeps a transaction on one session. The lock ends with the transaction, and allows one migration at
     // a time.
     let lock = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '30s'; SET LOCAL synchronous_commit = on; \
-                SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold layout', 0))";
+                SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold layout', 0)); \
+                SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
     let done = async {
         connection.execute(lock).await?;
         let schema = server.config.schema();
+        let marks = marks_sql(&identifier(schema)?);
         match find(&connection, schema).await? {
-            Found::Nothing => connection.execute(&layout_sql(schema)).await?,
-            Found::Empty => connection.execute(&tables_sql(schema)).await?,
+            Found::Nothing => connection.execute(&(layout_sql(schema) + &marks)).await?,
+            Found::Empty => connection.execute(&(tables_sql(schema) + &marks)).await?,
+            Found::Marks => connection.execute(&tables_sql(schema)).await?,
+            Found::Earlier => migrate::convert(connection.client(), schema).await?,
             other => other.check(schema)?,
         }
         Ok::<_, DriverError>(connection.execute("COMMIT").await?)
@@ -91,8 +103,9 @@ pub(crate) async fn check(pool: &Pool) -> Result<(), DriverError> {
 /// What the database contains under the name of the schema.
 enum Found {
     Nothing,
-    /// No tables, or only those of fence marks and slot marks.
     Empty,
+    /// Only the tables of fence marks and slot marks, which another role may own.
+    Marks,
     /// A layout from before version 2, whose leases this program cannot read.
     Earlier,
     Version(i32),
@@ -102,16 +115,8 @@ enum Found {
 impl Found {
     fn check(self, schema: &Schema) -> Result<(), StoreErrorKind> {
         match self {
-            Self::Nothing | Self::Empty => Err(StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into())),
-            Self::Earlier => Err(StoreErrorKind::NotLaidOut(
-                format!(
-                    "schema {schema} was created by an earlier version of leasehold, whose leases this version cannot \
-                     read: stop all programs that use it, run `DROP SCHEMA {} CASCADE`, then `leasehold doctor \
-                     --migrate`",
-                    schema.quoted()
-                )
-                .into(),
-            )),
+            Self::Nothing | Self::Empty | Self::Marks => Err(StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into())),
+            Self::Earlier => Err(not_migrated(format_args!("schema {schema}"))),
             Self::Version(found) => match found.cmp(&LAYOUT_VERSION) {
                 Ordering::Equal => Ok(()),
                 Ordering::Less => Err(StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into())),
@@ -119,9 +124,9 @@ impl Found {
                     Err(StoreErrorKind::NewerSchema { found: found.into(), known: LAYOUT_VERSION.into() })
                 }
             },
-            Self::Foreign => {
-                Err(StoreErrorKind::Foreign { found: format!("schema {schema} contains tables of another program").into() })
-            }
+            Self::Foreign => Err(StoreErrorKind::Foreign {
+                found: format!("schema {schema} contains tables of another program").into(),
+            }),
         }
     }
 }
@@ -149,7 +154,7 @@ async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<Found, Fa
     }
     let has = |name: &str| names.contains(&name);
     if names.iter().all(|name| ["mark", "slot_mark"].contains(name)) {
-        return Ok(Found::Empty);
+        return Ok(if names.is_empty() { Found::Empty } else { Found::Marks });
     }
     match (has("layout"), has("entry"), has("lease")) {
         (true, true, _) => {}

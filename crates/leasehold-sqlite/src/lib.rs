@@ -21,6 +21,7 @@
 //! ├─ wake          how processes wake each other
 //! ├─ session       how the end of a process is detected
 //! ├─ boot, agreed  the boot whose clock the stored times belong to
+//! ├─ migrate       converts a file of layout 1
 //! └─ shared, patience, files, config, disk, diagnose, error
 //! ```
 
@@ -34,6 +35,7 @@ mod driver;
 mod entries;
 mod error;
 mod files;
+mod migrate;
 mod open;
 mod patience;
 mod session;
@@ -46,4 +48,5 @@ mod writer;
 pub use boot::HostClock;
 pub use config::{Config, MAX_PATIENCE, MIN_SAFETY_POLL};
 pub use driver::{SqliteDriver, SqliteStore};
+pub use migrate::migrate;
 pub use subscription::SqliteSubscription;

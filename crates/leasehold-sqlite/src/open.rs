@@ -1,13 +1,13 @@
 //! Opening the database, and creating it if it is missing. Files of other programs are never changed.
 
 use crate::{entries, error::Fault, files::Files, patience::Patience};
-use leasehold_core::StoreErrorKind;
+use leasehold_core::{StoreErrorKind, format::not_migrated};
 use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 use std::fs::{File, TryLockError};
 
-const SCHEMA: &str = include_str!("schema.sql");
+pub(crate) const SCHEMA: &str = include_str!("schema.sql");
 /// `PRAGMA application_id` of leasehold's files: "Leas".
-const APPLICATION: i64 = 0x4C65_6173;
+pub(crate) const APPLICATION: i64 = 0x4C65_6173;
 /// The `PRAGMA user_version` that this program writes and supports.
 const LAYOUT: i64 = 2;
 
@@ -32,7 +32,7 @@ fn prepare(files: &Files, patience: &Patience, is_locked: bool) -> Result<Connec
     if conn.is_readonly("main")? {
         return Err(StoreErrorKind::ReadOnly.into());
     }
-    if !is_laid_out(&mut conn, files)? {
+    if !is_laid_out(&mut conn)? {
         if !is_locked {
             // Another process is creating the schema at this moment, or has ended before it was done.
             drop(conn);
@@ -103,7 +103,7 @@ pub(crate) fn be_patient(conn: &mut Connection, patience: &Patience) -> Result<(
 }
 
 /// Whether the schema exists. False if the database is empty.
-fn is_laid_out(conn: &mut Connection, files: &Files) -> Result<bool, Fault> {
+fn is_laid_out(conn: &mut Connection) -> Result<bool, Fault> {
     // In one transaction, because another process may be creating the schema at this moment.
     let tx = conn.transaction()?;
     let number = |sql| tx.query_row(sql, (), |row| row.get::<_, i64>(0));
@@ -115,15 +115,7 @@ fn is_laid_out(conn: &mut Connection, files: &Files) -> Result<bool, Fault> {
         (APPLICATION, found) if found > LAYOUT => {
             Err(StoreErrorKind::NewerSchema { found, known: LAYOUT }.into())
         }
-        (APPLICATION, found @ 1..LAYOUT) => {
-            let problem = format!(
-                "{db} has layout version {found}, of an earlier version of leasehold, which this version cannot read; \
-                 it was not changed: stop all programs that use it, then remove {db} and all files whose names begin \
-                 with it",
-                db = files.db.display()
-            );
-            Err(StoreErrorKind::NotLaidOut(problem.into()).into())
-        }
+        (APPLICATION, 1) => Err(not_migrated("the file").into()),
         (APPLICATION, found) => {
             let problem = format!("layout version {found} does not exist; this program supports {LAYOUT}");
             Err(StoreErrorKind::Corrupt { key: "PRAGMA user_version".into(), problem: problem.into() }.into())

@@ -112,18 +112,9 @@ async fn an_earlier_layout_is_named_and_not_half_used() {
         "CREATE ROLE app LOGIN; CREATE SCHEMA leasehold; GRANT USAGE ON SCHEMA leasehold TO app; \
          CREATE TABLE leasehold.layout AS SELECT true AS one, 1 AS version; CREATE TABLE leasehold.lease (name text)",
     );
-    let config = Config::parse(&server.url()).unwrap();
-    for error in [
-        PostgresStore::open(&format!("postgres://app@{}/postgres", server.addr())).await.unwrap_err(),
-        PostgresStore::open(&format!("{}?migrate=yes", server.url())).await.unwrap_err(),
-        migrate(&config).await.unwrap_err(),
-    ] {
-        assert!(error.to_string().contains("DROP SCHEMA \"leasehold\" CASCADE"), "{error}");
-    }
+    let error = PostgresStore::open(&format!("postgres://app@{}/postgres", server.addr())).await.unwrap_err();
+    assert!(error.to_string().contains("layout version 1"), "{error}");
     assert_eq!(server.sql("SELECT count(*) FROM pg_class WHERE relname = 'entry'"), "0");
-    server.sql("DROP SCHEMA leasehold CASCADE");
-    migrate(&config).await.unwrap();
-    round(&open(&server.url()).await, "job").await;
 }
 
 /// Whoever may create something in a schema of somebody's path could have him run it: when the schema is laid out, and with each

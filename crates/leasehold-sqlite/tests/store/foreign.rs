@@ -60,7 +60,7 @@ async fn a_store_of_an_earlier_layout_is_named_and_left_alone() {
     raw(&path).execute_batch(earlier).unwrap();
     let before = std::fs::read(&path).unwrap();
     let error = refused(&path).await.to_string();
-    assert!(error.contains("earlier version of leasehold") && error.contains("then remove"), "{error}");
+    assert!(error.contains("earlier version of leasehold") && error.contains("doctor --migrate"), "{error}");
     assert!(std::fs::read(&path).unwrap() == before, "it was changed");
 }
 

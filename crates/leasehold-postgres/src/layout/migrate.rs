@@ -1,0 +1,73 @@
+//! The migration of layout 1 to layout 2.
+
+use super::{grants_sql, identifier, tables_sql};
+use crate::{config::Schema, error::Fault};
+use leasehold_core::{driver::DriverError, format::still_held};
+use leasehold_fence::postgres as fences;
+use tokio_postgres::{Client, Row};
+
+/// New objects get the owner of the old ones, also if an administrator migrates.
+const BEGIN: &str = "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL statement_timeout = 0; \
+    SELECT set_config('role', pg_get_userbyid(relowner), true) FROM pg_class WHERE oid = '@schema@.lease'::regclass";
+
+const DAMAGED: &str =
+    "SELECT name, problem FROM @schema@.lease l, @schema@.problem(l) WHERE problem IS NOT NULL LIMIT 1";
+
+/// A gate was an advisory lock, and its command may outlive the lease.
+const HELD: &str = "\
+    SELECT 'lease', name FROM @schema@.lease l WHERE (@schema@.standing(l, clock_timestamp())).replica IS NOT NULL \
+    UNION ALL \
+    SELECT 'the gate of resource', resource FROM @schema@.mark \
+    WHERE substr(sha256(convert_to(concat_ws(' ', 'leasehold gate', (parse_ident('@schema@'))[1], \
+            octet_length(convert_to(resource, 'UTF8')), resource, lease), 'UTF8')), 1, 8) \
+        = ANY (ARRAY(SELECT oidsend(classid) || oidsend(objid) FROM pg_locks JOIN pg_database d ON d.oid = database \
+            WHERE locktype = 'advisory' AND datname = current_database())) \
+    LIMIT 1";
+
+/// Roles had rights on functions, and need them on tables now.
+const GRANTED: &str = "SELECT proname::text, coalesce(rolname::text, 'public') \
+    FROM pg_proc, aclexplode(proacl) LEFT JOIN pg_roles r ON r.oid = grantee \
+    WHERE pronamespace = '@schema@'::regnamespace AND grantee <> proowner";
+
+/// Converts the schema in the open transaction of `client`. This may take longer than a request is given.
+pub(super) async fn convert(client: &Client, schema: &Schema) -> Result<(), Fault> {
+    let quoted = schema.quoted();
+    let named = |sql: &str| sql.replace("@schema@", &quoted);
+    client.batch_execute(&named(BEGIN)).await?;
+    if let Some((name, problem)) = pairs(client, &named(DAMAGED)).await?.pop() {
+        return Err(DriverError::corrupt(format!("table lease, row {name:?}"), problem).into());
+    }
+    // First without the lock, behind which the renewals of a holder would queue.
+    check_vacant(client, &named(HELD)).await?;
+    client.batch_execute(&named("LOCK TABLE @schema@.lease")).await?;
+    check_vacant(client, &named(HELD)).await?;
+
+    let marks = identifier(schema)?;
+    let mut sql = named("DROP TABLE @schema@.layout;\n") + &tables_sql(schema);
+    sql += &named(include_str!("migrate.sql"));
+    sql += &fences::marks_sql(&marks);
+    for (function, role) in pairs(client, &named(GRANTED)).await? {
+        let to = format!("TO \"{}\";\n", role.replace('"', "\"\""));
+        match &*function {
+            "acquire" => sql += &grants_sql(schema, &role)?,
+            "look" => sql += &format!("GRANT SELECT ON {quoted}.layout, {quoted}.entry {to}"),
+            "guard" => sql += &format!("GRANT EXECUTE ON FUNCTION {quoted}.guard, {quoted}.guard_table {to}"),
+            "fenced" => {
+                sql += &fences::grants_sql(&marks, &role);
+                sql += &format!("GRANT EXECUTE ON FUNCTION {quoted}.fenced(text, text, bigint, bigint) {to}");
+            }
+            _ => {}
+        }
+    }
+    Ok(client.batch_execute(&sql).await?)
+}
+
+async fn check_vacant(client: &Client, sql: &str) -> Result<(), Fault> {
+    let held = pairs(client, sql).await?.pop();
+    held.map_or(Ok(()), |(what, name)| Err(still_held(format_args!("{what} {name:?}")).into()))
+}
+
+async fn pairs(client: &Client, sql: &str) -> Result<Vec<(String, String)>, Fault> {
+    let pair = |row: &Row| Ok((row.try_get(0)?, row.try_get(1)?));
+    client.query_typed(sql, &[]).await?.iter().map(pair).collect()
+}

@@ -1,0 +1,108 @@
+//! The migration of layout 1 to layout 2.
+
+use crate::{
+    Config, SqliteDriver, SqliteStore,
+    error::Fault,
+    files::{Files, beside},
+    open::{APPLICATION, SCHEMA},
+    session::{self, State},
+    shared::Shared,
+};
+use leasehold_core::{
+    Clock, StoreError, StoreErrorKind, Verb,
+    driver::{Connect, DriverError},
+    format::still_held,
+    lease::Lease,
+};
+use rusqlite::{Connection, OpenFlags, TransactionBehavior};
+use std::{
+    fs::{File, TryLockError},
+    time::Duration,
+};
+
+/// Another migration may have the file locked.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Brings a file of an earlier version to the present layout, with its tokens, marks, notes and predecessors. A missing file is
+/// created.
+///
+/// It is one transaction, so it may be interrupted, repeated, and run by several processes at once.
+///
+/// # Errors
+/// Those of opening a [`SqliteStore`]; `NotLaidOut` while a program of the earlier version holds a lease or a gate; `Locked` after
+/// 30 s. Nothing was changed then.
+pub async fn migrate(config: &Config) -> Result<(), StoreError> {
+    match SqliteStore::with(config).await {
+        Err(error) if matches!(error.kind(), StoreErrorKind::NotLaidOut(_)) => {}
+        opened => return opened.map(drop),
+    }
+    let wanted = config.clone();
+    let done = match tokio::task::spawn_blocking(|| convert(&Shared::new(wanted)?)).await {
+        Ok(done) => done.map_err(|fault| fault.into_error(&config.path, PATIENCE)),
+        Err(error) => Err(DriverError::unknown(StoreErrorKind::Other).because(error)),
+    };
+    done.map_err(|error| error.into_store_error(Verb::Connect, &SqliteDriver::shown(config), None))
+}
+
+fn convert(shared: &Shared) -> Result<(), Fault> {
+    let mut conn = Connection::open_with_flags(&shared.files.db, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
+    conn.busy_timeout(PATIENCE)?;
+    conn.execute_batch("PRAGMA trusted_schema = OFF; PRAGMA fullfsync = ON; PRAGMA synchronous = FULL")?;
+    let tx = conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let number = |sql| tx.query_row(sql, (), |row| row.get::<_, i64>(0));
+    if (number("PRAGMA application_id")?, number("PRAGMA user_version")?) != (APPLICATION, 1) {
+        return Ok(()); // Another migration came first.
+    }
+    end_terms(&tx, shared)?;
+    check_gates(&tx, &shared.files)?;
+    tx.execute_batch(SCHEMA)?;
+    tx.execute_batch(include_str!("migrate.sql"))?;
+    check_leases(&tx)?;
+    tx.commit().map_err(Fault::Commit)
+}
+
+/// Records the end of each term whose holder is gone, and refuses any other.
+fn end_terms(conn: &Connection, shared: &Shared) -> Result<(), Fault> {
+    let witnesses = Files { sessions: beside(&shared.files.db, "-witness"), ..shared.files.clone() };
+    let now = shared.config.clock.now().as_nanos().cast_signed();
+    let terms: Vec<(String, bool, Option<String>)> = conn
+        .prepare("SELECT name, boot = ?1 AND until > ?2, witness FROM lease WHERE replica IS NOT NULL")?
+        .query_map((shared.boot(), now), |row| row.try_into())?
+        .collect::<Result<_, _>>()?;
+    for (name, is_live, witness) in terms {
+        let fate = match witness {
+            _ if !is_live => "expired",
+            Some(witness) if session::state(&witnesses, &witness) == State::Ended => "crashed",
+            _ => return Err(still_held(format_args!("lease {name:?}")).into()),
+        };
+        let end = "UPDATE lease SET fate = ?2, past_fence = counter, past_replica = replica, past_trace = trace WHERE name = ?1";
+        conn.execute(end, (name, fate))?;
+    }
+    Ok(())
+}
+
+/// A gate was a locked file, and its command may outlive the lease.
+fn check_gates(conn: &Connection, files: &Files) -> Result<(), Fault> {
+    let mut gates = conn.prepare("SELECT number, resource FROM gate")?;
+    for gate in gates.query_map((), |row| <(i64, String)>::try_from(row))? {
+        let (number, resource) = gate?;
+        let file = File::open(beside(&files.db, "-gates").join(number.to_string()));
+        if file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))) {
+            return Err(still_held(format_args!("the gate of resource {resource:?}")).into());
+        }
+    }
+    Ok(())
+}
+
+/// A damaged row must be repaired while it is still there.
+fn check_leases(conn: &Connection) -> Result<(), Fault> {
+    let mut leases = conn.prepare("SELECT name, value FROM entry WHERE collection = 'lease'")?;
+    for lease in leases.query_map((), |row| <(String, String)>::try_from(row))? {
+        let (name, value) = lease?;
+        if let Err(problem) = Lease::from_text(&value) {
+            let key = format!("table lease, row {name:?}").into();
+            return Err(StoreErrorKind::Corrupt { key, problem: problem.into() }.into());
+        }
+    }
+    Ok(())
+}
