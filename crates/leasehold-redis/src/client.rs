@@ -20,7 +20,7 @@ pub(crate) use connection::Connection;
 
 use crate::{
     config::{Config, Target},
-    error::{failure, failure_at, is_lost, not_connected},
+    error::{failure, failure_at, is_cross_slot, is_lost, not_connected},
     names::Names,
     script::Request,
 };
@@ -35,7 +35,10 @@ use replicas::Replicas;
 use servers::{Primaries, Servers};
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
@@ -55,6 +58,8 @@ struct Inner {
     servers: Servers,
     clock: ServerClock,
     replicas: Replicas,
+    /// Whether the server has refused keys of several slots in one request.
+    has_slots: AtomicBool,
     // A std mutex, because it is never held across an await.
     state: Mutex<State>,
 }
@@ -119,6 +124,7 @@ impl Client {
             servers: Servers::new(config)?,
             clock: ServerClock::default(),
             replicas: Replicas::default(),
+            has_slots: AtomicBool::new(false),
             state: Mutex::new(State::here()),
         }));
         match client.connection().await {
@@ -152,6 +158,19 @@ impl Client {
         matches!(self.0.config.target, Target::Cluster(_))
     }
 
+    /// Whether all keys of a request must have one slot: in a Cluster, and behind a proxy that hides one.
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.is_to_a_cluster() || self.0.has_slots.load(Ordering::Relaxed)
+    }
+
+    /// If a repetition is refused, this says nothing about the first attempt (I7).
+    fn refused(&self, error: &RedisError, request: &Request, is_repeated: bool) -> DriverError {
+        self.0.has_slots.fetch_or(is_cross_slot(error), Ordering::Relaxed);
+        let failure = failure_at(error, &String::from_utf8_lossy(request.first_key()));
+        let is_unknown = failure.is_unknown() || is_repeated;
+        failure.with_unknown(is_unknown)
+    }
+
     /// The servers' clock.
     pub(crate) fn clock(&self) -> &ServerClock {
         &self.0.clock
@@ -176,7 +195,7 @@ impl Client {
             match or_doubt(patience, answer, || self.leave(number, true)).await {
                 Ok(value) => return Ok(Answer { value, is_repeated }),
                 Err(error) if is_dropped(&error) && !is_repeated => is_repeated = true,
-                Err(error) => return Err(refused(&error, &request, is_repeated)),
+                Err(error) => return Err(self.refused(&error, &request, is_repeated)),
             }
         }
     }
@@ -338,13 +357,6 @@ impl Client {
 /// Whether a connection ended while a request was in progress.
 fn is_dropped(error: &RedisError) -> bool {
     error.is_connection_dropped() && !error.is_connection_refusal()
-}
-
-/// If a repetition is refused, this says nothing about the first attempt (I7).
-fn refused(error: &RedisError, request: &Request, is_repeated: bool) -> DriverError {
-    let failure = failure_at(error, &String::from_utf8_lossy(request.first_key()));
-    let is_unknown = failure.is_unknown() || is_repeated;
-    failure.with_unknown(is_unknown)
 }
 
 /// A request in progress.

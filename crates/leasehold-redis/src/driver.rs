@@ -3,8 +3,12 @@
 //! Leases and fence marks are permanent: each is a string. Entries that expire are fields of a hash for their group,
 //! which is deleted with the last of them.
 
+mod layout;
 mod list;
+mod migrate;
 mod swap;
+
+pub use migrate::migrate;
 
 use crate::{
     client::{Answer, Client},
@@ -23,6 +27,7 @@ use leasehold_core::{
         Collection, Connect, Driver, DriverError, Found, Key, Listed, Liveness, Selection, Swap, Swapped,
         Write,
     },
+    format,
 };
 use redis::{FromRedisValue, Value};
 use std::{fmt, sync::Arc, time::Duration};
@@ -39,6 +44,8 @@ pub struct RedisDriver {
     session: Session,
     address: String,
     capabilities: Capabilities,
+    /// Whether programs of layout 1 may be left, which each lease must keep out.
+    is_migrated: bool,
 }
 
 /// The data type under a key.
@@ -75,6 +82,21 @@ struct ServerTime {
 }
 
 impl RedisDriver {
+    /// Connects, whatever layout the data has.
+    async fn open(config: &Config) -> Result<Self, DriverError> {
+        let client = Client::open(config).await?;
+        let address = config.address();
+        let mut capabilities =
+            Capabilities::new("redis", Reach::Network, diagnose::durability(&client, &address).await);
+        capabilities.crash_witness = true;
+        // Replication is asynchronous: a replica that takes over may lack the latest changes.
+        capabilities.failover_may_lose = true;
+        // Measured on one host: a message and a poll take less than a millisecond. This value leaves room for a
+        // network.
+        capabilities.wake_up = Duration::from_millis(5);
+        Ok(Self { session: Session::new(client.clone()), client, address, capabilities, is_migrated: false })
+    }
+
     /// Records the server's time, with which each script begins its answer, and returns the rest.
     fn split_time(&self, answer: Value, asked: Moment) -> Result<(ServerTime, Vec<Value>), DriverError> {
         let (time, rest) = match answer {
@@ -95,6 +117,7 @@ impl RedisDriver {
         let name = || self.client.names().key(key);
         let (text, is_orphaned) = match value {
             Value::Nil => return Ok(None),
+            Value::Int(0) => return Err(format::not_migrated(format_args!("lease {}", key.group)).into()),
             Value::BulkString(text) => (text, false),
             Value::Array(mut list) => match list.pop() {
                 Some(Value::BulkString(text)) => (text, true),
@@ -116,13 +139,55 @@ impl RedisDriver {
 
     /// The number of entries in one request. In a Cluster, they are usually in different slots.
     fn portion(&self) -> usize {
-        if self.client.is_to_a_cluster() { 1 } else { PORTION }
+        if self.client.is_sharded() { 1 } else { PORTION }
+    }
+
+    async fn get_all(&self, keys: &[Key]) -> Vec<Found> {
+        let (strings, fields): (Vec<_>, Vec<_>) =
+            keys.iter().cloned().partition(|key| key.collection.is_permanent());
+        let found = join_all(strings.chunks(self.portion()).map(|keys| self.get_strings(keys))).await;
+        let mut strings = found.into_iter().flatten().map(|found| Ok(found?.map(|stored| stored.entry)));
+        let mut fields = join_all(fields.iter().map(|key| self.get_field(key))).await.into_iter();
+        let next = |key: &Key| if key.collection.is_permanent() { strings.next() } else { fields.next() };
+        keys.iter()
+            .map(next)
+            .map(|found| found.unwrap_or_else(|| Err(StoreErrorKind::Other.into())))
+            .collect()
+    }
+
+    async fn swap_all(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        // Splits changes into runs that one script can carry out: renewals of leases with the same ttl, and expiring
+        // entries of one group.
+        let alike = swaps.chunk_by(|a, b| match (Kind::of(a), Kind::of(b)) {
+            (Kind::Extension, Kind::Extension) => a.ttl == b.ttl,
+            (Kind::Field, Kind::Field) => {
+                (a.key.collection, &a.key.group, a.confirmed) == (b.key.collection, &b.key.group, b.confirmed)
+            }
+            _ => false,
+        });
+        let changes = alike.flat_map(|alike| {
+            let kind = Kind::of(&alike[0]);
+            let portion = if kind == Kind::Field { PORTION } else { self.portion() };
+            alike.chunks(portion).map(move |swaps| (kind, swaps))
+        });
+        let changes = changes.map(async |(kind, swaps)| match kind {
+            Kind::Extension => self.extend(swaps).await,
+            Kind::Field => self.swap_fields(swaps).await,
+            Kind::Other => join_all(swaps.iter().map(|swap| self.swap(swap))).await,
+        });
+        join_all(changes).await.into_iter().flatten().collect()
     }
 
     async fn get_strings(&self, keys: &[Key]) -> Vec<Shown> {
         let asked = BootClock.now();
-        let names: Vec<_> = keys.iter().map(|key| self.client.names().key(key)).collect();
-        let answer = self.client.ask(GET.call(&names)).await;
+        let mut names: Vec<_> = keys.iter().map(|key| self.client.names().key(key)).collect();
+        let old: Vec<_> = keys.iter().map(|key| self.client.names().in_layout_1(key)).collect();
+        names.extend(old.iter().filter_map(|old| self.declared(old.as_ref())));
+        let mut request = GET.call(&names);
+        for old in old {
+            request.arg(old.unwrap_or_default());
+        }
+        let answer = self.client.ask(request).await;
         match answer.and_then(|Answer { value, .. }| self.split_time(value, asked)) {
             Ok((server_time, values)) => {
                 let found = keys.iter().zip(values).map(|(key, value)| {
@@ -161,17 +226,9 @@ impl Connect for RedisDriver {
     }
 
     async fn connect(config: &Config) -> Result<Self, DriverError> {
-        let client = Client::open(config).await?;
-        let address = config.address();
-        let mut capabilities =
-            Capabilities::new("redis", Reach::Network, diagnose::durability(&client, &address).await);
-        capabilities.crash_witness = true;
-        // Replication is asynchronous: a replica that takes over may lack the latest changes.
-        capabilities.failover_may_lose = true;
-        // Measured on one host: a message and a poll take less than a millisecond. This value leaves room for a
-        // network.
-        capabilities.wake_up = Duration::from_millis(5);
-        Ok(Self { session: Session::new(client.clone()), client, address, capabilities })
+        let mut driver = Self::open(config).await?;
+        driver.is_migrated = driver.check_layout().await?;
+        Ok(driver)
     }
 }
 
@@ -195,16 +252,9 @@ impl Driver for RedisDriver {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        let (strings, fields): (Vec<_>, Vec<_>) =
-            keys.iter().cloned().partition(|key| key.collection.is_permanent());
-        let found = join_all(strings.chunks(self.portion()).map(|keys| self.get_strings(keys))).await;
-        let mut strings = found.into_iter().flatten().map(|found| Ok(found?.map(|stored| stored.entry)));
-        let mut fields = join_all(fields.iter().map(|key| self.get_field(key))).await.into_iter();
-        let next = |key: &Key| if key.collection.is_permanent() { strings.next() } else { fields.next() };
-        keys.iter()
-            .map(next)
-            .map(|found| found.unwrap_or_else(|| Err(StoreErrorKind::Other.into())))
-            .collect()
+        let was_sharded = self.client.is_sharded();
+        let found = self.get_all(keys).await;
+        if was_sharded == self.client.is_sharded() { found } else { self.get_all(keys).await }
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
@@ -221,26 +271,17 @@ impl Driver for RedisDriver {
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
-        // Splits changes into runs that one script can carry out: renewals of leases with the same ttl, and expiring
-        // entries of one group.
-        let alike = swaps.chunk_by(|a, b| match (Kind::of(a), Kind::of(b)) {
-            (Kind::Extension, Kind::Extension) => a.ttl == b.ttl,
-            (Kind::Field, Kind::Field) => {
-                (a.key.collection, &a.key.group) == (b.key.collection, &b.key.group)
-            }
-            _ => false,
+        let was_sharded = self.client.is_sharded();
+        let answers = self.swap_all(swaps).await;
+        if was_sharded == self.client.is_sharded() {
+            return answers;
+        }
+        // The server has just shown that it has slots. What it refused is sent again, slot by slot.
+        let again = swaps.chunks(1).zip(answers).map(async |(swap, answer)| match answer {
+            Err(error) if !error.is_unknown() => self.swap_all(swap).await,
+            answer => vec![answer],
         });
-        let changes = alike.flat_map(|alike| {
-            let kind = Kind::of(&alike[0]);
-            let portion = if kind == Kind::Field { PORTION } else { self.portion() };
-            alike.chunks(portion).map(move |swaps| (kind, swaps))
-        });
-        let changes = changes.map(async |(kind, swaps)| match kind {
-            Kind::Extension => self.extend(swaps).await,
-            Kind::Field => self.swap_fields(swaps).await,
-            Kind::Other => join_all(swaps.iter().map(|swap| self.swap(swap))).await,
-        });
-        join_all(changes).await.into_iter().flatten().collect()
+        join_all(again).await.into_iter().flatten().collect()
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
@@ -252,6 +293,9 @@ impl Driver for RedisDriver {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        diagnose::findings(&self.client, &self.address).await
+        let mut findings = diagnose::findings(&self.client, &self.address).await?;
+        findings.extend(self.diagnose_layout().await);
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+        Ok(findings)
     }
 }

@@ -51,6 +51,11 @@ pub(crate) fn is_lost(error: &RedisError) -> bool {
     }
 }
 
+/// Whether a request was refused because its keys are in several slots. Some proxies put `ERR` before the code.
+pub(crate) fn is_cross_slot(error: &RedisError) -> bool {
+    code(error) == Some("CROSSSLOT") || error.detail().is_some_and(|said| said.starts_with("CROSSSLOT"))
+}
+
 /// The text of an error with its cause. The error chain would repeat it.
 fn words(error: &RedisError) -> String {
     if is_no_redis(error) {

@@ -36,7 +36,7 @@ mod session;
 mod subscription;
 
 pub use config::Config;
-pub use driver::RedisDriver;
+pub use driver::{RedisDriver, migrate};
 pub use subscription::RedisSubscription;
 
 /// Leases on a Redis or Valkey server, behind Sentinels, or in a Cluster.

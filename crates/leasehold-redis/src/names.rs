@@ -12,6 +12,8 @@
 //! leasehold:{REPLICA}:message        hash     messages
 //! leasehold:leases                   set      the names of all leases, except in a Cluster
 //! leasehold:schedules                set      the names of all schedules, likewise
+//! leasehold:leases:more              hash     the names that users without rights on sets have added; likewise of schedules
+//! leasehold:layout                   string   the layout version
 //! leasehold:session:ID               channel  subscribed as long as a process lives
 //! leasehold:{ID}:ended               channel  subscribed by those who watch a session, and told its end
 //! leasehold:{ID}:echo                channel  what a subscription says to itself
@@ -55,14 +57,29 @@ impl Names {
         self.tagged(&key.group, "note")
     }
 
-    /// The key of the index of a collection, if it has one.
-    pub(crate) fn index(&self, collection: Collection) -> Option<String> {
+    /// The keys of the index of a collection, if it has one: the set and the hash.
+    pub(crate) fn index(&self, collection: Collection) -> Option<[String; 2]> {
         let word = match collection {
             Collection::Lease => "leases",
             Collection::Schedule => "schedules",
             _ => return None,
         };
-        Some([&*self.prefix, word].concat())
+        Some(["", ":more"].map(|end| [&*self.prefix, word, end].concat()))
+    }
+
+    /// The key of the layout version.
+    pub(crate) fn layout(&self) -> String {
+        format!("{}layout", self.prefix)
+    }
+
+    /// The key that a lease's record or a fence mark had in layout 1.
+    pub(crate) fn in_layout_1(&self, key: &Key) -> Option<String> {
+        let item = utf8_percent_encode(&key.item, TAG);
+        match key.collection {
+            Collection::Lease => Some(self.tagged(&key.group, "fence")),
+            Collection::FenceMark => Some(self.tagged(&key.group, &format!("gate:{item}"))),
+            _ => None,
+        }
     }
 
     /// The channel on which an entry is published; `None` if it is the same as its key.
@@ -117,12 +134,12 @@ impl Names {
         (self.key(&found) == key).then_some(found)
     }
 
-    fn parts<'a>(&self, name: &'a str) -> Option<(String, &'a str)> {
+    pub(crate) fn parts<'a>(&self, name: &'a str) -> Option<(String, &'a str)> {
         let (group, kind) = name.strip_prefix(&*self.prefix)?.strip_prefix('{')?.split_once("}:")?;
         Some((percent_decode_str(group).decode_utf8().ok()?.into_owned(), kind))
     }
 
-    fn tagged(&self, group: &str, kind: &str) -> String {
+    pub(crate) fn tagged(&self, group: &str, kind: &str) -> String {
         // Without `format!`, because each request creates one.
         let mut name = String::with_capacity(self.prefix.len() + group.len() + kind.len() + 3);
         name.push_str(&self.prefix);
@@ -133,7 +150,7 @@ impl Names {
         name
     }
 
-    fn escaped(&self) -> String {
+    pub(crate) fn escaped(&self) -> String {
         let mut pattern = String::new();
         for c in self.prefix.chars() {
             if matches!(c, '*' | '?' | '[' | ']' | '^' | '\\') {

@@ -20,6 +20,7 @@ script!(SWAP, "scripts/swap.lua");
 script!(EXTEND, "scripts/extend.lua");
 script!(FIELD, "scripts/field.lua");
 script!(GET, "scripts/get.lua");
+script!(MIGRATE, "scripts/migrate.lua");
 script!(LIST, "scripts/list.lua");
 
 impl Script {

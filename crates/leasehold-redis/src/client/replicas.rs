@@ -1,7 +1,7 @@
 //! Requests that wait until replicas have their write. Each needs a connection of its own, because `WAIT` blocks all
 //! later requests on its connection.
 
-use super::{Client, Connection, is_dropped, refused};
+use super::{Client, Connection, is_dropped};
 use crate::{
     config::Wait,
     error::{failure, is_lost},
@@ -71,7 +71,7 @@ impl Client {
                         self.0.replicas.idle().clear();
                     }
                     if !is_dropped(&error) || is_repeated {
-                        return Err(refused(&error, request, is_repeated));
+                        return Err(self.refused(&error, request, is_repeated));
                     }
                     is_repeated = true;
                 }

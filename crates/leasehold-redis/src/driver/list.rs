@@ -1,16 +1,23 @@
 //! Lists entries.
 
 use super::RedisDriver;
-use crate::{client::Connection, error::failure, script::LIST};
+use crate::{
+    client::Connection,
+    error::failure,
+    script::{LIST, Request},
+};
 use futures_util::future::join_all;
 use leasehold_core::{
     BootClock, Clock, StoreErrorKind,
     driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection},
 };
 use redis::{FromRedisValue, RedisError, Value};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How many keys a server checks in one step of a scan.
 const STEP: usize = 1_000;
+/// How many slots an address must serve to count as all of its store.
+const PROBES: usize = 16;
 
 impl RedisDriver {
     pub(super) async fn entries(
@@ -22,10 +29,7 @@ impl RedisDriver {
             Selection::Group(group) if collection != Collection::FenceMark => {
                 vec![Key::new(collection, group, "")]
             }
-            _ => match self.client.names().index(collection).filter(|_| !self.client.is_to_a_cluster()) {
-                Some(index) => self.indexed(collection, &index).await?,
-                None => self.scan(collection).await?,
-            },
+            _ => self.keys(collection).await?,
         };
         let keys: Vec<_> = keys.into_iter().filter(|key| selection.covers(&key.group)).collect();
         if !collection.is_permanent() {
@@ -64,26 +68,63 @@ impl RedisDriver {
         fields.into_iter().find(|(found, _)| found == key).map(|(_, entry)| entry).transpose()
     }
 
+    async fn keys(&self, collection: Collection) -> Result<Vec<Key>, DriverError> {
+        let names = self.client.names();
+        if let Some(index) = names.index(collection).filter(|_| !self.client.is_sharded()) {
+            match self.indexed(collection, &index).await {
+                Err(error) if self.client.is_sharded() || *error.kind() == StoreErrorKind::Denied => {}
+                keys => return keys,
+            }
+        }
+        if self.client.is_sharded() {
+            self.check_whole().await?;
+        }
+        Ok(self
+            .scan(&names.every_key(collection))
+            .await?
+            .iter()
+            .filter_map(|name| names.entry(name))
+            .collect())
+    }
+
     /// The entries that an index lists. A scan would take long if the server has millions of other keys.
-    async fn indexed(&self, collection: Collection, index: &str) -> Result<Vec<Key>, DriverError> {
-        // The second key does not exist, and is in another slot. So a server of a Cluster refuses the request, instead
-        // of returning only its own part of the leases.
-        let names = self.client.ask(redis::cmd("SUNION").arg(index).arg([index, ":"].concat())).await?;
-        let names = Vec::<String>::from_redis_value(names.value).map_err(|error| failure(&error.into()))?;
+    async fn indexed(
+        &self,
+        collection: Collection,
+        [set, hash]: &[String; 2],
+    ) -> Result<Vec<Key>, DriverError> {
+        // The second key does not exist, and is in another slot. So a server with shards, which has no index, refuses this.
+        let mut names: BTreeSet<String> =
+            self.query(redis::cmd("SUNION").arg(set).arg([set, ":"].concat())).await?;
+        let more: BTreeMap<String, String> = self.query(redis::cmd("HGETALL").arg(hash)).await?;
+        names.extend(more.into_keys());
         Ok(names.iter().map(|name| Key::new(collection, name, "")).collect())
     }
 
-    /// The keys of a collection on every server in charge.
-    async fn scan(&self, collection: Collection) -> Result<Vec<Key>, DriverError> {
-        let names = self.client.names();
-        let pattern = names.every_key(collection);
+    /// Refuses a single node of a Cluster, whose scan would find only a part. Unlike a proxy, it redirects some keys.
+    pub(super) async fn check_whole(&self) -> Result<(), DriverError> {
+        let probes = if self.client.is_to_a_cluster() { 0 } else { PROBES };
+        let keys = (0..probes).map(|tag| self.client.names().tagged(&tag.to_string(), "probe"));
+        let asking = keys.map(|key| self.client.ask(Request::from(redis::cmd("GET").arg(key))));
+        join_all(asking).await.into_iter().try_for_each(|answer| answer.map(drop))
+    }
+
+    pub(super) async fn query<T: FromRedisValue>(
+        &self,
+        request: impl Into<Request>,
+    ) -> Result<T, DriverError> {
+        T::from_redis_value(self.client.ask(request).await?.value).map_err(|error| failure(&error.into()))
+    }
+
+    /// The keys that match a pattern, on every server in charge.
+    pub(super) async fn scan(&self, pattern: &str) -> Result<Vec<String>, DriverError> {
         let scanning =
             self.client.each().await?.into_iter().map(async |(_, connection)| {
-                scan(connection?, &pattern).await.map_err(|error| failure(&error))
+                scan(connection?, pattern).await.map_err(|error| failure(&error))
             });
         let mut keys = Vec::new();
         for found in join_all(scanning).await {
-            keys.extend(found?.iter().filter_map(|name| names.entry(name)));
+            keys.extend(found?);
         }
         // A scan may return a key twice.
         keys.sort();

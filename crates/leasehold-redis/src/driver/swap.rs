@@ -2,13 +2,16 @@
 
 use super::{RedisDriver, Shown};
 use crate::{
+    client::Answer,
     config::Wait,
     entry::{self, NONE, Stored},
     script::{EXTEND, FIELD, Request, SWAP},
 };
 use leasehold_core::{
     AttemptId, BootClock, Clock, StoreErrorKind,
-    driver::{Attachment, Condition, DriverError, Swap, Swapped, Version, Write, renewal_patience},
+    driver::{
+        Attachment, Collection, Condition, DriverError, Swap, Swapped, Version, Write, renewal_patience,
+    },
 };
 use redis::Value;
 use std::time::Duration;
@@ -21,31 +24,33 @@ impl RedisDriver {
         let wait = self.client.config().wait.filter(|_| swap.confirmed);
         let request = self.string(swap, &version, session, wait.is_some());
         let asked = BootClock.now();
-        let (value, is_repeated, too_few) = match wait {
-            None => {
-                let answer = self.client.ask(request).await?;
-                (answer.value, answer.is_repeated, None)
-            }
-            Some(wait) => {
-                let answer = self.client.ask_then_wait(&request, wait).await?;
-                (answer.value, answer.is_repeated, too_few(answer.replicas, wait))
-            }
-        };
+        let (Answer { value, is_repeated }, too_few) = self.ask(request, wait).await?;
         if matches!(&value, Value::BulkString(word) if word == b"unseen") {
             self.session.missed(asked);
             return Err(DriverError::refused(StoreErrorKind::SessionMissing).with_unknown(is_repeated));
         }
         let (server_time, mut found) = self.split_time(value, asked)?;
         if let Some(found) = found.pop() {
-            return conflict(self.shown(&swap.key, found, server_time), version, is_repeated);
+            return conflict(self.shown(&swap.key, found, server_time), version, is_repeated, wait);
         }
         if let Some(kind) = too_few {
             return Ok(Swapped::Unconfirmed(version, kind));
         }
-        if wait.is_some() {
+        if wait.is_some() && swap.key.collection.is_watched() {
             self.publish(swap, &version, session, server_time.time).await;
         }
         Ok(Swapped::Done(version))
+    }
+
+    /// Sends a change, and waits for replicas if it must. Also returns why the change does not count, if too few have it.
+    async fn ask(
+        &self,
+        request: Request,
+        wait: Option<Wait>,
+    ) -> Result<(Answer, Option<StoreErrorKind>), DriverError> {
+        let Some(wait) = wait else { return Ok((self.client.ask(request).await?, None)) };
+        let answer = self.client.ask_then_wait(&request, wait).await?;
+        Ok((Answer { value: answer.value, is_repeated: answer.is_repeated }, too_few(answer.replicas, wait)))
     }
 
     /// The change of a permanent entry. If it is `quiet`, it is published later.
@@ -53,15 +58,18 @@ impl RedisDriver {
         let names = self.client.names();
         let key = names.key(&swap.key);
         let comes_or_goes = swap.condition == Condition::Absent || swap.write == Write::Delete;
-        // In a Cluster, the index would be on another server than the entry.
-        let index =
-            names.index(swap.key.collection).filter(|_| comes_or_goes && !self.client.is_to_a_cluster());
+        // With shards, the index would be on another server than the entry.
+        let index = names.index(swap.key.collection).filter(|_| comes_or_goes && !self.client.is_sharded());
         let is_indexed = index.is_some();
-        let mut request = match (&swap.attachment, index) {
-            (Attachment::Keep, None) => SWAP.call(&[key]),
-            (_, None) => SWAP.call(&[key, names.attachment(&swap.key)]),
-            (_, Some(index)) => SWAP.call(&[key, names.attachment(&swap.key), index]),
-        };
+        // A grant is confirmed. A release must succeed whatever an old program has written.
+        let is_checked = swap.key.collection == Collection::Lease && (swap.confirmed || comes_or_goes);
+        let old = is_checked.then(|| names.in_layout_1(&swap.key)).flatten();
+        let mut keys = vec![key];
+        if is_indexed || swap.attachment != Attachment::Keep {
+            keys.push(names.attachment(&swap.key));
+        }
+        keys.extend(index.into_iter().flatten().chain(self.declared(old.as_ref())));
+        let mut request = SWAP.call(&keys);
         match &swap.condition {
             Condition::Always => request.arg("*"),
             Condition::Absent => request.arg("-"),
@@ -74,6 +82,9 @@ impl RedisDriver {
             Write::Put(value) => request.arg([session, "\n", value].concat()),
             Write::Delete | Write::Extend => request.arg(""),
         };
+        request.arg(
+            old.map_or_else(String::new, |old| [if self.is_migrated { "!" } else { "?" }, &old].concat()),
+        );
         let channel = match quiet || !swap.key.collection.is_watched() {
             true => Some(String::new()),
             false => names.channel(&swap.key),
@@ -119,18 +130,25 @@ impl RedisDriver {
             request.arg(&channel);
         }
         let asked = BootClock.now();
-        let answer = self.client.ask(request).await;
-        let is_repeated = answer.as_ref().is_ok_and(|answer| answer.is_repeated);
-        let (server_time, found) = match answer.and_then(|answer| self.split_time(answer.value, asked)) {
+        let wait = self.client.config().wait.filter(|_| first.confirmed);
+        let (Answer { value, is_repeated }, too_few) = match self.ask(request, wait).await {
+            Ok(answer) => answer,
+            Err(error) => return vec![Err(error); swaps.len()],
+        };
+        let done = |version| match &too_few {
+            None => Ok(Swapped::Done(version)),
+            Some(kind) => Ok(Swapped::Unconfirmed(version, kind.clone())),
+        };
+        let (server_time, found) = match self.split_time(value, asked) {
             Ok(server_time) => server_time,
             Err(error) => return vec![Err(error); swaps.len()],
         };
         if found.is_empty() {
-            return versions.into_iter().map(|version| Ok(Swapped::Done(version))).collect();
+            return versions.into_iter().map(done).collect();
         }
         let each = swaps.iter().zip(versions).zip(found).map(|((swap, version), found)| match found {
-            Value::Int(1) => Ok(Swapped::Done(version)),
-            found => conflict(self.shown(&swap.key, found, server_time), version, is_repeated),
+            Value::Int(1) => done(version),
+            found => conflict(self.shown(&swap.key, found, server_time), version, is_repeated, wait),
         });
         each.collect()
     }
@@ -181,18 +199,28 @@ impl RedisDriver {
 }
 
 /// Random, because a counter could repeat a value on a server that lost its latest writes.
-fn new_version() -> Version {
+pub(super) fn new_version() -> Version {
     AttemptId::random().to_hex()[..16].into()
 }
 
 /// The condition did not hold, because another process made a change, or because this request was sent twice and its
 /// first attempt succeeded.
-fn conflict(found: Shown, version: Version, is_repeated: bool) -> Result<Swapped, DriverError> {
+fn conflict(
+    found: Shown,
+    version: Version,
+    is_repeated: bool,
+    wait: Option<Wait>,
+) -> Result<Swapped, DriverError> {
     let found = found.map_err(|error| error.with_unknown(is_repeated))?;
     let is_ours = |stored: &Stored| stored.entry.version == version || *stored.before == *version;
     match found {
         found if !is_repeated => Ok(Swapped::Conflict(found.map(|stored| stored.entry))),
-        Some(stored) if is_ours(&stored) => Ok(Swapped::Done(version)),
+        Some(stored) if is_ours(&stored) && wait.is_none() => Ok(Swapped::Done(version)),
+        // `WAIT` covers only the writes of its own connection. The caller finds its change, and must make it again.
+        Some(stored) if is_ours(&stored) => {
+            let cause = "the connection ended before replicas had confirmed the write";
+            Err(DriverError::unknown(StoreErrorKind::Unreachable).because(cause))
+        }
         // The change was made and then overwritten, or it was not made.
         _ => Err(DriverError::unknown(StoreErrorKind::Unreachable)),
     }

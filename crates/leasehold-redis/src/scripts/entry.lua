@@ -34,3 +34,11 @@ end
 local function is_full(done)
   return type(done) == 'table' and done.err and find(done.err, 'OOM', 1, true)
 end
+
+-- Takes the place of a lease's record of layout 1. Programs of that layout cannot read it, and so cannot acquire.
+local TOMBSTONE = 'migrated to layout 2: do not remove this key, upgrade the program'
+
+-- Whether a key of layout 1 contains a fence mark, or the record of a lease, which has several lines.
+local function is_layout_1(key, value)
+  return type(value) == 'string' and (find(value, '\n', 1, true) or find(key, '}:gate:', 1, true))
+end

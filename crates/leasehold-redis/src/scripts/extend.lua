@@ -20,8 +20,10 @@ local function extend(key, version)
     done = pcall('SET', key, sub(entry, 1, 17) .. ends .. sub(entry, 31))
     return done.err and done or 1
   end
-  -- Before the first write, a refusal concerns the whole request, and ends the script.
-  return is_written and done or call('SETRANGE', key, 17, ends)
+  -- The user may lack the right to SETRANGE. Before the first write, a refusal concerns the whole request, and ends the script.
+  done = (is_written and pcall or call)('SET', key, sub(entry, 1, 17) .. ends .. sub(entry, 31))
+  is_written = true
+  return done.err and done or 1
 end
 
 for i, key in ipairs(KEYS) do

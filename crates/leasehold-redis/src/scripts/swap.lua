@@ -1,15 +1,21 @@
 -- Compares and swaps a permanent entry, which is a string.
 --
--- KEYS: the entry; optionally its attachment; optionally an index, which is a set of names.
+-- KEYS: the entry; optionally its attachment; optionally an index, which is a set of names, and the hash for users
+--       without rights on sets. Last, perhaps, the lease's key in layout 1.
 -- ARGV: the version that it must have, and behind it 1 if it must be live, else 0; or `-` for no entry, `*` for any.
 --       Its new version. Its ttl in ms, 0 for none. `SESSION`, a line break and its value; nothing to delete it.
+--       The lease's key in layout 1, behind `?` to check it or `!` to leave a tombstone too; or nothing.
 --       Perhaps: the attachment, as nothing to keep it, `-` to delete it, `=` and its bytes. The name for the index. The channel
 --       on which it is published, nothing for none; without this argument it is the entry's key.
--- Returns the time in ms if the change was made; otherwise {the time, the current state}, or `unseen` if its session is
--- not seen.
+-- Returns the time in ms if the change was made; otherwise {the time, the current state or 0 for data in layout 1},
+-- or `unseen` if its session is not seen.
 
 local key, expected, ttl, text = KEYS[1], ARGV[1], ARGV[3], ARGV[4]
 local found = call('GET', key)
+local attachment, name, channel = ARGV[6], ARGV[7], ARGV[8]
+local old = sub(ARGV[5], 2)
+local record = old ~= '' and pcall('GET', old)
+if is_layout_1(old, record) then return {now, 0} end
 local is_live = found and not is_expired(found)
 if is_live then
   local orphaned = is_orphaned(found)
@@ -22,8 +28,13 @@ if expected ~= '*' and expected ~= (found and version .. (is_live and '1' or '0'
 end
 if text == '' then
   call('DEL', key)
-  if KEYS[2] then call('DEL', KEYS[2]) end
-  if KEYS[3] then call('SREM', KEYS[3], ARGV[6]) end
+  if attachment == '-' then call('DEL', KEYS[2]) end
+  if record == TOMBSTONE then call('DEL', old) end
+  if name and name ~= '' then
+    -- A name that stays in an index is not listed, because it has no entry.
+    pcall('SREM', KEYS[3], name)
+    pcall('HDEL', KEYS[4], name)
+  end
   return now
 end
 
@@ -41,9 +52,10 @@ if is_full(done) and (is_live or ttl == '0') then
 end
 if done.err then return done end
 
-local attachment, name, channel = ARGV[5], ARGV[6], ARGV[7]
+if not record and sub(ARGV[5], 1, 1) == '!' then pcall('SET', old, TOMBSTONE) end
 if name and name ~= '' then
   local indexed = pcall('SADD', KEYS[3], name)
+  if type(indexed) == 'table' then indexed = pcall('HSET', KEYS[4], name, '') end
   if type(indexed) == 'table' then
     call('DEL', key)
     return indexed

@@ -12,12 +12,12 @@ pub(crate) async fn open(address: &str) -> RedisStore {
     RedisStore::open(address).await.unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Every key on a server, except the index of leases.
+/// Every key on a server, except the indexes and the layout version.
 pub(crate) fn keys(server: &RedisServer) -> Vec<String> {
     let keys = server.cli(&["KEYS", "*"]).text();
     let mut keys: Vec<String> = keys
         .lines()
-        .filter(|key| !["leasehold:leases", "leasehold:schedules"].contains(key))
+        .filter(|key| !["leasehold:leases", "leasehold:schedules", "leasehold:layout"].contains(key))
         .map(str::to_owned)
         .collect();
     keys.sort();

@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt;
 
 /// As `docs/semantics/redis.md` gives it.
 pub(crate) const ACL: &str = "resetkeys ~leasehold:* resetchannels &leasehold:* -@all +eval +evalsha +get +set +setrange \
-                   +del +sadd +sunion +hget +hset +hdel +hgetall +hrandfield +pttl +pexpire +publish +subscribe +unsubscribe \
+                   +del +sadd +srem +sunion +hget +hset +hdel +hgetall +hrandfield +pttl +pexpire +publish +subscribe +unsubscribe \
                    +psubscribe +punsubscribe +pubsub|numsub +time +ping +wait +select +client|setname";
 
 /// What a Cluster needs besides.

@@ -17,6 +17,7 @@ mod outages;
 mod partial;
 mod repeats;
 mod replicas;
+mod restricted;
 mod subscriptions;
 mod trouble;
 mod wire;

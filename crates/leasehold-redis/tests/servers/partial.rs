@@ -18,8 +18,8 @@ fn user(server: &RedisServer, missing: &[&str]) -> String {
 async fn every_right_that_is_missing_refuses_an_acquire_whole() {
     for flavour in Flavour::ALL {
         let server = Redis::new().flavour(flavour).start().await.unwrap();
-        for missing in ["-get", "-set", "-sadd", "-time", "-evalsha"] {
-            let store = open(&user(&server, &[missing])).await;
+        for missing in ["-get", "-set", "-sadd -hset", "-time", "-evalsha"] {
+            let store = open(&user(&server, &missing.split(' ').collect::<Vec<_>>())).await;
             let kind = refused(store.acquire(&request("job", "me")).await);
             assert_eq!(kind, StoreErrorKind::Denied, "{flavour:?} {missing}");
             assert_eq!(keys(&server), [""; 0], "{flavour:?} {missing}");

@@ -1,5 +1,7 @@
 //! `wait=N`: a grant counts when N replicas have it, and else it is as if it had never been.
 
+mod found_again;
+
 use crate::common::{eventually, keys, lease, open, refused, release, renew, replica, request, win, won};
 use leasehold_core::{
     Acquire, AcquireRequest, EndReason, Force, Held, LeaseState, LeaseStore, Note, Predecessor, Release,
