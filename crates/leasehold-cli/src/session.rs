@@ -109,7 +109,7 @@ impl Session {
 }
 
 /// The store that was named, or else the one of this host.
-fn store_of(named: Option<String>) -> Result<String, Exit> {
+pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
     match named {
         Some(url) if url.is_empty() => {
             say::note(

@@ -308,8 +308,8 @@ pub struct Doctor {
     /// Print one JSON object.
     #[arg(long)]
     pub json: bool,
-    /// Create or upgrade the schema in the store's PostgreSQL database, and measure nothing. Several hosts may do this at
-    /// once, and repeating it is harmless.
+    /// Convert the data of an earlier version, or create the schema in PostgreSQL, and measure nothing. Several hosts may do
+    /// this at once, and repeating it is harmless.
     #[arg(long, conflicts_with_all = ["length", "json", "print_sql"])]
     pub migrate: bool,
     /// Print the SQL that `--migrate` would run on an empty PostgreSQL database.
