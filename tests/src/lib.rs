@@ -44,3 +44,11 @@ pub use said::{Said, What};
 pub use shim::{FullDisk, WallClock};
 pub use site::{Glance, Server, Site};
 pub use wire::Wire;
+
+#[cfg(doctest)]
+#[doc = include_str!("../released/actors.md")]
+mod released_actors {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../released/resources.md")]
+mod released_resources {}

@@ -14,6 +14,8 @@
 //! * The contract of a store: [`store`] (rules and traits), [`outcome`] (its answers), [`StoreError`], [`LeaseRecord`],
 //!   [`Watch`], [`Capabilities`].
 
+#[doc(hidden)]
+mod compat;
 mod contract;
 pub mod driver;
 pub mod driver_store;
@@ -28,6 +30,8 @@ mod notify_on_drop;
 pub mod schedule;
 mod time;
 
+#[doc(hidden)]
+pub use compat::*;
 pub use contract::{bounds, capabilities, error, gate, message, outcome, record, roster, store, watch};
 pub use machines::{campaign, grant, handoff, standing, tenure, term_end};
 pub use model::{claim, fence, name, name_set, note, predecessor, trace};

@@ -25,6 +25,8 @@
 //! ```
 
 mod client;
+#[doc(hidden)]
+mod compat;
 mod config;
 mod diagnose;
 mod driver;
@@ -35,6 +37,8 @@ mod script;
 mod session;
 mod subscription;
 
+#[doc(hidden)]
+pub use compat::*;
 pub use config::Config;
 pub use driver::{RedisDriver, migrate};
 pub use subscription::RedisSubscription;

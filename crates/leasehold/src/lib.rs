@@ -38,6 +38,8 @@
 //! * [`store`]: the interface of stores, for authors of stores and of tools.
 
 mod client;
+#[doc(hidden)]
+mod compat;
 mod connect;
 mod context;
 mod election;
@@ -59,6 +61,8 @@ mod support;
 mod term;
 mod worker;
 
+#[doc(hidden)]
+pub use compat::*;
 pub use connect::{connect, connect_on};
 pub use election::{ElectError, Election, ElectionBuilder, Leader, Position};
 pub use error::{ConfigError, HoldError, StartError};

@@ -11,6 +11,7 @@ mod watched;
 
 pub(crate) use factory::{ActorFactory, SpawnedWorker, WorkerFactory};
 pub(crate) use once::{Returned, SharedError, once};
+pub(crate) use result::sealed::Sealed;
 pub use result::{BoxError, WorkResult};
 pub(crate) use task::{TaskFactory, Work};
 
@@ -97,7 +98,14 @@ pub enum Notice {
         /// The time until the end of trust. Do not begin work that takes longer.
         remaining: Duration,
     },
+    #[doc(hidden)]
+    #[deprecated = "never sent: each message that an actor finishes is a heartbeat"]
+    Pulse(Pulse),
 }
+
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Pulse(pub(crate) std::convert::Infallible);
 
 impl fmt::Debug for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -106,6 +114,8 @@ impl fmt::Debug for Notice {
             Self::Resume { .. } => f.write_str("Resume"),
             Self::Inherited { note } => write!(f, "Inherited {note:?}"),
             Self::Jeopardy { remaining } => write!(f, "Jeopardy with {remaining:?} left"),
+            #[expect(deprecated, reason = "the match must be complete")]
+            Self::Pulse(pulse) => pulse.fmt(f),
         }
     }
 }

@@ -28,12 +28,14 @@
 //! call by their own deadline.
 
 use crate::{
-    Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Force, GateGuard, Inbox,
-    LeaseName, LeaseRecord, Message, Note, Release, Renew, ReplicaId, ResourceName, Scope, StoreError,
-    TraceContext, Watch, WorkEnd, schedule::Ledgers,
+    Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Force, Inbox, LeaseName,
+    LeaseRecord, Message, Note, Release, Renew, ReplicaId, ResourceName, Scope, StoreError, TraceContext,
+    Watch, WorkEnd, schedule::Ledgers,
 };
 use futures_util::future::join_all;
 use std::{fmt, pin::Pin, sync::Arc, time::Duration};
+#[doc(hidden)] // As release 883b39d had it.
+pub use {crate::GateGuard, FenceChecks as FenceGate, Messages as Mail, ReleaseOptions as Parting};
 
 /// A boxed future, so that the traits can be used as `Arc<dyn Store>`.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -70,6 +72,12 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
 
     /// What the store guarantees.
     fn capabilities(&self) -> &Capabilities;
+
+    #[doc(hidden)]
+    #[deprecated = "use `capabilities`"]
+    fn traits(&self) -> &Capabilities {
+        self.capabilities()
+    }
 
     /// Acquires a lease. Rules 1, 2, 4, 5, 6.
     fn acquire<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Acquire>;
@@ -173,6 +181,12 @@ pub trait Messages: Send + Sync + 'static {
     /// Sends a message. `Ok` means that the store accepted it, not that it was read. A body above
     /// [`MAX_MESSAGE_BYTES`](crate::message::MAX_MESSAGE_BYTES) is refused.
     fn send<'a>(&'a self, to: &'a ReplicaId, message: &'a Message) -> BoxFuture<'a, Result<(), StoreError>>;
+
+    #[doc(hidden)]
+    #[deprecated = "use `send`"]
+    fn post<'a>(&'a self, to: &'a ReplicaId, message: &'a Message) -> BoxFuture<'a, Result<(), StoreError>> {
+        self.send(to, message)
+    }
 
     /// Opens the inbox of `me`. It contains the messages that are already waiting.
     fn inbox<'a>(&'a self, me: &'a ReplicaId) -> BoxFuture<'a, Result<Inbox, StoreError>>;

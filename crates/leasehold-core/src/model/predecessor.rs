@@ -1,5 +1,7 @@
 //! How the previous term ended.
 
+#[doc(hidden)] // As release 883b39d had it.
+pub use self::EndReason as Fate;
 use crate::{Fence, ReplicaId, TraceContext};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

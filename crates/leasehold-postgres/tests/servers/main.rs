@@ -4,6 +4,7 @@
 
 mod answers;
 mod common;
+mod compat;
 mod conformance;
 
 mod layout;

@@ -5,6 +5,7 @@
 mod candidates;
 mod cluster;
 mod common;
+mod compat;
 mod conformance;
 mod counters;
 mod deployments;

@@ -37,7 +37,7 @@ impl<T, E: Into<BoxError>> WorkResult for Result<T, E> {
     }
 }
 
-mod sealed {
+pub(super) mod sealed {
     #[expect(unnameable_types, reason = "nobody else implements it")]
     pub trait Sealed {}
     impl Sealed for () {}

@@ -1,0 +1,72 @@
+//! The names of release 883b39d, on top of `leasehold-fence`. `docs/upgrading.md` lists their replacements.
+
+#![allow(deprecated, reason = "these are the deprecated names")]
+
+use crate::config::{Config, Wait};
+pub use leasehold_core::{FencedError, driver::address::MAX_PATIENCE};
+use leasehold_core::{
+    Mark, StoreErrorKind,
+    driver::address::{checked_timeout, refuse},
+};
+use leasehold_fence::redis as fence;
+use redis::aio::ConnectionLike;
+use std::{ops::Deref, time::Duration};
+
+#[deprecated = "`Config::parse` checks the prefix"]
+pub const MAX_PREFIX_BYTES: usize = 100;
+
+#[deprecated = "use `leasehold_fence::redis::FencedScript`"]
+pub type FencedScript = fence::FencedScript;
+
+#[deprecated = "use `leasehold_fence::redis::Fenced`, and `with_key` to keep the mark"]
+#[derive(Debug, Clone)]
+pub struct Fenced<C>(fence::Fenced<C>);
+
+impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
+    pub fn new(connection: C, mark: impl Into<String>) -> Self {
+        let key = mark.into();
+        // The names appear only in messages, and not every key is a valid name.
+        let mark = Mark::new(&key, "unnamed").or_else(|_| Mark::new("unnamed", "unnamed"));
+        Self(fence::Fenced::new(connection, mark.expect("a valid name")).with_key(key))
+    }
+}
+
+impl<C> Deref for Fenced<C> {
+    type Target = fence::Fenced<C>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+#[doc(hidden)]
+impl Config {
+    #[deprecated = "use `prefix=` in the address"]
+    pub fn with_prefix(self, prefix: &str) -> Result<Self, StoreErrorKind> {
+        let prefix = percent_encoding::utf8_percent_encode(prefix, percent_encoding::NON_ALPHANUMERIC);
+        Ok(Self { prefix: Self::parse(&format!("redis://h?prefix={prefix}"))?.prefix, ..self })
+    }
+
+    #[deprecated = "use `wait=` and `wait_timeout=` in the address"]
+    pub fn with_wait(self, replicas: u32, timeout: Duration) -> Result<Self, StoreErrorKind> {
+        if replicas == 0 {
+            return refuse("wait needs at least 1 replica");
+        }
+        Ok(Self { wait: Some(Wait { replicas, timeout: checked_timeout("wait_timeout", timeout)? }), ..self })
+    }
+
+    #[deprecated = "use `timeout=` in the address"]
+    pub fn with_connect_timeout(self, timeout: Duration) -> Result<Self, StoreErrorKind> {
+        Ok(Self { connect_timeout: checked_timeout("timeout", timeout)?, ..self })
+    }
+
+    #[deprecated = "use `response_timeout=` in the address"]
+    pub fn with_response_timeout(self, timeout: Duration) -> Result<Self, StoreErrorKind> {
+        Ok(Self { response_timeout: checked_timeout("response_timeout", timeout)?, ..self })
+    }
+
+    #[deprecated = "use `session_poll=` in the address"]
+    pub fn with_witness_poll(self, every: Duration) -> Result<Self, StoreErrorKind> {
+        Ok(Self { session_poll: checked_timeout("session_poll", every)?, ..self })
+    }
+}

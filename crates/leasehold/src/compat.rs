@@ -1,0 +1,70 @@
+//! The names of release 883b39d. `docs/upgrading.md` lists their replacements.
+//!
+//! What has only moved is re-exported, which cannot warn: an alias would be ambiguous beside `use leasehold::store::*`.
+
+#![allow(deprecated, reason = "these are the deprecated names")]
+
+use crate::{
+    BoxError, ElectError, Election, ElectionBuilder, Fence, Term, WorkResult, Worker, worker::Sealed,
+};
+pub use crate::{
+    handoff::{Ending, HandOffError, HandoffId, Handover, Kept, Preference, Step, To, Vacated},
+    observe::{Event, Happening, Measurement, Propagator, Standings, Stood, WorkerOutcome},
+    worker::Pulse,
+};
+pub use ::leasehold_core::{
+    self, Acquire, Admit, AttemptId, Bid, BootClock, BoxFuture, Candidacy, Claim, Clock, Durability,
+    EncodeError, Ended, Envelope, Fate, FenceGate, FenceRangeError, Finding, Force, GateGuard, Grant,
+    Granted, Held, Inbox, JeopardyCause, Keeper, LeaseRecord, LeaseState, LeaseStore, LostCause, Mail,
+    ManualClock, Moment, NameError, NotHolder, Note, NoteFault, NoteTooLarge, Parting, PermitError, Reach,
+    Release, Renew, Renewal, ResourceName, Retry, Roster, Scope, Severity, Sighting, Stale, Stalls, Standing,
+    Store, StoreError, StoreErrorKind, Timing, TimingError, TokioClock, TraceContext, Traits, UnreadableNote,
+    Verb, Watch, WatchFeed,
+    campaign::{Defeat, Obstacle},
+};
+
+#[doc(hidden)]
+impl ElectionBuilder {
+    #[deprecated = "use `lead_actor`"]
+    pub async fn run<W, F>(self, make: F) -> Result<Election, ElectError>
+    where
+        W: Worker,
+        F: Fn(Term) -> (W, W::Arguments) + Send + Sync + 'static,
+    {
+        self.lead_actor(make).await
+    }
+}
+
+#[doc(hidden)]
+impl Term {
+    #[deprecated = "use `heartbeat`"]
+    pub fn pulse(&self) {
+        self.heartbeat();
+    }
+}
+
+impl Pulse {
+    pub fn beat(self) {
+        match self.0 {}
+    }
+}
+
+/// The work of `hold` could return any value. An implementation for all types would overlap with that for `Result`.
+macro_rules! plain_results {
+    ($($name:ident $(<$inner:ident>)?),*) => { $(
+        impl$(<$inner>)? Sealed for $name$(<$inner>)? {}
+
+        #[doc(hidden)]
+        #[diagnostic::do_not_recommend]
+        impl$(<$inner>)? WorkResult for $name$(<$inner>)? {
+            type Output = Self;
+
+            fn into_result(self) -> Result<Self, BoxError> {
+                Ok(self)
+            }
+        }
+    )* };
+}
+
+plain_results!(u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize, f32, f64);
+plain_results!(bool, String, Fence, Option<T>, Vec<T>);
