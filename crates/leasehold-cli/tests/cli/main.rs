@@ -14,6 +14,7 @@ mod environment;
 mod etcd;
 mod events;
 mod handoff;
+mod interface;
 mod kubernetes;
 mod launch;
 mod losing;

@@ -85,6 +85,22 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     let refused = [("resource", "ledger")];
     until(page, "the refusal", |text| value(text, "leasehold_fence_refusals_total", &refused) == Some(1.0))
         .await;
+
+    let schedule = node.schedule("tick", leasehold::schedule::AtLeastOnce::default()).every(TTL);
+    let _schedule = schedule.run(|_| async { Ok::<_, leasehold::BoxError>(()) }).await.unwrap();
+    // The released metrics, each with its type and labels. The list may only grow.
+    for released in include_str!("metrics.txt").lines() {
+        until(page, released, |text| has_metric(text, released)).await;
+    }
+}
+
+fn has_metric(page: &str, metric: &str) -> bool {
+    let words: Vec<_> = metric.split(' ').collect();
+    let [name, kind, labels @ ..] = &words[..] else { panic!("not `NAME TYPE LABEL…`: {metric}") };
+    let has_labels =
+        |line: &str| labels.iter().all(|label| line.split(['{', ',', '=']).any(|word| word == *label));
+    page.contains(&format!("# TYPE {name} {kind}\n"))
+        && page.lines().any(|line| line.starts_with(name) && has_labels(line))
 }
 
 /// A store crate refuses without a node: it logs that, and the log line is counted, once, however little is logged.
