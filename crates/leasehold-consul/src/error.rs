@@ -65,7 +65,7 @@ const REFUSALS: [(&str, Refusal, &str); 9] = [
         "the datacenter does not exist, or cannot be reached; check `consul members -wan`",
     ),
     (
-        "Namespaces are a Consul Enterprise feature",
+        "\"ns\" - Namespaces",
         Refusal::Config,
         "this edition of Consul has no namespaces; use a prefix instead",
     ),

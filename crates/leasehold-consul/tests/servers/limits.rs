@@ -1,9 +1,10 @@
 //! What an agent allows: connections of one host, and so many bytes.
 
 use crate::common::{codes, open, renew, request, win};
-use leasehold_core::{Acquire, LeaseStore, Note, Release, ReleaseOptions, Renew, Scope};
-use leasehold_testkit::consul::Consul;
+use leasehold_core::{Acquire, AcquireRequest, LeaseStore, Note, Release, ReleaseOptions, Renew, Scope};
+use leasehold_testkit::{conformance::won, consul::Consul};
 use serde_json::json;
+use std::time::Duration;
 
 /// All leases are renewed at once, and somebody watches each.
 #[tokio::test(flavor = "multi_thread")]
@@ -14,7 +15,10 @@ async fn many_leases_need_few_connections() {
     let mut watches = Vec::new();
     let mut claims = Vec::new();
     for n in 0..100 {
-        let claim = win(&store, &format!("shard {n}")).await.claim;
+        // The first must outlast the acquisition of all others.
+        let request =
+            AcquireRequest { ttl: Duration::from_secs(600), ..request(&format!("shard {n}"), "me") };
+        let claim = won(store.acquire(&request).await).claim;
         watches.push(store.watch(Scope::Names(vec![claim.name.clone()])).await.unwrap());
         claims.push(claim);
     }
