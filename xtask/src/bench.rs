@@ -10,6 +10,7 @@ use crate::step;
 /// # Errors
 /// When the benchmarks do not build, or one of them cannot be carried out.
 pub(crate) fn run() -> Result<bool> {
+    crate::servers::ready()?;
     let page = crate::root().join("docs/performance.md");
     step::run(
         step::cargo()

@@ -27,7 +27,9 @@ pub(crate) fn run(options: &[String]) -> Result<bool> {
         }
     }
     ensure!(minutes > 0, "less than a minute proves nothing");
-    servers::ready()?;
+    if store != "sqlite" {
+        servers::ready()?;
+    }
     // Cargo's own runner: it puts no limit on a test's time.
     let mut test = step::cargo();
     test.args(["test", "--locked", "--package", "leasehold-tests", "--test", "it", "--"]);

@@ -8,16 +8,19 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
+use crate::setup::{Outcome, Package};
 use crate::step::{self, Seconds, Stopwatch};
 use crate::tools;
 
 /// A named part of the gate, in the order in which they are worth knowing: cheap and frequent failures first.
 type Step = (&'static str, fn() -> Result<Verdict>);
 
-/// What the summary says of a step that did not fail: `OK`, or what could not be looked at on this machine.
+/// What the summary says of a step that did not fail: `OK`, or what could not be looked at on this machine. One that
+/// begins with `skipped` fails in CI.
 type Verdict = &'static str;
 
 const OK: Verdict = "ok";
+const NO_TOOL: Verdict = "skipped: its tool cannot be installed; the cause and the remedy are above";
 
 const STEPS: [Step; 8] = [
     ("merges", merges),
@@ -43,7 +46,9 @@ pub(crate) fn run(named: &[String]) -> Result<bool> {
     for (name, step) in STEPS {
         if named.is_empty() || named.iter().any(|wanted| wanted == name) {
             let watch = Stopwatch::start();
-            let outcome = step();
+            let outcome = step().and_then(|verdict| {
+                if verdict.starts_with("skipped") && crate::is_ci() { bail!(verdict) } else { Ok(verdict) }
+            });
             report.push((name, watch.elapsed(), outcome));
         }
     }
@@ -97,8 +102,9 @@ fn rustdoc() -> Result<Verdict> {
 /// The graph against `deny.toml`. Advisories come from a database on the network, which not every machine reaches:
 /// where it cannot be fetched that is said, since passing is then not the same as being clean.
 fn deny() -> Result<Verdict> {
+    let Some(program) = tool(&tools::DENY)? else { return Ok(NO_TOOL) };
     let cargo_deny = |line: &str| -> Result<()> {
-        let mut command = tools::DENY.command()?;
+        let mut command = step::at_root(&program);
         // A network that swallows packets is given up on, and nobody is asked for a password.
         command.envs([("GIT_HTTP_LOW_SPEED_LIMIT", "1000"), ("GIT_HTTP_LOW_SPEED_TIME", "20")]);
         command.env("GIT_TERMINAL_PROMPT", "0");
@@ -113,8 +119,9 @@ fn deny() -> Result<Verdict> {
 }
 
 fn book() -> Result<Verdict> {
+    let Some(mdbook) = tool(&tools::MDBOOK)? else { return Ok(NO_TOOL) };
     let output = crate::target().join("book");
-    step::run(tools::MDBOOK.command()?.args(words("build docs --dest-dir")).arg(output))?;
+    step::run(step::at_root(mdbook).args(words("build docs --dest-dir")).arg(output))?;
     let docs = crate::root().join("docs");
     let summary = fs::read_to_string(docs.join("SUMMARY.md"))?;
     let mut pages = Vec::new();
@@ -146,9 +153,19 @@ fn collect_pages(docs: &Path, folder: &Path, pages: &mut Vec<PathBuf>) -> Result
 /// Whether the files and headings exist to which Markdown pages link. Not what other hosts have: one that is down is no
 /// fault of a change.
 fn links() -> Result<Verdict> {
-    let mut lychee = step::at_root(tools::lychee()?);
+    let Some(mut lychee) = tool(&tools::LYCHEE)?.map(step::at_root) else { return Ok(NO_TOOL) };
     step::run(lychee.args(words("--offline --include-fragments --no-progress .")))?;
     Ok(OK)
+}
+
+fn tool(package: &Package) -> Result<Option<PathBuf>> {
+    match package.ready()? {
+        Outcome::Ready(program) => Ok(Some(program)),
+        Outcome::Missing(why) => {
+            eprintln!("{why}");
+            Ok(None)
+        }
+    }
 }
 
 fn cargo(line: &str) -> Result<Verdict> {

@@ -9,7 +9,7 @@
 //! | `bench` | the measurements, kept in the book |
 //! | `servers` | the servers that the tests run against: found, or installed |
 //! | `tools` | the other programs these need: found, or installed at a pinned version |
-//! | `wheel` | programs that the Python package index ships |
+//! | `setup` | installs servers and tools below `target/`, from conda-forge and Debian |
 //! | `step` | one command: announced, run, timed, and judged |
 
 mod bench;
@@ -17,10 +17,10 @@ mod chaos;
 mod check;
 mod fix;
 mod servers;
+mod setup;
 mod step;
 mod test;
 mod tools;
-mod wheel;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -31,11 +31,12 @@ Usage: cargo xtask <VERB>
   check [STEP…]   the read-only gate; changes nothing outside target/. Steps, all by default:
                   merges fmt clippy features rustdoc deny book links
   fix             format, and apply the lint fixes a machine can make
-  test            every test of the workspace; ends with a line `N passed, N failed`
+  test [ARG…]     every test of the workspace, or those that nextest selects by ARG, such as `-p leasehold-redis`;
+                  ends with a line `N passed, N failed, N skipped`. If CI is set, a skip fails
   chaos STORE [--minutes N] [--seed S]
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was
                   logged. STORE is sqlite, redis, postgres, etcd, zookeeper, consul, kubernetes or bucket
-  servers         install the servers that the tests need and that are missing; `test` does it, too
+  servers         install the servers of the tests into target/tools; `test` does it, too
   bench           measure, print the table, and keep it in docs/performance.md; takes minutes
   help            this text
 ";
@@ -49,9 +50,9 @@ fn main() -> ExitCode {
     let done = match (verb, rest) {
         ("check", steps) => check::run(steps),
         ("fix", []) => fix::run(),
-        ("test", []) => test::run(),
+        ("test", selection) => test::run(selection),
         ("chaos", options) => chaos::run(options),
-        ("servers", []) => servers::ready().map(|()| true),
+        ("servers", []) => servers::ready().map(|missing| missing.is_empty()),
         ("bench", []) => bench::run(),
         ("help" | "--help" | "-h", []) => {
             print!("{HELP}");
@@ -70,6 +71,11 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// In CI, whatever is skipped counts as failed.
+fn is_ci() -> bool {
+    std::env::var("CI").is_ok_and(|value| !matches!(&*value, "" | "0" | "false"))
 }
 
 /// The workspace's folder. Every step runs there, wherever the caller stood.

@@ -33,11 +33,16 @@ impl fmt::Display for Seconds {
 }
 
 /// The cargo that runs this task, so that its subcommands use the same toolchain.
+pub(crate) fn cargo() -> Command {
+    as_cargo(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// A program that builds.
 ///
 /// What `cargo run` sets for this package is not handed on: build scripts that watch these variables would be
 /// run again at each change between a plain `cargo` and this task.
-pub(crate) fn cargo() -> Command {
-    let mut command = at_root(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+pub(crate) fn as_cargo(program: impl AsRef<OsStr>) -> Command {
+    let mut command = at_root(program);
     for (name, _) in std::env::vars_os() {
         let ours = name
             .to_str()

@@ -113,6 +113,7 @@ impl Consul {
         let (http, https) = if self.tls { (-1, i32::from(port)) } else { (i32::from(port), -1) };
         let mut config = json!({
             "node_name": node(port),
+            "disable_update_check": true,
             "bind_addr": "127.0.0.1",
             "client_addr": "127.0.0.1",
             "ports": {
@@ -153,10 +154,9 @@ fn node(port: u16) -> String {
     format!("n{port}")
 }
 
-/// `cargo xtask servers` puts it into `target/tools/servers`; another folder may be named in `LEASEHOLD_CONSUL`.
+/// `cargo xtask servers` puts it into `target/tools`; another folder may be named in `LEASEHOLD_CONSUL`.
 fn program() -> PathBuf {
-    let named = std::env::var_os("LEASEHOLD_CONSUL").map(PathBuf::from);
-    named.unwrap_or_else(|| crate::tools::servers().join("consul")).join("consul")
+    crate::needs::program("consul", "consul")
 }
 
 /// A running server. Dropping it kills it and removes its directory.

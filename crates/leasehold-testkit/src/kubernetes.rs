@@ -1,6 +1,7 @@
 //! A server that does with `Lease` objects what the API server of Kubernetes does, and knows nothing else.
 //!
-//! A cluster is more than a test can start on each host. What this one answers was compared with the answers of a real one.
+//! It is a stand-in that needs no program, speaks without TLS, and forgets its history on request. The real server is in
+//! [`kube_apiserver`](crate::kube_apiserver).
 //!
 //! ```no_run
 //! use leasehold_testkit::kubernetes::KubernetesServer;

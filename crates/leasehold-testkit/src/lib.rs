@@ -6,9 +6,10 @@
 //! * [`fenced`](mod@fenced): the contract of a fenced resource as tests, for authors of adapters.
 //! * [`faults`]: between a program and its store, in process or on the wire.
 //! * [`history`]: event logs, and the invariants checked over them.
+//! * [`needs`]: the programs and rights that a test needs, and where programs are found.
 //! * [`outages`](mod@outages): what a store must outlive of its server, as tests.
 //! * [`process`] and [`server`]: real programs that end with their test; [`redis`], [`postgres`], [`etcd`], [`zookeeper`],
-//!   [`consul`] and [`s3`] are such servers.
+//!   [`consul`], [`kube_apiserver`] and [`s3`] are such servers.
 //! * [`simulation`]: the machines in virtual time, under seeded faults.
 //! * [`steps`]: the steps of a lease's life against a store, for tests whose subject is something else.
 //! * [`stepper`]: dropping a future at each of its awaits.
@@ -25,8 +26,12 @@ pub mod etcd;
 pub mod faults;
 pub mod fenced;
 pub mod history;
+#[cfg(unix)]
+pub mod kube_apiserver;
 #[cfg(feature = "kubernetes")]
 pub mod kubernetes;
+#[cfg(unix)]
+pub mod needs;
 pub mod outages;
 #[cfg(unix)]
 pub mod postgres;
@@ -41,8 +46,6 @@ pub mod server;
 pub mod simulation;
 pub mod stepper;
 pub mod steps;
-#[cfg(unix)]
-mod tools;
 #[cfg(unix)]
 pub mod zookeeper;
 

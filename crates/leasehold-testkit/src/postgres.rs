@@ -24,6 +24,7 @@ mod flavour;
 mod framing;
 mod home;
 mod kept;
+mod reachable;
 mod server;
 mod unprivileged;
 

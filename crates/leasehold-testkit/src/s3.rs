@@ -1,4 +1,4 @@
-//! A real server that speaks S3: moto's, which keeps its objects in memory.
+//! A real server that speaks S3: MinIO.
 //!
 //! ```no_run
 //! # async fn test() -> Result<(), leasehold_testkit::server::StartError> {
@@ -10,15 +10,14 @@
 //! # }
 //! ```
 
+mod ignoring;
+mod minio;
+mod moto;
 mod request;
 
-use crate::server::{Ready, Recipe, Server, StartError};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use std::{
-    io,
-    ops::Deref,
-    path::{Path, PathBuf},
-};
+use crate::server::{Server, StartError};
+use ignoring::Ignoring;
+use std::{io, net::SocketAddr, ops::Deref};
 
 /// Who sends no signature is let in, too.
 const EVERYBODY: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:*",
@@ -33,50 +32,50 @@ pub struct Keys {
     pub secret: String,
 }
 
-/// A server with one empty bucket. It takes any credentials.
+/// A server with one empty bucket. It takes unsigned requests, and those signed with [`Self::KEY_ID`] and [`Self::SECRET`].
 #[derive(Debug)]
 pub struct S3 {
     server: Server,
+    front: Option<Ignoring>,
+    is_moto: bool,
 }
 
 impl S3 {
     /// The bucket that is there from the start.
     pub const BUCKET: &str = "leasehold";
+    /// The administrator's `AWS_ACCESS_KEY_ID`.
+    pub const KEY_ID: &str = "administrator";
+    /// The administrator's `AWS_SECRET_ACCESS_KEY`.
+    pub const SECRET: &str = "secret-of-the-administrator";
 
-    /// Starts it, and waits until it serves. `cargo xtask servers` puts what it needs into `target/tools/servers`; another folder may be
-    /// named in `LEASEHOLD_MOTO`.
+    /// Starts the [program](crate::needs::program) `minio`, and waits until it serves. It starts the simulator moto instead if
+    /// `LEASEHOLD_MOTO` names a folder with moto's Python packages, or if there is no MinIO and Python has moto.
     ///
     /// # Errors
     /// [`StartError`] says why there is none.
     pub async fn start() -> Result<Self, StartError> {
-        Self::start_with(None).await
+        let is_moto = moto::is_chosen();
+        let server = if is_moto { moto::start().await? } else { minio::start().await? };
+        let server = Self { server, front: None, is_moto };
+        server.ask("PUT", "", "")?;
+        server.ask("PUT", "?policy", EVERYBODY)?;
+        Ok(server)
     }
 
     /// As [`Self::start`], but a server that does not see a header of its requests, such as `If-Match`: there are some that do not know it.
+    /// The header must not be part of a signature.
     ///
     /// # Errors
     /// As [`Self::start`].
     pub async fn ignoring(header: &str) -> Result<Self, StartError> {
-        Self::start_with(Some(header)).await
+        let server = Self::start().await?;
+        Ok(Self { front: Some(Ignoring::start(server.addr(), header)?), ..server })
     }
 
-    async fn start_with(ignored: Option<&str>) -> Result<Self, StartError> {
-        let ignored = ignored.map(|header| format!("HTTP_{}", header.to_uppercase().replace('-', "_")));
-        let packages = std::env::var_os("LEASEHOLD_MOTO")
-            .map_or_else(|| crate::tools::servers().join("moto"), PathBuf::from);
-        let args = move |_: &Path, port: u16| {
-            let ignored = ignored.clone().unwrap_or_default();
-            vec!["-c".into(), include_str!("s3/server.py").into(), port.to_string().into(), ignored.into()]
-        };
-        let recipe = Recipe {
-            env: vec![("PYTHONPATH".into(), packages.into())],
-            ..Recipe::new("python3", Ready::ErrorLine("Running on"), args)
-        };
-        let server = Server::start(recipe).await?;
-        let server = Self { server };
-        server.ask("PUT", "", "")?;
-        server.ask("PUT", "?policy", EVERYBODY)?;
-        Ok(server)
+    /// Where it listens.
+    #[must_use]
+    pub fn addr(&self) -> SocketAddr {
+        self.front.as_ref().map_or_else(|| self.server.addr(), |front| front.addr)
     }
 
     /// The address of a store in the bucket.
@@ -86,35 +85,24 @@ impl S3 {
     }
 
     /// Asks as an administrator does: for an object of the bucket, such as `/leasehold/lease/feed`, or for a part of itself, such as
-    /// `?versioning`. The answer, with its headers.
+    /// `?versioning`. `what` is percent-encoded. The answer, with its headers.
     ///
     /// # Errors
     /// If the server does not answer, or refuses.
     pub fn ask(&self, method: &str, what: &str, body: &str) -> io::Result<String> {
-        request::send(self.addr(), "s3", method, &format!("/{}{what}", Self::BUCKET), body)
+        request::send(self.server.addr(), "s3", method, &format!("/{}{what}", Self::BUCKET), body)
     }
 
-    /// Makes a user who may do what this policy allows, and lets in nobody but users from now on. Their requests to list are not let in at all:
-    /// moto takes their signatures for wrong.
+    /// Makes a user who may do what this policy allows, and takes no unsigned requests from now on. Needs MinIO's client, `mc`.
     ///
     /// # Errors
     /// If the server does not answer, or refuses.
     pub fn user(&self, policy: &str) -> io::Result<Keys> {
-        let policy = utf8_percent_encode(policy, NON_ALPHANUMERIC);
-        let ask = |action: &str| {
-            let body = format!("Version=2010-05-08&UserName=app&Action={action}");
-            request::send(self.addr(), "iam", "POST", "/", &body)
-        };
-        ask("CreateUser")?;
-        ask(&format!("PutUserPolicy&PolicyName=leases&PolicyDocument={policy}"))?;
-        let made = ask("CreateAccessKey")?;
-        let told = |name: &str| {
-            let (_, rest) = made.split_once(&format!("<{name}>")).unwrap_or_default();
-            rest.split_once('<').unwrap_or_default().0.to_owned()
-        };
-        let keys = Keys { id: told("AccessKeyId"), secret: told("SecretAccessKey") };
-        request::send(self.addr(), "moto", "POST", "/moto-api/reset-auth", "0")?;
-        Ok(keys)
+        if self.is_moto {
+            return moto::user(&self.server, policy);
+        }
+        self.ask("DELETE", "?policy", "")?;
+        minio::user(&self.server, policy)
     }
 
     /// Its endpoint.
@@ -124,7 +112,7 @@ impl S3 {
     }
 }
 
-/// Not to be changed: after a restart it would have forgotten everything.
+/// It can be frozen, but not restarted: nobody restarts such a service.
 impl Deref for S3 {
     type Target = Server;
 

@@ -16,12 +16,14 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// How long a server may take to begin and to end. Python, for one, reads a lot first.
+/// How long a server may take to begin and to end. Java, for one, reads a lot first.
 const WITHIN: Duration = Duration::from_secs(60);
 /// How often a server is started before its end is taken for its own fault, not for that of a port.
 const ATTEMPTS: usize = 5;
 /// Between two attempts to have the same port again.
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(100);
+/// Between two questions whether a server is ready. Each may start a program.
+const BETWEEN_QUESTIONS: Duration = Duration::from_millis(250);
 
 /// The arguments of a server, given its directory and its port.
 pub type Args = Arc<dyn Fn(&Path, u16) -> Vec<OsString> + Send + Sync>;
@@ -166,6 +168,20 @@ impl Server {
         &mut self.process
     }
 
+    /// For a server that listens before it serves: asks until the answer is good.
+    pub(crate) async fn until_ok<T>(&self, ask: impl Fn() -> io::Result<T>) -> Result<(), StartError> {
+        let within = self.recipe.within;
+        let end = BootClock.now().after(within);
+        while let Err(error) = ask() {
+            if BootClock.now() >= end {
+                let output = format!("{error}\n{}", self.process.printed().1);
+                return Err(StartError::NotReady { program: self.recipe.program.clone(), within, output });
+            }
+            tokio::time::sleep(BETWEEN_QUESTIONS).await;
+        }
+        Ok(())
+    }
+
     /// Freezes it: connections stay up, and nobody answers.
     pub fn pause(&self) {
         self.process.pause();
@@ -240,6 +256,16 @@ pub(crate) use launched;
 /// A port that nobody has just now.
 pub fn free_port() -> io::Result<u16> {
     Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port())
+}
+
+/// Runs a server's client. Its standard output, or its standard error as the error.
+pub(crate) fn output(command: &mut Command) -> io::Result<String> {
+    let done = command.output()?;
+    if done.status.success() {
+        return Ok(String::from_utf8_lossy(&done.stdout).into_owned());
+    }
+    let said = String::from_utf8_lossy(&done.stderr);
+    Err(io::Error::other(format!("{} failed: {said}", command.get_program().display())))
 }
 
 async fn launch(recipe: &Recipe, dir: &Path, addr: SocketAddr) -> Result<Process, StartError> {

@@ -68,7 +68,8 @@ impl ZooKeeper {
             None => "Using checkIntervalMs",
             Some(_) => "- broadcast",
         });
-        let recipe = Recipe::new("java", ready, move |dir, port| made.args(dir, port));
+        let recipe =
+            Recipe::new(crate::needs::program("java", "java"), ready, move |dir, port| made.args(dir, port));
         Ok(ZooKeeperServer { server: Server::start(recipe).await?, password: self.password })
     }
 
@@ -104,10 +105,9 @@ impl ZooKeeper {
     }
 }
 
-/// `cargo xtask servers` puts them into `target/tools/servers`; another folder may be named in `LEASEHOLD_ZOOKEEPER`.
+/// `cargo xtask servers` puts them into `target/tools`; another folder may be named in `LEASEHOLD_ZOOKEEPER`.
 fn jars() -> PathBuf {
-    let named = std::env::var_os("LEASEHOLD_ZOOKEEPER").map(PathBuf::from);
-    named.unwrap_or_else(|| crate::tools::servers().join("zookeeper"))
+    crate::needs::program("zookeeper", "zookeeper.jar").with_file_name("")
 }
 
 /// A running server. Dropping it kills it and removes its directory.

@@ -13,16 +13,14 @@ pub enum Flavour {
 }
 
 impl Flavour {
-    /// One of its programs: `etcd` or `etcdctl`. `cargo xtask servers` puts them into `target/tools/servers`; another folder may be
+    /// One of its programs: `etcd` or `etcdctl`. `cargo xtask servers` puts them into `target/tools`; another folder may be
     /// named in `LEASEHOLD_ETCD_3_4` and `LEASEHOLD_ETCD_3_5`.
     #[must_use]
     pub fn program(self, name: &str) -> PathBuf {
-        let (variable, folder) = match self {
-            Self::Etcd34 => ("LEASEHOLD_ETCD_3_4", "etcd-3.4"),
-            Self::Etcd35 => ("LEASEHOLD_ETCD_3_5", "etcd-3.5"),
+        let package = match self {
+            Self::Etcd34 => "etcd-3.4",
+            Self::Etcd35 => "etcd-3.5",
         };
-        let folder =
-            std::env::var_os(variable).map_or_else(|| crate::tools::servers().join(folder), PathBuf::from);
-        folder.join(name)
+        crate::needs::program(package, name)
     }
 }

@@ -1,6 +1,6 @@
 //! A PgBouncer in front of a server.
 
-use super::{PostgresServer, unprivileged};
+use super::{PostgresServer, reachable::reachable, unprivileged};
 use crate::server::{Ready, Recipe, Server, StartError, launched};
 use std::{ffi::OsString, fmt, fs, net::SocketAddr, path::Path};
 
@@ -52,11 +52,7 @@ impl PgBouncer {
     /// [`StartError`] says why there is none.
     pub async fn in_front_of(self, server: &PostgresServer) -> Result<PgBouncerServer, StartError> {
         let upstream = server.addr();
-        // Debian puts it among the programs of root, which are not on everybody's path.
-        let program = ["/usr/sbin/pgbouncer", "/usr/bin/pgbouncer"]
-            .into_iter()
-            .find(|program| Path::new(program).is_file())
-            .unwrap_or("pgbouncer");
+        let program = reachable(&crate::needs::program("pgbouncer", "pgbouncer"))?;
         let args = move |dir: &Path, port| self.args(upstream, dir, port);
         let recipe = Recipe {
             user: unprivileged::user(),

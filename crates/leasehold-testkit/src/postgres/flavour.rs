@@ -1,9 +1,12 @@
 //! The versions of PostgreSQL that tests run against.
 
-use super::{kept, unprivileged};
-use crate::server::StartError;
+use super::{reachable::reachable, unprivileged};
+use crate::{
+    needs,
+    server::{StartError, output},
+};
 use std::{
-    env, fs, io,
+    fs, io,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -11,7 +14,7 @@ use std::{
 /// A version of PostgreSQL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Flavour {
-    /// As the system has it: on the path, or where distributions put servers (the highest version there).
+    /// PostgreSQL 15 if `cargo xtask servers` has installed it, else the one on the path, or the highest of Debian's.
     #[default]
     System,
     /// PostgreSQL 18.
@@ -22,37 +25,34 @@ impl Flavour {
     /// Every version.
     pub const ALL: [Self; 2] = [Self::System, Self::Postgres18];
 
-    /// The directory of its programs, as `postgres` and `psql`. `cargo xtask servers` puts the one that the system has
-    /// not into `target/tools/servers`; other places may be named in `LEASEHOLD_POSTGRES` and `LEASEHOLD_POSTGRES_18`.
-    /// `None` where the system has none.
+    /// The directory of its [programs](needs::program), as `postgres` and `psql`. Others may be named in `LEASEHOLD_POSTGRES`
+    /// and `LEASEHOLD_POSTGRES_18`. `None` where the system has none.
     #[must_use]
     pub fn bin(self) -> Option<PathBuf> {
-        match self {
-            Self::System => env::var_os("LEASEHOLD_POSTGRES").map(PathBuf::from).or_else(on_the_system),
-            Self::Postgres18 => Some(
-                env::var_os("LEASEHOLD_POSTGRES_18")
-                    .map_or_else(|| crate::tools::servers().join("postgresql-18/bin"), PathBuf::from),
-            ),
-        }
+        let server = match self {
+            Self::System => {
+                let found =
+                    needs::find("postgres", "postgres").or_else(|| Some(of_debian()?.join("postgres")));
+                if found.is_none() {
+                    needs::missing("postgres", "postgres");
+                }
+                found?
+            }
+            Self::Postgres18 => needs::program("postgres-18", "postgres"),
+        };
+        // Some systems link the server from the path, and not all of its programs.
+        Some(server.canonicalize().unwrap_or(server).parent()?.to_owned())
     }
 }
 
-fn on_the_system() -> Option<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
+fn of_debian() -> Option<PathBuf> {
     let has_servers = |bin: &PathBuf| bin.join("postgres").is_file() && bin.join("initdb").is_file();
-    // Some link the server's programs from there, and not all of them.
-    let home = |bin: PathBuf| Some(bin.join("postgres").canonicalize().ok()?.parent()?.to_owned());
-    env::split_paths(&path).find(has_servers).and_then(home).or_else(|| {
-        // Debian's place. Versions are numbers: 9.6 is below 15.
-        let version = |at: &Path| at.file_name()?.to_str()?.parse::<f64>().ok();
-        let all =
-            fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut all: Vec<_> = all.filter(|at| has_servers(&at.join("bin"))).collect();
-        all.sort_by(|one, other| {
-            version(one).partial_cmp(&version(other)).unwrap_or(std::cmp::Ordering::Equal)
-        });
-        Some(all.pop()?.join("bin"))
-    })
+    // Versions are numbers: 9.6 is below 15.
+    let version = |at: &Path| at.file_name()?.to_str()?.parse::<f64>().ok();
+    let all = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut all: Vec<_> = all.filter(|at| has_servers(&at.join("bin"))).collect();
+    all.sort_by(|one, other| version(one).partial_cmp(&version(other)).unwrap_or(std::cmp::Ordering::Equal));
+    Some(all.pop()?.join("bin"))
 }
 
 /// Programs that whoever runs the servers can reach.
@@ -71,15 +71,7 @@ impl Programs {
         let said = asked.map_err(|_| missing(&bin))?.stdout;
         let said = String::from_utf8_lossy(&said);
         let version = said.split_whitespace().nth(2).ok_or_else(|| missing(&bin))?.to_owned();
-        let programs = Self { bin, version };
-        if unprivileged::reaches(&programs.program("postgres")) {
-            return Ok(programs);
-        }
-        // Below root's own home, for one. The programs find the rest beside them.
-        let all = programs.bin.parent().unwrap_or(&programs.bin);
-        let bin = kept::kept(&format!("programs-{}", programs.version), |place| kept::copy(all, place))?
-            .join("bin");
-        Ok(Self { bin, ..programs })
+        Ok(Self { bin: reachable(&bin.join("postgres"))?.with_file_name(""), version })
     }
 
     pub(super) fn program(&self, name: &str) -> PathBuf {
@@ -100,10 +92,5 @@ impl Programs {
 
 /// Runs a program under the servers' name, to its good end.
 pub(super) fn finish(command: &mut Command) -> io::Result<()> {
-    let done = unprivileged::run(command).current_dir("/").stdin(Stdio::null()).output()?;
-    if done.status.success() {
-        return Ok(());
-    }
-    let said = String::from_utf8_lossy(&done.stderr);
-    Err(io::Error::other(format!("{} failed: {said}", command.get_program().display())))
+    output(unprivileged::run(command).current_dir("/")).map(drop)
 }

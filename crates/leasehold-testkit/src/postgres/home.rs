@@ -1,17 +1,18 @@
-//! Data of a new server: made once a version, kept in the system's directory for what is temporary, and copied.
+//! Data of a new server: made once for each installation, kept in the system's directory for what is temporary, and copied.
 //!
 //! Making them takes a second of work, a copy less than a tenth of it. All copies have the same system identifier.
 
 use super::{
     flavour::{Programs, finish},
     kept::{copy_each, kept},
+    reachable::identity,
     unprivileged,
 };
 use std::{fs, io, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 /// New data, for a server that runs under the servers' name.
 pub(super) fn new(programs: &Programs, data: &Path) -> io::Result<()> {
-    let made = kept(&format!("data-{}", programs.version), |place| {
+    let made = kept(&format!("data-{}", identity(&programs.program("postgres"))), |place| {
         let dir = place.parent().unwrap_or(place);
         unprivileged::give(dir, 0o755)?;
         let mut init = Command::new(programs.program("initdb"));

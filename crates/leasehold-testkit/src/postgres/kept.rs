@@ -8,10 +8,14 @@ use std::{
 };
 use tempfile::TempDir;
 
+pub(super) fn folder() -> PathBuf {
+    std::env::temp_dir().join(format!("leasehold-postgres-{}", rustix::process::geteuid().as_raw()))
+}
+
 /// What `make` makes at a place, once.
 pub(super) fn kept(name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
     let me = rustix::process::geteuid().as_raw();
-    let all = std::env::temp_dir().join(format!("leasehold-postgres-{me}"));
+    let all = folder();
     if let Err(error) = fs::create_dir(&all)
         && error.kind() != io::ErrorKind::AlreadyExists
     {

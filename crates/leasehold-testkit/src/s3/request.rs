@@ -1,9 +1,13 @@
 //! What an administrator asks the server for.
 
+use super::S3;
 use crate::steps::PATIENCE;
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::{Digest, Sha256};
 use std::{
     io::{self, Read, Write},
     net::{SocketAddr, TcpStream},
+    time::SystemTime,
 };
 
 /// The answer, with its headers.
@@ -16,16 +20,42 @@ pub(super) fn send(
 ) -> io::Result<String> {
     let mut connection = TcpStream::connect(server)?;
     connection.set_read_timeout(Some(PATIENCE))?;
-    // Nobody checks the signature, but it tells which service is meant.
-    let credential = format!("AWS4-HMAC-SHA256 Credential=test/20260101/us-east-1/{service}/aws4_request");
     let kind = if service == "iam" { "application/x-www-form-urlencoded" } else { "text/plain" };
-    write!(
-        connection,
-        "{method} {target} HTTP/1.1\r\nHost: {server}\r\nAuthorization: {credential}, SignedHeaders=host, Signature=0\r\n\
-         Content-Type: {kind}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
+    let request = format!(
+        "{method} {target} HTTP/1.1\r\n{}Content-Type: {kind}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
+        signed_headers(server, service, method, target, body),
         body.len(),
-    )?;
+    );
+    connection.write_all(request.as_bytes())?;
     let mut answer = String::new();
     connection.read_to_string(&mut answer)?;
     if answer.starts_with("HTTP/1.1 2") { Ok(answer) } else { Err(io::Error::other(answer)) }
+}
+
+/// By Signature Version 4.
+fn signed_headers(server: SocketAddr, service: &str, method: &str, target: &str, body: &str) -> String {
+    const NAMES: &str = "host;x-amz-content-sha256;x-amz-date";
+    #[expect(clippy::disallowed_methods, reason = "a signature carries the time of day")]
+    let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string().replace(['-', ':'], "");
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let mut pairs: Vec<_> =
+        query.split_terminator('&').map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
+    pairs.sort_unstable();
+    let query = pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&");
+    let body = hex::encode(Sha256::digest(body));
+    let headers = format!("host:{server}\nx-amz-content-sha256:{body}\nx-amz-date:{now}\n");
+    let request = hex::encode(Sha256::digest([method, path, &query, &headers, NAMES, &body].join("\n")));
+    let scope = format!("{}/us-east-1/{service}/aws4_request", &now[..8]);
+    let key = scope.split('/').fold(format!("AWS4{}", S3::SECRET).into_bytes(), |key, part| hmac(&key, part));
+    let signature = hex::encode(hmac(&key, &["AWS4-HMAC-SHA256", &now, &scope, &request].join("\n")));
+    format!(
+        "{}Authorization: AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={NAMES}, Signature={signature}\r\n",
+        headers.replace('\n', "\r\n"),
+        S3::KEY_ID,
+    )
+}
+
+fn hmac(key: &[u8], text: &str) -> Vec<u8> {
+    let mac = Hmac::<Sha256>::new_from_slice(key).expect("a key may have any length");
+    mac.chain_update(text).finalize().into_bytes().to_vec()
 }

@@ -9,7 +9,6 @@ app, lock = DomainDispatcherApplication(create_backend_app), threading.Lock()
 
 
 def one_at_a_time(environ, start_response):
-    environ.pop(sys.argv[2], None)
     with lock:
         return [b"".join(app(environ, start_response))]
 

@@ -61,7 +61,7 @@ async fn a_pooler_hands_its_connections_around_a_transaction_or_a_session() {
 
 /// What a client sees that is not this kit.
 fn psql(address: &str, statements: &str) -> Result<String, String> {
-    let mut psql = std::process::Command::new("psql");
+    let mut psql = std::process::Command::new(Flavour::System.bin().expect("PostgreSQL").join("psql"));
     psql.args(["-XAtq", address, "-c", statements]).env("PGCONNECT_TIMEOUT", "5");
     let done = psql.output().expect("psql runs");
     let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();

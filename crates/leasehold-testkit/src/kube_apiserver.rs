@@ -1,0 +1,212 @@
+//! A real API server of Kubernetes, on an etcd of its own, with TLS and RBAC. It takes seconds to start, and 300 MB.
+//!
+//! ```no_run
+//! # async fn test() -> Result<(), leasehold_testkit::server::StartError> {
+//! use leasehold_testkit::kube_apiserver::KubeApiServer;
+//!
+//! let mut server = KubeApiServer::start().await?;
+//! let store_address = server.url();
+//! server.allow(&["get", "list", "watch"]).await?;
+//! server.restart().await?;
+//! # Ok(())
+//! # }
+//! ```
+
+use crate::{
+    etcd::{Etcd, EtcdServer, Flavour},
+    needs,
+    process::Process,
+    server::{Certificates, Ready, Recipe, Server, StartError, launched, output},
+};
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ffi::OsString,
+    fs, io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+const ADMIN_TOKEN: &str = "admin-token";
+
+/// A running server with the user `app`, who may use the leases of the namespace `default`. Dropping it ends it.
+#[derive(Debug)]
+pub struct KubeApiServer {
+    server: Server,
+    admin: PathBuf,
+    _etcd: EtcdServer,
+}
+
+impl KubeApiServer {
+    /// The token of the user.
+    pub const TOKEN: &'static str = "canary-token";
+
+    /// Starts it, and waits until the user is let in. It needs the [programs](needs::program) of `kubernetes` and `etcd-3.4`.
+    ///
+    /// # Errors
+    /// [`StartError`] says why there is none.
+    pub async fn start() -> Result<Self, StartError> {
+        let program = needs::program("kubernetes", "kube-apiserver");
+        let etcd = Etcd::new().flavour(Flavour::Etcd34).start().await?;
+        let store = etcd.addr();
+        let ready = Ready::ErrorLine("Serving securely");
+        let server =
+            Server::start(Recipe::new(program, ready, move |dir, port| args(store, dir, port))).await?;
+        let mut server = Self { server, admin: PathBuf::new(), _etcd: etcd };
+        server.admin = server.kubeconfig(server.addr(), ADMIN_TOKEN);
+        server.until_ok(|| server.kubectl(&["get", "--raw=/readyz"])).await?;
+        // The namespace is made a moment later.
+        server
+            .until_ok(|| server.kubectl(&["create", "rolebinding", "app", "--role=app", "--user=app"]))
+            .await?;
+        server.allow(&["get", "list", "watch", "create", "update", "delete"]).await?;
+        Ok(server)
+    }
+
+    /// The address of a store on it.
+    #[must_use]
+    pub fn url(&self) -> String {
+        self.url_by(self.addr())
+    }
+
+    /// The address of a store on it that is reached by another address, such as that of a [proxy](crate::Proxy).
+    #[must_use]
+    pub fn url_by(&self, addr: SocketAddr) -> String {
+        format!("kubernetes:default?kubeconfig={}", self.kubeconfig(addr, Self::TOKEN).display())
+    }
+
+    /// A kubeconfig for whoever has this token.
+    ///
+    /// # Panics
+    /// If it cannot be written.
+    #[must_use]
+    pub fn kubeconfig(&self, addr: SocketAddr, token: &str) -> PathBuf {
+        let path = self.dir().join(format!("{}-{token}.yaml", addr.port()));
+        // A client may be reading one that exists.
+        if !path.exists() {
+            let cluster =
+                format!("\"https://{addr}\", certificate-authority: {}", json!(self.certificates().ca));
+            let text = include_str!("kubernetes/kubeconfig.yaml").replace("TOKEN", token);
+            fs::write(&path, text.replace("\"http://ADDRESS\"", &cluster)).expect("a kubeconfig");
+        }
+        path
+    }
+
+    /// The kubeconfig of an administrator, who may do everything.
+    #[must_use]
+    pub fn admin_kubeconfig(&self) -> &Path {
+        &self.admin
+    }
+
+    /// Runs `kubectl` as the administrator, and returns its output.
+    ///
+    /// # Errors
+    /// With what it printed, if it fails.
+    pub fn kubectl(&self, words: &[&str]) -> io::Result<String> {
+        let mut kubectl = Command::new(needs::program("kubernetes", "kubectl"));
+        kubectl.current_dir(self.dir()).env("HOME", self.dir()).arg("--kubeconfig").arg(&self.admin);
+        output(kubectl.arg("--request-timeout=20s").args(words))
+    }
+
+    /// The user may do this with leases, and nothing else. Returns when the change is in force.
+    ///
+    /// # Errors
+    /// If the server refuses the role, or does not answer.
+    pub async fn allow(&self, verbs: &[&str]) -> Result<(), StartError> {
+        let role = json!({
+            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": { "name": "app" },
+            "rules": [{ "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": verbs }],
+        });
+        fs::write(self.dir().join("role.json"), role.to_string())?;
+        let path = "--raw=/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles/app";
+        self.kubectl(&["replace", "--validate=false", path, "--filename=role.json"])?;
+        let wanted: BTreeSet<_> = verbs.iter().copied().collect();
+        self.until_ok(|| {
+            // Rows such as `leases.coordination.k8s.io  []  []  [get list]`.
+            let rights = self.kubectl(&["auth", "can-i", "--list", "--as=app"])?;
+            let rows = rights.lines().filter_map(|row| row.strip_prefix("leases.")?.rsplit_once('['));
+            let found: BTreeSet<_> =
+                rows.flat_map(|(_, verbs)| verbs.trim_end_matches(']').split(' ')).collect();
+            if found == wanted { Ok(()) } else { Err(io::Error::other(rights)) }
+        })
+        .await
+    }
+
+    /// How often the user has asked for each verb on leases, by the audit log.
+    ///
+    /// # Panics
+    /// If the log cannot be read.
+    #[must_use]
+    pub fn asked(&self) -> BTreeMap<String, u64> {
+        let log = fs::read_to_string(self.dir().join("audit.log")).expect("the audit log");
+        let mut asked = BTreeMap::new();
+        for event in log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
+            *asked.entry(event["verb"].as_str().unwrap_or_default().to_owned()).or_default() += 1;
+        }
+        asked
+    }
+
+    /// Kills it, starts it again on its port and with its data, and waits until it is ready.
+    ///
+    /// # Errors
+    /// [`StartError`] says why it did not come back.
+    pub async fn restart(&mut self) -> Result<(), StartError> {
+        self.server.restart().await?;
+        self.until_ok(|| self.kubectl(&["get", "--raw=/readyz"])).await
+    }
+
+    /// Starts a kube-controller-manager that campaigns for a lease of the namespace `default`, with client-go's leader election.
+    /// `duration` is in whole seconds, at least one. It logs each attempt on its standard error.
+    ///
+    /// # Errors
+    /// If it cannot be started.
+    pub fn rival(&self, lease: &str, duration: Duration) -> io::Result<Process> {
+        let mut rival = Command::new(needs::program("kubernetes", "kube-controller-manager"));
+        rival.current_dir(self.dir()).arg("--kubeconfig").arg(&self.admin);
+        rival.args(["--secure-port=0", "--controllers=ttl", "--vmodule=leaderelection=4"]);
+        rival.args(["--leader-elect-resource-namespace=default", "--leader-elect-retry-period=250ms"]);
+        rival.arg(format!("--leader-elect-resource-name={lease}"));
+        rival.arg(format!("--leader-elect-lease-duration={}s", duration.as_secs()));
+        Process::spawn(rival.arg(format!("--leader-elect-renew-deadline={}ms", duration.as_secs() * 800)))
+    }
+}
+
+launched!(KubeApiServer);
+
+fn args(etcd: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
+    let files = Certificates::in_dir(dir);
+    if !files.ca.exists() {
+        files.make();
+    }
+    // Logged on receipt, so that a request is in the log before its answer is out.
+    let audit = json!({
+        "apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["ResponseStarted", "ResponseComplete", "Panic"],
+        "rules": [{ "level": "Metadata", "users": ["app"], "resources": [{ "group": "coordination.k8s.io" }] }],
+    });
+    // A file that cannot be written is missed by the server, which says so.
+    fs::write(dir.join("audit.json"), audit.to_string()).ok();
+    let tokens = format!("{ADMIN_TOKEN},admin,1,system:masters\n{},app,2\n", KubeApiServer::TOKEN);
+    fs::write(dir.join("tokens.csv"), tokens).ok();
+    let (cert, key) = (files.server_cert.display(), files.server_key.display());
+    [
+        &format!("--etcd-servers=http://{etcd}"),
+        &format!("--secure-port={port}"),
+        &format!("--tls-cert-file={cert}"),
+        &format!("--tls-private-key-file={key}"),
+        &format!("--service-account-key-file={cert}"),
+        &format!("--service-account-signing-key-file={key}"),
+        &format!("--service-account-issuer=https://127.0.0.1:{port}"),
+        "--bind-address=127.0.0.1",
+        "--advertise-address=127.0.0.1",
+        "--endpoint-reconciler-type=none",
+        "--token-auth-file=tokens.csv",
+        "--authorization-mode=RBAC",
+        "--audit-policy-file=audit.json",
+        "--audit-log-path=audit.log",
+        "--profiling=false",
+    ]
+    .map(Into::into)
+    .into()
+}

@@ -1,0 +1,45 @@
+//! moto, a simulator of S3 that takes any credentials, for users of this crate who have set it up.
+
+use super::{Keys, request};
+use crate::{
+    needs,
+    server::{Ready, Recipe, Server, StartError, output},
+};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use std::{env, io, path::Path, process::Command};
+
+const VARIABLE: &str = "LEASEHOLD_MOTO";
+
+pub(super) fn is_chosen() -> bool {
+    let is_installed = || output(Command::new("python3").args(["-c", "import moto.server"])).is_ok();
+    env::var_os(VARIABLE).is_some() || (needs::find("minio", "minio").is_none() && is_installed())
+}
+
+pub(super) async fn start() -> Result<Server, StartError> {
+    let args =
+        |_: &Path, port: u16| vec!["-c".into(), include_str!("server.py").into(), port.to_string().into()];
+    let mut recipe = Recipe::new("python3", Ready::ErrorLine("Running on"), args);
+    recipe.env.extend(env::var_os(VARIABLE).map(|packages| ("PYTHONPATH".into(), packages)));
+    // The folder is the user's.
+    recipe.env.push(("PYTHONDONTWRITEBYTECODE".into(), "1".into()));
+    Server::start(recipe).await
+}
+
+/// The user cannot list: moto takes those signatures for wrong.
+pub(super) fn user(server: &Server, policy: &str) -> io::Result<Keys> {
+    let policy = utf8_percent_encode(policy, NON_ALPHANUMERIC);
+    let ask = |action: &str| {
+        let body = format!("Version=2010-05-08&UserName=app&Action={action}");
+        request::send(server.addr(), "iam", "POST", "/", &body)
+    };
+    ask("CreateUser")?;
+    ask(&format!("PutUserPolicy&PolicyName=leases&PolicyDocument={policy}"))?;
+    let made = ask("CreateAccessKey")?;
+    let told = |name: &str| {
+        let (_, rest) = made.split_once(&format!("<{name}>")).unwrap_or_default();
+        rest.split_once('<').unwrap_or_default().0.to_owned()
+    };
+    let keys = Keys { id: told("AccessKeyId"), secret: told("SecretAccessKey") };
+    request::send(server.addr(), "moto", "POST", "/moto-api/reset-auth", "0")?;
+    Ok(keys)
+}

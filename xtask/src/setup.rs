@@ -1,0 +1,163 @@
+//! Installs prebuilt programs into `target/tools/packages/NAME/bin`, without root. A place that a user names is only read.
+
+mod conda;
+mod debian;
+
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::step;
+
+/// The file that marks an installation as complete, and says what it is.
+const RECEIPT: &str = "receipt";
+
+/// A server or a tool.
+#[derive(Debug)]
+pub(crate) struct Package {
+    /// Names its folder and its variable: `etcd-3.5` has `LEASEHOLD_ETCD_3_5`.
+    name: &'static str,
+    source: Source,
+    /// What it must have; the main program first.
+    files: Words,
+    path_first: bool,
+}
+
+type Words = &'static [&'static str];
+
+#[derive(Debug)]
+enum Source {
+    Conda(Words),
+    Debian { release: Option<&'static str>, packages: Words, folder: &'static str },
+}
+
+/// The result of looking for a package.
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    /// Its main program.
+    Ready(PathBuf),
+    /// Why it cannot be had on this machine, and the remedy.
+    Missing(String),
+}
+
+impl Package {
+    pub(crate) const fn conda(name: &'static str, specs: Words, files: Words) -> Self {
+        Self { name, source: Source::Conda(specs), files, path_first: false }
+    }
+
+    /// `folder` is where the packages have the files. Without a `release`, it is the system's own.
+    pub(crate) const fn debian(
+        name: &'static str,
+        release: Option<&'static str>,
+        packages: Words,
+        folder: &'static str,
+        files: Words,
+    ) -> Self {
+        Self { name, source: Source::Debian { release, packages, folder }, files, path_first: false }
+    }
+
+    /// Its version does not matter, so one on `PATH` saves the download.
+    pub(crate) const fn path_first(self) -> Self {
+        Self { path_first: true, ..self }
+    }
+
+    /// Finds it, or installs it.
+    ///
+    /// # Errors
+    /// As [`Self::named`].
+    pub(crate) fn ready(&self) -> Result<Outcome> {
+        if let Some(program) = self.named()? {
+            return Ok(Outcome::Ready(program));
+        }
+        if self.path_first && step::answers(self.files[0]) {
+            return Ok(Outcome::Ready(self.files[0].into()));
+        }
+        let missing = |error| {
+            let (name, variable, files) = (self.name, self.variable(), self.files.join(", "));
+            Outcome::Missing(format!(
+                "cannot install {name}: {error:#}. Set {variable} to a folder with {files}"
+            ))
+        };
+        Ok(self.installed().map_or_else(missing, Outcome::Ready))
+    }
+
+    fn variable(&self) -> String {
+        match self.name {
+            "redis-8" => "LEASEHOLD_REDIS_8_2".to_owned(),
+            name => format!("LEASEHOLD_{}", name.to_uppercase().replace(['-', '.'], "_")),
+        }
+    }
+
+    /// The main program of the user's own installation, if the variable names that program or its folder.
+    ///
+    /// # Errors
+    /// When the variable names anything else.
+    pub(crate) fn named(&self) -> Result<Option<PathBuf>> {
+        let variable = self.variable();
+        let Some(place) = env::var_os(&variable).filter(|value| !value.is_empty()).map(PathBuf::from) else {
+            return Ok(None);
+        };
+        let named = format!("{variable} names {}", place.display());
+        let is_alone = self.files.len() == 1;
+        if is_alone && (place.is_absolute() || place.components().count() == 1) && step::answers(&place) {
+            return Ok(Some(place));
+        }
+        ensure!(place.is_absolute(), "{named}; give an absolute path, since tests run in other folders");
+        self.verify(&place).map(Some).with_context(|| format!("{named}; correct it, or unset it"))
+    }
+
+    fn verify(&self, folder: &Path) -> Result<PathBuf> {
+        for file in self.files {
+            ensure!(folder.join(file).is_file(), "there is no {file}");
+        }
+        let main = folder.join(self.files[0]);
+        let is_jar = main.extension().is_some_and(|end| end == "jar");
+        ensure!(is_jar || step::answers(&main), "{} does not run on this system", self.files[0]);
+        Ok(main)
+    }
+
+    fn installed(&self) -> Result<PathBuf> {
+        let tools = crate::target().join("tools");
+        fs::create_dir_all(tools.join("packages"))
+            .with_context(|| format!("cannot make {}", tools.display()))?;
+        let tools = tools.canonicalize()?;
+        // Two tasks may run at once.
+        let lock = fs::File::create(tools.join("lock"))?;
+        lock.lock()?;
+        let prefix = tools.join("packages").join(self.name);
+        // conda writes the prefix into the programs, so a checkout that has moved needs them anew.
+        let receipt = format!("{:?} in {}\n", self.source, prefix.display());
+        let main = prefix.join("bin").join(self.files[0]);
+        if main.is_file() && fs::read_to_string(prefix.join(RECEIPT)).is_ok_and(|found| found == receipt) {
+            return Ok(main);
+        }
+        clear(&prefix)?;
+        let installed = match self.source {
+            Source::Conda(specs) => conda::install(specs, &prefix, &tools.join("conda")),
+            Source::Debian { release, packages, folder } => {
+                debian::install(release, packages, folder, &prefix, &tools.join("apt"))
+            }
+        };
+        if let Err(error) = installed.and_then(|()| self.verify(&prefix.join("bin"))) {
+            // Or the tests would find half of it.
+            clear(&prefix)?;
+            return Err(error);
+        }
+        fs::write(prefix.join(RECEIPT), receipt)?;
+        Ok(main)
+    }
+}
+
+/// Removes an outdated or unfinished installation, unless the user relies on it.
+fn clear(prefix: &Path) -> Result<()> {
+    if fs::symlink_metadata(prefix).is_err() {
+        return Ok(());
+    }
+    for (variable, value) in env::vars_os() {
+        let is_named = variable.as_encoded_bytes().starts_with(b"LEASEHOLD_")
+            && fs::canonicalize(value).is_ok_and(|named| named.starts_with(prefix));
+        ensure!(!is_named, "{} is outdated, but {} names it", prefix.display(), variable.display());
+    }
+    fs::remove_dir_all(prefix).with_context(|| format!("cannot remove {}", prefix.display()))
+}

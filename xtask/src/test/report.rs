@@ -1,0 +1,151 @@
+//! Judges what the runners report: passed, failed, or skipped for want of a server or a right.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use anyhow::{Context, Result};
+use roxmltree::{Document, Node};
+
+/// What `leasehold_testkit::needs` prints before a test fails for want of something.
+const UNMET: &str = "unmet need: ";
+
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    passed: usize,
+    failed: usize,
+    /// Names and output.
+    failures: Vec<(String, String)>,
+    /// Those of the passed ones that failed first.
+    retried: Vec<String>,
+    /// Names, by what they need.
+    skipped: BTreeMap<String, Vec<String>>,
+}
+
+impl Report {
+    pub(super) fn add_junit(&mut self, text: &str) -> Result<()> {
+        let document = Document::parse(text).context("cannot read nextest's report")?;
+        for case in document.descendants().filter(|node| node.has_tag_name("testcase")) {
+            let name = ["classname", "name"].map(|part| case.attribute(part).unwrap_or_default()).join(" ");
+            let has = |tags: &[&str]| case.children().any(|child| tags.contains(&child.tag_name().name()));
+            let output = output(case);
+            let (has_failed, is_retried) = (has(&["failure", "error"]), has(&["flakyFailure", "flakyError"]));
+            let need = output.lines().find_map(|line| line.strip_prefix(UNMET));
+            if let Some(need) = need.filter(|_| has_failed) {
+                self.skip(need, &name);
+            } else if has_failed || (is_retried && names_an_invariant(&output)) {
+                self.failed += 1;
+                self.failures.push((name, output));
+            } else if !has(&["skipped"]) {
+                self.passed += 1;
+                self.retried.extend(is_retried.then_some(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts `test result: ok. 3 passed; 0 failed; …`, the last line of each test program, and no other.
+    pub(super) fn add_libtest(&mut self, line: &str) {
+        let count = |at| line.strip_prefix("test result: ")?.split(' ').nth(at)?.parse().ok();
+        self.passed += count(1).unwrap_or(0);
+        self.failed += count(3).unwrap_or(0);
+    }
+
+    pub(super) fn skip(&mut self, need: &str, test: &str) {
+        self.skipped.entry(need.to_owned()).or_default().push(test.to_owned());
+    }
+
+    pub(super) const fn has_run(&self) -> bool {
+        self.passed + self.failed > 0
+    }
+
+    pub(super) fn has_skips(&self) -> bool {
+        !self.skipped.is_empty()
+    }
+
+    pub(super) fn passes(&self, is_ci: bool) -> bool {
+        self.failed == 0 && !(is_ci && self.has_skips())
+    }
+
+    /// Every test that did not pass at once, by name.
+    pub(super) fn details(&self) -> String {
+        let outputs = self.failures.iter().map(|(name, output)| format!("\n---- {name} ----\n{output}\n"));
+        let skipped = self.skipped.iter();
+        let skipped =
+            skipped.map(|(need, tests)| format!("\nSKIPPED without {need}\n    {}\n", tests.join("\n    ")));
+        let retried = self.retried.iter().map(|name| format!("\nRETRIED {name}"));
+        let failed = self.failures.iter().map(|(name, _)| format!("\nFAILED {name}"));
+        outputs.chain(skipped).chain(retried).chain(failed).collect()
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let skipped: usize = self.skipped.values().map(Vec::len).sum();
+        write!(f, "{} passed, {} failed, {skipped} skipped", self.passed, self.failed)
+    }
+}
+
+/// How each failed attempt ended, and what it printed.
+fn output(case: Node<'_, '_>) -> String {
+    let parts = case.descendants().filter_map(|node| match node.tag_name().name() {
+        "system-out" | "system-err" => node.text(),
+        _ => node.attribute("type"),
+    });
+    parts.collect::<Vec<_>>().join("\n")
+}
+
+/// Assertions and history checks name what is violated, from `I1` on.
+fn names_an_invariant(output: &str) -> bool {
+    let mut numbers = output.split(|c: char| !c.is_alphanumeric()).filter_map(|word| word.strip_prefix('I'));
+    numbers.any(|number| number.len() <= 2 && number.parse::<u8>().is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Report;
+
+    fn of(case: &str) -> Report {
+        let mut report = Report::default();
+        let junit =
+            format!(r#"<testsuites><testcase classname="suite" name="test">{case}</testcase></testsuites>"#);
+        report.add_junit(&junit).unwrap();
+        report
+    }
+
+    #[test]
+    fn a_test_without_its_server_is_skipped_by_name_and_fails_in_ci() {
+        let report = of("<failure/><system-err>unmet need: consul; install it\npanicked</system-err>");
+        assert_eq!(report.to_string(), "0 passed, 0 failed, 1 skipped");
+        assert_eq!(report.details(), "\nSKIPPED without consul; install it\n    suite test\n");
+        assert!(report.passes(false) && !report.passes(true));
+    }
+
+    #[test]
+    fn any_other_failure_fails() {
+        for case in ["<failure/><system-err>panicked</system-err>", r#"<error type="leaked handles"/>"#] {
+            assert_eq!(of(case).to_string(), "0 passed, 1 failed, 0 skipped");
+            assert!(!of(case).passes(false));
+        }
+    }
+
+    #[test]
+    fn a_violated_invariant_is_not_retried_into_a_pass() {
+        let retried = |said| of(&format!("<flakyFailure><system-err>{said}</system-err></flakyFailure>"));
+        assert!(!retried("I3: two claims").passes(false));
+        assert!(!retried("a slot ran twice (I12)").passes(false));
+        let late = retried("I waited in vain");
+        assert!(late.passes(true));
+        assert_eq!(late.details(), "\nRETRIED suite test");
+    }
+
+    #[test]
+    fn the_last_line_of_a_test_program_is_read_and_no_other() {
+        let mut report = Report::default();
+        for line in
+            ["running 7 tests", "3 passed, 0 failed", "test result: FAILED. 2 passed; 4 failed; 1 ignored"]
+        {
+            report.add_libtest(line);
+        }
+        assert_eq!(report.to_string(), "2 passed, 4 failed, 0 skipped");
+    }
+}
