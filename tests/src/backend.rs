@@ -2,7 +2,7 @@
 
 use crate::{Server, canary::CANARY};
 use leasehold_testkit::{
-    consul::Consul, etcd::Etcd, kubernetes::KubernetesServer, postgres::Postgres, redis::Redis, s3::S3,
+    consul::Consul, etcd::Etcd, kube_apiserver::KubeApiServer, postgres::Postgres, redis::Redis, s3::S3,
     server::StartError, zookeeper::ZooKeeper,
 };
 use std::path::Path;
@@ -55,7 +55,7 @@ impl Backend {
                 (format!("{}&poll=50ms", server.address()), Server::Bucket(server))
             }
             Self::Kubernetes => {
-                let server = KubernetesServer::start()?;
+                let server = KubeApiServer::start().await?;
                 (server.url(), Server::Kubernetes(server))
             }
         })

@@ -3,7 +3,7 @@
 use leasehold_testkit::{
     consul::ConsulServer,
     etcd::EtcdServer,
-    kubernetes::KubernetesServer,
+    kube_apiserver::KubeApiServer,
     postgres::PostgresServer,
     redis::RedisServer,
     s3::S3,
@@ -27,7 +27,7 @@ pub enum Server {
     ZooKeeper(ZooKeeperServer),
     Consul(ConsulServer),
     Bucket(S3),
-    Kubernetes(KubernetesServer),
+    Kubernetes(KubeApiServer),
 }
 
 impl Server {
@@ -55,7 +55,6 @@ impl Server {
         }
     }
 
-    /// The process of all but Kubernetes.
     fn process(&self) -> &server::Server {
         match self {
             Self::Redis(server) => server,
@@ -64,15 +63,13 @@ impl Server {
             Self::ZooKeeper(server) => server,
             Self::Consul(server) => server,
             Self::Bucket(server) => server,
-            Self::Kubernetes(_) | Self::None => panic!("a store on a server that is a process, not {self:?}"),
+            Self::Kubernetes(server) => server,
+            Self::None => panic!("a store on a server"),
         }
     }
 
     pub(crate) fn addr(&self) -> SocketAddr {
-        match self {
-            Self::Kubernetes(server) => server.addr(),
-            _ => self.process().addr(),
-        }
+        self.process().addr()
     }
 
     /// Freezes it: connections stay up, and nobody answers.
@@ -93,14 +90,13 @@ impl Server {
             Self::Etcd(server) => server.restart().await,
             Self::ZooKeeper(server) => server.restart().await,
             Self::Consul(server) => server.restart().await,
-            // Nobody restarts such a service, and this one would forget everything.
-            Self::Bucket(server) => {
-                server.pause();
+            // Such services have several servers: to a client, the restart of one is a short standstill.
+            Self::Bucket(_) | Self::Kubernetes(_) => {
+                self.pause();
                 tokio::time::sleep(STANDSTILL).await;
-                server.resume();
+                self.resume();
                 Ok(())
             }
-            Self::Kubernetes(server) => Ok(server.restart()?),
             Self::None => panic!("a store on a server"),
         }
     }

@@ -4,6 +4,7 @@ use crate::open;
 use leasehold_bucket::BucketStore;
 use leasehold_core::{LeaseStore, StoreError, StoreErrorKind};
 use leasehold_testkit::{
+    process::{Process, is_role},
     s3::S3,
     steps::{refused, request, round, win},
 };
@@ -32,9 +33,6 @@ async fn a_server_that_ignores_a_condition_is_refused_with_the_reason() {
 #[tokio::test]
 async fn what_is_not_there_is_told_as_what_it_is() {
     let server = S3::start().await.unwrap();
-    let error = closed(&server.address().replace("//leasehold/", "//nosuch/")).await;
-    assert!(matches!(error.kind(), StoreErrorKind::NotLaidOut(why) if why.contains("create it")), "{error}");
-
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let error = closed(&format!("s3://leasehold?sign=no&endpoint=http://{nobody}")).await;
     assert_eq!(*error.kind(), StoreErrorKind::Unreachable, "{error}");
@@ -44,10 +42,30 @@ async fn what_is_not_there_is_told_as_what_it_is() {
     assert!(error.to_string().contains("does not support TLS"), "{error}");
 }
 
+const USER: &str = "access::role_of_a_user_with_keys";
+
+/// MinIO tells that only to a user who signs, and keys come from the environment of a process.
+#[test]
+fn a_bucket_that_is_missing_or_is_removed_later_is_told() {
+    let mut user = Process::role(USER);
+    user.env("AWS_ACCESS_KEY_ID", S3::KEY_ID).env("AWS_SECRET_ACCESS_KEY", S3::SECRET);
+    let output = user.env_remove("AWS_SESSION_TOKEN").output().unwrap();
+    let has_passed = String::from_utf8_lossy(&output.stdout).contains("1 passed");
+    assert!(has_passed, "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 #[tokio::test]
-async fn a_bucket_that_is_removed_later_is_told() {
+#[ignore = "a role that another test runs as a process"]
+async fn role_of_a_user_with_keys() {
+    if !is_role(USER) {
+        return;
+    }
     let server = S3::start().await.unwrap();
-    let store = open(&server, server.addr()).await;
+    let address = server.address().replace("&sign=no", "");
+    let error = closed(&address.replace("//leasehold/", "//nosuch/")).await;
+    assert!(matches!(error.kind(), StoreErrorKind::NotLaidOut(why) if why.contains("create it")), "{error}");
+
+    let store = BucketStore::open(&address).await.unwrap();
     server.ask("DELETE", "/leasehold/conditions", "").unwrap();
     server.ask("DELETE", "", "").unwrap();
     let refused = refused(store.acquire(&request("feed", "a")).await);

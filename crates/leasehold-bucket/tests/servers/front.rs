@@ -20,13 +20,15 @@ pub(crate) async fn failing(server: SocketAddr, begins: &'static str, then: Then
     let addr = listener.local_addr().unwrap();
     tokio::spawn(async move {
         let mut has_failed = false;
-        // One connection after the other: this server closes each after its answer.
+        // One connection after the other: the server is asked to close each after its answer.
         loop {
             let (mut client, _) = listener.accept().await.unwrap();
             let mut upstream = TcpStream::connect(server).await.unwrap();
             let mut request = vec![0; 64 * 1024];
             let read = client.read(&mut request).await.unwrap();
-            upstream.write_all(&request[..read]).await.unwrap();
+            let line = request.iter().position(|byte| *byte == b'\n').unwrap() + 1;
+            let closing = [&request[..line], b"Connection: close\r\n", &request[line..read]].concat();
+            upstream.write_all(&closing).await.unwrap();
             let (mut asking, mut answering) = client.split();
             let (mut answered, mut asked) = upstream.split();
             let mut answer = Vec::new();

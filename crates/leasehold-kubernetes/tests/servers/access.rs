@@ -5,7 +5,7 @@ use leasehold_core::{Acquire, Finding, LeaseStore, StoreError, StoreErrorKind, c
 use leasehold_kubernetes::KubernetesStore;
 use leasehold_testkit::{
     conformance::lease,
-    kubernetes::KubernetesServer,
+    kube_apiserver::KubeApiServer,
     steps::{request, round, win},
 };
 
@@ -38,7 +38,7 @@ async fn a_namespace_that_does_not_exist_is_told() {
 
 #[tokio::test]
 async fn whoever_is_not_known_is_told() {
-    let server = KubernetesServer::start().unwrap();
+    let server = KubeApiServer::start().await.unwrap();
     let kubeconfig = server.kubeconfig(server.addr(), "canary-of-nobody");
     let error = refused(&format!("kubernetes:?kubeconfig={}", kubeconfig.display())).await;
     assert_eq!(*error.kind(), StoreErrorKind::Denied);
@@ -47,12 +47,12 @@ async fn whoever_is_not_known_is_told() {
 
 #[tokio::test]
 async fn whoever_may_only_read_reads_and_is_told_what_he_may_not() {
-    let server = KubernetesServer::start().unwrap();
+    let server = KubeApiServer::start().await.unwrap();
     let store = KubernetesStore::open(&server.url()).await.unwrap();
     let claim = win(&store, "feed").await.claim;
     assert_eq!(codes(&store).await, [""; 0]);
 
-    server.allow(&["get", "list", "watch"]);
+    server.allow(&["get", "list", "watch"]).await.unwrap();
     let reader = KubernetesStore::open(&server.url()).await.unwrap();
     assert_eq!(reader.inspect(&claim.name).await.unwrap().claim(), Some(&claim));
     let Acquire::Refused(error) = reader.acquire(&request("other", "me")).await else { panic!("he may not") };
@@ -64,7 +64,7 @@ async fn whoever_may_only_read_reads_and_is_told_what_he_may_not() {
 
 #[tokio::test]
 async fn a_kubeconfig_that_cannot_be_used_is_told_and_not_shown() {
-    let server = KubernetesServer::start().unwrap();
+    let server = KubeApiServer::start().await.unwrap();
     let path = server.kubeconfig(server.addr(), "canary");
     let sound = std::fs::read_to_string(&path).unwrap();
     let address = format!("kubernetes:?kubeconfig={}", path.display());
@@ -73,7 +73,7 @@ async fn a_kubeconfig_that_cannot_be_used_is_told_and_not_shown() {
         ("token: \"canary\"", "token: [canary]", "not a valid kubeconfig"),
         ("current-context: test", "current-context: x", "no context \"x\""),
         ("current-context: test", "", "no current context"),
-        ("server: \"http://", "server: \"canary http://", "cluster url"),
+        ("server: \"https://", "server: \"canary https://", "cluster url"),
     ] {
         std::fs::write(&path, sound.replace(from, to)).unwrap();
         let error = refused(&address).await;
@@ -86,7 +86,7 @@ async fn a_kubeconfig_that_cannot_be_used_is_told_and_not_shown() {
 #[tokio::test]
 async fn a_server_that_cannot_be_reached_is_told() {
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let server = KubernetesServer::start().unwrap();
+    let server = KubeApiServer::start().await.unwrap();
     let error = refused(&server.url_by(nobody)).await;
     assert_eq!(*error.kind(), StoreErrorKind::Unreachable);
     assert!(told(&error).contains("connection refused; check the port"), "{}", told(&error));

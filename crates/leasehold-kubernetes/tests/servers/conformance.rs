@@ -1,19 +1,27 @@
 //! The contract of a store.
 
-use crate::place::Place;
+use crate::place::{Place, cluster};
 use kube::api::PostParams;
 use leasehold_core::{
     BoxFuture, DriverStore, LeaseName, ManualClock,
     driver::{Connect, ObservedDriver},
 };
 use leasehold_kubernetes::{KubernetesDocuments, KubernetesStore};
-use leasehold_testkit::conformance::{Observing, Subject};
+use leasehold_testkit::conformance::{CASES, Observing, Subject, run};
 use std::sync::Arc;
 
-leasehold_testkit::conformance!(fresh);
+/// In one test, because a server takes seconds to start. Each case has a namespace of its own.
+#[test]
+fn every_case_holds() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (kubeconfig, _server) = runtime.block_on(cluster());
+    let fails = |name: &&str| std::panic::catch_unwind(|| run(name, || fresh(&kubeconfig))).is_err();
+    let failed: Vec<_> = CASES.iter().map(|case| case.name).filter(fails).collect();
+    assert!(failed.is_empty(), "{failed:#?}");
+}
 
-async fn fresh() -> Subject {
-    let place = Arc::new(Place::new().await);
+async fn fresh(kubeconfig: &str) -> Subject {
+    let place = Arc::new(Place::in_cluster(kubeconfig.to_owned()).await);
     let clock = ManualClock::default();
     let (one, other) = (open(&place.address, &clock).await, open(&place.address, &clock).await);
     let time = Observing::by(clock, [one.clone(), other.clone()]);

@@ -3,13 +3,13 @@
 use leasehold_core::Renew;
 use leasehold_kubernetes::KubernetesStore;
 use leasehold_testkit::{
-    kubernetes::KubernetesServer,
+    kube_apiserver::KubeApiServer,
     steps::{release, renew, win},
 };
 
 #[tokio::test]
 async fn a_renewal_and_a_release_are_one_request_each_and_a_claim_two() {
-    let server = KubernetesServer::start().unwrap();
+    let server = KubeApiServer::start().await.unwrap();
     let store = KubernetesStore::open(&server.url()).await.unwrap();
     // The first one makes the object.
     release(&store, &win(&store, "feed").await.claim).await;

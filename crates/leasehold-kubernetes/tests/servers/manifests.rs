@@ -1,11 +1,11 @@
 //! The manifests in `ops/kubernetes`.
 
-use leasehold_core::{LeaseStore, ReleaseOptions, Scope};
+use leasehold_core::{FenceChecks, LeaseStore, ReleaseOptions, ResourceName, Scope};
 use leasehold_kubernetes::KubernetesStore;
 use leasehold_testkit::{
     conformance::replica,
-    kubernetes::KubernetesServer,
-    steps::{release, round, win},
+    kube_apiserver::KubeApiServer,
+    steps::{eventually, round, win},
 };
 use serde_json::Value;
 use std::time::Duration;
@@ -31,8 +31,8 @@ async fn the_role_has_the_rights_that_are_used_and_no_other() {
     );
     let mut verbs: Vec<_> =
         rules[0]["verbs"].as_array().unwrap().iter().map(|verb| verb.as_str().unwrap()).collect();
-    let server = KubernetesServer::start().unwrap();
-    server.allow(&verbs);
+    let server = KubeApiServer::start().await.unwrap();
+    server.allow(&verbs).await.unwrap();
     let store = KubernetesStore::open(&server.url()).await.unwrap();
     assert_eq!(store.diagnose().await.unwrap(), []);
     let _watch = store.watch(Scope::All).await.unwrap();
@@ -41,11 +41,9 @@ async fn the_role_has_the_rights_that_are_used_and_no_other() {
     let successor = Some((replica("next"), Duration::from_millis(50)));
     let _ = store.release(&claim, &ReleaseOptions { successor, ..ReleaseOptions::default() }).await;
     let other = win(&store, "other").await.claim;
-    release(&store, &other).await;
-    leasehold_testkit::steps::eventually("what nobody uses goes", async || {
-        !store.prune(Duration::ZERO).await.unwrap().is_empty()
-    })
-    .await;
+    let resource = ResourceName::new("ledger").unwrap();
+    drop(store.hold_gate(&resource, &other.name, other.fence).await.unwrap());
+    eventually("the open gate is deleted", async || server.asked().contains_key("delete")).await;
     verbs.sort_unstable();
     assert_eq!(server.asked().keys().collect::<Vec<_>>(), verbs);
 }
@@ -66,4 +64,13 @@ fn the_deployment_belongs_to_the_rights_and_names_its_pods() {
     assert_eq!(replica["valueFrom"]["fieldRef"]["fieldPath"], "metadata.name");
     let service = of_kind(SCHEDULER, "Service");
     assert_eq!(service["spec"]["selector"], pod["metadata"]["labels"]);
+}
+
+#[tokio::test]
+async fn the_manifests_pass_strict_validation() {
+    let server = KubeApiServer::start().await.unwrap();
+    std::fs::write(server.dir().join("all.yaml"), [RIGHTS, SCHEDULER].join("\n---\n")).unwrap();
+    let made =
+        server.kubectl(&["create", "--validate=strict", "--output=name", "--filename=all.yaml"]).unwrap();
+    assert_eq!(made.lines().count(), objects(RIGHTS).len() + objects(SCHEDULER).len(), "{made}");
 }

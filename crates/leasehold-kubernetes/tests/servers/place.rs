@@ -7,33 +7,37 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig},
 };
 use leasehold_core::AttemptId;
-use leasehold_testkit::kubernetes::KubernetesServer;
+use leasehold_testkit::kube_apiserver::KubeApiServer;
 
 /// A namespace in which nobody else is.
 pub(crate) struct Place {
     pub(crate) address: String,
     kubeconfig: String,
     pub(crate) namespace: String,
-    /// `None`: on a real cluster.
-    server: Option<KubernetesServer>,
+    /// `None`: the server outlives it.
+    server: Option<KubeApiServer>,
+}
+
+/// The kubeconfig of an administrator: of the cluster that the user has named, or of a new server.
+pub(crate) async fn cluster() -> (String, Option<KubeApiServer>) {
+    match std::env::var("LEASEHOLD_TEST_KUBECONFIG") {
+        Ok(kubeconfig) if !kubeconfig.is_empty() => (kubeconfig, None),
+        _ => {
+            let server = KubeApiServer::start().await.unwrap();
+            (server.admin_kubeconfig().display().to_string(), Some(server))
+        }
+    }
 }
 
 impl Place {
-    /// On a real cluster, if there is one.
     pub(crate) async fn new() -> Self {
-        match std::env::var("LEASEHOLD_TEST_KUBECONFIG") {
-            Ok(kubeconfig) if !kubeconfig.is_empty() => Self::in_cluster(kubeconfig).await,
-            _ => {
-                println!("not run on a real cluster: LEASEHOLD_TEST_KUBECONFIG names no kubeconfig");
-                let server = KubernetesServer::start().unwrap();
-                let kubeconfig =
-                    server.kubeconfig(server.addr(), KubernetesServer::TOKEN).display().to_string();
-                Self { address: server.url(), kubeconfig, namespace: "default".into(), server: Some(server) }
-            }
-        }
+        let (kubeconfig, server) = cluster().await;
+        let mut place = Self::in_cluster(kubeconfig).await;
+        place.server = server;
+        place
     }
 
-    async fn in_cluster(kubeconfig: String) -> Self {
+    pub(crate) async fn in_cluster(kubeconfig: String) -> Self {
         let namespace = format!("leasehold-test-{}", &AttemptId::random().to_hex()[..12]);
         let mut object = Namespace::default();
         object.metadata.name = Some(namespace.clone());

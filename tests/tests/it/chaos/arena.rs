@@ -114,15 +114,21 @@ impl<'a> Arena<'a> {
         self.running[at].wait("the refusal", |said| matches!(said.what, What::Stale { .. }));
     }
 
-    /// One trouble after the other, for so long.
+    /// One trouble after the other, for so long, and on a slow machine until there is enough to judge.
     pub(crate) fn trouble(&mut self, length: Duration) {
         let end = Deadline::within(length);
-        while !end.left().is_zero() {
+        while !(end.left().is_zero() && self.has_seen_enough()) {
             let trouble = Trouble::any(self.site, &mut self.dice);
             *self.troubles.entry(trouble).or_default() += 1;
             self.meet(trouble);
             self.goes_on();
         }
+    }
+
+    fn has_seen_enough(&self) -> bool {
+        let mut journal = self.log.journal();
+        journal.retain(|entry| entry.verdict == Verdict::Taken);
+        journal.len() >= 300 && journal.chunk_by(|one, next| one.fence == next.fence).count() >= 10
     }
 
     fn meet(&mut self, trouble: Trouble) {

@@ -48,7 +48,7 @@ impl Resource for Lines {
     async fn open(address: &str, name: &'static str) -> Self {
         let builder = AmazonS3Builder::new().with_endpoint(address).with_allow_http(true);
         let builder = builder.with_region("us-east-1").with_bucket_name(S3::BUCKET);
-        let builder = builder.with_access_key_id("test").with_secret_access_key("test");
+        let builder = builder.with_access_key_id(S3::KEY_ID).with_secret_access_key(S3::SECRET);
         let store: Arc<dyn ObjectStore> =
             Arc::new(builder.with_http_connector(Client::default()).build().unwrap());
         Self { fenced: Fenced::open(store.clone(), name, mark()).await.unwrap(), store, name }
