@@ -1,7 +1,7 @@
 //! Signals to the wrapper reach all of the command's group (B122).
 
 use crate::launch::{JOB, Running, Store, eventually, in_shell, runs, state};
-use rustix::process::{Signal, geteuid};
+use rustix::process::Signal;
 use std::process::{Command, Stdio};
 
 /// Two shells of one group, an outer and an inner one, say which signal they got.
@@ -103,10 +103,9 @@ fn a_stopped_command_can_be_asked_to_end_and_to_go_on() {
 /// As when an ordinary user runs `sudo` under the wrapper. Only root can make such a pair here: a wrapper without the
 /// right to signal others, and a command of another user.
 #[test]
+#[ignore = "needs root"]
 fn a_command_of_another_user_is_told_of_once_and_waited_for() {
-    if !geteuid().is_root() {
-        return;
-    }
+    leasehold_testkit::needs::root();
     let store = Store::new();
     let script = "echo ready; read end; exit 6";
     let command = ["setpriv", "--reuid=65534", "--clear-groups", "sh", "-c", script];

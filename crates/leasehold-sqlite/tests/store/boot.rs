@@ -88,10 +88,12 @@ async fn all_processes_of_a_host_share_its_clock_and_its_boot() {
 
 /// A process in a time namespace reads a boot clock that is days off; its store takes the difference off again.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs namespaces"]
 async fn a_time_namespace_makes_no_difference() {
     let (_dir, path) = home();
     let store = open(&path).await;
     won(store.acquire(&request("feed", "a")).await);
+    leasehold_testkit::needs::namespaces(&["--time", "--fork"]);
     let mut command = tokio::process::Command::new("unshare");
     if !rustix::process::geteuid().is_root() {
         command.args(["--user", "--map-root-user"]);

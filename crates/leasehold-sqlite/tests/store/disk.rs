@@ -4,6 +4,7 @@ use crate::support::{Part, home};
 use leasehold_core::StoreErrorKind;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs namespaces"]
 async fn a_full_disk_is_said_to_be_full_and_works_again_when_there_is_room() {
     let (dir, _) = home();
     let mut part = Part::start_on_small_disk("fill", dir.path(), 512, "");
@@ -15,6 +16,7 @@ async fn a_full_disk_is_said_to_be_full_and_works_again_when_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs namespaces"]
 async fn a_read_only_disk_is_said_to_be_read_only() {
     let (dir, _) = home();
     let mut part = Part::start_on_small_disk("freeze", dir.path(), 2048, "");

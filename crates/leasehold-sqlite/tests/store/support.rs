@@ -83,6 +83,7 @@ impl Part {
 
     /// A part in a mount namespace of its own, where `dir` is a small empty disk in memory.
     pub(crate) fn start_on_small_disk(role: &str, dir: &Path, kib: u32, words: &str) -> Self {
+        leasehold_testkit::needs::namespaces(&["--mount"]);
         let mut command = Command::new("unshare");
         command.arg("--mount");
         if !rustix::process::geteuid().is_root() {

@@ -159,10 +159,12 @@ async fn a_damaged_record_does_not_interrupt_the_watch_of_the_others() {
 
 /// Linux gives a user few listeners, and a crowd of processes may have used them up.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs namespaces"]
 async fn a_process_that_gets_no_events_still_wakes() {
     let (_dir, path) = home();
     let store = open(&path).await;
     let claim = won(store.acquire(&request("feed", "a")).await).claim;
+    leasehold_testkit::needs::namespaces(&["--user", "--map-root-user"]);
     let mut command = tokio::process::Command::new("unshare");
     let script = "echo 0 > /proc/sys/user/max_inotify_instances && exec \"$@\"";
     command

@@ -6,7 +6,7 @@ use std::process::Command;
 #[test]
 #[ignore = "needs Prometheus"]
 fn the_alerts_fire_when_they_should_and_only_then() {
-    let mut promtool = Command::new("promtool");
+    let mut promtool = Command::new(leasehold_testkit::needs::program("promtool", "promtool"));
     promtool.args(["test", "rules", "rules.test.yml"]).current_dir(path("ops/prometheus"));
     let told = promtool.output().expect("promtool is there: `cargo xtask servers` installs it");
     let text = [told.stdout, told.stderr].concat();

@@ -25,7 +25,11 @@ impl Prometheus {
             let listen = format!("--web.listen-address=127.0.0.1:{port}");
             ["--config.file=prometheus.yml", "--storage.tsdb.path=data", &listen].map(Into::into).into()
         };
-        let recipe = Recipe::new("prometheus", Ready::ErrorLine("ready to receive web requests"), args);
+        let recipe = Recipe::new(
+            leasehold_testkit::needs::program("prometheus", "prometheus"),
+            Ready::ErrorLine("ready to receive web requests"),
+            args,
+        );
         let server =
             Server::start(recipe).await.expect("prometheus is there: `cargo xtask servers` installs it");
         Self { server, http: reqwest::Client::new() }

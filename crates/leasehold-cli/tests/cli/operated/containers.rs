@@ -6,6 +6,7 @@ use std::{path::Path, process::Command};
 /// The same command where `file` holds `text` instead, as in a container: for it, and for nobody else.
 pub fn where_it_reads(file: &str, text: &str, scratch: &Path, command: &Command) -> Command {
     std::fs::write(scratch, text).unwrap();
+    leasehold_testkit::needs::namespaces(&["--mount"]);
     let mut apart = program("unshare");
     if !rustix::process::geteuid().is_root() {
         apart.args(["--user", "--map-root-user"]);

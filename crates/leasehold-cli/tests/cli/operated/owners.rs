@@ -23,10 +23,9 @@ fn as_nobody(command: &Command, copy: &Path) -> Command {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_root_makes_belongs_to_the_owner_of_the_store() {
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
+    leasehold_testkit::needs::root();
     let scratch = tempfile::tempdir().unwrap();
     fs::set_permissions(scratch.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let copy = scratch.path().join("leasehold");
@@ -64,10 +63,9 @@ fn what_root_makes_belongs_to_the_owner_of_the_store() {
 
 /// Who is told that he has no access wants to know whose it is, and who he is himself.
 #[test]
+#[ignore = "needs root"]
 fn a_store_that_is_somebody_else_s_is_called_so() {
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
+    leasehold_testkit::needs::root();
     let scratch = tempfile::tempdir().unwrap();
     fs::set_permissions(scratch.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let copy = scratch.path().join("leasehold");
