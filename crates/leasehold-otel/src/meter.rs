@@ -109,7 +109,7 @@ impl Meter {
         }
     }
 
-    /// Records which replica leads, for leases with their own label.
+    /// Records which replica leads.
     fn place(&self, event: &Event, trusted: Duration) {
         let who = (&event.lease, &event.replica);
         match (self.leases.own(event.lease.as_str()), event.fence) {
@@ -118,7 +118,8 @@ impl Meter {
                 self.positions.set(who, fence.get(), trusted);
             }
             (Some(label), None) => self.positions.join(who, label),
-            (None, _) => {}
+            (None, Some(fence)) => self.positions.lead_unlabelled(who, fence.get(), trusted),
+            (None, None) => {}
         }
     }
 }

@@ -61,16 +61,8 @@ impl Page {
     /// the clock, so a process that was paused for too long says no when it resumes.
     fn leadership(&self, of: Option<&str>) -> (StatusCode, String) {
         let mut text = String::new();
-        for position in self.positions.now().iter().filter(|position| !position.remaining.is_zero()) {
-            let [lease, _] = &position.labels;
-            if of.is_none_or(|of| lease.value.as_str() == of) {
-                let _ = writeln!(
-                    text,
-                    "leads {} under fence {}",
-                    lease.value,
-                    position.fence.unwrap_or_default()
-                );
-            }
+        for (lease, fence) in self.positions.led(of) {
+            let _ = writeln!(text, "leads {lease} under fence {fence}");
         }
         match text.is_empty() {
             true => (StatusCode::SERVICE_UNAVAILABLE, "does not lead\n".to_owned()),

@@ -22,6 +22,8 @@ pub(crate) struct Positions {
 #[derive(Debug, Default)]
 struct Known {
     seats: HashMap<(LeaseName, ReplicaId), Seat>,
+    /// The fences and deadlines of leases above the limit of labels, only while they are held.
+    unlabelled: HashMap<(LeaseName, ReplicaId), (u64, Moment)>,
     ttls: HashMap<LeaseName, (KeyValue, Duration)>,
 }
 
@@ -62,10 +64,38 @@ impl Positions {
     pub(crate) fn set(&self, who: (&LeaseName, &ReplicaId), fence: u64, trusted: Duration) {
         let until = if trusted.is_zero() { Moment::ORIGIN } else { self.clock.now().after(trusted) };
         let mut known = self.known();
-        let seat = known.seats.get_mut(&(who.0.clone(), who.1.clone()));
+        let who = (who.0.clone(), who.1.clone());
+        if trusted.is_zero() && known.unlabelled.get(&who).is_some_and(|(held, _)| *held <= fence) {
+            known.unlabelled.remove(&who);
+        }
+        let seat = known.seats.get_mut(&who);
         if let Some(seat) = seat.filter(|seat| seat.fence <= Some(fence)) {
             (seat.until, seat.fence) = (until, Some(fence));
         }
+    }
+
+    /// Records a leader that has no metrics of its own. A load balancer must find it all the same.
+    pub(crate) fn lead_unlabelled(&self, who: (&LeaseName, &ReplicaId), fence: u64, trusted: Duration) {
+        let now = self.clock.now();
+        let terms = &mut self.known().unlabelled;
+        if terms.len() == terms.capacity() {
+            // The end of a term may never be reported.
+            terms.retain(|_, (_, until)| *until > now);
+            terms.reserve(terms.len());
+        }
+        let term = terms.entry((who.0.clone(), who.1.clone())).or_insert((fence, now));
+        *term = (fence, now.after(trusted)).max(*term);
+    }
+
+    /// The leases that this process leads at this moment, with their fences: all, or those of one name.
+    pub(crate) fn led(&self, of: Option<&str>) -> Vec<(LeaseName, u64)> {
+        let (now, known) = (self.clock.now(), self.known());
+        let labelled = known.seats.iter().filter_map(|(who, seat)| Some((who, (seat.fence?, seat.until))));
+        labelled
+            .chain(known.unlabelled.iter().map(|(who, term)| (who, *term)))
+            .filter(|((lease, _), (_, until))| *until > now && of.is_none_or(|of| lease.as_str() == of))
+            .map(|((lease, _), (fence, _))| (lease.clone(), fence))
+            .collect()
     }
 
     /// Records that a replica no longer wants a lease. If it still leads, another task of this process holds the lease.

@@ -56,6 +56,20 @@ async fn whoever_asks_for_the_leader_is_answered_by_the_leader_alone() {
     assert_eq!(asked(), [503; 3], "released");
 }
 
+#[tokio::test]
+async fn a_leader_is_found_beyond_the_limit_of_labels() {
+    let telemetry = Telemetry::builder("test").prometheus(ANY).lease_names(1).start().unwrap();
+    let page = telemetry.metrics_address().unwrap();
+    let asked = move || ["/leader", "/leader/second", "/leader/other"].map(|path| scrape(page, path).0);
+    let node = telemetry.observe(Node::builder(Arc::new(MemoryStore::default()))).start().await.unwrap();
+    node.lease("first").hold(|_| async {}).await.unwrap();
+    let led = node.lease("second").hold(move |_| async move { ok((asked(), scrape(page, "/metrics").1)) });
+    let (statuses, metrics) = led.await.unwrap().output;
+    assert_eq!(statuses, [200, 200, 503]);
+    assert!(!metrics.contains("\"second\""), "{metrics}");
+    assert_eq!(asked(), [503; 3], "released");
+}
+
 #[test]
 fn an_address_that_is_taken_is_named() {
     let telemetry = Telemetry::builder("test").prometheus(ANY).start().unwrap();
