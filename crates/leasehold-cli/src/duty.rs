@@ -47,6 +47,8 @@ pub(crate) enum Done {
     Ended(ChildStatus),
     /// We ended it, since it was not well or took too long: why, for people.
     GaveUp(String),
+    /// Its guard killed it while we were paused, though the lease still stands; that was said.
+    Lapsed,
     /// It could not be started; why was said.
     NotStarted(Exit),
     /// We were asked to end before it was started.
@@ -119,9 +121,11 @@ impl Duty {
             never = telling => match never {},
         };
         span.ended(ended.status);
+        let has_lapsed = child.has_lapsed(ended.status);
         term.work_ended(match &why {
             _ if ended.status.code() == 0 => WorkEnd::Finished,
             Some(_) => WorkEnd::Killed,
+            None if has_lapsed => WorkEnd::Killed,
             None => WorkEnd::Failed,
         });
         self.events.note_status(ended.status);
@@ -134,6 +138,10 @@ impl Duty {
             return std::future::pending().await;
         }
         match why {
+            _ if has_lapsed => {
+                say::note(format_args!("lease {}: {}", term.name(), Child::LAPSED));
+                Done::Lapsed
+            }
             Some(Why::GaveUp(why)) => Done::GaveUp(why),
             Some(Why::Quiesce) => Done::Ended(ended.status),
             None => Done::Exited {

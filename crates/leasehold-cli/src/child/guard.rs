@@ -4,7 +4,7 @@
 //! `sh -c 'import; publish'` it ends the shell and leaves `import` at work, without a lease, for as long as it likes. And
 //! no signal comes at all if this process is only paused, by STOP or a debugger: the command would work on past the end
 //! of trust, beside the next holder (I4). So this program is started once more, as a guard, with a pipe from us as its
-//! only tie. What it hears, a line each, and no line is longer than what a pipe takes whole:
+//! standard input. What it hears, a line each, and no line is longer than what a pipe takes whole:
 //!
 //! | line | means |
 //! |---|---|
@@ -14,6 +14,9 @@
 //!
 //! It kills the group when the last told end of trust has passed, and when the pipe closes without the empty line,
 //! whatever the reason; then it also removes the directory that was named at its start, if one was. Without an `until` only the pipe counts.
+//!
+//! Before it kills, it writes a byte to its standard output, another pipe. We may have been paused between a renewal and
+//! telling it, and would then wake with a valid lease and take the kill for the command's own end.
 //!
 //! If both processes are paused (a frozen container, a suspended host), nobody kills: only the fence helps.
 
@@ -30,7 +33,7 @@ use rustix::{
 };
 use std::{
     ffi::OsString,
-    io::{self, PipeWriter, Write},
+    io::{self, PipeReader, PipeWriter, Write},
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -42,6 +45,8 @@ use std::{
 pub struct Guard {
     /// Never blocks: a guard that does not read must not hold up what it guards.
     tie: Arc<PipeWriter>,
+    /// Never read: a byte in it says that the guard has killed.
+    report: Arc<PipeReader>,
 }
 
 /// The argument that makes the program a guard.
@@ -57,11 +62,12 @@ impl Guard {
     pub(super) fn prepare(scratch: Option<&Path>) -> io::Result<(Self, Command)> {
         let (other_end, tie) = io::pipe()?;
         ioctl_fionbio(&tie, true)?;
+        let (report, reporting) = io::pipe()?;
         let mut command = Command::new(this_program()?);
         command.arg0("leasehold-guard").arg(WORD).args(scratch).env_clear();
         // A group of its own: what is sent to ours or to the command's is not meant for it.
-        command.process_group(0).stdin(other_end).stdout(Stdio::null()).stderr(Stdio::null());
-        Ok((Self { tie: Arc::new(tie) }, command))
+        command.process_group(0).stdin(other_end).stdout(reporting).stderr(Stdio::null());
+        Ok((Self { tie: Arc::new(tie), report: Arc::new(report) }, command))
     }
 
     /// Tells until when the group may work. Whether it could be told: if not, an earlier word stands.
@@ -78,6 +84,11 @@ impl Guard {
     /// Sends the guard away: the group is gone.
     pub(super) fn stand_down(&self) {
         self.say(format_args!("\n"));
+    }
+
+    /// Whether the guard has killed the group, or is about to.
+    pub(super) fn has_killed(&self) -> bool {
+        ioctl_fionread(&*self.report).is_ok_and(|unread| unread > 0)
     }
 
     /// Whether the guard itself was killed: nobody reads.
@@ -126,7 +137,7 @@ mod tests {
     fn a_guard_that_does_not_read_makes_nobody_wait_and_still_hears_the_last_word() {
         let (mut other_end, tie) = io::pipe().unwrap();
         ioctl_fionbio(&tie, true).unwrap();
-        let guard = Guard { tie: Arc::new(tie) };
+        let guard = Guard { tie: Arc::new(tie), report: Arc::new(io::pipe().unwrap().0) };
         assert!(!guard.is_gone());
         let told = (0..10_000).filter(|nanos| guard.trust(Moment::from_nanos(u64::MAX - nanos))).count();
         assert!((10..100).contains(&told), "{told}");
@@ -143,7 +154,7 @@ mod tests {
     fn a_guard_that_is_gone_is_no_failure() {
         let (other_end, tie) = io::pipe().unwrap();
         drop(other_end);
-        let guard = Guard { tie: Arc::new(tie) };
+        let guard = Guard { tie: Arc::new(tie), report: Arc::new(io::pipe().unwrap().0) };
         assert!(guard.is_gone());
         assert!(!guard.trust(Moment::from_nanos(1)));
         guard.stand_down();

@@ -1,7 +1,8 @@
 //! Until when a command may run, told to its guard for as long as the command is looked after.
 
-use super::Child;
+use super::{Child, ChildStatus};
 use leasehold::store::{BootClock, Clock, Moment};
+use rustix::process::Signal;
 use std::{convert::Infallible, future::Future, time::Duration};
 use tokio::time::sleep;
 
@@ -12,6 +13,14 @@ const SHORTEST: Duration = Duration::from_millis(1);
 const LONGEST: Duration = Duration::from_secs(1);
 
 impl Child {
+    /// What [`Self::has_lapsed`] means, for people.
+    pub(crate) const LAPSED: &str = "this process was paused past its deadline, so the command was killed";
+
+    /// Whether `status` comes from the guard, which was not told of a renewal in time.
+    pub(crate) fn has_lapsed(&self, status: ChildStatus) -> bool {
+        status.code() == ChildStatus::Signalled(Signal::KILL.as_raw()).code() && self.guard.has_killed()
+    }
+
     /// Tells the guard the end of trust, on [`BootClock`], whenever it has moved. Never ends; to be polled beside
     /// whatever looks after the command. Should this process be paused, the guard acts on what it was told last.
     ///

@@ -137,6 +137,7 @@ async fn lead(
             return Err(format!("the command ended with status {}", status.code()).into());
         }
         Done::Exited { .. } | Done::Ended(_) => {}
+        Done::Lapsed => return Err(crate::child::Child::LAPSED.into()),
         Done::GaveUp(why) => return Err(why.into()),
         Done::NotStarted(exit) => {
             tell.send(Verdict::Hopeless(exit)).ok();

@@ -139,6 +139,10 @@ async fn run(
         supervised = supervise(&mut child, signals, Passing::All, GRACE, is_shut, lost) => supervised,
         never = telling => match never {},
     };
+    if why.is_none() && child.has_lapsed(ended.status) {
+        say::note(format_args!("resource {}: {}", check.resource, Child::LAPSED));
+        return Exit::Lost(Exit::LOST);
+    }
     if why.is_none() && is_shut() {
         return Exit::Child(ended.status);
     }

@@ -162,7 +162,7 @@ fn concluded(
     match finished.output {
         // Only a node that is shut down asks a run to end, and then this one is.
         Done::Exited { status, .. } | Done::Ended(status) => Exit::Child(status),
-        Done::GaveUp(_) => lost,
+        Done::GaveUp(_) | Done::Lapsed => lost,
         Done::NotStarted(exit) => exit,
         Done::Signalled(signal) => Exit::Signalled(signal.as_raw()),
     }

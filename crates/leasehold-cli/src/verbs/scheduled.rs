@@ -71,6 +71,10 @@ impl SlotCommand {
             }
             // Whoever reads the error knows that the lease is being given up: the slot stays due.
             Done::Ended(_) => return Err("the command was told to stop".into()),
+            Done::Lapsed => {
+                self.tell(Ended::With(Exit::Lost(Exit::LOST)));
+                return Err(crate::child::Child::LAPSED.into());
+            }
             Done::GaveUp(why) => return Err(why.into()),
             Done::NotStarted(exit) => {
                 self.tell(Ended::Hopeless(exit));

@@ -130,6 +130,7 @@ fn concluded(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
             say::note(format_args!("slot {at} of schedule {name} has failed: {why}"));
             Exit::Child(crate::child::ChildStatus::Exited(1))
         }
+        Some(_) if matches!(last, Exit::Lost(_)) => Exit::Lost(slot.lost.lost_exit_code),
         Some(_) => last,
     }
 }

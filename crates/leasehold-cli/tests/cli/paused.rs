@@ -129,3 +129,26 @@ fn a_killed_guard_is_replaced_as_soon_as_one_can_be_started() {
     assert!(runs(running.pid_line()));
     assert_eq!(running.code(), 6);
 }
+
+/// The wrapper was paused between a renewal and telling its guard, and wakes with a valid lease. No signal can be timed so well, so
+/// the test gives the guard the outdated deadline.
+#[test]
+fn a_command_that_its_guard_killed_has_lost_its_lease() {
+    let store = Store::new();
+    let script = format!("echo $$; {GUARD}; exec sleep 100");
+    let now = jiff::Timestamp::now().strftime("%FT%H:%MZ").to_string();
+    for (verb, status) in [
+        (&["run", "job", "--ttl=60s"][..], 76),
+        (&["fence", "check", "file", "1", "--lease=job"], 76),
+        (&["slot", "nightly", "--at", &now, "--ttl=60s", "--lost-exit-code=9"], 9),
+    ] {
+        let mut wrapper = Running::start(store.leasehold([verb, &["--", "sh", "-c", &script]].concat()));
+        let (command, guard) = (wrapper.pid_line(), wrapper.pid_line());
+        wrapper.signal(Signal::STOP);
+        eventually("the wrapper is paused", || state(wrapper.pid()) == Some('T'));
+        std::fs::write(format!("/proc/{}/fd/0", guard.as_raw_pid()), "until 0\n").unwrap();
+        eventually("the guard kills", || !runs(command));
+        wrapper.signal(Signal::CONT);
+        assert_eq!(wrapper.code(), status, "{verb:?}: {}", wrapper.stderr());
+    }
+}

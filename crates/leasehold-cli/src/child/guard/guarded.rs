@@ -37,7 +37,7 @@ impl Guarded {
     /// was started: it knows of no trust yet.
     pub(in super::super) fn relieve(&self, reaper: &Reaper, group: &Group) -> bool {
         let mut guard = self.guard();
-        if group.is_gone() || guard.as_ref().is_some_and(|guard| !guard.is_gone()) {
+        if group.is_gone() || guard.as_ref().is_some_and(|guard| !guard.is_gone() || guard.has_killed()) {
             return false;
         }
         let posted = reaper.post_guard(self.scratch.as_deref());
@@ -54,6 +54,11 @@ impl Guarded {
             guard.name(group.id());
         }
         guard.is_some()
+    }
+
+    /// Whether the guard has killed the group.
+    pub(in super::super) fn has_killed(&self) -> bool {
+        self.guard().as_ref().is_some_and(Guard::has_killed)
     }
 
     /// Sends the guard away: the group is gone.

@@ -5,9 +5,9 @@ use leasehold::store::{BootClock, Clock, Moment};
 use nix::sys::signal::SigSet;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
-    io::{Errno, read},
+    io::{Errno, read, write},
     process::{Pid, Signal},
-    stdio::stdin,
+    stdio::{stdin, stdout},
 };
 use std::{path::PathBuf, thread::sleep, time::Duration};
 
@@ -44,6 +44,7 @@ pub(super) fn run(scratch: Option<PathBuf>) {
     SigSet::all().thread_block().ok();
     let mut watchdog = Watchdog::default();
     if let Some(group) = watchdog.watch() {
+        write(stdout(), b"!").ok();
         kill(&Group::new(group));
     }
     if let Some(scratch) = scratch.filter(|_| watchdog.end == Some(End::Deserted)) {
