@@ -29,7 +29,7 @@ pub enum Exit {
     Stale,
     /// The lease was not handed over; the leader still leads: 78.
     Aborted,
-    /// The lease was released, or was free, and no replica leads yet: 79.
+    /// The lease was not handed over, but is free or was taken over: 79.
     Vacated,
     /// The command exists and cannot be executed: 126.
     NotExecutable,
@@ -156,7 +156,7 @@ Exit status:
    69  the store could not be reached
    70  internal error
    78  aborted: the old leader still leads, or another replica than --to leads
-   79  the lease was released, or was free, and no replica leads yet";
+   79  the lease was not handed over, but is free or was taken over";
 
 /// The part of `--help` on exit statuses of the other verbs.
 pub(crate) const OF_OTHERS: &str = "\

@@ -2,6 +2,7 @@
 //!
 //! Messages only speed things up, here too: if no answer comes, the record says who leads.
 
+mod report;
 mod words;
 
 pub(super) use words::words;
@@ -9,6 +10,7 @@ pub(super) use words::words;
 use crate::{
     cli::{Common, Handoff},
     config,
+    events::ms,
     exit::Exit,
     observed, say,
     session::Session,
@@ -19,11 +21,12 @@ use leasehold::{
     store::{
         Claim, Inbox, LeaseRecord, LeaseState,
         handoff::{
-            Plan, To,
+            Plan, To, Vacated,
             request::{self, News, Outcome, Request},
         },
     },
 };
+use report::{Report, Verdict};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -35,33 +38,70 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) async fn handoff(handoff: Handoff, common: Common) -> Result<Exit, Exit> {
+    let start = Start { id: HandoffId::random(), at: Instant::now() };
+    let (exit, report) = match perform(&handoff, common, start).await {
+        Ok(report) => (report.outcome.exit(), report),
+        Err(exit) => (exit, start.report(Verdict::Unknown, None, None)),
+    };
+    if handoff.json {
+        say::out(&(serde_json::to_string(&report).unwrap_or_default() + "\n")).ok();
+    }
+    Ok(exit)
+}
+
+/// The id of a request, and when it was made.
+#[derive(Clone, Copy)]
+struct Start {
+    id: HandoffId,
+    at: Instant,
+}
+
+impl Start {
+    /// An end that the leader did not tell.
+    fn report(self, outcome: Verdict, successor: Option<&Claim>, why: Option<String>) -> Report {
+        let news = News {
+            handoff: self.id.to_string(),
+            step: outcome.step().into(),
+            to: successor.map(|claim| claim.replica.to_string()),
+            why,
+            fence: successor.map(|claim| claim.fence.get()),
+            elapsed_ms: ms(self.at.elapsed()),
+            gap_us: None,
+        };
+        Report { news, outcome }
+    }
+}
+
+async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Report, Exit> {
     let session = Session::open(common).await?;
     let record = session.ask(session.store.inspect(&handoff.name)).await?;
     let Some(claim) = record.claim().cloned() else {
-        say::note(format_args!("lease {}: {}; there is nothing to hand over", handoff.name, whose(&record)));
-        return Ok(Exit::Vacated);
+        let why = format!("{}; there is nothing to hand over", whose(&record));
+        say::note(format_args!("lease {}: {why}", handoff.name));
+        return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };
     // An inbox of our own: one that a running replica reads would lose half of the messages to it.
     let me = config::default_replica();
     let inbox = session.ask(session.store.inbox(&me)).await?;
     let request = Request {
-        id: HandoffId::random(),
+        id: start.id,
         lease: handoff.name.clone(),
         to: handoff.to.clone().map_or(To::Anyone, To::Replica),
         within: handoff.within,
         reason: handoff.reason.as_str().into(),
         trace: observed::here(),
     };
-    let mut errand = Errand { session: &session, me, claim, request, json: handoff.json, last: None };
+    let mut errand = Errand { session: &session, start, me, claim, request, json: handoff.json, last: None };
     errand.ask().await?;
-    let exit = errand.follow(inbox).await?;
+    let report = errand.follow(inbox).await?;
     session.finish();
-    Ok(exit)
+    Ok(report)
 }
 
 /// One request, and what is known of it.
 struct Errand<'a> {
     session: &'a Session,
+    start: Start,
     me: ReplicaId,
     /// The claim of whoever was asked.
     claim: Claim,
@@ -77,7 +117,7 @@ impl Errand<'_> {
     }
 
     /// Tells the news until the last of them, or until the record says it all.
-    async fn follow(&mut self, mut inbox: Inbox) -> Result<Exit, Exit> {
+    async fn follow(&mut self, mut inbox: Inbox) -> Result<Report, Exit> {
         let begun = Instant::now();
         let end = begun + Plan::default().longest(self.request.within) + PATIENCE;
         let mut asked = begun;
@@ -89,10 +129,10 @@ impl Errand<'_> {
                         news.handoff == self.request.id.to_string() && self.last.as_ref() != Some(news)
                     };
                     if let Some(news) = news.filter(ours) {
-                        self.show(&news);
                         if let Some(outcome) = news.outcome() {
-                            return Ok(exit(outcome));
+                            return Ok(self.concluded(news, outcome));
                         }
+                        self.show(&news);
                         self.last = Some(news);
                     }
                     continue;
@@ -102,8 +142,8 @@ impl Errand<'_> {
                 Err(_) => {}
             }
             let record = self.session.ask(self.session.store.inspect(&self.request.lease)).await?;
-            if let Some(exit) = self.decided(&record, Instant::now() >= end) {
-                return Ok(exit);
+            if let Some(report) = self.decided(&record, Instant::now() >= end) {
+                return Ok(report);
             }
             if self.last.is_none() && asked.elapsed() >= ASK_AGAIN_AFTER {
                 asked = Instant::now();
@@ -113,36 +153,40 @@ impl Errand<'_> {
     }
 
     /// What the record says, where it says enough: somebody else leads, or the time is over.
-    fn decided(&self, record: &LeaseRecord, over: bool) -> Option<Exit> {
-        let same = record.claim() == Some(&self.claim);
-        let taken = matches!(record.state, LeaseState::Held { .. }) && !same;
-        if !taken && !over {
-            return None;
-        }
-        let name = &self.request.lease;
-        if taken {
+    fn decided(&self, record: &LeaseRecord, over: bool) -> Option<Report> {
+        let verdict = Verdict::of(record, &self.claim, &self.request.to);
+        let detail = match verdict {
             // News of it may be lost, or on their way still; the record is enough.
-            let by = record.claim().map(|claim| &claim.replica);
-            let as_asked = match &self.request.to {
-                To::Replica(wanted) => by == Some(wanted),
-                To::Anyone => by != Some(&self.claim.replica),
-            };
-            let but = if as_asked { "" } else { ", which is not the requested successor" };
-            say::note(format_args!("lease {name}: according to the store, {}{but}", whose(record)));
-            return Some(if as_asked { Exit::Done } else { Exit::Aborted });
+            Verdict::HandedOver => String::new(),
+            Verdict::TakenOver => format!(
+                "; this is a takeover, not the requested handoff (the term before it: {})",
+                record.predecessor.end_reason().as_str()
+            ),
+            _ if !over => return None,
+            Verdict::Kept if self.last.is_none() => {
+                "; it did not answer: it may run an older version of leasehold, be paused, or be disconnected"
+                    .into()
+            }
+            Verdict::Kept => "; it sent no further messages".into(),
+            _ => String::new(),
+        };
+        let why = format!("according to the store, {}{detail}", whose(record));
+        say::note(format_args!("lease {}: {why}", self.request.lease));
+        Some(self.start.report(verdict, record.claim().filter(|claim| **claim != self.claim), Some(why)))
+    }
+
+    /// The leader's last step.
+    fn concluded(&self, news: News, outcome: Outcome) -> Report {
+        if !self.json {
+            self.show(&news);
         }
-        if same {
-            let of = match &self.last {
-                None => {
-                    "it did not answer: it may run an older version of leasehold, be paused, or be disconnected"
-                }
-                Some(_) => "it sent no further messages",
-            };
-            say::note(format_args!("lease {name}: according to the store, {}; {of}", whose(record)));
-            return Some(Exit::Aborted);
-        }
-        say::note(format_args!("lease {name}: according to the store, {}", whose(record)));
-        Some(Exit::Vacated)
+        let outcome = match outcome {
+            Outcome::Done => Verdict::HandedOver,
+            Outcome::Aborted => Verdict::Kept,
+            Outcome::Released if news.why == Some(Vacated::TakenByAnother.to_string()) => Verdict::TakenOver,
+            Outcome::Released => Verdict::Vacated,
+        };
+        Report { news, outcome }
     }
 
     fn show(&self, news: &News) {
@@ -153,14 +197,6 @@ impl Errand<'_> {
         };
         // Nobody reads it: the handoff goes on, and its status is told.
         say::out(&format!("{line}\n")).ok();
-    }
-}
-
-const fn exit(outcome: Outcome) -> Exit {
-    match outcome {
-        Outcome::Done => Exit::Done,
-        Outcome::Aborted => Exit::Aborted,
-        Outcome::Released => Exit::Vacated,
     }
 }
 

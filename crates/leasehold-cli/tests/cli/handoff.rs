@@ -42,6 +42,7 @@ fn a_leader_hands_over_when_it_is_asked_and_each_step_is_told() {
     assert_eq!(steps, ["asked", "proposed", "ready", "quiescing", "joined", "released", "done"]);
     let done = told.last().unwrap();
     assert_eq!((&done["to"], &done["fence"]), (&json!("two"), &json!(2)));
+    assert_eq!(done["outcome"], "handed-over");
     assert!(done["gap_us"].is_u64(), "{done}");
     one.expect_line("bye");
     two.expect_line("leads 2 after handed-off");
@@ -84,6 +85,9 @@ fn what_cannot_be_handed_over_is_said_and_the_leader_leads_on() {
     let (status, told, said) = handoff(&[]);
     assert_eq!((status, told.as_str()), (79, ""));
     assert!(said.contains("no replica holds the lease; there is nothing to hand over"), "{said}");
+    let outcome = |args: &[&str]| news(&handoff(args).1).pop().unwrap()["outcome"].clone();
+    assert_eq!(outcome(&["--json"]), "vacated");
+    assert_eq!(outcome(&["--json", "--store=sqlite:/dev/null/leases.db"]), "unknown");
     let one = replica(&store, "one", &[]);
     one.expect_line("leads 1 after none");
     for (args, why) in [
@@ -96,6 +100,7 @@ fn what_cannot_be_handed_over_is_said_and_the_leader_leads_on() {
         assert!(told.contains("one still leads: ") && told.contains(why), "{args:?}: {told}");
     }
     assert_eq!(store.status()["fence"], 1);
+    assert_eq!(outcome(&["--json"]), "kept");
     // Work that runs once is nobody's to pass on.
     let once = Running::start(store.leasehold(["run", "once", "--replica=three", "--", "sleep", "100"]));
     let holds = || output(&mut store.leasehold(["status", "once", "--json"])).1.contains("three");
@@ -116,6 +121,27 @@ fn a_leader_that_does_not_answer_is_not_waited_for_longer_than_it_could_take() {
     assert_eq!(status, 78, "{said}");
     assert!(said.contains("according to the store, one leads under fence 1; it did not answer"), "{said}");
     one.signal(Signal::CONT);
+}
+
+#[test]
+fn a_takeover_is_not_reported_as_a_handoff() {
+    let store = Store::new();
+    let stubborn = "trap '' TERM; echo leads; exec sleep 100";
+    let one = Running::start(store.elect(&["--replica=one", "--grace=20s", "--crash-witness"], stubborn));
+    one.expect_line("leads");
+    let two = replica(&store, "two", &[]);
+    in_line(&store, &["two"]);
+    let mut handoff = Running::start(store.leasehold(["handoff", JOB, "--json", "--within=60s"]));
+    let mut told = std::iter::repeat_with(|| news(&handoff.line()).remove(0));
+    told.find(|news| news["step"] == "quiescing");
+    one.signal(Signal::KILL);
+    two.expect_line("leads 2 after crashed");
+    let last = told.find(|news| news["outcome"].is_string()).unwrap();
+    assert_eq!(
+        (&last["outcome"], &last["to"], &last["fence"]),
+        (&json!("taken-over"), &json!("two"), &json!(2))
+    );
+    assert_eq!(handoff.code(), 79);
 }
 
 #[test]

@@ -1,0 +1,66 @@
+//! How a requested handoff ended.
+
+use crate::exit::Exit;
+use leasehold::{
+    Predecessor,
+    store::{
+        Claim, LeaseRecord,
+        handoff::{To, request::News},
+    },
+};
+use serde::Serialize;
+
+/// The last line of `--json`.
+#[derive(Serialize)]
+pub(super) struct Report {
+    #[serde(flatten)]
+    pub(super) news: News,
+    pub(super) outcome: Verdict,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Verdict {
+    HandedOver,
+    /// There is a new term, but not by the requested handoff.
+    TakenOver,
+    Kept,
+    Vacated,
+    /// The store failed.
+    Unknown,
+}
+
+impl Verdict {
+    /// What a record says of the request to the holder of `asked`.
+    pub(super) fn of(record: &LeaseRecord, asked: &Claim, to: &To) -> Self {
+        let Some(claim) = record.claim() else { return Self::Vacated };
+        let is_wanted = match to {
+            To::Replica(wanted) => claim.replica == *wanted,
+            To::Anyone => claim.replica != asked.replica,
+        };
+        match &record.predecessor {
+            _ if claim == asked => Self::Kept,
+            Predecessor::HandedOff(ended) if ended.fence == asked.fence && is_wanted => Self::HandedOver,
+            _ => Self::TakenOver,
+        }
+    }
+
+    /// The step that a leader would have ended with.
+    pub(super) const fn step(self) -> &'static str {
+        match self {
+            Self::HandedOver => "done",
+            Self::Kept => "aborted",
+            Self::TakenOver | Self::Vacated => "vacated",
+            Self::Unknown => "unknown",
+        }
+    }
+
+    pub(super) const fn exit(self) -> Exit {
+        match self {
+            Self::HandedOver => Exit::Done,
+            Self::Kept => Exit::Aborted,
+            Self::TakenOver | Self::Vacated => Exit::Vacated,
+            Self::Unknown => Exit::Unreachable,
+        }
+    }
+}
