@@ -7,8 +7,9 @@ use leasehold::{
     store::{NoteTooLarge, note::MAX_NOTE_BYTES},
 };
 use std::{
-    fs::{self, File},
-    io::{self, Read},
+    fs::{self, File, Permissions},
+    io::{self, Read, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 use tempfile::TempDir;
@@ -28,11 +29,15 @@ pub(crate) struct Notes {
 impl Notes {
     /// Makes the directory, and the file with the note of the term before, if it left one.
     pub(crate) fn open(term: &Term) -> io::Result<Self> {
-        let dir = tempfile::Builder::new().prefix("leasehold-").tempdir()?;
+        let dir = tempfile::Builder::new()
+            .prefix("leasehold-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()?;
         let lock = File::open(dir.path()).ok().filter(|dir| dir.try_lock_shared().is_ok());
         let notes = Self { dir, _lock: lock, inherited: term.inherited().is_some() };
         if let Some(note) = term.inherited() {
-            fs::write(notes.dir.path().join("in"), note.bytes())?;
+            let path = notes.dir.path().join("in");
+            File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(note.bytes())?;
         }
         Ok(notes)
     }

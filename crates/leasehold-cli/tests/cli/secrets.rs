@@ -1,6 +1,6 @@
 //! A store's password is shown nowhere.
 
-use crate::launch::{JOB, Running, Store, output};
+use crate::launch::{JOB, Running, Store, in_shell, output};
 
 /// The arguments of a process can be read by every user of the host.
 #[test]
@@ -49,4 +49,12 @@ fn no_error_of_a_store_shows_its_password() {
             assert!(!(stdout + &stderr).contains("hunter2"), "{args:?} {url}");
         }
     }
+}
+
+#[test]
+fn no_other_user_can_read_a_note() {
+    let store = Store::new();
+    assert_eq!(output(&mut store.run(&[], "echo secret >$LEASEHOLD_NOTE_OUT")).0, 0);
+    let run = store.run(&[], "stat -c %a $LEASEHOLD_NOTE_IN ${LEASEHOLD_NOTE_OUT%/*}");
+    assert_eq!(output(&mut in_shell("umask 0; exec \"$0\" \"$@\"", &run)).1, "600\n700\n");
 }
