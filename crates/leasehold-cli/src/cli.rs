@@ -124,7 +124,7 @@ fn from_matches(matches: ArgMatches) -> Result<Parsed, clap::Error> {
 
 /// A complaint quotes what was written, and a store's URL may have been written in the wrong place.
 fn without_secrets(complaint: &str) -> String {
-    complaint.split_inclusive(char::is_whitespace).map(crate::config::redacted).collect()
+    complaint.split_inclusive('\n').map(crate::config::redacted).collect()
 }
 
 /// A global option may stand before or after the verb; clap notes its source where it was read.

@@ -4,7 +4,7 @@ mod redact;
 
 pub use redact::redacted;
 
-use leasehold::ReplicaId;
+use leasehold::{ReplicaId, store::driver::address::check_literal};
 use std::{
     env,
     ffi::OsString,
@@ -30,11 +30,19 @@ pub fn default_store() -> String {
 #[must_use]
 pub fn anchored(url: &str) -> String {
     match (url.strip_prefix("sqlite:"), env::current_dir()) {
-        (Some(path), Ok(here)) if !path.is_empty() && !path.starts_with(['/', ':', '?']) => {
+        (Some(path), Ok(here)) if is_relative(path) => {
             format!("sqlite:{}/{path}", encoded(&here))
         }
         _ => url.to_owned(),
     }
+}
+
+/// What the store refuses stays as it is: behind a directory, it would pass for the name of a file.
+fn is_relative(rest: &str) -> bool {
+    let path = rest.split_once('?').map_or(rest, |(path, _)| path);
+    !path.is_empty()
+        && !["/", ":", "~", "file:", "sqlite:"].iter().any(|start| path.starts_with(start))
+        && check_literal("path", path).is_ok()
 }
 
 /// A path as part of a URL.
@@ -42,7 +50,7 @@ fn encoded(path: &Path) -> String {
     let mut url = String::new();
     for &byte in path.as_os_str().as_encoded_bytes() {
         match byte {
-            b'/' | b'-' | b'.' | b'_' | b'~' | b'+' | b'=' | b',' | b'@' | b':' => url.push(byte.into()),
+            b'/' | b'-' | b'.' | b'_' | b'+' | b',' | b'@' | b':' => url.push(byte.into()),
             _ if byte.is_ascii_alphanumeric() => url.push(byte.into()),
             _ => url.push_str(&format!("%{byte:02X}")),
         }

@@ -54,6 +54,12 @@ impl Config {
         "rediss+cluster",
         "valkey",
         "valkeys",
+        "valkey+unix",
+        "valkey+sentinel",
+        "valkeys+sentinel",
+        "valkey+cluster",
+        "valkeys+cluster",
+        "unix",
     ];
 
     /// Reads an address; see [the crate](crate#addresses).
@@ -98,7 +104,8 @@ impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Config")
             .field("address", &self.address())
-            .field("user", &self.login.user)
+            // To redis-cli, a single word before the `@` is the password.
+            .field("user", &self.login.password.as_ref().and(self.login.user.as_ref()))
             .field("prefix", &self.prefix)
             .field("wait", &self.wait)
             .finish_non_exhaustive()

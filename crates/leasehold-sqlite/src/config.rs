@@ -4,7 +4,7 @@ use crate::boot::{self, HostClock};
 pub use leasehold_core::driver::address::MAX_PATIENCE;
 use leasehold_core::{
     Clock, StoreErrorKind,
-    driver::address::{Parameters, refuse},
+    driver::address::{Parameters, check_literal, clean, refuse},
 };
 use percent_encoding::percent_decode_str;
 use std::{
@@ -49,7 +49,8 @@ impl Config {
     /// [`StoreErrorKind::Config`] for a store that could not be shared (`:memory:`, no path), another scheme, an
     /// unknown parameter, or a value out of range.
     pub fn parse(address: &str) -> Result<Self, StoreErrorKind> {
-        let Some(rest) = address.strip_prefix("sqlite:") else {
+        let url = if address.contains("sqlite:") { clean(address)? } else { address };
+        let Some(rest) = url.strip_prefix("sqlite:") else {
             return Self::literal(address);
         };
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -63,6 +64,15 @@ impl Config {
                 );
             }
         };
+        check_literal("path", path)?;
+        if path.starts_with('~') {
+            return refuse("the path begins with a ~ that no shell has expanded: write the full path");
+        }
+        if path.starts_with("file:") || path.starts_with("sqlite:") || path.contains("://") {
+            return refuse(
+                "the path has a scheme of its own, such as file: remove it, and write sqlite:PATH",
+            );
+        }
         let path = OsString::from_vec(percent_decode_str(path).collect());
         let mut config = Self::at(PathBuf::from(path))?;
         let mut parameters = Parameters::read("a sqlite store", query)?;

@@ -1,6 +1,6 @@
 //! Opening a store by its address.
 
-use leasehold_core::{MemoryStore, SharedStore, StoreError, StoreErrorKind, Verb};
+use leasehold_core::{MemoryStore, SharedStore, StoreError, StoreErrorKind, Verb, driver::address::clean};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
@@ -29,7 +29,7 @@ const STORES: [Store; 9] = [
     Store {
         feature: "redis",
         is_built_in: cfg!(feature = "redis"),
-        schemes: &["redis", "valkey"],
+        schemes: &["redis", "valkey", "unix"],
         form: "redis://HOST:PORT/DB",
     },
     Store {
@@ -71,7 +71,7 @@ const STORES: [Store; 9] = [
     Store { feature: "", is_built_in: true, schemes: &["memory"], form: "memory: (for tests)" },
 ];
 
-/// Opens the store at `url`. Its connections run on the runtime of the caller.
+/// Opens the store at `url`. Its connections run on the runtime of the caller. White space and quotes around `url` are ignored.
 ///
 /// * `memory:`: a new store in this process, for tests and for programs with a single process.
 /// * `sqlite:PATH`: a file that the processes of one host share. The file and its directory are created if they are
@@ -95,9 +95,12 @@ const STORES: [Store; 9] = [
 /// [`StoreError`]. Its kind is `Config` if no compiled-in store understands the address. Errors never show a password
 /// from the address.
 pub async fn connect(url: &str) -> Result<SharedStore, StoreError> {
-    // A path may contain a colon, but a scheme contains no slash.
+    let url = clean(url).map_err(|kind| StoreError::new(kind, Verb::Connect, "…"))?;
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
-    let scheme = if scheme.contains('/') { "" } else { scheme };
+    // Errors quote the scheme, and other text before a colon may contain a password.
+    let is_scheme =
+        scheme.len() <= 32 && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+    let scheme = if is_scheme { scheme } else { "" };
     match scheme {
         "memory" => Ok(Arc::new(MemoryStore::default())),
         #[cfg(feature = "sqlite")]

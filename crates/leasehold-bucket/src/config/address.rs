@@ -3,11 +3,11 @@
 use super::Config;
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Parameters, decode, refuse},
+    driver::address::{Parameters, check_literal, clean, decode, refuse},
 };
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
-    let Some(rest) = address.strip_prefix("s3://") else {
+    let Some(rest) = clean(address)?.strip_prefix("s3://") else {
         return refuse("this is not the address of a store in a bucket: write s3://BUCKET/PREFIX");
     };
     let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -20,6 +20,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
     let mut config = Config::of(bucket)?;
     if !prefix.is_empty() {
+        check_literal("prefix", prefix)?;
         config = config.with_prefix(&decode(prefix)?)?;
     }
     let mut parameters = Parameters::read("a store in a bucket", query)?;

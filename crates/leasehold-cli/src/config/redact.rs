@@ -12,6 +12,18 @@ const SECRET_PARAMETERS: [&str; 5] = ["pass", "secret", "token", "auth", "key"];
 /// of a password that holds a slash or an `@`.
 #[must_use]
 pub fn redacted(url: &str) -> Cow<'_, str> {
+    let shown = without_parameters(url);
+    // Outside of a URL, each client has its own rules for where a password ends.
+    let lower = shown.to_ascii_lowercase();
+    let names = ["password=", "password =", "pwd="].into_iter().flat_map(|name| lower.match_indices(name));
+    let values = names.map(|(at, name)| at + name.len());
+    match values.filter(|at| !shown[*at..].starts_with("***")).min() {
+        Some(at) => format!("{}***{}", &shown[..at], &shown[shown.trim_end().len()..]).into(),
+        None => shown,
+    }
+}
+
+fn without_parameters(url: &str) -> Cow<'_, str> {
     let shown = without_password(url);
     match shown.split_once('?') {
         Some((head, query)) if query.split(['&', '#']).any(is_secret) => {
@@ -73,6 +85,8 @@ mod tests {
             ("postgres://u:hun?ter#2@host/db", "postgres://u:***@host/db"),
             ("postgres://host/db?user=u&password=hunter2&a=b", "postgres://host/db?user=u&password=***&a=b"),
             ("postgres://host/db?SSLPassword=hunter2", "postgres://host/db?SSLPassword=***"),
+            ("user=u password='hun ter2' host=::1", "user=u password=***"),
+            ("Server=h:1;Password=hunter2;", "Server=h:1;Password=***"),
             ("x://u:p@ss@h?auth_token=hunter2", "x://u:***@h?auth_token=***"),
         ] {
             assert_eq!(redacted(url), shown);

@@ -3,7 +3,7 @@
 use super::Config;
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Parameters, Secret, decode, refuse},
+    driver::address::{Host, Parameters, Secret, clean, decode, refuse},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -15,16 +15,14 @@ const TLS_PORT: u16 = 8501;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a token anywhere.
-    let Some((scheme, rest)) = address.split_once("://") else {
+    let Some((scheme, rest)) = clean(address)?.split_once("://") else {
         return refuse("this is not the address of a Consul store: write consul://HOST:PORT");
     };
     let (is_encrypted, port) = match scheme {
         "consul" => (false, PORT),
         "consuls" => (true, TLS_PORT),
         _ => {
-            return refuse(format!(
-                "{scheme}:// is not a scheme of Consul stores: write consul:// or consuls://"
-            ));
+            return refuse("this is not a scheme of Consul stores: write consul:// or consuls://");
         }
     };
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));

@@ -6,12 +6,14 @@ mod host;
 mod login;
 mod parameters;
 mod secret;
+mod text;
 mod tls;
 
 pub use host::Host;
 pub use login::Login;
 pub use parameters::Parameters;
 pub use secret::Secret;
+pub use text::{MAX_ADDRESS_BYTES, check_literal, clean, warn_changed};
 pub use tls::Tls;
 
 use crate::StoreErrorKind;
@@ -37,8 +39,14 @@ pub fn checked_timeout(parameter: &str, value: Duration) -> Result<Duration, Sto
 /// # Errors
 /// [`StoreErrorKind::Config`] for anything else.
 pub fn duration(parameter: &str, text: &str) -> Result<Duration, StoreErrorKind> {
+    let shown = if is_word(text) { text } else { "…" };
     humantime::parse_duration(text)
-        .or_else(|_| refuse(format!("{parameter}={text} is not a duration; write 500ms or 2s")))
+        .or_else(|_| refuse(format!("{parameter}={shown} is not a duration; write 500ms or 2s")))
+}
+
+/// Whether an error may quote this part of an address. Anything else may have swallowed a password.
+fn is_word(text: &str) -> bool {
+    text.len() <= 64 && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'))
 }
 
 /// Undoes the percent-encoding of a part of an address.

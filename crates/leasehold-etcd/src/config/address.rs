@@ -3,7 +3,7 @@
 use super::Config;
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Parameters, refuse},
+    driver::address::{Host, Parameters, clean, refuse},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -14,13 +14,13 @@ const PORT: u16 = 2379;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password anywhere.
-    let Some((scheme, rest)) = address.split_once("://") else {
+    let Some((scheme, rest)) = clean(address)?.split_once("://") else {
         return refuse("this is not the address of an etcd store: write etcd://HOST:PORT");
     };
     let is_encrypted = match scheme {
         "etcd" => false,
         "etcds" => true,
-        _ => return refuse(format!("{scheme}:// is not a scheme of etcd stores: write etcd:// or etcds://")),
+        _ => return refuse("this is not a scheme of etcd stores: write etcd:// or etcds://"),
     };
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut parameters = Parameters::read("an etcd store", query)?;

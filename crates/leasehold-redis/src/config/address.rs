@@ -3,28 +3,34 @@
 use super::{Config, Target, Wait};
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Login, Parameters, Secret, decode, refuse},
+    driver::address::{Host, Login, Parameters, Secret, clean, decode, refuse},
 };
 use std::{sync::Arc, time::Duration};
 
 /// The longest prefix of keys, in bytes.
-const MAX_PREFIX: usize = 100;
+pub(crate) const MAX_PREFIX: usize = 100;
 /// The default ports of servers and sentinels.
 const PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password anywhere.
-    let Some((scheme, rest)) = address.split_once("://") else {
+    let Some((scheme, rest)) = clean(address)?.split_once("://") else {
         return refuse("this is not the address of a redis store: write redis://HOST:PORT/DB");
     };
     if !Config::SCHEMES.contains(&scheme) {
         let known = Config::SCHEMES.join(", ");
-        return refuse(format!("{scheme}:// is not a scheme of redis stores; supported are {known}"));
+        return refuse(format!("this is not a scheme of redis stores; supported are {known}"));
     }
-    let (protocol, kind) = scheme.split_once('+').unwrap_or((scheme, ""));
+    let (protocol, kind) =
+        scheme.split_once('+').unwrap_or((scheme, if scheme == "unix" { scheme } else { "" }));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut parameters = Parameters::read("a redis store", query)?;
+    parameters.alias("witness_poll", "session_poll")?;
+    // For addresses that other clients share. Every server speaks RESP2, and the store needs nothing of RESP3.
+    if !matches!(parameters.take("protocol").as_deref(), None | Some("2" | "3" | "resp2" | "resp3")) {
+        return refuse("protocol must be resp2 or resp3");
+    }
     let sentinel = sentinel(&mut parameters)?;
     if kind != "sentinel" && sentinel != Login::default() {
         return refuse("parameters that begin with sentinel_ need a redis+sentinel:// address");
@@ -73,6 +79,9 @@ fn target<'a>(
         }
         return Ok((Target::Socket(path.into()), None));
     }
+    if path.contains('@') {
+        return refuse("in a password, write / as %2F; in the name of a primary, write @ as %40");
+    }
     let port = if kind == "sentinel" { SENTINEL_PORT } else { PORT };
     let host = |host| Host::parse(host, port, "redis://HOST:PORT/DB");
     let hosts = hosts.split(',').map(host).collect::<Result<Vec<_>, _>>()?;
@@ -117,7 +126,7 @@ fn wait(parameters: &mut Parameters) -> Result<Option<Wait>, StoreErrorKind> {
 }
 
 /// Without braces, because the first brace of a key begins its hash tag.
-fn prefix(text: &str) -> Result<Arc<str>, StoreErrorKind> {
+pub(crate) fn prefix(text: &str) -> Result<Arc<str>, StoreErrorKind> {
     let fits = (1..=MAX_PREFIX).contains(&text.len());
     if fits && !text.chars().any(|c| matches!(c, '{' | '}') || c.is_control()) {
         return Ok(text.into());
@@ -147,6 +156,9 @@ mod tests {
                 "redis+sentinel://a:26379,b:7/main/4",
             ),
             ("rediss+cluster://a,b:7", "rediss+cluster://a:6379,b:7"),
+            ("unix:///run/r?protocol=3", "redis+unix:///run/r?db=0"),
+            ("valkeys+cluster://a?protocol=resp2", "rediss+cluster://a:6379"),
+            ("valkey+sentinel://a/main", "redis+sentinel://a:26379/main/0"),
             ("valkey://h/0", "redis://h:6379/0"),
         ] {
             let config = parse(address).unwrap();
@@ -160,6 +172,7 @@ mod tests {
         assert_eq!(config.login.user.as_deref(), Some("u@x"));
         assert_eq!(config.login.password.as_ref().map(Secret::reveal).as_deref(), Some("canary"));
         assert_eq!(config.connect_timeout, Duration::from_secs(2));
+        assert_eq!(parse("redis://h?witness_poll=3s").unwrap().session_poll, Duration::from_secs(3));
         assert!(config.wait.is_some_and(|wait| wait.replicas == 1));
     }
 
@@ -168,9 +181,12 @@ mod tests {
         for (address, reason) in [
             ("leases.db", "not the address"),
             ("http://u:canary@h", "not a scheme"),
-            ("valkey+cluster://u:canary@h", "supported are redis, rediss, redis+unix, "),
+            ("redis+ring://u:canary@h", "supported are redis, rediss, redis+unix, "),
             ("redis://", "names no host"),
             ("redis://u:canary@", "names no host"),
+            ("redis://[::1]7000", "1 to 65535"),
+            ("redis://h?protocol=4", "resp2 or resp3"),
+            ("redis://h?witness_poll=1s&session_poll=2s", "remove one"),
             ("redis://h:0", "1 to 65535"),
             ("redis://h:canary", "1 to 65535"),
             ("redis://u:can/ary@h", "%2F"),

@@ -3,7 +3,7 @@
 use super::Config;
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Parameters, decode, refuse},
+    driver::address::{Host, Parameters, check_literal, clean, decode, refuse},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -14,13 +14,14 @@ const PORT: u16 = 2181;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password anywhere.
-    let Some(rest) = address.strip_prefix("zookeeper://") else {
+    let Some(rest) = clean(address)?.strip_prefix("zookeeper://") else {
         return refuse("this is not the address of a ZooKeeper store: write zookeeper://HOST:PORT/CHROOT");
     };
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut parameters = Parameters::read("a ZooKeeper store", query)?;
     let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
     let (hosts, path) = place.split_once('/').unwrap_or((place, ""));
+    check_literal("chroot", path)?;
     let member = |text| Host::parse(text, PORT, "zookeeper://HOST:PORT");
     let config = Config {
         members: hosts.split(',').map(member).collect::<Result<_, _>>()?,

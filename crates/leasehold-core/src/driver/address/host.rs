@@ -20,7 +20,8 @@ impl Host {
     /// [`StoreErrorKind::Config`], which quotes none of it: what should be a port may be a password.
     pub fn parse(text: &str, default_port: u16, write: &str) -> Result<Self, StoreErrorKind> {
         let (name, port) = match text.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            Some((name, rest)) => (name, rest.strip_prefix(':')),
+            Some((name, "")) => (name, None),
+            Some((name, rest)) => (name, rest.strip_prefix(':').or(Some(""))),
             None => text.split_once(':').map_or((text, None), |(name, port)| (name, Some(port))),
         };
         let port = match port.map(str::parse) {

@@ -1,6 +1,6 @@
 //! What stands behind the `?` of an address.
 
-use super::{Login, Secret, Tls, checked_timeout, decode, duration, refuse};
+use super::{Login, Secret, Tls, check_literal, checked_timeout, decode, duration, is_word, refuse};
 use crate::StoreErrorKind;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -13,6 +13,8 @@ pub struct Parameters {
     given: BTreeMap<String, String>,
     /// The names of all that the store asked for.
     known: Vec<String>,
+    /// Names that may be the rest of a password with an `&` or `?` in it.
+    hidden: Vec<String>,
 }
 
 impl Parameters {
@@ -21,17 +23,36 @@ impl Parameters {
     /// # Errors
     /// [`StoreErrorKind::Config`] for a parameter that is given twice: nobody knows which one was meant.
     pub fn read(store: &'static str, query: &str) -> Result<Self, StoreErrorKind> {
-        let mut given = BTreeMap::new();
+        let (mut given, mut hidden) = (BTreeMap::new(), Vec::new());
+        let mut may_be_secret = query.contains('@');
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             if name.contains('@') {
                 return refuse(SPLIT_PASSWORD);
             }
+            if name == "prefix" {
+                check_literal(name, value)?;
+            }
+            let is_hidden = may_be_secret || !is_word(name);
             if given.insert(name.to_owned(), decode(value)?).is_some() {
+                let name = if is_hidden { "…" } else { name };
                 return refuse(format!("the address has the parameter {name:?} twice"));
             }
+            hidden.extend(is_hidden.then(|| name.to_owned()));
+            may_be_secret |= name.ends_with("password") || name == "token";
         }
-        Ok(Self { store, given, known: Vec::new() })
+        Ok(Self { store, given, known: Vec::new(), hidden })
+    }
+
+    /// Accepts `former` as another name of the parameter `name`.
+    ///
+    /// # Errors
+    /// [`StoreErrorKind::Config`] if both are given.
+    pub fn alias(&mut self, former: &str, name: &str) -> Result<(), StoreErrorKind> {
+        match self.given.remove(former).and_then(|value| self.given.insert(name.to_owned(), value)) {
+            Some(_) => refuse(format!("{former} is the former name of {name}: remove one")),
+            None => Ok(()),
+        }
     }
 
     /// The value of a parameter, percent-decoded.
@@ -102,22 +123,23 @@ impl Parameters {
     /// # Errors
     /// [`StoreErrorKind::Config`] names one such parameter, and all that the store knows.
     pub fn finish(self) -> Result<(), StoreErrorKind> {
-        let Some(name) = self.given.keys().next() else { return Ok(()) };
-        if self.given.values().any(|value| value.contains('@')) {
-            return refuse(SPLIT_PASSWORD);
+        if self.given.is_empty() {
+            return Ok(());
         }
-        refuse(format!(
-            "{} has no parameter {name:?}; its parameters are {}",
-            self.store,
-            self.known.join(", ")
-        ))
+        let problem = match self.given.keys().find(|name| !self.hidden.contains(name)) {
+            Some(name) => format!("no parameter {name:?}"),
+            None => format!(
+                "no such parameter, whose name is not shown because it may be part of a password ({SPLIT_PASSWORD})"
+            ),
+        };
+        refuse(format!("{} has {problem}; its parameters are {}", self.store, self.known.join(", ")))
     }
 }
 
 /// Without the values, which may be secrets.
 impl fmt::Debug for Parameters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.given.keys()).finish()
+        f.debug_set().entries(self.given.keys().filter(|name| !self.hidden.contains(name))).finish()
     }
 }
 

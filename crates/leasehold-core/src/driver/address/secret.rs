@@ -48,6 +48,9 @@ impl Secret {
         match std::env::var(name) {
             Ok(value) => Ok(Self::new(value)),
             Err(_) => {
+                // With `password_env=$NAME`, a shell has put the password here.
+                let is_name = name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_');
+                let name = if is_name { name } else { "…" };
                 refuse(format!("{parameter}={name}: this environment variable is not set, or is not UTF-8"))
             }
         }

@@ -1,0 +1,93 @@
+//! An address as it arrives from an env file, a unit file or a mounted secret, where no shell has read it.
+
+use super::refuse;
+use crate::StoreErrorKind;
+use std::sync::{Mutex, PoisonError};
+
+/// The longest address, in bytes.
+pub const MAX_ADDRESS_BYTES: usize = 32 * 1024;
+
+const QUOTES: [char; 2] = ['"', '\''];
+
+/// An address without the white space, the byte order mark and the pair of quotes around it. A parser calls this first.
+///
+/// # Errors
+/// [`StoreErrorKind::Config`] for more than [`MAX_ADDRESS_BYTES`], a control character, a comment, and a `password=` that is no
+/// parameter. Each would become part of the store's name.
+pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
+    if address.len() > MAX_ADDRESS_BYTES {
+        return refuse(format!("an address has at most {MAX_ADDRESS_BYTES} bytes"));
+    }
+    let trimmed = address.trim_matches(is_blank);
+    let unquoted = QUOTES.iter().find_map(|quote| trimmed.strip_prefix(*quote)?.strip_suffix(*quote));
+    let cleaned = unquoted.unwrap_or(trimmed).trim_matches(is_blank);
+    if cleaned.contains(" #") || cleaned.contains("\t#") {
+        return refuse("the address ends with a comment: move it to a line of its own, or write # as %23");
+    }
+    if cleaned.contains(char::is_control) {
+        return refuse("the address contains a line break, a tab or another control character");
+    }
+    if cleaned.starts_with(QUOTES) {
+        return refuse("the address begins with a quote: remove it");
+    }
+    if has_stray_password(cleaned) {
+        return refuse(
+            "the address has a password= that is no parameter of a URL: write SCHEME://USER:PASSWORD@HOST, then one ?, and \
+             & between parameters",
+        );
+    }
+    // With anything in front, an address never worked.
+    if !cleaned.is_empty() && cleaned != address && address.starts_with(cleaned) {
+        warn_changed(
+            "white space at the end of the address is ignored; earlier versions took it for part of a path or prefix. Remove it",
+        );
+    }
+    Ok(cleaned)
+}
+
+fn is_blank(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}')
+}
+
+/// As in the connection strings of libpq, .NET and JDBC, or behind a mistyped separator.
+fn has_stray_password(address: &str) -> bool {
+    let address = address.to_ascii_lowercase();
+    let (place, query) = address.split_once('?').unwrap_or((&address, ""));
+    let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    let values = pairs.filter(|(name, _)| !name.ends_with("password")).map(|(_, value)| value);
+    values.chain([place]).any(|part| part.contains("password=") || part.contains("pwd="))
+}
+
+/// Checks a path or prefix, before it is percent-decoded, for what only a shell would remove or expand. `what` is its name.
+///
+/// # Errors
+/// [`StoreErrorKind::Config`] for a blank or a quote at either end, a folder `~`, and a variable.
+pub fn check_literal(what: &str, text: &str) -> Result<(), StoreErrorKind> {
+    let is_variable =
+        |rest: &str| rest.starts_with(|c: char| c.is_ascii_alphabetic() || matches!(c, '_' | '{' | '('));
+    let problem = if text.trim_matches(is_blank) != text {
+        "begins or ends with a blank: remove it, or write %20 if it is meant"
+    } else if text.trim_matches(QUOTES) != text {
+        "begins or ends with a quote: remove it, or write %22 or %27 if it is meant"
+    } else if text.split('/').any(|folder| folder == "~") {
+        "contains a ~ that no shell has expanded: write the full path, or %7E if it is meant"
+    } else if text.split('$').skip(1).any(is_variable) {
+        "contains a variable that no shell has expanded: write its value, or %24 if the $ is meant"
+    } else {
+        return Ok(());
+    };
+    refuse(format!("the {what} {problem}"))
+}
+
+/// Warns that a setting meant another store to earlier versions. Callers retry, so recent warnings are not repeated.
+#[doc(hidden)]
+pub fn warn_changed(what: &str) {
+    static RECENT: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    if !recent.iter().any(|said| said == what) {
+        recent.insert(0, what.to_owned());
+        recent.truncate(16);
+        drop(recent);
+        tracing::warn!(target: "leasehold", "{what}, so that old and new processes share one store");
+    }
+}
