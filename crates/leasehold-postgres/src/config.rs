@@ -2,13 +2,16 @@
 
 pub(crate) mod address;
 mod schema;
+mod servers;
+mod service;
+mod settings;
 mod tls;
 
 pub use schema::Schema;
 pub(crate) use tls::{Tls, Trust};
 
 use leasehold_core::{StoreErrorKind, driver::address::Secret};
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
@@ -35,7 +38,7 @@ impl Config {
     /// The schemes of the addresses that [`Self::parse`] reads.
     pub const SCHEMES: &[&str] = &["postgres", "postgresql"];
 
-    /// Reads an address; see [the crate](crate#addresses). Missing parts are taken from the environment (`PGHOST`,
+    /// Reads an address; see [the crate](crate#addresses). Missing parts are taken from the service file and the environment (`PGHOST`,
     /// `PGUSER`, `PGPASSWORD`, …), as other clients of PostgreSQL do.
     ///
     /// # Errors
@@ -80,6 +83,9 @@ impl Config {
         let ports = self.server.get_ports();
         let port = |at: usize| ports.get(at).or_else(|| ports.first()).copied().unwrap_or(5432);
         let host = |(at, host): (usize, &Host)| match host {
+            _ if let Some(ip) = self.server.get_hostaddrs().get(at) => {
+                SocketAddr::new(*ip, port(at)).to_string()
+            }
             Host::Tcp(name) if name.contains(':') => format!("[{name}]:{}", port(at)),
             Host::Tcp(name) => format!("{name}:{}", port(at)),
             Host::Unix(path) => format!("{}:{}", path.display(), port(at)),

@@ -1,56 +1,32 @@
 //! Parses an address: the parts that PostgreSQL's own clients know, and the parameters of leasehold.
 
-use super::{Config, Schema, Tls, Trust, schema};
+use super::{
+    Config, Schema, Tls, Trust, schema, servers, service,
+    settings::{Env, Settings},
+};
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{self, MAX_PATIENCE, Parameters, checked_timeout, duration, refuse},
+    driver::address::{self, MAX_PATIENCE, Parameters, checked_timeout, clean, duration, refuse},
 };
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use std::{path::Path, time::Duration};
-use tokio_postgres::config::TargetSessionAttrs;
+use std::time::Duration;
 
 /// The largest number of connections of a store.
 pub(crate) const MAX_CONNECTIONS: usize = 64;
-/// Parameters that are passed to the client unchanged.
-const THEIRS: [&str; 15] = [
-    "host",
-    "hostaddr",
-    "port",
-    "user",
-    "password",
-    "dbname",
-    "options",
-    "application_name",
-    "target_session_attrs",
-    "channel_binding",
-    "load_balance_hosts",
-    "keepalives",
-    "keepalives_idle",
-    "keepalives_interval",
-    "keepalives_retries",
-];
-/// The default directory of the server's Unix socket.
-const SOCKETS: &str = "/var/run/postgresql";
 
 /// Parses an address, and takes missing parts from the environment.
-pub(super) fn parse(address: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Config, StoreErrorKind> {
+pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password anywhere.
-    let Some((scheme, rest)) = address.split_once("://") else {
+    let Some((scheme, rest)) = clean(address)?.split_once("://") else {
         return refuse(
             "this is not the address of a postgres store: write postgres://USER@HOST:PORT/DATABASE",
         );
     };
     if !Config::SCHEMES.contains(&scheme) {
-        return refuse(format!(
-            "{scheme}:// is not a scheme of postgres stores: write postgres:// or postgresql://"
-        ));
+        return refuse("this is not a scheme of postgres stores: write postgres:// or postgresql://");
     }
     let (body, query) = rest.split_once('?').unwrap_or((rest, ""));
-    if body.matches('@').count() > 1 {
-        // The client would read the rest after the first `@` as a host, and show it.
-        return refuse("in a user or a password, write @ as %40");
-    }
     let mut parameters = Parameters::read("a postgres store", query)?;
+    parameters.alias("witness_poll", "session_poll")?;
     let schema = Schema::new(parameters.take("schema").as_deref().unwrap_or(schema::DEFAULT))?;
     let connections = connections(parameters.take("connections"))?;
     let response_timeout = parameters.timeout("response_timeout", Duration::from_secs(2))?;
@@ -61,23 +37,10 @@ pub(super) fn parse(address: &str, env: &dyn Fn(&str) -> Option<String>) -> Resu
         Some(_) => return refuse("migrate must be true or false"),
     };
     let password = parameters.secret("password")?;
-    let mut take = |name: &str, variable: &str| parameters.take(name).or_else(|| env(variable));
-    let tls = tls(&mut take)?;
-    let connect_timeout = connect_timeout(take("connect_timeout", "PGCONNECT_TIMEOUT"))?;
-    let theirs = THEIRS.iter().filter_map(|name| {
-        let value = parameters.take(name)?;
-        Some(format!("{name}={}", utf8_percent_encode(&value, NON_ALPHANUMERIC)))
-    });
-    let server = format!("postgres://{body}?{}", theirs.collect::<Vec<_>>().join("&"));
-    parameters.finish()?;
-    // The client's error may quote the address.
-    let mut server = server.parse::<tokio_postgres::Config>().or_else(|_| {
-        refuse(
-            "the address cannot be parsed: write postgres://USER:PASSWORD@HOST:PORT/DATABASE?PARAMETERS, and \
-             percent-encode special characters in a user, a password or the path of a socket",
-        )
-    })?;
-    complete(&mut server, password.is_some(), env)?;
+    let settings = Settings::read(body, parameters, env)?;
+    let tls = tls(&settings, env)?;
+    let connect_timeout = connect_timeout(settings.get("connect_timeout"))?;
+    let server = servers::client(&settings, env)?;
     Ok(Config {
         server,
         password,
@@ -100,84 +63,43 @@ fn connections(number: Option<String>) -> Result<usize, StoreErrorKind> {
 }
 
 /// Whole seconds, as in other clients. There, 0 means no limit; here, it means the longest one.
-fn connect_timeout(text: Option<String>) -> Result<Duration, StoreErrorKind> {
+fn connect_timeout(text: Option<&str>) -> Result<Duration, StoreErrorKind> {
     let Some(text) = text else { return Ok(Duration::from_secs(2)) };
     let timeout = match text.parse() {
         Ok(0) => MAX_PATIENCE,
         Ok(seconds) => Duration::from_secs(seconds),
-        Err(_) => duration("connect_timeout", &text)?,
+        Err(_) => duration("connect_timeout", text)?,
     };
     checked_timeout("connect_timeout", timeout)
 }
 
-fn tls(take: &mut dyn FnMut(&str, &str) -> Option<String>) -> Result<Tls, StoreErrorKind> {
-    let trust = take("sslmode", "PGSSLMODE").map(|mode| Trust::parse(&mode)).transpose()?;
-    let roots = take("sslrootcert", "PGSSLROOTCERT");
-    let trust = match trust {
-        // As in PostgreSQL's own clients: if an authority is named, the certificate is checked.
-        Some(Trust::Require) | None if roots.is_some() => Trust::VerifyCa,
-        trust => trust.unwrap_or(Trust::Prefer),
+fn tls(settings: &Settings, env: Env<'_>) -> Result<Tls, StoreErrorKind> {
+    let get = |name| settings.get(name).map(str::to_owned);
+    let trust = settings.get("sslmode").map(Trust::parse).transpose();
+    let trust = trust.or_else(|problem| settings.refuse("sslmode", problem))?;
+    let roots = get("sslrootcert").or_else(|| match trust? {
+        Trust::Disable | Trust::Prefer => None,
+        _ => Some(service::at_home(".postgresql/root.crt", env)?.display().to_string()),
+    });
+    // As in libpq. Anybody can get a certificate from the system's authorities, so only the name in it proves something.
+    let trust = match (trust, roots.as_deref()) {
+        (None | Some(Trust::VerifyFull), Some("system")) => Trust::VerifyFull,
+        (_, Some("system")) | (Some(Trust::VerifyCa), None) => {
+            return settings.refuse(
+                "sslmode",
+                "is too weak for the system's authorities, which sign TLS certificates for anybody: write \
+                 sslmode=verify-full, or name the file of your own authority in sslrootcert",
+            );
+        }
+        (Some(Trust::Require) | None, Some(_)) => Trust::VerifyCa,
+        (trust, _) => trust.unwrap_or(Trust::Prefer),
     };
     let files = address::Tls::in_files([
         ("sslrootcert", roots.filter(|roots| roots != "system")),
-        ("sslcert", take("sslcert", "PGSSLCERT")),
-        ("sslkey", take("sslkey", "PGSSLKEY")),
+        ("sslcert", get("sslcert")),
+        ("sslkey", get("sslkey")),
     ])?;
     Ok(Tls { trust, files })
-}
-
-/// Fills in what the address omits.
-fn complete(
-    server: &mut tokio_postgres::Config,
-    has_password: bool,
-    env: &dyn Fn(&str) -> Option<String>,
-) -> Result<(), StoreErrorKind> {
-    if server.get_hosts().is_empty() && server.get_hostaddrs().is_empty() {
-        let hosts = env("PGHOST").unwrap_or_else(|| {
-            let socket = Path::new(SOCKETS).exists();
-            if socket { SOCKETS } else { "localhost" }.to_owned()
-        });
-        for host in hosts.split(',') {
-            server.host(host);
-        }
-    }
-    if server.get_ports().is_empty()
-        && let Some(ports) = env("PGPORT")
-    {
-        for port in ports.split(',') {
-            let Ok(port) = port.parse() else { return refuse("PGPORT is not a valid port") };
-            server.port(port);
-        }
-    }
-    if server.get_user().is_none()
-        && let Some(user) = env("PGUSER").or_else(|| env("USER"))
-    {
-        server.user(user);
-    }
-    if server.get_password().is_none()
-        && !has_password
-        && let Some(password) = env("PGPASSWORD")
-    {
-        server.password(password);
-    }
-    if server.get_dbname().is_none()
-        && let Some(database) = env("PGDATABASE").or_else(|| server.get_user().map(str::to_owned))
-    {
-        server.dbname(database);
-    }
-    if server.get_application_name().is_none() {
-        server.application_name(env("PGAPPNAME").unwrap_or_else(|| "leasehold".to_owned()));
-    }
-    if server.get_options().is_none()
-        && let Some(options) = env("PGOPTIONS")
-    {
-        server.options(options);
-    }
-    if server.get_target_session_attrs() == TargetSessionAttrs::Any {
-        // A standby cannot store leases. If there are several hosts, the client finds the one that accepts writes.
-        server.target_session_attrs(TargetSessionAttrs::ReadWrite);
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -187,7 +109,7 @@ mod tests {
     fn read(address: &str, env: &[(&str, &str)]) -> Result<Config, StoreErrorKind> {
         let find =
             |name: &str| env.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
-        parse(address, &find)
+        parse(address, &|name| find(name).or_else(|| (name == "HOME").then(|| "/nonexistent".into())))
     }
 
     fn problem(address: &str) -> String {
@@ -217,6 +139,7 @@ mod tests {
         assert_eq!(config.connect_timeout, Duration::from_secs(3));
         assert_eq!(config.response_timeout, Duration::from_millis(50));
         assert!(config.migrates);
+        assert_eq!(read("postgres://h?witness_poll=3s", &[]).unwrap().session_poll, Duration::from_secs(3));
     }
 
     #[test]
@@ -240,12 +163,27 @@ mod tests {
         assert_eq!(config.tls.trust, Trust::Disable);
     }
 
+    /// No test may connect to the default port, so these are not compared with psql.
+    #[test]
+    fn the_default_port_comes_last() {
+        for (address, shown) in [
+            ("postgres://h/d", "postgres://h:7/d"),
+            ("postgres://[::1]/d", "postgres://[::1]:7/d"),
+            ("postgres://h/d?port=8", "postgres://h:8/d"),
+            ("postgres://h/d?host=/run/pg&port=8", "postgres:///run/pg:8/d"),
+            ("postgres://h/d?port=", "postgres://h:5432/d"),
+            ("postgres://a,b:8/d", "postgres://a:5432,b:8/d"),
+        ] {
+            assert_eq!(&*read(address, &[("PGPORT", "7")]).unwrap().address(), shown, "{address}");
+        }
+    }
+
     #[test]
     fn who_names_an_authority_has_it_checked() {
         for (address, trust) in [
             ("postgres://h", Trust::Prefer),
             ("postgres://h?sslmode=require", Trust::Require),
-            ("postgres://h?sslmode=require&sslrootcert=system", Trust::VerifyCa),
+            ("postgres://h?sslrootcert=system", Trust::VerifyFull),
             ("postgres://h?sslrootcert=system&sslmode=verify-full", Trust::VerifyFull),
         ] {
             assert_eq!(read(address, &[]).unwrap().tls.trust, trust, "{address}");
@@ -262,6 +200,7 @@ mod tests {
             ("postgres://u:canary@h?schema=a-b", "invalid schema"),
             ("postgres://u:canary@h?sslmode=maybe", "sslmode must be"),
             ("postgres://u:canary@h?sslmode=allow", "prefer or require"),
+            ("postgres://h:7/a@b", "as %40"),
             ("postgres://h?connections=0", "1 to 64"),
             ("postgres://h?migrate=perhaps", "true or false"),
             ("postgres://u:can@ary@h/db", "as %40"),

@@ -44,20 +44,15 @@ pub(crate) struct Tls {
 }
 
 impl Trust {
-    pub(super) fn parse(text: &str) -> Result<Self, StoreErrorKind> {
+    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         Ok(match text {
             "disable" => Self::Disable,
             "prefer" => Self::Prefer,
             "require" => Self::Require,
             "verify-ca" => Self::VerifyCa,
             "verify-full" => Self::VerifyFull,
-            "allow" => {
-                return refuse(
-                    "sslmode=allow is not supported, because it prefers connections without encryption: \
-                               write prefer or require",
-                );
-            }
-            _ => return refuse("sslmode must be disable, prefer, require, verify-ca or verify-full"),
+            "allow" => return Err("cannot be allow, which prefers no encryption: write prefer or require"),
+            _ => return Err("must be disable, prefer, require, verify-ca or verify-full"),
         })
     }
 

@@ -1,0 +1,122 @@
+//! The servers and the database that the settings name.
+
+use super::settings::{Env, Settings};
+use leasehold_core::{
+    StoreErrorKind,
+    driver::address::{refuse, warn_changed},
+};
+use std::path::Path;
+use tokio_postgres::{Config, config::TargetSessionAttrs};
+
+/// The default directory of the server's Unix socket.
+const SOCKETS: &str = "/var/run/postgresql";
+const PORT: &str = "5432";
+
+/// A client that goes where libpq would.
+pub(super) fn client(settings: &Settings, env: Env<'_>) -> Result<Config, StoreErrorKind> {
+    let mut client = settings.client()?;
+    add_hosts(&mut client, settings)?;
+    let user = settings.get("user").map(str::to_owned);
+    // A container may run under an id that has no account.
+    let user = user.or_else(|| whoami::username().ok()).or_else(|| env("USER"));
+    if let Some(database) = settings.get("dbname").or(user.as_deref()) {
+        client.dbname(database);
+    }
+    if let Some(user) = user {
+        client.user(user);
+    }
+    if client.get_application_name().is_none() {
+        client.application_name("leasehold");
+    }
+    client.target_session_attrs(match settings.get("target_session_attrs") {
+        // A standby cannot store leases. If there are several hosts, the client finds the one that accepts writes.
+        None | Some("any" | "read-write" | "primary") => TargetSessionAttrs::ReadWrite,
+        Some("read-only") => TargetSessionAttrs::ReadOnly,
+        Some(_) => {
+            return settings.refuse(
+                "target_session_attrs",
+                "must be read-write or primary: a standby cannot store leases",
+            );
+        }
+    });
+    let host = settings.get("hostaddr").or_else(|| settings.get("host"));
+    let now = place(host, settings.get("port"), client.get_dbname());
+    let before = former_place(settings, env);
+    // They refused `service=`.
+    if now != before && settings.in_address("service").is_none() {
+        warn_changed(&format!(
+            "the address means {now}, as it does to psql; earlier versions read it as {before}. Write it as \
+             postgres://USER@HOST:PORT/DATABASE"
+        ));
+    }
+    Ok(client)
+}
+
+fn add_hosts(client: &mut Config, settings: &Settings) -> Result<(), StoreErrorKind> {
+    let list = |name| settings.get(name).map_or_else(Vec::new, |list| list.split(',').collect());
+    let [hosts, addresses, ports] = ["host", "hostaddr", "port"].map(list);
+    let count = hosts.len().max(addresses.len()).max(1);
+    if !hosts.is_empty() && !addresses.is_empty() && hosts.len() != addresses.len() {
+        return settings.refuse("hostaddr", "must have one address for each host");
+    }
+    for port in &ports {
+        let Ok(port @ 1..) = if port.is_empty() { PORT } else { port.trim() }.parse::<u16>() else {
+            return settings.refuse("port", "cannot be parsed: write a number from 1 to 65535");
+        };
+        client.port(port);
+    }
+    if ports.len() > 1 && ports.len() != count {
+        return refuse(format!(
+            "{} ports do not match {count} hosts: name one port, or one for each host",
+            ports.len()
+        ));
+    }
+    for at in 0..count {
+        let host = hosts.get(at).copied().filter(|host| !host.is_empty());
+        let name = host.filter(|host| !host.starts_with('/'));
+        if name.is_some_and(|name| !name.chars().all(|c| c.is_alphanumeric() || "-._:%".contains(c))) {
+            return settings.refuse(
+                "host",
+                "must be a name, an IP address or an absolute path, without quotes and blanks",
+            );
+        }
+        match addresses.get(at) {
+            // The connection is over TCP then, and TLS needs a name.
+            Some(address) => {
+                let ip = address.parse().or_else(|_| settings.refuse("hostaddr", "must be an IP address"))?;
+                client.hostaddr(ip).host(name.unwrap_or(address))
+            }
+            None => client.host(host.unwrap_or_else(|| default_host())),
+        };
+    }
+    Ok(())
+}
+
+fn default_host() -> &'static str {
+    if Path::new(SOCKETS).exists() { SOCKETS } else { "localhost" }
+}
+
+/// The first server, and the database.
+fn place(hosts: Option<&str>, ports: Option<&str>, database: Option<&str>) -> String {
+    let [host, port] = [(hosts, default_host()), (ports, PORT)].map(|(list, default)| {
+        list.and_then(|list| list.split(',').next())
+            .map(str::trim)
+            .filter(|first| !first.is_empty())
+            .unwrap_or(default)
+    });
+    format!("{host}:{port}/{}", database.unwrap_or_default().trim())
+}
+
+/// Version 0.1.0 preferred the host behind the `@`, gave it port 5432, and read neither services nor `PGHOSTADDR`.
+fn former_place(settings: &Settings, env: Env<'_>) -> String {
+    let get = |name, variable| settings.in_address(name).map(str::to_owned).or_else(|| env(variable));
+    let (host, port) = match settings.authority.clone() {
+        // A port that is none may be a password.
+        Some((host, port)) => (Some(host), Some(port).filter(|port| port.parse::<u16>().is_ok())),
+        None => (get("host", "PGHOST"), get("port", "PGPORT")),
+    };
+    let databases = [get("dbname", "PGDATABASE"), get("user", "PGUSER"), env("USER")];
+    let database =
+        databases.into_iter().flatten().find(|name| !name.is_empty()).or_else(|| whoami::username().ok());
+    place(settings.in_address("hostaddr").or(host.as_deref()), port.as_deref(), database.as_deref())
+}

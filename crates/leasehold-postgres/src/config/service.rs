@@ -1,0 +1,62 @@
+//! The connection service file of libpq, `pg_service.conf`.
+
+use super::settings::Env;
+use leasehold_core::{StoreErrorKind, driver::address::refuse};
+use std::{
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+const MAX_BYTES: usize = 1 << 20;
+
+type Section = Vec<(String, String)>;
+
+/// The settings of a service, from the user's file, or else from the system's.
+pub(super) fn find(name: &str, env: Env<'_>) -> Result<Section, StoreErrorKind> {
+    let own =
+        env("PGSERVICEFILE").map(|path| path.trim().into()).or_else(|| at_home(".pg_service.conf", env));
+    // Without the variable, the folder is one that was compiled into libpq.
+    let system = env("PGSYSCONFDIR").map(|folder| Path::new(folder.trim()).join("pg_service.conf"));
+    for path in own.into_iter().chain(system.filter(|path| path.exists())) {
+        match section(&path, name) {
+            Ok(None) => {}
+            Ok(Some(section)) => return Ok(section),
+            Err(problem) => return refuse(format!("the service file {} {problem}", path.display())),
+        }
+    }
+    refuse(format!(
+        "the service {name:?} (of service= or PGSERVICE) is not defined: set PGSERVICEFILE to its file, or PGSYSCONFDIR to \
+         the folder that `pg_config --sysconfdir` prints"
+    ))
+}
+
+/// A file in the user's home, if it exists.
+pub(super) fn at_home(file: &str, env: Env<'_>) -> Option<PathBuf> {
+    let home = env("HOME").filter(|home| !home.is_empty()).map(PathBuf::from).or_else(std::env::home_dir)?;
+    Some(home.join(file)).filter(|path| path.exists())
+}
+
+fn section(path: &Path, name: &str) -> Result<Option<Section>, String> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("cannot be read: {error}"))? > MAX_BYTES {
+        return Err(format!("has more than {MAX_BYTES} bytes"));
+    }
+    let (text, heading) = (String::from_utf8_lossy(&bytes), format!("[{name}]"));
+    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+    if !lines.any(|(line, _)| line.starts_with(&heading)) {
+        return Ok(None);
+    }
+    lines
+        .take_while(|(line, _)| !line.starts_with('['))
+        .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
+        .map(|(line, number)| match line.split_once('=') {
+            Some((key, value)) if key.chars().all(|c| c.is_ascii_lowercase() || c == '_') => {
+                Ok(Some((key.to_owned(), value.to_owned())))
+            }
+            // The line may contain a password.
+            _ => Err(format!("has no NAME=VALUE in line {number}")),
+        })
+        .collect()
+}

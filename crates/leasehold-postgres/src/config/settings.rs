@@ -1,0 +1,185 @@
+//! The settings of libpq, in its order: parameters, the rest of the address, the service file, the environment.
+
+use super::service;
+use leasehold_core::{
+    StoreErrorKind,
+    driver::address::{Parameters, decode, refuse},
+};
+use percent_encoding::percent_decode_str;
+use std::collections::BTreeMap;
+
+/// Reads an environment variable.
+pub(super) type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// Settings that this crate interprets, and their variables.
+const INTERPRETED: [(&str, &str); 13] = [
+    ("host", "PGHOST"),
+    ("hostaddr", "PGHOSTADDR"),
+    ("port", "PGPORT"),
+    ("user", "PGUSER"),
+    ("password", "PGPASSWORD"),
+    ("dbname", "PGDATABASE"),
+    ("service", "PGSERVICE"),
+    ("target_session_attrs", "PGTARGETSESSIONATTRS"),
+    ("connect_timeout", "PGCONNECT_TIMEOUT"),
+    ("sslmode", "PGSSLMODE"),
+    ("sslrootcert", "PGSSLROOTCERT"),
+    ("sslcert", "PGSSLCERT"),
+    ("sslkey", "PGSSLKEY"),
+];
+/// Settings that are passed to the client unchanged.
+const PASSED_ON: [(&str, &str); 8] = [
+    ("options", "PGOPTIONS"),
+    ("application_name", "PGAPPNAME"),
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("load_balance_hosts", "PGLOADBALANCEHOSTS"),
+    ("keepalives", ""),
+    ("keepalives_idle", ""),
+    ("keepalives_interval", ""),
+    ("keepalives_retries", ""),
+];
+/// Checks of the server that the client cannot make, and the values that ask for none.
+const UNSUPPORTED: [(&str, &str, &[&str]); 7] = [
+    ("gssencmode", "PGGSSENCMODE", &["disable", "prefer"]),
+    ("require_auth", "PGREQUIREAUTH", &[]),
+    ("requirepeer", "PGREQUIREPEER", &[]),
+    ("sslcertmode", "PGSSLCERTMODE", &["allow"]),
+    ("sslcrl", "PGSSLCRL", &[]),
+    ("sslcrldir", "PGSSLCRLDIR", &[]),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION", &["TLSv1", "TLSv1.1", "TLSv1.2"]),
+];
+
+#[derive(Clone, Copy)]
+enum Source {
+    Address,
+    Service,
+    Variable(&'static str),
+}
+
+/// Each setting from the first source that has it. As in libpq, an empty value hides later sources, and means the default.
+#[derive(Default)]
+pub(super) struct Settings {
+    values: BTreeMap<&'static str, (String, Source)>,
+    /// The password before the `@`, which need not be UTF-8.
+    password: Option<Vec<u8>>,
+    /// The first host behind the `@` and its port, even if parameters replace them.
+    pub(super) authority: Option<(String, String)>,
+}
+
+impl Settings {
+    /// `body` is the part of the address between `://` and `?`. Refuses the parameters that are left.
+    pub(super) fn read(body: &str, mut parameters: Parameters, env: Env<'_>) -> Result<Self, StoreErrorKind> {
+        let supported = || INTERPRETED.into_iter().chain(PASSED_ON);
+        let all = || supported().chain(UNSUPPORTED.map(|(name, variable, _)| (name, variable)));
+        let mut settings = Self::default();
+        for (name, _) in supported() {
+            settings.fill(name, parameters.take(name), Source::Address);
+        }
+        parameters.finish()?;
+        settings.read_body(body)?;
+        settings.read_variable("service", "PGSERVICE", env);
+        if let Some(service) = settings.get("service").map(str::to_owned) {
+            for (key, value) in service::find(&service, env)? {
+                let Some((name, _)) = all().find(|(name, _)| *name == key && key != "service") else {
+                    return refuse(format!("the service {service:?} sets {key}, which is not supported"));
+                };
+                settings.fill(name, Some(value), Source::Service);
+            }
+        }
+        for (name, variable) in all().filter(|(_, variable)| !variable.is_empty()) {
+            settings.read_variable(name, variable, env);
+        }
+        let required = env("PGREQUIRESSL").filter(|value| value.starts_with('1'));
+        settings.fill("sslmode", required.map(|_| "require".into()), Source::Variable("PGREQUIRESSL"));
+        for (name, _, harmless) in UNSUPPORTED {
+            if settings.get(name).is_some_and(|value| !harmless.contains(&value)) {
+                return settings
+                    .refuse(name, "asks for a check that leasehold cannot make: unset it for this process");
+            }
+        }
+        Ok(settings)
+    }
+
+    fn fill(&mut self, name: &'static str, value: Option<String>, source: Source) {
+        if let Some(value) = value {
+            self.values.entry(name).or_insert((value, source));
+        }
+    }
+
+    fn read_variable(&mut self, name: &'static str, variable: &'static str, env: Env<'_>) {
+        // An env file may leave its line ends. Only in a password are blanks meant.
+        let is_left = |c: char| matches!(c, '\r' | '\n') || (c.is_whitespace() && name != "password");
+        self.fill(
+            name,
+            env(variable).map(|value| value.trim_matches(is_left).into()),
+            Source::Variable(variable),
+        );
+    }
+
+    /// The client's own parser would not tell a missing port from 5432.
+    fn read_body(&mut self, body: &str) -> Result<(), StoreErrorKind> {
+        let (login, place) = body.split_once('@').unwrap_or(("", body));
+        let (user, password) = login.split_once(':').unwrap_or((login, ""));
+        // To libpq, `HOST:PORT/a@b` has no login, but the database `a@b`.
+        let may_be_host = |(before, _): (&str, _)| {
+            before.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok())
+        };
+        if place.contains('@') || login.split_once('/').is_some_and(may_be_host) {
+            return refuse("in a user, a password or a database, write @ as %40 and / as %2F");
+        }
+        if !password.is_empty() && !self.values.contains_key("password") {
+            self.password = Some(percent_decode_str(password).collect());
+        }
+        let (authority, database) = place.split_once('/').unwrap_or((place, ""));
+        let (hosts, ports): (Vec<_>, Vec<_>) = authority.split(',').map(host_and_port).unzip();
+        if !authority.is_empty() {
+            self.authority = Some((decode(hosts[0])?, decode(ports[0])?));
+        }
+        for (name, text) in
+            [("user", user), ("host", &hosts.join(",")), ("port", &ports.join(",")), ("dbname", database)]
+        {
+            self.fill(name, Some(decode(text)?).filter(|text| !text.is_empty()), Source::Address);
+        }
+        Ok(())
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(|(value, _)| &**value).filter(|value| !value.is_empty())
+    }
+
+    /// A setting, if the address itself has it.
+    pub(super) fn in_address(&self, name: &str) -> Option<&str> {
+        self.get(name).filter(|_| matches!(self.values[name].1, Source::Address))
+    }
+
+    /// Refuses a setting with its source, and without its value, which may be a misplaced password.
+    pub(super) fn refuse<T>(&self, name: &str, problem: &str) -> Result<T, StoreErrorKind> {
+        refuse(match self.values.get(name) {
+            Some((_, Source::Variable(variable))) => format!("{variable} {problem}"),
+            Some((_, Source::Service)) => format!("{name} in the service file {problem}"),
+            _ => format!("{name} {problem}"),
+        })
+    }
+
+    /// A client with the password, and the settings that are passed on.
+    pub(super) fn client(&self) -> Result<tokio_postgres::Config, StoreErrorKind> {
+        let (mut client, mut pairs) = (tokio_postgres::Config::new(), String::new());
+        for (name, _) in PASSED_ON {
+            let Some(value) = self.get(name) else { continue };
+            pairs += &format!("{name}='{}' ", value.replace('\\', r"\\").replace('\'', r"\'"));
+            // After each one, so that the error can name it.
+            client = pairs.parse().or_else(|_| self.refuse(name, "has an invalid value"))?;
+        }
+        if let Some(password) = self.password.as_deref().or_else(|| self.get("password").map(str::as_bytes)) {
+            client.password(password);
+        }
+        Ok(client)
+    }
+}
+
+fn host_and_port(text: &str) -> (&str, &str) {
+    let ipv6 = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.split_once("]:").or_else(|| Some((rest.strip_suffix(']')?, ""))));
+    ipv6.or_else(|| text.split_once(':')).unwrap_or((text, ""))
+}
