@@ -2,31 +2,21 @@
 
 use super::Config;
 use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
-use leasehold_core::{StoreErrorKind, driver::address::refuse};
-use std::env;
+use leasehold_core::{
+    StoreErrorKind,
+    driver::address::{Host, refuse, warn_changed},
+};
+use std::{env, path::PathBuf};
 
-/// In a pod, those of its service account, unless the address names a kubeconfig or a context. Otherwise, those of the
-/// kubeconfig.
+/// As for `kubectl`: those of the kubeconfig, and in a pod without one, those of its service account.
 pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKind> {
     let is_named = config.kubeconfig.is_some() || config.context.is_some();
-    let mut access = if !is_named && env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
-        kube::Config::incluster().or_else(|error| {
-            refuse(format!(
-                "this pod has no service account token for its cluster: {error}; check automountServiceAccountToken in \
-                 its manifest"
-            ))
-        })?
-    } else {
-        let kubeconfig = match &config.kubeconfig {
-            Some(path) => Kubeconfig::read_from(path),
-            None => Kubeconfig::read(),
-        };
-        let options = KubeConfigOptions { context: config.context.clone(), ..KubeConfigOptions::default() };
-        match kubeconfig {
-            Ok(kubeconfig) => kube::Config::from_custom_kubeconfig(kubeconfig, &options).await,
-            Err(error) => Err(error),
-        }
-        .or_else(|error| refuse(format!("the kubeconfig cannot be used: {}", problem(&error))))?
+    let may_use_pod = !is_named && variable("KUBERNETES_SERVICE_HOST").is_some();
+    let kubeconfig = kubeconfig(config, may_use_pod).or_else(unusable)?;
+    let current = kubeconfig.current_context.as_ref().filter(|name| !name.is_empty());
+    let mut access = match config.context.as_ref().or(current).cloned() {
+        None if may_use_pod => of_pod(config)?,
+        context => of_context(config, kubeconfig, context, may_use_pod).await?,
     };
     access.connect_timeout = Some(config.connect_timeout);
     // Requests are not retried here, because only the callers know their time limits.
@@ -35,6 +25,90 @@ pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKi
         access.default_namespace.clone_from(namespace);
     }
     Ok(access)
+}
+
+/// Without what an env file may leave around it.
+fn variable(name: &str) -> Option<String> {
+    let value = env::var(name).ok()?;
+    Some(value.trim().trim_matches(['"', '\'']).to_owned()).filter(|value| !value.is_empty())
+}
+
+/// Merges the files. Missing ones are skipped, unless nothing else names a cluster.
+fn kubeconfig(config: &Config, may_use_pod: bool) -> Result<Kubeconfig, KubeconfigError> {
+    let mut paths: Vec<PathBuf> = match (&config.kubeconfig, variable("KUBECONFIG")) {
+        (Some(path), _) => vec![path.clone()],
+        (None, Some(paths)) => env::split_paths(&paths).collect(),
+        (None, None) => env::home_dir().map(|home| home.join(".kube/config")).into_iter().collect(),
+    };
+    if may_use_pod || paths.iter().any(|path| path.exists()) {
+        paths.retain(|path| path.exists());
+    }
+    paths.iter().try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?))
+}
+
+fn of_pod(config: &Config) -> Result<kube::Config, StoreErrorKind> {
+    let mut access = kube::Config::incluster().or_else(|error| {
+        refuse(format!(
+            "this pod has no service account token for its cluster: {error}; check automountServiceAccountToken in \
+             its manifest"
+        ))
+    })?;
+    if let Some(namespace) = variable("POD_NAMESPACE")
+        && config.namespace.is_none()
+        && namespace != access.default_namespace
+    {
+        warn_changed(
+            "POD_NAMESPACE names the namespace, as it does for kubectl; earlier versions used that of the service account. \
+             Write kubernetes:NAMESPACE",
+        );
+        access.default_namespace = namespace;
+    }
+    Ok(access)
+}
+
+async fn of_context(
+    config: &Config,
+    kubeconfig: Kubeconfig,
+    name: Option<String>,
+    may_use_pod: bool,
+) -> Result<kube::Config, StoreErrorKind> {
+    let context = kubeconfig.contexts.iter().find(|context| Some(&context.name) == name.as_ref());
+    let context = context.and_then(|named| named.context.clone()).unwrap_or_default();
+    let cluster = kubeconfig.clusters.iter().find(|cluster| cluster.name == context.cluster);
+    let names_proxy = cluster.and_then(|named| named.cluster.as_ref()?.proxy_url.as_ref()).is_some();
+    let options = KubeConfigOptions { context: name, ..KubeConfigOptions::default() };
+    let mut access = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.or_else(unusable)?;
+    if may_use_pod {
+        if config.namespace.is_none() && context.namespace.is_none_or(|namespace| namespace.is_empty()) {
+            return refuse(
+                "the context of the kubeconfig names no namespace, so it means the pod's here, and `default` elsewhere: \
+                 write kubernetes:NAMESPACE",
+            );
+        }
+        warn_changed(
+            "the kubeconfig names the cluster and the namespace, as it does for kubectl; earlier versions used those of \
+             this pod. Add ?kubeconfig=FILE to the address",
+        );
+    }
+    // As for `kubectl`, HTTPS_PROXY is neither for this host nor for plain HTTP.
+    let server = Host::parse(access.cluster_url.host().unwrap_or_default(), 443, "");
+    if !names_proxy
+        && (server.is_ok_and(|host| host.is_loopback()) || access.cluster_url.scheme_str() == Some("http"))
+    {
+        access.proxy_url = None;
+    }
+    // The client's error would show the proxy's password.
+    if access.proxy_url.as_ref().is_some_and(|proxy| !matches!(proxy.scheme_str(), Some("http" | "https"))) {
+        let setting = if names_proxy { "proxy-url in the kubeconfig" } else { "HTTPS_PROXY" };
+        return refuse(format!(
+            "{setting} must begin with http:// or https://; other proxies are not supported"
+        ));
+    }
+    Ok(access)
+}
+
+fn unusable<T>(error: KubeconfigError) -> Result<T, StoreErrorKind> {
+    refuse(format!("the kubeconfig cannot be used: {}", problem(&error)))
 }
 
 /// No part of the file is quoted, because it contains secrets.

@@ -4,12 +4,12 @@ use super::Config;
 use crate::names;
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Parameters, decode, refuse},
+    driver::address::{Parameters, clean, decode, refuse},
 };
 use std::time::Duration;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
-    let Some(rest) = address.strip_prefix("kubernetes:") else {
+    let Some(rest) = clean(address)?.strip_prefix("kubernetes:") else {
         return refuse("this is not the address of a Kubernetes store: write kubernetes:NAMESPACE");
     };
     let (namespace, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -21,10 +21,10 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         );
     }
     let namespace = Some(decode(namespace)?).filter(|namespace| !namespace.is_empty());
-    if let Some(namespace) = namespace.as_ref().filter(|namespace| !names::is_namespace(namespace)) {
-        return refuse(format!(
-            "{namespace:?} is not a valid namespace: use 1 to 63 lower-case letters, digits and -, as in kubernetes:my-app"
-        ));
+    if namespace.as_ref().is_some_and(|namespace| !names::is_namespace(namespace)) {
+        return refuse(
+            "this is not a valid namespace: use 1 to 63 lower-case letters, digits and -, as in kubernetes:my-app",
+        );
     }
     let mut parameters = Parameters::read("a Kubernetes store", query)?;
     let config = Config {
