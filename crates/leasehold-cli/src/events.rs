@@ -132,7 +132,7 @@ pub fn line(
     let heir = if let Event::Released { successor } = event { successor.as_deref() } else { None };
     let line = Line { at: format!("{at:.3}"), event, heir, lease, replica, fence: fence.map(Fence::get) };
     // Strings and numbers under string keys: there is no such value that JSON cannot write.
-    serde_json::to_string(&line).map_or_else(|_| String::new(), |json| json + "\n")
+    serde_json::to_string(&line).map_or_else(|_| String::new(), |json| crate::escape::line(&json) + "\n")
 }
 
 #[cfg(test)]

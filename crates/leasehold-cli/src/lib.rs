@@ -7,6 +7,7 @@
 //!   `closing`: the end of the node under them. `ancestor`: a lease within itself. `systemd`: what it is told.
 //! * [`background_writer`]: lines that make nobody wait; on it [`say`] (people), [`log`] (operators), [`events`] (programs).
 //! * [`observed`]: traces and metrics, if somebody wants them. [`veil`]: passwords out of the process title.
+//!   `escape`: control characters out of every output.
 //!
 //! Its interface is the command line. What is public here may change with every version.
 
@@ -17,6 +18,7 @@ pub mod cli;
 mod closing;
 pub mod config;
 mod duty;
+mod escape;
 pub mod events;
 pub mod exit;
 pub mod log;
@@ -60,7 +62,7 @@ fn program() -> Exit {
     if child::Guard::is_asked_for(std::env::args_os()) {
         return child::Guard::stand();
     }
-    let parsed = match cli::parse(std::env::args_os()) {
+    let mut parsed = match cli::parse(std::env::args_os()) {
         Ok(parsed) => parsed,
         Err(exit) => return exit,
     };
@@ -81,6 +83,12 @@ fn program() -> Exit {
         }
     };
     log::start(common.log, parsed.cli.verb.holds_leases(), observed.telemetry());
+    if let Some(store) = &mut parsed.cli.common.store {
+        // Once for all verbs, and for the command's environment. What is refused here is refused again by whoever opens it.
+        if let Ok(cleaned) = leasehold::store::driver::address::clean(store) {
+            *store = cleaned.to_owned();
+        }
+    }
     // One thread for everything: see above. Stores that block have threads of their own.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -1,6 +1,6 @@
 //! The log: what `tracing` reports, on standard error.
 
-use crate::background_writer::BackgroundWriter;
+use crate::{background_writer::BackgroundWriter, escape};
 use leasehold::store::Finding;
 use leasehold_otel::Telemetry;
 use std::{
@@ -11,7 +11,12 @@ use std::{
 use tracing::{Dispatch, Subscriber};
 use tracing_subscriber::{
     Layer,
+    field::RecordFields,
     filter::{LevelFilter, Targets},
+    fmt::{
+        FormatFields,
+        format::{DefaultFields, Writer},
+    },
     layer::SubscriberExt,
     registry::LookupSpan,
     util::SubscriberInitExt,
@@ -123,9 +128,9 @@ fn lines<S>(wanted: Wanted) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
-    let lines = tracing_subscriber::fmt::layer().with_writer(|| Stderr);
+    let lines = tracing_subscriber::fmt::layer().with_writer(move || Stderr(wanted.format));
     match wanted.format {
-        Format::Text => lines.with_ansi(coloured(wanted.color)).boxed(),
+        Format::Text => lines.fmt_fields(EscapedFields).with_ansi(coloured(wanted.color)).boxed(),
         Format::Json => lines.json().flatten_event(true).boxed(),
     }
 }
@@ -151,12 +156,26 @@ fn coloured(color: Color) -> bool {
     }
 }
 
+/// In text, only the fields are escaped, because the line around them has colours.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escape::line(&text))
+    }
+}
+
 /// A writer that never waits and never fails.
-struct Stderr;
+struct Stderr(Format);
 
 impl Write for Stderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        BackgroundWriter::stderr().put(line.to_vec());
+        BackgroundWriter::stderr().put(match self.0 {
+            Format::Text => line.to_vec(),
+            Format::Json => escape::lines(&String::from_utf8_lossy(line)).into_bytes(),
+        });
         Ok(line.len())
     }
 

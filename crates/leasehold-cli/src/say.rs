@@ -3,7 +3,7 @@
 //! `println!` and `eprintln!` panic when their stream is closed; here a reader that went away is no error. Standard
 //! output belongs to the command in `run`, `elect` and `fence check`: only the other verbs write to it.
 
-use crate::{background_writer::BackgroundWriter, exit::Exit, log};
+use crate::{background_writer::BackgroundWriter, escape, exit::Exit, log};
 use rustix::io::Errno;
 use std::{
     fmt::Display,
@@ -39,7 +39,7 @@ impl Unwritten {
 /// A sentence to standard error, under the program's name. Never waits for a reader.
 pub fn note(text: impl Display) {
     if !log::takes(&text) {
-        raw(&format!("leasehold: {text}\n"));
+        raw(&format!("leasehold: {}\n", escape::line(&text.to_string())));
     }
 }
 
@@ -52,23 +52,23 @@ pub fn to_a_person(text: impl Display) {
     }
 }
 
-/// Text to standard error as it is.
+/// Text to standard error, with control characters escaped.
 pub fn raw(text: &str) {
-    BackgroundWriter::stderr().put(text.as_bytes().to_vec());
+    BackgroundWriter::stderr().put(escape::lines(text).into_bytes());
 }
 
-/// Text to standard output as it is, flushed.
+/// Text to standard output, with control characters escaped, flushed.
 ///
 /// # Errors
 /// [`Unwritten`] if not all of it was written.
 pub fn out(text: &str) -> Result<(), Unwritten> {
     let mut stdout = std::io::stdout().lock();
-    stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).map_err(
-        |error| match Errno::from_io_error(&error) {
+    stdout.write_all(escape::lines(text).as_bytes()).and_then(|()| stdout.flush()).map_err(|error| {
+        match Errno::from_io_error(&error) {
             None | Some(Errno::PIPE) => Unwritten::ReaderGone,
             Some(errno) => Unwritten::Failed(errno),
-        },
-    )
+        }
+    })
 }
 
 /// The text that was asked for, to standard output, and the end of the program: as `exit` says, unless whoever reads it does

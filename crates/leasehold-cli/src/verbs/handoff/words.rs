@@ -1,12 +1,13 @@
 //! The steps of a handoff, for people.
 
+use crate::escape;
 use leasehold::{LeaseName, ReplicaId, store::handoff::request::News};
 
 /// One step, as `leader` told it.
 pub(in crate::verbs) fn words(news: &News, lease: &LeaseName, leader: &ReplicaId) -> String {
     let to = news.to.as_deref().unwrap_or("?");
     let because = news.why.as_deref().map(|why| format!(": {why}")).unwrap_or_default();
-    match news.step.as_str() {
+    escape::line(&match news.step.as_str() {
         "asked" => format!("{leader} was asked to hand over {lease}"),
         "proposed" => format!("{to} was asked to take over"),
         "declined" => format!("{to} declined{because}"),
@@ -27,5 +28,5 @@ pub(in crate::verbs) fn words(news: &News, lease: &LeaseName, leader: &ReplicaId
         "vacated" => format!("{leader} no longer leads{because}"),
         // A newer program's.
         step => format!("{step}{because}"),
-    }
+    })
 }

@@ -1,6 +1,7 @@
 //! `status` for people: one line a lease, in columns.
 
 use super::Row;
+use crate::escape;
 use std::time::Duration;
 
 const HEADINGS: [&str; 8] =
@@ -19,6 +20,7 @@ pub(super) fn aligned<const N: usize>(
     if lines.len() == 0 {
         return String::new();
     }
+    let lines = lines.map(|cells| cells.map(|cell| escape::line(&cell)));
     let lines: Vec<_> = std::iter::once(headings.map(str::to_owned)).chain(lines).collect();
     let widths: [usize; N] = std::array::from_fn(|column| {
         lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0)

@@ -117,7 +117,7 @@ fn sentence(event: &Event, replica: Option<&ReplicaId>, fence: Option<Fence>) ->
         Event::Acquired { predecessor, .. } => format!("held by {who}, {}", after(predecessor)),
         Event::Released { successor: None } => format!("released by {who}"),
         Event::Released { successor: Some(successor) } => format!("handed by {who} to {successor}"),
-        Event::Forced { by, reason } => format!("taken from {who} by {by}: {reason}"),
+        Event::Forced { by, reason } => format!("taken from {who} by {by}: {}", crate::escape::line(reason)),
         Event::Lost { cause } => format!("lost by {who}: {cause}"),
         Event::Vacant { predecessor } => format!("vacant, {}", after(predecessor)),
         // No other is told of a state.

@@ -1,0 +1,33 @@
+//! Keeps names and reasons from acting on a terminal: from moving its cursor, adding a line, or reversing one.
+//!
+//! The escapes are those of JSON, so a line of JSON keeps its value.
+
+use std::fmt::Write;
+
+/// Text that must stay within one line.
+pub(crate) fn line(text: &str) -> String {
+    except(text, &[])
+}
+
+/// Text whose line ends and tabs are the program's own.
+pub(crate) fn lines(text: &str) -> String {
+    except(text, &['\n', '\t'])
+}
+
+fn except(text: &str, kept: &[char]) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            _ if !is_control(c) || kept.contains(&c) => escaped.push(c),
+            '\n' => escaped.push_str(r"\n"),
+            _ => _ = write!(escaped, "\\u{:04x}", u32::from(c)),
+        }
+    }
+    escaped
+}
+
+/// Also Unicode's `Bidi_Control`, and its separators of lines and paragraphs.
+fn is_control(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
