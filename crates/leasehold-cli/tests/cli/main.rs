@@ -6,11 +6,13 @@
     reason = "a failed step fails the test, and nobody else sees this"
 )]
 
+mod addresses;
 mod anywhere;
 mod bucket;
 mod consul;
 mod ending;
 mod environment;
+mod escapes;
 mod etcd;
 mod events;
 mod handoff;

@@ -140,7 +140,7 @@ fn a_command_that_its_guard_killed_has_lost_its_lease() {
     for (verb, status) in [
         (&["run", "job", "--ttl=60s"][..], 76),
         (&["fence", "check", "file", "1", "--lease=job"], 76),
-        (&["slot", "nightly", "--at", &now, "--ttl=60s", "--lost-exit-code=9"], 9),
+        (&["slot", "nightly", "--at", &now, "--ttl=60s", "--attempts=1", "--lost-exit-code=9"], 9),
     ] {
         let mut wrapper = Running::start(store.leasehold([verb, &["--", "sh", "-c", &script]].concat()));
         let (command, guard) = (wrapper.pid_line(), wrapper.pid_line());
