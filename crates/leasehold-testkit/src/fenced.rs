@@ -14,7 +14,7 @@
 //!
 //! impl Resource for Shelf {
 //!     async fn write(&self, mark: &Mark, writer: &dyn Writer, value: u64) -> Result<(), FencedError> {
-//!         let (fence, _) = writer.present()?;
+//!         let (fence, _) = mark.present(writer)?;
 //!         let mut shelf = self.0.lock().unwrap();
 //!         compare(shelf.get(mark).map(|(highest, _)| *highest), fence)?;
 //!         shelf.insert(mark.clone(), (fence, value));
@@ -34,11 +34,17 @@
 //! # fn main() {}
 //! ```
 //!
+//! Implement [`Counter`] too, and write `fenced_resource!(fresh, halfway)`, for the cases in which a writer is dropped, stalls, or loses
+//! its guard between reading and writing.
+//!
 //! What the suite cannot see: what a mark survives, and what is known after an answer was lost. Test that with the real server and the
 //! [`faults`](crate::faults).
 
 #[doc(hidden)]
 pub mod cases;
+mod halfway;
+
+pub use halfway::{Counter, Halfway};
 
 use leasehold_core::{
     AttemptId, Claim, Fence, FencedError, GrantWriter, ManualClock, Mark, Moment, ReplicaId, Writer,
@@ -87,6 +93,17 @@ macro_rules! fenced_resource {
             marks_of_two_leases_are_apart
             marks_with_odd_names_are_apart
             writers_at_once_leave_what_the_highest_fence_wrote
+            a_term_of_another_lease_writes_nothing
+            a_writer_that_is_dropped_at_any_await_overwrites_no_successor
+        }
+    };
+    ($(#[$attribute:meta])* $build:path, halfway) => {
+        $crate::fenced_resource!($(#[$attribute])* $build);
+        $crate::fenced_resource! { @cases [$(#[$attribute])*] $build;
+            a_writer_that_stalls_halfway_overwrites_no_successor
+            a_writer_that_is_dropped_halfway_overwrites_no_successor
+            a_writer_that_loses_its_guard_halfway_overwrites_no_successor
+            a_successor_reads_what_was_accepted_before_it
         }
     };
     ($build:path; $($case:ident)*) => {

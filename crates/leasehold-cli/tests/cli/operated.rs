@@ -12,5 +12,6 @@ mod secrets;
 mod servers;
 mod signals;
 mod temporary;
+mod tokens;
 mod troubles;
 mod waiting;

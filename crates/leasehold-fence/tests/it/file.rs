@@ -1,5 +1,7 @@
 //! A file behind a fence: under kills, under many writers, and after what people do to files.
 
+mod contract;
+
 use leasehold_core::{Fence, FencedError, LeaseName, Lost, LostCause, Mark, ResourceName, Writer};
 use leasehold_fence::file::Fenced;
 use leasehold_testkit::process::{Process, is_role};

@@ -1,5 +1,8 @@
 //! A service behind a fence, over real connections, and its clients.
 
+mod clients;
+mod contract;
+
 use axum::{Extension, Router, body::Body, routing::any};
 use http::{Request, StatusCode};
 use leasehold_core::{

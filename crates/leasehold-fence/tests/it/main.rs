@@ -1,6 +1,21 @@
 //! Each adapter, on its real resource.
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+/// The cases of the contract in which a writer has trouble, for resources that have one mark only.
+#[cfg(any(feature = "http", feature = "postgres"))]
+macro_rules! under_trouble {
+    ($(#[$attribute:meta])* $build:path) => {
+        leasehold_testkit::fenced_resource! { @cases [$(#[$attribute])*] $build;
+            a_term_of_another_lease_writes_nothing
+            a_writer_that_is_dropped_at_any_await_overwrites_no_successor
+            a_writer_that_stalls_halfway_overwrites_no_successor
+            a_writer_that_is_dropped_halfway_overwrites_no_successor
+            a_writer_that_loses_its_guard_halfway_overwrites_no_successor
+            a_successor_reads_what_was_accepted_before_it
+        }
+    };
+}
+
 #[cfg(feature = "file")]
 mod file;
 #[cfg(feature = "http")]

@@ -74,6 +74,7 @@ macro_rules! __leasehold_cases {
             gate::a_fence_that_was_never_issued_leaves_no_mark
             gate::a_held_gate_keeps_the_others_out_until_its_guard_is_dropped
             gate::whoever_waited_too_long_at_a_gate_is_stale
+            gate::a_shared_gate_opens_for_a_higher_fence_when_all_have_left
             gate::giving_up_at_a_gate_lets_the_next_one_in
             ledgers::a_ledger_is_written_only_if_it_is_as_it_was_read
             ledgers::of_all_who_claim_a_slot_at_once_one_gets_it

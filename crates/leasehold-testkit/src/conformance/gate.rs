@@ -100,6 +100,37 @@ pub(super) async fn giving_up_at_a_gate_lets_the_next_one_in(s: Subject) {
     drop(next.expect("nobody is left in the queue").expect("the highest fence"));
 }
 
+pub(super) async fn a_shared_gate_opens_for_a_higher_fence_when_all_have_left(s: Subject) {
+    let s = s.unhurried();
+    let [old, new] = two_terms(&s, "feed").await;
+    let (file, feed) = (resource("file"), lease("feed"));
+    let first = s.store.share_gate(&file, &feed, old).await.expect("a free gate");
+    // Without the mark to follow, it is the default, which lets one caller pass at a time.
+    let highest = first.highest();
+    let mut guards = vec![first];
+    if highest.is_some() {
+        for store in [&s.other, &s.store, &s.other] {
+            let joined = tokio::time::timeout(s.patience, store.share_gate(&file, &feed, old)).await;
+            guards.push(joined.expect("the same fence does not wait").expect("the same fence"));
+        }
+    }
+    let mut waiting = std::pin::pin!(s.other.share_gate(&file, &feed, new));
+    if let Some(mut highest) = highest {
+        tokio::select! {
+            told = highest.wait_for(|highest| *highest == new) => drop(told.expect("its holder is told")),
+            answer = &mut waiting => panic!("the gate was held: {answer:?}"),
+        }
+        let late = s.store.share_gate(&file, &feed, old).await;
+        assert!(matches!(late, Err(Admit::Stale(_))), "nobody joins while a higher fence waits: {late:?}");
+    }
+    for guard in guards {
+        shut(&mut waiting).await;
+        drop(guard);
+    }
+    let next = tokio::time::timeout(s.patience, waiting).await.expect("the gate opened");
+    drop(next.expect("a higher fence"));
+}
+
 /// Waits long enough at a held gate that whoever asks would have been let in if it were open.
 async fn shut(waiting: impl Future<Output = Result<GateGuard, Admit>>) {
     if let Ok(answer) = tokio::time::timeout(Duration::from_millis(150), waiting).await {

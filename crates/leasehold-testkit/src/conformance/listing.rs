@@ -51,14 +51,15 @@ pub(super) async fn rule_02_leases_that_nobody_uses_go_and_no_fence_comes_again(
     match s.other.prune(Duration::from_hours(1)).await {
         Ok(pruned) => {
             assert_eq!(pruned, []);
-            // A store that is told whole seconds may have been one ahead when it issued the fence.
-            let mut pruned = Vec::new();
+            // A store with an inexact clock keeps leases for longer than a test can really wait.
+            s.pass(if s.is_real() { Duration::from_millis(50) } else { s.ttl.mul_f32(0.6) }).await;
+            let must_go = !s.is_real() || s.store.capabilities().failover_may_lose;
             eventually("what nobody uses goes", async || {
-                pruned = s.other.prune(Duration::ZERO).await.expect("prune");
-                !pruned.is_empty()
+                let pruned = s.other.prune(Duration::ZERO).await.expect("prune");
+                assert!(pruned.iter().all(|name| *name == old.name), "{pruned:?}");
+                !pruned.is_empty() || !must_go
             })
             .await;
-            assert_eq!(pruned, std::slice::from_ref(&old.name));
         }
         // It counts its fences.
         Err(refused) => {

@@ -288,6 +288,19 @@ impl FenceChecks for FaultyStore {
         })
     }
 
+    fn share_gate<'a>(
+        &'a self,
+        resource: &'a ResourceName,
+        lease: &'a LeaseName,
+        fence: Fence,
+    ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
+        Box::pin(async move {
+            let request = || self.store.share_gate(resource, lease, fence);
+            let failed = |error, perhaps| Err(gate_failed(error, perhaps));
+            self.around(Verb::CheckFence, Some(lease), request, failed).await.0
+        })
+    }
+
     fn hold_gate<'a>(
         &'a self,
         resource: &'a ResourceName,

@@ -1,8 +1,9 @@
 //! What every fenced resource does.
 
-use super::{Resource, term};
-use leasehold_core::{Fence, FencedError, LostCause, Mark, Stale, fenced::MAX_JUMP};
-use std::sync::Arc;
+use super::{Counter, Resource, halfway::Control, term};
+use crate::stepper::Stepper;
+use leasehold_core::{Fence, FencedError, LostCause, Mark, Stale, Writer, fenced::MAX_JUMP};
+use std::{sync::Arc, time::Duration};
 
 fn fence(number: u64) -> Fence {
     Fence::new(number).expect("a fence")
@@ -153,4 +154,91 @@ pub async fn writers_at_once_leave_what_the_highest_fence_wrote(resource: impl R
     }
     accepted(&*resource, &invoices(), HIGHEST).await;
     stale(&*resource, &invoices(), HIGHEST - 1, HIGHEST).await;
+}
+
+pub async fn a_term_of_another_lease_writes_nothing(resource: impl Resource) {
+    accepted(&resource, &invoices(), 7).await;
+    let other = term(&mark("invoices", "corrections"), fence(9), super::DEADLINE);
+    let permit = other.grant().check().expect("its term has just begun");
+    for writer in [other.grant() as &dyn Writer, &permit] {
+        let refused = resource.write(&invoices(), writer, 666).await;
+        assert!(matches!(refused, Err(FencedError::OtherLease { .. })), "{refused:?}: call `Mark::present`");
+        assert_eq!(resource.read(&invoices()).await, Some(7));
+    }
+    accepted(&resource, &invoices(), 7).await;
+}
+
+/// I1.
+pub async fn a_writer_that_is_dropped_at_any_await_overwrites_no_successor(resource: impl Resource) {
+    let mut number = 0;
+    Stepper::at_every_await(async |stepper| {
+        number += 2;
+        let ended = stepper.run(resource.write(&invoices(), &fence(number - 1), 666)).await;
+        accepted(&resource, &invoices(), number).await;
+        stale(&resource, &invoices(), number - 1, number).await;
+        ended.is_some()
+    })
+    .await;
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Trouble {
+    Stall,
+    Drop,
+    LostGuard,
+    /// A stall, and a successor that reads before it writes.
+    Reader,
+}
+
+/// I1: the writer under fence 7 has read the number 7 when its successor comes.
+async fn halfway(counter: impl Counter, trouble: Trouble) {
+    accepted(&counter, &invoices(), 7).await;
+    let (counter, term) = (Arc::new(counter), term(&invoices(), fence(7), super::DEADLINE));
+    let (mut control, halfway) = Control::new();
+    let (ours, grant) = (counter.clone(), term.grant().clone());
+    let old = tokio::spawn(async move { ours.increment(&invoices(), &grant, halfway).await });
+    control.reached().await;
+    match trouble {
+        Trouble::Stall | Trouble::Reader => {}
+        Trouble::Drop => old.abort(),
+        Trouble::LostGuard => {
+            term.end(LostCause::Expired);
+            counter.lose_guard(&invoices()).await;
+        }
+    }
+    let (ours, (_, at_once)) = (counter.clone(), Control::new());
+    let mut new = tokio::spawn(async move {
+        match trouble {
+            Trouble::Reader => ours.increment(&invoices(), &fence(8), at_once).await,
+            _ => ours.write(&invoices(), &fence(8), 100).await,
+        }
+    });
+    // The successor may pass or wait. This time only gives a wrong adapter its chance.
+    let passed = tokio::time::timeout(Duration::from_millis(300), &mut new).await;
+    control.finish().await;
+    let old = old.await;
+    let new = if let Ok(new) = passed { new } else { new.await };
+    assert!(matches!(new, Ok(Ok(()))), "the successor was to write: {new:?}");
+    let expected = match (trouble, &old) {
+        (Trouble::Reader, Ok(Ok(()))) => 9,
+        (Trouble::Reader, _) => 8,
+        _ => 100,
+    };
+    assert_eq!(counter.read(&invoices()).await, Some(expected), "the old writer was told {old:?}");
+}
+
+pub async fn a_writer_that_stalls_halfway_overwrites_no_successor(counter: impl Counter) {
+    halfway(counter, Trouble::Stall).await;
+}
+
+pub async fn a_writer_that_is_dropped_halfway_overwrites_no_successor(counter: impl Counter) {
+    halfway(counter, Trouble::Drop).await;
+}
+
+pub async fn a_writer_that_loses_its_guard_halfway_overwrites_no_successor(counter: impl Counter) {
+    halfway(counter, Trouble::LostGuard).await;
+}
+
+pub async fn a_successor_reads_what_was_accepted_before_it(counter: impl Counter) {
+    halfway(counter, Trouble::Reader).await;
 }

@@ -1,7 +1,7 @@
 //! The contract of a fenced resource, over the actors of a node.
 
 use leasehold::{Fenced, FencedError, Mark, Node, Writer};
-use leasehold_testkit::fenced::Resource;
+use leasehold_testkit::fenced::{Counter, Halfway, Resource};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
@@ -38,8 +38,20 @@ impl Resource for Actors {
     }
 }
 
+impl Counter for Actors {
+    async fn increment(&self, mark: &Mark, writer: &dyn Writer, halfway: Halfway) -> Result<(), FencedError> {
+        let (actor, _) = self.of(mark).await;
+        let increment = move |number: &mut Number| {
+            let read = number.lock().unwrap().unwrap();
+            halfway.block();
+            *number.lock().unwrap() = Some(read + 1);
+        };
+        actor.write(writer, increment).await
+    }
+}
+
 async fn actors() -> Actors {
     Actors { node: Node::connect("memory:").await.unwrap(), numbers: Default::default() }
 }
 
-leasehold_testkit::fenced_resource!(actors);
+leasehold_testkit::fenced_resource!(actors, halfway);

@@ -91,3 +91,25 @@ async fn dropping_the_future_releases_the_lease_after_the_work_has_gone() {
     assert_eq!(next.unwrap().output, "released");
     assert!(work_gone.await.is_err(), "the work was dropped before");
 }
+
+// I9
+#[tokio::test(start_paused = true)]
+async fn a_hold_that_is_dropped_before_its_work_begins_passes_the_note_on() {
+    for turns in 0.. {
+        let (a, b, _) = pair().await;
+        let _ = a.lease("l").hold(|term| async move { term.leave_note(&b"state"[..]) }).await.unwrap();
+        let (begin, mut begun) = tokio::sync::oneshot::channel();
+        let held = tokio::spawn(a.lease("l").hold(|_| std::future::ready(ok(begin.send(())))));
+        for _ in 0..turns {
+            // Lets every other task take one step.
+            tokio::spawn(async {}).await.unwrap();
+        }
+        held.abort();
+        sleep(Duration::from_secs(1)).await;
+        if begun.try_recv().is_ok() {
+            break;
+        }
+        let next = b.lease("l").hold(|term| async move { ok(term.inherited().is_some()) }).await.unwrap();
+        assert!(next.output, "dropped after {turns} turns");
+    }
+}

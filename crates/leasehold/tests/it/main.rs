@@ -5,4 +5,5 @@ mod actors;
 mod fenced_resource;
 mod hold;
 mod measured;
+mod on_signal;
 mod ractor_semantics;

@@ -2,7 +2,17 @@
 
 use crate::postgres::support::{client, with_layout};
 use leasehold_fence::{FencedError, Mark, Writer, postgres};
-use leasehold_testkit::{fenced::Resource, postgres::PostgresServer};
+use leasehold_testkit::{
+    fenced::{Counter, Halfway, Resource},
+    postgres::PostgresServer,
+};
+use tokio_postgres::{Client, Error, Transaction, types::Type};
+
+async fn increment(tx: &Transaction<'_>, halfway: &Halfway) -> Result<(), Error> {
+    let read: i64 = tx.query_one("SELECT value FROM number", &[]).await?.get(0);
+    halfway.wait().await;
+    tx.execute("UPDATE number SET value = $1", &[&(read + 1)]).await.map(drop)
+}
 
 struct Rows(PostgresServer);
 
@@ -25,6 +35,19 @@ impl Resource for Rows {
     }
 }
 
+impl Counter for Rows {
+    async fn increment(&self, mark: &Mark, writer: &dyn Writer, halfway: Halfway) -> Result<(), FencedError> {
+        let mut client = client(&self.0.url()).await;
+        postgres::write(&mut client, mark, writer, async |tx| increment(tx, &halfway).await).await
+    }
+
+    async fn lose_guard(&self, _: &Mark) {
+        self.0.sql(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'idle in transaction'",
+        );
+    }
+}
+
 async fn rows() -> Rows {
     let server = with_layout().await;
     server.sql("CREATE TABLE number (id text PRIMARY KEY, value bigint)");
@@ -33,5 +56,90 @@ async fn rows() -> Rows {
 
 leasehold_testkit::fenced_resource!(
     #[ignore = "needs PostgreSQL"]
-    rows
+    rows,
+    halfway
 );
+
+/// One row, whose fence a trigger or its own column checks.
+struct Row {
+    rows: Rows,
+    has_trigger: bool,
+}
+
+impl Row {
+    async fn new(has_trigger: bool) -> Self {
+        let rows = rows().await;
+        rows.0.sql("ALTER TABLE number ADD fence bigint; INSERT INTO number VALUES ('one')");
+        if has_trigger {
+            rows.0.sql("SELECT leasehold.guard_table('number', 'invoices', 'invoice-run')");
+        }
+        Self { rows, has_trigger }
+    }
+
+    async fn begin<'a>(
+        &self,
+        client: &'a mut Client,
+        mark: &Mark,
+        writer: &dyn Writer,
+    ) -> Result<Transaction<'a>, FencedError> {
+        let (tx, table) = (client.transaction().await.unwrap(), "number".try_into().unwrap());
+        if self.has_trigger {
+            postgres::FenceTrigger::new(table, mark.clone()).present(&tx, writer).await?;
+        } else {
+            let column =
+                postgres::FenceColumn::new(&table, &"id".try_into().unwrap(), &"fence".try_into().unwrap());
+            column.accept(&tx, mark, &"one", Type::TEXT, writer).await?;
+        }
+        Ok(tx)
+    }
+}
+
+impl Resource for Row {
+    async fn write(&self, mark: &Mark, writer: &dyn Writer, value: u64) -> Result<(), FencedError> {
+        let mut client = client(&self.rows.0.url()).await;
+        let tx = self.begin(&mut client, mark, writer).await?;
+        tx.execute("UPDATE number SET value = $1", &[&value.cast_signed()])
+            .await
+            .map_err(postgres::refused)?;
+        tx.commit().await.map_err(postgres::refused)
+    }
+
+    async fn read(&self, _: &Mark) -> Option<u64> {
+        self.rows.0.sql("SELECT value FROM number").parse().ok()
+    }
+}
+
+impl Counter for Row {
+    async fn increment(&self, mark: &Mark, writer: &dyn Writer, halfway: Halfway) -> Result<(), FencedError> {
+        let mut client = client(&self.rows.0.url()).await;
+        let tx = self.begin(&mut client, mark, writer).await?;
+        increment(&tx, &halfway).await.map_err(postgres::refused)?;
+        tx.commit().await.map_err(postgres::refused)
+    }
+
+    async fn lose_guard(&self, mark: &Mark) {
+        self.rows.lose_guard(mark).await;
+    }
+}
+
+mod trigger {
+    async fn row() -> super::Row {
+        super::Row::new(true).await
+    }
+
+    under_trouble!(
+        #[ignore = "needs PostgreSQL"]
+        row
+    );
+}
+
+mod column {
+    async fn row() -> super::Row {
+        super::Row::new(false).await
+    }
+
+    under_trouble!(
+        #[ignore = "needs PostgreSQL"]
+        row
+    );
+}

@@ -1,4 +1,5 @@
 //! Tables that take writes only under a fence, whoever writes, and by whichever name.
+#![allow(deprecated, reason = "programs that only set their token are still guarded")]
 
 use crate::postgres::{
     fenced::{TABLE, fence, invoices},
@@ -106,4 +107,32 @@ async fn a_table_that_inherits_is_guarded_too() {
     server.sql("CREATE TABLE invoice (id bigint, fence bigint); CREATE TABLE special () INHERITS (invoice)");
     server.sql(&guard("invoice").to_string());
     no_name_leads_around_the_guard(&server, &[("invoice", &ALL), ("special", &ALL)]).await;
+}
+
+/// The statement has its snapshot before the trigger waits.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_statement_that_waited_for_a_former_holder_doubles_no_invoice() {
+    const ONCE: &str = "INSERT INTO invoice (fence) SELECT 1 WHERE NOT EXISTS (SELECT FROM invoice)";
+    let server = with_layout().await;
+    server.sql(TABLE);
+    server.sql(&guard("invoice").to_string());
+    let (mut old, mut new) = (client(&server.url()).await, client(&server.url()).await);
+    let tx = old.transaction().await.unwrap();
+    present(&tx, fence(7)).await.unwrap();
+    tx.execute(ONCE, &[]).await.unwrap();
+    let (waited, ()) = tokio::join!(write(&mut new, 8, ONCE), async {
+        let waits = async || server.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1";
+        leasehold_testkit::steps::eventually("the new holder waits", waits).await;
+        tx.commit().await.unwrap();
+    });
+    assert_eq!(leasehold_fence::postgres::sql_state(&waited.unwrap_err()).unwrap().code(), "40001");
+    write(&mut new, 8, ONCE).await.unwrap();
+    assert_eq!(server.sql("SELECT count(*) FROM invoice"), "1");
+
+    let other = leasehold_fence::Mark::new("invoices", "corrections").unwrap();
+    let other = leasehold_testkit::fenced::term(&other, fence(9), std::time::Duration::from_secs(60));
+    let tx = new.transaction().await.unwrap();
+    present(&tx, other.grant()).await.unwrap();
+    assert!(needs_a_fence(&refused(tx.execute(ONCE, &[]).await.unwrap_err())), "a term of another lease");
 }

@@ -1,9 +1,9 @@
 //! The contract of a fenced resource, over strings on a server.
 
 use leasehold_core::{FencedError, Mark, Writer};
-use leasehold_fence::redis::Fenced;
+use leasehold_fence::redis::{Fenced, FencedScript};
 use leasehold_testkit::{
-    fenced::Resource,
+    fenced::{Counter, Halfway, Resource},
     redis::{Redis, RedisServer},
 };
 use redis::{AsyncCommands, aio::MultiplexedConnection};
@@ -27,6 +27,18 @@ impl Resource for Strings {
     }
 }
 
+impl Counter for Strings {
+    async fn increment(&self, mark: &Mark, writer: &dyn Writer, halfway: Halfway) -> Result<(), FencedError> {
+        let (fence, _) = mark.present(writer)?;
+        halfway.wait().await;
+        let script = FencedScript::new("return redis.call('INCRBY', KEYS[1], ARGV[1])");
+        Fenced::new(self.connection.clone(), mark.clone())
+            .run(fence, &script, &[key(mark)], &[1])
+            .await
+            .map(drop)
+    }
+}
+
 async fn strings() -> Strings {
     let server = Redis::new().start().await.unwrap();
     let client = redis::Client::open(server.url()).unwrap();
@@ -35,5 +47,6 @@ async fn strings() -> Strings {
 
 leasehold_testkit::fenced_resource!(
     #[ignore = "needs Redis"]
-    strings
+    strings,
+    halfway
 );

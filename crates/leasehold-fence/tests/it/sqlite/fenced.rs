@@ -5,7 +5,7 @@ use leasehold_fence::{
     Fence, FencedError, Mark,
     sqlite::{accept, write},
 };
-use leasehold_testkit::fenced::{Resource, term};
+use leasehold_testkit::fenced::{Counter, Halfway, Resource, term};
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -36,7 +36,9 @@ fn put(db: &Connection, mark: &Mark, value: u64) -> rusqlite::Result<usize> {
 
 impl Resource for Rows {
     async fn write(&self, mark: &Mark, writer: &dyn Writer, value: u64) -> Result<(), FencedError> {
-        write(&mut self.open(), mark, writer, |tx| put(tx, mark, value).map(drop))
+        tokio::task::block_in_place(|| {
+            write(&mut self.open(), mark, writer, |tx| put(tx, mark, value).map(drop))
+        })
     }
 
     async fn read(&self, mark: &Mark) -> Option<u64> {
@@ -46,11 +48,23 @@ impl Resource for Rows {
     }
 }
 
+impl Counter for Rows {
+    async fn increment(&self, mark: &Mark, writer: &dyn Writer, halfway: Halfway) -> Result<(), FencedError> {
+        tokio::task::block_in_place(|| {
+            write(&mut self.open(), mark, writer, |tx| {
+                let read: u32 = tx.query_row("SELECT value FROM number", [], |row| row.get(0))?;
+                halfway.block();
+                put(tx, mark, u64::from(read) + 1).map(drop)
+            })
+        })
+    }
+}
+
 async fn rows() -> Rows {
     Rows::new()
 }
 
-leasehold_testkit::fenced_resource!(rows);
+leasehold_testkit::fenced_resource!(rows, halfway);
 
 fn fence(number: u64) -> Fence {
     Fence::new(number).unwrap()

@@ -1,0 +1,67 @@
+//! Writes that a test can hold up between their read and their write.
+
+use super::Resource;
+use leasehold_core::{FencedError, Mark, Writer};
+use tokio::{runtime::Handle, sync::watch, task::block_in_place};
+
+/// A [`Resource`] whose number can be read and written back under one fence check.
+pub trait Counter: Resource {
+    /// Reads the number, waits at `halfway`, and writes the number plus one. If both are one request, it waits before that.
+    ///
+    /// Keep `halfway` for as long as the write can still take effect.
+    fn increment(
+        &self,
+        mark: &Mark,
+        writer: &dyn Writer,
+        halfway: Halfway,
+    ) -> impl Future<Output = Result<(), FencedError>> + Send;
+
+    /// Takes from a writer that is halfway what keeps others out: its session, its gate. The default is for resources that have nothing
+    /// to lose but the writer's term, which the suite ends itself.
+    fn lose_guard(&self, _mark: &Mark) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+}
+
+/// The point at which a test holds up a write.
+#[derive(Debug, Clone)]
+pub struct Halfway {
+    reached: watch::Sender<()>,
+    resumed: watch::Receiver<bool>,
+}
+
+impl Halfway {
+    /// Waits until the test lets the write go on.
+    pub async fn wait(&self) {
+        self.reached.send_replace(());
+        let _ = self.resumed.clone().wait_for(|resumed| *resumed).await;
+    }
+
+    /// Like [`wait`](Self::wait), for code that blocks its thread.
+    pub fn block(&self) {
+        block_in_place(|| Handle::current().block_on(self.wait()));
+    }
+}
+
+/// The test's side of a [`Halfway`]. Once it is dropped, the write does not wait.
+pub(super) struct Control {
+    reached: watch::Receiver<()>,
+    resumed: watch::Sender<bool>,
+}
+
+impl Control {
+    pub(super) fn new() -> (Self, Halfway) {
+        let (reached, resumed) = (watch::channel(()), watch::channel(false));
+        (Self { reached: reached.1, resumed: resumed.0 }, Halfway { reached: reached.0, resumed: resumed.1 })
+    }
+
+    pub(super) async fn reached(&mut self) {
+        self.reached.changed().await.expect("the write gets halfway");
+    }
+
+    /// Lets the write go on, and waits until it can have no more effect.
+    pub(super) async fn finish(self) {
+        self.resumed.send_replace(true);
+        self.resumed.closed().await;
+    }
+}
