@@ -1,5 +1,7 @@
 //! An object behind a fence: in memory, and on a real server that speaks S3, with a connection that loses answers.
 
+mod contract;
+
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use leasehold_core::{BoxFuture, Fence, FencedError, LeaseName, Lost, Mark, ResourceName, Writer};
