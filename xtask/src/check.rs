@@ -22,7 +22,7 @@ type Verdict = &'static str;
 const OK: Verdict = "ok";
 const NO_TOOL: Verdict = "skipped: its tool cannot be installed; the cause and the remedy are above";
 
-const STEPS: [Step; 8] = [
+const STEPS: [Step; 9] = [
     ("merges", merges),
     ("fmt", fmt),
     ("clippy", clippy),
@@ -31,6 +31,7 @@ const STEPS: [Step; 8] = [
     ("deny", deny),
     ("book", book),
     ("links", links),
+    ("package", crate::package::run),
 ];
 
 /// Runs the steps named, or all; says at the end which passed, how long each took, and why one did not.

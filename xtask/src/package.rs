@@ -1,0 +1,179 @@
+//! Uses leasehold as others do: from its packages and from a git URL, outside the checkout, with a fresh lock file.
+//!
+//! The programs are built together, unoptimised, so that each dependency is compiled once.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::step;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The stores of the installed program. The clients of the others would double the time of this step.
+/// `leasehold/default` adds no store, but lets it share the build of the library with the README's program.
+const STORES: &str = "--no-default-features --features sqlite,redis,leasehold/default";
+
+/// Packages all crates, and builds and runs the README's program and the program `leasehold` from them.
+///
+/// # Errors
+/// When one of them fails, or compiles with a warning.
+pub(crate) fn run() -> Result<&'static str> {
+    let outside = tempfile::tempdir()?;
+    let dir = outside.path();
+    let patches = unpack_all(dir)?;
+    readme_project(dir, "packaged", &format!("version = \"{VERSION}\""))?;
+    readme_project(dir, "cloned", &format!("git = {:?}", git_url()?))?;
+    let members = format!(r#"members = ["packaged", "cloned", "leasehold-cli-{VERSION}"]"#);
+    fs::write(dir.join("Cargo.toml"), format!("[workspace]\nresolver = \"3\"\n{members}\n{patches}"))?;
+
+    step::run(build(dir).args(["-p", "cloned", "--keep-going"]))?;
+    leads(dir, "packaged")?;
+    leads(dir, "cloned")?;
+    installed_program(dir)?;
+    beside_ractor_features(dir)?;
+    beside_kube(dir)?;
+    Ok("ok")
+}
+
+fn target() -> PathBuf {
+    crate::target().join("consumer")
+}
+
+fn cargo(dir: &Path, line: &str) -> Command {
+    let mut cargo = step::cargo();
+    cargo.current_dir(dir).args(line.split(' ')).env("CARGO_TARGET_DIR", target());
+    // Cargo exempts the crates of a registry from lints, so this concerns ours alone.
+    cargo.envs([("RUSTFLAGS", "-Dwarnings"), ("CARGO_PROFILE_DEV_DEBUG", "0"), ("CARGO_INCREMENTAL", "0")]);
+    cargo
+}
+
+fn build(dir: &Path) -> Command {
+    cargo(dir, &format!("build --quiet -p packaged -p leasehold-cli {STORES}"))
+}
+
+/// Unpacks the packages into `dir`. Returns the table of a manifest by which they stand in for published ones.
+fn unpack_all(dir: &Path) -> Result<String> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(crate::root().join("crates"))? {
+        names.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+    let mut package = cargo(crate::root(), "package --quiet --locked --no-verify --allow-dirty");
+    step::run(package.args(names.iter().flat_map(|name| ["-p", name])))?;
+
+    let mut patches = String::from("[patch.crates-io]\n");
+    for name in names {
+        let folder = format!("{name}-{VERSION}");
+        let archive = target().join(format!("package/{folder}.crate"));
+        step::run(Command::new("tar").current_dir(dir).arg("-xmzf").arg(archive))?;
+        for file in ["README.md", "LICENSE-MIT", "LICENSE-APACHE"] {
+            ensure!(dir.join(&folder).join(file).is_file(), "the package {name} has no {file}");
+        }
+        patches += &format!("{name} = {{ path = \"{folder}\" }}\n");
+    }
+    Ok(patches)
+}
+
+/// A repository of the files as they are now, committed or not.
+fn git_url() -> Result<String> {
+    let repository = target().join("repository.git");
+    for line in ["init --quiet", "add --all", "commit --quiet --allow-empty --message snapshot"] {
+        let mut git = step::at_root("git");
+        git.env("GIT_DIR", &repository).env("GIT_WORK_TREE", crate::root()).env_remove("GIT_INDEX_FILE");
+        git.env("GIT_CONFIG_GLOBAL", "/dev/null").args(["-c", "user.name=xtask", "-c", "user.email="]);
+        step::run(git.args(line.split(' ')))?;
+    }
+    Ok(format!("file://{}", repository.display()))
+}
+
+/// Makes a project of the README's manifest and program, with leasehold from `source`.
+fn readme_project(dir: &Path, name: &str, source: &str) -> Result<()> {
+    let dir = dir.join(name);
+    let readme = fs::read_to_string(crate::root().join("README.md"))?;
+    let block = |language: &str| {
+        let rest = readme.split_once(&format!("```{language}\n"));
+        rest.and_then(|(_, rest)| rest.split("```").next())
+            .context(format!("the README has no {language} block"))
+    };
+    let dependencies = block("toml")?.replace(r#"path = "../leasehold/crates/leasehold""#, source);
+    fs::create_dir_all(dir.join("src"))?;
+    fs::write(
+        dir.join("Cargo.toml"),
+        format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n{dependencies}"),
+    )?;
+    fs::write(dir.join("src/main.rs"), block("rust,no_run")?)?;
+    Ok(())
+}
+
+/// Runs a project of the README until it leads.
+fn leads(dir: &Path, name: &str) -> Result<()> {
+    let mut service = Command::new(target().join("debug").join(name))
+        .current_dir(dir.join(name))
+        .stdout(Stdio::piped())
+        .spawn()?;
+    let output = BufReader::new(service.stdout.take().context("its output is a pipe")?);
+    let (send, lines) = mpsc::channel();
+    std::thread::spawn(move || output.lines().try_for_each(|line| send.send(line)));
+    let first = lines.recv_timeout(Duration::from_secs(60));
+    service.kill()?;
+    service.wait()?;
+    let first = first.context("the README's program printed nothing")??;
+    ensure!(first.contains("fence token"), "the README's program printed {first:?}");
+    Ok(())
+}
+
+fn beside_ractor_features(dir: &Path) -> Result<()> {
+    add(dir, r#"ractor = "0.16""#)?;
+    for feature in ["cluster", "async-trait"] {
+        let mut build = build(dir);
+        build.args(["--color", "never", "--features", &format!("ractor/{feature}")]);
+        step::announce(&build);
+        let errors = String::from_utf8(build.output()?.stderr)?;
+        let names_it = errors.contains(&format!("enable the feature `{feature}` of leasehold"));
+        ensure!(
+            names_it && errors.contains("due to 1 previous error"),
+            "not one error that names `{feature}`:\n{errors}"
+        );
+    }
+    Ok(())
+}
+
+/// k8s-openapi refuses to build with two versions. The resolved features show that without compiling it.
+fn beside_kube(dir: &Path) -> Result<()> {
+    add(dir, r#"k8s-openapi = { version = "0.29", features = ["latest"] }"#)?;
+    let tree =
+        "tree -q -p packaged -F leasehold/kubernetes-any-version -i k8s-openapi --depth 0 --format {f}";
+    let features = output(&mut cargo(dir, tree))?;
+    ensure!(features.matches("v1_").count() == 1, "k8s-openapi has the features {features}");
+    Ok(())
+}
+
+fn installed_program(dir: &Path) -> Result<()> {
+    let install = format!("install --quiet --debug --root . --path leasehold-cli-{VERSION} {STORES}");
+    step::run(&mut cargo(dir, &install))?;
+    let mut program = Command::new(dir.join("bin/leasehold"));
+    program
+        .current_dir(dir)
+        .args("--store sqlite:leases.db run job --try -- printenv LEASEHOLD_FENCE".split(' '));
+    let token = output(&mut program)?;
+    ensure!(token.trim().parse::<u64>().is_ok(), "the command got the fence token {token:?}");
+    Ok(())
+}
+
+/// Adds a dependency to the project `packaged`.
+fn add(dir: &Path, dependency: &str) -> Result<()> {
+    let manifest = dir.join("packaged/Cargo.toml");
+    Ok(fs::write(&manifest, fs::read_to_string(&manifest)? + dependency + "\n")?)
+}
+
+fn output(command: &mut Command) -> Result<String> {
+    step::announce(command);
+    let output = command.stderr(Stdio::inherit()).output()?;
+    ensure!(output.status.success(), "{} ended with {}", command.get_program().display(), output.status);
+    Ok(String::from_utf8(output.stdout)?)
+}
