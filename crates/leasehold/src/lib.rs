@@ -50,6 +50,7 @@ pub mod handoff;
 mod holding;
 mod lease;
 mod lease_options;
+mod migrate;
 mod node;
 pub mod observe;
 pub mod schedule;
@@ -74,6 +75,7 @@ pub use leasehold_core::{
     Fence, FencedError, LeaseName, Lost, Mark, MemoryStore, Permit, Predecessor, ReplicaId, SharedStore,
     WorkEnd, Writer,
 };
+pub use migrate::migrate;
 pub use node::{Node, NodeBuilder};
 /// The version that [`Worker`]s are written for.
 pub use ractor;

@@ -13,7 +13,7 @@ use crate::{
     events::ms,
     exit::Exit,
     say,
-    session::Session,
+    session::{self, Session},
 };
 use leasehold::store::{Durability, Finding, Reach, Severity, Timing};
 use measure::{Measured, Spread};
@@ -28,7 +28,7 @@ const LEAST_ADVISED: Duration = Duration::from_millis(500);
 
 pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit> {
     if doctor.migrate {
-        return layout::migrate(common).await;
+        return migrate(common).await;
     }
     if doctor.print_sql {
         return layout::print(common, doctor.role.as_deref());
@@ -43,6 +43,16 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
         in_words(&session, &measured, &findings, ttl)
     };
     Ok(say::answer(&text, Exit::Done))
+}
+
+async fn migrate(common: Common) -> Result<Exit, Exit> {
+    #[cfg(feature = "postgres")]
+    if common.store.as_deref().is_some_and(layout::is_postgres) {
+        return layout::migrate(common).await;
+    }
+    let url = session::store_of(common.store)?;
+    leasehold::migrate(&url).await.map_err(|error| session::store_failed(&error))?;
+    Ok(say::answer("the store has the layout of this version\n", Exit::Done))
 }
 
 /// Shorter than what most people choose: what it would cost shows what a lag means.

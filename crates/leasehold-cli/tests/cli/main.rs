@@ -30,6 +30,7 @@ mod schedules;
 mod secrets;
 mod signals;
 mod statuses;
+mod stored;
 mod streams;
 mod terminal;
 mod traces;

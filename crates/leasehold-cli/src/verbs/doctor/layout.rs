@@ -10,6 +10,10 @@ use tokio::time::timeout;
 /// Another host may be at it, or somebody may have locked what is to be changed.
 const WITHIN: Duration = Duration::from_secs(60);
 
+pub(super) fn is_postgres(url: &str) -> bool {
+    leasehold::store::driver::address::clean(url).is_ok_and(|url| url.starts_with("postgres"))
+}
+
 pub(super) async fn migrate(common: Common) -> Result<Exit, Exit> {
     let config = config_of(common)?;
     match timeout(WITHIN, lay_out(&config)).await {
@@ -78,7 +82,7 @@ fn config_of(common: Common) -> Result<Config, Exit> {
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
     if !Config::SCHEMES.contains(&scheme) {
         say::note(format_args!(
-            "{} needs no schema: --migrate and --print-sql are for postgres:// stores",
+            "{} needs no schema: --print-sql is for postgres:// stores",
             config::redacted(&url)
         ));
         return Err(Exit::Usage);

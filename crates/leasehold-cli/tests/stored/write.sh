@@ -1,0 +1,38 @@
+#!/bin/bash
+# Writes the fixtures of a release into the current directory: what its program has stored, and what it says of that.
+#   write.sh PROGRAM REDIS_ADDRESS POSTGRES_ADDRESS      both servers empty, the user of the latter `postgres`
+# Only the time of the expired lease is edited, so that it is over by every clock.
+set -euo pipefail
+program=$1 redis=$2 postgres=$3 dir=$(mktemp -d)
+trap 'rm -r "$dir"' EXIT
+
+fill() {
+  export LEASEHOLD_STORE=$2
+  local note='printf "a\r\n\0ä\n" >"$LEASEHOLD_NOTE_OUT"; echo $LEASEHOLD_FENCE' token
+  "$program" run 'noted {ä}%' --replica web-1 -- true
+  token=$("$program" run 'noted {ä}%' --replica web-2 -- sh -c "$note")
+  "$program" fence check 'disk:{ö}' "$token" --lease 'noted {ä}%'
+  "$program" run forced --replica web-1 -- "$program" release forced --force --replica ops --reason 'is "stuck" = 100%' || true
+  "$program" run expired --replica web-1 -- sh -c "$note"
+  "$program" run expired --replica web-2 --ttl 3s -- sh -c 'kill -KILL $PPID' || true
+  if "$program" slot --help &>/dev/null; then "$program" slot nightly --replica web-1 --at 2020-03-01T02:00Z -- true; fi
+  sleep 4
+  "$program" status --json >"$1.status.json"
+}
+
+fill sqlite "sqlite:$dir/l.db"
+sqlite3 "$dir/l.db" "SELECT format('PRAGMA application_id = %d; PRAGMA user_version = %d;', application_id, user_version)
+  FROM pragma_application_id, pragma_user_version" .dump | sed "s/$(</proc/sys/kernel/random/boot_id)/an earlier boot/" >sqlite.sql
+
+fill redis "$redis"
+redis-cli -u "$redis" --raw EVAL "local lines = {}
+  for _, key in ipairs(redis.call('KEYS', '*')) do
+    if key == 'leasehold:{expired}:lease' then redis.call('SETRANGE', key, 17, '0') end
+    local value = redis.pcall('GET', key)
+    lines[#lines + 1] = cjson.encode(value.err and {'SADD', key, unpack(redis.call('SMEMBERS', key))} or {'SET', key, value})
+  end
+  return lines" 0 | sort >redis.jsonl
+
+"$program" doctor --migrate --store "$postgres"
+fill postgres "$postgres"
+pg_dump "$postgres" --inserts --no-owner | sed -E "/^(--|\\\\|$)/d; /^INSERT/s/'20[0-9]{2}-[0-9-]{5} /'2020-01-01 /g" >postgres.sql

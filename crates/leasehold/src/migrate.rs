@@ -1,0 +1,31 @@
+//! Bringing a store to the layout of this version.
+
+use leasehold_core::{StoreError, driver::address::clean};
+
+/// Brings the store at `url` to the layout of this version, as `leasehold doctor --migrate` does. Tokens, marks, notes,
+/// predecessors and fence triggers are kept. It may be interrupted, repeated, and run by several processes at once.
+///
+/// SQLite, Redis and PostgreSQL had an earlier layout; other stores are only opened. A missing file or schema is created.
+/// `docs/upgrading.md` has the steps.
+///
+/// # Errors
+/// Like [`connect`](crate::connect); also the kind `NotLaidOut` while a program of the earlier layout holds a lease or a gate.
+pub async fn migrate(url: &str) -> Result<(), StoreError> {
+    // `connect` says what is wrong with an address.
+    let url = clean(url).unwrap_or(url);
+    #[cfg(feature = "sqlite")]
+    if url.starts_with("sqlite:")
+        && let Ok(config) = leasehold_sqlite::Config::parse(url)
+    {
+        return leasehold_sqlite::migrate(&config).await;
+    }
+    #[cfg(feature = "redis")]
+    if let Ok(config) = leasehold_redis::Config::parse(url) {
+        return leasehold_redis::migrate(&config).await;
+    }
+    #[cfg(feature = "postgres")]
+    if let Ok(config) = leasehold_postgres::Config::parse(url) {
+        return leasehold_postgres::migrate(&config).await;
+    }
+    crate::connect(url).await.map(drop)
+}
