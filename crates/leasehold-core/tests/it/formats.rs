@@ -109,7 +109,7 @@ async fn a_later_format_or_layout_is_not_called_damaged() {
     put(&store, Key::new(Collection::Lease, "feed", ""), later).await;
     assert_eq!(
         store.diagnose().await.unwrap().iter().map(|found| found.code).collect::<Vec<_>>(),
-        ["newer-leases"]
+        ["newer-leases", "process-only"]
     );
 
     for (text, refusal) in

@@ -19,7 +19,10 @@ fn token(number: u64) -> Fence {
 }
 
 fn assert_too_new(error: &FencedError) {
-    assert!(matches!(error, FencedError::Failed(_)) && error.to_string().contains("upgrade this program"), "{error}");
+    assert!(
+        matches!(error, FencedError::Failed(_)) && error.to_string().contains("upgrade this program"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -29,7 +32,8 @@ async fn a_file_mark_and_a_journal_open_and_keep_later_fields() {
     let open = async |beginnings: [&str; 2], number| {
         fs::write(&paths[0], MARK.replace('{', beginnings[0])).unwrap();
         fs::write(&paths[1], JOURNAL.replace('{', beginnings[1])).unwrap();
-        Journal::<_, String>::open(file::Fenced::new(&paths[1], mark()).unwrap(), mark(), &token(number)).await
+        Journal::<_, String>::open(file::Fenced::new(&paths[1], mark()).unwrap(), mark(), &token(number))
+            .await
     };
     for beginning in BEGINNINGS {
         assert!(matches!(open([beginning; 2], 6).await, Err(FencedError::Stale(_))));
@@ -38,7 +42,10 @@ async fn a_file_mark_and_a_journal_open_and_keep_later_fields() {
         assert_eq!((key.as_str(), &*request), (include_str!("../../testdata/393a635/key"), "invoice 12"));
         journal.note(&token(8), "invoice 13".into()).await.unwrap();
     }
-    assert_eq!(paths.each_ref().map(|path| fs::read_to_string(path).unwrap().matches("later").count()), [1, 2]);
+    assert_eq!(
+        paths.each_ref().map(|path| fs::read_to_string(path).unwrap().matches("later").count()),
+        [1, 2]
+    );
     assert_too_new(&open(["{\"v\":2,", "{"], 8).await.unwrap_err());
     assert_too_new(&open(["{", "{\"v\":2,"], 8).await.unwrap_err());
 }

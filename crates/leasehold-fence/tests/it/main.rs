@@ -18,6 +18,8 @@ macro_rules! under_trouble {
 
 #[cfg(feature = "file")]
 mod file;
+#[cfg(all(feature = "file", feature = "idempotent", feature = "object"))]
+mod formats;
 #[cfg(feature = "http")]
 mod http;
 #[cfg(all(feature = "idempotent", feature = "file"))]

@@ -214,7 +214,7 @@ async fn foreign_and_damaged_values_are_named_and_left_alone() {
         &["SET", key, "{\"v\":1,\"fence\":1}"],
         &["SET", key, line],
         &["SET", key, &format!("{line}{{\"v\":1}}")],
-        &["SET", key, &format!("{line}{{\"v\":2,\"fence\":1}}")],
+        &["SET", key, &format!("{line}{{\"v\":0,\"fence\":1}}")],
         &["SET", key, &format!("{line}{{\"v\":1,\"fence\":0}}")],
         &["SET", key, &format!("{line}{{\"v\":1,\"fence\":-1}}")],
         &["SET", key, &format!("{line}{{\"v\":1,\"fence\":9007199254740992}}")],

@@ -34,8 +34,7 @@ fn dump(path: &Path, table: &str) -> Vec<String> {
 async fn every_kind_of_damage_is_named_and_nothing_is_overwritten() {
     for (spoil, problem) in [
         ("value = '?'", "expected value"),
-        ("value = json_set(value, '$.v', 2)", "it has format 2"),
-        ("value = json_set(value, '$.capacity', 2)", "unknown field `capacity`"),
+        ("value = json_set(value, '$.v', 0)", "it has format 0"),
         ("value = json_remove(value, '$.fence')", "no fence"),
         ("value = json_set(value, '$.fence', 0)", "0"),
         ("value = json_set(value, '$.fence', -1)", "invalid value"),
