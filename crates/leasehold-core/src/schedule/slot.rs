@@ -11,7 +11,7 @@ use std::{
 /// A time at which a schedule is due: a whole second of UTC, from the year −9999 to 9999.
 ///
 /// Replicas in different time zones, and on both sides of a daylight saving change, use the same name for a slot. It is
-/// written as RFC 3339: `2026-03-01T02:00:00Z`.
+/// written as RFC 3339: `2026-03-01T02:00:00Z`. It is also read from `2026-03-01 02:00:00 UTC`, `… +0100`, and Unix times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(Timestamp);
 
@@ -83,7 +83,7 @@ impl fmt::Display for Slot {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{text:?} is not a valid slot: write a time in whole seconds with its offset from UTC, such as \
-     2026-03-01T02:00:00Z or 2026-03-01T03:00+01:00"
+     2026-03-01T02:00:00Z or 2026-03-01T03:00+01:00, or a Unix time such as @1772330400"
 )]
 pub struct SlotError {
     text: String,
@@ -94,7 +94,16 @@ impl FromStr for Slot {
 
     fn from_str(text: &str) -> Result<Self, SlotError> {
         let wrong = || SlotError { text: text.chars().take(60).collect() };
-        let at: Timestamp = text.trim().parse().map_err(|_| wrong())?;
+        let text = text.trim();
+        // Numbers of other lengths are more likely dates or milliseconds.
+        let unix = text.strip_prefix('@').or_else(|| (9..=10).contains(&text.len()).then_some(text));
+        let at = match (unix.and_then(|seconds| seconds.parse().ok()), text.rsplit_once(' ')) {
+            (Some(seconds), _) => Timestamp::from_second(seconds),
+            (_, Some((time, "UTC" | "GMT" | "Z"))) => format!("{time}Z").parse(),
+            (_, Some((time, offset))) if offset.starts_with(['+', '-']) => format!("{time}{offset}").parse(),
+            _ => text.parse(),
+        };
+        let at = at.map_err(|_| wrong())?;
         if at.subsec_nanosecond() == 0 { Ok(Self(at)) } else { Err(wrong()) }
     }
 }
@@ -121,7 +130,18 @@ mod tests {
             assert_eq!(text.parse::<Slot>().unwrap().to_string(), text);
         }
         assert_eq!("2026-03-01T03:00+01:00".parse::<Slot>(), "2026-03-01T02:00:00Z".parse());
-        for text in ["", "2026-03-01", "2026-03-01T02:00", "2026-03-01T02:00:00.5Z", "tomorrow"] {
+        for text in ["1772330400", "@1772330400", "2026-03-01 02:00:00 UTC", "2026-03-01 03:00:00 +0100"] {
+            assert_eq!(text.parse::<Slot>().unwrap().to_string(), "2026-03-01T02:00:00Z");
+        }
+        for text in [
+            "",
+            "20260301",
+            "1772330400000",
+            "2026-03-01",
+            "2026-03-01T02:00",
+            "2026-03-01T02:00:00.5Z",
+            "tomorrow",
+        ] {
             assert!(text.parse::<Slot>().is_err(), "{text}");
         }
     }

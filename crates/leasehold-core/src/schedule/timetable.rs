@@ -1,5 +1,6 @@
 //! Timetables: when a schedule is due.
 
+mod dialect;
 mod error;
 mod expression;
 mod interval;
@@ -9,7 +10,7 @@ pub use error::TimetableError;
 
 use super::Slot;
 use interval::Interval;
-use jiff::Timestamp;
+use jiff::{Timestamp, tz::TimeZone};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use std::{fmt, iter, str::FromStr, sync::Arc, time::Duration};
 use wall_clock::WallClock;
@@ -65,9 +66,13 @@ impl Timetable {
     /// A field is a value, a range `1-5`, a step `*/15` or `8-18/2`, several of these separated by commas, or `*` for all. In the fields
     /// for days, `?` means `*`. Case does not matter.
     ///
-    /// If both the day of the month and the day of the week are restricted, *either* is enough, as in every cron: `0 0 13 * FRI` is due on
-    /// each 13th and on each Friday. With a `+`, *both* must match: `0 0 13 * +FRI`. Everything except `*` and `?` is a restriction, even
-    /// `*/2`.
+    /// If both the day of the month and the day of the week are restricted, *either* is enough: `0 0 13 * FRI` is due on
+    /// each 13th and on each Friday. With a `+`, *both* must match: `0 0 13 * +FRI`. Everything except `*`, `?` and `*/1` is a
+    /// restriction, even `*/2`. Other crons differ here: see [`ambiguity`](Self::ambiguity).
+    ///
+    /// Spellings of other crons are rewritten: `5/15` as `5-59/15`, `22-2` as `22-23,0-2`, and a seventh field `*` for the year is dropped.
+    /// `@every 90m` is an [interval](Self::every). `CRON_TZ=Europe/Berlin` or `TZ=…` in front names the zone; `zone` must then be the
+    /// same, `UTC` or empty.
     ///
     /// These can replace the fields: `@hourly`, `@daily` or `@midnight`, `@weekly` (on Sundays), `@monthly`, `@yearly` or `@annually`.
     ///
@@ -87,6 +92,15 @@ impl Timetable {
     /// [`TimetableError`] says what is wrong with the expression or the zone. An expression that never matches, such as `0 0 30 2 *`, is an
     /// error too.
     pub fn cron(expression: &str, zone: &str) -> Result<Self, TimetableError> {
+        let (expression, zone) = dialect::split_zone(expression, zone)?;
+        match dialect::interval(expression)? {
+            Some(interval) => Self::every(interval),
+            None => Self::standard(&dialect::standard(expression)?, zone),
+        }
+    }
+
+    /// An expression as it is stored, which every version reads with the same meaning.
+    fn standard(expression: &str, zone: &str) -> Result<Self, TimetableError> {
         let cron = expression::parse(expression)?;
         let (clock, zone) = WallClock::new(cron, zone)?;
         let words: Vec<_> = expression.split_ascii_whitespace().collect();
@@ -117,6 +131,35 @@ impl Timetable {
     #[must_use]
     pub const fn is_external(&self) -> bool {
         matches!(self.rule, Rule::External)
+    }
+
+    /// If another cron reads the expression differently: what it means here, and how to write the other meaning.
+    #[must_use]
+    pub fn ambiguity(&self) -> Option<&'static str> {
+        dialect::ambiguity(self.text.rsplit_once(" in ")?.0)
+    }
+
+    /// A slot with its weekday, as the clocks of the timetable's zone show it: `Mon 2026-03-02 02:30:00 +01:00`.
+    #[must_use]
+    pub fn local(&self, slot: Slot) -> String {
+        let zone = match &self.rule {
+            Rule::Cron(clock) => clock.zone.clone(),
+            _ => TimeZone::UTC,
+        };
+        slot.timestamp().to_zoned_datetime(zone).strftime("%a %Y-%m-%d %H:%M:%S %:z").to_string()
+    }
+
+    /// All slots later than `after`, the next one first. They are computed lazily.
+    pub fn after(&self, after: Slot) -> impl Iterator<Item = Slot> {
+        self.between(after, Slot::from_unix(i64::MAX))
+    }
+
+    /// The number of slots [`between`](Self::between) two times. Those of a cron expression must be visited, so there is a limit.
+    pub(super) fn count(&self, after: Slot, until: Slot) -> u64 {
+        match &self.rule {
+            Rule::Every(interval) => interval.count(after.timestamp(), until.timestamp()),
+            _ => self.between(after, until).take(100_000).count() as u64,
+        }
     }
 
     /// The first slot after `after`; `None` after the year 4999.
@@ -190,7 +233,7 @@ impl FromStr for Timetable {
             return Self::every(interval::duration(interval).ok_or_else(|| TimetableError::text(text))?);
         }
         let (expression, zone) = text.rsplit_once(" in ").ok_or_else(|| TimetableError::text(text))?;
-        Self::cron(expression, zone)
+        Self::standard(expression, zone)
     }
 }
 

@@ -8,7 +8,7 @@ use croner::{
 use jiff::civil::date;
 
 /// The longest expression, in bytes. One that lists all sixty minutes has 177.
-const LONGEST: usize = 250;
+pub(super) const LONGEST: usize = 250;
 
 const NICKNAMES: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
@@ -87,7 +87,7 @@ fn in_fields(expression: &str) -> Result<&str, String> {
                 .to_owned();
         }
         let names = NICKNAMES.map(|(name, _)| name).join(", ");
-        format!("an expression that begins with @ must be one of {names}")
+        format!("an expression that begins with @ must be one of {names}, or @every with an interval")
     })
 }
 

@@ -27,6 +27,10 @@ impl Interval {
         Timestamp::from_second(self.latest_second(until)).ok()
     }
 
+    pub(super) fn count(self, after: Timestamp, until: Timestamp) -> u64 {
+        ((self.latest_second(until) - self.latest_second(after)) / self.0).unsigned_abs()
+    }
+
     fn latest_second(self, until: Timestamp) -> i64 {
         until.as_second().div_euclid(self.0) * self.0
     }

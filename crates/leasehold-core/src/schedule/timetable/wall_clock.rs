@@ -15,7 +15,7 @@ use jiff::{
 /// hour of a Saturday.
 pub(super) struct WallClock {
     cron: Cron,
-    zone: TimeZone,
+    pub(super) zone: TimeZone,
 }
 
 impl WallClock {

@@ -54,7 +54,10 @@ fn a_wrong_expression_is_refused_with_what_is_wrong_and_what_is_right() {
         ("61 0 0 * * *", r#"its second is "61""#),
         // What others take for something else than is written.
         ("*/90 * * * *", "at most 60"),
-        ("5/15 * * * *", r#"its minute is "5/15""#),
+        ("60/15 * * * *", r#"its minute is "60/15""#),
+        ("0 12 * * ? *", "no field for years"),
+        ("cron(0 12 ? * 2 *)", "no field for years"),
+        ("@every 5M", "d, h, m and s"),
         ("0 0 15W3 * *", r#"its day of the month is "15W3""#),
         ("0 0 * * 5#2L", r#"its day of the week is "5#2L""#),
         ("0 0 * * \u{17f}un", "its day of the week"),
@@ -62,7 +65,7 @@ fn a_wrong_expression_is_refused_with_what_is_wrong_and_what_is_right() {
         ("0 0 30 2 *", "it matches no day of any year"),
         ("0 0 31 4,6,9,11 *", "it matches no day of any year"),
         ("@reboot", "replicas start at different times"),
-        ("@every 5m", "@hourly, @daily, @midnight, @weekly, @monthly, @yearly, @annually"),
+        ("@often", "@hourly, @daily, @midnight, @weekly, @monthly, @yearly, @annually"),
         (&"*,".repeat(200), "400 bytes"),
     ] {
         let error = Timetable::cron(expression, "UTC").unwrap_err();
@@ -152,4 +155,60 @@ fn the_longest_timetable_has_room_in_a_ledger() {
     ))
     .unwrap();
     assert!(text.len() <= 300, "{} bytes", text.len());
+}
+
+#[test]
+fn the_spellings_of_other_crons_are_stored_in_the_standard_one() {
+    for (typed, stored) in [
+        ("0/5 * * * *", "0-59/5 * * * * in UTC"),
+        ("0 0 1 FEB/3 *", "0 0 1 2-12/3 * in UTC"),
+        ("0 2 */1 * MON", "0 2 * * MON in UTC"),
+        ("0 2 1 * */1", "0 2 1 * * in UTC"),
+        ("0 22-2 * nov-feb FRI-MON", "0 22-23,0-2 * 11-12,1-2 5-6,0-1 in UTC"),
+        ("0 0 13 * +6-1", "0 0 13 * +6-6,0-1 in UTC"),
+        ("0 0 12 * * ? *", "0 0 12 * * ? in UTC"),
+        ("CRON_TZ=Europe/Berlin 0 2 * * *", "0 2 * * * in Europe/Berlin"),
+        ("TZ=Asia/Tokyo  @daily", "@daily in Asia/Tokyo"),
+        ("@every 90m", "every 1h30m"),
+    ] {
+        assert_eq!(Ok(cron(typed, "UTC")), stored.parse(), "{typed}");
+    }
+    assert!(Timetable::cron("CRON_TZ=Europe/Berlin 0 2 * * *", "Asia/Tokyo").is_err());
+    // Replicas of two versions must agree about a stored text.
+    let stored: Timetable = "0 2 */1 * MON in UTC".parse().unwrap();
+    assert_eq!(stored.next(slot("2026-01-01T00:00Z")), Some(slot("2026-01-01T02:00Z")));
+}
+
+#[test]
+fn a_range_that_wraps_has_the_values_that_one_counts_on_a_dial() {
+    let before_sunday = slot("2026-01-03T23:59:59Z");
+    for (form, unit, count) in [("0 _ * * *", 3_600, 24), ("0 0 * * _", 86_400, 7)] {
+        for (from, to) in (1..count).flat_map(|from| (0..from).map(move |to| (from, to))) {
+            for step in [1, 2, 5] {
+                let mut counted: Vec<_> =
+                    (from..=to + count).step_by(step).map(|value| value % count).collect();
+                counted.sort_unstable();
+                let timetable = cron(&form.replace('_', &format!("{from}-{to}/{step}")), "UTC");
+                let slots = timetable.between(before_sunday, before_sunday.plus(unit * count));
+                let found: Vec<_> = slots.map(|slot| (slot.unix() - before_sunday.unix()) / unit).collect();
+                assert_eq!(found, counted, "{timetable}");
+            }
+        }
+    }
+}
+
+#[test]
+fn what_another_cron_reads_differently_is_pointed_out() {
+    for (expression, other) in [
+        ("0 2 */2 * MON", "Vixie"),
+        ("0 2 1-7 * */7", "Vixie"),
+        ("0 0 12 ? * 2-6", "Quartz"),
+        ("0 0 12 ? * 6#3", "Quartz"),
+        ("0 2 * * * *", "supercronic"),
+    ] {
+        assert!(cron(expression, "UTC").ambiguity().unwrap().contains(other), "{expression}");
+    }
+    for expression in ["0 2 1-7 * +*/7", "0 0 13 * 5", "0 0 12 ? * FRI#3", "*/10 * * * * *", "@daily"] {
+        assert_eq!(cron(expression, "UTC").ambiguity(), None, "{expression}");
+    }
 }

@@ -1,0 +1,136 @@
+//! The spellings of other crons. They are rewritten, not stored, so that older versions can read the ledger.
+
+use super::{TimetableError, expression, interval};
+use std::time::Duration;
+
+/// The values of a field, and their names from the first on.
+struct Values(u32, u32, &'static [&'static str]);
+
+const FIELDS: [Values; 6] = [
+    Values(0, 59, &[]),
+    Values(0, 59, &[]),
+    Values(0, 23, &[]),
+    Values(1, 31, &[]),
+    Values(1, 12, &["JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"]),
+    Values(0, 6, &["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"]),
+];
+
+/// Takes `CRON_TZ=…` from the front of an expression.
+pub(super) fn split_zone<'a>(text: &'a str, zone: &'a str) -> Result<(&'a str, &'a str), TimetableError> {
+    let Some(rest) = ["CRON_TZ=", "TZ="].iter().find_map(|name| text.trim_ascii().strip_prefix(name)) else {
+        return Ok((text, zone));
+    };
+    let (named, rest) = rest.split_once([' ', '\t']).unwrap_or((rest, ""));
+    let named = named.trim_matches(['"', '\'']);
+    if [named, "UTC", ""].iter().any(|agrees| agrees.eq_ignore_ascii_case(zone)) {
+        return Ok((rest, named));
+    }
+    Err(TimetableError::expression(text, "it names a time zone, and another one is given beside it"))
+}
+
+/// The interval of `@every 5m`.
+pub(super) fn interval(text: &str) -> Result<Option<Duration>, TimetableError> {
+    let mut words = text.split_ascii_whitespace();
+    if !words.next().is_some_and(|first| first.eq_ignore_ascii_case("@every")) {
+        return Ok(None);
+    }
+    let wrong = || {
+        TimetableError::expression(text, "@every needs whole numbers of d, h, m and s, as in @every 1h30m")
+    };
+    let lengths = words.map(interval::duration).reduce(|sum, next| sum?.checked_add(next?));
+    lengths.flatten().map(Some).ok_or_else(wrong)
+}
+
+/// The same expression in the standard spelling. What is not understood stays, for the parser to refuse.
+pub(super) fn standard(text: &str) -> Result<String, TimetableError> {
+    if text.len() > expression::LONGEST {
+        return Ok(text.to_owned());
+    }
+    let mut fields: Vec<_> = text.split_ascii_whitespace().collect();
+    if matches!(fields[..], [_, _, "?", _, _, _] | [_, _, _, _, "?", _])
+        || text.trim_ascii().starts_with("cron(")
+    {
+        let problem = "it looks like one of AWS, but there is no field for years: write the first five fields only, and weekdays by name";
+        return Err(TimetableError::expression(text, problem));
+    }
+    if let [_, _, _, _, _, _, "*"] = fields[..] {
+        fields.pop();
+    }
+    if !(5..=6).contains(&fields.len()) {
+        return Ok(text.to_owned());
+    }
+    // Only beside a restricted field of days does the spelling matter, and a new text is a new timetable.
+    if let [.., day, _, weekday] = &mut fields[..]
+        && is_restricted(day)
+        && is_restricted(weekday)
+    {
+        [day, weekday].into_iter().filter(|field| **field == "*/1").for_each(|field| *field = "*");
+    }
+    let rewrite = |(field, values): (&&str, &Values)| {
+        let parts = field.split(',').map(|part| values.rewritten(part).unwrap_or_else(|| part.to_owned()));
+        parts.collect::<Vec<_>>().join(",")
+    };
+    Ok(fields.iter().zip(&FIELDS[6 - fields.len()..]).map(rewrite).collect::<Vec<_>>().join(" "))
+}
+
+fn is_restricted(field: &str) -> bool {
+    !["*", "?"].contains(&field)
+}
+
+impl Values {
+    const fn are_weekdays(&self) -> bool {
+        self.2.len() == 7
+    }
+
+    fn number(&self, text: &str) -> Option<u32> {
+        let Self(first, last, names) = *self;
+        let named = (first..).zip(names).find(|(_, name)| name.eq_ignore_ascii_case(text));
+        let number = named.map(|(number, _)| number).or_else(|| text.parse().ok())?;
+        // Sunday is also 7.
+        (first..=last + u32::from(self.are_weekdays())).contains(&number).then_some(number)
+    }
+
+    /// `5/15` and ranges that wrap, as plain ranges.
+    fn rewritten(&self, part: &str) -> Option<String> {
+        if let Some(rest) = part.strip_prefix('+') {
+            return Some(format!("+{}", self.rewritten(rest)?));
+        }
+        let Self(first, last, _) = *self;
+        let (range, suffix) = part.split_at(part.find('/').unwrap_or(part.len()));
+        let step =
+            u32::from(suffix.get(1..).map_or(Some(1_u8), |step| step.parse().ok()).filter(|step| *step > 0)?);
+        let Some((from, to)) = range.split_once('-') else {
+            let from = self.number(range).filter(|_| !suffix.is_empty())? % (last + 1);
+            return Some(format!("{from}-{last}{suffix}"));
+        };
+        let ends_the_week = to.eq_ignore_ascii_case("SUN");
+        let (from, to) = (self.number(from)?, self.number(to)?);
+        if from <= to || ends_the_week {
+            return None;
+        }
+        // The steps go on over the end of the field.
+        let again = first + (step - (last + 1 - from) % step) % step;
+        let halves = [(from, last), (again, to)].into_iter().filter(|(from, to)| from <= to);
+        Some(halves.map(|(from, to)| format!("{from}-{to}{suffix}")).collect::<Vec<_>>().join(","))
+    }
+}
+
+/// How a valid expression may be misunderstood.
+pub(super) fn ambiguity(text: &str) -> Option<&'static str> {
+    let fields: Vec<_> = text.split(' ').collect();
+    let [.., minute, hour, day, _, weekday] = fields[..] else { return None };
+    let is_either = is_restricted(day) && is_restricted(weekday) && !weekday.starts_with('+');
+    if is_either && (day.starts_with('*') || weekday.starts_with('*')) {
+        return Some(
+            "a day is due if either field of days matches, while Vixie cron needs both if one begins with *; for that, put + before the \
+             day of the week",
+        );
+    }
+    if day == "?" && weekday.split([',', '-']).any(|value| value.starts_with(|c: char| c.is_ascii_digit())) {
+        return Some("weekday 1 is Monday, while in Quartz it is Sunday; write weekdays by name");
+    }
+    let may_end_in_years = fields.len() == 6 && hour == "*" && weekday == "*" && !minute.starts_with('*');
+    (may_end_in_years && expression::parse(&fields[..5].join(" ")).is_ok()).then_some(
+        "the first of six fields is the second, while in supercronic the last is the year; for that, leave the last one out",
+    )
+}
