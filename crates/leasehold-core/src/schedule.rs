@@ -5,7 +5,9 @@
 //! definition  timetable, promise, and the rules for missed and overlapping slots
 //! ledger      the decided slots; one entry per schedule in the store
 //!   due         what to do now
-//!   change      begin, finish, pause, resume, define
+//!   change      begin and finish a run
+//!   control     pause, resume, define, run by hand
+//!   health      what shows that a schedule has stopped
 //!   claim       begin one slot that something other than the timetable found due
 //! stored      ledgers in a store: read, compare and swap
 //! ```
@@ -14,8 +16,10 @@
 mod change;
 mod claim;
 mod committed;
+mod control;
 mod definition;
 mod due;
+mod health;
 mod ledger;
 mod outcome;
 mod slot;
@@ -27,7 +31,7 @@ pub use change::{Author, Begun};
 pub use claim::Claimed;
 pub use committed::Committed;
 pub use definition::{Definition, LANES, LATE, Missed, Overlap, Promise, QUEUED};
-pub use due::Outlook;
+pub use due::{Outlook, SkippedRange};
 pub use ledger::{Ledger, OpenRun, Paused};
 pub use outcome::{PastRun, Skipped, SlotOutcome, SlotReport};
 pub use slot::{Slot, SlotError};

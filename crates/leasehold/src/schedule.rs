@@ -8,7 +8,9 @@
 //! a lease does not remember: if a job is shorter than the difference between two clocks, both hosts would run it.
 
 mod attempt;
+mod backing;
 mod builder;
+mod by_hand;
 mod error;
 mod handle;
 mod job;
@@ -17,14 +19,15 @@ mod one_slot;
 mod promise;
 mod reading;
 mod run;
+mod settings;
 
 pub use builder::ScheduleBuilder;
 pub use error::ScheduleError;
 pub use handle::Schedule;
 #[doc(inline)]
 pub use leasehold_core::schedule::{
-    Committed, Definition, Missed, Overlap, PastRun, Paused, Skipped, Slot, SlotError, SlotId, SlotOutcome,
-    SlotReport, Timetable, TimetableError,
+    Committed, Definition, Missed, Overlap, PastRun, Paused, Skipped, SkippedRange, Slot, SlotError, SlotId,
+    SlotOutcome, SlotReport, Timetable, TimetableError,
 };
 pub use promise::{AtLeastOnce, AtMostOnce, ExactlyOnce, Promise};
 pub use run::{Occasion, Run};
@@ -35,22 +38,33 @@ use crate::{
     lease::Lease,
     lease_options::LeaseOptions,
     node::WeakNode,
-    observe::telemetry,
+    observe::{Measurement, telemetry},
     support::seed,
 };
-use attempt::{Attempted, Settings};
+use attempt::{Attempted, head_start};
+use backing::Backing;
 use lane::{Ended, Lane, StandingBy, lease_name};
-use leasehold_core::{LeaseRecord, StoreError, backoff::Backoff, schedule::StoredLedger};
+use leasehold_core::{
+    Fence, LeaseRecord, StoreError,
+    backoff::Backoff,
+    schedule::{Ledger, Outlook, StoredLedger},
+};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use reading::Reading;
+use settings::Settings;
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::AbortHandle};
 
 #[derive(Debug)]
 pub(crate) enum ScheduleMsg {
     /// Something may be due.
     Wake,
+    /// The election that this schedule follows has changed.
+    Led,
+    /// Start no more runs, and stop when those in progress have ended.
+    Drain,
     /// The ledger was read, or could not be.
-    Read(Result<StoredLedger, StoreError>),
+    Read(Result<Reading, StoreError>),
     /// A run has begun, or another replica has changed the ledger.
     Changed(StoredLedger),
     /// An election for the lease of a lane has started.
@@ -84,12 +98,20 @@ pub(crate) struct Scheduling {
     me: ActorRef<ScheduleMsg>,
     args: ScheduleArgs,
     known: Option<StoredLedger>,
-    /// Whether the ledger was read since the last slot fell due.
+    /// Whether the ledger was asked for since anything happened that may have changed it.
     is_fresh: bool,
     reading: Option<AbortHandle>,
     lanes: BTreeMap<u8, Lane>,
-    /// When the next slot or retry is due.
-    next: Option<Slot>,
+    /// The fence of each lane's last attempt here, if its job failed.
+    failed: BTreeMap<u8, Option<Fence>>,
+    /// When this replica went to sleep, and when it reads the ledger again.
+    asleep: Option<Range<Slot>>,
+    backing: Option<Backing>,
+    /// The definition in force, and since when it is known to have no replica.
+    abandoned: Option<(Definition, Slot)>,
+    is_ahead: bool,
+    /// Set in the pause after a failure, which no news cuts short.
+    is_backing_off: bool,
     timer: Option<AbortHandle>,
     following: Option<AbortHandle>,
     backoff: Backoff,
@@ -98,6 +120,10 @@ pub(crate) struct Scheduling {
 
 /// The longest sleep, so that a change of the system clock, or a suspend, is noticed within this time.
 const LONGEST_SLEEP: Duration = Duration::from_secs(30);
+/// The longest time between two reads of the ledger, in seconds.
+const READ_EVERY: i64 = 2 * 3_600;
+/// The same while the ledger has another definition than this replica, or is ahead of its clock.
+const WATCHED_EVERY: i64 = 10;
 /// The pauses after failures of the store.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(30));
 
@@ -114,9 +140,8 @@ impl Actor for ScheduleActor {
     ) -> Result<Scheduling, ActorProcessingErr> {
         let following = args.led_by.clone().map(|mut position| {
             let me = me.clone();
-            let follow = async move {
-                while position.changed().await.is_ok() && me.cast(ScheduleMsg::Wake).is_ok() {}
-            };
+            let follow =
+                async move { while position.changed().await.is_ok() && me.cast(ScheduleMsg::Led).is_ok() {} };
             tokio::spawn(follow).abort_handle()
         });
         Ok(Scheduling {
@@ -126,7 +151,12 @@ impl Actor for ScheduleActor {
             is_fresh: false,
             reading: None,
             lanes: BTreeMap::new(),
-            next: None,
+            failed: BTreeMap::new(),
+            asleep: None,
+            backing: None,
+            abandoned: None,
+            is_ahead: false,
+            is_backing_off: false,
             timer: None,
             following,
             backoff: Backoff::new(PAUSES.0, PAUSES.1, seed::fresh()),
@@ -139,7 +169,18 @@ impl Actor for ScheduleActor {
         _: ActorRef<ScheduleMsg>,
         s: &mut Scheduling,
     ) -> Result<(), ActorProcessingErr> {
-        s.define();
+        s.read();
+        Ok(())
+    }
+
+    async fn post_stop(
+        &self,
+        _: ActorRef<ScheduleMsg>,
+        s: &mut Scheduling,
+    ) -> Result<(), ActorProcessingErr> {
+        if let Some(backing) = s.backing.take() {
+            backing.end(&s.args.settings).await;
+        }
         Ok(())
     }
 
@@ -151,8 +192,10 @@ impl Actor for ScheduleActor {
     ) -> Result<(), ActorProcessingErr> {
         match msg {
             ScheduleMsg::Wake => s.wake(),
+            ScheduleMsg::Led => s.refresh(),
+            ScheduleMsg::Drain => s.drain(),
             ScheduleMsg::Read(read) => s.read_ended(read),
-            ScheduleMsg::Changed(ledger) => s.knows(ledger),
+            ScheduleMsg::Changed(ledger) => s.changed(ledger),
             ScheduleMsg::Begun { lane, election } => s.begun(lane, election),
             ScheduleMsg::Ended { lane, ended } => s.ended(lane, ended),
             ScheduleMsg::LeaseSeen { lane, record } => s.lease_seen(lane, &record),
@@ -168,35 +211,62 @@ impl Actor for ScheduleActor {
 }
 
 impl Scheduling {
-    /// A slot may be due, or this replica may have become the leader.
     fn wake(&mut self) {
+        self.is_backing_off = false;
+        match &self.asleep {
+            Some(asleep) if asleep.contains(&self.args.settings.now()) => self.sleep(asleep.end),
+            _ => self.refresh(),
+        }
+    }
+
+    /// Reads the ledger, whatever the remembered one says: others may have changed it.
+    fn refresh(&mut self) {
         self.is_fresh = false;
         self.turn();
     }
 
+    /// This replica has written the ledger. A read that is under way may bring an older one.
+    fn changed(&mut self, ledger: StoredLedger) {
+        self.is_fresh &= self.reading.is_none();
+        self.knows(ledger);
+    }
+
     fn knows(&mut self, ledger: StoredLedger) {
+        if self.is_ending() {
+            return;
+        }
+        self.publish(&ledger.ledger);
         self.known = Some(ledger);
-        self.is_fresh = true;
         self.turn();
     }
 
     /// Does what is due now, and sleeps until the next slot.
     fn turn(&mut self) {
-        if self.stopping.is_some() || self.reading.is_some() {
+        if self.is_ending() || self.is_backing_off || self.reading.is_some() {
             return;
         }
-        let Some(known) = &self.known else { return self.define() };
-        let outlook = known.ledger.outlook(self.args.settings.now());
-        self.next = outlook.next;
+        let Some(StoredLedger { ledger, .. }) = self.known.as_ref().filter(|_| self.is_fresh) else {
+            return self.read();
+        };
+        let now = self.args.settings.now();
+        let outlook = self.outlook(ledger, now);
+        let is_quiet = outlook.due.is_none() && outlook.under_way.is_empty();
+        let is_watched = self.is_ahead || ledger.definition != *self.args.settings.definition();
+        // A follower does not stand by, so only the ledger tells it how a run ended.
+        let latest =
+            now.plus(if is_watched || !(is_quiet || self.leads()) { WATCHED_EVERY } else { READ_EVERY });
+        let next =
+            outlook.next.into_iter().chain(ledger.definition.timetable.next(now)).fold(latest, Slot::min);
+        self.asleep = Some(now..next);
+        self.sleep(next);
+        if is_quiet {
+            self.backoff.reset();
+        }
         if !self.leads() {
-            // The next change of leader wakes this actor.
-            return self.sleep();
+            return;
         }
         let due = outlook.due.filter(|lane| self.is_idle(*lane));
         let under_way: Vec<u8> = outlook.under_way.into_iter().filter(|lane| self.is_idle(*lane)).collect();
-        if !self.is_fresh && (due.is_some() || !under_way.is_empty()) {
-            return self.read();
-        }
         for lane in under_way {
             match self.lanes.remove(&lane) {
                 // The lane's holder is gone, and has left an unfinished run.
@@ -208,7 +278,17 @@ impl Scheduling {
             self.attempt(lane);
         }
         self.lanes.retain(|_, lane| !matches!(lane, Lane::Free));
-        self.sleep();
+    }
+
+    /// The outlook of a ledger for this replica, which comes later than others for the retry of its own failure.
+    fn outlook(&self, ledger: &Ledger, now: Slot) -> Outlook {
+        let mut ledger = ledger.clone();
+        for run in &mut ledger.runs {
+            if run.fence.is_some() && self.failed.get(&run.lane) == Some(&run.fence) {
+                run.retry_at = run.retry_at.map(|at| at.plus(head_start(run.attempts)));
+            }
+        }
+        ledger.outlook(now)
     }
 
     /// Whether this replica is not doing anything about a lane.
@@ -246,19 +326,19 @@ impl Scheduling {
 
     fn ended(&mut self, lane: u8, ended: Ended) {
         self.lanes.remove(&lane);
-        if self.stopping.is_some() {
+        if self.is_ending() {
             return self.end_if_idle();
         }
         match ended {
-            Ended::Attempted(Attempted::Done(ledger)) => {
+            Ended::Attempted(Ok(Attempted { ledger, failed })) => {
                 self.backoff.reset();
-                self.knows(ledger);
+                self.failed.insert(lane, failed);
+                self.changed(ledger);
             }
-            Ended::Attempted(Attempted::Failed(error)) => self.troubled(&error),
+            Ended::Attempted(Err(error)) => self.troubled(&error),
             Ended::Busy => {
                 self.stand_by(lane);
-                self.is_fresh = false;
-                self.turn();
+                self.refresh();
             }
             Ended::Failed(HoldError::Stopped { .. }) => self.me.stop(None),
             Ended::Failed(error) => self.troubled(&error),
@@ -270,22 +350,20 @@ impl Scheduling {
             && standing_by.seen(record)
         {
             self.lanes.insert(lane, Lane::Free);
-            self.is_fresh = false;
-            self.turn();
+            self.refresh();
         }
     }
 
     /// A temporary failure: tries again after a pause.
     fn troubled(&mut self, error: &dyn std::error::Error) {
         telemetry::schedule_troubled(&self.args.settings.name, error);
-        self.is_fresh = false;
+        (self.is_backing_off, self.asleep) = (true, None);
         let pause = self.backoff.next_delay();
         self.wake_after(pause);
     }
 
     /// Sleeps until the next slot, but not too long, because the clock may be set.
-    fn sleep(&mut self) {
-        let Some(next) = self.next else { return };
+    fn sleep(&mut self, next: Slot) {
         let until = next.until(self.args.settings.ctx.wall_clock.time());
         let pause =
             if until > LONGEST_SLEEP { LONGEST_SLEEP } else { until + self.backoff.jitter(self.args.jitter) };
@@ -303,10 +381,27 @@ impl Scheduling {
         if self.stopping.is_some() {
             return;
         }
-        self.lanes.retain(|_, lane| matches!(lane, Lane::Trying { .. }));
         self.lanes.values().for_each(|lane| lane.stop(within, &by));
         self.stopping = Some((within, by));
+        self.drain();
+    }
+
+    fn drain(&mut self) {
+        self.retire();
+        self.lanes.retain(|_, lane| matches!(lane, Lane::Trying { .. }));
         self.end_if_idle();
+    }
+
+    /// Gives up the gauges at once, because a successor with the same name may start on this node while a job drains.
+    fn retire(&self) {
+        let Settings { ctx, name, ending, .. } = &*self.args.settings;
+        if !ending.send_replace(true) {
+            ctx.meters.record(&Measurement::ScheduleEnded { schedule: name, replica: &ctx.replica });
+        }
+    }
+
+    fn is_ending(&self) -> bool {
+        *self.args.settings.ending.borrow()
     }
 
     fn end_if_idle(&self) {
@@ -318,6 +413,7 @@ impl Scheduling {
 
 impl Drop for Scheduling {
     fn drop(&mut self) {
+        self.retire();
         for task in [&self.timer, &self.reading, &self.following].into_iter().flatten() {
             task.abort();
         }

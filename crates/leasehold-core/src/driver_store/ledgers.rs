@@ -92,6 +92,13 @@ impl<D: Driver> Ledgers for DriverStore<D> {
         })
     }
 
+    fn remove_ledger<'a>(&'a self, schedule: &'a LeaseName) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let removed = self.shared.swap(Swap::delete(key(schedule), Condition::Always)).await;
+            removed.map(drop).map_err(|error| self.shared.error(error, Verb::WriteSchedule, Some(schedule)))
+        })
+    }
+
     fn ledgers<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<NamedLedgers, StoreError>> {
         Box::pin(async move {
             let listed = self.shared.driver.list(Collection::Schedule, Selection::Prefix(prefix)).await;

@@ -1,15 +1,18 @@
 //! The changes of a ledger. Pure: the holder of a lane's lease decides them.
 
-use super::{Definition, Ledger, OpenRun, PastRun, Paused, Promise, Skipped, Slot, SlotOutcome, SlotReport};
+use super::{Ledger, OpenRun, Overlap, PastRun, Promise, Skipped, Slot, SlotOutcome, SlotReport};
 use crate::{Fence, ReplicaId};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+
+/// For how many seconds nothing may run before queued slots count as missed: a failover or a deploy takes less.
+const QUEUE_OUTLASTS: i64 = 300;
 
 /// A run that may begin now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Begun {
     /// The slot.
     pub slot: Slot,
-    /// The slot that ran before it. This run covers the time since then.
+    /// This run covers the time since then.
     pub previous: Slot,
     /// The number of this attempt, from 1.
     pub attempt: u32,
@@ -31,6 +34,7 @@ pub struct Author {
 impl Ledger {
     /// Claims the next due slot for the new holder of a lane's lease; the previous holder is gone. Reports the slots that are skipped,
     /// and the run that the previous holder did not finish. If called again under the same fence, it returns the same run.
+    /// A fence below that of the lane's run changes nothing.
     pub fn begin(&mut self, author: &Author) -> (Option<Begun>, Vec<SlotReport>) {
         let Author { lane, fence, now, .. } = *author;
         let mut reports = Vec::new();
@@ -40,7 +44,7 @@ impl Ledger {
             if run.fence == Some(fence) && run.retry_at.is_none() {
                 return (Some(run.begun()), reports);
             }
-            if run.retry_at.is_some_and(|at| at > now) {
+            if run.fence > Some(fence) || run.retry_at.is_some_and(|at| at > now) {
                 return (None, reports);
             }
             let crashed = run.retry_at.is_none();
@@ -53,7 +57,10 @@ impl Ledger {
                 run.attempts += 1;
                 run.fence = Some(fence);
                 run.retry_at = None;
-                return (Some(run.begun()), reports);
+                let begun = run.begun();
+                self.skip(now, &mut reports);
+                self.become_busy(now);
+                return (Some(begun), reports);
             }
             if is_open {
                 // It waits until the schedule is resumed.
@@ -61,21 +68,68 @@ impl Ledger {
                 return (None, reports);
             }
             self.close(place, SlotOutcome::Crashed, author);
+            if self.runs.iter().any(|run| run.lane == lane) {
+                // Slots of an earlier timetable come first.
+                return (None, reports);
+            }
         }
         let Some(slot) = self.skip(now, &mut reports) else { return (None, reports) };
-        // A slot that fell due before the present series of runs ended belongs to that series.
-        let goes_on = self.busy.filter(|(_, to)| slot <= *to);
-        self.busy = Some(goes_on.unwrap_or((now, now)));
         let run =
             OpenRun { slot, previous: self.last_run, lane, fence: Some(fence), attempts: 1, retry_at: None };
         self.through = self.through.max(slot);
         self.last_run = slot;
+        self.become_busy(now);
         self.runs.push(run);
         (self.runs.last().map(OpenRun::begun), reports)
     }
 
+    /// An attempt begins. It continues the last series of runs, unless a slot fell due since that ended: nothing ran then, so that slot
+    /// was missed. Only a queue outlasts such a gap, if it is short.
+    fn become_busy(&mut self, now: Slot) {
+        let next = |after: Slot| self.definition.timetable.next(after.max(self.through));
+        let goes_on = |(from, to): &(Slot, Slot)| {
+            let has_queue =
+                self.definition.overlap != Overlap::Skip && next(*from).is_some_and(|slot| slot <= *to);
+            next(*to).is_none_or(|slot| slot > now || (has_queue && now <= slot.plus(QUEUE_OUTLASTS)))
+        };
+        self.busy = Some(self.busy.filter(goes_on).map_or((now, now), |(from, to)| (from, to.max(now))));
+    }
+
+    fn stay_busy(&mut self, until: Slot) {
+        if let Some((_, to)) = &mut self.busy {
+            *to = until.max(*to);
+        }
+    }
+
+    /// The place of the run that this author has begun, and not finished.
+    pub(super) fn run_of(&self, author: &Author) -> Option<usize> {
+        self.runs.iter().position(|run| {
+            run.lane == author.lane && run.fence == Some(author.fence) && run.retry_at.is_none()
+        })
+    }
+
+    /// Records that the author's job is still running, when a slot falls due. So the slot is reported at once, and a later crash does not
+    /// hide why it had to wait.
+    pub fn still_running(&mut self, author: &Author) -> Vec<SlotReport> {
+        let mut reports = Vec::new();
+        if self.run_of(author).is_some() && self.free_lane().is_none() {
+            self.stay_busy(author.now);
+            self.skip(author.now, &mut reports);
+        }
+        reports
+    }
+
+    /// Reports the slots that are skipped while all open runs wait for a retry, so that nobody holds a lease. Any replica may call it.
+    pub fn sweep(&mut self, now: Slot) -> Vec<SlotReport> {
+        let mut reports = Vec::new();
+        if !self.runs.is_empty() && self.runs.iter().all(|run| run.retry_at.is_some()) {
+            self.skip(now, &mut reports);
+        }
+        reports
+    }
+
     /// Skips due slots until it finds one to run.
-    fn skip(&mut self, now: Slot, reports: &mut Vec<SlotReport>) -> Option<Slot> {
+    pub(super) fn skip(&mut self, now: Slot, reports: &mut Vec<SlotReport>) -> Option<Slot> {
         let due = self.due(now);
         if let Some((last, _)) = due.skipped.last() {
             self.through = *last;
@@ -87,38 +141,54 @@ impl Ledger {
     /// Records the end of a run. Reports its outcome, and the slots that fell due meanwhile and are skipped. Reports nothing if the run
     /// no longer belongs to this author: the lease was lost and the next holder took over the slot, or the end is already recorded.
     pub fn finish(&mut self, author: &Author, outcome: SlotOutcome) -> Vec<SlotReport> {
-        let is_ours = |run: &OpenRun| {
-            run.lane == author.lane && run.fence == Some(author.fence) && run.retry_at.is_none()
-        };
-        let Some(place) = self.runs.iter().position(is_ours) else { return Vec::new() };
+        self.finish_with(author, outcome, None)
+    }
+
+    /// Like [`finish`](Self::finish). `first_pause` is the pause after the first failure, rounded up to whole seconds. It doubles with
+    /// each further one, up to five minutes; a longer one stays as it is.
+    pub fn finish_with(
+        &mut self,
+        author: &Author,
+        outcome: SlotOutcome,
+        first_pause: Option<Duration>,
+    ) -> Vec<SlotReport> {
+        let Some(place) = self.run_of(author) else { return Vec::new() };
         let promise = self.definition.promise;
-        if let Some((_, to)) = &mut self.busy {
-            *to = author.now.max(*to);
-        }
+        self.stay_busy(author.now);
         let run = &mut self.runs[place];
         let (slot, attempt) = (run.slot, run.attempts);
+        let next = self.definition.timetable.next(slot);
+        let period = (next.unwrap_or(run.previous).unix() - slot.unix()).abs();
         let retry_at = match &outcome {
             // An interruption is not a failure, so the attempt does not count.
             SlotOutcome::Interrupted if promise != Promise::AtMostOnce => {
                 run.attempts -= 1;
                 Some(author.now)
             }
-            SlotOutcome::Failed(_) if attempt < promise.attempts() => Some(author.now.plus(pause(attempt))),
+            SlotOutcome::Failed(_) if attempt < promise.attempts() => {
+                Some(author.now.plus(pause(attempt, period, first_pause)))
+            }
             _ => None,
         };
         let mut reports =
             vec![SlotReport { slot, attempt, outcome: outcome.clone(), is_open: retry_at.is_some() }];
-        if retry_at.is_some() {
-            run.retry_at = retry_at;
-        } else {
-            self.close(place, outcome, author);
-            self.skip(author.now, &mut reports);
+        run.retry_at = retry_at;
+        match retry_at {
+            // A queue waits for the retry, too.
+            Some(at) if self.definition.overlap == Overlap::Queue => self.stay_busy(at),
+            Some(_) => {}
+            None => self.close(place, outcome, author),
         }
+        self.skip(author.now, &mut reports);
         reports
     }
 
     pub(super) fn close(&mut self, place: usize, outcome: SlotOutcome, author: &Author) {
         let run = self.runs.remove(place);
+        // With at most once, the window may have had its effect, and must not have it again.
+        if outcome != SlotOutcome::Done && self.definition.promise != Promise::AtMostOnce {
+            self.hand_on_window(&run);
+        }
         self.failures = match outcome {
             SlotOutcome::Done => 0,
             // An interruption, for example by a deployment, does not count as a failure.
@@ -139,44 +209,20 @@ impl Ledger {
         });
     }
 
-    /// Starts no more slots until the schedule is [resumed](Self::resume). A run in progress continues. If it was paused already, the
-    /// first reason stays.
-    pub fn pause(&mut self, by: &ReplicaId, reason: &str, now: Slot) {
-        let paused = || Paused { by: by.clone(), reason: shortened(reason), since: now };
-        self.paused.get_or_insert_with(paused);
-    }
-
-    /// Starts slots again from now on. Slots that fell due during the pause, and were not decided yet, are skipped.
-    pub fn resume(&mut self, now: Slot) {
-        if self.paused.take().is_some() {
-            self.failures = 0;
-            self.through = self.through.max(now);
+    /// Adds the window of a run that was given up to that of the next one, unless that has begun.
+    pub(super) fn hand_on_window(&mut self, run: &OpenRun) {
+        if self.last_run == run.slot {
+            self.last_run = run.previous;
+        } else if let Some(next) =
+            self.runs.iter_mut().find(|next| next.previous == run.slot && next.fence.is_none())
+        {
+            next.previous = run.previous;
         }
-    }
-
-    /// Applies a replica's definition. Returns false if the ledger has a newer one, which the replica must then follow.
-    pub fn define(&mut self, definition: &Definition, now: Slot) -> bool {
-        if definition.revision < self.definition.revision {
-            return false;
-        }
-        if self.definition.timetable != definition.timetable {
-            // Past times of the new timetable were never due. A due slot of the old timetable still runs.
-            if self.runs.is_empty()
-                && let Some(slot) = self.due(now).run
-            {
-                let (previous, retry_at) = (self.last_run, Some(now));
-                self.runs.push(OpenRun { slot, previous, lane: 0, fence: None, attempts: 0, retry_at });
-                self.last_run = slot;
-            }
-            self.through = self.through.max(now);
-        }
-        self.definition = definition.clone();
-        true
     }
 }
 
 impl OpenRun {
-    const fn begun(&self) -> Begun {
+    pub(super) const fn begun(&self) -> Begun {
         Begun { slot: self.slot, previous: self.previous, attempt: self.attempts }
     }
 }
@@ -188,7 +234,7 @@ impl SlotReport {
 }
 
 impl SlotOutcome {
-    fn shortened(self) -> Self {
+    pub(super) fn shortened(self) -> Self {
         match self {
             Self::Failed(why) => Self::Failed(shortened(&why)),
             other => other,
@@ -199,11 +245,19 @@ impl SlotOutcome {
 /// The longest stored text of a failure or a pause, in bytes.
 const KEPT: usize = 160;
 
-fn shortened(text: &str) -> Arc<str> {
+pub(super) fn shortened(text: &str) -> Arc<str> {
     text[..text.floor_char_boundary(KEPT)].into()
 }
 
-/// The pause before a failed slot is retried, in seconds: 1, 2, 4, … up to five minutes.
-fn pause(attempt: u32) -> i64 {
-    1_i64.checked_shl(attempt.saturating_sub(1)).unwrap_or(i64::MAX).clamp(1, 300)
+/// The pauses before retries stop growing at this many seconds.
+const LONGEST_PAUSE: i64 = 300;
+
+/// The pause before a failed slot is retried, in seconds. By default it grows faster if slots are a long `period` apart: the retries of a
+/// nightly job must outlast the restart of a database, and those of a frequent job should not hold up its next slot.
+fn pause(attempt: u32, period: i64, first: Option<Duration>) -> i64 {
+    let grown = |factor: i64| factor.saturating_pow(attempt.saturating_sub(1));
+    match first.map(|first| first.as_secs_f64().ceil() as i64) {
+        Some(first) => first.saturating_mul(grown(2)).min(LONGEST_PAUSE).max(first),
+        None => grown(8).min(period / 30).max(grown(2)).min(LONGEST_PAUSE),
+    }
 }

@@ -122,9 +122,15 @@ impl Overlap {
     }
 }
 
+/// The timetable, the promise and the revision. With `{:#}`, all other settings too.
 impl fmt::Display for Definition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, {}", self.timetable, self.promise.as_str())?;
+        if f.alternate() {
+            let Self { missed, overlap, pause_after, .. } = self;
+            write!(f, ", attempts {}, missed {missed:?}, overlap {overlap:?}", self.promise.attempts())?;
+            pause_after.map_or(Ok(()), |failures| write!(f, ", pause after {failures}"))?;
+        }
         if self.revision > 0 { write!(f, ", revision {}", self.revision) } else { Ok(()) }
     }
 }

@@ -14,6 +14,20 @@ pub struct Outlook {
     pub next: Option<Slot>,
 }
 
+/// Skipped slots that are too many to be reported one by one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SkippedRange {
+    /// The first of them.
+    pub first: Slot,
+    /// The last of them.
+    pub last: Slot,
+    /// How many they are. Those of a cron expression are counted up to 100,000.
+    pub count: u64,
+    /// Why the first was skipped.
+    pub why: Skipped,
+}
+
 /// What happens to the due slots.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Due {
@@ -26,7 +40,7 @@ pub(super) struct Due {
 /// How often a replica reads the ledger of a paused schedule, in seconds.
 const PAUSE_LOOKED_AT_EVERY: i64 = 60;
 
-/// Only this many due slots are examined, the latest ones. Older ones are skipped without a report.
+/// Only this many due slots are examined, the latest ones. Older ones are skipped as one [`SkippedRange`].
 const LOOKED_AT: usize = 1_000;
 
 impl Ledger {
@@ -36,8 +50,10 @@ impl Ledger {
         let mut outlook = Outlook::default();
         let mut due = None;
         let mut later = |at: Slot| outlook.next = Some(outlook.next.map_or(at, |next| next.min(at)));
-        for run in &self.runs {
+        for (place, run) in self.runs.iter().enumerate() {
             match run.retry_at {
+                // Its turn comes after an earlier run of its lane.
+                _ if self.runs[..place].iter().any(|earlier| earlier.lane == run.lane) => {}
                 Some(at) if at > now => later(at),
                 // It waits until the schedule is resumed, which only the ledger shows.
                 Some(_) if self.paused.is_some() => later(now.plus(PAUSE_LOOKED_AT_EVERY)),
@@ -47,32 +63,67 @@ impl Ledger {
         }
         match self.definition.timetable.next(self.through) {
             Some(next) if next > now => later(next),
+            Some(_) if self.keeps_backlog(now) => later(now.plus(PAUSE_LOOKED_AT_EVERY)),
             Some(_) => due = due.or_else(|| self.free_lane()),
             None => {}
         }
         Outlook { due, ..outlook }
     }
 
-    fn free_lane(&self) -> Option<u8> {
+    /// Whether the schedule is paused, but no slot has fallen due since. If it is resumed now, the slots from before the pause still run.
+    fn keeps_backlog(&self, now: Slot) -> bool {
+        self.paused
+            .as_ref()
+            .is_some_and(|paused| self.definition.timetable.latest(paused.since, now).is_none())
+    }
+
+    /// The slots that a change at `now`, from this ledger to `next`, has skipped without a report of their own: all but the latest
+    /// thousand.
+    #[must_use]
+    pub fn skipped_range(&self, next: &Self, now: Slot) -> Option<SkippedRange> {
+        if next.through <= self.through {
+            return None;
+        }
+        let timetable = &self.definition.timetable;
+        let examined = Some(self.undecided(now)).filter(|slots| slots.len() == LOOKED_AT)?;
+        let last = timetable.latest(self.through, examined[0].plus(-1))?;
+        let first = timetable.next(self.through)?;
+        let why = self.verdict(first, usize::MAX, now)?;
+        Some(SkippedRange { first, last, count: timetable.count(self.through, last), why })
+    }
+
+    pub(super) fn free_lane(&self) -> Option<u8> {
         (0..self.definition.overlap.lanes()).find(|lane| self.runs.iter().all(|run| run.lane != *lane))
     }
 
     /// Decides the slots that fell due since the last decided one.
     pub(super) fn due(&self, now: Slot) -> Due {
         let mut due = Due::default();
-        let slots = self.undecided(now);
-        for (place, slot) in slots.iter().enumerate() {
-            // How many due slots are newer.
-            let newer = slots.len() - 1 - place;
-            match self.verdict(*slot, newer, now) {
-                None => {
-                    due.run = Some(*slot);
-                    break;
-                }
-                Some(why) => due.skipped.push((*slot, why)),
-            }
+        if self.keeps_backlog(now) {
+            return due;
+        }
+        for (slot, why) in self.verdicts(now) {
+            let Some(why) = why else { return Due { run: Some(slot), ..due } };
+            due.skipped.push((slot, why));
         }
         due
+    }
+
+    /// The latest undecided slots, the oldest first, each with the reason to skip it.
+    pub(super) fn verdicts(&self, now: Slot) -> Vec<(Slot, Option<Skipped>)> {
+        let slots = self.undecided(now);
+        // A slot that is skipped for overlap does not take the place of a missed one.
+        let counts = |slot: Slot| self.definition.overlap != Overlap::Skip || !self.was_busy(slot);
+        let mut newer = slots.iter().filter(|slot| counts(**slot)).count();
+        let judge = |slot| {
+            newer -= usize::from(counts(slot));
+            (slot, self.verdict(slot, newer, now))
+        };
+        slots.into_iter().map(judge).collect()
+    }
+
+    fn was_busy(&self, slot: Slot) -> bool {
+        self.busy.is_some_and(|(from, to)| from < slot && slot <= to)
     }
 
     /// The latest undecided slots, the oldest first.
@@ -95,7 +146,7 @@ impl Ledger {
             return Some(Skipped::Paused);
         }
         let late = Duration::from_secs(now.unix().saturating_sub(slot.unix()).unsigned_abs());
-        if self.busy.is_some_and(|(from, to)| from < slot && slot <= to) {
+        if self.was_busy(slot) {
             let runs = match self.definition.overlap {
                 Overlap::Skip => false,
                 Overlap::Queue => newer < QUEUED,

@@ -1,6 +1,6 @@
 //! The stored state of a schedule: which slots are decided, and which are running.
 
-use super::{Definition, PastRun, Slot};
+use super::{Definition, PastRun, Slot, SlotOutcome};
 use crate::{Fence, ReplicaId, format::Format};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, sync::Arc};
@@ -18,9 +18,9 @@ pub struct Ledger {
     pub definition: Definition,
     /// All slots up to this one are decided.
     pub through: Slot,
-    /// The last slot that ran; initially, when the schedule was created.
+    /// Where the window of the next run begins; initially, when the schedule was created.
     pub last_run: Slot,
-    /// Slots that are running or will be retried: at most one per lane.
+    /// Slots that are running or will be retried. Those of one lane run in this order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub runs: Vec<OpenRun>,
     /// The start and end of the latest uninterrupted series of runs. Slots that fell due in between had to wait.
@@ -46,7 +46,7 @@ const fn is_zero(number: &u32) -> bool {
 pub struct OpenRun {
     /// The slot.
     pub slot: Slot,
-    /// The slot that ran before it.
+    /// Where its window begins.
     pub previous: Slot,
     /// The lane whose lease holder may run it.
     #[serde(default)]
@@ -73,7 +73,7 @@ pub struct Paused {
 }
 
 /// How many finished runs are remembered.
-const REMEMBERED: usize = 10;
+pub(super) const REMEMBERED: usize = 10;
 /// The longest text of a ledger, in bytes: the largest value that every driver can store.
 const LONGEST: usize = 4_096;
 
@@ -117,6 +117,10 @@ impl Ledger {
 
     pub(super) fn remember(&mut self, run: PastRun) {
         self.past.push_front(run);
+        // The last success outlasts any number of failures, because alerts ask for it.
+        if self.past.iter().position(|run| run.outcome == SlotOutcome::Done) == Some(REMEMBERED) {
+            self.past.remove(REMEMBERED - 1);
+        }
         self.past.truncate(REMEMBERED);
     }
 }

@@ -1,7 +1,9 @@
 //! Reading and changing ledgers in a store.
 
 use super::Ledger;
-use crate::{BoxFuture, LeaseName, Retry, StoreError, backoff::Backoff, driver::Version};
+use crate::{
+    BoxFuture, LeaseName, Retry, StoreError, StoreErrorKind, Verb, backoff::Backoff, driver::Version,
+};
 use std::{sync::Arc, time::Duration};
 
 /// A ledger that was read or written.
@@ -45,6 +47,12 @@ pub trait Ledgers: Send + Sync + 'static {
         before: Option<&'a StoredLedger>,
         next: &'a Ledger,
     ) -> BoxFuture<'a, WriteLedger>;
+
+    /// Removes the ledger of a schedule, also a damaged one. A replica that still has the schedule creates it again. The default refuses.
+    fn remove_ledger<'a>(&'a self, schedule: &'a LeaseName) -> BoxFuture<'a, Result<(), StoreError>> {
+        let kind = StoreErrorKind::Config("it cannot remove schedules".into());
+        Box::pin(async move { Err(StoreError::new(kind, Verb::WriteSchedule, "the store").on(schedule)) })
+    }
 
     /// The ledgers of all schedules whose names begin with `prefix` (bytes, no wildcards), ordered by name.
     fn ledgers<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<NamedLedgers, StoreError>>;

@@ -98,6 +98,17 @@ fn a_crash_skips_the_slot_or_repeats_it_as_was_promised() {
 }
 
 #[test]
+fn a_lower_fence_takes_no_run_over() {
+    let mut story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
+    story.begin(59);
+    let stale = story.author(0, 61);
+    assert_eq!(story.begin(60).0, Some((60, 1)));
+    assert_eq!(story.ledger.begin(&stale), (None, vec![]));
+    assert_eq!(story.ledger.claim(at(120), &stale), (Claimed::RetryAt(at(62)), vec![]));
+    assert_eq!(story.end(62, SlotOutcome::Done), [(60, "done")]);
+}
+
+#[test]
 fn who_asks_again_under_the_same_fence_gets_the_same_slot() {
     let mut story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
     assert_eq!(story.begin(60).0, Some((60, 1)));
@@ -338,7 +349,7 @@ fn a_claimed_slot_whose_host_dies_is_repeated_by_who_waits_or_given_up_by_the_ne
     assert!(story.ledger.is_settled(at(60)), "it is tried for the last time");
     assert_eq!(
         story.claim(120, 120),
-        (begun(120, 60, 1), vec![(60, "crashed")]),
+        (begun(120, 0, 1), vec![(60, "crashed")]),
         "nobody came for the first any more"
     );
 
@@ -359,5 +370,5 @@ fn a_claimed_slot_that_failed_is_tried_again_after_a_pause_and_not_while_the_sch
     assert_eq!(story.claim(120, 120).0, Claimed::Paused);
     story.ledger.resume(at(130));
     assert_eq!(story.claim(120, 130).0, Claimed::Decided, "it was skipped");
-    assert_eq!(story.claim(180, 180).0, begun(180, 60, 1));
+    assert_eq!(story.claim(180, 180).0, begun(180, 0, 1));
 }

@@ -33,6 +33,13 @@ impl Ledgers for FaultyStore {
         })
     }
 
+    fn remove_ledger<'a>(&'a self, schedule: &'a LeaseName) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let request = || self.store.remove_ledger(schedule);
+            self.around(Verb::WriteSchedule, Some(schedule), request, |error, _| Err(error)).await.0
+        })
+    }
+
     fn ledgers<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<NamedLedgers, StoreError>> {
         Box::pin(async move {
             let request = || self.store.ledgers(prefix);

@@ -4,7 +4,7 @@ use crate::observe::telemetry;
 use leasehold_core::{
     EndReason, Fence, JeopardyCause, LeaseName, LostCause, Predecessor, ReplicaId, Stale, WorkEnd,
     handoff::{HandoffId, Step},
-    schedule::{SlotOutcome, SlotReport},
+    schedule::{SkippedRange, SlotOutcome, SlotReport},
 };
 use std::{
     fmt,
@@ -124,6 +124,8 @@ pub enum Happening {
     },
     /// A slot of a schedule was run or skipped. The event's lease has the name of the schedule.
     Slot(SlotReport),
+    /// More than a thousand slots were due at once. These are the older ones; the latest thousand have events of their own.
+    SlotsSkipped(SkippedRange),
 }
 
 /// How a worker ended.
@@ -182,6 +184,7 @@ impl Happening {
             Self::Flapping { .. } => "flapping",
             Self::StaleRefused { .. } => "stale-refused",
             Self::Slot(_) => "slot",
+            Self::SlotsSkipped(_) => "slots-skipped",
         }
     }
 }
@@ -244,6 +247,9 @@ impl Event {
             Happening::Flapping { changes, within, cause } => {
                 warn!(target: TARGET, %lease, %replica, fence, changes, ?within, %cause, "leadership flaps");
             }
+            Happening::SlotsSkipped(SkippedRange { first, last, count, why, .. }) => {
+                telemetry::slots_skipped(lease, *first, *last, *count, &SlotOutcome::Skipped(*why));
+            }
             Happening::Slot(SlotReport { slot, attempt, outcome, is_open }) => {
                 let outcome_word = outcome.as_str();
                 match outcome {
@@ -288,9 +294,16 @@ impl Events {
     }
 
     pub(crate) fn emit(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening) {
+        self.emit_as(lease, fence, what, true);
+    }
+
+    /// Without `is_logged`, only observers get the event.
+    pub(crate) fn emit_as(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening, is_logged: bool) {
         let event =
             Event { at: wall_clock(), lease: lease.clone(), replica: self.replica.clone(), fence, what };
-        telemetry::shielded(|| event.log());
+        if is_logged {
+            telemetry::shielded(|| event.log());
+        }
         for observe in self.observers.iter() {
             // A panic in an observer must not end a renewer.
             if catch_unwind(AssertUnwindSafe(|| observe(&event))).is_err() {

@@ -1,6 +1,6 @@
 //! Measurements of leases, for statistics.
 
-use leasehold_core::{LeaseName, ReplicaId};
+use leasehold_core::{LeaseName, ReplicaId, schedule::Slot};
 use std::{
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -61,6 +61,29 @@ pub enum Measurement<'a> {
         runtime: &'static str,
         /// How late.
         late: Duration,
+    },
+    /// A replica has read or changed the ledger of a schedule.
+    #[non_exhaustive]
+    Schedule {
+        /// The schedule.
+        schedule: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
+        /// When the last successful run ended, on any replica.
+        last_success: Option<Slot>,
+        /// The oldest slot without an outcome. Between two runs of a healthy schedule, it is in the future.
+        oldest_undecided: Option<Slot>,
+        /// Whether the schedule is paused.
+        is_paused: bool,
+        /// Whether the ledger has another definition than this replica, or is ahead of its clock.
+        is_mismatched: bool,
+    },
+    /// A schedule has ended on a replica. Remove its gauges.
+    ScheduleEnded {
+        /// The schedule.
+        schedule: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
     },
 }
 

@@ -6,7 +6,7 @@ use leasehold_core::{
     Claim, Fence, LeaseName, Message, Release, Renew, ReplicaId, ResourceName, Retry, Scope, Stale,
     StoreError, Timing, TraceContext,
     handoff::{HandoffId, Step},
-    schedule::{Definition, SlotId, SlotOutcome},
+    schedule::{Definition, Slot, SlotId, SlotOutcome, Timetable},
 };
 use std::{
     fmt,
@@ -297,12 +297,36 @@ pub(crate) fn watch_troubled(scope: &Scope, error: &dyn fmt::Display) {
 
 /// Replicas have different definitions of a schedule.
 pub(crate) fn schedule_differs(name: &LeaseName, ours: &Definition, theirs: &Definition, is_ours: bool) {
-    let (ours, theirs) = (tracing::field::display(ours), tracing::field::display(theirs));
+    let (ours, theirs) = (format!("{ours:#}"), format!("{theirs:#}"));
     if is_ours {
         warn!(schedule = %name, definition = ours, before = theirs, "the schedule has changed; all replicas use this definition from now on");
     } else {
         warn!(schedule = %name, definition = theirs, ours, "another replica has a newer definition of the schedule, and this replica uses it");
     }
+}
+
+/// Shows how a timetable was understood; as a warning if other crons understand it differently.
+pub(crate) fn timetable_read(name: &LeaseName, timetable: &Timetable, now: Slot) {
+    let next =
+        || timetable.after(now).take(3).map(|slot| timetable.local(slot)).collect::<Vec<_>>().join(", ");
+    match timetable.ambiguity() {
+        Some(ambiguity) => warn!(schedule = %name, %timetable, next = next(), "{ambiguity}"),
+        None => tracing::info!(schedule = %name, %timetable, next = next(), "scheduled"),
+    }
+}
+
+pub(crate) fn ledger_restored(name: &LeaseName) {
+    warn!(schedule = %name, "the store has lost the ledger of the schedule, or it was removed; it is created again from what this \
+                             replica last saw, so a later pause or run is forgotten");
+}
+
+pub(crate) fn ledger_ahead(name: &LeaseName, through: Slot) {
+    warn!(schedule = %name, %through, "the ledger is ahead of this host's clock, and no slot runs here until then; if the clock \
+                                       is right, reset the ledger with `leasehold schedule remove`");
+}
+
+pub(crate) fn slots_skipped(name: &LeaseName, first: Slot, last: Slot, count: u64, outcome: &SlotOutcome) {
+    warn!(lease = %name, %first, %last, count, outcome = outcome.as_str(), "slots not run");
 }
 
 pub(crate) fn schedule_troubled(name: &LeaseName, error: &dyn fmt::Display) {

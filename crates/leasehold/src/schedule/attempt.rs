@@ -1,60 +1,26 @@
 //! One attempt under the lease of a lane: claims the next due slot, runs it, and records the outcome.
 
-use super::{Occasion, Run, job::Job};
-use crate::{context::Context, observe::event::Happening, term::Term};
+use super::{LONGEST_SLEEP, Occasion, Run, settings::Settings};
+use crate::{observe::telemetry, term::Term};
 use leasehold_core::{
-    LeaseName, StoreError,
-    schedule::{Author, Begun, LATE, Ledger, Slot, SlotId, SlotOutcome, SlotReport, StoredLedger, change},
+    Fence, StoreError, Verb,
+    schedule::{Begun, LATE, Ledger, SlotId, SlotOutcome, StoredLedger},
 };
-use std::sync::Arc;
-
-/// The settings that all runs of a schedule share on this replica.
-#[derive(Debug)]
-pub(super) struct Settings {
-    pub(super) ctx: Context,
-    /// The name of the schedule, which is also the name of its lease.
-    pub(super) name: LeaseName,
-    pub(super) job: Job,
-    /// The initial ledger, if the store has none.
-    pub(super) first: Ledger,
-}
-
-impl Settings {
-    pub(super) fn now(&self) -> Slot {
-        Slot::at(self.ctx.wall_clock.time())
-    }
-
-    /// Changes the ledger. Retries for as long as the caller waits.
-    pub(super) async fn change<A>(
-        &self,
-        known: Option<StoredLedger>,
-        decide: impl FnMut(&mut Ledger) -> A + Send,
-    ) -> Result<(A, StoredLedger), StoreError> {
-        // If the store has lost the ledger, it is created again from memory.
-        let lost = known.as_ref().map(|known| known.ledger.clone());
-        let begin = || lost.as_deref().unwrap_or(&self.first).clone();
-        change(&*self.ctx.store, &self.name, known, begin, decide).await
-    }
-
-    /// The author of a change under the lease of a lane.
-    pub(super) fn author(&self, lane: u8, term: &Term) -> Author {
-        Author { replica: term.replica().clone(), fence: term.fence(), lane, now: self.now() }
-    }
-
-    pub(super) fn report(&self, reports: Vec<SlotReport>, term: &Term) {
-        for report in reports {
-            self.ctx.events.emit(&self.name, Some(term.fence()), Happening::Slot(report));
-        }
-    }
-}
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::oneshot, time::timeout};
 
 /// The result of holding the lease of a lane.
 #[derive(Debug)]
-pub(crate) enum Attempted {
-    /// A slot has run, or none was due. Contains the present ledger.
-    Done(StoredLedger),
-    /// The ledger could not be changed.
-    Failed(StoreError),
+pub(crate) struct Attempted {
+    pub(super) ledger: StoredLedger,
+    /// The fence of the attempt, if its job failed.
+    pub(super) failed: Option<Fence>,
+}
+
+/// For how many seconds a replica lets the others go first after its job has failed. The fault may be its own, and its clock may be
+/// ahead of theirs.
+pub(super) fn head_start(attempt: u32) -> i64 {
+    attempt.min(5).into()
 }
 
 /// Runs the next due slot in the lane whose lease `term` holds. `claimed` receives the ledger when the run begins, because runs in other
@@ -65,55 +31,92 @@ pub(super) async fn attempt(
     known: Option<StoredLedger>,
     term: Term,
     claimed: impl Fn(StoredLedger) + Send,
-) -> Attempted {
-    match try_to_run(&settings, lane, known, &term, claimed).await {
-        Ok(ledger) => Attempted::Done(ledger),
-        Err(error) => Attempted::Failed(error),
-    }
+) -> Result<Attempted, StoreError> {
+    let is_ending = *settings.ending.borrow();
+    let begin = |ledger: &mut Ledger, now| match is_ending {
+        true => (None, Vec::new()),
+        false => ledger.begin(&Settings::author(lane, &term, now)),
+    };
+    let (begun, ledger) = settings.change(known, Some(&term), begin).await.inspect_err(|_| term.pass_on())?;
+    let Some(begun) = begun else {
+        term.pass_on();
+        return Ok(Attempted { ledger, failed: None });
+    };
+    claimed(ledger.clone());
+    let (outcome, ledger) = run_claimed(&settings, lane, begun, ledger, &term).await?;
+    Ok(Attempted { ledger, failed: matches!(outcome, SlotOutcome::Failed(_)).then(|| term.fence()) })
 }
 
-async fn try_to_run(
+/// Runs the job once.
+pub(super) async fn run_job(
     settings: &Settings,
-    lane: u8,
-    known: Option<StoredLedger>,
+    begun: Begun,
+    occasion: Occasion,
     term: &Term,
-    claimed: impl Fn(StoredLedger) + Send,
-) -> Result<StoredLedger, StoreError> {
-    let ((begun, skipped), ledger) =
-        settings.change(known, |ledger| ledger.begin(&settings.author(lane, term))).await?;
-    settings.report(skipped, term);
-    let Some(begun) = begun else { return Ok(ledger) };
-    claimed(ledger.clone());
-    let (_, ledger) = run_claimed(settings, lane, begun, ledger, term).await?;
-    Ok(ledger)
+) -> SlotOutcome {
+    let Begun { slot, previous: since, attempt } = begun;
+    let id = SlotId { schedule: settings.name.clone(), slot };
+    let late = slot.since(settings.ctx.wall_clock.time());
+    let occasion = if occasion == Occasion::Due && late > LATE { Occasion::CatchUp } else { occasion };
+    let run = Run { term: term.clone(), id, since, attempt, late, occasion };
+    settings.ctx.traces.slot_run(run.as_told(), settings.job.run(run.clone())).await
 }
 
 /// Runs a claimed slot, and records the outcome.
 pub(super) async fn run_claimed(
     settings: &Settings,
     lane: u8,
-    Begun { slot, previous, attempt }: Begun,
+    begun: Begun,
     ledger: StoredLedger,
     term: &Term,
 ) -> Result<(SlotOutcome, StoredLedger), StoreError> {
-    let late = slot.since(settings.ctx.wall_clock.time());
-    let run = Run {
-        term: term.clone(),
-        id: SlotId { schedule: settings.name.clone(), slot },
-        since: previous,
-        attempt,
-        late,
-        occasion: if late > LATE { Occasion::CatchUp } else { Occasion::Due },
-    };
     let begun_at = tokio::time::Instant::now();
-    let outcome = settings.ctx.traces.slot_run(run.as_told(), settings.job.run(run.clone())).await;
-    let finish = |ledger: &mut Ledger| ledger.finish(&settings.author(lane, term), outcome.clone());
-    let (ended, ledger) = settings.change(Some(ledger), finish).await?;
-    settings.report(ended, term);
+    let (running, ended) = oneshot::channel();
+    let job = async move {
+        let _running = running;
+        run_job(settings, begun, Occasion::Due, term).await
+    };
+    // Joined, because a change that is dropped halfway would lose its reports.
+    let (outcome, ledger) = tokio::join!(job, record_overlaps(settings, lane, ledger, term, ended));
+    let finish = |ledger: &mut Ledger, now| {
+        ((), ledger.finish_with(&Settings::author(lane, term, now), outcome.clone(), settings.retry_pause))
+    };
+    let ((), ledger) = settings.change(Some(ledger), Some(term), finish).await?;
     // Keep the lease for `at_least_for`, unless the worker is asked to stop.
+    let mut ending = settings.ending.subscribe();
     tokio::select! {
         () = tokio::time::sleep_until(begun_at + settings.job.at_least_for) => {}
         _ = term.quiescing() => {}
+        _ = ending.wait_for(|ending| *ending) => {}
     }
     Ok((outcome, ledger))
+}
+
+/// Tells the ledger of each slot that falls due until the job has `ended`.
+async fn record_overlaps(
+    settings: &Settings,
+    lane: u8,
+    mut known: StoredLedger,
+    term: &Term,
+    mut ended: oneshot::Receiver<()>,
+) -> StoredLedger {
+    while let Some(next) = known.ledger.definition.timetable.next(settings.now()) {
+        while settings.now() < next {
+            let pause =
+                next.until(settings.ctx.wall_clock.time()).clamp(Duration::from_millis(1), LONGEST_SLEEP);
+            if timeout(pause, &mut ended).await.is_ok() {
+                return known;
+            }
+        }
+        let record =
+            |ledger: &mut Ledger, now| ((), ledger.still_running(&Settings::author(lane, term, now)));
+        match settings
+            .ask(Verb::WriteSchedule, settings.change(Some(known.clone()), Some(term), record))
+            .await
+        {
+            Ok(((), ledger)) => known = ledger,
+            Err(error) => telemetry::schedule_troubled(&settings.name, &error),
+        }
+    }
+    known
 }

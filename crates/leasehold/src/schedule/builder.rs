@@ -1,14 +1,15 @@
 //! Setting up a schedule.
 
 use super::{
-    Promise, Run, Schedule, ScheduleActor, ScheduleArgs, ScheduleError, ScheduleMsg, attempt::Settings,
-    job::Job, lane::lease_name,
+    Promise, Run, Schedule, ScheduleActor, ScheduleArgs, ScheduleError, ScheduleMsg, job::Job,
+    lane::lease_name, settings::Settings,
 };
 use crate::{
     election::{Election, Position},
     error::ConfigError,
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
+    observe::telemetry,
     worker::BoxError,
 };
 use leasehold_core::{
@@ -32,6 +33,8 @@ pub struct ScheduleBuilder<P> {
     pause_after: Option<u32>,
     at_least_for: Duration,
     at_most_for: Option<Duration>,
+    retry_pause: Option<Duration>,
+    pub(super) wait: Option<Duration>,
     jitter: Duration,
     led_by: Option<watch::Receiver<Position>>,
     pub(super) options: LeaseOptions,
@@ -73,7 +76,7 @@ impl<P: Promise> ScheduleBuilder<P> {
 
     /// The revision of this definition. Replicas of different versions may define the schedule differently. All of
     /// them then use the definition with the highest revision. If revisions are equal, they use that of the replica
-    /// that started last, so a rolling deploy needs no number. The difference is logged. Default 0.
+    /// that started last. When all replicas of that definition are gone, the others go back to their own. Default 0.
     pub const fn revision(mut self, revision: u32) -> Self {
         self.revision = revision;
         self
@@ -96,6 +99,22 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// no limit. The lease is renewed for as long as the job runs.
     pub const fn at_most_for(mut self, time: Duration) -> Self {
         self.at_most_for = Some(time);
+        self
+    }
+
+    /// The pause after the first failure of a slot, rounded up to whole seconds. It doubles with each further failure, up
+    /// to five minutes; a longer one stays as it is. The replica that failed waits up to 5 s more, so that others go first.
+    ///
+    /// By default the pauses are 1, 2, 4 and 8 s for a job of each minute, and 1, 8, 64 and 300 s for a nightly one.
+    pub const fn retry_pause(mut self, first: Duration) -> Self {
+        self.retry_pause = Some(first);
+        self
+    }
+
+    /// How long [`run_slot`](Self::run_slot) and runs by hand wait for the lease while another run holds it. They then fail
+    /// with [`HoldError::NotAcquired`](crate::HoldError::NotAcquired). Default: no limit.
+    pub const fn wait(mut self, at_most: Duration) -> Self {
+        self.wait = Some(at_most);
         self
     }
 
@@ -126,6 +145,8 @@ impl<P: Promise> ScheduleBuilder<P> {
             pause_after: None,
             at_least_for: Duration::ZERO,
             at_most_for: None,
+            retry_pause: None,
+            wait: None,
             jitter: JITTER,
             led_by: None,
             options: LeaseOptions::default(),
@@ -161,6 +182,7 @@ impl<P: Promise> ScheduleBuilder<P> {
         })?;
         let now = Slot::at(self.node.context().wall_clock.time());
         let settings = Arc::new(self.settings(timetable, now, job)?);
+        telemetry::timetable_read(&settings.name, &settings.definition().timetable, now);
         let args = ScheduleArgs {
             node: self.node.downgrade(),
             settings: settings.clone(),
@@ -172,7 +194,24 @@ impl<P: Promise> ScheduleBuilder<P> {
             drop(actor.cast(ScheduleMsg::Stop { within, by: "its node".into() }));
         };
         let actor = self.node.enrol(ScheduleActor, args, stop).await?;
-        Ok(Schedule::new(self.node, settings, self.options, actor))
+        Ok(Schedule { node: self.node, settings, options: self.options, wait: self.wait, actor: Some(actor) })
+    }
+
+    /// A handle to a schedule that other replicas run, for tools. It takes no slots, and leaves the stored definition as it
+    /// is. `job` serves [`Schedule::run_now`] and [`Schedule::backfill`].
+    ///
+    /// # Errors
+    /// [`ScheduleError::NotFound`], [`ScheduleError::Store`], or a setting that cannot work.
+    pub async fn attach<F, Fut, E>(self, job: F) -> Result<Schedule, ScheduleError>
+    where
+        F: Fn(Run) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<P::Done, E>> + Send + 'static,
+        E: Into<BoxError>,
+    {
+        let now = Slot::at(self.node.context().wall_clock.time());
+        let settings = Arc::new(self.settings(Timetable::external(), now, job)?);
+        settings.read().await?.ok_or_else(|| ScheduleError::NotFound { name: settings.name.clone() })?;
+        Ok(Schedule { node: self.node, settings, options: self.options, wait: self.wait, actor: None })
     }
 
     fn checked_name(&self) -> Result<LeaseName, ScheduleError> {
@@ -205,12 +244,26 @@ impl<P: Promise> ScheduleBuilder<P> {
             revision: self.revision,
             timetable,
             promise: self.promise.stated(),
-            missed: self.missed,
+            missed: match self.missed {
+                // As it is stored, or the ledger would never have this replica's definition.
+                Missed::CatchUp { max, window } => {
+                    Missed::CatchUp { max, window: Duration::from_secs(window.as_secs()) }
+                }
+                other => other,
+            },
             overlap: self.overlap,
             pause_after: self.pause_after,
         };
         let job = Job::new::<P, _, _, _>(job, self.at_least_for, self.at_most_for);
-        Ok(Settings { ctx, name, job, first: Ledger::new(definition, since) })
+        Ok(Settings {
+            ctx,
+            name,
+            job,
+            first: Ledger::new(definition, since),
+            retry_pause: self.retry_pause,
+            ending: watch::Sender::new(false),
+            newest: None.into(),
+        })
     }
 }
 

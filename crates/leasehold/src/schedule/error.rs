@@ -30,7 +30,8 @@ pub enum ScheduleError {
     },
     /// The caller named a slot for a schedule that has a timetable.
     #[error(
-        "schedule {name} has a timetable, {timetable}, so it cannot run single slots: choose another name"
+        "schedule {name} has a timetable, {timetable}, so it cannot run single slots: choose another name, or stop its replicas and \
+         remove it with `leasehold schedule remove`"
     )]
     HasTimetable {
         /// The schedule.
@@ -40,7 +41,8 @@ pub enum ScheduleError {
     },
     /// The slot is still in the future. If it were claimed now, no earlier slot would be run.
     #[error(
-        "slot {slot} of schedule {name} is still {ahead:?} in the future, according to the clock of this host"
+        "slot {slot} of schedule {name} is still {} s in the future, according to the clock of this host",
+        ahead.as_secs().max(1)
     )]
     Early {
         /// The schedule.
@@ -49,6 +51,12 @@ pub enum ScheduleError {
         slot: Slot,
         /// How far ahead it is.
         ahead: Duration,
+    },
+    /// The store has no such schedule.
+    #[error("there is no schedule {name} in the store")]
+    NotFound {
+        /// The schedule.
+        name: LeaseName,
     },
     /// `Missed::CatchUp` has a `max` above the limit.
     #[error("schedule {name} cannot catch up {max} slots at once: use 1 to 1000")]

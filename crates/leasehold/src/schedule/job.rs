@@ -6,7 +6,7 @@ use crate::{
     worker::BoxError,
 };
 use futures_util::FutureExt;
-use leasehold_core::schedule::SlotOutcome;
+use leasehold_core::{WorkEnd, schedule::SlotOutcome};
 use std::{fmt, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
 type Work = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>>;
@@ -43,10 +43,17 @@ impl Job {
         let ended = match self.at_most_for {
             Some(most) => match tokio::time::timeout(most, working).await {
                 Ok(ended) => ended,
-                Err(_) => return failed(&format!("it took longer than {most:?}, and was stopped")),
+                Err(_) => {
+                    term.work_ended(WorkEnd::Killed);
+                    return failed(&format!("it took longer than {most:?}, and was stopped"));
+                }
             },
             None => working.await,
         };
+        // The worker of the term goes on to record the outcome, so its own result does not show the job's.
+        if !matches!(ended, Ok(Ok(()))) && term.scope.work_end() == WorkEnd::Finished {
+            term.work_ended(WorkEnd::Failed);
+        }
         match ended {
             Ok(Ok(())) => SlotOutcome::Done,
             Ok(Err(error)) => outcome(&term, &*error),

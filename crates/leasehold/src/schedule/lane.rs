@@ -2,7 +2,8 @@
 
 use super::{
     ScheduleMsg,
-    attempt::{Attempted, Settings, attempt},
+    attempt::{Attempted, attempt},
+    settings::Settings,
 };
 use crate::{
     client::{store_client::StoreClientMsg, watcher::WatcherMsg},
@@ -15,7 +16,8 @@ use crate::{
     },
 };
 use leasehold_core::{
-    LeaseName, LeaseRecord, LeaseState, NameError, TraceContext, campaign::Defeat, schedule::StoredLedger,
+    LeaseName, LeaseRecord, LeaseState, NameError, StoreError, TraceContext, campaign::Defeat,
+    schedule::StoredLedger,
 };
 use ractor::ActorRef;
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -34,7 +36,7 @@ pub(super) enum Lane {
 /// The result of an attempt.
 #[derive(Debug)]
 pub(crate) enum Ended {
-    Attempted(Attempted),
+    Attempted(Result<Attempted, StoreError>),
     /// Another replica holds the lease.
     Busy,
     /// The lease was lost, or the store failed.

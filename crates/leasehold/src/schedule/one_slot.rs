@@ -2,10 +2,11 @@
 
 use super::{
     Promise, Run, ScheduleBuilder, ScheduleError,
-    attempt::{Settings, run_claimed},
+    attempt::{head_start, run_claimed},
+    settings::Settings,
 };
-use crate::{client::calls::bounded, lease::Lease, term::Term, worker::BoxError};
-use leasehold_core::schedule::{Claimed, Ledger, Skipped, Slot, SlotOutcome, StoredLedger, Timetable};
+use crate::{client::calls::bounded, lease::Lease, observe::telemetry, term::Term, worker::BoxError};
+use leasehold_core::schedule::{Claimed, Ledger, Skipped, Slot, SlotOutcome, Timetable};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 /// The largest accepted difference between a slot and this host's clock. It covers the differences between the clocks
@@ -23,7 +24,7 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// Slots run in their order. The schedule does not know of slots that were never passed to any replica.
     ///
     /// The settings of `run` apply, except those for the timetable, and for missed and overlapping slots. A slot
-    /// waits until the previous one has ended.
+    /// waits until the previous one has ended, with its retries. One that a later slot has overtaken is reported as missed.
     ///
     /// # Errors
     /// [`ScheduleError`] if a setting or the slot is invalid, if the store failed, or if the lease was lost. The slot
@@ -43,7 +44,7 @@ impl<P: Promise> ScheduleBuilder<P> {
         if ahead > AHEAD {
             return Err(ScheduleError::Early { name, slot, ahead });
         }
-        let mut outcome = None;
+        let (mut outcome, mut failures) = (None, 0);
         loop {
             if is_settled(&settings, slot).await {
                 return Ok(outcome);
@@ -51,10 +52,13 @@ impl<P: Promise> ScheduleBuilder<P> {
             let lease = Lease::with(self.node.clone(), name.clone(), self.options.clone());
             let of = settings.clone();
             let work = move |term| async move { Ok::<_, Infallible>(come(&of, slot, &term).await) };
-            match lease.hold(work).await?.output? {
+            match self.wait.into_iter().fold(lease, Lease::wait).hold(work).await?.output? {
                 Came::Ran(SlotOutcome::Interrupted) => return Ok(Some(SlotOutcome::Interrupted)),
-                Came::Ran(ran) => outcome = Some(ran),
-                Came::RetryAt(at) => tokio::time::sleep(at.until(settings.ctx.wall_clock.time())).await,
+                Came::Ran(ran) => (outcome, failures) = (Some(ran), failures + 1),
+                Came::RetryAt(at) => {
+                    tokio::time::sleep(at.plus(head_start(failures)).until(settings.ctx.wall_clock.time()))
+                        .await
+                }
                 Came::Decided => return Ok(outcome),
                 Came::Paused => return Ok(outcome.or(Some(SlotOutcome::Skipped(Skipped::Paused)))),
             }
@@ -64,9 +68,20 @@ impl<P: Promise> ScheduleBuilder<P> {
 
 /// Whether the slot is already decided. Most replicas call after that, and then need no lease.
 async fn is_settled(settings: &Settings, slot: Slot) -> bool {
-    let read = bounded(LONGEST_READ, || settings.ctx.store.ledger(&settings.name)).await;
-    matches!(read, Ok(Ok(Some(StoredLedger { ledger, .. })))
-        if ledger.definition.timetable.is_external() && ledger.is_settled(slot))
+    let Ok(Ok(Some(stored))) = bounded(LONGEST_READ, || settings.read()).await else { return false };
+    let (mut ledger, now) = (Ledger::clone(&stored.ledger), settings.now());
+    if !(ledger.definition.timetable.is_external() && ledger.is_settled(slot)) {
+        return false;
+    }
+    if ledger.is_ahead(now) {
+        telemetry::ledger_ahead(&settings.name, ledger.through);
+    }
+    let by = &settings.ctx.replica;
+    if ledger.overtaken(slot, by, now).is_none() {
+        return true;
+    }
+    let report = |ledger: &mut Ledger, now| ((), Vec::from_iter(ledger.overtaken(slot, by, now)));
+    matches!(bounded(LONGEST_READ, || settings.change(Some(stored), None, report)).await, Ok(Ok(_)))
 }
 
 /// The result of holding the lease.
@@ -78,19 +93,21 @@ enum Came {
 }
 
 async fn come(settings: &Settings, slot: Slot, term: &Term) -> Result<Came, ScheduleError> {
-    let ours = &settings.first.definition;
-    let claim = |ledger: &mut Ledger| {
+    let claim = |ledger: &mut Ledger, now| {
         if !ledger.definition.timetable.is_external() {
-            return Err(ledger.definition.timetable.clone());
+            return (Err(ledger.definition.timetable.clone()), Vec::new());
         }
-        ledger.definition = ours.clone();
-        Ok(ledger.claim(slot, &settings.author(0, term)))
+        ledger.definition = settings.definition().clone();
+        let (claimed, mut reports) = ledger.claim(slot, &Settings::author(0, term, now));
+        reports.extend(ledger.overtaken(slot, term.replica(), now));
+        (Ok(claimed), reports)
     };
-    let (claimed, ledger) = settings.change(None, claim).await?;
-    let name = || settings.name.clone();
-    let (claimed, reports) =
-        claimed.map_err(|timetable| ScheduleError::HasTimetable { name: name(), timetable })?;
-    settings.report(reports, term);
+    let (claimed, ledger) = settings.change(None, Some(term), claim).await.inspect_err(|_| term.pass_on())?;
+    if !matches!(claimed, Ok(Claimed::Begun(_))) {
+        term.pass_on();
+    }
+    let claimed = claimed
+        .map_err(|timetable| ScheduleError::HasTimetable { name: settings.name.clone(), timetable })?;
     Ok(match claimed {
         Claimed::Begun(begun) => Came::Ran(run_claimed(settings, 0, begun, ledger, term).await?.0),
         Claimed::RetryAt(at) => Came::RetryAt(at),

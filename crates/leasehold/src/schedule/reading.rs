@@ -1,90 +1,112 @@
-//! Reading and creating the ledger of a schedule.
+//! Reading the ledger of a schedule, and keeping the right definition in it.
 
-use super::{ScheduleMsg, Scheduling, attempt::Settings};
-use crate::{client::calls::bounded, observe::telemetry};
+use super::{
+    ScheduleMsg, Scheduling, WATCHED_EVERY,
+    backing::{Backing, is_abandoned},
+    settings::Settings,
+};
+use crate::observe::{Measurement, telemetry};
 use leasehold_core::{
     StoreError, Verb,
-    schedule::{Definition, Ledger, StoredLedger},
+    schedule::{Definition, LATE, Ledger, Slot, StoredLedger},
 };
-use std::time::Duration;
 
-/// The timeout of a request to the store.
-const LONGEST: Duration = Duration::from_secs(10);
+/// What a look at the ledger found.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    ledger: StoredLedger,
+    /// Whether this replica's definition has replaced another.
+    has_displaced: bool,
+    /// Whether another definition is in force, and all its replicas are gone.
+    is_abandoned: bool,
+}
+
+/// Reads the ledger, and creates it if there is none. `suspect` is a definition that was found abandoned a while ago.
+async fn look(
+    settings: &Settings,
+    is_first: bool,
+    suspect: Option<Definition>,
+) -> Result<Reading, StoreError> {
+    let ours = settings.definition();
+    let abandoned = match suspect {
+        Some(theirs) if is_abandoned(settings, &theirs).await => Some(theirs),
+        _ => None,
+    };
+    let decide = |ledger: &mut Ledger, now: Slot| {
+        let theirs = ledger.definition.clone();
+        if abandoned.as_ref() == Some(&theirs) {
+            // The slot at which this replica found it out is still run.
+            let recent = now.plus(-LATE.as_secs().cast_signed()).max(ledger.through);
+            let from = ours.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1));
+            (Some(theirs), ledger.redefine(ours, from))
+        } else if ours.revision > theirs.revision
+            || (is_first && ours.revision == theirs.revision && *ours != theirs)
+        {
+            (Some(theirs), ledger.redefine(ours, now))
+        } else {
+            (None, ledger.sweep(now))
+        }
+    };
+    let (displaced, ledger) = settings.ask(Verb::ReadSchedule, settings.change(None, None, decide)).await?;
+    if let Some(before) = &displaced {
+        telemetry::schedule_differs(&settings.name, ours, before, true);
+    }
+    let in_force = &ledger.ledger.definition;
+    let is_abandoned = in_force != ours && is_abandoned(settings, in_force).await;
+    Ok(Reading { ledger, has_displaced: displaced.is_some(), is_abandoned })
+}
 
 impl Scheduling {
-    /// Applies this replica's definition, and creates the ledger if there is none.
-    pub(super) fn define(&mut self) {
-        let settings = self.args.settings.clone();
-        self.ask(async move {
-            let definition = &settings.first.definition;
-            let now = settings.now();
-            let mut before = None;
-            let define = |ledger: &mut Ledger| {
-                before = Some(ledger.definition.clone());
-                ledger.define(definition, now)
-            };
-            let (is_ours, ledger) = settings.change(None, define).await?;
-            if let Some(before) = before.filter(|before| before != definition) {
-                telemetry::schedule_differs(&settings.name, definition, &before, is_ours);
-            }
-            Ok(ledger)
-        });
-    }
-
-    /// Reads the present ledger. If the store has lost it, it is created again.
     pub(super) fn read(&mut self) {
-        let (settings, known) = (self.args.settings.clone(), self.known.clone());
-        self.ask(async move {
-            match settings.ctx.store.ledger(&settings.name).await? {
-                Some(ledger) => Ok(ledger),
-                None => settings.change(known, |_| ()).await.map(|((), ledger)| ledger),
-            }
-        });
-    }
-
-    fn ask(&mut self, request: impl Future<Output = Result<StoredLedger, StoreError>> + Send + 'static) {
         let (me, settings) = (self.me.clone(), self.args.settings.clone());
+        let is_first = self.backing.is_none();
+        // A replica that restarts, or that reaches the store later than this one, has time to come back.
+        let suspect = self.abandoned.clone().filter(|(_, since)| since.plus(WATCHED_EVERY) <= settings.now());
         let reading = tokio::spawn(async move {
-            let read = bounded(LONGEST, || request).await;
-            let read =
-                read.unwrap_or_else(|fault| Err(fault.error(Verb::ReadSchedule, &*settings.ctx.store)));
+            let read = look(&settings, is_first, suspect.map(|(theirs, _)| theirs)).await;
             let _ = me.cast(ScheduleMsg::Read(read));
         });
         self.reading = Some(reading.abort_handle());
+        self.is_fresh = true;
     }
 
-    pub(super) fn read_ended(&mut self, read: Result<StoredLedger, StoreError>) {
+    pub(super) fn read_ended(&mut self, read: Result<Reading, StoreError>) {
         self.reading = None;
-        match read {
-            Ok(ledger) => {
-                self.backoff.reset();
-                self.compare(&ledger.ledger.definition);
-                self.knows(ledger);
-            }
-            Err(error) => self.troubled(&error),
+        let earlier = self.abandoned.take();
+        let Reading { ledger, has_displaced, is_abandoned } = match read {
+            Ok(reading) => reading,
+            Err(error) => return self.troubled(&error),
+        };
+        let (settings, in_force) = (&self.args.settings, &ledger.ledger.definition);
+        if is_abandoned {
+            let earlier = earlier.filter(|(theirs, _)| theirs == in_force);
+            self.abandoned = earlier.or_else(|| Some((in_force.clone(), settings.now())));
         }
+        if self.backing.is_none() {
+            self.backing = Backing::begin(settings.clone(), has_displaced);
+        }
+        self.knows(ledger);
     }
 
-    /// Logs if another replica has changed the definition, which all replicas then follow.
-    fn compare(&self, theirs: &Definition) {
-        let ours = &self.args.settings.first.definition;
-        if self.known.as_ref().is_some_and(|known| known.ledger.definition != *theirs) {
-            telemetry::schedule_differs(&self.args.settings.name, ours, theirs, false);
+    /// Tells logs and meters what a ledger shows.
+    pub(super) fn publish(&mut self, ledger: &Ledger) {
+        let settings = &self.args.settings;
+        let differs = ledger.definition != *settings.definition();
+        if differs && self.known.as_ref().is_none_or(|known| known.ledger.definition != ledger.definition) {
+            telemetry::schedule_differs(&settings.name, settings.definition(), &ledger.definition, false);
         }
+        let is_ahead = ledger.is_ahead(settings.now());
+        if is_ahead && !self.is_ahead {
+            telemetry::ledger_ahead(&settings.name, ledger.through);
+        }
+        self.is_ahead = is_ahead;
+        settings.ctx.meters.record(&Measurement::Schedule {
+            schedule: &settings.name,
+            replica: &settings.ctx.replica,
+            last_success: ledger.last_success(),
+            oldest_undecided: ledger.oldest_undecided(),
+            is_paused: ledger.paused.is_some(),
+            is_mismatched: differs || is_ahead,
+        });
     }
-}
-
-/// The present ledger, for callers outside of the actor.
-pub(super) async fn read(settings: &Settings) -> Result<StoredLedger, StoreError> {
-    bounded_change(settings, |_| ()).await
-}
-
-/// Changes the ledger, for callers outside of the actor.
-pub(super) async fn bounded_change(
-    settings: &Settings,
-    change: impl FnMut(&mut Ledger) + Send,
-) -> Result<StoredLedger, StoreError> {
-    let changed = bounded(LONGEST, || settings.change(None, change)).await;
-    let changed = changed.unwrap_or_else(|fault| Err(fault.error(Verb::WriteSchedule, &*settings.ctx.store)));
-    changed.map(|((), ledger)| ledger)
 }

@@ -2,7 +2,7 @@
 
 use crate::{observe::telemetry::SlotTry, term::Term};
 use leasehold_core::{
-    Fence,
+    Fence, Mark, NameError,
     schedule::{Slot, SlotId},
 };
 use std::time::Duration;
@@ -45,8 +45,12 @@ impl Run {
         self.id.slot
     }
 
-    /// The slot that was run before this one. This run is for everything that happened after it, up to and including
-    /// its own slot. So skipped slots leave no gap. For the first run, this is when the schedule began.
+    /// Where the window of this run begins: it is for everything after this time, up to and including its own slot. For
+    /// the first run, this is when the schedule began.
+    ///
+    /// It is the last slot that succeeded, so slots that were skipped or given up leave no gap. With
+    /// [`AtMostOnce`](super::AtMostOnce) it is the last slot that began. With [`Overlap::Allow`](super::Overlap::Allow),
+    /// a slot that is given up after the next one began leaves a gap.
     #[must_use]
     pub const fn since(&self) -> Slot {
         self.since
@@ -74,6 +78,17 @@ impl Run {
     #[must_use]
     pub fn fence(&self) -> Fence {
         self.term.fence()
+    }
+
+    /// The mark with which this run's fence is compared at a resource.
+    ///
+    /// Runs that [overlap](super::Overlap::Allow) hold different leases, whose fences cannot be compared. All attempts of
+    /// one slot hold the same. So this mark refuses an earlier attempt, and no run beside this one.
+    ///
+    /// # Errors
+    /// [`NameError`] if `resource` is not a valid name.
+    pub fn mark(&self, resource: impl AsRef<str>) -> Result<Mark, NameError> {
+        Mark::new(resource, self.term.name())
     }
 
     /// The fields of its span.

@@ -1,8 +1,12 @@
 //! Schedules: what is run at which slot, whoever comes late, stays long or dies.
 
 mod asked;
+mod histories;
 mod length;
 mod missed;
+mod model;
+mod operated;
+mod retries;
 mod who;
 
 use super::stage::Log;

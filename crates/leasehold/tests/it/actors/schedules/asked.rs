@@ -32,6 +32,7 @@ async fn a_run_by_hand_is_no_slot_and_a_backfill_runs_each_again() {
     let first = Slot::from_unix(1_767_225_600 + 60);
     let again = schedule.backfill(first..=first.plus(60)).await.unwrap();
     assert_eq!(again.len(), 2);
+    assert!(matches!(schedule.backfill(first..=first.plus(120)).await, Err(ScheduleError::Early { .. })));
     sleep(MINUTE).await;
     let due = |since, slot| (since, slot, Occasion::Due);
     assert_eq!(

@@ -32,7 +32,7 @@ async fn each_slot_is_run_once_by_replicas_whose_clocks_differ() {
     assert!(slots.windows(2).all(|pair| pair[1] == pair[0] + 1), "{slots:?}");
 }
 
-/// I10, B90: between slots nobody asks the store for anything.
+/// I10, B90: between slots nobody asks the store for anything, for two hours.
 #[tokio::test(start_paused = true)]
 async fn idle_schedules_ask_the_store_nothing() {
     let stage = Stage::new();

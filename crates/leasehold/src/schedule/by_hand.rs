@@ -1,0 +1,93 @@
+//! Runs that an operator asks for.
+
+use super::{Occasion, Schedule, ScheduleError, ScheduleMsg, attempt::run_job, settings::Settings};
+use crate::{lease::Lease, term::Term};
+use leasehold_core::{
+    StoreError, Verb,
+    schedule::{Begun, Ledger, Promise, Slot, SlotOutcome, SlotReport, StoredLedger},
+};
+use std::{convert::Infallible, ops::RangeInclusive};
+
+impl Schedule {
+    /// Runs the job once on this replica, as soon as no other run is in progress, even if the schedule is paused. Slots
+    /// that are due are run too. If the job fails, it is not repeated. Dropping the future ends the job.
+    ///
+    /// Its [window](super::Run::since) is the time since the last run, which the next slot covers again. With
+    /// [`ExactlyOnce`](super::ExactlyOnce) no time is covered twice: the run is claimed like a slot, and so is repeated if
+    /// it is cut off, and the next window begins after it. While a slot is open or due, its window is empty.
+    ///
+    /// # Errors
+    /// [`ScheduleError::Hold`] if the lease was not acquired, or was lost; [`ScheduleError::Store`]. A failed job is not an
+    /// error here: the result is [`SlotOutcome::Failed`].
+    pub async fn run_now(&self) -> Result<SlotOutcome, ScheduleError> {
+        self.run_by_hand(None).await
+    }
+
+    /// Runs all slots of a range on this replica, with the oldest first, even if they were run before. Each slot is
+    /// tried once, with the window since the slot before it. Other runs may come between them. Dropping the future ends
+    /// the backfill. A schedule without a timetable takes a range of one slot.
+    ///
+    /// An [`ExactlyOnce`](super::ExactlyOnce) job changes nothing if its slot is already marked. A job that goes by
+    /// [`since`](super::Run::since) needs no backfill, and would cover the time twice.
+    ///
+    /// # Errors
+    /// [`ScheduleError::Early`], before anything is run, if the range has a slot in the future. Otherwise like
+    /// [`run_now`](Self::run_now), for the first slot that cannot be run.
+    pub async fn backfill(
+        &self,
+        range: RangeInclusive<Slot>,
+    ) -> Result<Vec<(Slot, SlotOutcome)>, ScheduleError> {
+        let timetable = self.ledger().await?.definition.timetable;
+        let (from, until) = range.into_inner();
+        let (before, now) = (from.plus(-1), self.settings.now());
+        let named = (timetable.is_external() && from == until).then_some(from);
+        if let Some(slot) = timetable.latest(before, until).or(named).filter(|slot| *slot > now) {
+            return Err(ScheduleError::Early {
+                name: self.name().clone(),
+                slot,
+                ahead: slot.until(now.time()),
+            });
+        }
+        let mut previous = timetable.latest(Slot::from_unix(i64::MIN), before).unwrap_or(before);
+        let mut outcomes = Vec::new();
+        for slot in timetable.between(before, until).chain(named) {
+            outcomes.push((slot, self.run_by_hand(Some(Begun { slot, previous, attempt: 1 })).await?));
+            previous = slot;
+        }
+        Ok(outcomes)
+    }
+
+    async fn run_by_hand(&self, again: Option<Begun>) -> Result<SlotOutcome, ScheduleError> {
+        let settings = self.settings.clone();
+        let work = move |term: Term| async move { Ok::<_, Infallible>(run(&settings, again, &term).await) };
+        let lease = Lease::with(self.node.clone(), self.name().clone(), self.options.clone());
+        let (outcome, ledger) = self.wait.into_iter().fold(lease, Lease::wait).hold(work).await?.output?;
+        self.tell(ScheduleMsg::Changed(ledger));
+        Ok(outcome)
+    }
+}
+
+async fn run(
+    settings: &Settings,
+    again: Option<Begun>,
+    term: &Term,
+) -> Result<(SlotOutcome, StoredLedger), StoreError> {
+    let begin = |ledger: &mut Ledger, now| {
+        let begun = again.unwrap_or_else(|| match settings.definition().promise {
+            Promise::ExactlyOnce { .. } => ledger.begin_by_hand(&Settings::author(0, term, now)),
+            _ => Begun { slot: now, previous: ledger.last_run.min(now), attempt: 1 },
+        });
+        (begun, Vec::new())
+    };
+    let (begun, ledger) = settings.ask(Verb::WriteSchedule, settings.change(None, Some(term), begin)).await?;
+    let occasion = if again.is_some() { Occasion::Backfill } else { Occasion::ByHand };
+    let outcome = run_job(settings, begun, occasion, term).await;
+    let report = SlotReport { slot: begun.slot, attempt: 1, outcome: outcome.clone(), is_open: false };
+    settings.report(vec![report], Some(term));
+    let finish = |ledger: &mut Ledger, now| {
+        ledger.finish_by_hand(&Settings::author(0, term, now), begun.slot, outcome.clone());
+        ((), Vec::new())
+    };
+    let ((), ledger) = settings.change(Some(ledger), Some(term), finish).await?;
+    Ok((outcome, ledger))
+}

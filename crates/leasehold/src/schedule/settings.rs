@@ -1,0 +1,154 @@
+//! What all runs of a schedule share on one replica, and their only way to the ledger.
+
+use super::{job::Job, lane::lease_name};
+use crate::{
+    client::calls::bounded,
+    context::Context,
+    observe::{event::Happening, telemetry},
+    term::Term,
+};
+use leasehold_core::{
+    LeaseName, StoreError, Verb,
+    schedule::{Author, Definition, Ledger, Slot, SlotOutcome, SlotReport, StoredLedger, change},
+};
+use std::{
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+use tokio::sync::watch;
+
+/// The timeout of a request to the store.
+const LONGEST: Duration = Duration::from_secs(10);
+/// More skipped slots than this share one line of the log.
+const LOGGED: usize = 10;
+
+#[derive(Debug)]
+pub(super) struct Settings {
+    pub(super) ctx: Context,
+    /// The name of the schedule, which is also the name of its lease.
+    pub(super) name: LeaseName,
+    pub(super) job: Job,
+    /// The initial ledger, with this replica's definition.
+    pub(super) first: Ledger,
+    pub(super) retry_pause: Option<Duration>,
+    /// Set once this replica begins no more slots.
+    pub(super) ending: watch::Sender<bool>,
+    /// The newest ledger that was seen. It replaces one that the store has lost.
+    pub(super) newest: Mutex<Option<Arc<Ledger>>>,
+}
+
+impl Settings {
+    pub(super) fn now(&self) -> Slot {
+        Slot::at(self.ctx.wall_clock.time())
+    }
+
+    pub(super) const fn definition(&self) -> &Definition {
+        &self.first.definition
+    }
+
+    /// The author of a change under the lease of a lane.
+    pub(super) fn author(lane: u8, term: &Term, now: Slot) -> Author {
+        Author { replica: term.replica().clone(), fence: term.fence(), lane, now }
+    }
+
+    /// Gives a request to the store a timeout.
+    pub(super) async fn ask<T>(
+        &self,
+        verb: Verb,
+        request: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
+        bounded(LONGEST, || request).await.unwrap_or_else(|fault| Err(fault.error(verb, &*self.ctx.store)))
+    }
+
+    /// Reads the ledger, and writes nothing.
+    pub(super) async fn read(&self) -> Result<Option<StoredLedger>, StoreError> {
+        let read = self.ask(Verb::ReadSchedule, self.ctx.store.ledger(&self.name)).await?;
+        Ok(read.inspect(|stored| self.remember(&stored.ledger)))
+    }
+
+    /// Changes the ledger, and reports the slots that this decides. Retries for as long as the caller waits.
+    pub(super) async fn change<A: Send>(
+        &self,
+        known: Option<StoredLedger>,
+        term: Option<&Term>,
+        mut decide: impl FnMut(&mut Ledger, Slot) -> (A, Vec<SlotReport>) + Send,
+    ) -> Result<(A, StoredLedger), StoreError> {
+        let was_lost = AtomicBool::new(false);
+        let begin = || {
+            was_lost.store(self.newest().is_some(), Ordering::Relaxed);
+            self.remembered()
+        };
+        let decide = |ledger: &mut Ledger| {
+            let (before, now) = (ledger.clone(), self.now());
+            let (answer, reports) = decide(ledger, now);
+            (answer, reports, before.skipped_range(ledger, now))
+        };
+        let changing = Box::pin(change(&*self.ctx.store, &self.name, known, begin, decide));
+        let ((answer, reports, range), stored) = changing.await?;
+        if was_lost.into_inner() {
+            telemetry::ledger_restored(&self.name);
+        }
+        self.remember(&stored.ledger);
+        if let Some(range) = range {
+            self.ctx.events.emit(&self.name, term.map(Term::fence), Happening::SlotsSkipped(range));
+        }
+        self.report(reports, term);
+        Ok((answer, stored))
+    }
+
+    fn newest(&self) -> MutexGuard<'_, Option<Arc<Ledger>>> {
+        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The ledger to go by if the store has none. One from the future is not restored, because removing it is the remedy.
+    pub(super) fn remembered(&self) -> Ledger {
+        let now = self.now();
+        match self.newest().as_deref().unwrap_or(&self.first) {
+            ledger if ledger.is_ahead(now) => Ledger::new(self.definition().clone(), now),
+            ledger => ledger.clone(),
+        }
+    }
+
+    fn remember(&self, ledger: &Arc<Ledger>) {
+        // A run refuses lower fences, which a store issues after it has lost the lease.
+        for run in &ledger.runs {
+            if let Ok(lease) = lease_name(&self.name, run.lane) {
+                self.ctx.floors.raise(&lease, run.fence);
+            }
+        }
+        let mut newest = self.newest();
+        if newest
+            .as_ref()
+            .is_none_or(|newest| newest.through <= ledger.through || newest.is_ahead(self.now()))
+        {
+            *newest = Some(ledger.clone());
+        }
+    }
+
+    pub(super) fn report(&self, reports: Vec<SlotReport>, term: Option<&Term>) {
+        let is_skipped = |report: &SlotReport| matches!(report.outcome, SlotOutcome::Skipped(_));
+        for alike in reports.chunk_by(|one, next| is_skipped(one) && one.outcome == next.outcome) {
+            let are_many = alike.len() > LOGGED;
+            if let (true, [first, .., last]) = (are_many, alike) {
+                telemetry::slots_skipped(
+                    &self.name,
+                    first.slot,
+                    last.slot,
+                    alike.len() as u64,
+                    &first.outcome,
+                );
+            }
+            for report in alike {
+                self.ctx.events.emit_as(
+                    &self.name,
+                    term.map(Term::fence),
+                    Happening::Slot(report.clone()),
+                    !are_many,
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! When and where a failed slot is tried again, and what that attempt is told.
+
+use super::super::stage::{MS, SECOND, Stage};
+use super::{MINUTE, Runs, minutely, told};
+use leasehold::{
+    WorkEnd,
+    schedule::{AtLeastOnce, Overlap, Run, Slot, SlotOutcome},
+};
+use std::{
+    collections::HashMap,
+    future::ready,
+    sync::{Arc, Mutex, mpsc},
+};
+use tokio::time::sleep;
+
+#[tokio::test(start_paused = true)]
+async fn the_retries_of_a_nightly_job_last_for_minutes_and_are_told_of_the_failure() {
+    for (pause, expected) in [(None, [0, 2, 12, 79, 383]), (Some(SECOND * 10), [0, 11, 33, 76, 160])] {
+        let stage = Stage::new();
+        let (note, notes) = mpsc::channel();
+        let job = move |run: Run| {
+            note.send((run.late().as_secs(), run.term().predecessor().work())).unwrap();
+            ready(Err::<(), _>("the database restarts"))
+        };
+        let mut nightly = minutely(&stage.node("a").await, AtLeastOnce::default()).cron("1 0 * * *", "UTC");
+        if let Some(pause) = pause {
+            nightly = nightly.retry_pause(pause);
+        }
+        let _schedule = nightly.run(job).await.unwrap();
+        sleep(MINUTE * 10).await;
+        let (late, before): (Vec<_>, Vec<_>) = notes.try_iter().unzip();
+        assert_eq!(late, expected);
+        assert_eq!(before[1..], [WorkEnd::Failed; 4]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_replica_whose_clock_is_ahead_leaves_the_retry_to_another() {
+    let (stage, runs) = (Stage::new(), Runs::default());
+    let wall = stage.wall.apart();
+    wall.set_by(500);
+    let broken = minutely(&stage.at("broken", wall).await, AtLeastOnce::default());
+    let _broken = broken.run(|_| ready(Err::<(), _>("no disk"))).await.unwrap();
+    let _sound =
+        minutely(&stage.node("sound").await, AtLeastOnce::default()).run(runs.job(MS)).await.unwrap();
+    sleep(MINUTE * 7 / 2).await;
+    assert_eq!(runs.all(), [1, 2, 3].map(|slot| (slot, "sound".to_owned(), 2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_named_slot_waits_for_the_retries_of_the_one_before_and_an_overtaken_one_is_reported_once() {
+    let stage = Stage::new();
+    let (node, log) = stage.told("a").await;
+    let come = async |minute: i64, after, failures| {
+        sleep(after).await;
+        let job = move |run: Run| ready(if run.attempt() > failures { Ok(()) } else { Err("no") });
+        let slot = Slot::from_unix(1_767_225_600 + minute * 60);
+        node.schedule("external", AtLeastOnce::default()).run_slot(slot, job).await.unwrap()
+    };
+    let outcomes = tokio::join!(come(0, MS, 2), come(2, SECOND * 3, 0));
+    assert_eq!(outcomes, (Some(SlotOutcome::Done), Some(SlotOutcome::Done)));
+    for minute in [1, 1, 0] {
+        assert_eq!(come(minute, MS, 0).await, None);
+    }
+    assert_eq!(told(&log), [(0, "failed"), (0, "failed"), (0, "done"), (2, "done"), (1, "missed")]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_mark_of_a_run_refuses_its_earlier_attempt_and_no_run_beside_it() {
+    let stage = Stage::new();
+    let (node, log) = stage.told("a").await;
+    let (marks, earlier) = (Mutex::new(HashMap::new()), Arc::new(Mutex::new(HashMap::new())));
+    let write = Arc::new(move |run: &Run| {
+        let (mark, mut marks) = (run.mark("table").unwrap(), marks.lock().unwrap());
+        mark.admit(marks.get(&mark).copied(), run.fence()).map(|()| marks.insert(mark, run.fence())).is_ok()
+    });
+    let job = move |run: Run| {
+        let (write, earlier) = (write.clone(), earlier.lock().unwrap().insert(run.slot(), run.clone()));
+        async move {
+            assert!(write(&run));
+            assert!(!write(&earlier.ok_or("the first attempt fails")?));
+            sleep(MINUTE * 5 / 2).await;
+            write(&run).then_some(()).ok_or("fenced out")
+        }
+    };
+    let _schedule = minutely(&node, AtLeastOnce::attempts(2)).overlap(Overlap::Allow).run(job).await.unwrap();
+    sleep(MINUTE * 9).await;
+    let done = told(&log).into_iter().filter(|(_, outcome)| *outcome == "done");
+    assert_eq!(done.map(|(slot, _)| slot).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6]);
+}
