@@ -197,3 +197,36 @@ tests:
               description: "In the last 15 minutes 2 slots or tries of the schedule nightly were missed."
               runbook_url: docs/runbook.md#leaseholdslotmissed
       - { alertname: LeaseholdSlotMissed, eval_time: 35m, exp_alerts: [] }
+
+  - name: a schedule that hangs is noticed, and one that is on time, paused or catching up is not overdue
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_schedule_oldest_undecided_seconds{job="billing",lease="hangs",replica="a"}', values: "60x90" }
+      - { series: 'leasehold_schedule_last_success_seconds{job="billing",lease="hangs",replica="a"}', values: "0x90" }
+      - { series: 'leasehold_schedule_paused{job="billing",lease="hangs",replica="a"}', values: "0x90" }
+      - { series: 'leasehold_schedule_mismatch{job="billing",lease="hangs",replica="a"}', values: "0x90" }
+      - { series: 'leasehold_schedule_oldest_undecided_seconds{job="billing",lease="nightly",replica="a"}', values: "86400x90" }
+      - { series: 'leasehold_schedule_oldest_undecided_seconds{job="billing",lease="paused",replica="a"}', values: "60x90" }
+      - { series: 'leasehold_schedule_paused{job="billing",lease="paused",replica="a"}', values: "1x90" }
+      - { series: 'leasehold_schedule_mismatch{job="billing",lease="paused",replica="a"}', values: "1x90" }
+      - { series: 'leasehold_schedule_oldest_undecided_seconds{job="billing",lease="behind",replica="a"}', values: "0+1x90" }
+      - { series: 'leasehold_schedule_last_success_seconds{job="billing",lease="behind",replica="a"}', values: "0+60x90" }
+    alert_rule_test:
+      - { alertname: LeaseholdScheduleOverdue, eval_time: 55m, exp_alerts: [] }
+      - alertname: LeaseholdScheduleOverdue
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: billing, lease: hangs }
+            exp_annotations:
+              summary: "Schedule hangs is overdue"
+              description: "A slot of the schedule hangs has had no outcome for more than an hour."
+              runbook_url: docs/runbook.md#leaseholdscheduleoverdue
+      - { alertname: LeaseholdScheduleMismatch, eval_time: 55m, exp_alerts: [] }
+      - alertname: LeaseholdScheduleMismatch
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: billing, lease: paused }
+            exp_annotations:
+              summary: "Schedule paused does not run as a replica defines it"
+              description: "The ledger of paused has another definition than a replica, or is ahead of its clock."
+              runbook_url: docs/runbook.md#leaseholdschedulemismatch

@@ -117,3 +117,26 @@ groups:
           summary: "Schedule {{ $labels.lease }}: a slot was {{ $labels.outcome }}"
           description: "In the last 15 minutes {{ $value | humanize }} slots or tries of the schedule {{ $labels.lease }} were {{ $labels.outcome }}."
           runbook_url: docs/runbook.md#leaseholdslotmissed
+
+      - alert: LeaseholdScheduleOverdue
+        expr: |
+          (time() - max by (job, lease) (leasehold_schedule_oldest_undecided_seconds) > 3600)
+          unless (time() - max by (job, lease) (leasehold_schedule_last_success_seconds) < 3600)
+          unless max by (job, lease) (leasehold_schedule_paused) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Schedule {{ $labels.lease }} is overdue"
+          description: "A slot of the schedule {{ $labels.lease }} has had no outcome for more than an hour."
+          runbook_url: docs/runbook.md#leaseholdscheduleoverdue
+
+      - alert: LeaseholdScheduleMismatch
+        expr: max by (job, lease) (leasehold_schedule_mismatch) == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Schedule {{ $labels.lease }} does not run as a replica defines it"
+          description: "The ledger of {{ $labels.lease }} has another definition than a replica, or is ahead of its clock."
+          runbook_url: docs/runbook.md#leaseholdschedulemismatch

@@ -2,7 +2,10 @@
 //!
 //! Names contain no units, because Prometheus appends them (`leasehold_renewal_duration_seconds`).
 
-use crate::positions::Positions;
+use crate::{
+    positions::Positions,
+    schedules::{Schedules, Seen},
+};
 use opentelemetry::metrics::{Counter, Histogram, Meter};
 use std::sync::Arc;
 
@@ -29,6 +32,7 @@ pub(crate) struct Catalogue {
     pub(crate) worker_stop_duration: Histogram<f64>,
     pub(crate) runtime_lag: Histogram<f64>,
     pub(crate) slot_runs: Counter<u64>,
+    pub(crate) schedules: Schedules,
 }
 
 impl Catalogue {
@@ -72,6 +76,7 @@ impl Catalogue {
                 "From the request to end until the worker had ended.",
             ),
             runtime_lag: seconds("leasehold.runtime.lag", "How late timers fire."),
+            schedules: observe_schedules(meter),
             slot_runs: count(
                 "leasehold.slot.runs",
                 "{run}",
@@ -120,4 +125,34 @@ fn observe(meter: &Meter, positions: &Arc<Positions>) {
             });
         })
         .build();
+}
+
+fn observe_schedules(meter: &Meter) -> Schedules {
+    let schedules = Schedules::default();
+    let register = |name, unit, what, value: fn(&Seen) -> Option<i64>| {
+        let schedules = schedules.clone();
+        let gauge = meter.i64_observable_gauge(name).with_unit(unit).with_description(what);
+        let gauge = gauge.with_callback(move |gauge| {
+            for seen in schedules.seen().values() {
+                value(seen).into_iter().for_each(|value| gauge.observe(value, &seen.labels));
+            }
+        });
+        gauge.build();
+    };
+    register("leasehold.schedule.last_success", "s", "When the last successful run ended.", |seen| {
+        seen.last_success
+    });
+    register("leasehold.schedule.oldest_undecided", "s", "The oldest slot without an outcome.", |seen| {
+        seen.oldest_undecided
+    });
+    register("leasehold.schedule.paused", "", "1 while the schedule is paused.", |seen| {
+        Some(seen.is_paused.into())
+    });
+    register(
+        "leasehold.schedule.mismatch",
+        "",
+        "1 while the ledger has another definition than this replica, or is ahead of its clock.",
+        |seen| Some(seen.is_mismatched.into()),
+    );
+    schedules
 }

@@ -49,6 +49,7 @@ mod meter;
 mod page;
 mod positions;
 mod propagator;
+mod schedules;
 mod setup;
 mod telemetry;
 

@@ -1,10 +1,11 @@
 //! Updates metrics from events and measurements. It runs in the actors of a node, so it holds no lock for long, and
 //! never waits.
 
-use crate::{catalogue::Catalogue, labels::Labels, positions::Positions};
+use crate::{catalogue::Catalogue, labels::Labels, positions::Positions, schedules::Seen};
 use leasehold::{
     handoff::Step,
     observe::{Event, Happening, Measurement},
+    schedule::{Slot, SlotOutcome},
     store::Clock,
 };
 use opentelemetry::{KeyValue, metrics};
@@ -63,6 +64,10 @@ impl Meter {
                 }
             }
             Happening::StaleRefused { resource, .. } => self.refused(resource),
+            Happening::SlotsSkipped(range) => {
+                let outcome = KeyValue::new("outcome", SlotOutcome::Skipped(range.why).as_str());
+                to.slot_runs.add(range.count, &[lease, outcome]);
+            }
             Happening::Slot(report) => {
                 to.slot_runs.add(1, &[lease, KeyValue::new("outcome", report.outcome.as_str())]);
             }
@@ -91,6 +96,28 @@ impl Meter {
                 to.worker_stop_duration.record(took.as_secs_f64(), &[self.leases.of(lease.as_str())]);
             }
             Measurement::Left { lease, replica } => self.positions.leave((lease, replica)),
+            &Measurement::Schedule {
+                schedule,
+                replica,
+                last_success,
+                oldest_undecided,
+                is_paused,
+                is_mismatched,
+                ..
+            } => {
+                let Some(label) = self.leases.own(schedule.as_str()) else { return };
+                let seen = Seen {
+                    labels: [label, KeyValue::new("replica", replica.to_string())],
+                    last_success: last_success.map(Slot::unix),
+                    oldest_undecided: oldest_undecided.map(Slot::unix),
+                    is_paused,
+                    is_mismatched,
+                };
+                to.schedules.seen().insert((schedule.clone(), replica.clone()), seen);
+            }
+            &Measurement::ScheduleEnded { schedule, replica } => {
+                to.schedules.seen().remove(&(schedule.clone(), replica.clone()));
+            }
             Measurement::RuntimeLag { runtime, late } => {
                 to.runtime_lag.record(late.as_secs_f64(), &[KeyValue::new("runtime", *runtime)]);
             }

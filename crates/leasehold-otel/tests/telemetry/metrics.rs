@@ -4,6 +4,7 @@ use crate::scrape::{ANY, DEADLINE, scrape, until, value};
 use leasehold::{
     Election, Fence, MemoryStore, Node, Position, SharedStore,
     handoff::To,
+    schedule::{AtMostOnce, Run},
     store::{LeaseStore, ManualClock, Moment},
 };
 use leasehold_otel::Telemetry;
@@ -150,4 +151,30 @@ async fn lease_names_beyond_the_cap_are_other_and_have_no_gauges() {
     assert_eq!([terms("user-1"), terms("other")], [Some(1.0), Some(2.0)], "{text}");
     assert!(!text.contains("user-2"), "{text}");
     assert_eq!(value(&text, "leasehold_leader", &[("lease", "other")]), None);
+}
+
+#[tokio::test]
+async fn the_gauges_of_a_schedule_show_the_slot_that_hangs_and_end_with_it() {
+    let telemetry = Telemetry::builder("test").prometheus(ANY).start().unwrap();
+    let page = telemetry.metrics_address().unwrap();
+    let store: SharedStore = Arc::new(MemoryStore::default());
+    let node = telemetry.observe(Node::builder(store)).start().await.unwrap();
+    let (begin, mut begun) = tokio::sync::mpsc::unbounded_channel();
+    let job = move |run: Run| {
+        let (end, ended) = tokio::sync::oneshot::channel::<()>();
+        drop(begin.send((run.slot().unix() as f64, end)));
+        ended
+    };
+    let schedule = node.schedule("job", AtMostOnce).every(TTL).run(job).await.unwrap();
+    let (first, end) = begun.recv().await.unwrap();
+    end.send(()).unwrap();
+    let (hanging, _end) = begun.recv().await.unwrap();
+    schedule.pause("it hangs").await.unwrap();
+    let gauge = |text: &str, name| value(text, &format!("leasehold_schedule_{name}"), &[("lease", "job")]);
+    let text = until(page, "the pause", |text| gauge(text, "paused") == Some(1.0)).await;
+    assert_eq!(gauge(&text, "oldest_undecided_seconds"), Some(hanging));
+    assert!((first..=hanging).contains(&gauge(&text, "last_success_seconds").unwrap()));
+    assert_eq!(gauge(&text, "mismatch"), Some(0.0));
+    drop(schedule);
+    until(page, "its end", |text| gauge(text, "paused").is_none()).await;
 }

@@ -1,0 +1,28 @@
+//! What the replicas of this process last saw in the ledgers of their schedules.
+
+use leasehold::{LeaseName, ReplicaId};
+use opentelemetry::KeyValue;
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+/// The gauges of one schedule on one replica. Times are seconds since 1970.
+#[derive(Debug)]
+pub(crate) struct Seen {
+    pub(crate) labels: [KeyValue; 2],
+    pub(crate) last_success: Option<i64>,
+    pub(crate) oldest_undecided: Option<i64>,
+    pub(crate) is_paused: bool,
+    pub(crate) is_mismatched: bool,
+}
+
+/// Clones share the same.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Schedules(Arc<Mutex<HashMap<(LeaseName, ReplicaId), Seen>>>);
+
+impl Schedules {
+    pub(crate) fn seen(&self) -> MutexGuard<'_, HashMap<(LeaseName, ReplicaId), Seen>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
