@@ -80,12 +80,18 @@ impl Model {
     fn is_true(&self, slot: i64, outcome: &str, at: i64) -> bool {
         let was_run = self.of(slot).next().is_some();
         let was_busy = self.attempts.iter().any(|run| run.began - SLACK <= slot && slot <= run.ended + SLACK);
-        // A new timetable takes over sixteen slots of the old one, and no interval here is below a minute.
-        let least_late = if matches!(self.missed, Missed::CatchUp { .. }) { 15 * 60 } else { 60 };
+        let waiting =
+            self.reports.iter().filter(|other| other.1 != "missed" && (other.0..=other.2).contains(&at));
+        let may_be_missed = match self.missed {
+            // A new timetable takes over only sixteen slots of the old one.
+            Missed::CatchUp { .. } => waiting.count() >= 16,
+            // No interval here is below a minute.
+            _ => at + SLACK >= slot + 60,
+        };
         match outcome {
             "skipped-overlap" => !was_run && was_busy && self.overlap == Overlap::Skip,
             "skipped-paused" => !was_run && self.pauses.iter().any(|(from, to)| *from <= at && slot <= *to),
-            "missed" => !was_run && at + SLACK >= slot + least_late,
+            "missed" => !was_run && may_be_missed,
             _ => was_run,
         }
     }
