@@ -24,7 +24,7 @@ mod trust;
 
 pub use ending::Ended;
 pub use guard::Guard;
-pub use order::Order;
+pub use order::{Order, Variables};
 pub use reaper::Reaper;
 pub use status::ChildStatus;
 pub use suspend::Suspended;
@@ -86,6 +86,10 @@ impl Child {
     /// [`SpawnError`] if it could not be started; then nothing of it is left.
     pub fn spawn(reaper: &Reaper, order: &Order, terminal: Option<Terminal>) -> Result<Self, SpawnError> {
         let mut command = order.command();
+        let failed = |source| SpawnError { program: order.program().to_owned(), source };
+        if let Some(input) = order.input().map_err(failed)? {
+            command.stdin(input);
+        }
         command.process_group(0);
         // A short check beside the command is not worth a guard.
         let post = || reaper.post_guard(order.scratch()).inspect_err(warn_unguarded).ok();
@@ -107,7 +111,7 @@ impl Child {
                     // It may have been told the group of a copy of us that found no program.
                     guard.stand_down();
                 }
-                Err(SpawnError { program: order.program().to_owned(), source })
+                Err(failed(source))
             }
         }
     }
@@ -133,6 +137,12 @@ impl Child {
                 Err(_) => self.insist_on_pause(),
             }
         }
+    }
+
+    /// Whether nothing of its group is left.
+    #[must_use]
+    pub fn is_gone(&self) -> bool {
+        self.group.is_gone()
     }
 
     /// Whether the command was given the terminal, so that Ctrl-C reached it and not us.

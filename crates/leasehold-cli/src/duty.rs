@@ -28,6 +28,8 @@ pub(crate) struct Duty {
     pub(crate) health_every: Duration,
     /// The longest that the command may take.
     pub(crate) at_most_for: Option<Duration>,
+    /// Whether it is the job of a schedule. Those come from cron, which lets background work live.
+    pub(crate) is_slot: bool,
     pub(crate) passing: Passing,
     pub(crate) reaper: Reaper,
     pub(crate) events: Events,
@@ -64,6 +66,7 @@ enum Why {
 impl Duty {
     /// The same for a slot of a schedule, which the command finds in its environment.
     pub(crate) fn of_slot(mut self, run: &leasehold::schedule::Run) -> Self {
+        self.is_slot = true;
         self.command = self
             .command
             .with("LEASEHOLD_SLOT", run.slot().to_string())
@@ -115,12 +118,15 @@ impl Duty {
         };
         // Beside all of the care, and so until nothing of the command is left.
         let telling = child.keep_trusted(move || trust.trusted_until());
-        let Supervised { ended, why, passed } = tokio::select! {
+        let Supervised { ended, why, passed, left_some } = tokio::select! {
             biased;
             supervised = supervise(&mut child, signals, self.passing, self.grace, may_go_on, must_end) => supervised,
             never = telling => match never {},
         };
         span.ended(ended.status);
+        if left_some && self.is_slot {
+            tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
+        }
         let has_lapsed = child.has_lapsed(ended.status);
         term.work_ended(match &why {
             _ if ended.status.code() == 0 => WorkEnd::Finished,

@@ -132,6 +132,7 @@ Exit status:
    64  wrong usage; nothing was started
    69  the store could not be reached
    70  internal error
+   75  another run held the lease for longer than --wait
    76  the lease was lost while the command ran (--lost-exit-code)
   126  the command cannot be executed
   127  the command was not found";

@@ -14,6 +14,8 @@ pub enum Passing {
     All,
     /// All but INT and TERM: somebody else answers these, by an end in good order.
     AllButEnds,
+    /// None: the command is one of many, and signals are meant for this process.
+    None,
 }
 
 /// How a supervised command ended.
@@ -25,6 +27,8 @@ pub struct Supervised<W> {
     pub why: Option<W>,
     /// The last signal that was passed on.
     pub passed: Option<Signal>,
+    /// Whether it exited by itself, and left processes that had to be ended.
+    pub left_some: bool,
 }
 
 /// Looks after `child` until nothing of its group is left.
@@ -58,8 +62,9 @@ pub async fn supervise<W>(
             },
             signal = signals.next() => match signal {
                 Signal::CONT => if may_go_on() { child.resume() },
-                Signal::INT if passing == Passing::AllButEnds => child.note_interrupt(),
+                Signal::INT if passing != Passing::All => child.note_interrupt(),
                 Signal::TERM if passing == Passing::AllButEnds => {}
+                _ if passing == Passing::None => {}
                 signal => {
                     passed = Some(signal);
                     child.pass(signal);
@@ -67,5 +72,6 @@ pub async fn supervise<W>(
             },
         }
     };
-    Supervised { ended: child.end(grace, signals).await, why, passed }
+    let left_some = why.is_none() && !child.is_gone();
+    Supervised { left_some, ended: child.end(grace, signals).await, why, passed }
 }

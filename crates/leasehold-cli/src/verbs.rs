@@ -1,6 +1,7 @@
 //! What each verb does.
 
 mod cron;
+mod crontab;
 mod doctor;
 mod elect;
 mod fence;
@@ -10,9 +11,11 @@ mod pause;
 mod prune;
 mod release;
 mod run;
+mod schedule;
 mod scheduled;
 mod slot;
 mod status;
+mod timetable;
 mod watch;
 
 use crate::supervise::Passing;
@@ -34,7 +37,9 @@ pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
     let done = match cli.verb {
         Verb::Run(run) => run::run(run, cli.common, observed).await,
         Verb::Elect(elect) => elect::elect(elect, cli.common, observed).await,
-        Verb::Cron(cron) => cron::cron(cron, cli.common, observed).await,
+        Verb::Cron(cron) => cron::cron(*cron, cli.common, observed).await,
+        Verb::Crontab(crontab) => crontab::crontab(crontab, cli.common, observed).await,
+        Verb::Schedule(verb) => schedule::perform(verb, cli.common, observed).await,
         Verb::Slot(slot) => slot::slot(slot, cli.common, observed).await,
         Verb::Pause(pause) => pause::pause(pause, cli.common).await,
         Verb::Resume(resume) => pause::resume(resume, cli.common).await,
@@ -84,6 +89,7 @@ fn duty(
         health_cmd: holding.health_cmd.clone().map(Into::into),
         health_every: timing.renew_every(),
         at_most_for: None,
+        is_slot: false,
         passing,
         reaper: reaper.clone(),
         events: session.events.clone(),

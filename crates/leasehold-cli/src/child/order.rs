@@ -2,11 +2,18 @@
 
 use leasehold::store::Moment;
 use std::{
+    collections::BTreeMap,
     env,
     ffi::{OsStr, OsString},
+    fs::File,
+    io::{self, Seek, Write},
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::Arc,
 };
+
+/// Variables that many commands share.
+pub type Variables = Arc<BTreeMap<Arc<str>, Arc<str>>>;
 
 /// A command with the variables that are set for it.
 #[derive(Debug, Clone)]
@@ -14,6 +21,9 @@ pub struct Order {
     program: OsString,
     arguments: Vec<OsString>,
     own: Vec<(&'static str, OsString)>,
+    shared: Option<Variables>,
+    /// What it reads instead of our standard input.
+    input: Option<Arc<str>>,
     /// Whether variables of an outer lease stay.
     inherits: bool,
     /// Whether it gets neither our standard input nor our standard output.
@@ -32,6 +42,8 @@ impl Order {
             program,
             arguments,
             own: Vec::new(),
+            shared: None,
+            input: None,
             inherits: false,
             apart: false,
             end_of_trust: None,
@@ -50,6 +62,29 @@ impl Order {
     pub fn with(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
         self.own.push((name, value.into()));
         self
+    }
+
+    /// Sets these variables too, unless [`with`](Self::with) does.
+    #[must_use]
+    pub fn with_variables(mut self, variables: Variables) -> Self {
+        self.shared = Some(variables);
+        self
+    }
+
+    /// Gives it this text as its whole standard input.
+    #[must_use]
+    pub fn with_input(mut self, input: &str) -> Self {
+        self.input = Some(input.into());
+        self
+    }
+
+    /// Its own input, if it has one. A file, because a pipe would have to be fed while the command runs.
+    pub(super) fn input(&self) -> io::Result<Option<File>> {
+        let Some(input) = &self.input else { return Ok(None) };
+        let mut file = if input.is_empty() { File::open("/dev/null")? } else { tempfile::tempfile()? };
+        file.write_all(input.as_bytes())?;
+        file.rewind()?;
+        Ok(Some(file))
     }
 
     /// Keeps what was inherited of the lease under which this program itself runs: for a command of the same lease.
@@ -112,6 +147,9 @@ impl Order {
                 command.env_remove(name);
             }
         }
+        command.envs(
+            self.shared.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value)),
+        );
         command.envs(self.own.iter().map(|(name, value)| (name, value)));
         command
     }

@@ -16,6 +16,9 @@ pub enum DurationError {
     /// Only a number.
     #[error("the unit is missing; did you mean {0}s or {0}ms?")]
     NoUnit(String),
+    /// `M`, which is easily meant as minutes.
+    #[error("M would mean months; write m for minutes, as in 5m, or use the expression @monthly")]
+    Months,
     /// Below zero.
     #[error("a duration must not be negative")]
     Negative,
@@ -56,7 +59,29 @@ pub fn ttl(text: &str) -> Result<Duration, DurationError> {
 /// # Errors
 /// [`DurationError`] names the bound.
 pub fn span(text: &str) -> Result<Duration, DurationError> {
-    between(text, Duration::from_millis(1), MAX_SPAN)
+    let span = between(text, Duration::from_millis(1), MAX_SPAN)?;
+    if text.contains('M') {
+        crate::say::note(format_args!("in {text}, M means months; write m for minutes"));
+    }
+    Ok(span)
+}
+
+/// A [`span`] that times a job, for which months are hardly ever meant.
+///
+/// # Errors
+/// [`DurationError`] names the bound, or the unit.
+pub fn of_job(text: &str) -> Result<Duration, DurationError> {
+    if text.contains('M') {
+        return Err(DurationError::Months);
+    }
+    let span = span(text)?;
+    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit.starts_with("mo") || unit.starts_with('y')) {
+        crate::say::note(format_args!(
+            "{text} is a fixed {} seconds; the expressions @monthly and @yearly follow the calendar",
+            span.as_secs()
+        ));
+    }
+    Ok(span)
 }
 
 fn between(text: &str, least: Duration, most: Duration) -> Result<Duration, DurationError> {

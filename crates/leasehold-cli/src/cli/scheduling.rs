@@ -1,8 +1,10 @@
 //! When the command of a schedule runs, and how often.
 
 use super::duration;
-use leasehold::schedule::{Missed, Overlap};
+use leasehold::schedule::{AtLeastOnce, Missed, Overlap};
 use std::time::Duration;
+
+const WEEK: Duration = Duration::from_hours(7 * 24);
 
 /// How often a slot is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,14 +23,44 @@ pub struct Promised {
     #[arg(long, value_name = "WORD", default_value = "at-least-once", value_parser = promise)]
     pub promise: Promise,
 
-    /// With at-least-once: the maximum number of attempts for a slot. After a failure there is a pause of 1 s to 5 min.
-    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
-    pub attempts: u32,
+    /// With at-least-once: the maximum number of attempts for a slot [default: 5].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub attempts: Option<u32>,
+
+    /// With at-least-once: the pause after the first failure. It doubles each time, up to 5m [default: 1s, growing faster
+    /// the further apart the slots are].
+    #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
+    pub retry_pause: Option<Duration>,
 
     /// End a command that takes longer, with TERM and after the grace with KILL. This counts as a failure [default: no
     /// limit].
-    #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
     pub at_most_for: Option<Duration>,
+}
+
+impl Promised {
+    /// The promise with its attempts, if it is at-least-once.
+    #[must_use]
+    pub fn repeated(&self) -> Option<AtLeastOnce> {
+        (self.promise == Promise::AtLeastOnce)
+            .then(|| self.attempts.map(AtLeastOnce::attempts).unwrap_or_default())
+    }
+
+    /// A warning about options that were given in vain.
+    #[must_use]
+    pub fn unused(&self) -> Option<&'static str> {
+        (self.promise == Promise::AtMostOnce && (self.attempts > Some(1) || self.retry_pause.is_some()))
+            .then_some("--attempts and --retry-pause have no effect with --promise at-most-once")
+    }
+}
+
+/// How a process with schedules ends.
+#[derive(Debug, clap::Args)]
+pub struct Draining {
+    /// On TERM or INT, begin no more slots, and give running commands this long to finish before they get TERM. It may be
+    /// longer than the ttl. A second signal ends the wait [default: no wait].
+    #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
+    pub drain: Option<Duration>,
 }
 
 /// Options of `cron` alone.
@@ -45,7 +77,7 @@ pub struct When {
     pub tz: Option<String>,
 
     /// Instead of a cron expression: the interval between slots, counted from the beginning of 1970 in UTC.
-    #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
     pub every: Option<Duration>,
 
     /// What to do with slots that were missed because no replica was running: skip, run-latest (however late), or catch-up
@@ -53,13 +85,13 @@ pub struct When {
     #[arg(long, value_name = "WORD", default_value = "run-latest", value_enum)]
     pub missed: MissedWord,
 
-    /// With catch-up: run at most this many slots, the latest ones.
-    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub catch_up_max: u32,
+    /// With catch-up: run at most this many slots, the latest ones [default: 100].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub catch_up_max: Option<u32>,
 
-    /// With catch-up: skip slots that are older than this.
-    #[arg(long, value_name = "DUR", default_value = "7days", value_parser = duration::span, allow_hyphen_values = true)]
-    pub catch_up_window: Duration,
+    /// With catch-up: skip slots that are older than this [default: 7days].
+    #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
+    pub catch_up_window: Option<Duration>,
 
     /// What to do with slots that fall due while the command of an earlier slot runs: skip, queue (up to 100), or allow (up
     /// to 16 at once).
@@ -67,15 +99,19 @@ pub struct When {
     pub overlap: OverlapWord,
 
     /// Keep the lease for at least this long from the beginning of a run.
-    #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
     pub at_least_for: Option<Duration>,
+
+    /// The longest random pause before this host tries to run a slot. It spreads the runs over hosts and time [default: 10ms].
+    #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
+    pub jitter: Option<Duration>,
 
     /// Pause the schedule on all hosts after this many failed slots in a row [default: never].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub pause_after: Option<u32>,
 
     /// If hosts define the schedule differently, the definition with the highest revision is used. If revisions are equal,
-    /// the one that was started last.
+    /// the one that was started last. When all its hosts are gone, the others go back to their own.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub revision: u32,
 }
@@ -105,6 +141,14 @@ pub enum OverlapWord {
 }
 
 impl When {
+    /// A warning about options that were given in vain.
+    #[must_use]
+    pub fn unused(&self) -> Option<&'static str> {
+        let has_limits = self.catch_up_max.is_some() || self.catch_up_window.is_some();
+        (has_limits && !matches!(self.missed, MissedWord::CatchUp))
+            .then_some("--catch-up-max and --catch-up-window have no effect without --missed catch-up")
+    }
+
     /// The time zone of the expression.
     #[must_use]
     pub fn zone(&self) -> &str {
@@ -113,11 +157,14 @@ impl When {
 
     /// What to do with missed slots, with its limits.
     #[must_use]
-    pub const fn missed(&self) -> Missed {
+    pub fn missed(&self) -> Missed {
         match self.missed {
             MissedWord::Skip => Missed::Skip,
             MissedWord::RunLatest => Missed::RunLatest,
-            MissedWord::CatchUp => Missed::CatchUp { max: self.catch_up_max, window: self.catch_up_window },
+            MissedWord::CatchUp => Missed::CatchUp {
+                max: self.catch_up_max.unwrap_or(100),
+                window: self.catch_up_window.unwrap_or(WEEK),
+            },
         }
     }
 

@@ -1,6 +1,6 @@
 //! The commands and their arguments.
 
-use super::{Holding, Losing, Promised, Waiting, When, duration};
+use super::{Crontab, Draining, Holding, Losing, Promised, Schedule, Waiting, When, duration};
 use crate::exit;
 use clap::{Args, Subcommand};
 use leasehold::{LeaseName, ReplicaId, schedule, store::ResourceName};
@@ -32,9 +32,19 @@ pub enum Verb {
     ///
     /// This replaces a line in the crontab of one host. Keep it running on all hosts:
     /// `leasehold cron backup --schedule '0 2 * * *' --tz Europe/Berlin -- backup.sh`. One of them runs each slot. TERM and
-    /// INT end a running command (TERM, the grace, KILL), and another host runs its slot. Other signals go to the command.
+    /// INT end a running command (TERM, the grace, KILL), and another host runs its slot unless it exits with 0; with
+    /// `--drain` they let it finish. Other signals go to the command. Processes that it leaves in the background are ended.
     #[command(after_help = exit::OF_CRON, after_long_help = long_of_slots(exit::OF_CRON))]
-    Cron(Cron),
+    Cron(Box<Cron>),
+    /// Run all jobs of a crontab, each on one of several hosts each time, until a signal ends it.
+    ///
+    /// Keep it running on all hosts, with the same file. A comment such as `# leasehold: backup --missed catch-up` names the
+    /// job below it, and gives it options of `cron`. HUP reads the file again; if it has a bad line, the old jobs go on.
+    #[command(after_help = exit::OF_OTHERS, after_long_help = long_of_slots(exit::OF_OTHERS))]
+    Crontab(Crontab),
+    /// Show the next slots or the history of a schedule, run it by hand, or remove it.
+    #[command(subcommand)]
+    Schedule(Schedule),
     /// Run a command for one slot, unless another host has run it: for jobs that each host's own cron or timer starts.
     ///
     /// One of the hosts runs the command. The others wait until it has ended, because they may have to repeat it (not with
@@ -91,7 +101,15 @@ impl Verb {
     /// Whether other replicas send messages to this run.
     #[must_use]
     pub const fn takes_messages(&self) -> bool {
-        matches!(self, Self::Run(_) | Self::Elect(_) | Self::Cron(_) | Self::Slot(_))
+        matches!(
+            self,
+            Self::Run(_)
+                | Self::Elect(_)
+                | Self::Cron(_)
+                | Self::Slot(_)
+                | Self::Crontab(_)
+                | Self::Schedule(Schedule::Run(_))
+        )
     }
 
     /// Whether the command holds a lease for long, so that server settings can endanger it.
@@ -99,7 +117,11 @@ impl Verb {
     pub const fn holds_leases(&self) -> bool {
         match self {
             Self::Run(run) => !run.waiting.try_once,
-            Self::Elect(_) | Self::Cron(_) | Self::Slot(_) => true,
+            Self::Elect(_)
+            | Self::Cron(_)
+            | Self::Slot(_)
+            | Self::Crontab(_)
+            | Self::Schedule(Schedule::Run(_)) => true,
             _ => false,
         }
     }
@@ -164,6 +186,9 @@ pub struct Cron {
     /// The command and its arguments, after `--`.
     #[arg(last = true, required = true, value_name = "CMD")]
     pub command: Vec<OsString>,
+    /// How it ends.
+    #[command(flatten)]
+    pub draining: Draining,
     // Last, because its heading applies to all fields after it.
     /// When it is due.
     #[command(flatten)]
@@ -179,6 +204,9 @@ pub struct Slot {
     /// The slot: the time for which the job is started, the same on all hosts, such as 2026-03-01T02:00Z.
     #[arg(long, value_name = "INSTANT")]
     pub at: schedule::Slot,
+    /// Exit with 75 if another run holds the lease for longer than this [default: no limit].
+    #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
+    pub wait: Option<Duration>,
     /// How often it is run.
     #[command(flatten)]
     pub promised: Promised,
@@ -339,7 +367,8 @@ Environment of the command:
 /// The additional variables for the command of a slot.
 const ENVIRONMENT_OF_SLOTS: &str =
     "  LEASEHOLD_SLOT         the slot, as 2026-03-01T02:00:00Z, even if it runs late
-  LEASEHOLD_SLOT_SINCE   the previous slot that was run, or the start of the schedule
+  LEASEHOLD_SLOT_SINCE   the last slot that succeeded (at-most-once: that began), or the start
+                         of the schedule
   LEASEHOLD_ATTEMPT      the number of this attempt to run the slot, from 1";
 
 fn long(statuses: &str) -> String {

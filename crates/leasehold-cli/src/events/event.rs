@@ -111,6 +111,17 @@ pub enum Event {
         /// How most of the terms before them had ended, in the words of `fate`.
         cause: &'static str,
     },
+    /// More than a thousand slots were due at once. These are the older ones, which have no events of their own.
+    SlotsSkipped {
+        /// The first, in RFC 3339.
+        first: String,
+        /// The last.
+        last: String,
+        /// How many they are.
+        count: u64,
+        /// As for a single slot.
+        outcome: &'static str,
+    },
     /// A slot of a schedule was run, or was not.
     Slot {
         /// Which, in RFC 3339.
@@ -164,7 +175,7 @@ impl From<News> for Event {
 
 impl Event {
     /// What the library told, in these words; `None` for what a newer library tells and this program does not know.
-    pub(super) fn of(what: &Happening) -> Option<Self> {
+    pub(crate) fn of(what: &Happening) -> Option<Self> {
         Some(match what {
             Happening::Campaigning => Self::Campaigning,
             Happening::Acquired { predecessor, waited, trusted } => Self::Acquired {
@@ -205,6 +216,12 @@ impl Event {
                 resource: resource.to_string(),
                 presented: stale.presented.get(),
                 highest: stale.highest.get(),
+            },
+            Happening::SlotsSkipped(range) => Self::SlotsSkipped {
+                first: range.first.to_string(),
+                last: range.last.to_string(),
+                count: range.count,
+                outcome: SlotOutcome::Skipped(range.why).as_str(),
             },
             Happening::Slot(report) => Self::Slot {
                 slot: report.slot.to_string(),

@@ -2,11 +2,11 @@
 
 use super::{
     duty, reaper_and_signals,
-    scheduled::{Ended, REAPING, SlotCommand, held, keeps_promises, not_run},
-    timing,
+    scheduled::{Ended, REAPING, SlotCommand, held, keeps_promises, not_run, refused},
+    timetable, timing,
 };
 use crate::{
-    cli::{Common, Cron, Promise as Word},
+    cli::{Common, Cron, Draining},
     closing,
     exit::Exit,
     observed::Observed,
@@ -16,14 +16,15 @@ use crate::{
     supervise::Passing,
     systemd,
 };
-use jiff::tz::TimeZone;
+use futures_util::future::join_all;
 use leasehold::{
     Node,
-    schedule::{AtLeastOnce, AtMostOnce, Promise, Schedule, ScheduleBuilder, ScheduleError, Timetable},
+    schedule::{AtMostOnce, Promise, Schedule, ScheduleBuilder, ScheduleError},
     store::Timing,
 };
-use std::time::Duration;
-use tokio::sync::mpsc::UnboundedReceiver;
+use rustix::fs::{Access, access};
+use std::{env, path::Path, time::Duration};
+use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 
 pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     let timing = timing(&cron.holding)?;
@@ -36,12 +37,13 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     let words = cron.command.clone();
     let duty = duty(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
     let grace = duty.grace;
-    let (command, mut ends) = SlotCommand::new(duty, &cron.promised);
+    let (command, mut ends) = SlotCommand::new(duty, cron.promised.at_most_for);
 
     let started = start(&cron, &timing, &node, command.clone()).await;
     let schedule = started.map_err(|error| not_run(&error))?;
     systemd::ready(&format!("waiting for the slots of {}", cron.holding.name));
     let exit = until_asked_to_end(&mut signals, &mut ends, &command).await;
+    drain(&cron.draining, [&schedule], &mut signals).await;
     // Ends the schedule like every member of the node.
     let _ = node.shutdown(grace + REAPING + closing::WITHIN).await;
     drop(schedule);
@@ -52,39 +54,54 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
 
 /// What is wrong with the timetable is said before the store is asked for anything.
 fn check(cron: &Cron) -> Result<(), Exit> {
-    let when = &cron.when;
-    let timetable = match (&when.schedule, when.every) {
-        (Some(expression), _) => Timetable::cron(expression, when.zone()),
-        (None, every) => Timetable::every(every.unwrap_or_default()),
-    };
-    if let Err(error) = timetable {
-        say::note(error);
-        return Err(Exit::Usage);
-    }
-    let here = TimeZone::system();
-    if let (Some(_), None, Some(here)) = (&when.schedule, &when.tz, here.iana_name())
-        && !["UTC", "Etc/UTC"].contains(&here)
-    {
-        say::note(format_args!(
-            "the schedule goes by the clocks of UTC, and those of this host show {here}: say which by --tz"
-        ));
-    }
+    let timetable = timetable::of(&cron.when).map_err(refused)?;
+    timetable::unnamed_zone(&cron.when, &timetable).into_iter().for_each(say::note);
+    warnings(cron).for_each(say::note);
     Ok(())
 }
 
-async fn start(
+/// What is probably a mistake, and would show late or never.
+pub(super) fn warnings(cron: &Cron) -> impl Iterator<Item = String> {
+    let missing = cron.command.first().filter(|program| !is_executable(program.as_ref()));
+    let missing = missing.map(|program| {
+        format!("{} is not found or cannot be executed; its first slot will fail", program.display())
+    });
+    [cron.promised.unused(), cron.when.unused()].into_iter().flatten().map(str::to_owned).chain(missing)
+}
+
+fn is_executable(program: &Path) -> bool {
+    let can_run = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
+    if program.components().count() > 1 {
+        return can_run(program);
+    }
+    env::var_os("PATH")
+        .is_none_or(|path| env::split_paths(&path).any(|folder| can_run(&folder.join(program))))
+}
+
+/// Lets running commands finish, until the time is over or another signal asks to end.
+pub(super) async fn drain(
+    draining: &Draining,
+    schedules: impl IntoIterator<Item = &Schedule>,
+    signals: &mut Signals,
+) {
+    let Some(within) = draining.drain else { return };
+    say::to_a_person("draining: running commands may finish; another TERM or INT ends them");
+    tokio::select! {
+        _ = timeout(within, join_all(schedules.into_iter().map(Schedule::drain))) => {}
+        _ = signals.next_end_beside(|| true) => {}
+    }
+}
+
+pub(super) async fn start(
     cron: &Cron,
     timing: &Timing,
     node: &Node,
     command: SlotCommand,
 ) -> Result<Schedule, ScheduleError> {
     let name = &cron.holding.name;
-    match cron.promised.promise {
-        Word::AtMostOnce => start_with(node.schedule(name, AtMostOnce), cron, timing, command).await,
-        Word::AtLeastOnce => {
-            let promise = AtLeastOnce::attempts(cron.promised.attempts);
-            start_with(node.schedule(name, promise), cron, timing, command).await
-        }
+    match cron.promised.repeated() {
+        None => start_with(node.schedule(name, AtMostOnce), cron, timing, command).await,
+        Some(promise) => start_with(node.schedule(name, promise), cron, timing, command).await,
     }
 }
 
@@ -108,6 +125,8 @@ async fn start_with<P: Promise<Done = ()>>(
         Some(failures) => schedule.pause_after(failures),
         None => schedule,
     };
+    let schedule = when.jitter.into_iter().fold(schedule, ScheduleBuilder::jitter);
+    let schedule = cron.promised.retry_pause.into_iter().fold(schedule, ScheduleBuilder::retry_pause);
     schedule.run(move |run| command.clone().run(run)).await
 }
 

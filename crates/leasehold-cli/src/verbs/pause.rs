@@ -1,41 +1,55 @@
 //! `pause` and `resume`: whether the slots of a schedule are run, on all hosts.
 
+use super::{scheduled::ledger_of, timetable::now};
 use crate::{
     cli::{Common, Pause, Resume},
+    events::Event,
     exit::Exit,
     say,
     session::Session,
 };
-use jiff::Timestamp;
 use leasehold::{
     LeaseName,
+    observe::Happening,
     store::schedule::{Ledger, Slot, change},
 };
 
 pub(super) async fn pause(pause: Pause, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
     let replica = session.replica.clone();
-    change_ledger(&session, &pause.name, |ledger, now| ledger.pause(&replica, &pause.reason, now)).await
+    change_ledger(&session, &pause.name, |ledger, now| ledger.pause(&replica, &pause.reason, now)).await?;
+    Ok(Exit::Done)
 }
 
 pub(super) async fn resume(resume: Resume, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
-    change_ledger(&session, &resume.name, Ledger::resume).await
+    let unpause = |ledger: &mut Ledger, now| {
+        let before = ledger.clone();
+        (ledger.unpause(now), before.skipped_range(ledger, now))
+    };
+    // Slots of the pause that no host was there to report.
+    let (reports, range) = change_ledger(&session, &resume.name, unpause).await?;
+    if let Some(last) = reports.last() {
+        let count = reports.len() as u64 + range.map_or(0, |range| range.count);
+        say::note(format_args!("slots skipped because of the pause: {count}, up to {}", last.slot));
+    }
+    let skipped =
+        range.map(Happening::SlotsSkipped).into_iter().chain(reports.into_iter().map(Happening::Slot));
+    skipped
+        .filter_map(|what| Event::of(&what))
+        .for_each(|event| session.events.put(&resume.name, None, &event));
+    session.finish();
+    Ok(Exit::Done)
 }
 
-async fn change_ledger(
+async fn change_ledger<A>(
     session: &Session,
     name: &LeaseName,
-    decide: impl Fn(&mut Ledger, Slot) + Send + Sync,
-) -> Result<Exit, Exit> {
-    let Some(known) = session.ask(session.store.ledger(name)).await? else {
-        say::note(format_args!("there is no schedule {name} at {}", session.store.address()));
-        return Err(Exit::Usage);
-    };
-    let now = Slot::from_unix(Timestamp::now().as_second());
+    decide: impl Fn(&mut Ledger, Slot) -> A + Send + Sync,
+) -> Result<A, Exit> {
+    let (known, now) = (ledger_of(session, name).await?, now());
     let ledger = known.ledger.clone();
     let changed =
         change(&*session.store, name, Some(known), || (*ledger).clone(), |ledger| decide(ledger, now));
-    session.ask(changed).await?;
-    Ok(Exit::Done)
+    Ok(session.ask(changed).await?.0)
 }

@@ -1,7 +1,7 @@
 //! The command of a slot: what `cron` and `slot` have in common.
 
 use crate::{
-    cli::{Holding, Promised},
+    cli::Holding,
     duty::{Done, Duty},
     exit::Exit,
     say,
@@ -9,9 +9,9 @@ use crate::{
     signals::Signals,
 };
 use leasehold::{
-    BoxError,
+    BoxError, LeaseName,
     schedule::{Promise, Run, ScheduleBuilder, ScheduleError, ScheduleError::Store},
-    store::{Reach, Timing},
+    store::{Reach, Timing, schedule::StoredLedger},
 };
 use rustix::process::Signal;
 use std::{
@@ -46,8 +46,11 @@ pub(super) enum Ended {
 }
 
 impl SlotCommand {
-    pub(super) fn new(mut duty: Duty, promised: &Promised) -> (Self, mpsc::UnboundedReceiver<Ended>) {
-        duty.at_most_for = promised.at_most_for;
+    pub(super) fn new(
+        mut duty: Duty,
+        at_most_for: Option<Duration>,
+    ) -> (Self, mpsc::UnboundedReceiver<Ended>) {
+        duty.at_most_for = at_most_for;
         let (ended, ends) = mpsc::unbounded_channel();
         (Self { duty, running: Arc::default(), ended }, ends)
     }
@@ -69,6 +72,7 @@ impl SlotCommand {
                 self.tell(Ended::Signalled(signal));
                 return Err("a signal arrived before the command was started".into());
             }
+            Done::Ended(status) if status.code() == 0 => status,
             // Whoever reads the error knows that the lease is being given up: the slot stays due.
             Done::Ended(_) => return Err("the command was told to stop".into()),
             Done::Lapsed => {
@@ -135,6 +139,21 @@ pub(super) fn keeps_promises(session: &Session) -> Result<(), Exit> {
         session.store.address()
     ));
     Err(Exit::Usage)
+}
+
+/// Says what is wrong with the command line.
+pub(super) fn refused(why: impl std::fmt::Display) -> Exit {
+    say::note(why);
+    Exit::Usage
+}
+
+/// The ledger of a schedule that must exist.
+pub(super) async fn ledger_of(session: &Session, name: &LeaseName) -> Result<StoredLedger, Exit> {
+    session.ask(session.store.ledger(name)).await?.ok_or_else(|| not_found(session, name))
+}
+
+pub(super) fn not_found(session: &Session, name: &LeaseName) -> Exit {
+    refused(format_args!("there is no schedule {name} at {}", session.store.address()))
 }
 
 /// Says why no slot is run. Of runs that were lost, `slot` tells by itself.

@@ -7,7 +7,7 @@ use super::{
     timing,
 };
 use crate::{
-    cli::{Common, Promise as Word, Slot},
+    cli::{Common, Holding, Losing, Slot},
     closing,
     exit::Exit,
     observed::Observed,
@@ -18,33 +18,67 @@ use crate::{
 };
 use leasehold::{
     Node,
-    schedule::{AtLeastOnce, AtMostOnce, ScheduleError, Skipped, SlotOutcome},
+    schedule::{AtMostOnce, Promise, ScheduleBuilder, ScheduleError, Skipped, SlotOutcome},
     store::Timing,
 };
-use std::time::Duration;
+use std::{ffi::OsString, time::Duration};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// How long a store is waited for that cannot be reached when the slot is due.
+/// How long a store is waited for that cannot be reached when the slot is due. Nobody makes up for a slot for which no
+/// host reached the store.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let timing = timing(&slot.holding)?;
+    slot.promised.unused().into_iter().for_each(say::note);
+    let name = &slot.holding.name;
+    let run = async |timing: &Timing, node: &Node, command| match slot.promised.repeated() {
+        None => run(node.schedule(name, AtMostOnce), &slot, timing, command).await,
+        Some(promise) => run(node.schedule(name, promise), &slot, timing, command).await,
+    };
+    let once = Once {
+        holding: &slot.holding,
+        command: &slot.command,
+        at_most_for: slot.promised.at_most_for,
+        lost: &slot.lost,
+        patience: PATIENCE,
+    };
+    let (outcome, exits) = perform(once, common, observed, run).await?;
+    Ok(concluded(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
+}
+
+/// A process that runs some slots, and exits.
+pub(super) struct Once<'a> {
+    pub(super) holding: &'a Holding,
+    pub(super) command: &'a [OsString],
+    pub(super) at_most_for: Option<Duration>,
+    pub(super) lost: &'a Losing,
+    /// How long a store is waited for that cannot be reached.
+    pub(super) patience: Duration,
+}
+
+/// Returns what `run` returns, and the status of each command that exited by itself.
+pub(super) async fn perform<T>(
+    slot: Once<'_>,
+    common: Common,
+    observed: &Observed,
+    run: impl AsyncFnOnce(&Timing, &Node, SlotCommand) -> Result<T, ScheduleError>,
+) -> Result<(T, Vec<Exit>), Exit> {
+    let timing = timing(slot.holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
-    // Nobody else makes up for a slot for which no host reached the store.
-    let session = Session::wait_for(common, Some(PATIENCE), &mut signals).await?;
+    let session = Session::wait_for(common, Some(slot.patience), &mut signals).await?;
     keeps_promises(&session)?;
     let node = session.node(observed).await?;
-    let words = slot.command.clone();
-    let duty = duty(&slot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+    let words = slot.command.to_vec();
+    let duty = duty(slot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
     let within = duty.grace + REAPING + closing::WITHIN;
-    let (command, mut ends) = SlotCommand::new(duty, &slot.promised);
+    let (command, mut ends) = SlotCommand::new(duty, slot.at_most_for);
 
-    let mut last = Exit::Done;
-    let mut running = Box::pin(run(&slot, &timing, &node, command.clone()));
+    let mut exits = Vec::new();
+    let mut running = Box::pin(run(&timing, &node, command.clone()));
     let decided = tokio::select! {
         biased;
         decided = &mut running => Ok(decided),
-        exit = until_asked_to_end(&mut signals, &mut ends, &command, &mut last) => Err(exit),
+        exit = until_asked_to_end(&mut signals, &mut ends, &command, &mut exits) => Err(exit),
     };
     // What is running ends with the node, and is told to the ledger.
     let ending = async {
@@ -56,52 +90,42 @@ pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Res
     reaper.settle().await;
     while let Ok(ended) = ends.try_recv() {
         if let Ended::With(exit) = ended {
-            last = exit;
+            exits.push(exit);
         }
     }
-    let exit = match decided {
-        Err(exit) => exit,
-        Ok(Ok(outcome)) => concluded(&slot, outcome, last),
-        Ok(Err(ScheduleError::Hold(error))) => {
-            not_held(&error, Exit::NOT_ACQUIRED, Exit::Lost(slot.lost.lost_exit_code))
-        }
-        Ok(Err(error)) => not_run(&error),
-    };
     session.finish();
-    Ok(exit)
+    match decided? {
+        Ok(output) => Ok((output, exits)),
+        Err(ScheduleError::Hold(error)) => {
+            Err(not_held(&error, Exit::NOT_ACQUIRED, Exit::Lost(slot.lost.lost_exit_code)))
+        }
+        Err(error) => Err(not_run(&error)),
+    }
 }
 
-async fn run(
+async fn run<P: Promise<Done = ()>>(
+    schedule: ScheduleBuilder<P>,
     slot: &Slot,
     timing: &Timing,
-    node: &Node,
     command: SlotCommand,
 ) -> Result<Option<SlotOutcome>, ScheduleError> {
-    let name = &slot.holding.name;
-    let job = move |run| command.clone().run(run);
-    match slot.promised.promise {
-        Word::AtMostOnce => {
-            held(node.schedule(name, AtMostOnce), &slot.holding, timing).run_slot(slot.at, job).await
-        }
-        Word::AtLeastOnce => {
-            let promise = AtLeastOnce::attempts(slot.promised.attempts);
-            held(node.schedule(name, promise), &slot.holding, timing).run_slot(slot.at, job).await
-        }
-    }
+    let schedule = slot.wait.into_iter().fold(held(schedule, &slot.holding, timing), ScheduleBuilder::wait);
+    let schedule = slot.promised.retry_pause.into_iter().fold(schedule, ScheduleBuilder::retry_pause);
+    schedule.run_slot(slot.at, move |run| command.clone().run(run)).await
 }
 
-/// Waits for a reason to end before the slot is decided, and keeps the status of the command's last try.
+/// Waits for a reason to end before the slot is decided, and keeps the status of each try.
 async fn until_asked_to_end(
     signals: &mut Signals,
     ends: &mut UnboundedReceiver<Ended>,
     command: &SlotCommand,
-    last: &mut Exit,
+    exits: &mut Vec<Exit>,
 ) -> Exit {
     loop {
         tokio::select! {
             biased;
             Some(ended) = ends.recv() => match ended {
-                Ended::With(exit) => *last = exit,
+                Ended::With(exit) => exits.push(exit),
                 Ended::Hopeless(exit) => return exit,
                 Ended::Signalled(signal) => return Exit::Signalled(signal.as_raw()),
             },

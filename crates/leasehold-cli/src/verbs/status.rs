@@ -1,7 +1,7 @@
 //! `status`: who holds what, and what schedules do.
 
 mod schedules;
-mod table;
+pub(super) mod table;
 
 use crate::{
     cli::{Common, List},
@@ -97,7 +97,7 @@ pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
 }
 
 /// One object a line. As in `events::line`: what is written here can be written.
-fn json(rows: &[impl Serialize]) -> String {
+pub(super) fn json(rows: &[impl Serialize]) -> String {
     rows.iter().filter_map(|row| serde_json::to_string(row).ok()).map(|row| row + "\n").collect()
 }
 

@@ -1,5 +1,8 @@
 //! `cron`, `slot`, `pause` and `resume`: each slot is run by one of many hosts.
 
+mod crontab;
+mod operating;
+
 use crate::{
     launch::{JOB, Running, Store, eventually, leasehold, output, program, with_env_of},
     pty::Pty,
@@ -260,6 +263,10 @@ fn bad_words_are_refused_before_anything_runs() {
         (&["--every", "1500ms"], "whole seconds"),
         (&["--every", "5m", "--attempts", "0"], "--attempts"),
         (&["--every", "5m", "--store", "memory:"], "cannot exclude other processes"),
+        (&["--every", "5M"], "m for minutes"),
+        (&["--every", "5m", "--at-most-for", "5M"], "m for minutes"),
+        (&["--schedule", "@every 5m", "--tz", "Asia/Tokyo"], "does not apply"),
+        (&["--schedule", "CRON_TZ=Asia/Tokyo @daily", "--tz", "UTC"], "does not apply"),
         (&[], "--schedule"),
     ] {
         let (code, stdout, stderr) = cron(options);

@@ -1,7 +1,7 @@
 //! What schedules do: when they are due next, what runs now, and how the last run ended.
 
 use super::table::{self, none};
-use jiff::Timestamp;
+use crate::verbs::timetable::now;
 use leasehold::{
     LeaseName,
     store::schedule::{Ledger, Slot},
@@ -25,6 +25,16 @@ pub(super) struct Row {
     failures: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     paused: Option<Paused>,
+    revision: u32,
+    /// When the last successful run ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_success: Option<Slot>,
+    /// The oldest undecided slot, if the schedule is behind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overdue: Option<Slot>,
+    /// Whether the ledger is ahead of this host's clock.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    ahead: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -53,7 +63,7 @@ struct Paused {
 
 impl Row {
     pub(super) fn of(name: &LeaseName, ledger: &Ledger) -> Self {
-        let now = Slot::from_unix(Timestamp::now().as_second());
+        let now = now();
         let open = ledger.runs.iter().map(|run| Open {
             slot: run.slot,
             attempt: run.attempts,
@@ -72,6 +82,10 @@ impl Row {
                 replica: run.replica.to_string(),
                 ended: run.ended,
             }),
+            revision: ledger.definition.revision,
+            last_success: ledger.last_success(),
+            overdue: ledger.overdue(now),
+            ahead: ledger.is_ahead(now),
             failures: ledger.failures,
             paused: ledger.paused.as_ref().map(|paused| Paused {
                 by: paused.by.to_string(),
@@ -81,7 +95,7 @@ impl Row {
         }
     }
 
-    fn cells(&self) -> [String; 6] {
+    fn cells(&self) -> [String; 7] {
         let open = self.open.iter().map(|open| match open.retry_at {
             Some(at) => format!("{} again at {at}", open.slot),
             None => open.slot.to_string(),
@@ -91,18 +105,30 @@ impl Row {
             Some(paused) => format!("paused by {}: {}", paused.by, paused.reason),
             None => self.next.map_or_else(none, |next| next.to_string()),
         };
+        let next = match self.overdue {
+            Some(slot) => format!("overdue since {slot}"),
+            None if self.ahead => format!("{next} (the ledger is ahead of this clock)"),
+            None => next,
+        };
         [
             self.schedule.clone(),
-            self.due.clone(),
+            match self.revision {
+                0 => self.due.clone(),
+                revision => format!("{}, revision {revision}", self.due),
+            },
             next,
             if open.is_empty() { none() } else { open.join(", ") },
             self.last.as_ref().map_or_else(none, |last| format!("{} {}", last.slot, last.outcome)),
             self.last.as_ref().map_or_else(none, |last| last.replica.clone()),
+            self.last_success.map_or_else(none, |at| at.to_string()),
         ]
     }
 }
 
 /// One line a schedule, in columns; nothing at all for no schedules.
 pub(super) fn text(rows: &[Row]) -> String {
-    table::aligned(["SCHEDULE", "DUE", "NEXT", "RUNNING", "LAST", "REPLICA"], rows.iter().map(Row::cells))
+    table::aligned(
+        ["SCHEDULE", "DUE", "NEXT", "RUNNING", "LAST", "REPLICA", "SUCCEEDED"],
+        rows.iter().map(Row::cells),
+    )
 }

@@ -13,7 +13,7 @@ pub(super) fn of(rows: &[Row]) -> String {
 }
 
 /// Lines in columns, under their headings; nothing at all without lines.
-pub(super) fn aligned<const N: usize>(
+pub(crate) fn aligned<const N: usize>(
     headings: [&str; N],
     lines: impl ExactSizeIterator<Item = [String; N]>,
 ) -> String {
@@ -55,7 +55,7 @@ fn cells(row: &Row) -> [String; HEADINGS.len()] {
     ]
 }
 
-pub(super) fn none() -> String {
+pub(crate) fn none() -> String {
     "-".to_owned()
 }
 

@@ -1,0 +1,110 @@
+//! The commands that look after schedules, and `crontab`.
+
+use super::{Draining, Holding, Losing, duration};
+use crate::exit;
+use clap::{Args, Subcommand};
+use leasehold::{LeaseName, schedule::Slot};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
+
+/// `schedule`
+#[derive(Debug, Subcommand)]
+pub enum Schedule {
+    /// Print the next slots of a schedule, or of a cron expression, which needs no store.
+    #[command(after_help = exit::OF_OTHERS)]
+    Next(Next),
+    /// Print the open slots and the latest ten runs, with their outcomes and reasons.
+    #[command(after_help = exit::OF_OTHERS)]
+    History(Named),
+    /// Run a command on this host as the job of a schedule: now, or for slots of the past.
+    ///
+    /// It waits until no other run is in progress, and works while the schedule is paused. Each slot is tried once, even if
+    /// it has run before. The command gets the same variables as under `cron`. The exit status is that of the last run that
+    /// failed, or 0; those of leasehold itself are as for `slot`.
+    Run(ByHand),
+    /// Remove a schedule with its history. Stop its hosts first: one that still runs it creates it again.
+    #[command(after_help = exit::OF_OTHERS)]
+    Remove(Named),
+}
+
+/// `schedule next`
+#[derive(Debug, Args)]
+pub struct Next {
+    /// A cron expression in quotes, `@every 5m`, or the name of a schedule.
+    #[arg(value_name = "EXPR|NAME")]
+    pub what: String,
+    /// The time zone of the expression [default: UTC].
+    #[arg(long, value_name = "ZONE")]
+    pub tz: Option<String>,
+    /// How many slots to print, up to 10000.
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    pub count: u16,
+    /// Print the slots after this time [default: now].
+    #[arg(long, value_name = "INSTANT")]
+    pub after: Option<Slot>,
+    /// Print JSON, one object a line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// `schedule history` and `schedule remove`
+#[derive(Debug, Args)]
+pub struct Named {
+    /// The schedule.
+    #[arg(value_name = "NAME", value_parser = |name: &str| LeaseName::new(name))]
+    pub name: LeaseName,
+    /// Print JSON, one object a line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// `schedule run`
+#[derive(Debug, Args)]
+pub struct ByHand {
+    /// The lease of the run. It has the name of the schedule.
+    #[command(flatten)]
+    pub holding: Holding,
+    /// The slot to run, such as 2026-03-01T02:00Z [default: none; the command runs for the present time].
+    #[arg(long, value_name = "INSTANT", conflicts_with_all = ["from", "to"])]
+    pub at: Option<Slot>,
+    /// Run all slots from this time on, the oldest first.
+    #[arg(long, value_name = "INSTANT", requires = "to")]
+    pub from: Option<Slot>,
+    /// The end of that range, which is included.
+    #[arg(long, value_name = "INSTANT", requires = "from")]
+    pub to: Option<Slot>,
+    /// End a command that takes longer. This counts as a failure [default: no limit].
+    #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
+    pub at_most_for: Option<Duration>,
+    /// After the output of the last command, print one JSON object for each run.
+    #[arg(long)]
+    pub json: bool,
+    /// The exit status if the lease is lost.
+    #[command(flatten)]
+    pub lost: Losing,
+    /// The command and its arguments, after `--`.
+    #[arg(last = true, required = true, value_name = "CMD")]
+    pub command: Vec<OsString>,
+}
+
+/// `crontab`
+#[derive(Debug, Args)]
+pub struct Crontab {
+    /// The crontab, without a column for users: UTF-8, at most 1 MiB.
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// Run nothing: list the jobs, or name each bad line. This needs no store.
+    #[arg(long)]
+    pub check: bool,
+    /// With `--check`: print JSON, one object for each job or bad line.
+    #[arg(long, requires = "check")]
+    pub json: bool,
+    /// The time zone of the lines before the first `CRON_TZ` [default: UTC].
+    #[arg(long, value_name = "ZONE")]
+    pub tz: Option<String>,
+    /// Put this in front of each job's name, to keep apart the crontabs of one store.
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub prefix: String,
+    /// How it ends.
+    #[command(flatten)]
+    pub draining: Draining,
+}

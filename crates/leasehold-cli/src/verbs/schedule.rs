@@ -1,0 +1,168 @@
+//! `schedule`: the next slots, the history, a run by hand, and removal.
+
+use super::{
+    scheduled::{SlotCommand, held, ledger_of, not_found, refused},
+    slot::{self, Once},
+    status::{json, table},
+    timetable::{self, now},
+};
+use crate::{
+    child::ChildStatus,
+    cli::{ByHand, Common, Named, Next, Schedule},
+    exit::Exit,
+    observed::Observed,
+    say,
+    session::Session,
+};
+use leasehold::{
+    LeaseName, Node,
+    schedule::{AtMostOnce, Run, Slot, SlotOutcome},
+    store::Timing,
+};
+use serde::Serialize;
+use std::time::Duration;
+use tokio::sync::watch;
+
+pub(super) async fn perform(verb: Schedule, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+    match verb {
+        Schedule::Next(asked) => next(asked, common).await,
+        Schedule::History(named) => history(named, common).await,
+        Schedule::Run(by_hand) => run(by_hand, common, observed).await,
+        Schedule::Remove(named) => remove(named, common).await,
+    }
+}
+
+/// Names may have spaces too, so the beginning decides.
+fn is_expression(text: &str) -> bool {
+    let text = text.trim();
+    ["@", "*", "CRON_TZ=", "TZ=", "cron("].iter().any(|start| text.starts_with(start))
+        || (text.starts_with(|first: char| first.is_ascii_digit()) && text.split_whitespace().count() > 2)
+}
+
+async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
+    let (timetable, after) = if next.tz.is_some() || is_expression(&next.what) {
+        (timetable::of_expression(&next.what, next.tz.as_deref()).map_err(refused)?, now())
+    } else {
+        let name = LeaseName::new(next.what.as_str()).map_err(refused)?;
+        let ledger = ledger_of(&Session::open(common).await?, &name).await?.ledger;
+        if let Some(paused) = &ledger.paused {
+            say::note(format_args!("schedule {name} is paused: {}", paused.reason));
+        }
+        (ledger.definition.timetable.clone(), now().max(ledger.through))
+    };
+    if timetable.is_external() {
+        return Err(refused(format_args!(
+            "schedule {} has no timetable: `leasehold slot` names its slots",
+            next.what
+        )));
+    }
+    timetable.ambiguity().into_iter().for_each(say::note);
+    let line = |slot| match (next.json, timetable.local(slot)) {
+        (true, local) => json(&[serde_json::json!({ "slot": slot, "local": local })]),
+        (false, local) => format!("{slot}  {local}\n"),
+    };
+    let slots = timetable.after(next.after.unwrap_or(after)).take(next.count.into());
+    Ok(say::answer(&slots.map(line).collect::<String>(), Exit::Done))
+}
+
+/// A run as `--json` shows it.
+#[derive(Serialize)]
+struct Row {
+    slot: Slot,
+    outcome: &'static str,
+    attempts: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replica: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ended: Option<Slot>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    why: Option<String>,
+}
+
+impl Row {
+    const fn new(slot: Slot, outcome: &'static str, attempts: u32) -> Self {
+        Self { slot, outcome, attempts, replica: None, ended: None, why: None }
+    }
+
+    fn ended(slot: Slot, outcome: &SlotOutcome, attempts: u32) -> Self {
+        let why = match outcome {
+            SlotOutcome::Done => None,
+            SlotOutcome::Failed(why) => Some(&**why),
+            SlotOutcome::Crashed => Some("its process ended, or lost the lease"),
+            SlotOutcome::Interrupted => Some("its host was told to stop"),
+            SlotOutcome::Skipped(_) => Some("a later slot was claimed first"),
+        };
+        Self { why: why.map(str::to_owned), ..Self::new(slot, outcome.as_str(), attempts) }
+    }
+
+    fn cells(self) -> [String; 6] {
+        let [replica, ended, why] = [self.replica, self.ended.map(|at| at.to_string()), self.why]
+            .map(|cell| cell.unwrap_or_else(table::none));
+        [self.slot.to_string(), self.outcome.to_owned(), self.attempts.to_string(), replica, ended, why]
+    }
+}
+
+async fn history(named: Named, common: Common) -> Result<Exit, Exit> {
+    let ledger = ledger_of(&Session::open(common).await?, &named.name).await?.ledger;
+    let open = ledger.runs.iter().rev();
+    let open =
+        open.map(|run| Row::new(run.slot, run.retry_at.map_or("running", |_| "waiting"), run.attempts));
+    let past = ledger.past.iter().map(|run| Row {
+        replica: Some(run.replica.to_string()),
+        ended: Some(run.ended),
+        ..Row::ended(run.slot, &run.outcome, run.attempts)
+    });
+    let rows: Vec<_> = open.chain(past).collect();
+    let headings = ["SLOT", "OUTCOME", "ATTEMPTS", "REPLICA", "ENDED", "WHY"];
+    let text =
+        if named.json { json(&rows) } else { table::aligned(headings, rows.into_iter().map(Row::cells)) };
+    Ok(say::answer(&text, Exit::Done))
+}
+
+async fn run(by_hand: ByHand, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+    let ByHand { holding, at, from, to, at_most_for, lost, command, .. } = &by_hand;
+    let name = &holding.name;
+    let run = async |timing: &Timing, node: &Node, command: SlotCommand| {
+        let (begin, begun) = watch::channel(now());
+        let job = move |run: Run| {
+            begin.send_replace(run.slot());
+            command.clone().run(run)
+        };
+        let schedule = held(node.schedule(name, AtMostOnce), holding, timing).attach(job).await?;
+        let timetable = schedule.definition().await?.timetable;
+        let runs = match at.or(*from).zip(at.or(*to)) {
+            Some((from, to)) => schedule.backfill(from..=to).await?,
+            None => schedule.run_now().await.map(|outcome| vec![(*begun.borrow(), outcome)])?,
+        };
+        Ok((timetable, runs))
+    };
+    let once = Once { holding, command, at_most_for: *at_most_for, lost, patience: Duration::ZERO };
+    let ((timetable, runs), exits) = slot::perform(once, common, observed, run).await?;
+    if runs.is_empty() {
+        let hint = match at.or(*from).and_then(|from| timetable.next(from)) {
+            Some(next) => format!("the next one is {next}"),
+            None => "name one with --at".to_owned(),
+        };
+        return Err(refused(format_args!("schedule {name} ({timetable}) has no slot at that time: {hint}")));
+    }
+    let exit = if runs.iter().all(|(_, outcome)| *outcome == SlotOutcome::Done) {
+        Exit::Done
+    } else {
+        let failure = exits.into_iter().rfind(|exit| *exit != Exit::Child(ChildStatus::Exited(0)));
+        failure.unwrap_or(Exit::Child(ChildStatus::Exited(1)))
+    };
+    let rows: Vec<_> = runs.iter().map(|(slot, outcome)| Row::ended(*slot, outcome, 1)).collect();
+    Ok(if by_hand.json { say::answer(&json(&rows), exit) } else { exit })
+}
+
+async fn remove(named: Named, common: Common) -> Result<Exit, Exit> {
+    let (session, name) = (Session::open(common).await?, &named.name);
+    // A ledger that cannot be read is removed too.
+    if let Ok(None) = session.ask(async { Ok(session.store.ledger(name).await) }).await? {
+        return Err(not_found(&session, name));
+    }
+    session.ask(session.store.remove_ledger(name)).await?;
+    say::to_a_person(format_args!("schedule {name} is removed; a host that still runs it creates it again"));
+    let removed = json(&[serde_json::json!({ "schedule": name.as_str(), "removed": true })]);
+    Ok(if named.json { say::answer(&removed, Exit::Done) } else { Exit::Done })
+}

@@ -1,0 +1,43 @@
+//! The timetable that a user has typed.
+
+use crate::cli::When;
+use jiff::{Timestamp, tz::TimeZone};
+use leasehold::schedule::{Slot, Timetable};
+
+pub(super) fn now() -> Slot {
+    Slot::from_unix(Timestamp::now().as_second())
+}
+
+pub(super) fn of(when: &When) -> Result<Timetable, String> {
+    match &when.schedule {
+        Some(expression) => of_expression(expression, when.tz.as_deref()),
+        None => Timetable::every(when.every.unwrap_or_default()).map_err(|error| error.to_string()),
+    }
+}
+
+/// Refuses a zone that would have no effect.
+pub(super) fn of_expression(expression: &str, zone: Option<&str>) -> Result<Timetable, String> {
+    let timetable = Timetable::cron(expression, zone.unwrap_or("UTC")).map_err(|error| error.to_string())?;
+    match zone {
+        Some(zone) if !is_in(&timetable, zone) => {
+            Err(format!("--tz {zone} does not apply to the timetable {timetable}"))
+        }
+        _ => Ok(timetable),
+    }
+}
+
+fn is_in(timetable: &Timetable, zone: &str) -> bool {
+    timetable.to_string().rsplit_once(" in ").is_some_and(|(_, its)| its.eq_ignore_ascii_case(zone))
+}
+
+/// A warning if UTC was not asked for, and the host's own cron would go by other clocks.
+pub(super) fn unnamed_zone(when: &When, timetable: &Timetable) -> Option<String> {
+    if when.tz.is_some() || when.schedule.as_ref()?.contains("TZ=") || !is_in(timetable, "UTC") {
+        return None;
+    }
+    let here = TimeZone::system();
+    let here = here.iana_name().filter(|here| !["UTC", "Etc/UTC"].contains(here))?;
+    Some(format!(
+        "the schedule goes by the clocks of UTC, and those of this host show {here}: say which by --tz"
+    ))
+}

@@ -1,0 +1,157 @@
+//! `schedule`, and what else an operator does to a schedule.
+
+use super::TWO_O_CLOCK;
+use crate::launch::{JOB, Running, Store, eventually, output, with_args};
+use leasehold::store::schedule::{Definition, Ledger, Missed, Overlap, Promise, Timetable, WriteLedger};
+use rustix::process::Signal;
+use serde_json::Value;
+use std::{fs, process::Stdio};
+
+pub(super) fn column(lines: &str, field: &str) -> Vec<Value> {
+    lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()[field].clone()).collect()
+}
+
+/// A store with a nightly schedule whose hosts were last there at that time.
+#[tokio::main(flavor = "current_thread")]
+async fn left_at(time: &str) -> Store {
+    let store = Store::new();
+    let definition = Definition {
+        revision: 0,
+        timetable: Timetable::cron("0 2 * * *", "UTC").unwrap(),
+        promise: Promise::AtMostOnce,
+        missed: Missed::Skip,
+        overlap: Overlap::Skip,
+        pause_after: None,
+    };
+    let (name, ledger) = (JOB.try_into().unwrap(), Ledger::new(definition, time.parse().unwrap()));
+    let written = leasehold::connect(&store.url()).await.unwrap().write_ledger(&name, None, &ledger).await;
+    assert!(matches!(written, WriteLedger::Written(_)));
+    store
+}
+
+#[test]
+fn the_next_slots_of_an_expression_have_weekdays_and_need_no_store() {
+    let mut next = with_args(["schedule", "next", "0 0 12 ? * 2-6", "--tz=Europe/Berlin", "--store="]);
+    let (code, stdout, stderr) = output(next.args(["-n2", "--after=2026-03-28T00:00Z"]));
+    let slots = "2026-03-28T11:00:00Z  Sat 2026-03-28 12:00:00 +01:00\n\
+                 2026-03-31T10:00:00Z  Tue 2026-03-31 12:00:00 +02:00\n";
+    assert_eq!((code, &*stdout, stderr.contains("Quartz")), (0, slots, true), "{stderr}");
+}
+
+#[test]
+fn the_runbooks_commands_make_up_for_missed_slots() {
+    let store = left_at("2026-03-01T00:00Z");
+    assert_eq!(store.schedule()["overdue"], "2026-03-01T02:00:00Z");
+    let runbook = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook.md")).unwrap();
+    let mut printed = String::new();
+    for line in runbook.lines().filter(|line| line.starts_with("leasehold schedule ")) {
+        let line = line.replace("NAME", JOB).replace("CMD", "printenv LEASEHOLD_SLOT_SINCE");
+        let (code, stdout, stderr) = output(&mut store.leasehold(line.split(' ').skip(1)));
+        assert_eq!(code, 0, "{line}: {stderr}");
+        printed += &stdout;
+    }
+    assert!(
+        printed.starts_with("2026-02-28T02:00:00Z\n2026-03-01T02:00:00Z\n2026-03-02T02:00:00Z\nSLOT"),
+        "{printed}"
+    );
+    assert_eq!(printed.matches("done").count(), 3, "{printed}");
+    assert!(store.schedule().is_null(), "it is removed at the end");
+}
+
+#[test]
+fn a_run_by_hand_exits_as_its_command_and_the_history_says_why() {
+    let store = left_at("2026-03-01T00:00Z");
+    let run = |options: &[&str]| {
+        output(store.leasehold(["schedule", "run", JOB]).args(options).args([
+            "--",
+            "sh",
+            "-uc",
+            ": $LEASEHOLD_SLOT; exit 3",
+        ]))
+    };
+    let (code, stdout, _) = run(&["--json"]);
+    assert_eq!((code, column(&stdout, "outcome")), (3, vec!["failed".into()]));
+    for (at, says) in [("2026-03-01T03:00Z", "is 2026-03-02T02:00:00Z"), ("2999-01-01T02:00Z", "future")] {
+        let (code, _, stderr) = run(&["--at", at]);
+        assert_eq!((code, stderr.contains(says)), (64, true), "{stderr}");
+    }
+    let history = output(&mut store.leasehold(["schedule", "history", JOB, "--json"])).1;
+    assert_eq!(column(&history, "why"), ["the command ended with status 3"]);
+}
+
+#[test]
+fn a_ledger_from_the_future_is_shown_and_its_removal_frees_the_name() {
+    let store = left_at("2999-01-01T00:00Z");
+    assert_eq!(store.schedule()["ahead"], true);
+    let next = output(&mut store.leasehold(["schedule", "next", JOB, "-n1", "--json"])).1;
+    assert_eq!(column(&next, "slot"), ["2999-01-01T02:00:00Z"]);
+    for code in [0, 64] {
+        assert_eq!(output(&mut store.leasehold(["schedule", "remove", JOB])).0, code);
+    }
+    assert_eq!(output(&mut store.slot(TWO_O_CLOCK, &[], "echo ran")).1, "ran\n");
+}
+
+#[test]
+fn a_job_that_finishes_in_a_drain_or_in_its_grace_is_done() {
+    for (option, script) in [
+        ("--drain=1h", "echo ready; cat"),
+        ("--grace=30s", "trap 'cat; exit 0' TERM; echo ready; while :; do sleep 0.02; done"),
+    ] {
+        let store = Store::new();
+        let mut command = store.leasehold(["cron", JOB, "--every=1s", "--ttl=2m", option, "--events"]);
+        command.arg(store.path("events")).args(["--", "sh", "-c", script]).stdin(Stdio::piped());
+        let mut host = Running::start(command);
+        host.expect_line("ready");
+        host.signal(Signal::TERM);
+        let skipped = || store.lines("events").iter().filter(|line| line.contains("skipped-overlap")).count();
+        let before = skipped();
+        eventually("it runs on over two slots", || skipped() > before + 1);
+        host.close_stdin();
+        assert_eq!(host.code(), 0);
+        let history = output(&mut store.leasehold(["schedule", "history", JOB, "--json"])).1;
+        assert_eq!(column(&history, "outcome"), ["done"], "{option}");
+    }
+}
+
+#[test]
+fn a_drain_ends_with_its_time_or_a_second_signal() {
+    for (option, signals) in
+        [("--drain=100ms", &[Signal::TERM][..]), ("--drain=1h", &[Signal::TERM, Signal::INT])]
+    {
+        let store = Store::new();
+        let mut host = Running::start(store.cron(&[option], "echo ready; exec sleep 1000"));
+        host.expect_line("ready");
+        signals.iter().for_each(|signal| host.signal(*signal));
+        assert_eq!(host.code(), 0);
+        assert!(store.schedule()["open"][0].is_object(), "the slot stays due");
+    }
+}
+
+#[test]
+fn a_slot_waits_behind_a_long_job_no_longer_than_it_was_told() {
+    let store = Store::new();
+    let holder = Running::start(store.leasehold([
+        "slot",
+        JOB,
+        "--at",
+        TWO_O_CLOCK,
+        "--",
+        "sh",
+        "-c",
+        "echo held; exec sleep 100",
+    ]));
+    holder.expect_line("held");
+    assert_eq!(output(&mut store.slot("2026-03-01T02:01Z", &["--wait=2s"], "true")).0, 75);
+}
+
+#[test]
+fn what_would_go_wrong_in_silence_draws_a_warning() {
+    let store = Store::new();
+    let options = ["--every=1year", "--promise=at-most-once", "--attempts=3", "--catch-up-max=5", "--store="];
+    let stderr = output(with_args(["cron", JOB]).args(options).args(["--", "/no/such"])).2;
+    for says in ["@yearly", "--attempts", "--missed catch-up", "/no/such is not found"] {
+        assert!(stderr.contains(says), "{stderr}");
+    }
+    assert!(output(&mut store.slot(TWO_O_CLOCK, &[], "sleep 100 &")).2.contains("background"));
+    assert!(!output(&mut store.slot("2026-03-02T02:00Z", &[], "true | cat")).2.contains("background"));
+}
