@@ -24,7 +24,7 @@ pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
         "–",
         1,
     );
-    Ok(())
+    crate::crontab::run(table, &program.target.path().join("release/leasehold"))
 }
 
 struct Build {

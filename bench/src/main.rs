@@ -29,6 +29,7 @@
 mod builds;
 mod check;
 mod cores;
+mod crontab;
 mod crowd;
 mod fenced;
 mod fences;
