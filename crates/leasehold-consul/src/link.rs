@@ -131,9 +131,8 @@ impl Link {
             let answer =
                 or_doubt(Some(renewal_patience(shortest)), request, || self.doubt(&connections)).await?;
             if let Some(date) = answer.date {
-                // The agent reports whole seconds, so assume the end of the second. The time of a blocking query is not
-                // used, because its age is unknown.
-                self.clock.learn(date + Duration::from_millis(999), asked);
+                // The time of a blocking query is not used, because its age is unknown.
+                self.clock.learn_seconds(date, asked);
             }
             return Ok(answer);
         }
