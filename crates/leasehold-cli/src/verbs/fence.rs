@@ -15,14 +15,13 @@ use leasehold::store::{Admit, GateGuard};
 use std::{future::pending, io::IsTerminal, pin::pin, time::Duration};
 use tokio::time::timeout;
 
-/// Time for a gate that is free: a store asks a few times within it.
-const AT_ONCE: Duration = Duration::from_millis(250);
 /// How long what a command leaves behind may take to follow it.
 const GRACE: Duration = Duration::from_secs(2);
 /// The same once others may be let through soon.
 const LAST_GRACE: Duration = Duration::from_secs(1);
 /// How long a store may take to open a gate at the end.
-const OPEN_WITHIN: Duration = Duration::from_secs(1);
+const OPEN_WITHIN: Duration = Duration::from_secs(3);
+const REMOVED: &str = "the store has lost the gate (by an eviction, a failover or a deletion)";
 
 pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exit> {
     let (reaper, mut signals) = reaper_and_signals()?;
@@ -72,15 +71,19 @@ async fn behind_gate(
     signals: &mut Signals,
 ) -> Exit {
     // The queue may be long, and is no failure of the store: it is waited in for as long as nobody says otherwise.
-    let at_most = if check.try_once { Some(AT_ONCE) } else { check.wait };
     let too_late = async {
-        match at_most {
+        match check.wait {
             Some(at_most) => tokio::time::sleep(at_most).await,
             None => pending().await,
         }
     };
     let gate = {
-        let gate = session.store.hold_gate(&check.resource, &check.lease, check.token);
+        let gate = async {
+            match check.try_once {
+                true => session.store.try_gate(&check.resource, &check.lease, check.token).await,
+                false => session.store.hold_gate(&check.resource, &check.lease, check.token).await.map(Some),
+            }
+        };
         tokio::pin!(gate, too_late);
         let mut patience = pin!(patience(check));
         let mut is_first = true;
@@ -89,21 +92,28 @@ async fn behind_gate(
                 biased;
                 gate = &mut gate => break gate,
                 signal = signals.next_end() => return Exit::Signalled(signal.as_raw()),
-                () = &mut too_late => {
-                    say::note(format_args!("the gate of resource {} is held by another command", check.resource));
-                    return Exit::NotAcquired(check.conflict_exit_code);
-                }
+                () = &mut too_late => break Ok(None),
                 () = &mut patience, if is_first => is_first = false,
             }
         }
     };
     let guard = match gate {
-        Ok(guard) => guard,
+        Ok(Some(guard)) => guard,
+        Ok(None) => {
+            say::note(format_args!("the gate of resource {} is held by another command", check.resource));
+            return Exit::NotAcquired(check.conflict_exit_code);
+        }
         Err(refusal) => return refused(check, session, &refusal),
     };
     let exit = run(order, reaper, signals, &guard, check).await;
     // The next one waits for it, and this program ends. A store that does not answer opens it by time.
-    timeout(OPEN_WITHIN, guard.open()).await.ok();
+    if timeout(OPEN_WITHIN, guard.open_checked()).await == Ok(false) && matches!(exit, Exit::Child(_)) {
+        say::note(format_args!(
+            "{REMOVED}, so another command may have written to resource {} beside this one",
+            check.resource
+        ));
+        return Exit::Lost(Exit::LOST);
+    }
     exit
 }
 
@@ -147,7 +157,7 @@ async fn run(
         return Exit::Child(ended.status);
     }
     let cause = match gate.is_removed() {
-        true => "the store has lost the gate (by an eviction, a failover or a deletion)",
+        true => REMOVED,
         false => "the store could not be reached, or this process was paused",
     };
     say::note(format_args!(

@@ -114,11 +114,17 @@ impl GateGuard {
 
     /// Opens the gate, and returns when it is open, or when the store has given up and leaves it to time.
     pub async fn open(self) {
-        let Self { held, opened, .. } = self;
+        let _ = self.open_checked().await;
+    }
+
+    /// Like [`open`](Self::open). Returns `false` if it turns out that the store had [lost the gate](Self::is_removed).
+    pub async fn open_checked(self) -> bool {
+        let Self { held, opened, removed, .. } = self;
         drop(held);
         if let Some(opened) = opened {
             opened.await.ok();
         }
+        removed.is_none_or(|removed| !*removed.borrow())
     }
 }
 

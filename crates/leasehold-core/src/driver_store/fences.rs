@@ -2,7 +2,7 @@
 
 use super::{
     DriverStore, Shared,
-    gate::{self, Mode},
+    gate::{self, Barred, Mode},
 };
 use crate::{
     Admit, BoxFuture, Fence, FenceChecks, GateGuard, LeaseName, ResourceName, Stale, StoreErrorKind, Verb,
@@ -77,7 +77,7 @@ impl<D: Driver> Shared<D> {
         }
     }
 
-    /// Passes the gate of a resource.
+    /// Passes the gate of a resource. The error is `Accepted` if nothing is wrong with the fence, but the gate was not waited for.
     async fn pass(self: &Arc<Self>, presented: &Presented<'_>, mode: Mode) -> Result<GateGuard, Admit> {
         let failed = |error| self.failed::<Admit>(error, Verb::CheckFence, presented.lease);
         // Checks before waiting: a fence that is stale now stays stale.
@@ -97,12 +97,20 @@ impl<D: Driver> Shared<D> {
                 admit().await?;
             }
             let closed = gate::close(self.clone(), key.clone(), fence, mode).await.map_err(failed)?;
-            let guard = closed.map_err(|stale| Admit::Stale(stale.logged(presented.resource)))?;
+            let guard = closed.map_err(|barred| match barred {
+                Barred::Stale(stale) => Admit::Stale(stale.logged(presented.resource)),
+                Barred::Held => Admit::Accepted,
+            })?;
             // Checks again: a higher fence may have been accepted in the meantime.
-            admit().await.map(|()| guard)
+            if let Err(refusal) = admit().await {
+                // The caller's process may end now.
+                guard.open().await;
+                return Err(refusal);
+            }
+            Ok(guard)
         };
         match mode {
-            Mode::Exclusive => close.await,
+            Mode::Exclusive | Mode::Try => close.await,
             Mode::Shared => self.gates.join(key.clone(), fence, close).await,
         }
     }
@@ -136,6 +144,20 @@ impl<D: Driver> FenceChecks for DriverStore<D> {
         Box::pin(
             async move { self.shared.pass(&Presented { resource, lease, fence }, Mode::Exclusive).await },
         )
+    }
+
+    fn try_gate<'a>(
+        &'a self,
+        resource: &'a ResourceName,
+        lease: &'a LeaseName,
+        fence: Fence,
+    ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
+        Box::pin(async move {
+            match self.shared.pass(&Presented { resource, lease, fence }, Mode::Try).await {
+                Err(Admit::Accepted) => Ok(None),
+                passed => passed.map(Some),
+            }
+        })
     }
 
     fn share_gate<'a>(

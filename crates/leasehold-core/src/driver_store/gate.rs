@@ -36,12 +36,20 @@ const MAX_HOLDERS: usize = 100;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Exclusive,
+    /// Exclusive, without waiting for another holder.
+    Try,
     /// With other holders of the same fence.
     Shared,
 }
 
-/// `Stale` if a higher fence has the gate, which may then never open.
-type Closed<T> = Result<Result<T, Stale>, DriverError>;
+/// Why a caller does not wait for a gate.
+pub(super) enum Barred {
+    /// A higher fence shares it, so it may never open.
+    Stale(Stale),
+    Held,
+}
+
+type Closed<T> = Result<Result<T, Barred>, DriverError>;
 
 /// Waits until the gate beside a mark is open, and keeps it closed until the guard is dropped.
 pub(super) async fn close<D: Driver>(
@@ -96,7 +104,7 @@ impl<D: Driver> Holder<D> {
     async fn run(self, wanted: oneshot::Sender<Closed<GateGuard>>) {
         let (mut gate, sent) = match self.enter(|| wanted.is_closed()).await {
             Ok(Ok(entered)) => entered,
-            Ok(Err(stale)) => return drop(wanted.send(Ok(Err(stale)))),
+            Ok(Err(barred)) => return drop(wanted.send(Ok(Err(barred)))),
             Err(error) => return drop(wanted.send(Err(error))),
         };
         let (held, mut dropped) = oneshot::channel::<()>();
@@ -112,23 +120,19 @@ impl<D: Driver> Holder<D> {
         drop(wanted.send(Ok(Ok(guard))));
         loop {
             tokio::select! {
-                _ = &mut dropped => return self.leave(gate).await,
+                _ = &mut dropped => if self.leave(gate).await { return } else { break },
                 () = sleep(SHUT_FOR / 5) => {}
             }
             let sent = BootClock.now();
             match tokio::join!(self.extend(&mut gate), self.follow_mark(&highest)).0 {
                 Ok(true) => trusted_until.store(sent.after(TRUSTED_FOR).as_nanos(), Ordering::Relaxed),
-                Ok(false) => {
-                    let now = BootClock.now().as_nanos();
-                    // After the end of trust, it has merely expired.
-                    removed.send_modify(|removed| {
-                        *removed = now < trusted_until.fetch_min(now, Ordering::Relaxed);
-                    });
-                    return;
-                }
+                Ok(false) => break,
                 Err(_) => {}
             }
         }
+        let now = BootClock.now().as_nanos();
+        // After the end of trust, it has merely expired.
+        removed.send_modify(|removed| *removed = now < trusted_until.fetch_min(now, Ordering::Relaxed));
     }
 
     fn holds(&self, gate: &Gate) -> bool {
@@ -152,7 +156,7 @@ impl<D: Driver> Holder<D> {
                 (Some(gate), _) if self.holds(gate) => gate.value.clone(),
                 (Some(gate), _) => format!("{} {}", gate.value, self.id).into(),
                 (None, Mode::Shared) => format!("{} {}", self.fence, self.id).into(),
-                (None, Mode::Exclusive) => self.id.as_str().into(),
+                (None, Mode::Exclusive | Mode::Try) => self.id.as_str().into(),
             };
             let condition = found.take().map_or(Condition::Absent, |gate| gate.unchanged());
             let put = Swap::put(self.key.clone(), condition, value.clone(), Some(SHUT_FOR));
@@ -169,7 +173,10 @@ impl<D: Driver> Holder<D> {
                         continue;
                     }
                     Some(gate) => match gate.shared_under().filter(|highest| *highest > self.fence) {
-                        Some(highest) => return Ok(Err(Stale { presented: self.fence, highest })),
+                        Some(highest) => {
+                            return Ok(Err(Barred::Stale(Stale { presented: self.fence, highest })));
+                        }
+                        None if self.mode == Mode::Try => return Ok(Err(Barred::Held)),
                         None => failures = 0,
                     },
                     // Its last holder has just left.
@@ -212,8 +219,8 @@ impl<D: Driver> Holder<D> {
         }
     }
 
-    /// If this fails, the gate opens when its entry expires.
-    async fn leave(&self, mut gate: Gate) {
+    /// Returns `false` if the store shows that this was no holder any more. If it fails, the gate opens when its entry expires.
+    async fn leave(&self, mut gate: Gate) -> bool {
         let mut failures = 0;
         while self.holds(&gate) {
             let swap = if gate.holders().count() == 1 {
@@ -229,8 +236,11 @@ impl<D: Driver> Holder<D> {
                     failures += 1;
                     sleep(POLL_EVERY).await;
                 }
-                _ => return,
+                Ok(Swapped::Conflict(_)) => break,
+                _ => return true,
             }
         }
+        // An attempt that failed may have been carried out.
+        failures > 0
     }
 }

@@ -89,14 +89,19 @@ fn a_lease_whose_row_was_deleted_starts_above_its_marks() {
 #[test]
 fn a_command_whose_gate_is_gone_is_ended_with_that_cause() {
     let store = Store::new();
-    let (url, script) = (store.url(), "trap '' TERM; echo up; exec sleep 100");
+    let (url, script) = (store.url(), "trap '' TERM; echo up; exec cat");
     assert_eq!(token(&url), 1);
-    let mut old = Running::start(on(
-        &url,
-        &["fence", "check", "disk", "1", "--lease", "job", "--", "sh", "-c", script],
-    ));
-    old.expect_line("up");
-    store.lock().execute_batch("DELETE FROM entry WHERE collection = 'gate'; COMMIT").unwrap();
-    assert_eq!(old.code(), 76);
-    assert!(old.stderr().contains("the store has lost the gate"));
+    for ends_by_itself in [false, true] {
+        let mut old = Running::start(on(
+            &url,
+            &["fence", "check", "disk", "1", "--lease", "job", "--", "sh", "-c", script],
+        ));
+        old.expect_line("up");
+        store.lock().execute_batch("DELETE FROM entry WHERE collection = 'gate'; COMMIT").unwrap();
+        if ends_by_itself {
+            old.close_stdin();
+        }
+        assert_eq!(old.code(), 76);
+        assert!(old.stderr().contains("the store has lost the gate"));
+    }
 }
