@@ -1,14 +1,14 @@
 //! Checks that a service respects the conditions of writes, also of concurrent ones.
 
 use crate::{bucket::Bucket, revision::condition};
-use futures_util::future::join_all;
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
     AttemptId, StoreErrorKind,
     driver::{DriverError, Revision},
 };
 use object_store::{PutMode, UpdateVersion, path::Path};
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// The contents of the probe object: before the races, and with their result.
 const UNTESTED: &str = "whether writes are compared";
@@ -18,6 +18,10 @@ const NOT_ATOMIC: &str = "conditional writes are not atomic";
 /// Each round is one race to create an object, and one to replace it.
 const ROUNDS: usize = 5;
 const WRITERS: usize = 6;
+/// How long the others are awaited after a winner. A service with locks may keep its losers waiting for many seconds.
+const STRAGGLERS: Duration = Duration::from_secs(1);
+/// No round begins later, so that a slow service opens too.
+const LAST_ROUND: Duration = Duration::from_secs(3);
 
 /// A write that fails sooner has met a closed connection. After a timeout, a repetition would only delay the error.
 const QUICK: Duration = Duration::from_secs(1);
@@ -56,6 +60,7 @@ pub(crate) async fn prove(bucket: &Bucket) -> Result<(), DriverError> {
 
 /// Races writes that could each succeed alone. `false` is certain; `true` only means that no race had two winners.
 pub(crate) async fn is_atomic(bucket: &Bucket) -> Result<bool, DriverError> {
+    let begun = Instant::now();
     for _ in 0..ROUNDS {
         let path = bucket.paths.scratch();
         let is_atomic = round(bucket, &path).await;
@@ -63,6 +68,9 @@ pub(crate) async fn is_atomic(bucket: &Bucket) -> Result<bool, DriverError> {
         _ = bucket.delete(&path).await;
         if !is_atomic? {
             return Ok(false);
+        }
+        if begun.elapsed() > LAST_ROUND {
+            break;
         }
     }
     Ok(true)
@@ -85,11 +93,20 @@ async fn round(bucket: &Bucket, path: &Path) -> Result<bool, DriverError> {
 async fn winners(bucket: &Bucket, path: &Path, mode: PutMode) -> Result<Vec<Revision>, DriverError> {
     // Equal contents would have equal ETags.
     let write = |_| bucket.put(path, AttemptId::random().to_hex(), mode.clone());
-    let mut answers = join_all((0..WRITERS).map(write)).await;
-    if answers.iter().all(Result::is_err) {
-        answers.swap_remove(0)?;
+    let mut answers: FuturesUnordered<_> = (0..WRITERS).map(write).collect();
+    let mut failures = 0;
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(Some(first)) => {
+                let others: Vec<_> = answers.take_until(sleep(STRAGGLERS)).collect().await;
+                return Ok(others.into_iter().flatten().flatten().chain([first]).collect());
+            }
+            Ok(None) => {}
+            Err(error) if failures + 1 == WRITERS => return Err(error),
+            Err(_) => failures += 1,
+        }
     }
-    Ok(answers.into_iter().flatten().flatten().collect())
+    Ok(Vec::new())
 }
 
 /// Writes the probe object. The client does not repeat a conditional write whose connection was closed; here it is harmless.

@@ -52,3 +52,10 @@ async fn a_closed_connection_does_not_fail_the_opening() {
     open(&service).await.unwrap();
     assert!(!service.loses_a_write.load(Relaxed));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_keeps_its_losers_waiting_opens_in_time() {
+    let service = Arc::new(Witness::default());
+    service.delays_losers.store(true, Relaxed);
+    tokio::time::timeout(std::time::Duration::from_secs(5), open(&service)).await.unwrap().unwrap();
+}

@@ -33,7 +33,7 @@ fn news() -> Message {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_renewal_and_a_release_are_one_write_each() {
     let witness = Arc::new(Witness::default());
     let store = open(&witness, POLL).await;

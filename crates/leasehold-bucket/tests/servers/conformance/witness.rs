@@ -28,6 +28,8 @@ pub(crate) struct Witness {
     pub(crate) is_racy: [AtomicBool; 2],
     /// Whether the next write fails, as on a connection that the server has closed.
     pub(crate) loses_a_write: AtomicBool,
+    /// Whether the losers of a race wait for a minute, as for a lock.
+    pub(crate) delays_losers: AtomicBool,
     requests: Mutex<Vec<String>>,
 }
 
@@ -81,6 +83,10 @@ impl ObjectStore for Witness {
             return self.store.put(path, payload).await;
         }
         let put = self.store.put_opts(path, payload.clone(), options.clone()).await;
+        if put.is_err() && path.as_ref().contains("conditions-") && self.delays_losers.load(Ordering::Relaxed)
+        {
+            tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+        }
         if self.repeats { self.store.put_opts(path, payload, options).await } else { put }
     }
 
