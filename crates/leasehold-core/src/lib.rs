@@ -31,6 +31,7 @@ pub mod schedule;
 mod time;
 
 #[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use compat::*;
 pub use contract::{bounds, capabilities, error, gate, message, outcome, record, roster, store, watch};
 pub use machines::{campaign, grant, handoff, standing, tenure, term_end};

@@ -52,6 +52,7 @@ mod subscription;
 mod swap;
 
 #[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use compat::*;
 pub use config::{Config, Schema};
 pub use driver::{PostgresDriver, PostgresStore};

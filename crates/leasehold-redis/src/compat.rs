@@ -2,7 +2,7 @@
 
 #![allow(deprecated, reason = "these are the deprecated names")]
 
-use crate::config::{Config, Wait};
+use crate::config::{Config, Wait, address};
 pub use leasehold_core::{FencedError, driver::address::MAX_PATIENCE};
 use leasehold_core::{
     Mark, StoreErrorKind,
@@ -13,7 +13,7 @@ use redis::aio::ConnectionLike;
 use std::{ops::Deref, time::Duration};
 
 #[deprecated = "`Config::parse` checks the prefix"]
-pub const MAX_PREFIX_BYTES: usize = 100;
+pub const MAX_PREFIX_BYTES: usize = address::MAX_PREFIX;
 
 #[deprecated = "use `leasehold_fence::redis::FencedScript`"]
 pub type FencedScript = fence::FencedScript;
@@ -43,8 +43,7 @@ impl<C> Deref for Fenced<C> {
 impl Config {
     #[deprecated = "use `prefix=` in the address"]
     pub fn with_prefix(self, prefix: &str) -> Result<Self, StoreErrorKind> {
-        let prefix = percent_encoding::utf8_percent_encode(prefix, percent_encoding::NON_ALPHANUMERIC);
-        Ok(Self { prefix: Self::parse(&format!("redis://h?prefix={prefix}"))?.prefix, ..self })
+        Ok(Self { prefix: address::prefix(prefix)?, ..self })
     }
 
     #[deprecated = "use `wait=` and `wait_timeout=` in the address"]

@@ -38,6 +38,7 @@ mod session;
 mod subscription;
 
 #[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use compat::*;
 pub use config::Config;
 pub use driver::{RedisDriver, migrate};

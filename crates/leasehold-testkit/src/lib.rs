@@ -18,6 +18,7 @@
 mod certificates;
 #[cfg(feature = "collector")]
 pub mod collector;
+mod compat;
 pub mod conformance;
 #[cfg(unix)]
 pub mod consul;

@@ -63,6 +63,7 @@ mod term;
 mod worker;
 
 #[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use compat::*;
 pub use connect::{connect, connect_on};
 pub use election::{ElectError, Election, ElectionBuilder, Leader, Position};

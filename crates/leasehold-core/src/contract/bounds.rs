@@ -1,6 +1,7 @@
 //! Limits that are the same for every store. They are checked before a request is sent, so a refusal changes nothing.
 
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use self::message as letter;
 use crate::{
     Message, StoreErrorKind,

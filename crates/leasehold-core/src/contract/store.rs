@@ -34,7 +34,8 @@ use crate::{
 };
 use futures_util::future::join_all;
 use std::{fmt, pin::Pin, sync::Arc, time::Duration};
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use {crate::GateGuard, FenceChecks as FenceGate, Messages as Mail, ReleaseOptions as Parting};
 
 /// A boxed future, so that the traits can be used as `Arc<dyn Store>`.

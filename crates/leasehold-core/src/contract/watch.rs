@@ -1,6 +1,7 @@
 //! Subscriptions to leases. A watch delivers states, not changes, so a missed event only costs time.
 
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use self::WatchEvent as Sighting;
 use crate::{LeaseName, LeaseRecord, NameSet, StoreError, notify_on_drop::NotifyOnDrop};
 use std::{

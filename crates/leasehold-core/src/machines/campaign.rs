@@ -13,7 +13,8 @@
 //! Waiters do not poll. They sleep until the watch reports a change, or until the leader's claim expires at the store. Then the
 //! first candidate in the roster asks at once and the others follow one step apart, so N waiters make O(1) requests per vacancy.
 
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use self::Config as Wish;
 use crate::{
     Acquire, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, Retry, StoreError, StoreErrorKind,

@@ -1,6 +1,7 @@
 //! Grants and permits: what a holder knows about its own claim.
 
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use self::GrantWriter as Keeper;
 use crate::{
     Claim, Clock, Fence, LeaseName, Moment, ReplicaId,

@@ -1,6 +1,7 @@
 //! Acquire requests, and the claims that they become.
 
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use self::AcquireRequest as Bid;
 use crate::{Fence, LeaseName, ReplicaId, TraceContext, model::nonce};
 use serde::{Deserialize, Serialize};

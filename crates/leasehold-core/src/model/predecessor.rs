@@ -1,6 +1,7 @@
 //! How the previous term ended.
 
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use self::EndReason as Fate;
 use crate::{Fence, ReplicaId, TraceContext};
 use serde::{Deserialize, Serialize};

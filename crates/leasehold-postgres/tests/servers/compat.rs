@@ -14,7 +14,6 @@ async fn marks_columns_and_triggers_refuse_a_stale_token() {
     server.sql("CREATE TABLE account (id int, fence bigint); INSERT INTO account VALUES (1, 7)");
     let (mut client, connection) = tokio_postgres::connect(&server.url(), NoTls).await.unwrap();
     tokio::spawn(connection);
-    leasehold_fence::postgres::install_marks(&mut client, &"own".try_into().unwrap()).await.unwrap();
     let [stale, current] = [6, 7].map(|token| Fence::new(token).unwrap());
     let (resource, lease) = (|| "books".try_into().unwrap(), || "job".try_into().unwrap());
 

@@ -4,7 +4,8 @@
 //! leader reports the steps as [`News`](super::request::News), as it does to the requester of a handoff. No decision
 //! depends on them.
 
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use self::{decode as open, encode as seal};
 use super::wire::{MAX_BODY_BYTES, OLDEST_READER, Unreadable, VERSION, readable};
 use crate::{LeaseName, Message, ReplicaId, TraceContext};

@@ -4,7 +4,8 @@
 //! that replica is gone, there is no answer, so the requester needs a timeout. As with all messages, anyone with access to
 //! the store can send one. It can do no more than `release --force`, only more gently.
 
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use self::{decode as open, decode_news as open_news, encode as seal, encode_news as seal_news};
 use super::{
     Ending, HandoffId, Step, To,

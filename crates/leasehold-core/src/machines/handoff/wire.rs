@@ -9,7 +9,8 @@
 //! reports [`Unreadable::TooNew`]; an unknown kind is [`Unreadable::UnknownKind`]. A reader treats an unreadable message like
 //! a lost one, which every state machine tolerates.
 
-#[doc(hidden)] // As release 883b39d had it.
+#[doc(hidden)]
+#[deprecated = "names of release 883b39d"]
 pub use self::{decode as open, encode as seal};
 use super::{HandoffId, HandoffMessage, MessageKind};
 use crate::{Fence, Message, ReplicaId};
