@@ -22,7 +22,7 @@ type Verdict = &'static str;
 const OK: Verdict = "ok";
 const NO_TOOL: Verdict = "skipped: its tool cannot be installed; the cause and the remedy are above";
 
-const STEPS: [Step; 9] = [
+const STEPS: [Step; 11] = [
     ("merges", merges),
     ("fmt", fmt),
     ("clippy", clippy),
@@ -31,6 +31,8 @@ const STEPS: [Step; 9] = [
     ("deny", deny),
     ("book", book),
     ("links", links),
+    ("snapshots", crate::compat::snapshots),
+    ("semver", crate::compat::semver),
     ("package", crate::package::run),
 ];
 

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `check` | the read-only gate: unfinished merges, format, lints, docs, dependencies, book, links, features |
 //! | `package` | a step of `check`: the packages, used from outside the checkout |
+//! | `compat` | the comparison with the last release |
 //! | `fix` | the mutating twin: what a machine can repair |
 //! | `test` | every test of the workspace, and the closing line with the counts |
 //! | `chaos` | a test of every trouble at once, for as long as wanted |
@@ -16,6 +17,7 @@
 mod bench;
 mod chaos;
 mod check;
+mod compat;
 mod fix;
 mod package;
 mod servers;
@@ -31,7 +33,7 @@ const HELP: &str = "\
 Usage: cargo xtask <VERB>
 
   check [STEP…]   the read-only gate; changes nothing outside target/. Steps, all by default:
-                  merges fmt clippy features rustdoc deny book links package
+                  merges fmt clippy features rustdoc deny book links snapshots semver package
   fix             format, and apply the lint fixes a machine can make
   test [ARG…]     every test of the workspace, or those that nextest selects by ARG, such as `-p leasehold-redis`;
                   ends with a line `N passed, N failed, N skipped`. If CI is set, a skip fails

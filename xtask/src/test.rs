@@ -62,6 +62,9 @@ fn nextest(program: &Path, selection: &[String], report: &mut Report) -> Result<
     if !selection.iter().any(|word| word.starts_with("-p") || word.starts_with("--package")) {
         nextest.arg("--workspace");
     }
+    if selection.is_empty() || selection.iter().any(|word| word.contains("fleet")) {
+        crate::compat::provide_release(&mut nextest)?;
+    }
     // Where `.config/nextest.toml` has it written. That of an earlier run says nothing of this one.
     let junit = crate::root().join("target/nextest/xtask/junit.xml");
     std::fs::remove_file(&junit).ok();

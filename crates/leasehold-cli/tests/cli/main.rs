@@ -15,6 +15,7 @@ mod environment;
 mod escapes;
 mod etcd;
 mod events;
+mod fleet;
 mod handoff;
 mod interface;
 mod kubernetes;

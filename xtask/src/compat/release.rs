@@ -1,0 +1,62 @@
+//! The last release: its source and its program, below `target/compat`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::step;
+
+pub(super) const COMMIT: &str = "393a63549bdc22546d9033d71919d45fdcb305f5";
+
+pub(super) fn is_in_history() -> bool {
+    stdout(step::at_root("git").args(["cat-file", "-e", COMMIT])).is_ok()
+}
+
+/// The folder with its source.
+pub(super) fn source() -> Result<PathBuf> {
+    let source = crate::target().join("compat").join(format!("{COMMIT:.7}"));
+    if !source.exists() {
+        let (archive, partial) = (source.with_extension("tar"), source.with_extension("partial"));
+        fs::create_dir_all(&partial)?;
+        step::run(step::at_root("git").args(["archive", COMMIT, "--output"]).arg(&archive))?;
+        step::run(step::at_root("tar").arg("-xf").arg(&archive).arg("-C").arg(&partial))?;
+        fs::remove_file(archive)?;
+        fs::rename(partial, &source)?;
+    }
+    // In the shared build directory, cargo tells the crates of two workspaces apart only by their versions.
+    let ours = concat!("version = \"", env!("CARGO_PKG_VERSION"), "\"");
+    let manifest = fs::read_to_string(source.join("Cargo.toml"))?;
+    ensure!(manifest.lines().all(|line| line != ours), "{ours} is released: raise it in Cargo.toml");
+    Ok(source)
+}
+
+/// Cargo in `workspace`. It shares compiled dependencies with the usual builds, but puts its products into `products`.
+pub(super) fn cargo(workspace: &Path, products: &Path) -> Command {
+    let mut cargo = step::cargo();
+    cargo
+        .current_dir(workspace)
+        .env("CARGO_TARGET_DIR", products)
+        .env("CARGO_BUILD_BUILD_DIR", crate::target());
+    cargo
+}
+
+/// Builds the program of the last release, with SQLite, Redis and PostgreSQL.
+pub(super) fn program() -> Result<PathBuf> {
+    let source = source()?;
+    let products = source.join("target");
+    let build =
+        "build --locked --package leasehold-cli --no-default-features --features sqlite,redis,postgres";
+    step::run(cargo(&source, &products).args(build.split(' ')))?;
+    Ok(products.join("debug/leasehold"))
+}
+
+/// What a command prints, if it succeeds.
+pub(super) fn stdout(command: &mut Command) -> Result<String> {
+    let name = command.get_program().display().to_string();
+    let output = command.output().with_context(|| format!("cannot start {name}"))?;
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{name} ended with {} {}", output.status, complaint.trim());
+    Ok(String::from_utf8(output.stdout)?)
+}
