@@ -215,6 +215,16 @@ pub trait FenceChecks: Send + Sync + 'static {
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>>;
 
+    /// Like [`hold_gate`](Self::hold_gate), but `None` if the store answers that the gate is held. The default waits for it.
+    fn try_gate<'a>(
+        &'a self,
+        resource: &'a ResourceName,
+        lease: &'a LeaseName,
+        fence: Fence,
+    ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
+        Box::pin(async move { self.hold_gate(resource, lease, fence).await.map(Some) })
+    }
+
     /// Like [`hold_gate`](Self::hold_gate), but callers with the same fence pass together, from up to 100 processes. The mark is raised
     /// before the wait, so that callers with a lower fence cannot keep the gate closed.
     ///
