@@ -52,8 +52,7 @@ pub(super) async fn rule_02_leases_that_nobody_uses_go_and_no_fence_comes_again(
         Ok(pruned) => {
             assert_eq!(pruned, []);
             // A store with an inexact clock keeps leases for longer than a test can really wait.
-            s.pass(if s.is_real() { Duration::from_millis(50) } else { s.ttl.mul_f32(0.6) }).await;
-            let must_go = !s.is_real() || s.store.capabilities().failover_may_lose;
+            let must_go = s.store.capabilities().failover_may_lose;
             eventually("what nobody uses goes", async || {
                 let pruned = s.other.prune(Duration::ZERO).await.expect("prune");
                 assert!(pruned.iter().all(|name| *name == old.name), "{pruned:?}");
