@@ -18,10 +18,13 @@ pub(super) fn reachable(program: &Path) -> io::Result<PathBuf> {
     let prefix = program.ancestors().nth(2).unwrap_or(&program);
     let within = program.strip_prefix(prefix).map_err(io::Error::other)?;
     let name = format!("programs-{}", identity(&program));
-    let zones = kept::folder().join(&name).join(ZONES);
+    let moved = kept::folder().join(&name);
     let copy = kept::kept(&name, |place| {
         kept::copy(prefix, place)?;
-        relocate(&place.join(within), &prefix.join(ZONES), &zones)
+        let programs = ["bin/postgres", "bin/initdb"].map(|program| place.join(program));
+        // A link may lead out of the copy.
+        let mut copied = programs.iter().filter(|program| program.is_file() && !program.is_symlink());
+        copied.try_for_each(|program| relocate(program, prefix, &moved))
     })?;
     Ok(copy.join(within))
 }
@@ -34,17 +37,21 @@ pub(super) fn identity(program: &Path) -> String {
     format!("{:x}", hasher.finish())
 }
 
-/// PostgreSQL finds all its files from its own place, except for these.
-const ZONES: &str = "share/zoneinfo";
-
-/// Replaces a path in a program as conda does, which pads its paths with zeros. Other builds stay as they are.
+/// conda writes the prefix into programs, in strings that it pads with zeros. This replaces it wherever there is room.
 fn relocate(program: &Path, from: &Path, to: &Path) -> io::Result<()> {
-    let [mut from, mut to] = [from, to].map(|path| path.as_os_str().as_bytes().to_vec());
-    let length = from.len().max(to.len()) + 1;
-    from.resize(length, 0);
-    to.resize(length, 0);
-    let mut bytes = fs::read(program)?;
-    let Some(at) = bytes.windows(length).position(|window| window == from) else { return Ok(()) };
-    bytes[at..at + length].copy_from_slice(&to);
-    fs::write(program, bytes)
+    let (from, to) = (from.as_os_str().as_bytes(), to.as_os_str().as_bytes());
+    let old = fs::read(program)?;
+    let (mut new, mut at) = (old.clone(), 0);
+    for string in old.split(|byte| *byte == 0) {
+        if let Some(rest) = string.strip_prefix(from) {
+            let mut moved = [to, rest].concat();
+            moved.resize(moved.len().max(string.len()) + 1, 0);
+            let padding = old.get(at + string.len()..at + moved.len());
+            if padding.is_some_and(|padding| padding.iter().all(|byte| *byte == 0)) {
+                new[at..at + moved.len()].copy_from_slice(&moved);
+            }
+        }
+        at += string.len() + 1;
+    }
+    fs::write(program, new)
 }
