@@ -90,6 +90,11 @@ pub(crate) fn failure(error: &Error) -> DriverError {
             let why = "the bucket does not exist; create it, or use another one";
             DriverError::refused(StoreErrorKind::NotLaidOut(why.into()))
         }
+        _ if code == "XMinioInvalidObjectName" => {
+            let why =
+                "MinIO allows at most 255 bytes for a name once it is percent-encoded; use a shorter name";
+            refused(StoreErrorKind::Config(why.into()), said)
+        }
         // For list requests, only the text shows this.
         _ if status.starts_with("403") || status.starts_with("401") => {
             let is_about_keys = !matches!(code, "" | "AccessDenied");

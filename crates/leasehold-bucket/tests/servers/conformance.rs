@@ -36,7 +36,8 @@ mod s3 {
             damaged.ask("PUT", &format!("/leasehold/lease/{name}"), DAMAGE).unwrap();
             Box::pin(std::future::ready(())) as BoxFuture<'static, ()>
         };
-        subject(one, other).damaged_by(damage).keeping(server)
+        // MinIO allows 255 bytes between two slashes of a key.
+        subject(one, other).with_longest_non_ascii_name(188).damaged_by(damage).keeping(server)
     }
 }
 

@@ -80,7 +80,15 @@ pub(super) async fn every_other_request_may_be_dropped_too(s: Subject) {
     dropped!(store.inspect(&feed));
     dropped!(store.list(""));
     dropped!(store.watch(Scope::All));
-    dropped!(store.diagnose());
+    // Only at its first awaits: a diagnosis may make a hundred requests, and each drop begins it anew.
+    let mut drops = 0;
+    Stepper::at_every_await(async |stepper| {
+        let done = stepper.run(store.diagnose()).await.is_some();
+        assert_eq!(s.record("feed").await.claim(), Some(&claim), "store.diagnose()");
+        drops += 1;
+        done || drops == 8
+    })
+    .await;
     dropped!(store.announce(&standing, s.ttl));
     dropped!(store.candidates(&feed));
     dropped!(store.withdraw(&standing));

@@ -67,7 +67,7 @@ pub(super) async fn rule_12_odd_names_are_distinct_leases(s: Subject) {
     let s = s.unhurried();
     let long = "x".repeat(200);
     let almost = format!("{}y", "x".repeat(199));
-    let wide = "🦀".repeat(50);
+    let wide = "🦀".repeat(s.non_ascii_name / "🦀".len());
     let names: Vec<&str> = ODD.iter().copied().chain([&*long, &*almost, &*wide]).collect();
     all_at_once(&s, &names).await;
 }

@@ -21,6 +21,7 @@ pub struct Subject {
     /// How long an event may take that the store is to tell by itself: a message, a state, an open gate. Real time,
     /// whatever the store's clock is; far above what any store needs, since it only turns a hang into a failure.
     pub patience: Duration,
+    pub(super) non_ascii_name: usize,
     late: Duration,
     time: Box<dyn Passing>,
     damage: Option<Damage>,
@@ -48,6 +49,7 @@ impl Subject {
             other,
             ttl,
             patience,
+            non_ascii_name: 200,
             late: Duration::ZERO,
             time: Box::new(time),
             damage: None,
@@ -74,6 +76,14 @@ impl Subject {
     #[must_use]
     pub fn expiring_late(mut self, by: Duration) -> Self {
         self.late = by;
+        self
+    }
+
+    /// For a server whose keys are too short for the longest names once they are encoded: the length of the longest non-ASCII
+    /// name that is tried, from 8 bytes to the default of 200.
+    #[must_use]
+    pub fn with_longest_non_ascii_name(mut self, bytes: usize) -> Self {
+        self.non_ascii_name = bytes.clamp(8, 200);
         self
     }
 

@@ -32,10 +32,13 @@ async fn made(one: &BucketDocuments, other: &BucketDocuments, key: &Key) -> Docu
     }
 }
 
-async fn no_write_is_lost_to_a_removal(one: &BucketDocuments, other: &BucketDocuments, rounds: usize) {
-    for (round, collection) in
-        (0..rounds).flat_map(|n| [Collection::Lease, Collection::Message].map(|of| (n, of)))
-    {
+async fn no_write_is_lost_to_a_removal(
+    one: &BucketDocuments,
+    other: &BucketDocuments,
+    collections: &[Collection],
+    rounds: usize,
+) {
+    for (round, collection) in (0..rounds).flat_map(|n| collections.iter().map(move |of| (n, *of))) {
         // The name of a lease comes back, that of a message never.
         let item = if collection == Collection::Lease { String::new() } else { round.to_string() };
         let key = Key::new(collection, "feed", &item);
@@ -59,13 +62,20 @@ async fn no_write_is_lost_to_a_removal(one: &BucketDocuments, other: &BucketDocu
 async fn no_write_is_lost_to_a_removal_in_memory() {
     let (store, config) = (Arc::new(Witness::default()), Config::of("memory").unwrap());
     let open = async || BucketDocuments::on(store.clone(), &config).await.unwrap();
-    no_write_is_lost_to_a_removal(&open().await, &open().await, 100).await;
+    no_write_is_lost_to_a_removal(
+        &open().await,
+        &open().await,
+        &[Collection::Lease, Collection::Message],
+        100,
+    )
+    .await;
 }
 
+/// Not for messages: their objects are deleted, and this MinIO ignores `If-Match` if the object is missing.
 #[tokio::test]
-async fn no_write_is_lost_to_a_removal_on_s3() {
+async fn no_write_of_a_lease_is_lost_to_a_removal_on_s3() {
     let server = S3::start().await.unwrap();
     let config = Config::parse(&server.address()).unwrap();
     let open = async || BucketDocuments::connect(&config).await.unwrap();
-    no_write_is_lost_to_a_removal(&open().await, &open().await, 20).await;
+    no_write_is_lost_to_a_removal(&open().await, &open().await, &[Collection::Lease], 20).await;
 }
