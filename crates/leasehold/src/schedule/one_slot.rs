@@ -57,7 +57,7 @@ impl<P: Promise> ScheduleBuilder<P> {
                 Came::Ran(ran) => (outcome, failures) = (Some(ran), failures + 1),
                 Came::RetryAt(at) => {
                     tokio::time::sleep(at.plus(head_start(failures)).until(settings.ctx.wall_clock.time()))
-                        .await
+                        .await;
                 }
                 Came::Decided => return Ok(outcome),
                 Came::Paused => return Ok(outcome.or(Some(SlotOutcome::Skipped(Skipped::Paused)))),
