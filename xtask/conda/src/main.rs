@@ -20,7 +20,8 @@ async fn main() -> Result<()> {
     };
     let specs: Vec<MatchSpec> = specs.iter().map(|spec| spec.parse()).collect::<Result<_, _>>()?;
     let cache = PathBuf::from(cache);
-    rustls::crypto::ring::default_provider().install_default().ok();
+    #[allow(deprecated, reason = "public packages need no post-quantum secrecy")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
 
     let platform = Subdir::current().context("conda-forge has no packages for this platform")?;
     let channel = Channel::from_name("conda-forge", &ChannelConfig::default_with_root_dir(cache.clone()));
