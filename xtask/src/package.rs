@@ -154,7 +154,8 @@ fn beside_kube(dir: &Path) -> Result<()> {
 }
 
 fn installed_program(dir: &Path) -> Result<()> {
-    let install = format!("install --quiet --debug --root . --path leasehold-cli-{VERSION} {STORES}");
+    // The lock file is the fresh one of the build before. Resolving again could compile everything again.
+    let install = format!("install -q --locked --debug --root . --path leasehold-cli-{VERSION} {STORES}");
     step::run(&mut cargo(dir, &install))?;
     let mut program = Command::new(dir.join("bin/leasehold"));
     program
