@@ -56,7 +56,7 @@ impl Backend {
             }
             Self::Kubernetes => {
                 let server = KubeApiServer::start().await?;
-                (server.url(), Server::Kubernetes(server))
+                (server.url(), Server::Kubernetes(Box::new(server)))
             }
         })
     }

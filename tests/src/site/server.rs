@@ -27,7 +27,7 @@ pub enum Server {
     ZooKeeper(ZooKeeperServer),
     Consul(ConsulServer),
     Bucket(S3),
-    Kubernetes(KubeApiServer),
+    Kubernetes(Box<KubeApiServer>),
 }
 
 impl Server {

@@ -62,7 +62,7 @@ async fn a_leader_is_found_beyond_the_limit_of_labels() {
     let page = telemetry.metrics_address().unwrap();
     let asked = move || ["/leader", "/leader/second", "/leader/other"].map(|path| scrape(page, path).0);
     let node = telemetry.observe(Node::builder(Arc::new(MemoryStore::default()))).start().await.unwrap();
-    node.lease("first").hold(|_| async {}).await.unwrap();
+    let _ = node.lease("first").hold(|_| async {}).await.unwrap();
     let led = node.lease("second").hold(move |_| async move { ok((asked(), scrape(page, "/metrics").1)) });
     let (statuses, metrics) = led.await.unwrap().output;
     assert_eq!(statuses, [200, 200, 503]);

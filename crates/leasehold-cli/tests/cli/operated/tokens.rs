@@ -4,11 +4,8 @@ use super::servers::{on, postgres, redis};
 use crate::launch::{Running, Store, output};
 use leasehold_testkit::{postgres::Postgres, redis::Redis, s3::S3, zookeeper::ZooKeeper};
 use rustix::process::Signal;
-use std::{
-    thread::sleep,
-    time::{Duration, Instant},
-};
-use tokio::runtime::Runtime;
+use std::{thread::sleep, time::Duration};
+use tokio::{runtime::Runtime, time::Instant};
 
 fn token(url: &str) -> u64 {
     let (code, out, err) = output(&mut on(url, &["run", "job", "--", "printenv", "LEASEHOLD_FENCE"]));
