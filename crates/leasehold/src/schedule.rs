@@ -43,7 +43,7 @@ use crate::{
 };
 use attempt::{Attempted, head_start};
 use backing::Backing;
-use lane::{Ended, Lane, StandingBy, lease_name};
+use lane::{Ended, Lane, StandingBy};
 use leasehold_core::{
     Fence, LeaseRecord, StoreError,
     backoff::Backoff,
@@ -51,7 +51,7 @@ use leasehold_core::{
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use reading::Reading;
-use settings::Settings;
+use settings::{Settings, lease_name};
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::AbortHandle};
 

@@ -1,8 +1,9 @@
 //! Parses an address: the parts that PostgreSQL's own clients know, and the parameters of leasehold.
 
 use super::{
-    Config, Schema, Tls, Trust, schema, servers, service,
-    settings::{Env, Settings},
+    Config, Schema, Tls, Trust, schema, servers,
+    service::{self, Env},
+    settings::Settings,
 };
 use leasehold_core::{
     StoreErrorKind,

@@ -1,6 +1,6 @@
 //! The servers and the database that the settings name.
 
-use super::settings::{Env, Settings};
+use super::{service::Env, settings::Settings};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{refuse, warn_changed},

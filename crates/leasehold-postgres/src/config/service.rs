@@ -1,6 +1,5 @@
 //! The connection service file of libpq, `pg_service.conf`.
 
-use super::settings::Env;
 use leasehold_core::{StoreErrorKind, driver::address::refuse};
 use std::{
     fs::File,
@@ -9,6 +8,9 @@ use std::{
 };
 
 const MAX_BYTES: usize = 1 << 20;
+
+/// Reads an environment variable.
+pub(super) type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 type Section = Vec<(String, String)>;
 

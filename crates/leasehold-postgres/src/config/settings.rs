@@ -1,15 +1,12 @@
 //! The settings of libpq, in its order: parameters, the rest of the address, the service file, the environment.
 
-use super::service;
+use super::service::{self, Env};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Parameters, decode, refuse},
 };
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
-
-/// Reads an environment variable.
-pub(super) type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Settings that this crate interprets, and their variables.
 const INTERPRETED: [(&str, &str); 13] = [

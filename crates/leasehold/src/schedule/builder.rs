@@ -1,8 +1,9 @@
 //! Setting up a schedule.
 
 use super::{
-    Promise, Run, Schedule, ScheduleActor, ScheduleArgs, ScheduleError, ScheduleMsg, job::Job,
-    lane::lease_name, settings::Settings,
+    Promise, Run, Schedule, ScheduleActor, ScheduleArgs, ScheduleError, ScheduleMsg,
+    job::Job,
+    settings::{Settings, lease_name},
 };
 use crate::{
     election::{Election, Position},

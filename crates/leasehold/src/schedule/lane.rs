@@ -16,8 +16,7 @@ use crate::{
     },
 };
 use leasehold_core::{
-    LeaseName, LeaseRecord, LeaseState, NameError, StoreError, TraceContext, campaign::Defeat,
-    schedule::StoredLedger,
+    LeaseName, LeaseRecord, LeaseState, StoreError, TraceContext, campaign::Defeat, schedule::StoredLedger,
 };
 use ractor::ActorRef;
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -41,12 +40,6 @@ pub(crate) enum Ended {
     Busy,
     /// The lease was lost, or the store failed.
     Failed(HoldError),
-}
-
-/// The lease of a lane. The first lane uses the schedule's own name, so a command that an operator runs under that lease delays the
-/// schedule.
-pub(super) fn lease_name(schedule: &LeaseName, lane: u8) -> Result<LeaseName, NameError> {
-    if lane == 0 { Ok(schedule.clone()) } else { LeaseName::new(format!("{schedule}~{lane}").as_str()) }
 }
 
 impl Lane {

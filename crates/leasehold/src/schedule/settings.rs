@@ -1,6 +1,6 @@
 //! What all runs of a schedule share on one replica, and their only way to the ledger.
 
-use super::{job::Job, lane::lease_name};
+use super::job::Job;
 use crate::{
     client::calls::bounded,
     context::Context,
@@ -8,7 +8,7 @@ use crate::{
     term::Term,
 };
 use leasehold_core::{
-    LeaseName, StoreError, Verb,
+    LeaseName, NameError, StoreError, Verb,
     schedule::{Author, Definition, Ledger, Slot, SlotOutcome, SlotReport, StoredLedger, change},
 };
 use std::{
@@ -151,4 +151,10 @@ impl Settings {
             }
         }
     }
+}
+
+/// The lease of a lane. The first lane uses the schedule's own name, so a command that an operator runs under that lease delays the
+/// schedule.
+pub(super) fn lease_name(schedule: &LeaseName, lane: u8) -> Result<LeaseName, NameError> {
+    if lane == 0 { Ok(schedule.clone()) } else { LeaseName::new(format!("{schedule}~{lane}").as_str()) }
 }
