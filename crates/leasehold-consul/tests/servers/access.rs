@@ -140,7 +140,10 @@ async fn what_is_read_and_what_is_written_are_in_the_namespace_of_the_address() 
             asked
         };
         let read = answer("\r\n\r\n", "404 Not Found\r\nx-consul-index: 1");
-        (read, answer("}]", "200 OK"))
+        let written = answer("}]", "200 OK");
+        // The version of the layout.
+        answer("\r\n\r\n", "404 Not Found\r\nx-consul-index: 1");
+        (read, written)
     });
     open(&address).await;
     let (read, written) = asked.join().unwrap();

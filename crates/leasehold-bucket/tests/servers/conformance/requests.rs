@@ -40,7 +40,9 @@ async fn a_renewal_and_a_release_are_one_write_each() {
     let conditions = "PUT leasehold/conditions";
     assert_eq!(witness.requests().len(), 65 + 2, "the first one of all races writes");
     let claim = win(&store, "feed").await.claim;
-    assert_eq!(witness.requests(), [format!("GET {LEASE}"), format!("PUT {LEASE}")]);
+    // This bucket reports no time, so a new lease starts above its marks.
+    let marks = "LIST leasehold/fence/feed".to_owned();
+    assert_eq!(witness.requests(), [format!("GET {LEASE}"), marks, format!("PUT {LEASE}")]);
     for _ in 0..3 {
         assert!(matches!(renew(&store, &claim).await, Renew::Renewed { .. }));
         assert_eq!(witness.requests(), [format!("PUT {LEASE}")]);

@@ -4,8 +4,17 @@ use super::servers::{on, postgres, redis};
 use crate::launch::{Running, Store, output};
 use leasehold_testkit::{postgres::Postgres, redis::Redis, s3::S3, zookeeper::ZooKeeper};
 use rustix::process::Signal;
-use std::{thread::sleep, time::Duration};
+use std::{
+    process::{Command, Stdio},
+    thread::sleep,
+    time::Duration,
+};
 use tokio::{runtime::Runtime, time::Instant};
+
+fn with_input(mut command: Command) -> Running {
+    command.stdin(Stdio::piped());
+    Running::start(command)
+}
 
 fn token(url: &str) -> u64 {
     let (code, out, err) = output(&mut on(url, &["run", "job", "--", "printenv", "LEASEHOLD_FENCE"]));
@@ -17,7 +26,7 @@ fn token(url: &str) -> u64 {
 fn prune_counts_from_the_end_of_use(url: &str, at_least: Duration) {
     let before = token(url);
     let hold = |name| {
-        Running::start(on(
+        with_input(on(
             url,
             &["run", name, "--ttl", "6s", "--", "sh", "-c", "echo up; sleep 3; echo used; cat"],
         ))
@@ -89,7 +98,7 @@ fn a_command_whose_gate_is_gone_is_ended_with_that_cause() {
     let (url, script) = (store.url(), "trap '' TERM; echo up; exec cat");
     assert_eq!(token(&url), 1);
     for ends_by_itself in [false, true] {
-        let mut old = Running::start(on(
+        let mut old = with_input(on(
             &url,
             &["fence", "check", "disk", "1", "--lease", "job", "--", "sh", "-c", script],
         ));
