@@ -40,6 +40,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub(super) async fn handoff(handoff: Handoff, common: Common) -> Result<Exit, Exit> {
     let start = Start { id: HandoffId::random(), at: Instant::now() };
     let (exit, report) = match perform(&handoff, common, start).await {
+        Ok(report) if report.has_other_leader_than(handoff.to.as_ref()) => (Exit::Aborted, report),
         Ok(report) => (report.outcome.exit(), report),
         Err(exit) => (exit, start.report(Verdict::Unknown, None, None)),
     };
@@ -158,6 +159,9 @@ impl Errand<'_> {
         let detail = match verdict {
             // News of it may be lost, or on their way still; the record is enough.
             Verdict::HandedOver => String::new(),
+            Verdict::TakenOver if matches!((&self.request.to, record.claim()), (To::Replica(to), Some(claim)) if claim.replica != *to) => {
+                "; this is a takeover, and not the requested successor".into()
+            }
             Verdict::TakenOver => format!(
                 "; this is a takeover, not the requested handoff (the term before it: {})",
                 record.predecessor.end_reason().as_str()

@@ -18,6 +18,14 @@ pub(super) struct Report {
     pub(super) outcome: Verdict,
 }
 
+impl Report {
+    pub(super) fn has_other_leader_than(&self, wanted: Option<&leasehold::ReplicaId>) -> bool {
+        let is_other =
+            self.news.to.as_ref().zip(wanted).is_some_and(|(leader, wanted)| leader != wanted.as_str());
+        self.outcome == Verdict::TakenOver && is_other
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Verdict {
