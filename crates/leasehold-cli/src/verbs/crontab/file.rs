@@ -85,6 +85,7 @@ impl Reader<'_> {
     fn take(&mut self, number: usize, text: &[u8]) -> Result<(), String> {
         match line::parse(text)? {
             Line::Blank => {}
+            Line::Disabled => self.options = None,
             Line::Options(words) => self.set_options(Some((number, words))),
             Line::Variable(name, value) => self.assign(number, name, value)?,
             Line::Job { expression, command, input } => {

@@ -1,8 +1,12 @@
 //! The grammar of one line of a crontab.
 
+use leasehold::store::schedule::Timetable;
+
 pub(super) enum Line<'a> {
     /// Empty, or an ordinary comment.
     Blank,
+    /// A job that was commented out. Its name and options must not go to the next one.
+    Disabled,
     /// `# leasehold: NAME --option …`, for the next job.
     Options(Vec<String>),
     Variable(&'a str, &'a str),
@@ -20,7 +24,11 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Line<'_>, &'static str> {
     let bytes = bytes.trim_ascii();
     let options = bytes.strip_prefix(b"#").map(|comment| comment.trim_ascii().strip_prefix(b"leasehold:"));
     if bytes.is_empty() || options == Some(None) {
-        return Ok(Line::Blank);
+        return Ok(if is_disabled_job(&String::from_utf8_lossy(bytes)) {
+            Line::Disabled
+        } else {
+            Line::Blank
+        });
     }
     if bytes.len() > LONGEST {
         return Err("the line is longer than 64 KiB");
@@ -31,6 +39,10 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Line<'_>, &'static str> {
         return shlex::split(text).map(Line::Options).ok_or("a quote is not closed");
     }
     variable(text).map_or_else(|| job(text), Ok)
+}
+
+fn is_disabled_job(comment: &str) -> bool {
+    matches!(job(comment.trim_start_matches('#').trim_ascii()), Ok(Line::Job { expression, .. }) if Timetable::cron(&expression, "UTC").is_ok())
 }
 
 fn variable(text: &str) -> Option<Line<'_>> {
