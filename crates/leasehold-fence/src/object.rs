@@ -29,6 +29,7 @@
 //!
 //! # What is not guaranteed
 //! * Two objects cannot be written in one step. Write one object last, and let it list which other objects are valid.
+//! * A service that checks a condition apart from its write is not detected. `leasehold doctor --store s3://…` tests for that.
 //! * Deleting the object deletes its mark. Write an empty content instead, and exclude the object from expiry rules of the bucket.
 //! * Writes by other means are not compared. They remove the mark, and all later writes are refused.
 //!
@@ -67,7 +68,7 @@ struct Version {
 impl Fenced {
     /// The object at `path`, which need not exist yet.
     ///
-    /// Sends one write whose condition cannot hold, to `path` followed by `.probe`, because some servers ignore conditions, and fences
+    /// Sends a write whose condition cannot hold, to `path` followed by `.probe`, because some servers ignore conditions, and fences
     /// would have no effect there.
     ///
     /// # Errors
@@ -82,7 +83,13 @@ impl Fenced {
         let probe = Path::from(format!("{path}.probe"));
         // Each store uses the one of the two that it supports.
         let never = UpdateVersion { e_tag: Some("\"0\"".to_owned()), version: Some("1".to_owned()) };
-        match store.put_opts(&probe, PutPayload::default(), PutMode::Update(never).into()).await {
+        let write = || store.put_opts(&probe, PutPayload::default(), PutMode::Update(never.clone()).into());
+        let mut written = write().await;
+        if written.is_ok() {
+            // MinIO ignores the condition only while the object is missing. The probe stays, or it could go missing under another caller.
+            written = write().await;
+        }
+        match written {
             Err(StoreError::Precondition { .. } | StoreError::NotFound { .. }) => {
                 Ok(Self { store, path, mark })
             }

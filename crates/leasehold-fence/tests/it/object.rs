@@ -77,6 +77,9 @@ impl Wire {
         let fault = if is_write { self.fault.lock().unwrap().take() } else { None };
         if fault == Some(Fault::Unconditional) {
             parts.headers.remove("if-match");
+            // The signature covers that header.
+            parts.headers.remove("authorization");
+            self.next(Fault::Unconditional);
         }
         let body = body.collect().await.unwrap().to_bytes();
         let request =
@@ -231,7 +234,7 @@ async fn a_store_that_cannot_compare_is_refused_at_the_door() {
     let refused = under(&wire.store(&server), "l").await.unwrap_err().to_string();
     assert!(refused.contains("ignores the condition"), "{refused}");
 
-    let object = open(&wire.bucket(&server, "missing")).await;
+    let object = open(&Wire::default().bucket(&server, "missing")).await;
     let refused = object.put(&fence(1), "new").await.unwrap_err();
     assert!(
         matches!(refused, FencedError::Failed(_)) && refused.to_string().contains("NoSuchBucket"),
