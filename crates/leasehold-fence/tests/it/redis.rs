@@ -262,9 +262,12 @@ async fn each_reason_for_a_refusal_is_told_by_its_name_on_every_version() {
             assert!(body != "error('mine')" || error.to_string().contains("mine"), "{error}");
             assert_eq!(named(error), "script", "{flavour:?} {body}");
         }
-        server.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
-        assert_eq!(named(data.set(fence(10), "{d}:s", "y").await.unwrap_err()), "not writing");
-        server.cli(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+        // Redis 6.2.6 does not apply this setting to scripts.
+        if flavour != Flavour::Redis62 {
+            server.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+            assert_eq!(named(data.set(fence(10), "{d}:s", "y").await.unwrap_err()), "not writing");
+            server.cli(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+        }
         // With a new fence the mark is refused, with the one of before the write.
         server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
         for number in [10, 9] {

@@ -79,6 +79,8 @@ fn crash(server: Arc<RedisServer>) -> BoxFuture<'static, ()> {
         let channels = || server.cli(&["PUBSUB", "CHANNELS", "leasehold:session:*"]).text();
         assert_ne!(channels(), "");
         server.cli(&["ACL", "SETUSER", "one", "resetchannels", "&leasehold:{*"]);
+        // Redis 6.2.6 leaves the subscription open.
+        server.cli(&["CLIENT", "KILL", "USER", "one", "TYPE", "pubsub"]);
         while !channels().is_empty() {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         }

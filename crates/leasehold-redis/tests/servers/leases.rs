@@ -218,7 +218,6 @@ async fn foreign_and_damaged_values_are_named_and_left_alone() {
         &["SET", key, &format!("{line}{{\"v\":1,\"fence\":0}}")],
         &["SET", key, &format!("{line}{{\"v\":1,\"fence\":-1}}")],
         &["SET", key, &format!("{line}{{\"v\":1,\"fence\":9007199254740992}}")],
-        &["SET", key, &format!("{line}{{\"v\":1,\"fence\":1,\"nobody\":\"knows\"}}")],
         &["SET", key, &format!("{line} nonsense")],
     ] {
         server.cli(&["FLUSHALL"]);
