@@ -94,5 +94,6 @@ fn a_successor_that_is_cut_off_at_any_step_costs_its_window_at_most(site: &Site)
         wire.mend();
     }
     site.wait_until_in_line(&[&next]);
-    scene.judge([next, leader]);
+    scene.end_after_cut(next);
+    scene.judge([leader]);
 }

@@ -99,6 +99,14 @@ impl<'a> Scene<'a> {
         self.gone.push(replica);
     }
 
+    /// Ends one that was cut off a moment ago. The release of a lease that it lost meanwhile may be unconfirmed.
+    pub(crate) fn end_after_cut(&mut self, mut replica: Replica) {
+        replica.terminate();
+        assert!(replica.exit().success(), "{}", replica.complaints());
+        replica.heard("its end", |said| matches!(said.what, What::Stopped { .. }));
+        self.gone.push(replica);
+    }
+
     /// Ends whoever is left, in order, and judges everything that was done.
     pub(crate) fn judge(mut self, left: impl IntoIterator<Item = Replica>) {
         for replica in left {
