@@ -82,8 +82,13 @@ impl Wire {
             self.next(Fault::Unconditional);
         }
         let body = body.collect().await.unwrap().to_bytes();
-        let request =
-            self.client.request(parts.method, parts.uri.to_string()).headers(parts.headers).body(body);
+        // MinIO closes a connection after a 412, and this client, unlike that of object_store, repeats nothing.
+        let request = self
+            .client
+            .request(parts.method, parts.uri.to_string())
+            .headers(parts.headers)
+            .header("connection", "close")
+            .body(body);
         let answer = request.send().await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         match fault {
             Some(Fault::Error) => {

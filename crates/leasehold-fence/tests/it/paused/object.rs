@@ -85,7 +85,12 @@ impl HttpService for Client {
         Box::pin(async move {
             let (parts, body) = request.into_parts();
             let body = body.collect().await?.to_bytes();
-            let request = self.0.request(parts.method, parts.uri.to_string()).headers(parts.headers);
+            // MinIO closes a connection after a 412, and this client, unlike that of object_store, repeats nothing.
+            let request = self
+                .0
+                .request(parts.method, parts.uri.to_string())
+                .headers(parts.headers)
+                .header("connection", "close");
             let answer = request.body(body).send().await.map_err(failed)?;
             let (parts, body) = http::Response::from(answer).into_parts();
             Ok(HttpResponse::from_parts(parts, HttpResponseBody::new(body.map_err(failed))))
