@@ -26,6 +26,7 @@
 //! * Each write replaces exactly the version that was compared, or fails (`If-Match`, `If-None-Match`). So no write is made under a lower
 //!   fence than an accepted one.
 //! * A write that was made is reported as made, even if the store refused its retry, or if other writes followed. Its id shows it.
+//!   The object remembers 16 ids: a refused write that 16 others overtook ends as [`FencedError::Unknown`].
 //!
 //! # What is not guaranteed
 //! * Two objects cannot be written in one step. Write one object last, and let it list which other objects are valid.

@@ -130,12 +130,13 @@ async fn lines(object: &Fenced) -> Vec<String> {
 
 /// I1: many writers of rising fences, each write made once or refused.
 async fn none_is_late_lost_or_doubled(store: Arc<dyn ObjectStore>, wire: Option<Wire>) {
-    let writers = (1..=6_u64).map(|number| {
+    // Fewer writes in all than the object remembers, so that each has a known outcome however long its writer stalls.
+    let writers = (1..=5_u64).map(|number| {
         let (store, wire) = (store.clone(), wire.clone());
         tokio::spawn(async move {
             let object = open(&store).await;
             let mut made = Vec::new();
-            for at in 0..5 {
+            for at in 0..3 {
                 if let Some(wire) = &wire {
                     wire.next(Fault::Error);
                 }
@@ -153,7 +154,7 @@ async fn none_is_late_lost_or_doubled(store: Arc<dyn ObjectStore>, wire: Option<
     for writer in writers.collect::<Vec<_>>() {
         made.extend(writer.await.unwrap());
     }
-    assert!(made.ends_with(&["6 4".to_owned()]), "the highest is never refused");
+    assert!(made.ends_with(&["5 2".to_owned()]), "the highest is never refused");
     let lines = lines(&open(&store).await).await;
     assert_eq!(lines, made, "sorted by fence, as they were collected");
 }
@@ -183,6 +184,26 @@ async fn a_repeated_write_that_meets_itself_was_made() {
         assert_eq!(*wire.fault.lock().unwrap(), None, "there was a fault");
     }
     assert_eq!(lines(&object).await, ["created", "replaced"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_sixteen_others_overtake_has_an_unknown_outcome() {
+    for (others, known) in [(15, true), (16, false)] {
+        let object = open(&(Arc::new(InMemory::new()) as Arc<dyn ObjectStore>)).await;
+        let stalls = |_| {
+            for _ in 0..others {
+                let put = async { object.put(&fence(2), "new").await };
+                tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(put)).unwrap();
+            }
+            "late".into()
+        };
+        let late = object.update(&fence(1), stalls).await.unwrap_err();
+        assert!(
+            matches!((known, &late), (true, FencedError::Stale(_)) | (false, FencedError::Unknown(_))),
+            "{late}"
+        );
+        assert_eq!(object.get().await.unwrap().unwrap(), "new", "I1");
+    }
 }
 
 /// May write for so long.
