@@ -53,6 +53,7 @@ mod lease_options;
 mod migrate;
 mod node;
 pub mod observe;
+mod roster_entry;
 pub mod schedule;
 #[cfg(feature = "postgres")]
 pub mod session_lock;
@@ -80,6 +81,8 @@ pub use migrate::migrate;
 pub use node::{Node, NodeBuilder};
 /// The version that [`Worker`]s are written for.
 pub use ractor;
+#[doc(hidden)]
+pub use roster_entry::RosterEntry;
 pub use stopped::Stopped;
 pub use term::Term;
 pub use worker::{BoxError, Notice, WorkResult, Worker};
