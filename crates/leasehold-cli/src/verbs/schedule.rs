@@ -15,12 +15,12 @@ use crate::{
     session::Session,
 };
 use leasehold::{
-    LeaseName, Node,
-    schedule::{AtMostOnce, Run, Slot, SlotOutcome},
+    BoxError, LeaseName, Node,
+    schedule::{AtMostOnce, PastRun, Run, Slot, SlotOutcome},
     store::Timing,
 };
 use serde::Serialize;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 use tokio::sync::watch;
 
 pub(super) async fn perform(verb: Schedule, common: Common, observed: &Observed) -> Result<Exit, Exit> {
@@ -40,8 +40,13 @@ fn is_expression(text: &str) -> bool {
 }
 
 async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
-    let (timetable, after) = if next.tz.is_some() || is_expression(&next.what) {
+    let (timetable, after) = if is_expression(&next.what) {
         (timetable::of_expression(&next.what, next.tz.as_deref()).map_err(refused)?, now())
+    } else if next.tz.is_some() {
+        return Err(refused(format_args!(
+            "--tz is for expressions, and {:?} is read as the name of a schedule, which has its own zone: leave --tz out",
+            next.what
+        )));
     } else {
         let name = LeaseName::new(next.what.as_str()).map_err(refused)?;
         let ledger = ledger_of(&Session::open(common).await?, &name).await?.ledger;
@@ -77,11 +82,15 @@ struct Row {
     ended: Option<Slot>,
     #[serde(skip_serializing_if = "Option::is_none")]
     why: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_at: Option<Slot>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    manual: bool,
 }
 
 impl Row {
     const fn new(slot: Slot, outcome: &'static str, attempts: u32) -> Self {
-        Self { slot, outcome, attempts, replica: None, ended: None, why: None }
+        Self { slot, outcome, attempts, replica: None, ended: None, why: None, retry_at: None, manual: false }
     }
 
     fn ended(slot: Slot, outcome: &SlotOutcome, attempts: u32) -> Self {
@@ -95,24 +104,36 @@ impl Row {
         Self { why: why.map(str::to_owned), ..Self::new(slot, outcome.as_str(), attempts) }
     }
 
+    fn past(run: &PastRun) -> Self {
+        Self {
+            replica: Some(run.replica.to_string()),
+            ended: Some(run.ended),
+            manual: run.is_manual(),
+            ..Self::ended(run.slot, &run.outcome, run.attempts)
+        }
+    }
+
     fn cells(self) -> [String; 6] {
+        let outcome = match self.retry_at {
+            Some(at) => format!("{} until {at}", self.outcome),
+            None if self.manual => format!("{} (manual)", self.outcome),
+            None => self.outcome.to_owned(),
+        };
         let [replica, ended, why] = [self.replica, self.ended.map(|at| at.to_string()), self.why]
             .map(|cell| cell.unwrap_or_else(table::none));
-        [self.slot.to_string(), self.outcome.to_owned(), self.attempts.to_string(), replica, ended, why]
+        [self.slot.to_string(), outcome, self.attempts.to_string(), replica, ended, why]
     }
 }
 
 async fn history(named: Named, common: Common) -> Result<Exit, Exit> {
     let ledger = ledger_of(&Session::open(common).await?, &named.name).await?.ledger;
-    let open = ledger.runs.iter().rev();
-    let open =
-        open.map(|run| Row::new(run.slot, run.retry_at.map_or("running", |_| "waiting"), run.attempts));
-    let past = ledger.past.iter().map(|run| Row {
-        replica: Some(run.replica.to_string()),
-        ended: Some(run.ended),
-        ..Row::ended(run.slot, &run.outcome, run.attempts)
+    let open = ledger.runs.iter().rev().map(|run| {
+        let outcome = run.retry_at.map_or("running", |_| "waiting");
+        let last =
+            ledger.last_attempt(run).map_or_else(|| Row::new(run.slot, outcome, run.attempts), Row::past);
+        Row { outcome, retry_at: run.retry_at, ..last }
     });
-    let rows: Vec<_> = open.chain(past).collect();
+    let rows: Vec<_> = open.chain(ledger.finished().map(Row::past)).collect();
     let headings = ["SLOT", "OUTCOME", "ATTEMPTS", "REPLICA", "ENDED", "WHY"];
     let text =
         if named.json { json(&rows) } else { table::aligned(headings, rows.into_iter().map(Row::cells)) };
@@ -122,22 +143,27 @@ async fn history(named: Named, common: Common) -> Result<Exit, Exit> {
 async fn run(by_hand: ByHand, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     let ByHand { holding, at, from, to, at_most_for, lost, command, .. } = &by_hand;
     let name = &holding.name;
+    if let Some((from, to)) = from.zip(*to).filter(|(from, to)| from > to) {
+        return Err(refused(format_args!("--from {from} is later than --to {to}: swap them")));
+    }
+    // Kept outside the backfill, which returns nothing if a signal or a lost lease cuts it short.
+    let runs = watch::Sender::new(BTreeMap::new());
     let run = async |timing: &Timing, node: &Node, command: SlotCommand| {
-        let (begin, begun) = watch::channel(now());
-        let job = move |run: Run| {
-            begin.send_replace(run.slot());
-            command.clone().run(run)
-        };
+        let runs = runs.clone();
+        let job = move |run| recorded(command.clone(), run, runs.clone());
         let schedule = held(node.schedule(name, AtMostOnce), holding, timing).attach(job).await?;
         let timetable = schedule.definition().await?.timetable;
-        let runs = match at.or(*from).zip(at.or(*to)) {
-            Some((from, to)) => schedule.backfill(from..=to).await?,
-            None => schedule.run_now().await.map(|outcome| vec![(*begun.borrow(), outcome)])?,
-        };
-        Ok((timetable, runs))
+        match at.or(*from).zip(at.or(*to)) {
+            Some((from, to)) => schedule.backfill(from..=to).await.map(|_| timetable),
+            None => schedule.run_now().await.map(|_| timetable),
+        }
     };
     let once = Once { holding, command, at_most_for: *at_most_for, lost, patience: Duration::ZERO };
-    let ((timetable, runs), exits) = slot::perform(once, common, observed, run).await?;
+    let performed = slot::perform(once, common, observed, run).await;
+    let runs = runs.borrow();
+    let rows: Vec<_> = runs.iter().map(|(slot, outcome)| Row::ended(*slot, outcome, 1)).collect();
+    let answer = |exit| if by_hand.json { say::answer(&json(&rows), exit) } else { exit };
+    let (timetable, exits) = performed.map_err(answer)?;
     if runs.is_empty() {
         let hint = match at.or(*from).and_then(|from| timetable.next(from)) {
             Some(next) => format!("the next one is {next}"),
@@ -145,14 +171,30 @@ async fn run(by_hand: ByHand, common: Common, observed: &Observed) -> Result<Exi
         };
         return Err(refused(format_args!("schedule {name} ({timetable}) has no slot at that time: {hint}")));
     }
-    let exit = if runs.iter().all(|(_, outcome)| *outcome == SlotOutcome::Done) {
+    let exit = if runs.values().all(|outcome| *outcome == SlotOutcome::Done) {
         Exit::Done
     } else {
         let failure = exits.into_iter().rfind(|exit| *exit != Exit::Child(ChildStatus::Exited(0)));
         failure.unwrap_or(Exit::Child(ChildStatus::Exited(1)))
     };
-    let rows: Vec<_> = runs.iter().map(|(slot, outcome)| Row::ended(*slot, outcome, 1)).collect();
-    Ok(if by_hand.json { say::answer(&json(&rows), exit) } else { exit })
+    Ok(answer(exit))
+}
+
+async fn recorded(
+    command: SlotCommand,
+    run: Run,
+    runs: watch::Sender<BTreeMap<Slot, SlotOutcome>>,
+) -> Result<(), BoxError> {
+    let record = |outcome| runs.send_modify(|runs| drop(runs.insert(run.slot(), outcome)));
+    // This stays if the job is dropped.
+    record(SlotOutcome::Crashed);
+    let result = command.run(run.clone()).await;
+    record(match &result {
+        Ok(()) => SlotOutcome::Done,
+        Err(_) if run.term().is_quiescing() => SlotOutcome::Interrupted,
+        Err(error) => SlotOutcome::Failed(error.to_string().into()),
+    });
+    result
 }
 
 async fn remove(named: Named, common: Common) -> Result<Exit, Exit> {

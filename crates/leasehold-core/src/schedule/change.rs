@@ -65,6 +65,9 @@ impl Ledger {
             if is_open {
                 // It waits until the schedule is resumed.
                 run.retry_at = Some(now);
+                if crashed {
+                    self.remember(self.runs[place].ended(SlotOutcome::Crashed, author));
+                }
                 return (None, reports);
             }
             self.close(place, SlotOutcome::Crashed, author);
@@ -92,7 +95,11 @@ impl Ledger {
                 self.definition.overlap != Overlap::Skip && next(*from).is_some_and(|slot| slot <= *to);
             next(*to).is_none_or(|slot| slot > now || (has_queue && now <= slot.plus(QUEUE_OUTLASTS)))
         };
-        self.busy = Some(self.busy.filter(goes_on).map_or((now, now), |(from, to)| (from, to.max(now))));
+        self.busy = Some(
+            self.busy
+                .filter(|busy| goes_on(busy) && !self.was_only_late(*busy))
+                .map_or((now, now), |(from, to)| (from, to.max(now))),
+        );
     }
 
     fn stay_busy(&mut self, until: Slot) {
@@ -173,6 +180,9 @@ impl Ledger {
         let mut reports =
             vec![SlotReport { slot, attempt, outcome: outcome.clone(), is_open: retry_at.is_some() }];
         run.retry_at = retry_at;
+        if retry_at.is_some() {
+            self.remember(self.runs[place].ended(outcome.clone(), author));
+        }
         match retry_at {
             // A queue waits for the retry, too.
             Some(at) if self.definition.overlap == Overlap::Queue => self.stay_busy(at),
@@ -199,14 +209,7 @@ impl Ledger {
             let reason = format!("{most} slots failed in a row");
             self.pause(&author.replica, &reason, author.now);
         }
-        self.remember(PastRun {
-            slot: run.slot,
-            outcome: outcome.shortened(),
-            attempts: run.attempts,
-            replica: author.replica.clone(),
-            fence: run.fence,
-            ended: author.now,
-        });
+        self.remember(run.ended(outcome, author));
     }
 
     /// Adds the window of a run that was given up to that of the next one, unless that has begun.
@@ -222,6 +225,17 @@ impl Ledger {
 }
 
 impl OpenRun {
+    fn ended(&self, outcome: SlotOutcome, author: &Author) -> PastRun {
+        PastRun {
+            slot: self.slot,
+            outcome: outcome.shortened(),
+            attempts: self.attempts,
+            replica: author.replica.clone(),
+            fence: self.fence,
+            ended: author.now,
+        }
+    }
+
     pub(super) const fn begun(&self) -> Begun {
         Begun { slot: self.slot, previous: self.previous, attempt: self.attempts }
     }

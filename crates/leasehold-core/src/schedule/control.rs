@@ -101,7 +101,7 @@ impl Ledger {
         Begun { slot, previous: slot, attempt: 1 }
     }
 
-    /// Records the end of a run by hand. It is not repeated, and does not count towards a pause.
+    /// Records the end of a run by hand. It is not repeated, and does not count towards a pause. The same call again changes nothing.
     pub fn finish_by_hand(&mut self, author: &Author, slot: Slot, outcome: SlotOutcome) {
         if let Some(place) = self.run_of(author) {
             let run = self.runs.remove(place);
@@ -109,16 +109,22 @@ impl Ledger {
                 self.hand_on_window(&run);
             }
         }
-        let (replica, fence) = (author.replica.clone(), Some(author.fence));
-        if self.past.iter().all(|run| (run.slot, run.fence) != (slot, fence)) {
-            self.remember(PastRun {
-                slot,
-                outcome: outcome.shortened(),
-                attempts: 1,
-                replica,
-                fence,
-                ended: author.now,
-            });
+        let (outcome, replica) = (outcome.shortened(), author.replica.clone());
+        let run = PastRun { slot, outcome, attempts: 1, replica, fence: None, ended: author.now };
+        if !self.past.contains(&run) {
+            self.remember(run);
+        }
+    }
+
+    /// Closes an open slot whose window a backfill has covered, so that it is not tried again. An attempt in another lane goes on.
+    pub fn settle(&mut self, author: &Author, done: Begun) {
+        let is_idle = |run: &OpenRun| {
+            run.retry_at.is_some() || (run.lane == author.lane && run.fence < Some(author.fence))
+        };
+        let is_covered = |run: &OpenRun| run.slot == done.slot && done.previous <= run.previous;
+        if let Some(place) = self.runs.iter().position(|run| is_covered(run) && is_idle(run)) {
+            self.runs.remove(place);
+            self.failures = 0;
         }
     }
 }

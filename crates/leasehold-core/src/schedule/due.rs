@@ -1,6 +1,6 @@
 //! The due slots, and which of them run.
 
-use super::{LATE, Ledger, Missed, Overlap, QUEUED, Skipped, Slot};
+use super::{Definition, LATE, Ledger, Missed, Overlap, QUEUED, Skipped, Slot};
 use std::time::Duration;
 
 /// What a waiting replica should do next.
@@ -123,7 +123,19 @@ impl Ledger {
     }
 
     fn was_busy(&self, slot: Slot) -> bool {
-        self.busy.is_some_and(|(from, to)| from < slot && slot <= to)
+        self.busy.is_some_and(|(from, to)| from < slot && slot <= to && !self.was_only_late((from, to)))
+    }
+
+    /// Whether a run would have ended before the next slot, had it begun on time. Catching up must not cost the slots that fall due
+    /// meanwhile. Those of a longer run are skipped, or the backlog would never end.
+    pub(super) fn was_only_late(&self, (from, to): (Slot, Slot)) -> bool {
+        let Definition { timetable, missed: Missed::CatchUp { .. }, overlap: Overlap::Skip, .. } =
+            &self.definition
+        else {
+            return false;
+        };
+        let around = timetable.latest(Slot::from_unix(i64::MIN), from).zip(timetable.next(from));
+        around.is_some_and(|(last, next)| to.unix() - from.unix() <= next.unix() - last.unix())
     }
 
     /// The latest undecided slots, the oldest first.

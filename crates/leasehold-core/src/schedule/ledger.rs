@@ -32,7 +32,8 @@ pub struct Ledger {
     /// Set while the schedule is paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<Paused>,
-    /// The latest finished runs, the last one first.
+    /// The latest [finished runs](Self::finished), the last one first, and the [last attempt](Self::last_attempt) of each open one, for
+    /// which 0.1.0 would refuse a field of its own.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub past: VecDeque<PastRun>,
 }
@@ -115,7 +116,21 @@ impl Ledger {
         Format::read(text).map(|(ledger, format)| Self { format, ..ledger })
     }
 
+    /// The latest runs that are not tried again, the last one first.
+    pub fn finished(&self) -> impl Iterator<Item = &PastRun> {
+        self.past.iter().filter(|past| past.is_manual() || self.runs.iter().all(|run| run.slot != past.slot))
+    }
+
+    /// The attempt after which an open run waits, if the ledger remembers it.
+    #[must_use]
+    pub fn last_attempt(&self, run: &OpenRun) -> Option<&PastRun> {
+        self.past.iter().find(|past| !past.is_manual() && (past.slot, past.fence) == (run.slot, run.fence))
+    }
+
     pub(super) fn remember(&mut self, run: PastRun) {
+        if !run.is_manual() {
+            self.past.retain(|past| past.is_manual() || past.slot != run.slot);
+        }
         self.past.push_front(run);
         // The last success outlasts any number of failures, because alerts ask for it.
         if self.past.iter().position(|run| run.outcome == SlotOutcome::Done) == Some(REMEMBERED) {

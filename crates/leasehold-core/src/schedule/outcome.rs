@@ -73,9 +73,17 @@ pub struct PastRun {
     pub attempts: u32,
     /// The replica that ran it last.
     pub replica: ReplicaId,
-    /// The fence of the last attempt, if there was one.
+    /// The fence of the last attempt, if there was one. A [manual run](Self::is_manual) has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence: Option<Fence>,
     /// When it ended, by that replica's clock.
     pub ended: Slot,
+}
+
+impl PastRun {
+    /// Whether an operator asked for this run.
+    #[must_use]
+    pub const fn is_manual(&self) -> bool {
+        self.fence.is_none() && self.attempts > 0
+    }
 }

@@ -12,7 +12,7 @@ impl Schedule {
     /// Runs the job once on this replica, as soon as no other run is in progress, even if the schedule is paused. Slots
     /// that are due are run too. If the job fails, it is not repeated. Dropping the future ends the job.
     ///
-    /// Its [window](super::Run::since) is the time since the last run, which the next slot covers again. With
+    /// Its [window](super::Run::since) is the time that no slot has covered yet, which the next slot covers again. With
     /// [`ExactlyOnce`](super::ExactlyOnce) no time is covered twice: the run is claimed like a slot, and so is repeated if
     /// it is cut off, and the next window begins after it. While a slot is open or due, its window is empty.
     ///
@@ -26,6 +26,8 @@ impl Schedule {
     /// Runs all slots of a range on this replica, with the oldest first, even if they were run before. Each slot is
     /// tried once, with the window since the slot before it. Other runs may come between them. Dropping the future ends
     /// the backfill. A schedule without a timetable takes a range of one slot.
+    ///
+    /// A slot that waits for a retry gets the window of that retry. If it succeeds, it is not tried again.
     ///
     /// An [`ExactlyOnce`](super::ExactlyOnce) job changes nothing if its slot is already marked. A job that goes by
     /// [`since`](super::Run::since) needs no backfill, and would cover the time twice.
@@ -73,19 +75,33 @@ async fn run(
     term: &Term,
 ) -> Result<(SlotOutcome, StoredLedger), StoreError> {
     let begin = |ledger: &mut Ledger, now| {
-        let begun = again.unwrap_or_else(|| match settings.definition().promise {
-            Promise::ExactlyOnce { .. } => ledger.begin_by_hand(&Settings::author(0, term, now)),
-            _ => Begun { slot: now, previous: ledger.last_run.min(now), attempt: 1 },
-        });
+        let begun = match (again, settings.definition().promise) {
+            (Some(again), _) => {
+                let open = ledger.runs.iter().find(|run| run.slot == again.slot);
+                Begun { previous: open.map_or(again.previous, |run| run.previous), ..again }
+            }
+            (None, Promise::ExactlyOnce { .. }) => ledger.begin_by_hand(&Settings::author(0, term, now)),
+            (None, _) => {
+                let owed = ledger.runs.iter().filter(|_| ledger.definition.promise != Promise::AtMostOnce);
+                let previous = owed.map(|run| run.previous).fold(ledger.last_run.min(now), Slot::min);
+                Begun { slot: now, previous, attempt: 1 }
+            }
+        };
         (begun, Vec::new())
     };
     let (begun, ledger) = settings.ask(Verb::WriteSchedule, settings.change(None, Some(term), begin)).await?;
     let occasion = if again.is_some() { Occasion::Backfill } else { Occasion::ByHand };
     let outcome = run_job(settings, begun, occasion, term).await;
-    let report = SlotReport { slot: begun.slot, attempt: 1, outcome: outcome.clone(), is_open: false };
+    let is_done = outcome == SlotOutcome::Done;
+    let is_open = again.is_some() && !is_done && ledger.ledger.runs.iter().any(|run| run.slot == begun.slot);
+    let report = SlotReport { slot: begun.slot, attempt: 1, outcome: outcome.clone(), is_open };
     settings.report(vec![report], Some(term));
-    let finish = |ledger: &mut Ledger, now| {
-        ledger.finish_by_hand(&Settings::author(0, term, now), begun.slot, outcome.clone());
+    let author = Settings::author(0, term, settings.now());
+    let finish = |ledger: &mut Ledger, _| {
+        ledger.finish_by_hand(&author, begun.slot, outcome.clone());
+        if again.is_some() && is_done {
+            ledger.settle(&author, begun);
+        }
         ((), Vec::new())
     };
     let ((), ledger) = settings.change(Some(ledger), Some(term), finish).await?;

@@ -57,7 +57,7 @@ impl Schedule {
     /// # Errors
     /// [`ScheduleError::Store`]
     pub async fn past(&self) -> Result<Vec<PastRun>, ScheduleError> {
-        Ok(self.ledger().await?.past.into())
+        Ok(self.ledger().await?.finished().cloned().collect())
     }
 
     /// Why the schedule is paused, if it is.

@@ -37,6 +37,19 @@ impl Job {
     /// Runs the job once. A panic counts as a failure.
     pub(super) async fn run(&self, run: Run) -> SlotOutcome {
         let term = run.term.clone();
+        let outcome = self.attempt(run).await;
+        // The next attempt needs the state that this one began with.
+        if outcome != SlotOutcome::Done
+            && let Some(note) = term.scope.take_note().as_ref().or_else(|| term.inherited())
+        {
+            // The store has taken a note of this size before.
+            let _ = term.leave_note(note.bytes().to_vec());
+        }
+        outcome
+    }
+
+    async fn attempt(&self, run: Run) -> SlotOutcome {
+        let term = run.term.clone();
         let work = self.work.clone();
         // Called inside `catch_unwind`, because the closure itself may panic.
         let working = AssertUnwindSafe(async move { work(run).await }).catch_unwind();

@@ -55,7 +55,9 @@ fn variable(text: &str) -> Option<Line<'_>> {
 fn job(text: &str) -> Result<Line<'_>, &'static str> {
     let words: Vec<_> = text.split_ascii_whitespace().take(8).collect();
     let fields = match words[..] {
-        [first, ..] if first.eq_ignore_ascii_case("@every") => 2,
+        [first, _, ref more @ ..] if first.eq_ignore_ascii_case("@every") => {
+            2 + more.iter().take_while(|word| is_duration(word)).count()
+        }
         [first, ..] if first.starts_with('@') => 1,
         [_, _, _, _, _, sixth, seventh, ..] if is_field(sixth) && is_field(seventh) => 7,
         [_, _, _, _, _, sixth, ..] if is_field(sixth) => {
@@ -75,6 +77,11 @@ fn job(text: &str) -> Result<Line<'_>, &'static str> {
     let rest = words[..fields].iter().fold(text, |rest, word| rest[word.len()..].trim_ascii_start());
     let (command, input) = split_input(rest);
     Ok(Line::Job { expression: words[..fields].join(" "), command, input })
+}
+
+/// Whether a word goes on with an interval, perhaps in a unit that is then refused. `7z` and `2to3` are commands.
+fn is_duration(word: &str) -> bool {
+    word.parse::<u64>().is_ok() || humantime::parse_duration(&word.to_ascii_lowercase()).is_ok()
 }
 
 /// Whether a word is a field of weekdays or years, and no command.

@@ -75,7 +75,7 @@ impl Row {
             promise: ledger.definition.promise.as_str(),
             next: ledger.definition.timetable.next(now.max(ledger.through)),
             open: open.collect(),
-            last: ledger.past.front().map(|run| Last {
+            last: ledger.finished().next().map(|run| Last {
                 slot: run.slot,
                 outcome: run.outcome.as_str(),
                 attempts: run.attempts,

@@ -111,3 +111,13 @@ fn a_reload_disturbs_no_command_and_a_bad_file_changes_nothing() {
     assert_eq!(host.code(), 0);
     assert_eq!(["old", "bad", "ended"].map(|file| store.lines(file).len()), [before, 0, 1]);
 }
+
+#[test]
+fn no_part_of_an_interval_is_taken_for_the_command() {
+    let store = Store::new();
+    let apart = store.check("@every 1h 30m 7z a");
+    assert_eq!((apart.0, &apart), (0, &store.check("@every 90m 7z a")));
+    for line in ["@every 1h 30min x", "@every 1h 30 m x", "@every 1h 30M x", "@every 1h 30m", "@every"] {
+        assert_eq!(store.check(line).0, 64, "{line}");
+    }
+}

@@ -155,3 +155,46 @@ fn what_would_go_wrong_in_silence_draws_a_warning() {
     assert!(output(&mut store.slot(TWO_O_CLOCK, &[], "sleep 100 &")).2.contains("background"));
     assert!(!output(&mut store.slot("2026-03-02T02:00Z", &[], "true | cat")).2.contains("background"));
 }
+
+#[test]
+fn a_waiting_slot_shows_its_reason_until_a_manual_run_succeeds() {
+    let store = Store::new();
+    let history =
+        |field| column(&output(&mut store.leasehold(["schedule", "history", JOB, "--json"])).1, field);
+    let _host = Running::start(store.slot(TWO_O_CLOCK, &["--retry-pause=1h"], "exit 3"));
+    eventually("it has failed", || history("outcome") == ["waiting"]);
+    assert_eq!(history("why"), ["the command ended with status 3"]);
+    for (command, outcomes) in
+        [("false", &["waiting", "failed"][..]), ("true", &["done", "failed", "failed"])]
+    {
+        output(&mut store.leasehold(["schedule", "run", JOB, "--at", TWO_O_CLOCK, "--", command]));
+        assert_eq!(history("outcome"), outcomes);
+    }
+    assert_eq!(history("manual"), [true.into(), true.into(), Value::Null]);
+}
+
+#[test]
+fn a_backfill_that_is_told_to_stop_prints_how_far_it_came() {
+    let store = left_at("2026-03-01T00:00Z");
+    let script = "case $LEASEHOLD_SLOT in 2026-02-02*) echo ready; exec sleep 1000; esac";
+    let mut command = store.leasehold(["schedule", "run", JOB, "--json", "--ttl=1m"]);
+    command.args(["--from=2026-02-01T00:00Z", "--to=2026-02-09T00:00Z", "--", "sh", "-c", script]);
+    let mut backfill = Running::start(command);
+    backfill.expect_line("ready");
+    backfill.signal(Signal::TERM);
+    for outcome in ["done", "interrupted"] {
+        assert_eq!(column(&backfill.line(), "outcome"), [outcome]);
+    }
+    assert_eq!(backfill.code(), 143);
+}
+
+#[test]
+fn options_that_do_not_go_together_are_named() {
+    for (line, says) in [
+        ("schedule run job --from=2026-03-02T00:00Z --to=2026-03-01T00:00Z -- true", "later than --to"),
+        ("schedule next job --tz=Europe/Berlin", "leave --tz out"),
+    ] {
+        let (code, _, stderr) = output(&mut Store::new().leasehold(line.split(' ')));
+        assert_eq!((code, stderr.contains(says)), (64, true), "{stderr}");
+    }
+}

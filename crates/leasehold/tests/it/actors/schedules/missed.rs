@@ -143,3 +143,20 @@ async fn a_run_whose_lease_was_lost_is_repeated_once_the_store_is_back_and_not_a
     sleep(MINUTE / 2).await;
     assert_eq!(runs.all(), [(120, "a".to_owned(), 1), (120, "a".to_owned(), 2)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn catching_up_skips_current_slots_only_if_the_job_outlasts_its_interval() {
+    for (takes, expected) in [(40, (1..=14).collect()), (100, vec![1, 2, 3, 4, 11, 13])] {
+        let (stage, runs) = (Stage::new(), Runs::default());
+        let node = stage.node("a").await;
+        let missed = Missed::CatchUp { max: 9, window: MINUTE * 60 };
+        let start = || minutely(&node, AtMostOnce).missed(missed).run(runs.job(SECOND * takes));
+        let before = start().await.unwrap();
+        sleep(SECOND).await;
+        before.drain().await;
+        sleep(MINUTE * 4).await;
+        let _after = start().await.unwrap();
+        sleep(MINUTE * 10).await;
+        assert_eq!(runs.slots(), expected);
+    }
+}

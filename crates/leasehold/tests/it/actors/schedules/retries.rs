@@ -1,10 +1,10 @@
 //! When and where a failed slot is tried again, and what that attempt is told.
 
 use super::super::stage::{MS, SECOND, Stage};
-use super::{MINUTE, Runs, minutely, told};
+use super::{MINUTE, Runs, minute, minutely, told};
 use leasehold::{
     WorkEnd,
-    schedule::{AtLeastOnce, Overlap, Run, Slot, SlotOutcome},
+    schedule::{AtLeastOnce, Occasion, Overlap, PastRun, Run, Slot, SlotOutcome},
 };
 use std::{
     collections::HashMap,
@@ -87,4 +87,47 @@ async fn the_mark_of_a_run_refuses_its_earlier_attempt_and_no_run_beside_it() {
     sleep(MINUTE * 9).await;
     let done = told(&log).into_iter().filter(|(_, outcome)| *outcome == "done");
     assert_eq!(done.map(|(slot, _)| slot).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_note_outlasts_failed_runs_and_ends_with_a_success_that_leaves_none() {
+    let stage = Stage::new();
+    let (tell, inherited) = mpsc::channel();
+    let job = move |run: Run| {
+        tell.send(run.term().inherited().map(|note| note.bytes()[0])).unwrap();
+        let (note, result) = match (minute(run.slot()), run.attempt()) {
+            (1, _) => (Some(1), Ok(())),
+            (2, 1) => (None, Err("early")),
+            (2, 2) => (Some(2), Err("halfway")),
+            _ => (None, Ok(())),
+        };
+        note.into_iter().for_each(|note: u8| run.term().leave_note(vec![note]).unwrap());
+        ready(result)
+    };
+    let _schedule = minutely(&stage.node("a").await, AtLeastOnce::default()).run(job).await.unwrap();
+    sleep(MINUTE * 7 / 2).await;
+    assert_eq!(Vec::from_iter(inherited.try_iter()), [None, Some(1), Some(1), Some(2), None]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backfill_takes_the_window_and_the_place_of_a_retry() {
+    let stage = Stage::new();
+    let (tell, windows) = mpsc::channel();
+    let job = move |run: Run| {
+        tell.send((minute(run.since()), minute(run.slot()))).unwrap();
+        ready(if run.occasion() == Occasion::Due { Err("no") } else { Ok(()) })
+    };
+    let schedule = minutely(&stage.node("a").await, AtLeastOnce::attempts(2)).retry_pause(SECOND * 30);
+    let schedule = schedule.run(job).await.unwrap();
+    sleep(MINUTE * 2 + SECOND * 5).await;
+    let past = schedule.past().await.unwrap();
+    assert!(matches!(past[..], [PastRun { attempts: 2, .. }]), "only the first slot is finished: {past:?}");
+    assert_eq!(Vec::from_iter(windows.try_iter()), [(0, 1), (0, 1), (0, 2)]);
+
+    let waiting = past[0].slot.plus(60);
+    schedule.run_now().await.unwrap();
+    schedule.backfill(waiting..=waiting).await.unwrap();
+    sleep(MINUTE).await;
+    assert_eq!(Vec::from_iter(windows.try_iter()), [(0, 2), (0, 2), (2, 3)]);
+    assert!(schedule.past().await.unwrap().iter().map(PastRun::is_manual).eq([true, true, false, false]));
 }
