@@ -74,6 +74,7 @@ fn every_event() -> Vec<Event> {
         Event::Forced { by: text(), reason: text() },
         Event::Flapping { changes: 1, within_ms: 1, cause: "" },
         Event::Slot { slot: text(), outcome: "", attempt: 1, why: Some(text()), again: true },
+        Event::SlotsSkipped { first: text(), last: text(), count: 1, outcome: "" },
         Event::StaleRefused { resource: text(), presented: 1, highest: 1 },
     ]
 }
