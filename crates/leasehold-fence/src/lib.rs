@@ -22,6 +22,7 @@
 //! |---|---|---|---|
 //! | `redis` | data in Redis or Valkey | in the script that writes it | |
 //! | `postgres` | rows and tables of a PostgreSQL database | in the transaction that writes them | in the same transaction |
+//! | `sqlx` | the same, through a pool of sqlx | in the transaction that writes them | in the same transaction |
 //! | `sqlite` | rows of a SQLite file | in the transaction that writes them | in the same transaction |
 //! | `file` | a file | under a lock that all writers acquire | |
 //! | `object` | an object in S3, Google Cloud Storage or Azure | in the conditional put that replaces it | |
@@ -46,5 +47,7 @@ pub mod postgres;
 pub mod redis;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
+#[cfg(feature = "sqlx")]
+pub mod sqlx;
 
 pub use leasehold_core::{Fence, FencedError, Mark, Writer};

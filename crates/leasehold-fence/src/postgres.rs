@@ -23,12 +23,12 @@
 //! * If the mark is lost with the database, or restored to an earlier state, fences that were refused before are accepted again.
 
 mod column;
-mod idle;
-mod install;
+pub(crate) mod idle;
+pub(crate) mod install;
 mod marks;
-mod once;
-mod refused;
-mod trigger;
+pub(crate) mod once;
+pub(crate) mod refused;
+pub(crate) mod trigger;
 
 pub use column::FenceColumn;
 pub use install::install_marks;
@@ -42,7 +42,7 @@ use leasehold_core::Fence;
 pub use leasehold_postgres_locks::{CommitError, Identifier, IdentifierError, TableName};
 
 /// The default schema of the marks, quoted.
-const SCHEMA: &str = "\"leasehold\"";
+pub(crate) const SCHEMA: &str = "\"leasehold\"";
 
 /// The statements that create the marks of fences and slots, and the functions that check fences, in an existing schema, such as
 /// `leasehold`, which the lease store also uses. They change nothing if the objects exist already. [`install_marks`] runs them, and so does
@@ -51,8 +51,7 @@ const SCHEMA: &str = "\"leasehold\"";
 /// The functions run with the rights of the role that creates them, so that other roles cannot lower a mark.
 #[must_use]
 pub fn marks_sql(schema: &Identifier) -> String {
-    concat!(include_str!("postgres/marks.sql"), include_str!("postgres/slot_mark.sql"))
-        .replace("@schema@", &schema.to_string())
+    install::objects(&schema.to_string())
 }
 
 /// The statements that allow a role to write with fence checks, and to mark slots. The role may have any name.

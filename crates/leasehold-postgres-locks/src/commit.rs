@@ -37,11 +37,14 @@ pub async fn commit(tx: Transaction<'_>) -> Result<(), CommitError> {
     };
     Err(match error.code() {
         Some(code) if *code == SqlState::IN_FAILED_SQL_TRANSACTION => CommitError::Aborted,
-        // An error that ends the session may come before or after the commit.
-        Some(code) if code.code().starts_with("57P") || code.code().starts_with("08") => {
-            CommitError::Unknown(error)
-        }
-        Some(_) => CommitError::Refused(error),
-        None => CommitError::Unknown(error),
+        Some(code) if !ends_session(code.code()) => CommitError::Refused(error),
+        _ => CommitError::Unknown(error),
     })
+}
+
+/// Whether an SQLSTATE ends the session. Such an error may come before or after a commit.
+#[doc(hidden)]
+#[must_use]
+pub fn ends_session(code: &str) -> bool {
+    code.starts_with("57P") || code.starts_with("08")
 }

@@ -25,7 +25,7 @@ mod session;
 mod wire;
 
 pub use claims::{ClaimError, ClaimTable, MAX_CLAIM_TTL, Renewed, RowClaim, RowKey};
-pub use commit::{CommitError, commit};
+pub use commit::{CommitError, commit, ends_session};
 pub use connector::Connector;
 pub use exclusive::{DEFAULT_WAIT, Interrupt, LockError, MAX_WAIT, TransactionLock, exclusive, shared};
 pub use identifier::{Identifier, IdentifierError, TableName};

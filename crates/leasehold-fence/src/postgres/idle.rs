@@ -12,12 +12,15 @@ use tokio_postgres::{GenericClient, Row, types::Type};
 pub(super) const IDLE: &str = "pg_catalog.current_setting('idle_in_transaction_session_timeout'),
     CASE WHEN $1 IS NOT NULL THEN pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true) END";
 
+pub(crate) const RESTORE: &str =
+    "SELECT pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true)";
+
 /// The units of the server's settings, in milliseconds. Values without a unit are in milliseconds.
 const UNITS: [(&str, u128); 5] =
     [("ms", 1), ("s", 1_000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
 /// The parameter of [`IDLE`].
-pub(super) fn idle(trusted_for: Option<Duration>) -> Option<String> {
+pub(crate) fn idle(trusted_for: Option<Duration>) -> Option<String> {
     // Zero would mean no limit, and the server's integers have 31 bits.
     trusted_for.map(|left| format!("{}ms", left.as_millis().clamp(1, i32::MAX as u128)))
 }
@@ -32,14 +35,13 @@ pub(super) async fn keep_lower<C: GenericClient + Sync>(
     let Some(row) = answer.first() else { return Ok(()) };
     let before: String = row.try_get(row.len() - 2).map_err(refused)?;
     if trusted_for.is_some_and(|limit| is_lower(&before, limit)) {
-        let restore = "SELECT pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true)";
-        tx.query_typed(restore, &[(&before, Type::TEXT)]).await.map_err(refused)?;
+        tx.query_typed(RESTORE, &[(&before, Type::TEXT)]).await.map_err(refused)?;
     }
     Ok(())
 }
 
 /// Whether the transaction had a lower limit of its own, which must stay.
-fn is_lower(before: &str, limit: Duration) -> bool {
+pub(crate) fn is_lower(before: &str, limit: Duration) -> bool {
     let digits = before.find(|c: char| !c.is_ascii_digit()).unwrap_or(before.len());
     let (number, unit) = before.split_at(digits);
     let unit = UNITS.iter().find(|(name, _)| *name == unit).map_or(1, |(_, millis)| *millis);

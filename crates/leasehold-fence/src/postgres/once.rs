@@ -137,12 +137,8 @@ impl SlotTransaction {
 
     /// Runs in its own transaction, so that it holds no locks for long, and its conflicts do not affect the job.
     async fn remove_expired(&self, client: &Client) {
-        let Self { schema, .. } = self;
-        let delete = format!(
-            "DELETE FROM {schema}.slot_mark WHERE expires_at OPERATOR(pg_catalog.<) pg_catalog.now()"
-        );
         // If this fails, the next run tries again. A role without the right to delete leaves it to others.
-        let _ = client.execute_typed(&delete, &[]).await;
+        let _ = client.execute_typed(&expire_sql(&self.schema), &[]).await;
     }
 
     /// Whether this transaction has marked the slot. False if an earlier one did.
@@ -160,27 +156,35 @@ impl SlotTransaction {
 
     async fn insert(&self, tx: &Transaction<'_>) -> Result<bool, Error> {
         let Self { id, schema, keep, .. } = self;
-        // Without this timeout, a paused process would delay the next run as long as the pause lasts.
-        let insert = format!(
-            "INSERT INTO {schema}.slot_mark (schedule, slot, expires_at)
-             VALUES ($1, $2, pg_catalog.now() OPERATOR(pg_catalog.+) pg_catalog.make_interval(secs => $3))
-             ON CONFLICT DO NOTHING
-             RETURNING pg_catalog.set_config('idle_in_transaction_session_timeout',
-               CASE WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout') OPERATOR(pg_catalog.=) '0' THEN '5min'
-               ELSE pg_catalog.current_setting('idle_in_transaction_session_timeout') END, true)"
-        );
         // With explicit types, no statement is prepared. This matters behind a pooler, which may send the next statement to another
         // session.
         let marked = tx
             .query_typed(
-                &insert,
+                &mark_sql(schema),
                 &[
                     (&id.schedule.as_str(), Type::TEXT),
-                    (&id.slot.time(), Type::TIMESTAMPTZ),
+                    (&id.slot.unix(), Type::INT8),
                     (&keep.as_secs_f64(), Type::FLOAT8),
                 ],
             )
             .await?;
         Ok(!marked.is_empty())
     }
+}
+
+pub(crate) fn expire_sql(schema: &str) -> String {
+    format!("DELETE FROM {schema}.slot_mark WHERE expires_at OPERATOR(pg_catalog.<) pg_catalog.now()")
+}
+
+/// Marks the slot of schedule `$1` at the Unix time `$2`, for `$3` seconds. Returns a row if the mark is new.
+pub(crate) fn mark_sql(schema: &str) -> String {
+    // Without this timeout, a paused process would delay the next run as long as the pause lasts.
+    format!(
+        "INSERT INTO {schema}.slot_mark (schedule, slot, expires_at)
+         VALUES ($1, pg_catalog.to_timestamp($2), pg_catalog.now() OPERATOR(pg_catalog.+) pg_catalog.make_interval(secs => $3))
+         ON CONFLICT DO NOTHING
+         RETURNING pg_catalog.set_config('idle_in_transaction_session_timeout',
+           CASE WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout') OPERATOR(pg_catalog.=) '0' THEN '5min'
+           ELSE pg_catalog.current_setting('idle_in_transaction_session_timeout') END, true)"
+    )
 }

@@ -3,11 +3,15 @@
 use leasehold_core::{Fence, FencedError, Mark, Stale};
 use leasehold_postgres_locks::said;
 use std::error::Error;
-use tokio_postgres::error::{DbError, SqlState};
+use tokio_postgres::error::SqlState;
+
+/// How the mark of a slot fails if its table is missing, or closed to the role.
+pub(crate) const NO_MARKS: [SqlState; 3] =
+    [SqlState::INVALID_SCHEMA_NAME, SqlState::UNDEFINED_TABLE, SqlState::INSUFFICIENT_PRIVILEGE];
 
 /// The server's error, and what to do. The client's error is not a `source()`, because it would repeat the same text.
 #[derive(Debug, thiserror::Error)]
-#[error("{}{}", said(.0), advice(.0))]
+#[error("{}{}", said(.0), advice(.0.code()))]
 struct Refused(tokio_postgres::Error);
 
 /// The SQLSTATE of a [`FencedError::Failed`] that came from the server, for example to retry a transaction after a serialization failure.
@@ -28,28 +32,28 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
             return other.downcast::<FencedError>().map_or_else(FencedError::failed, |known| *known);
         }
     };
-    let refusal = error.as_db_error().and_then(by_fence);
+    let refusal = error.as_db_error().and_then(|db| by_fence(db.code().code(), db.detail()?));
     refusal.unwrap_or_else(|| FencedError::failed(Refused(error)))
 }
 
 /// Recognizes refusals by the functions of the marks. Their detail has one line each for the resource, the lease, and the two numbers.
-fn by_fence(db: &DbError) -> Option<FencedError> {
-    let mut detail = db.detail()?.split('\n');
+pub(crate) fn by_fence(code: &str, detail: &str) -> Option<FencedError> {
+    let mut detail = detail.split('\n');
     let mark = Mark::new(detail.next()?, detail.next()?).ok()?;
     let mut number = || detail.next()?.parse::<i64>().ok();
     let (presented, found) = (Fence::try_from(number()?).ok()?, number()?);
     let Ok(highest) = Fence::try_from(found) else {
         return Some(FencedError::unreadable(&mark, format!("{found} is not a fence token")));
     };
-    match db.code().code() {
+    match code {
         "LH001" => Some(Stale { presented, highest }.logged(&mark.resource).into()),
         "LH003" => Some(FencedError::Stray { presented, highest }),
         _ => None,
     }
 }
 
-fn advice(error: &tokio_postgres::Error) -> &'static str {
-    let Some(code) = error.code() else { return "" };
+pub(crate) fn advice(code: Option<&SqlState>) -> &'static str {
+    let Some(code) = code else { return "" };
     let is = |codes: &[SqlState]| codes.contains(code);
     if is(&[SqlState::T_R_SERIALIZATION_FAILURE, SqlState::T_R_DEADLOCK_DETECTED]) {
         "; it conflicted with another fenced transaction: repeat it, and it is either accepted or refused as stale"

@@ -17,6 +17,11 @@ use tokio_postgres::{
 const SET: &str = "pg_catalog.set_config('leasehold.fence', $2::pg_catalog.text, true),
     pg_catalog.set_config('leasehold.issued', $3, true)";
 
+/// Accepts the fence for the resource `$4` and the lease `$5`, and then does [`SET`] and [`IDLE`].
+pub(crate) fn present_sql(schema: &str) -> String {
+    format!("SELECT {schema}.fenced($4, $5, $2), {SET}, {IDLE}")
+}
+
 /// Triggers that make a table check the fence of every write: for tables that are written by an ORM, by another service, or manually.
 ///
 /// Each INSERT, UPDATE, DELETE and TRUNCATE then needs a fence that its transaction has [presented](Self::present). Otherwise it fails with an
@@ -77,7 +82,7 @@ impl FenceTrigger {
             (&resource.as_str(), Type::TEXT),
             (&lease.as_str(), Type::TEXT),
         ];
-        let present = format!("SELECT {}.fenced($4, $5, $2), {SET}, {IDLE}", self.schema);
+        let present = present_sql(&self.schema);
         let answer = tx.query_typed(&present, &params).await.map_err(refused)?;
         keep_lower(tx, &answer, trusted_for).await
     }

@@ -1,32 +1,56 @@
 //! Acquiring the lock: at once if it is free, otherwise in the server's queue, with a timeout.
 
 use super::{LockError, TransactionLock};
+use crate::key::Key;
 use std::{convert::Infallible, time::Duration};
 use tokio_postgres::{Error, Row, SimpleQueryMessage, Transaction, error::SqlState, types::FromSqlOwned};
 
+// The hidden methods are for the sqlx adapter of `leasehold-fence`, which must take the same locks.
 impl TransactionLock {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn key(&self) -> &Key {
+        &self.key
+    }
+
+    /// Asks once. This does not overtake waiting sessions.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn try_sql(&self) -> String {
+        format!("SELECT pg_try_{}", self.call())
+    }
+
+    /// The statements that wait, and for how long. They restore the session's own `lock_timeout` for the work; if the wait fails, the
+    /// rollback does.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wait_sql(&self) -> Option<(String, Duration)> {
+        let (wait, call) = (self.wait?, self.call());
+        let sql = format!(
+            "SELECT set_config('leasehold.lock_timeout', current_setting('lock_timeout'), true);
+             SET LOCAL lock_timeout = {};
+             SELECT pg_{call};
+             SELECT set_config('lock_timeout', current_setting('leasehold.lock_timeout'), true)",
+            wait.as_millis()
+        );
+        Some((sql, wait))
+    }
+
+    fn call(&self) -> String {
+        format!("advisory_xact_lock{}({})", if self.shared { "_shared" } else { "" }, self.key.args())
+    }
+
     pub(super) async fn take(&self, tx: &Transaction<'_>) -> Result<(), LockError<Infallible>> {
-        let kind = if self.shared { "_shared" } else { "" };
-        let args = self.key.args();
-        // This does not overtake waiting sessions. A simple query takes only one round trip.
-        let tried = tx.simple_query(&format!("SELECT pg_try_advisory_xact_lock{kind}({args})")).await;
+        // A simple query takes only one round trip.
+        let tried = tx.simple_query(&self.try_sql()).await;
         let tried = tried.map_err(LockError::Postgres)?;
         let granted = |said: &SimpleQueryMessage| matches!(said, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"));
         if tried.iter().any(granted) {
             return Ok(());
         }
-        let Some(wait) = self.wait else {
+        let Some((wait_for_it, wait)) = self.wait_sql() else {
             return Err(LockError::Busy { key: self.key.clone(), waited: Duration::ZERO });
         };
-        let wait_ms = wait.as_millis();
-        // Also one round trip. It restores the session's own `lock_timeout` for the work; if the wait fails, the rollback
-        // does.
-        let wait_for_it = format!(
-            "SELECT set_config('leasehold.lock_timeout', current_setting('lock_timeout'), true);
-             SET LOCAL lock_timeout = {wait_ms};
-             SELECT pg_advisory_xact_lock{kind}({args});
-             SELECT set_config('lock_timeout', current_setting('leasehold.lock_timeout'), true)"
-        );
         tx.batch_execute(&wait_for_it).await.map_err(|error| match error.code() {
             Some(code) if *code == SqlState::LOCK_NOT_AVAILABLE => {
                 LockError::Busy { key: self.key.clone(), waited: wait }

@@ -1,7 +1,8 @@
 //! The errors of exactly-once effects.
 
+use crate::postgres::refused::NO_MARKS;
 use leasehold_postgres_locks::{CommitError, said};
-use tokio_postgres::error::{Error, SqlState};
+use tokio_postgres::Error;
 
 /// The effect of a slot is not known to be committed. The call can be repeated after every error.
 #[derive(Debug, thiserror::Error)]
@@ -27,10 +28,8 @@ pub enum OnceError<E> {
 
 impl<E> OnceError<E> {
     pub(super) fn not_begun(error: Error) -> Self {
-        let no_marks =
-            [SqlState::INVALID_SCHEMA_NAME, SqlState::UNDEFINED_TABLE, SqlState::INSUFFICIENT_PRIVILEGE];
         match error.code() {
-            Some(code) if no_marks.contains(code) => Self::NoMarks(error),
+            Some(code) if NO_MARKS.contains(code) => Self::NoMarks(error),
             _ => Self::Postgres(error),
         }
     }

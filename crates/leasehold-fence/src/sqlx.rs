@@ -1,0 +1,137 @@
+//! Fenced, exactly-once and locked transactions on PostgreSQL, through a pool of sqlx.
+//!
+//! The marks, statements and locks are those of [`postgres`](crate::postgres), and so are the guarantees and their limits. Programs
+//! with either client can share one database.
+
+mod error;
+mod lock;
+mod once;
+mod transaction;
+
+pub use error::{TransactionError, refused, sql_state};
+pub use leasehold_postgres_locks::{Identifier, Key, TransactionLock};
+
+use crate::{
+    keep,
+    postgres::{SCHEMA, idle, install, trigger::present_sql},
+};
+use leasehold_core::{FencedError, Mark, Writer};
+use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, Row};
+use std::{error::Error, fmt, time::Duration};
+use transaction::{Lent, READ_COMMITTED, finish, statement};
+
+/// The database of your data. Clones share the pool.
+///
+/// Each transaction takes a connection from the pool, and `Ok` means committed. If its future is dropped, as by the loss of a lease,
+/// the connection is closed. That rolls the transaction back, unless the commit was already sent.
+#[derive(Clone)]
+pub struct Database {
+    pool: PgPool,
+    /// Quoted.
+    schema: String,
+    keep: Duration,
+}
+
+impl Database {
+    /// With the marks in the schema `leasehold`.
+    #[must_use]
+    pub fn new(pool: PgPool) -> Self {
+        Self { pool, schema: SCHEMA.to_owned(), keep: keep::DEFAULT }
+    }
+
+    /// Uses the marks in another schema.
+    #[must_use]
+    pub fn in_schema(mut self, schema: &Identifier) -> Self {
+        self.schema = schema.to_string();
+        self
+    }
+
+    /// Creates the schema, and the marks of fences and slots, unless they are there. Any number of processes may call this at once.
+    ///
+    /// If all is there, the rights of [`grants_sql`](crate::postgres::grants_sql) are enough.
+    ///
+    /// # Errors
+    /// [`FencedError`] with what the server said. The call can be repeated.
+    pub async fn install(&self) -> Result<(), FencedError> {
+        let mut lent = Lent::from(&self.pool).await.map_err(refused)?;
+        let mut tx = lent.begin(READ_COMMITTED).await.map_err(refused)?;
+        let installed =
+            self.install_in(&mut tx).await.map_err(|error| TransactionError::Work(refused(error)));
+        let done = finish(tx, installed).await;
+        lent.give_back();
+        done.map_err(TransactionError::into_fenced)
+    }
+
+    async fn install_in(&self, tx: &mut PgConnection) -> sqlx::Result<()> {
+        let (schema, sql) = (&self.schema, install::objects(&self.schema));
+        tx.execute(install::LOCK).await?;
+        // IF NOT EXISTS would need the right to create schemas, even if this one is there.
+        let is_missing = statement("SELECT pg_catalog.to_regnamespace($1) IS NULL").bind(schema);
+        if tx.fetch_one(is_missing).await?.try_get(0)? {
+            tx.execute(AssertSqlSafe(format!("CREATE SCHEMA {schema}"))).await?;
+        }
+        let are_current = statement(install::ARE_CURRENT).bind(schema).bind(install::bodies(&sql));
+        if !tx.fetch_one(are_current).await?.try_get::<bool, _>(0)? {
+            tx.execute(AssertSqlSafe(sql)).await?;
+        }
+        Ok(())
+    }
+
+    /// Begins a transaction, [accepts](Self::accept) the writer's fence, runs `work`, and commits.
+    ///
+    /// The transaction is always `READ COMMITTED`, so `work` sees everything that was committed under lower fences.
+    ///
+    /// # Errors
+    /// [`FencedError`]. Everything was rolled back, even if `work` failed. Only after `Unknown` may it have been committed.
+    pub async fn write<T, E, F>(&self, mark: &Mark, writer: impl Writer, work: F) -> Result<T, FencedError>
+    where
+        E: Into<Box<dyn Error + Send + Sync>>,
+        F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
+    {
+        // Checked before anything is sent.
+        mark.present(&writer)?;
+        let mut lent = Lent::from(&self.pool).await.map_err(refused)?;
+        let mut tx = lent.begin(READ_COMMITTED).await.map_err(refused)?;
+        let worked = match self.accept(&mut tx, mark, writer).await {
+            Ok(()) => work(&mut tx).await.map_err(refused),
+            Err(refusal) => Err(refusal),
+        };
+        let done = finish(tx, worked.map_err(TransactionError::Work)).await;
+        lent.give_back();
+        done.map_err(TransactionError::into_fenced)
+    }
+
+    /// Accepts and remembers the writer's fence, or fails. Call this first in your own transaction. That may then also write to the
+    /// tables that have a [`FenceTrigger`](crate::postgres::FenceTrigger) of this lease.
+    ///
+    /// At `REPEATABLE READ` and above, call it before the transaction too; [`Marks::accept`](crate::postgres::Marks::accept) says why.
+    ///
+    /// # Errors
+    /// [`FencedError`]. The transaction can then only be rolled back.
+    pub async fn accept(
+        &self,
+        tx: &mut PgConnection,
+        mark: &Mark,
+        writer: impl Writer,
+    ) -> Result<(), FencedError> {
+        let (fence, trusted_for) = mark.present(&writer)?;
+        let present = statement(AssertSqlSafe(present_sql(&self.schema)))
+            .bind(idle::idle(trusted_for))
+            .bind(i64::from(fence))
+            .bind(format!("{fence} {}", mark.lease))
+            .bind(mark.resource.as_str())
+            .bind(mark.lease.as_str());
+        let row = tx.fetch_one(present).await.map_err(refused)?;
+        let before: String = row.try_get(row.len() - 2).map_err(refused)?;
+        if trusted_for.is_some_and(|limit| idle::is_lower(&before, limit)) {
+            tx.execute(statement(idle::RESTORE).bind(before)).await.map_err(refused)?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Database {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Database").field("schema", &self.schema).finish_non_exhaustive()
+    }
+}

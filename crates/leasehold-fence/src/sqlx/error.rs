@@ -1,0 +1,89 @@
+//! The errors of transactions through sqlx.
+
+use crate::postgres::refused::{advice, by_fence};
+use leasehold_core::FencedError;
+use leasehold_postgres_locks::{CommitError, Key};
+use sqlx::postgres::PgDatabaseError;
+use std::{error::Error, time::Duration};
+use tokio_postgres::error::SqlState;
+
+/// An exactly-once or locked transaction is not known to be committed. Only after `Unknown` may anything have been written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransactionError<E> {
+    /// The work failed.
+    #[error("{0}")]
+    Work(E),
+    /// Another session held the lock all the time. The work was not started.
+    #[error(
+        "{key} is locked by another session (waited {waited:?}); the work was not started: try again later, or wait longer"
+    )]
+    Busy {
+        /// The lock.
+        key: Key,
+        /// How long this call has waited; zero if the lock was only tried.
+        waited: Duration,
+    },
+    /// The work returned `Ok`, but ignored the error of a statement.
+    #[error("{}", CommitError::Aborted)]
+    Aborted,
+    /// The table of the slots' marks is missing, or this role may not use it.
+    #[error(
+        "the slot cannot be marked ({}); nothing was written: call `Database::install`, and grant this role the privileges \
+         that `leasehold doctor --print-sql --role` prints",
+        said(.0)
+    )]
+    NoMarks(sqlx::Error),
+    /// The server refused the transaction or its commit, or cannot be reached.
+    #[error("the transaction failed ({}); nothing was written", said(.0))]
+    Postgres(sqlx::Error),
+    /// The connection was lost during the commit. The transaction was committed, may still be, or was rolled back.
+    #[error("the connection was lost during the commit ({}); it is unknown whether the transaction was committed", said(.0))]
+    Unknown(sqlx::Error),
+}
+
+impl TransactionError<FencedError> {
+    pub(super) fn into_fenced(self) -> FencedError {
+        match self {
+            Self::Work(error) => error,
+            Self::Postgres(error) => refused(error),
+            Self::Unknown(_) => FencedError::unknown(self),
+            _ => FencedError::failed(self),
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{}{}", said(.0), advice(code(.0).as_ref()))]
+struct Refused(sqlx::Error);
+
+/// The SQLSTATE of a [`FencedError::Failed`] that came from the server, such as `40001` for a transaction that can be repeated.
+#[must_use]
+pub fn sql_state(error: &FencedError) -> Option<&str> {
+    let FencedError::Failed(error) = error else { return None };
+    of_server(&error.downcast_ref::<Refused>()?.0).map(PgDatabaseError::code)
+}
+
+/// Converts the error of a statement in your own transaction, like [`postgres::refused`](crate::postgres::refused()).
+pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
+    match error.into().downcast::<sqlx::Error>() {
+        Ok(error) => {
+            let refusal = of_server(&error).and_then(|db| by_fence(db.code(), db.detail()?));
+            refusal.unwrap_or_else(|| FencedError::failed(Refused(*error)))
+        }
+        Err(other) => crate::postgres::refused(other),
+    }
+}
+
+pub(super) fn code(error: &sqlx::Error) -> Option<SqlState> {
+    of_server(error).map(|db| SqlState::from_code(db.code()))
+}
+
+fn of_server(error: &sqlx::Error) -> Option<&PgDatabaseError> {
+    error.as_database_error()?.try_downcast_ref()
+}
+
+fn said(error: &sqlx::Error) -> String {
+    of_server(error)
+        .map_or_else(|| error.to_string(), |db| format!("{} (SQLSTATE {})", db.message(), db.code()))
+}

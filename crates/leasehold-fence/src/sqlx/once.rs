@@ -1,0 +1,76 @@
+//! The effect of a slot, in one transaction with its mark.
+
+use super::{
+    Database,
+    error::{TransactionError, code},
+    transaction::{Lent, finish, statement},
+};
+use crate::{
+    keep,
+    postgres::{
+        once::{expire_sql, mark_sql},
+        refused::NO_MARKS,
+    },
+};
+use leasehold_core::schedule::{Committed, SlotId};
+use sqlx::{AssertSqlSafe, Executor, PgConnection};
+use std::time::Duration;
+use tokio_postgres::error::SqlState;
+
+impl Database {
+    /// How long to keep the mark of a slot: one day to a hundred years; other values are clamped. Default: 90 days. A run that is
+    /// repeated later than this repeats the effect.
+    #[must_use]
+    pub fn keep_for(mut self, keep: Duration) -> Self {
+        self.keep = keep::clamp(keep);
+        self
+    }
+
+    /// Marks the slot, runs `effect` in the same transaction, and commits both. If the mark exists already, it changes nothing.
+    ///
+    /// The isolation level is the session's. [`SlotTransaction::run`](crate::postgres::SlotTransaction::run) lists the guarantees.
+    ///
+    /// # Errors
+    /// [`TransactionError`]. The call can be repeated after every error, also after `Unknown`.
+    pub async fn exactly_once<T, E, F>(
+        &self,
+        id: &SlotId,
+        effect: F,
+    ) -> Result<Committed, TransactionError<E>>
+    where
+        F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
+    {
+        let mut lent = Lent::from(&self.pool).await.map_err(TransactionError::Postgres)?;
+        // If this fails, a later run does it.
+        let _ = lent.connection.execute(AssertSqlSafe(expire_sql(&self.schema))).await;
+        let mut tx = lent.begin("BEGIN").await.map_err(TransactionError::Postgres)?;
+        let worked = match self.mark(&mut tx, id).await {
+            Ok(true) => {
+                effect(&mut tx).await.map(|_| Committed::new(id.clone())).map_err(TransactionError::Work)
+            }
+            Ok(false) => Ok(Committed::earlier(id.clone())),
+            Err(error) if code(&error).is_some_and(|code| NO_MARKS.contains(&code)) => {
+                Err(TransactionError::NoMarks(error))
+            }
+            Err(error) => Err(TransactionError::Postgres(error)),
+        };
+        let done = finish(tx, worked).await;
+        lent.give_back();
+        done
+    }
+
+    /// Whether this transaction has marked the slot. False if an earlier one did.
+    async fn mark(&self, tx: &mut PgConnection, id: &SlotId) -> sqlx::Result<bool> {
+        let insert = || {
+            let insert = statement(AssertSqlSafe(mark_sql(&self.schema)));
+            insert.bind(id.schedule.as_str()).bind(id.slot.unix()).bind(self.keep.as_secs_f64())
+        };
+        let mut marked = tx.execute(insert()).await;
+        if marked.as_ref().err().and_then(code) == Some(SqlState::T_R_SERIALIZATION_FAILURE) {
+            // The mark was committed after the snapshot. A new snapshot contains it.
+            tx.execute("ROLLBACK AND CHAIN").await?;
+            marked = tx.execute(insert()).await;
+        }
+        Ok(marked?.rows_affected() > 0)
+    }
+}
