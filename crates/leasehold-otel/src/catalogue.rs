@@ -31,6 +31,8 @@ pub(crate) struct Catalogue {
     pub(crate) handoff_gap: Histogram<f64>,
     pub(crate) worker_stop_duration: Histogram<f64>,
     pub(crate) runtime_lag: Histogram<f64>,
+    pub(crate) call_duration: Histogram<f64>,
+    pub(crate) subscription_gaps: Counter<u64>,
     pub(crate) slot_runs: Counter<u64>,
     pub(crate) schedules: Schedules,
 }
@@ -76,6 +78,12 @@ impl Catalogue {
                 "From the request to end until the worker had ended.",
             ),
             runtime_lag: seconds("leasehold.runtime.lag", "How late timers fire."),
+            call_duration: seconds("leasehold.call.duration", "Calls to an elected actor, at the caller."),
+            subscription_gaps: count(
+                "leasehold.subscription.gaps",
+                "{gap}",
+                "Possible losses of events that subscribers were told of.",
+            ),
             schedules: observe_schedules(meter),
             slot_runs: count(
                 "leasehold.slot.runs",

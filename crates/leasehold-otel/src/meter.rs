@@ -118,6 +118,14 @@ impl Meter {
             &Measurement::ScheduleEnded { schedule, replica } => {
                 to.schedules.seen().remove(&(schedule.clone(), replica.clone()));
             }
+            Measurement::Call { lease, outcome, took } => {
+                let labels = [self.leases.of(lease.as_str()), KeyValue::new("outcome", *outcome)];
+                to.call_duration.record(took.as_secs_f64(), &labels);
+            }
+            Measurement::Gap { lease, cause } => {
+                to.subscription_gaps
+                    .add(1, &[self.leases.of(lease.as_str()), KeyValue::new("cause", *cause)]);
+            }
             Measurement::RuntimeLag { runtime, late } => {
                 to.runtime_lag.record(late.as_secs_f64(), &[KeyValue::new("runtime", *runtime)]);
             }

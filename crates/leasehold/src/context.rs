@@ -2,6 +2,7 @@
 
 use crate::{
     client::{messenger::MessengerMsg, store_client::StoreClientMsg, watcher::WatcherMsg},
+    extension::ShutdownHooks,
     observe::{
         event::Events,
         measurement::Meters,
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     /// The runtime of leasehold's own actors: the same one, or that of `renew_on`.
     pub(crate) own: Handle,
     pub(crate) floors: Floors,
+    pub(crate) shutdown_hooks: ShutdownHooks,
     pub(crate) origins: Origins,
     /// The worst ending of a term since shutdown began, for the result of the shutdown.
     pub(crate) worst_end: Worst,

@@ -44,6 +44,8 @@ mod connect;
 mod context;
 mod election;
 mod error;
+#[doc(hidden)]
+pub mod extension;
 mod fenced;
 mod finished;
 pub mod handoff;

@@ -148,6 +148,15 @@ impl Term {
         self.scope.quiescing().await
     }
 
+    /// Waits until the term is over, for any reason: its worker has ended, or is being killed. This is for code
+    /// outside of the worker, such as a request handler that has a clone of the term. The lease may not be released
+    /// yet. Before a write, call [`check`](Self::check).
+    pub async fn ended(&self) {
+        let (mut alive, ended) = tokio::sync::oneshot::channel::<()>();
+        self.spawn(async move { alive.closed().await });
+        let _ = ended.await;
+    }
+
     /// Whether this worker is asked to stop.
     ///
     /// The request can be taken back, if no other replica takes over after all. A worker that finds `false` here after

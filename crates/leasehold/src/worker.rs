@@ -6,6 +6,7 @@
 mod factory;
 mod once;
 mod result;
+mod started;
 mod task;
 mod watched;
 
@@ -13,6 +14,7 @@ pub(crate) use factory::{ActorFactory, SpawnedWorker, WorkerFactory};
 pub(crate) use once::{Returned, SharedError, once};
 pub(crate) use result::sealed::Sealed;
 pub use result::{BoxError, WorkResult};
+pub(crate) use started::LocalWorker;
 pub(crate) use task::{TaskFactory, Work};
 
 use leasehold_core::Note;

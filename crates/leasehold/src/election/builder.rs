@@ -106,7 +106,10 @@ impl ElectionBuilder {
         W: Worker,
         F: Fn(Term) -> (W, W::Arguments) + Send + Sync + 'static,
     {
-        self.start(Arc::new(ActorFactory::new(make))).await
+        let factory = Arc::new(ActorFactory::new(make));
+        let mut election = self.start(factory.clone()).await?;
+        election.worker = Some(factory.local.clone());
+        Ok(election)
     }
 
     async fn start(self, factory: Arc<dyn WorkerFactory>) -> Result<Election, ElectError> {

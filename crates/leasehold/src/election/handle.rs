@@ -7,6 +7,7 @@ use crate::{
     observe::{event::WorkerOutcome, standing::Standings},
     stopped::{Stopped, Worst},
     support::reply::Callback,
+    worker::{LocalWorker, Worker},
 };
 use leasehold_core::{
     Fence, LeaseName, TraceContext,
@@ -49,6 +50,7 @@ pub struct Election {
     longest_end: Duration,
     last_end: Worst,
     stopped: bool,
+    pub(super) worker: Option<LocalWorker>,
 }
 
 /// What the handle observes of its election.
@@ -72,7 +74,7 @@ impl Election {
         last_end: Worst,
     ) -> Self {
         let node = node.clone();
-        Self { node, name, actor, seen, longest_end, last_end, stopped: false }
+        Self { node, name, actor, seen, longest_end, last_end, stopped: false, worker: None }
     }
 
     /// The name of the lease.
@@ -89,6 +91,16 @@ impl Election {
             Position::Leading(fence) => Some(fence),
             _ => None,
         }
+    }
+
+    /// The actor that [`lead_actor`](crate::ElectionBuilder::lead_actor) runs on this replica, from the end of its start
+    /// to the end of its term. `None` at other times, and if it does not take the messages of a `W`.
+    ///
+    /// Each term has a new actor, and a message is lost if the term ends first. The crate `leasehold-service` reaches the
+    /// actor on any replica, and loses no call in a handoff.
+    #[must_use]
+    pub fn worker<W: Worker>(&self) -> Option<ActorRef<W::Msg>> {
+        self.worker.as_ref()?.get()
     }
 
     /// The leader, here or elsewhere, as far as this replica knows. `None` if there is no leader, or if this replica has not

@@ -173,6 +173,7 @@ impl NodeBuilder {
             app,
             own,
             floors,
+            shutdown_hooks: Default::default(),
             origins: Origins::default(),
             worst_end: Worst::default(),
             failures: tokio::sync::watch::Sender::default(),

@@ -85,6 +85,22 @@ pub enum Measurement<'a> {
         /// The replica.
         replica: &'a ReplicaId,
     },
+    /// A call or cast of `leasehold-service` has ended, at the caller.
+    Call {
+        /// The lease, or the group of shards.
+        lease: &'a LeaseName,
+        /// `ok`, `not-delivered` or `unknown`. A call that its caller drops is `unknown`.
+        outcome: &'static str,
+        /// The whole time, including the wait for a leader.
+        took: Duration,
+    },
+    /// A subscriber of `leasehold-service` was told that it may have missed events.
+    Gap {
+        /// The lease, or the group of shards.
+        lease: &'a LeaseName,
+        /// `lagged`, `leader-lost` or `unreadable`.
+        cause: &'static str,
+    },
 }
 
 pub(crate) type Meter = dyn Fn(&Measurement<'_>) + Send + Sync;

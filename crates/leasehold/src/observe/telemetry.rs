@@ -62,7 +62,7 @@ impl Traces {
         self.0.as_ref().map_or(TraceContext::NONE, |p| p.inject(span))
     }
 
-    fn child(&self, span: Span, parent: &TraceContext) -> Span {
+    pub(crate) fn child(&self, span: Span, parent: &TraceContext) -> Span {
         if let (Some(p), Some(_)) = (&self.0, parent.traceparent()) {
             p.adopt(&span, parent);
         }

@@ -1,7 +1,7 @@
 //! The state that the worker and the holder of a term share.
 
 use super::{belongings::Belongings, progress::Progress};
-use crate::support::reply::Callback;
+use crate::{extension::Intercepted, support::reply::Callback};
 use leasehold_core::{Clock, GrantWriter, Moment, Note, Predecessor, Stale, TraceContext, WorkEnd};
 use ractor::RpcReplyPort;
 use std::{
@@ -13,7 +13,10 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{runtime::Handle, sync::Notify};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, mpsc},
+};
 
 /// The result of a warm-up, for the worker.
 pub(crate) type Warmed = Box<dyn Any + Send>;
@@ -43,6 +46,7 @@ pub(crate) struct Scope {
     // When the renewer last checked in, in nanoseconds on the clock.
     supervised: AtomicU64,
     outranked: OnceLock<Callback<Stale>>,
+    pub(crate) interceptor: OnceLock<mpsc::UnboundedSender<Intercepted>>,
 }
 
 /// The request that the worker end.
@@ -98,6 +102,7 @@ impl Scope {
             progress: Progress::new(clock),
             supervised: AtomicU64::new(now),
             outranked: OnceLock::new(),
+            interceptor: OnceLock::new(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Starts workers without exposing their types to the rest of the crate.
 
-use super::{Notice, Worker, watched::Watched};
-use crate::{observe::telemetry, support::reply::Callback, term::Term};
+use super::{LocalWorker, Notice, Worker, started::Startup, watched::Watched};
+use crate::{extension::Intercepted, observe::telemetry, support::reply::Callback, term::Term};
 use ractor::{Actor, ActorCell, ActorRef, ActorRuntime, SpawnErr};
 use std::{
     marker::PhantomData,
@@ -39,12 +39,13 @@ pub(super) fn start<A: Actor>(
 /// Starts a user's actor for each term.
 pub(crate) struct ActorFactory<W, F> {
     make: F,
+    pub(crate) local: LocalWorker,
     worker: PhantomData<fn() -> W>,
 }
 
 impl<W, F> ActorFactory<W, F> {
-    pub(crate) const fn new(make: F) -> Self {
-        Self { make, worker: PhantomData }
+    pub(crate) fn new(make: F) -> Self {
+        Self { make, local: LocalWorker::default(), worker: PhantomData }
     }
 }
 
@@ -62,14 +63,23 @@ where
         };
         // A panic in the closure is the worker's failure, and must not end the renewer.
         let (worker, args) = making.map_err(|_| SpawnErr::StartupFailed(Box::new(MakingPanicked)))?;
-        let worker = Watched { worker, scope: term.scope.clone() };
+        let startup = Startup::new(&term.scope, self.local.clone());
+        let worker = Watched { worker, scope: term.scope.clone(), startup: startup.clone() };
         let (actor, join) = start(worker, args, renewer, app)?;
         let cell = actor.get_cell();
         let notify = move |notice| {
-            if let Ok(msg) = catch_unwind(AssertUnwindSafe(|| W::notice(notice))) {
+            let is_inherited = matches!(notice, Notice::Inherited { .. });
+            if let (Notice::Quiesce { .. } | Notice::Resume { .. }, Some(interceptor)) =
+                (&notice, term.scope.interceptor.get())
+            {
+                let _ = interceptor.send(Intercepted::Notice(notice));
+            } else if let Ok(msg) = catch_unwind(AssertUnwindSafe(|| W::notice(notice))) {
                 let _ = actor.cast(msg);
             } else {
                 telemetry::notice_panicked(term.grant().claim());
+            }
+            if is_inherited {
+                startup.step(&term.scope, actor.get_cell());
             }
         };
         Ok(SpawnedWorker { cell, join, notify: Callback::new(notify) })

@@ -1,6 +1,6 @@
 //! A worker actor whose progress is observed: it makes progress with each finished message.
 
-use super::Worker;
+use super::{Worker, started::Startup};
 use crate::term::Scope;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use std::sync::Arc;
 pub(super) struct Watched<W> {
     pub(super) worker: W,
     pub(super) scope: Arc<Scope>,
+    pub(super) startup: Arc<Startup>,
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -26,7 +27,9 @@ impl<W: Worker> Actor for Watched<W> {
     }
 
     async fn post_start(&self, me: ActorRef<W::Msg>, state: &mut W::State) -> Result<(), ActorProcessingErr> {
-        self.scope.progress.watch(self.worker.post_start(me, state)).await
+        self.scope.progress.watch(self.worker.post_start(me.clone(), state)).await?;
+        self.startup.step(&self.scope, me.get_cell());
+        Ok(())
     }
 
     async fn post_stop(&self, me: ActorRef<W::Msg>, state: &mut W::State) -> Result<(), ActorProcessingErr> {
