@@ -32,6 +32,7 @@
 //! * [`Term`]: what the worker is given. [`Worker`] and [`Notice`]: an actor as the worker.
 //! * [`Fenced`]: a resource that checks fence tokens.
 //! * [`schedule`]: jobs that run once in each slot of a timetable, on one of the replicas.
+//! * [`shards`]: work that is spread over the replicas.
 //! * [`handoff`]: planned changes of leader. [`shutdown`]: an orderly end on a signal.
 //! * [`observe`]: events and measurements, for logs, metrics and traces.
 //! * `session_lock` (feature `postgres`): work under the lock of a PostgreSQL session.
@@ -59,6 +60,7 @@ mod roster_entry;
 pub mod schedule;
 #[cfg(feature = "postgres")]
 pub mod session_lock;
+pub mod shards;
 pub mod shutdown;
 mod stopped;
 mod support;

@@ -14,6 +14,7 @@ use crate::{
     worker::{ActorFactory, TaskFactory, WorkResult, Worker, WorkerFactory},
 };
 use leasehold_core::{LeaseName, NameError, campaign::Patience, handoff::Preference};
+use ractor::{Actor, ActorCell};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -26,6 +27,7 @@ pub struct ElectionBuilder {
     options: LeaseOptions,
     warm_up: Option<WarmUp>,
     preference: Option<Preference>,
+    group: Option<ActorCell>,
 }
 
 /// An election was not started. Nothing was sent to the store.
@@ -52,7 +54,12 @@ impl ElectionBuilder {
     }
 
     fn new(node: Node, name: Result<LeaseName, NameError>) -> Self {
-        Self { node, name, options: LeaseOptions::default(), warm_up: None, preference: None }
+        Self { node, name, options: LeaseOptions::default(), warm_up: None, preference: None, group: None }
+    }
+
+    /// Makes it the election of a shard. Its group supervises it, and stops it when the node shuts down.
+    pub(crate) fn under(self, group: ActorCell, options: LeaseOptions, warm_up: Option<WarmUp>) -> Self {
+        Self { options, warm_up, group: Some(group), ..self }
     }
 
     /// Prepares this replica to take over, for example by filling caches or opening connections. It runs when a leader
@@ -143,7 +150,15 @@ impl ElectionBuilder {
             preference: self.preference,
             last_end: last_end.clone(),
         };
-        let actor = self.node.enrol(ElectionActor, args, shut).await?;
+        let actor = match self.group {
+            Some(group) => {
+                Box::pin(Actor::spawn_linked(None, ElectionActor, args, group))
+                    .await
+                    .map_err(|_| StartError::Stopped)?
+                    .0
+            }
+            None => self.node.enrol(ElectionActor, args, shut).await?,
+        };
         // The election begins only after its handle exists, so that it can always be stopped.
         let seen = Seen { standings: stream, position: watched, leader: leaders };
         let election = Election::new(&self.node, name, actor.clone(), seen, longest_end, last_end);

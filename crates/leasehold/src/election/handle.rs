@@ -77,6 +77,10 @@ impl Election {
         Self { node, name, actor, seen, longest_end, last_end, stopped: false, worker: None }
     }
 
+    pub(crate) const fn actor(&self) -> &ActorRef<ElectionMsg> {
+        &self.actor
+    }
+
     /// The name of the lease.
     #[must_use]
     pub const fn name(&self) -> &LeaseName {

@@ -101,6 +101,30 @@ pub enum Measurement<'a> {
         /// `lagged`, `leader-lost` or `unreadable`.
         cause: &'static str,
     },
+    /// What a replica sees of a group of shards: before its first election, after each change, and at each read of its members.
+    #[non_exhaustive]
+    Shards {
+        /// The group.
+        group: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
+        /// What the names of the group's leases begin with.
+        prefix: &'a str,
+        /// The number of shards or partitions.
+        count: usize,
+        /// How many this replica leads.
+        led: usize,
+        /// How many no living member holds.
+        vacant: usize,
+    },
+    /// A replica has left a group. Remove its gauges.
+    #[non_exhaustive]
+    ShardsEnded {
+        /// The group.
+        group: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
+    },
 }
 
 pub(crate) type Meter = dyn Fn(&Measurement<'_>) + Send + Sync;

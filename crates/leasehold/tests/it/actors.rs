@@ -16,6 +16,7 @@ mod refusals;
 mod renewals;
 mod runtimes;
 mod schedules;
+mod shards;
 mod shutdown;
 pub(crate) mod stage;
 mod tree;

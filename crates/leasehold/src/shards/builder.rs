@@ -1,0 +1,246 @@
+//! Setting up a replica as a member of a group.
+
+use super::{
+    Layout, Shards, ShardsError,
+    candidate::Starting,
+    group::{GroupActor, GroupArgs, GroupMsg, Report, Settings},
+    layout::Names,
+    membership::Membership,
+    sources::{Presence, ask, leases_of},
+    view::View,
+};
+use crate::{
+    election::{ElectionBuilder, WarmUp},
+    lease_options::LeaseOptions,
+    node::Node,
+    term::Term,
+    worker::{WorkResult, Worker},
+};
+use leasehold_core::{BoxFuture, LeaseName, NameSet, Scope, Verb, timing::MAX_TTL};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use tokio::{sync::watch, time::Instant};
+
+/// The range of the ttl of a member's entry. Within it, it is that of the leases.
+const MEMBER_TTL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
+/// How long the replicas of an idle group wait for each other before they claim shards.
+const GATHERING: Duration = Duration::from_millis(300);
+
+/// A group before this replica joins it. Created by [`Node::shards`] and [`Node::partitions`].
+#[must_use = "a replica joins the group only once `lead` or `lead_actor` is called"]
+pub struct ShardsBuilder<K = u32> {
+    plain: Plain,
+    key: fn(&str) -> K,
+}
+
+/// The part that is compiled once, whatever the types of keys and workers.
+struct Plain {
+    node: Node,
+    group: String,
+    keys: Keys,
+    options: LeaseOptions,
+    weight: u16,
+    settle: Duration,
+    move_within: Duration,
+    warm_up: Option<Box<WarmUpFor>>,
+}
+
+type WarmUpFor = dyn Fn(&str) -> WarmUp + Send + Sync;
+type Lead = dyn Fn(&str, ElectionBuilder) -> Starting + Send + Sync;
+
+enum Keys {
+    Count(u32),
+    Named(watch::Receiver<BTreeSet<String>>),
+}
+
+impl Node {
+    /// Sets up a group of `count` shards, numbered from 0, that are spread over the replicas. The count is 1 to
+    /// [`MAX_SHARDS`](super::MAX_SHARDS), and fixed once the group exists. [`Layout`] maps keys to shards.
+    pub fn shards(&self, name: impl AsRef<str>, count: u32) -> ShardsBuilder {
+        ShardsBuilder::new(self, name.as_ref(), Keys::Count(count), |index| {
+            index.parse().expect("written as a number")
+        })
+    }
+
+    /// Like [`shards`](Self::shards), for a set of names that changes, such as tenants. Give every replica the same set; they may
+    /// differ for a while. The worker of a removed name is asked to stop. If the sender is dropped, the last set stays.
+    ///
+    /// A partition's lease is `GROUP/partition/NAME`. If that is no valid [`LeaseName`], an error is logged, and the
+    /// partition gets no worker. A set of more than [`MAX_SHARDS`](super::MAX_SHARDS) names is refused at the start; later,
+    /// it is logged and ignored.
+    pub fn partitions(
+        &self,
+        name: impl AsRef<str>,
+        names: watch::Receiver<BTreeSet<String>>,
+    ) -> ShardsBuilder<String> {
+        ShardsBuilder::new(self, name.as_ref(), Keys::Named(names), str::to_owned)
+    }
+}
+
+macro_rules! election_setters {
+    ($($name:ident: $type:ty),*) => {$(
+        #[doc = concat!("[`ElectionBuilder::", stringify!($name), "`] for each shard.")]
+        pub fn $name(mut self, $name: $type) -> Self {
+            self.plain.options.$name = $name.into();
+            self
+        }
+    )*};
+}
+
+impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
+    fn new(node: &Node, group: &str, keys: Keys, key: fn(&str) -> K) -> Self {
+        let plain = Plain {
+            node: node.clone(),
+            group: group.to_owned(),
+            keys,
+            options: LeaseOptions::default(),
+            weight: 1,
+            settle: Duration::from_secs(30),
+            move_within: Duration::from_secs(30),
+            warm_up: None,
+        };
+        Self { plain, key }
+    }
+
+    election_setters!(
+        ttl: Duration, margin: Duration, renew_every: Duration, grace: Duration, crash_witness: bool,
+        join_within: Duration, abort_on_overrun: bool, max_silence: Duration
+    );
+
+    /// This replica's share of the shards, relative to the weights of the others. With zero, it takes none. Default 1.
+    pub const fn weight(mut self, weight: u16) -> Self {
+        self.plain.weight = weight;
+        self
+    }
+
+    /// How long members, weights and partitions must be unchanged before shards are moved for balance. Choose more than a step
+    /// of a rolling restart takes. Default 30 s, at most 24 h. Changes delay balancing by at most ten times this.
+    ///
+    /// Vacant shards and those of a leaving replica do not wait. For this long after a group has started, a second is enough.
+    pub fn settle(mut self, settle: Duration) -> Self {
+        self.plain.settle = settle.min(MAX_TTL);
+        self
+    }
+
+    /// The time for one move: at most half of it for the warm-up, and the rest for the old worker to finish, which is then
+    /// dropped. It also applies to the worker of a removed partition. Default 30 s; less than 1 s counts as 1 s.
+    pub fn move_within(mut self, within: Duration) -> Self {
+        self.plain.move_within = within.max(Duration::from_secs(1));
+        self
+    }
+
+    /// Prepares this replica to take over a shard, like [`ElectionBuilder::warm_up`]. If it fails, the shard stays where it is,
+    /// and the move is tried again after a pause that grows from 1 s to 60 s.
+    pub fn warm_up<F, Fut>(mut self, warm_up: F) -> Self
+    where
+        F: Fn(K) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output: WorkResult<Output: Send + 'static>> + Send + 'static,
+    {
+        let (warm_up, key) = (Arc::new(warm_up), self.key);
+        self.plain.warm_up = Some(Box::new(move |shard| {
+            let (warm_up, shard) = (warm_up.clone(), key(shard));
+            WarmUp::new(move || warm_up(shard.clone()))
+        }));
+        self
+    }
+
+    /// Joins the group, and runs `work` for each shard while this replica leads it, like [`ElectionBuilder::lead`]. The work
+    /// should return when [`Term::quiescing`] resolves; otherwise each move takes [its whole time](Self::move_within).
+    ///
+    /// # Errors
+    /// [`ShardsError`] for a setting that cannot work, or a count other than the group's. The store must answer at the start,
+    /// for that check. Later outages are waited out.
+    pub fn lead<F, Fut>(self, work: F) -> impl Future<Output = Result<Shards<K>, ShardsError>> + Send
+    where
+        F: Fn(K, Term) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
+    {
+        let (work, key) = (Arc::new(work), self.key);
+        self.start(Box::new(move |shard, election| {
+            let (work, shard) = (work.clone(), key(shard));
+            Box::pin(election.lead(move |term| work(shard.clone(), term)))
+        }))
+    }
+
+    /// Joins the group, and runs an actor for each shard while this replica leads it, like [`ElectionBuilder::lead_actor`].
+    ///
+    /// # Errors
+    /// Like [`lead`](Self::lead).
+    pub fn lead_actor<W, F>(self, make: F) -> impl Future<Output = Result<Shards<K>, ShardsError>> + Send
+    where
+        W: Worker,
+        F: Fn(K, Term) -> (W, W::Arguments) + Send + Sync + 'static,
+    {
+        let (make, key) = (Arc::new(make), self.key);
+        self.start(Box::new(move |shard, election| {
+            let (make, shard) = (make.clone(), key(shard));
+            Box::pin(election.lead_actor(move |term| make(shard.clone(), term)))
+        }))
+    }
+
+    fn start(self, lead: Box<Lead>) -> BoxFuture<'static, Result<Shards<K>, ShardsError>> {
+        Box::pin(async move {
+            let args = Box::new(self.plain.join(lead).await?);
+            let Settings { node, names, report, .. } = &args.settings;
+            let (node, names, report) = (node.clone(), names.clone(), report.subscribe());
+            let actor = node
+                .enrol(GroupActor, args, |actor, within| drop(actor.cast(GroupMsg::Stop(within))))
+                .await?;
+            Ok(Shards { names, key: self.key, actor, report, stop_within: None })
+        })
+    }
+}
+
+impl Plain {
+    async fn join(self, lead: Box<Lead>) -> Result<GroupArgs, ShardsError> {
+        let Self { node, group, keys, options, weight, settle, move_within, warm_up } = self;
+        let (names, leases, partitions) = match keys {
+            Keys::Count(count) => {
+                let layout = Layout::new(group, count)?;
+                let leases = (0..count).map(|shard| layout.lease(shard)).collect();
+                (layout.names, leases, None)
+            }
+            Keys::Named(mut partitions) => {
+                let names = Names::of_partitions(&group)?;
+                let leases = leases_of(&names, &partitions.borrow_and_update())?;
+                (names, leases, Some(partitions))
+            }
+        };
+        options.settings(node.context())?;
+        names.establish(&node).await?;
+
+        // A live scope, because one of fixed names would read each lease in each ttl, on each replica (G15).
+        let (store, watched) = (node.store(), NameSet::default());
+        leases.iter().for_each(|lease| _ = watched.insert(lease.clone()));
+        let watch = ask(store, Verb::Watch, || store.watch(Scope::Live(watched.clone()))).await?;
+        let records = ask(store, Verb::List, || store.list(&names.prefix)).await?;
+        let is_idle = records.iter().flatten().all(|record| record.claim().is_none());
+        let shortest = store.capabilities().min_ttl;
+        let ttl = options.ttl.clamp(MEMBER_TTL.0, MEMBER_TTL.1).max(shortest);
+        let starting = is_idle.then(|| settle.max(shortest));
+        let (presence, roster) = Presence::enter(&node, &names, weight, ttl, starting).await?;
+
+        let (me, now) = (node.replica(), Instant::now());
+        let mut view = View::new(names.group.clone(), me.clone(), Membership::new(ttl, settle, now), ttl / 2);
+        view.membership.read(roster, me, now);
+        view.set_leases(leases, now);
+        records.iter().flatten().for_each(|record| view.observe(record, now));
+        let elect = {
+            let (node, names) = (node.clone(), names.clone());
+            Box::new(move |lease: &LeaseName, group| {
+                let key = names.key(lease);
+                let warm_up = warm_up.as_ref().map(|warm_up| warm_up(key));
+                lead(key, node.election(lease).under(group, options.clone(), warm_up))
+            })
+        };
+        let begin_at = if is_idle { now + GATHERING } else { now };
+        let report = watch::Sender::new(Report::default());
+        let settings = Settings { node, names, elect, weight, move_within, begin_at, watched, report };
+        Ok(GroupArgs { settings, view, presence, watch, partitions })
+    }
+}
+
+impl<K> fmt::Debug for ShardsBuilder<K> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ShardsBuilder({:?} on {:?})", self.plain.group, self.plain.node)
+    }
+}

@@ -1,0 +1,169 @@
+//! This replica's election for one shard, in a task that carries out the group's orders.
+
+use super::group::GroupMsg;
+use crate::{
+    election::{ElectError, Election, Position, shut},
+    handoff::{Ending, To},
+    observe::event::WorkerOutcome,
+    stopped::Stopped,
+};
+use futures_util::{FutureExt, future::Fuse};
+use leasehold_core::{BoxFuture, LeaseName, ReplicaId};
+use ractor::ActorRef;
+use std::{pin::pin, time::Duration};
+use tokio::{sync::mpsc, task::AbortHandle, time::Instant};
+
+/// The first and the longest pause after a move that failed.
+const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// How long an election is kept after its worker ended by itself. A new one would forget the growing pause between terms.
+const KEPT_AFTER_END: Duration = Duration::from_secs(120);
+
+pub(super) type Starting = BoxFuture<'static, Result<Election, ElectError>>;
+
+enum Order {
+    Move(ReplicaId, Duration),
+    Stop(Option<ReplicaId>, Duration),
+}
+
+pub(super) enum News {
+    Position(Position),
+    /// A move has ended; with the reason if it failed.
+    Moved(Result<(), String>),
+    Stopped(Stopped),
+}
+
+pub(super) struct Candidate {
+    orders: mpsc::UnboundedSender<Order>,
+    task: AbortHandle,
+    pub(super) leads: bool,
+    pub(super) is_moving: bool,
+    pub(super) is_stopping: bool,
+    has_failed: bool,
+    kept_until: Instant,
+    retry_at: Instant,
+    pause: Duration,
+}
+
+impl Candidate {
+    pub(super) fn start(
+        name: LeaseName,
+        starting: Starting,
+        group: ActorRef<GroupMsg>,
+        now: Instant,
+    ) -> Self {
+        let (orders, received) = mpsc::unbounded_channel();
+        let tell = move |news| drop(group.cast(GroupMsg::Candidate(name.clone(), Box::new(news))));
+        let task = tokio::spawn(async move {
+            // The settings were checked, so only the end of the group prevents the start.
+            let stopped = match starting.await {
+                Ok(election) => run(election, received, &tell).await,
+                Err(_) => Stopped::Clean,
+            };
+            tell(News::Stopped(stopped));
+        });
+        Self {
+            orders,
+            task: task.abort_handle(),
+            leads: false,
+            is_moving: false,
+            is_stopping: false,
+            has_failed: false,
+            kept_until: now,
+            retry_at: now,
+            pause: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn is_at(&mut self, position: &Position, now: Instant) {
+        self.leads = matches!(position, Position::Leading(_));
+        self.has_failed = matches!(position, Position::Failed(_));
+        if !self.is_moving
+            && matches!(position, Position::Resting { last: Some(end) } if *end != WorkerOutcome::Killed)
+        {
+            self.kept_until = now + KEPT_AFTER_END;
+        }
+    }
+
+    pub(super) fn moved(&mut self, is_done: bool, now: Instant) {
+        self.pause = if is_done { Duration::ZERO } else { (self.pause * 2).clamp(RETRY.0, RETRY.1) };
+        (self.is_moving, self.retry_at, self.kept_until) = (false, now + self.pause, now);
+    }
+
+    /// Whether the election knows something that must not be forgotten.
+    pub(super) fn is_kept(&self, now: Instant) -> bool {
+        self.has_failed || now < self.kept_until
+    }
+
+    pub(super) fn can_move(&self, now: Instant) -> bool {
+        !self.is_moving && !self.is_stopping && now >= self.retry_at
+    }
+
+    pub(super) fn move_to(&mut self, to: ReplicaId, within: Duration) {
+        self.is_moving = self.orders.send(Order::Move(to, within)).is_ok();
+    }
+
+    /// Shortens a stop that is under way.
+    pub(super) fn hurry(&self, within: Duration) {
+        if self.is_stopping {
+            let _ = self.orders.send(Order::Stop(None, within));
+        }
+    }
+
+    pub(super) fn stop(&mut self, successor: Option<ReplicaId>, within: Duration) {
+        if !std::mem::replace(&mut self.is_stopping, true) {
+            let _ = self.orders.send(Order::Stop(successor, within));
+        }
+    }
+}
+
+impl Drop for Candidate {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn run(election: Election, mut orders: mpsc::UnboundedReceiver<Order>, tell: impl Fn(News)) -> Stopped {
+    let mut position = election.position();
+    position.mark_changed();
+    let (successor, within) = {
+        let mut moving = pin!(Fuse::terminated());
+        loop {
+            tokio::select! {
+                biased;
+                Ok(()) = position.changed() => match position.borrow_and_update().clone() {
+                    // Its actor was killed. The group starts another.
+                    Position::Stopped => break (None, Duration::ZERO),
+                    position => tell(News::Position(position)),
+                },
+                moved = &mut moving => tell(News::Moved(moved)),
+                order = orders.recv() => match order {
+                    Some(Order::Move(to, within)) => moving.set(hand_off(&election, to, within).fuse()),
+                    Some(Order::Stop(successor, within)) => break (successor, within),
+                    None => break (None, Duration::ZERO),
+                },
+            }
+        }
+    };
+    if let Some(successor) = successor {
+        // Only begun: the stop joins this handoff, and releases the lease if it fails.
+        let _ = election.hand_off(To::Replica(successor), within, "it leaves the group").now_or_never();
+    }
+    let actor = election.actor().clone();
+    let mut stopping = pin!(election.stop(within));
+    loop {
+        tokio::select! {
+            biased;
+            stopped = &mut stopping => return stopped,
+            Some(Order::Stop(_, within)) = orders.recv() => shut(&actor, within),
+        }
+    }
+}
+
+async fn hand_off(election: &Election, to: ReplicaId, within: Duration) -> Result<(), String> {
+    let handed = election.hand_off(To::Replica(to.clone()), within, "the group is being balanced").await;
+    match handed.map(|handover| handover.ending) {
+        Ok(Ending::Done { .. }) => Ok(()),
+        Ok(ending) => Err(format!("it should go to {to}, but {ending}")),
+        Err(error) => Err(error.to_string()),
+    }
+}

@@ -1,0 +1,61 @@
+//! Why a replica did not join a group.
+
+use super::MAX_SHARDS;
+use crate::error::{ConfigError, HoldError, StartError};
+use leasehold_core::{LeaseName, NameError, StoreError, campaign::Defeat};
+
+/// A group cannot be used. No worker was started.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum ShardsError {
+    /// A name or a setting was refused.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// There are no shards, or more than [`MAX_SHARDS`] shards or partitions.
+    #[error("group {group} cannot have {count} shards: give it 1 to {MAX_SHARDS}")]
+    #[non_exhaustive]
+    Count {
+        /// The group.
+        group: LeaseName,
+        /// The requested number.
+        count: usize,
+    },
+    /// The group was created with another layout.
+    #[error(
+        "group {group} has {stored}, not {requested}: use the same on every replica, or start a group with another name"
+    )]
+    #[non_exhaustive]
+    Mismatch {
+        /// The group.
+        group: LeaseName,
+        /// Its layout, for people: `256 shards` or `named partitions`.
+        stored: String,
+        /// The requested layout, in the same form.
+        requested: String,
+    },
+    /// A request to the store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The layout of a new group could not be stored.
+    #[error("the group was not created: {0}")]
+    NotCreated(Box<HoldError>),
+    /// The node has ended.
+    #[error(transparent)]
+    Start(#[from] StartError),
+}
+
+impl From<NameError> for ShardsError {
+    fn from(error: NameError) -> Self {
+        Self::Config(error.into())
+    }
+}
+
+impl ShardsError {
+    pub(super) fn not_created(error: HoldError) -> Self {
+        match error {
+            HoldError::NotAcquired { defeat: Defeat::Store(error), .. } => Self::Store(error),
+            HoldError::Stopped { .. } => Self::Start(StartError::Stopped),
+            error => Self::NotCreated(Box::new(error)),
+        }
+    }
+}

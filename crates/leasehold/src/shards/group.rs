@@ -1,0 +1,245 @@
+//! The actor of a group on one replica. It supervises the elections of its shards.
+
+mod steering;
+
+use super::{
+    candidate::{Candidate, News, Starting},
+    layout::Names,
+    quarantine::Quarantine,
+    sources::{self, Presence},
+    view::View,
+};
+use crate::{
+    election::Position, node::Node, observe::measurement::Measurement, stopped::Stopped,
+    support::ended::ended,
+};
+use leasehold_core::{
+    Candidacy, LeaseName, LeaseRecord, NameSet, Scope, StoreError, Watch, campaign::Defeat, timing::MAX_TTL,
+};
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+use steering::Leaving;
+use tokio::{
+    sync::watch,
+    task::{AbortHandle, JoinSet},
+    time::Instant,
+};
+
+/// Changes come in bursts. Those within this time are acted on together.
+const DEBOUNCE: Duration = Duration::from_millis(5);
+/// How long after a change standbys follow it. Takeovers go first, and passing states cost no requests.
+const STANDBYS_AFTER: Duration = Duration::from_millis(500);
+
+pub(super) enum GroupMsg {
+    Roster(Vec<Candidacy>),
+    Observed(Box<LeaseRecord>),
+    Leases(BTreeSet<LeaseName>),
+    Candidate(LeaseName, Box<News>),
+    Weight(u16),
+    Steer,
+    Stop(Duration),
+}
+
+#[cfg(feature = "cluster")]
+impl ractor::Message for GroupMsg {}
+
+/// What the handle sees.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    pub(super) leading: BTreeSet<LeaseName>,
+    pub(super) failure: Option<StoreError>,
+    /// Set when the group was left in order.
+    pub(super) stopped: Option<Stopped>,
+}
+
+pub(super) struct Settings {
+    pub(super) node: Node,
+    pub(super) names: Names,
+    /// Starts the election for a lease, under a supervisor.
+    pub(super) elect: Box<dyn Fn(&LeaseName, ActorCell) -> Starting + Send + Sync>,
+    pub(super) weight: u16,
+    pub(super) move_within: Duration,
+    /// Nothing is claimed before this, so that replicas that start together see each other first.
+    pub(super) begin_at: Instant,
+    pub(super) watched: NameSet,
+    pub(super) report: watch::Sender<Report>,
+}
+
+pub(super) struct GroupArgs {
+    pub(super) settings: Settings,
+    pub(super) view: View,
+    pub(super) presence: Presence,
+    pub(super) watch: Watch,
+    pub(super) partitions: Option<watch::Receiver<BTreeSet<String>>>,
+}
+
+pub(super) struct GroupActor;
+
+pub(super) struct Group {
+    me: ActorRef<GroupMsg>,
+    settings: Settings,
+    view: View,
+    candidates: BTreeMap<LeaseName, Candidate>,
+    quarantine: Quarantine,
+    /// The priority to announce. Dropping it leaves the roster, and ends the actor.
+    priority: Option<watch::Sender<i32>>,
+    leaving: Option<Leaving>,
+    standbys_at: Option<Instant>,
+    timer: Option<(Instant, AbortHandle)>,
+    _sources: JoinSet<()>,
+}
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for GroupActor {
+    type Msg = GroupMsg;
+    type State = Box<Group>;
+    type Arguments = Box<GroupArgs>;
+
+    async fn pre_start(
+        &self,
+        me: ActorRef<GroupMsg>,
+        args: Box<GroupArgs>,
+    ) -> Result<Box<Group>, ActorProcessingErr> {
+        let GroupArgs { settings, view, presence, watch, partitions } = *args;
+        let (priority, announced) = watch::channel(settings.weight.into());
+        let mut sources = JoinSet::new();
+        sources.spawn(presence.run(announced, me.clone()));
+        sources.spawn(sources::follow_leases(watch, Scope::Live(settings.watched.clone()), me.clone()));
+        sources.spawn(sources::keep_layout(settings.node.clone(), settings.names.clone()));
+        if let Some(partitions) = partitions {
+            sources.spawn(sources::follow_partitions(partitions, settings.names.clone(), me.clone()));
+        }
+        me.cast(GroupMsg::Steer)?;
+        Ok(Box::new(Group {
+            me,
+            standbys_at: Some(settings.begin_at),
+            settings,
+            view,
+            candidates: BTreeMap::new(),
+            quarantine: Quarantine::default(),
+            priority: Some(priority),
+            leaving: None,
+            timer: None,
+            _sources: sources,
+        }))
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<GroupMsg>,
+        msg: GroupMsg,
+        group: &mut Box<Group>,
+    ) -> Result<(), ActorProcessingErr> {
+        group.on(msg, Instant::now());
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<GroupMsg>,
+        event: SupervisionEvent,
+        _: &mut Box<Group>,
+    ) -> Result<(), ActorProcessingErr> {
+        // Its candidate reports the end of an election.
+        ended(event);
+        Ok(())
+    }
+}
+
+impl Group {
+    fn on(&mut self, msg: GroupMsg, now: Instant) {
+        match msg {
+            GroupMsg::Steer => return self.steer(now),
+            GroupMsg::Roster(roster) => {
+                let me = self.settings.node.replica();
+                if let Some(leaving) = &mut self.leaving {
+                    leaving.is_announced |=
+                        roster.iter().any(|entry| entry.replica == *me && entry.priority == 0);
+                }
+                self.view.membership.read(roster, me, now);
+            }
+            GroupMsg::Observed(record) => {
+                self.settings.node.context().floors.raise(&record.name, record.counter);
+                self.view.observe(&record, now);
+            }
+            GroupMsg::Leases(leases) => {
+                let watched = &self.settings.watched;
+                self.view
+                    .shards
+                    .keys()
+                    .filter(|name| !leases.contains(name))
+                    .for_each(|name| _ = watched.remove(name));
+                leases.iter().for_each(|name| _ = watched.insert(name.clone()));
+                self.view.set_leases(leases, now);
+            }
+            GroupMsg::Candidate(name, news) => self.heard(&name, *news, now),
+            GroupMsg::Weight(weight) => self.settings.weight = weight,
+            GroupMsg::Stop(within) => {
+                let within = within.min(MAX_TTL);
+                self.leaving.get_or_insert_with(|| Leaving::new(now, within)).hurry(now + within);
+                self.candidates.values().for_each(|candidate| candidate.hurry(within));
+                return self.steer(now);
+            }
+        }
+        self.standbys_at.get_or_insert(now + STANDBYS_AFTER);
+        self.steer_at(now + DEBOUNCE);
+    }
+
+    fn heard(&mut self, name: &LeaseName, news: News, now: Instant) {
+        let Some(candidate) = self.candidates.get_mut(name) else { return };
+        match news {
+            News::Position(position) => {
+                candidate.is_at(&position, now);
+                if let Position::Failed(Defeat::Store(error)) = position {
+                    self.settings.report.send_modify(|report| report.failure = Some(error));
+                }
+            }
+            News::Moved(moved) => {
+                candidate.moved(moved.is_ok(), now);
+                if let Err(why) = moved {
+                    tracing::warn!(lease = %name, why, "a shard was not moved");
+                }
+            }
+            News::Stopped(stopped) => {
+                self.candidates.remove(name);
+                if let Some(leaving) = &mut self.leaving {
+                    leaving.worst = leaving.worst.max(stopped);
+                }
+            }
+        }
+        let leads = self.candidates.get(name).is_some_and(|candidate| candidate.leads);
+        self.settings.report.send_if_modified(|Report { leading, .. }| {
+            if leads { leading.insert(name.clone()) } else { leading.remove(name) }
+        });
+    }
+
+    /// Makes sure that the group is steered no later than `at`.
+    fn steer_at(&mut self, at: Instant) {
+        if self.timer.as_ref().is_none_or(|(set, _)| at < *set) {
+            self.stop_timer();
+            let timer = self.me.send_after(at - Instant::now(), || GroupMsg::Steer);
+            self.timer = Some((at, timer.abort_handle()));
+        }
+    }
+
+    fn stop_timer(&mut self) {
+        if let Some((_, timer)) = self.timer.take() {
+            timer.abort();
+        }
+    }
+}
+
+/// Also runs if the actor was killed.
+impl Drop for Group {
+    fn drop(&mut self) {
+        self.stop_timer();
+        let Settings { node, names, report, .. } = &self.settings;
+        report.send_modify(|report| report.leading.clear());
+        node.context()
+            .meters
+            .record(&Measurement::ShardsEnded { group: &names.group, replica: node.replica() });
+    }
+}

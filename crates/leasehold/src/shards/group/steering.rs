@@ -1,0 +1,172 @@
+//! Starts and stops elections, and moves shards, so that the group approaches its plan.
+
+use super::{Candidate, Group, Settings};
+use crate::{observe::measurement::Measurement, shards::view::Role, stopped::Stopped};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How many shards a replica moves at once for balance.
+const MOVES: usize = 8;
+/// How many shards all owners together move to one replica at once, roughly. Its inbox holds 256 messages.
+const ARRIVALS: usize = 32;
+/// How many shards a leaving replica hands over at once, while it has time.
+const DEPARTURES: usize = 32;
+/// How often the group is steered while something waits for its time.
+const TICK: Duration = Duration::from_millis(250);
+
+pub(super) struct Leaving {
+    since: Instant,
+    until: Instant,
+    /// Whether the others can read that this replica leaves.
+    pub(super) is_announced: bool,
+    /// How many handoffs have begun.
+    begun: usize,
+    pub(super) worst: Stopped,
+}
+
+impl Leaving {
+    pub(super) fn new(now: Instant, within: Duration) -> Self {
+        Self { since: now, until: now + within, is_announced: false, begun: 0, worst: Stopped::Clean }
+    }
+
+    pub(super) fn hurry(&mut self, until: Instant) {
+        self.until = self.until.min(until);
+    }
+}
+
+impl Group {
+    pub(super) fn steer(&mut self, now: Instant) {
+        self.stop_timer();
+        let with_standbys = self.standbys_at.take_if(|at| *at <= now).is_some();
+        let priority = self.announce(now);
+        self.view.plan(priority, with_standbys, now);
+        let vacant = self.view.shards.values().filter(|shard| shard.is_vacant()).count();
+        self.measure(vacant, now);
+        if self.leaving.is_some() {
+            return self.leave(now);
+        }
+        if now < self.settings.begin_at {
+            return self.steer_at(self.settings.begin_at);
+        }
+        self.campaign(with_standbys, now);
+        if !self.balance(now) || vacant > 0 {
+            self.steer_at(now + TICK);
+        }
+        if let Some(at) = self.standbys_at {
+            self.steer_at(at);
+        }
+    }
+
+    /// Returns this replica's priority in the roster.
+    fn announce(&mut self, now: Instant) -> i32 {
+        for _ in 0..self.view.take_strikes(now) {
+            if let Some(pause) = self.quarantine.strike(now) {
+                let group = &self.settings.names.group;
+                tracing::warn!(%group, ?pause, "shards fail here that work on other replicas; this one takes no more for a while");
+            }
+        }
+        let weight = if self.leaving.is_some() { 0 } else { i32::from(self.settings.weight) };
+        let priority = if self.quarantine.is_on(now) { -weight } else { weight };
+        if let Some(announced) = &self.priority {
+            announced.send_if_modified(|announced| std::mem::replace(announced, priority) != priority);
+        }
+        priority
+    }
+
+    fn measure(&self, vacant: usize, now: Instant) {
+        let Settings { node, names, report, .. } = &self.settings;
+        let led = report.borrow().leading.len();
+        let count = self.view.shards.len();
+        // Without the store, nothing is known of the others.
+        let vacant = if self.view.membership.is_stale(now) { count.saturating_sub(led) } else { vacant };
+        node.context().meters.record(&Measurement::Shards {
+            group: &names.group,
+            replica: node.replica(),
+            prefix: &names.prefix,
+            count,
+            led,
+            vacant,
+        });
+    }
+
+    fn campaign(&mut self, with_standbys: bool, now: Instant) {
+        let (view, taker) = (&self.view, self.view.taker());
+        let role = |shard| taker.map_or(Role::None, |taker| view.role(shard, taker, now));
+        for (name, candidate) in &mut self.candidates {
+            let is_needless = view.shards.get(name).is_none_or(|shard| {
+                let is_due = taker.is_none() || with_standbys && !candidate.is_kept(now);
+                is_due && !candidate.leads && !candidate.is_moving && role(shard) == Role::None
+            });
+            if is_needless {
+                candidate.stop(None, self.settings.move_within);
+            }
+        }
+        for (name, shard) in &view.shards {
+            let role = role(shard);
+            if (role == Role::Claim || role == Role::Standby && with_standbys)
+                && !self.candidates.contains_key(name)
+            {
+                let starting = (self.settings.elect)(name, self.me.get_cell());
+                self.candidates
+                    .insert(name.clone(), Candidate::start(name.clone(), starting, self.me.clone(), now));
+            }
+        }
+    }
+
+    /// Begins the moves that are due. Returns whether this replica leads only shards that it should.
+    fn balance(&mut self, now: Instant) -> bool {
+        let view = &mut self.view;
+        let moving = self.candidates.values().filter(|candidate| candidate.is_moving).count();
+        let led = self.candidates.iter_mut().filter(|(_, candidate)| candidate.leads);
+        let misplaced: Vec<_> = led
+            .filter_map(|(name, candidate)| {
+                Some((name, view.destination(view.shards.get(name)?)?.clone(), candidate))
+            })
+            .collect();
+        let is_balanced = misplaced.is_empty();
+        let is_settled = view.membership.is_settled(now, is_balanced);
+        let drains = self.settings.weight == 0;
+        let at_once = if drains { MOVES } else { (ARRIVALS / view.members.len()).clamp(1, MOVES) };
+        let due = misplaced.into_iter().filter(|(name, to, candidate)| {
+            candidate.can_move(now) && (drains || is_settled && view.may_move(&view.shards[*name], to, now))
+        });
+        for (_, to, candidate) in due.take(at_once.saturating_sub(moving)) {
+            candidate.move_to(to, self.settings.move_within);
+        }
+        is_balanced
+    }
+
+    /// Hands over a few shards at a time. But all handoffs begin in the first quarter of the time, so that slow workers do
+    /// not use up the time of others.
+    fn leave(&mut self, now: Instant) {
+        let Some(leaving) = &mut self.leaving else { return };
+        if self.candidates.is_empty() {
+            self.settings.report.send_modify(|report| report.stopped = Some(leaving.worst));
+            self.priority = None;
+            return;
+        }
+        let (ramp, elapsed) = ((leaving.until - leaving.since) / 4, now - leaving.since);
+        let led = self.candidates.values().filter(|candidate| candidate.leads);
+        let under_way = led.clone().filter(|candidate| candidate.is_stopping).count();
+        let waiting = led.count() - under_way;
+        let mut allowed = if elapsed >= ramp {
+            waiting
+        } else if leaving.is_announced || elapsed >= (ramp / 2).min(Duration::from_secs(1)) {
+            let due = ((leaving.begun + waiting) as f64 * elapsed.div_duration_f64(ramp)) as usize;
+            DEPARTURES.saturating_sub(under_way).max(due.saturating_sub(leaving.begun))
+        } else {
+            0
+        };
+        for (name, candidate) in self.candidates.iter_mut().filter(|(_, candidate)| !candidate.is_stopping) {
+            if candidate.leads {
+                let Some(left) = allowed.checked_sub(1) else { continue };
+                (allowed, leaving.begun) = (left, leaving.begun + 1);
+            }
+            let successor = self.view.shards.get(name).and_then(|shard| self.view.destination(shard));
+            candidate.stop(successor.cloned(), leaving.until - now);
+        }
+        if elapsed < ramp {
+            self.steer_at(now + (ramp / 8).min(TICK));
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The handle of a group on one replica.
+
+use super::{
+    group::{GroupMsg, Report},
+    layout::Names,
+};
+use crate::stopped::Stopped;
+use leasehold_core::{LeaseName, StoreError};
+use ractor::ActorRef;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How long the workers of a dropped handle may take to finish.
+const DROPPED_WITHIN: Duration = Duration::from_secs(5);
+
+/// This replica as a member of a group. Dropping it leaves the group in the background, as [`Shards::stop`] with 5 s does.
+///
+/// `K` names a shard: `u32` for [`Node::shards`](crate::Node::shards), `String` for [`Node::partitions`](crate::Node::partitions).
+#[derive(Debug)]
+#[must_use = "dropping it leaves the group; keep it"]
+pub struct Shards<K = u32> {
+    pub(super) names: Names,
+    pub(super) key: fn(&str) -> K,
+    pub(super) actor: ActorRef<GroupMsg>,
+    pub(super) report: watch::Receiver<Report>,
+    pub(super) stop_within: Option<Duration>,
+}
+
+impl<K> Shards<K> {
+    /// The name of the group.
+    #[must_use]
+    pub const fn name(&self) -> &LeaseName {
+        &self.names.group
+    }
+
+    /// The shards that this replica leads, in order. A term may be over when you read it: before a write, the worker calls
+    /// [`Term::check`](crate::Term::check).
+    #[must_use]
+    pub fn leading(&self) -> Vec<K>
+    where
+        K: Ord,
+    {
+        let key = |lease| (self.key)(self.names.key(lease));
+        let leases = self.report.borrow().leading.clone();
+        let mut keys: Vec<_> = leases.iter().map(key).collect();
+        keys.sort_unstable();
+        keys
+    }
+
+    /// Changes this replica's [weight](super::ShardsBuilder::weight). Zero drains it at once; other weights take effect
+    /// after the [settle time](super::ShardsBuilder::settle). A drained replica keeps the shards that no other takes.
+    pub fn set_weight(&self, weight: u16) {
+        let _ = self.actor.cast(GroupMsg::Weight(weight));
+    }
+
+    /// Resolves if the election of a shard has given up, because the store can never be used as it is.
+    /// [`on_signal`](crate::shutdown::on_signal) notices that too. Outages and failures of workers do not count.
+    pub async fn failed(&self) -> StoreError {
+        let mut report = self.report.clone();
+        let failed = report.wait_for(|report| report.failure.is_some());
+        let failure = failed.await.ok().and_then(|report| report.failure.clone());
+        match failure {
+            Some(error) => error,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Hands all shards over, and leaves the group. The handoffs begin in the first quarter of `within`, and each
+    /// has the rest of it, as in [`Election::stop`](crate::Election::stop). The result is the worst of all shards.
+    ///
+    /// If you drop the future, the replica still leaves.
+    pub async fn stop(mut self, within: Duration) -> Stopped {
+        let (actor, report) = (self.actor.get_cell(), self.report.clone());
+        self.stop_within = Some(within);
+        drop(self);
+        let _ = actor.wait(None).await;
+        report.borrow().stopped.unwrap_or(Stopped::Killed)
+    }
+}
+
+impl<K> Drop for Shards<K> {
+    fn drop(&mut self) {
+        let _ = self.actor.cast(GroupMsg::Stop(self.stop_within.unwrap_or(DROPPED_WITHIN)));
+    }
+}

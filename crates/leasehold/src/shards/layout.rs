@@ -1,0 +1,162 @@
+//! Which shard a key belongs to, and the names of a group in the store. Both are stored formats, and never change.
+//!
+//! ```text
+//! GROUP/shard/INDEX, GROUP/partition/NAME         the leases
+//! GROUP/members                                   the roster of the replicas
+//! GROUP/layout/COUNT-sha256, GROUP/layout/named   a vacant lease that marks the layout; its note keeps it from being pruned
+//! GROUP/layout                                    held while the marker is created
+//! ```
+
+use super::{MAX_SHARDS, ShardsError, sources::ask};
+use crate::{node::Node, worker::BoxError};
+use leasehold_core::{LeaseName, NameError, SharedStore, Verb};
+use sha2::{Digest, Sha256};
+use std::time::Duration;
+
+/// The name and the number of shards of a group. It maps keys to shards, also in processes that lead none.
+///
+/// ```
+/// let orders = leasehold::shards::Layout::new("orders", 256)?;
+/// assert_eq!(orders.shard_of("abc"), 234);
+/// assert_eq!(orders.lease(234).as_str(), "orders/shard/234");
+/// # Ok::<_, leasehold::shards::ShardsError>(())
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Layout {
+    pub(super) names: Names,
+    count: u32,
+}
+
+impl Layout {
+    /// Describes a group, without asking the store.
+    ///
+    /// # Errors
+    /// If `count` is not 1 to [`MAX_SHARDS`], or the name is invalid. Names of up to 181 bytes fit every count.
+    pub fn new(name: impl AsRef<str>, count: u32) -> Result<Self, ShardsError> {
+        let group = LeaseName::new(name.as_ref())?;
+        if !(1..=MAX_SHARDS).contains(&count) {
+            return Err(ShardsError::Count { group, count: count as usize });
+        }
+        Ok(Self { names: Names::new(group, "shard", &format!("{count}-sha256"))?, count })
+    }
+
+    /// The name of the group.
+    #[must_use]
+    pub const fn name(&self) -> &LeaseName {
+        &self.names.group
+    }
+
+    /// The number of shards.
+    #[must_use]
+    pub const fn count(&self) -> u32 {
+        self.count
+    }
+
+    /// The shard of a key: the first eight bytes of its SHA-256, as a big-endian number, modulo the count.
+    #[must_use]
+    pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u32 {
+        (hash(key) % u64::from(self.count)) as u32
+    }
+
+    /// The lease of a shard: `GROUP/shard/INDEX`.
+    ///
+    /// # Panics
+    /// If `shard` is not below the count.
+    #[must_use]
+    pub fn lease(&self, shard: u32) -> LeaseName {
+        assert!(shard < self.count, "group {} has {} shards, and no shard {shard}", self.name(), self.count);
+        self.names.lease(&shard.to_string()).expect("shorter than the name of the marker")
+    }
+
+    /// Compares this layout with the stored one. Returns `false` if no replica has created the group yet.
+    ///
+    /// # Errors
+    /// [`ShardsError::Mismatch`], or [`ShardsError::Store`] if the store fails or is silent for 30 s.
+    pub async fn check(&self, store: &SharedStore) -> Result<bool, ShardsError> {
+        self.names.check(store).await
+    }
+}
+
+pub(super) fn hash(bytes: impl AsRef<[u8]>) -> u64 {
+    let digest = Sha256::digest(bytes);
+    u64::from_be_bytes(std::array::from_fn(|at| digest[at]))
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Names {
+    pub(super) group: LeaseName,
+    pub(super) members: LeaseName,
+    pub(super) marker: LeaseName,
+    /// What the names of its leases begin with.
+    pub(super) prefix: String,
+}
+
+impl Names {
+    fn new(group: LeaseName, kind: &str, layout: &str) -> Result<Self, NameError> {
+        Ok(Self {
+            marker: LeaseName::new(format!("{group}/layout/{layout}"))?,
+            members: LeaseName::new(format!("{group}/members"))?,
+            prefix: format!("{group}/{kind}/"),
+            group,
+        })
+    }
+
+    pub(super) fn of_partitions(group: &str) -> Result<Self, NameError> {
+        Self::new(LeaseName::new(group)?, "partition", "named")
+    }
+
+    pub(super) fn lease(&self, key: &str) -> Result<LeaseName, NameError> {
+        LeaseName::new(format!("{}{key}", self.prefix))
+    }
+
+    /// The index or the name in one of the group's leases.
+    pub(super) fn key<'a>(&self, lease: &'a LeaseName) -> &'a str {
+        &lease.as_str()[self.prefix.len()..]
+    }
+
+    async fn check(&self, store: &SharedStore) -> Result<bool, ShardsError> {
+        let prefix = format!("{}/layout/", self.group);
+        let mut is_created = false;
+        for record in ask(store, Verb::List, || store.list(&prefix)).await? {
+            let name = record?.name;
+            let [stored, requested] = [&name, &self.marker].map(|marker| &marker.as_str()[prefix.len()..]);
+            is_created |= stored == requested;
+            // A longer path belongs to a group whose name begins like the markers.
+            if stored != requested && !stored.contains('/') {
+                let [stored, requested] = [stored, requested].map(describe);
+                return Err(ShardsError::Mismatch { group: self.group.clone(), stored, requested });
+            }
+        }
+        Ok(is_created)
+    }
+
+    /// Checks the layout, and stores it if the group is new.
+    pub(super) async fn establish(&self, node: &Node) -> Result<(), ShardsError> {
+        if self.check(node.store()).await? {
+            return Ok(());
+        }
+        let limits = node.store().capabilities();
+        let ttl = Duration::from_secs(10).clamp(limits.min_ttl, limits.max_ttl);
+        let marker = node.lease(&self.marker).ttl(ttl).wait(ttl * 3);
+        let (names, store) = (self.clone(), node.store().clone());
+        let create = async move {
+            if !names.check(&store).await? {
+                let marking = marker.hold(|term| async move { term.leave_note(*b"layout") });
+                drop(Box::pin(marking).await.map_err(ShardsError::not_created)?);
+            }
+            Ok(())
+        };
+        let lock = node.lease(format!("{}/layout", self.group)).ttl(ttl).wait(ttl * 6);
+        let creating = lock.hold(|_| async move { Ok::<_, BoxError>(create.await) });
+        Box::pin(creating).await.map_err(ShardsError::not_created)?.output
+    }
+}
+
+fn describe(layout: &str) -> String {
+    match layout.strip_suffix("-sha256") {
+        Some("1") => "1 shard".to_owned(),
+        Some(count) => format!("{count} shards"),
+        None if layout == "named" => "named partitions".to_owned(),
+        None => format!("the layout {layout}"),
+    }
+}

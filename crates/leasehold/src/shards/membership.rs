@@ -1,0 +1,107 @@
+//! The members of a group, by its roster and by the crashes that were seen.
+//!
+//! The priority of an entry is the member's weight, negated while it is in quarantine.
+
+use leasehold_core::{AttemptId, Candidacy, ReplicaId};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::Instant;
+
+/// The priority of an entry that is no member: it says that the group has just started, so balancing need not wait.
+pub(super) const STARTING: i32 = i32::MIN;
+/// How long membership must be unchanged in a group that has just started.
+const SETTLE_AT_START: Duration = Duration::from_secs(1);
+/// Changes delay balancing by at most this many settle times.
+const LONGEST_DELAY: u32 = 10;
+
+pub(super) struct Membership {
+    /// The ttl of the entries.
+    ttl: Duration,
+    settle: Duration,
+    entries: BTreeMap<ReplicaId, (AttemptId, i32)>,
+    /// Members whose terms crashed. Their entries outlive them.
+    crashed: BTreeMap<ReplicaId, Instant>,
+    read_at: Instant,
+    /// After an outage, others need time to announce themselves again. Until then, their absence means nothing.
+    doubt_until: Instant,
+    is_starting: bool,
+    /// The first and the last of the changes that delay balancing.
+    changes: Option<(Instant, Instant)>,
+}
+
+impl Membership {
+    pub(super) const fn new(ttl: Duration, settle: Duration, now: Instant) -> Self {
+        Self {
+            ttl,
+            settle,
+            entries: BTreeMap::new(),
+            crashed: BTreeMap::new(),
+            read_at: now,
+            doubt_until: now,
+            is_starting: false,
+            changes: None,
+        }
+    }
+
+    pub(super) fn read(&mut self, roster: Vec<Candidacy>, me: &ReplicaId, now: Instant) {
+        self.is_starting = roster.iter().any(|entry| entry.priority == STARTING);
+        let members = roster.into_iter().rev().filter(|entry| entry.priority != STARTING);
+        let entries: BTreeMap<_, _> =
+            members.map(|entry| (entry.replica, (entry.id, entry.priority))).collect();
+        if self.is_stale(now) || !entries.contains_key(me) {
+            self.doubt_until = now + self.ttl;
+        }
+        self.read_at = now;
+        self.crashed.retain(|replica, at| {
+            let ids = entries.get(replica).zip(self.entries.get(replica));
+            let has_restarted = ids.is_some_and(|(new, old)| new.0 != old.0);
+            // Where the store has no clock, an entry is seen to expire later than its ttl.
+            !has_restarted && self.entries.contains_key(replica) && now < *at + self.ttl * 2
+        });
+        if now >= self.doubt_until {
+            self.entries.clear();
+        }
+        self.entries.extend(entries);
+    }
+
+    pub(super) fn is_stale(&self, now: Instant) -> bool {
+        now > self.read_at + self.ttl * 2 / 3
+    }
+
+    /// Since when the roster is reliable; `None` if it is not.
+    pub(super) fn reliable_since(&self, now: Instant) -> Option<Instant> {
+        (!self.is_stale(now) && now >= self.doubt_until).then_some(self.doubt_until)
+    }
+
+    pub(super) fn crashed(&mut self, replica: &ReplicaId, now: Instant) {
+        self.crashed.insert(replica.clone(), now);
+    }
+
+    /// The living members and their priorities. `holds` tells whether a replica holds a shard, which shows that it lives.
+    pub(super) fn living(
+        &self,
+        me: &ReplicaId,
+        holds: impl Fn(&ReplicaId) -> bool,
+    ) -> BTreeMap<ReplicaId, i32> {
+        // A store that takes this replica for crashed has lost its connections, and is wrong about the others too.
+        let is_witness_sound = !self.crashed.contains_key(me);
+        let is_dead = |replica| is_witness_sound && self.crashed.contains_key(replica) && !holds(replica);
+        let living = self.entries.iter().filter(|(replica, _)| !is_dead(*replica));
+        living.map(|(replica, (_, priority))| (replica.clone(), *priority)).collect()
+    }
+
+    /// The members, their weights or the partitions have changed.
+    pub(super) fn changed(&mut self, now: Instant) {
+        self.changes = Some((self.changes.map_or(now, |(first, _)| first), now));
+    }
+
+    /// Whether shards may be moved for balance. `is_balanced` says that this replica has none to move.
+    pub(super) fn is_settled(&mut self, now: Instant, is_balanced: bool) -> bool {
+        let Some((first, last)) = self.changes else { return true };
+        let settle = if self.is_starting { self.settle.min(SETTLE_AT_START) } else { self.settle };
+        let (is_quiet, is_overdue) = (now >= last + settle, now >= first + self.settle * LONGEST_DELAY);
+        if is_quiet || is_overdue && is_balanced {
+            self.changes = None;
+        }
+        is_quiet || is_overdue
+    }
+}

@@ -1,0 +1,38 @@
+//! Keeps further shards from a replica whose workers fail where those of others do not.
+
+use std::time::Duration;
+use tokio::time::Instant;
+
+const STRIKES: u32 = 3;
+const SHORTEST: Duration = Duration::from_secs(60);
+const LONGEST: Duration = Duration::from_secs(16 * 60);
+/// After this long without a strike or a quarantine, the earlier ones no longer count.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(10 * 60);
+
+#[derive(Default)]
+pub(super) struct Quarantine {
+    strikes: u32,
+    last_strike: Option<Instant>,
+    until: Option<Instant>,
+    length: Duration,
+}
+
+impl Quarantine {
+    pub(super) fn is_on(&self, now: Instant) -> bool {
+        self.until.is_some_and(|until| now < until)
+    }
+
+    /// A shard failed here, and works on another replica. Returns the length of the quarantine that this begins.
+    pub(super) fn strike(&mut self, now: Instant) -> Option<Duration> {
+        if self.last_strike.max(self.until).is_some_and(|last| now > last + FORGOTTEN_AFTER) {
+            *self = Self::default();
+        }
+        self.last_strike = Some(now);
+        self.strikes = self.strikes.saturating_add(1);
+        (self.strikes >= STRIKES && !self.is_on(now)).then(|| {
+            self.length = (self.length * 2).clamp(SHORTEST, LONGEST);
+            self.until = Some(now + self.length);
+            self.length
+        })
+    }
+}

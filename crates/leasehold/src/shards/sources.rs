@@ -1,0 +1,204 @@
+//! What a group reads: its roster, its leases, and the names of its partitions. Each has a task that reports to the actor.
+
+use super::{MAX_SHARDS, ShardsError, group::GroupMsg, layout::Names, membership::STARTING};
+use crate::{
+    client::{calls::bounded, messenger::MessengerMsg},
+    node::Node,
+    observe::telemetry,
+    roster_entry::RosterEntry,
+    support::{
+        reply::{Callback, OnDrop},
+        seed,
+    },
+};
+use leasehold_core::{
+    AttemptId, Candidacy, LeaseName, Message, Scope, SharedStore, StoreError, TraceContext, Verb, Watch,
+    WatchEvent,
+};
+use ractor::ActorRef;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::{
+    sync::{Notify, watch},
+    time::{sleep, timeout},
+};
+use tracing::{error, warn};
+
+/// The kind of message that makes a member read the roster now.
+const MEMBERS_CHANGED: &str = "members-changed";
+/// The shortest time between two reads of the roster.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+/// How often a member checks that the store still has the layout.
+const CHECK_LAYOUT_EVERY: Duration = Duration::from_secs(60);
+
+pub(super) async fn ask<T, F>(
+    store: &SharedStore,
+    verb: Verb,
+    call: impl FnOnce() -> F,
+) -> Result<T, StoreError>
+where
+    F: Future<Output = Result<T, StoreError>>,
+{
+    bounded(Duration::from_secs(30), call).await.unwrap_or_else(|fault| Err(fault.error(verb, &**store)))
+}
+
+/// This replica in the roster of its group.
+pub(super) struct Presence {
+    node: Node,
+    own: Candidacy,
+    entry: RosterEntry,
+    ttl: Duration,
+}
+
+impl Presence {
+    /// Enters the roster, and returns it. `starting` is how long the group counts as just started, if it has.
+    pub(super) async fn enter(
+        node: &Node,
+        names: &Names,
+        weight: u16,
+        ttl: Duration,
+        starting: Option<Duration>,
+    ) -> Result<(Self, Vec<Candidacy>), StoreError> {
+        let (store, name, replica) = (node.store(), names.members.clone(), node.replica().clone());
+        let own = Candidacy { name, replica, id: AttemptId::random(), priority: weight.into() };
+        if let Some(lasts) = starting {
+            let marker = Candidacy { id: AttemptId::random(), priority: STARTING, ..own.clone() };
+            ask(store, Verb::Announce, || store.announce(&marker, lasts)).await?;
+        }
+        let entry = RosterEntry::announce(node, own.clone(), ttl).await?;
+        let roster = ask(store, Verb::Candidates, || store.candidates(&names.members)).await?;
+        let presence = Self { node: node.clone(), own, entry, ttl };
+        // An earlier process with this id may have had another weight (G18). One that lives announces itself again.
+        for twin in roster.iter().filter(|entry| presence.is_twin(entry)) {
+            ask(store, Verb::Withdraw, || store.withdraw(twin)).await?;
+        }
+        Ok((presence, roster))
+    }
+
+    fn is_twin(&self, entry: &Candidacy) -> bool {
+        entry.replica == self.own.replica && entry.id != self.own.id && entry.priority != STARTING
+    }
+
+    /// Announces `priority` and reads the roster, until the sender is dropped. Then leaves the roster, and ends the group.
+    pub(super) async fn run(self, priority: watch::Receiver<i32>, group: ActorRef<GroupMsg>) {
+        let (messenger, name, id) =
+            (self.node.context().messenger.clone(), self.own.name.clone(), seed::fresh());
+        let changed = Arc::new(Notify::new());
+        let notified = changed.clone();
+        let reader = Callback::new(move |_| notified.notify_one());
+        let _ = messenger.cast(MessengerMsg::Subscribe { name: name.clone(), id, reader });
+        let _subscribed =
+            OnDrop(|| drop(messenger.cast(MessengerMsg::Unsubscribe { name: name.clone(), id })));
+        let mut wanted = priority.clone();
+        let announcing = async {
+            while wanted.changed().await.is_ok() {
+                self.entry.set_priority(*wanted.borrow_and_update());
+                changed.notify_one();
+            }
+        };
+        tokio::select! {
+            () = announcing => {}
+            () = self.read(&priority, &changed, &group) => {}
+        }
+        // An entry that was not withdrawn expires. The time of a shutdown is needed for the releases.
+        let _ = timeout(Duration::from_millis(200), self.entry.withdraw()).await;
+        group.stop(None);
+    }
+
+    async fn read(&self, priority: &watch::Receiver<i32>, changed: &Notify, group: &ActorRef<GroupMsg>) {
+        let (store, name) = (self.node.store(), &self.own.name);
+        let (mut told, mut had_twin, mut retry) = (None, false, SHORTEST_PAUSE);
+        loop {
+            let read = bounded(self.ttl, || store.candidates(name)).await;
+            match read.unwrap_or_else(|fault| Err(fault.error(Verb::Candidates, &**store))) {
+                Ok(roster) => {
+                    let shown = roster.iter().find(|entry| entry.id == self.own.id).map(|own| own.priority);
+                    // Others are told only of what they can read.
+                    if std::mem::replace(&mut told, shown) != shown && shown.is_some() {
+                        self.tell(&roster);
+                    }
+                    let has_twin = roster.iter().any(|entry| self.is_twin(entry));
+                    if !std::mem::replace(&mut had_twin, has_twin) && has_twin {
+                        warn!(roster = %name, replica = %self.own.replica, "another process has this replica id; both count as one member, and moves may fail");
+                    }
+                    let _ = group.cast(GroupMsg::Roster(roster));
+                }
+                Err(error) => telemetry::roster_troubled(name, &error),
+            }
+            let is_shown = told == Some(*priority.borrow());
+            let pause = if is_shown { self.ttl / 3 } else { retry };
+            retry = if is_shown { SHORTEST_PAUSE } else { (retry * 2).min(self.ttl / 3) };
+            let _ = tokio::join!(sleep(SHORTEST_PAUSE), timeout(pause, changed.notified()));
+        }
+    }
+
+    fn tell(&self, roster: &[Candidacy]) {
+        let Candidacy { name, replica, .. } = &self.own;
+        let message = Message {
+            from: replica.clone(),
+            lease: name.clone(),
+            kind: MEMBERS_CHANGED.into(),
+            body: Arc::default(),
+            trace: TraceContext::NONE,
+        };
+        for other in roster.iter().filter(|entry| entry.replica != *replica && entry.priority != STARTING) {
+            let send = MessengerMsg::Send { to: other.replica.clone(), message: message.clone() };
+            let _ = self.node.context().messenger.cast(send);
+        }
+    }
+}
+
+/// The store restores the watch after failures, and then reports all states again.
+pub(super) async fn follow_leases(mut watch: Watch, scope: Scope, group: ActorRef<GroupMsg>) {
+    let mut is_troubled = false;
+    while let Some(event) = watch.next().await {
+        let was_troubled = std::mem::replace(&mut is_troubled, matches!(event, WatchEvent::Trouble(_)));
+        match event {
+            WatchEvent::State(record) => drop(group.cast(GroupMsg::Observed(Box::new(record)))),
+            WatchEvent::Trouble(error) if !was_troubled => telemetry::watch_troubled(&scope, &error),
+            WatchEvent::Trouble(_) => {}
+        }
+    }
+}
+
+/// Stores the layout again if the store has lost its data.
+pub(super) async fn keep_layout(node: Node, names: Names) {
+    let store = node.store();
+    loop {
+        sleep(CHECK_LAYOUT_EVERY).await;
+        let marker = ask(store, Verb::Inspect, || store.inspect(&names.marker)).await;
+        if marker.is_ok_and(|marker| marker.counter.is_none())
+            && let Err(error) = names.establish(&node).await
+        {
+            error!(group = %names.group, %error, "the store has lost the layout of the group");
+        }
+    }
+}
+
+/// The leases of these partitions. One invalid name, such as a tenant's, must not stop the work of all others.
+pub(super) fn leases_of(
+    names: &Names,
+    partitions: &BTreeSet<String>,
+) -> Result<BTreeSet<LeaseName>, ShardsError> {
+    if partitions.len() > MAX_SHARDS as usize {
+        return Err(ShardsError::Count { group: names.group.clone(), count: partitions.len() });
+    }
+    let lease = |partition: &String| {
+        let refused =
+            |error: &_| error!(group = %names.group, ?partition, %error, "the partition gets no worker");
+        names.lease(partition).inspect_err(refused).ok()
+    };
+    Ok(partitions.iter().filter_map(lease).collect())
+}
+
+pub(super) async fn follow_partitions(
+    mut partitions: watch::Receiver<BTreeSet<String>>,
+    names: Names,
+    group: ActorRef<GroupMsg>,
+) {
+    while partitions.changed().await.is_ok() {
+        match leases_of(&names, &partitions.borrow_and_update()) {
+            Ok(leases) => drop(group.cast(GroupMsg::Leases(leases))),
+            Err(error) => error!(%error, "the previous partitions stay"),
+        }
+    }
+}

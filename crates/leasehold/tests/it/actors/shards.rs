@@ -1,0 +1,8 @@
+//! Groups of shards. Each replica has a connection of its own to one store, with its own faults.
+
+mod balance;
+mod failures;
+mod fleet;
+mod layouts;
+mod partitions;
+mod simulation;

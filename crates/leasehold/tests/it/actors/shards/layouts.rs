@@ -1,0 +1,70 @@
+//! The count of a group, and the shard of a key.
+
+use crate::actors::stage::{MS, SECOND, Stage};
+use leasehold::{
+    Node, Stopped,
+    shards::{Layout, Shards, ShardsError},
+};
+use leasehold_testkit::Fault;
+use tokio::sync::watch;
+
+async fn join(node: &Node, name: &str, count: u32) -> Result<Shards, ShardsError> {
+    node.shards(name, count).lead(|_, term| async move { _ = term.quiescing().await }).await
+}
+
+/// Computed with Python's `hashlib`.
+#[test]
+fn the_shard_of_a_key_is_frozen() {
+    for (key, shards) in [
+        ("", [1, 20, 652, 3092]),
+        ("abc", [2, 234, 74, 4074]),
+        ("customer-17", [5, 131, 923, 2947]),
+        ("Zürich", [6, 53, 653, 1589]),
+    ] {
+        assert_eq!(
+            [7, 256, 1_000, 4_096].map(|count| Layout::new("g", count).unwrap().shard_of(key)),
+            shards,
+            "G16"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_settings_are_refused_before_any_request() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    for count in [0, 4_097, u32::MAX] {
+        let refused = join(&node, "g", count).await.unwrap_err().to_string();
+        assert_eq!(refused, format!("group g cannot have {count} shards: give it 1 to 4096"));
+    }
+    for name in ["", &"x".repeat(182)] {
+        assert!(matches!(join(&node, name, 4_096).await, Err(ShardsError::Config(_))));
+    }
+    assert!(Layout::new("x".repeat(181), 4_096).is_ok());
+    assert!(matches!(node.shards("g", 1).ttl(MS).lead(|_, _| async {}).await, Err(ShardsError::Config(_))));
+    assert_eq!(stage.faults.total(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_layout_is_refused_even_after_a_full_stop() {
+    let stage = Stage::new();
+    let (node, layout) = (stage.node("a").await, Layout::new("g", 8).unwrap());
+    let _nested = join(&node, "g/layout", 1).await.unwrap();
+    assert!(!layout.check(&stage.store).await.unwrap());
+    assert_eq!(join(&node, "g", 8).await.unwrap().stop(SECOND).await, Stopped::Clean);
+    assert!(layout.check(&stage.store).await.unwrap());
+    let refused = join(&node, "g", 16).await.unwrap_err().to_string();
+    assert!(refused.starts_with("group g has 8 shards, not 16 shards"), "G17: {refused}");
+    let named = node.partitions("g", watch::channel([].into()).1).lead(|_, _| async {}).await;
+    assert!(named.unwrap_err().to_string().contains("8 shards, not named partitions"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_layouts_at_once_one_is_refused() {
+    let stage = Stage::new();
+    stage.faults.everything(&Fault::Late(5 * MS));
+    let (a, b) = (stage.node("a").await, stage.node("b").await);
+    let joined = tokio::join!(join(&a, "g", 2), join(&b, "g", 3));
+    let ((Ok(_), Err(refused)) | (Err(refused), Ok(_))) = &joined else { panic!("G17: {joined:?}") };
+    assert!(matches!(refused, ShardsError::Mismatch { .. }), "{refused}");
+}
