@@ -1,5 +1,4 @@
-//! An election: it campaigns for a lease again after each term, until it is stopped. A lease that is held only once is an
-//! election that ends with its first term.
+//! An election: it campaigns for a lease again after each term, until it is stopped.
 //!
 //! ```text
 //! Campaigning ── won ──► Leading ── term over ──► Resting ── rested ──► Campaigning
@@ -17,9 +16,8 @@ mod resting;
 mod succession;
 
 pub use builder::{ElectError, ElectionBuilder};
-pub(crate) use candidate::CampaignOptions;
+pub(crate) use candidate::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win};
 pub use handle::{Election, Position};
-pub(crate) use handle::{shut, stop};
 pub use leader::Leader;
 pub(crate) use succession::WarmUp;
 
@@ -27,29 +25,25 @@ use crate::{
     client::messenger::MessengerMsg,
     context::Context,
     handoff::Asker,
-    holding::holder::{HolderMsg, Settings, TermNews, TermReport},
-    observe::{measurement::Measurement, standing::StandingFeed},
+    holding::holder::{HolderMsg, Settings, TermNews},
+    observe::{event::Happening, measurement::Measurement, standing::StandingFeed},
     stopped::Worst,
-    support::{ended::ended, reply::Callback, seed},
+    support::{alarm::Alarm, ended::ended, reply::Callback, seed},
     worker::WorkerFactory,
 };
-use candidate::{CampaignMsg, Candidate, Verdict, given_up};
+use candidate::given_up;
 use flapping::Changes;
 use leader::Following;
 use leasehold_core::{
     Candidacy, Message, TraceContext,
     backoff::Backoff,
-    campaign::Defeat,
     handoff::{Ask, Otherwise, Preference, To},
 };
 use preferring::PreferenceCheck;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
 use succession::{Succession, SuccessionMsg};
-use tokio::{
-    sync::{oneshot, watch},
-    task::AbortHandle,
-};
+use tokio::{sync::watch, task::AbortHandle};
 
 // Large variants are boxed, because every message of an actor is as large as the largest variant.
 #[derive(Debug)]
@@ -102,8 +96,6 @@ pub(crate) struct ElectionArgs {
     pub(crate) standings: StandingFeed,
     pub(crate) position: watch::Sender<Position>,
     pub(crate) leader: watch::Sender<Option<Leader>>,
-    /// Set if the election is for a single term: receives the report of that term, or why there was none.
-    pub(crate) once: Option<oneshot::Sender<Result<Box<TermReport>, Defeat>>>,
     pub(crate) warm_up: Option<WarmUp>,
     pub(crate) preference: Option<Preference>,
     pub(crate) last_end: Worst,
@@ -114,8 +106,7 @@ pub(crate) struct ElectionActor;
 pub(crate) struct Electing {
     args: ElectionArgs,
     phase: Phase,
-    // `None` for a single term, which is neither handed over nor taken over.
-    succession: Option<Box<Succession>>,
+    succession: Box<Succession>,
     // Set while this replica leads.
     preference_check: Option<PreferenceCheck>,
     changes: Changes,
@@ -157,10 +148,8 @@ impl Actor for ElectionActor {
     ) -> Result<Electing, ActorProcessingErr> {
         // A random seed, so that two replicas do not rest in step. Process ids are equal in containers.
         let rest = Backoff::new(SHORTEST_REST, LONGEST_REST, seed::fresh());
-        let succession = args.once.is_none().then(|| {
-            let (ctx, name) = (args.ctx.clone(), args.options.name.clone());
-            Box::new(Succession::new(ctx, me, name, args.warm_up.clone()))
-        });
+        let succession =
+            Box::new(Succession::new(args.ctx.clone(), me, args.options.name.clone(), args.warm_up.clone()));
         Ok(Electing {
             args,
             phase: Phase::Resting,
@@ -182,11 +171,9 @@ impl Actor for ElectionActor {
         me: ActorRef<ElectionMsg>,
         s: &mut Electing,
     ) -> Result<(), ActorProcessingErr> {
-        if s.succession.is_some() {
-            let (name, id) = (s.args.options.name.clone(), s.id);
-            let reader = Callback::new(move |message| drop(me.cast(ElectionMsg::Message(Box::new(message)))));
-            let _ = s.args.ctx.messenger.cast(MessengerMsg::Subscribe { name, id, reader });
-        }
+        let (name, id) = (s.args.options.name.clone(), s.id);
+        let reader = Callback::new(move |message| drop(me.cast(ElectionMsg::Message(Box::new(message)))));
+        let _ = s.args.ctx.messenger.cast(MessengerMsg::Subscribe { name, id, reader });
         Ok(())
     }
 
@@ -210,8 +197,7 @@ impl Actor for ElectionActor {
                 s.campaigned(&me, *msg).await?;
             }
             ElectionMsg::Term(TermNews::Started(fence)) => {
-                if let Some(at_least) = s.succession.as_mut().and_then(|succession| succession.started(fence))
-                {
+                if let Some(at_least) = s.succession.started(fence) {
                     s.stay(at_least);
                 }
             }
@@ -236,7 +222,7 @@ impl Actor for ElectionActor {
                 }
             }
             ElectionMsg::Succession(msg) => {
-                if s.succession.as_mut().is_some_and(|succession| succession.on(msg)) {
+                if s.succession.on(msg) {
                     s.invited(&me).await?;
                 }
             }
@@ -281,13 +267,8 @@ impl Electing {
     fn stop(&mut self, me: &ActorRef<ElectionMsg>, stop: Stop) {
         let Stop { within, by, reason, trace } = stop;
         self.stopping = true;
-        if let Some(succession) = &mut self.succession {
-            succession.on(SuccessionMsg::Unwilling("this replica is shutting down".into()));
-        }
+        self.succession.on(SuccessionMsg::Unwilling("this replica is shutting down".into()));
         match &self.phase {
-            Phase::Leading(holder) if self.succession.is_none() => {
-                let _ = holder.cast(HolderMsg::Leave { within, by, reason, trace });
-            }
             Phase::Leading(_) => {
                 let otherwise = Otherwise::Leave;
                 let (to, stay) = (To::Anyone, Duration::ZERO);
@@ -314,8 +295,12 @@ impl Electing {
     fn campaign(&mut self, me: &ActorRef<ElectionMsg>) {
         // Only the first campaign belongs to the trace that started the election. Later ones may begin months after it.
         let trace = std::mem::take(&mut self.args.options.trace);
-        let options = CampaignOptions { trace, ..self.args.options.clone() };
-        let candidate = Candidate::begin(self.args.ctx.clone(), me.clone(), options);
+        let options = CampaignOptions { trace, begun: self.args.ctx.now(), ..self.args.options.clone() };
+        self.args.ctx.events.emit(&options.name, None, Happening::Campaigning);
+        let (me, woken) = (me.clone(), me.clone());
+        let me = Callback::new(move |msg: CampaignMsg| drop(me.cast(msg.into())));
+        let alarm = Alarm::calling(move || drop(woken.cast(CampaignMsg::Wake.into())));
+        let candidate = Candidate::begin(self.args.ctx.clone(), me, alarm, options, None);
         self.phase = Phase::Campaigning(Box::new(candidate));
         // The new campaign has its own subscription.
         self.following = None;
@@ -331,7 +316,7 @@ impl Electing {
         if let Some(claim) = record.claim() {
             self.changed(claim.fence, record.predecessor.end_reason());
         }
-        self.succession.as_mut().is_some_and(|succession| succession.observed(record.clone()))
+        self.succession.observed(record.clone())
     }
 
     async fn campaigned(
@@ -345,17 +330,13 @@ impl Electing {
             // Boxed, because an actor's task reserves memory for its largest future as long as it lives.
             Some(Verdict::Won(win)) => Box::pin(self.lead(me, win)).await?,
             Some(Verdict::Defeated(defeat)) => {
-                if let Some(once) = self.args.once.take() {
-                    let _ = once.send(Err(defeat));
-                } else {
-                    given_up(&self.args.options.name, &defeat);
-                    if !self.args.position.is_closed() {
-                        let why =
-                            format!("the election for lease {} has failed: {defeat}", self.args.options.name);
-                        self.args.ctx.failures.send_modify(|failures| failures.push((me.get_id(), why)));
-                    }
-                    self.args.position.send_replace(Position::Failed(defeat));
+                given_up(&self.args.options.name, &defeat);
+                if !self.args.position.is_closed() {
+                    let why =
+                        format!("the election for lease {} has failed: {defeat}", self.args.options.name);
+                    self.args.ctx.failures.send_modify(|failures| failures.push((me.get_id(), why)));
                 }
+                self.args.position.send_replace(Position::Failed(defeat));
                 me.stop(None);
             }
         }
@@ -364,8 +345,7 @@ impl Electing {
 
     /// The lease is probably reserved for this replica.
     async fn invited(&mut self, me: &ActorRef<ElectionMsg>) -> Result<(), ActorProcessingErr> {
-        let Some(succession) = &mut self.succession else { return Ok(()) };
-        let trace = succession.assume();
+        let trace = self.succession.assume();
         match &self.phase {
             Phase::Campaigning(_) => self.campaigned(me, CampaignMsg::Invited(trace)).await?,
             // A new campaign begins with a request.

@@ -32,6 +32,14 @@ pub enum ConfigError {
         /// The kind of store.
         kind: &'static str,
     },
+    /// The limit of a semaphore is out of range.
+    #[error("a semaphore has 1 to {max} places, not {limit}")]
+    Limit {
+        /// The requested value.
+        limit: u32,
+        /// The highest limit.
+        max: u32,
+    },
 }
 
 /// A lease was not acquired, or its work did not finish.

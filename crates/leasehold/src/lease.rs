@@ -1,40 +1,48 @@
 //! A lease that is held once, while one future runs.
 
+mod inbox;
+mod scoped;
+mod task;
+mod waiting;
+
+pub(crate) use inbox::StopHandle;
+
 use crate::{
-    election::{self, CampaignOptions, ElectionActor, ElectionArgs, ElectionMsg, Position},
+    election::CampaignOptions,
     error::{ConfigError, HoldError},
     finished::Finished,
-    holding::holder::TermReport,
+    holding::holder::{Settings, TermReport},
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
     observe::{
         event::WorkerOutcome,
         standing::{Standings, Stood},
     },
-    stopped::Worst,
+    queue::Wanted,
     term::Term,
-    worker::{Returned, SharedError, TaskFactory, Work, WorkResult, once},
+    worker::{Returned, SharedError, TaskFactory, WorkResult, once},
 };
-use leasehold_core::{
-    LeaseName, Lost, NameError, Standing, TraceContext,
-    campaign::{Defeat, Patience},
-};
-use ractor::ActorRef;
+use inbox::Inbox;
+use leasehold_core::{LeaseName, Lost, Standing, campaign::Patience};
 use std::{sync::Arc, time::Duration};
-use tokio::sync::{oneshot, watch};
+use task::{Outcome, Runs};
+use tokio::{sync::oneshot, task::JoinHandle};
+use tracing::Instrument;
 
 /// A lease before it is acquired. Created by [`Node::lease`].
+///
+/// Callers that wait are served by [priority](Self::priority), and then in the order of their arrival, on all replicas together.
 #[derive(Debug)]
 #[must_use = "a lease is acquired only once `hold` is called"]
 pub struct Lease {
     node: Node,
-    name: Result<LeaseName, NameError>,
+    wanted: Result<Wanted, ConfigError>,
     options: LeaseOptions,
     wait: Wait,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Wait {
+pub(crate) enum Wait {
     Forever,
     For(Duration),
     Not,
@@ -43,12 +51,17 @@ enum Wait {
 impl Lease {
     lease_option_setters!();
 
-    fn new(node: Node, name: Result<LeaseName, NameError>) -> Self {
-        Self { node, name, options: LeaseOptions::default(), wait: Wait::Forever }
+    pub(crate) const fn any_of(
+        node: Node,
+        wanted: Result<Wanted, ConfigError>,
+        options: LeaseOptions,
+        wait: Wait,
+    ) -> Self {
+        Self { node, wanted, options, wait }
     }
 
     pub(crate) fn with(node: Node, name: LeaseName, options: LeaseOptions) -> Self {
-        Self { node, name: Ok(name), options, wait: Wait::Forever }
+        Self::any_of(node, Ok(name.into()), options, Wait::Forever)
     }
 
     /// Waits at most this long for the lease. Default: no limit.
@@ -58,7 +71,7 @@ impl Lease {
     }
 
     /// Asks for the lease once. If another replica holds it, [`hold`](Self::hold) returns [`HoldError::NotAcquired`]
-    /// at once.
+    /// at once. It does not queue, so it can take a lease that was just released before those who wait.
     pub const fn try_once(mut self) -> Self {
         self.wait = Wait::Not;
         self
@@ -94,11 +107,49 @@ impl Lease {
         }
     }
 
-    /// Like [`hold`](Self::hold). `begun` receives the election, which can be used to stop it.
+    /// Like [`hold`](Self::hold), for request handlers: the work runs in the caller's task, so it may borrow, and need not be `Send`.
+    /// Its result, with its own error type, is [`Finished::output`]. Only trouble with the lease is logged above level debug.
+    ///
+    /// If the lease is lost, the work is dropped at its next `.await`. It has always ended before the lease is released. A panic of
+    /// the work is passed on after the release.
+    ///
+    /// Poll the future to its end, or drop it. One that is kept without being polled keeps the lease.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), leasehold::BoxError> {
+    /// # let node = leasehold::Node::connect("memory:").await?;
+    /// let mut stock = vec!["lamp"];
+    /// let sale = node.lease("stock").hold_scoped(async |_term| stock.pop().ok_or(404)).await?;
+    /// assert_eq!(sale.output, Ok("lamp"));
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`HoldError`]: the lease was not acquired, or was lost; the node was stopped; or a task or actor of the term failed.
+    pub async fn hold_scoped<T, E, F, Fut>(self, work: F) -> Result<Finished<Result<T, E>>, HoldError>
+    where
+        F: FnOnce(Term) -> Fut,
+        Fut: Future<Output = Result<T, E>>,
+    {
+        let _keeps_node = self.node.clone();
+        let (lend, lent) = oneshot::channel();
+        let holding = self.begin(Runs::Scoped(lend))?;
+        let returned = match lent.await {
+            Ok(lent) => lent.run(work).await,
+            Err(_) => None,
+        };
+        let ended = holding.ended().await;
+        let returned = returned.transpose().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        conclude(ended?, returned.map(Ok))
+    }
+
+    /// Like [`hold`](Self::hold). `begun` receives a handle to stop it.
     pub(crate) async fn hold_as<R, F, Fut>(
         self,
         work: F,
-        begun: impl FnOnce(&ActorRef<ElectionMsg>),
+        begun: impl FnOnce(&StopHandle),
     ) -> Result<Finished<R::Output>, HoldError>
     where
         R: WorkResult<Output: Send + 'static>,
@@ -106,34 +157,16 @@ impl Lease {
         Fut: Future<Output = R> + Send + 'static,
     {
         let returned = Returned::new();
-        // Boxed, so that its memory is freed once the lease is held. A process may hold thousands of leases.
-        let Holding { name, ended, mut stood, _election } =
-            Box::pin(self.begin(once(work, &returned))).await?;
-        begun(&_election.0);
-        let report = match ended.await {
-            Ok(Ok(report)) => *report,
-            Ok(Err(defeat)) => return Err(HoldError::not_acquired(name, defeat)),
-            Err(_) => return Err(HoldError::Stopped { name }),
-        };
-        let mut standings = Vec::new();
-        while let Some(stood) = stood.next().await {
-            let is_last = matches!(stood.standing, Standing::Lost { .. });
-            standings.push(stood);
-            if is_last {
-                break;
-            }
-        }
-        conclude(name, report, returned.take(), standings)
+        let holding = self.begin(Runs::AsWorker(Arc::new(TaskFactory::new(once(work, &returned)))))?;
+        begun(&holding.stop);
+        conclude(holding.ended().await?, returned.take())
     }
 
-    /// Starts an election for a single term.
-    async fn begin<F>(self, work: F) -> Result<Holding, HoldError>
-    where
-        F: Fn(Term) -> Work + Send + Sync + 'static,
-    {
-        let name = self.name.map_err(ConfigError::from)?;
-        let ctx = self.node.context();
-        let settings = self.options.settings(ctx)?;
+    /// Starts the task of the hold. It does not depend on its caller, so that a dropped call is still settled.
+    fn begin(self, runs: Runs) -> Result<Holding, HoldError> {
+        let (wanted, ctx) = (self.wanted?, self.node.context());
+        let name = wanted.name.clone();
+        let settings = Settings { is_quiet: matches!(runs, Runs::Scoped(_)), ..self.options.settings(ctx)? };
         let patience = match self.wait {
             Wait::Forever => Patience::Forever,
             Wait::For(at_most) => Patience::Until(ctx.now().after(at_most)),
@@ -146,62 +179,64 @@ impl Lease {
             priority: self.options.priority,
             crash_witness: self.options.crash_witness,
             trace: ctx.traces.here(),
+            begun: ctx.now(),
+            is_quiet: settings.is_quiet,
         };
-        let factory = TaskFactory::new(work);
-        let (standings, stood) = Standings::open();
-        let (once, ended) = oneshot::channel();
-        let args = ElectionArgs {
-            ctx: ctx.clone(),
-            options,
-            settings,
-            factory: Arc::new(factory),
-            standings,
-            position: watch::Sender::new(Position::Campaigning),
-            leader: watch::Sender::new(None),
-            once: Some(once),
-            warm_up: None,
-            preference: None,
-            last_end: Worst::default(),
-        };
-        let Ok(election) = self.node.enrol(ElectionActor, args, election::shut).await else {
-            return Err(HoldError::Stopped { name });
-        };
-        let _election = Leaves(election.clone());
-        let _ = election.cast(ElectionMsg::Begin);
-        Ok(Holding { name, ended, stood, _election })
+        let Some(inbox) = Inbox::open(ctx) else { return Err(HoldError::Stopped { name }) };
+        let ((standings, stood), stop) = (Standings::open(), inbox.stop_handle());
+        let task =
+            ctx.own.spawn(task::run(inbox, wanted, options, settings, standings, runs).in_current_span());
+        Ok(Holding { name, task, stood, stop })
     }
 }
 
 impl Node {
     /// Sets up a lease that is held once, while a future runs. An invalid name is reported when the lease is used.
     pub fn lease(&self, name: impl AsRef<str>) -> Lease {
-        Lease::new(self.clone(), LeaseName::new(name.as_ref()))
+        let wanted = LeaseName::new(name.as_ref()).map(Wanted::from).map_err(ConfigError::from);
+        Lease::any_of(self.clone(), wanted, LeaseOptions::default(), Wait::Forever)
     }
 }
 
 /// What the caller of [`Lease::hold`] waits for.
 struct Holding {
     name: LeaseName,
-    ended: oneshot::Receiver<Result<Box<TermReport>, Defeat>>,
+    task: JoinHandle<Outcome>,
     stood: Standings,
-    _election: Leaves,
+    stop: StopHandle,
 }
 
-/// Stops the election when the caller drops its future. The result is not needed any more, so the work gets no time.
-struct Leaves(ActorRef<ElectionMsg>);
+type Ended = (LeaseName, TermReport, Vec<Stood>);
 
-impl Drop for Leaves {
+impl Holding {
+    async fn ended(mut self) -> Result<Ended, HoldError> {
+        let (name, report) = match (&mut self.task).await {
+            Ok(Some(Ok(held))) => held,
+            Ok(Some(Err(defeat))) => return Err(HoldError::not_acquired(self.name.clone(), defeat)),
+            Ok(None) | Err(_) => return Err(HoldError::Stopped { name: self.name.clone() }),
+        };
+        let mut standings = Vec::new();
+        while let Some(stood) = self.stood.next().await {
+            let is_last = matches!(stood.standing, Standing::Lost { .. });
+            standings.push(stood);
+            if is_last {
+                break;
+            }
+        }
+        Ok((name, *report, standings))
+    }
+}
+
+/// The caller has dropped its future. The result is not needed any more, so the work gets no time.
+impl Drop for Holding {
     fn drop(&mut self) {
-        let reason = "the future that waited for the work was dropped";
-        election::stop(&self.0, Duration::ZERO, "its caller", reason, TraceContext::NONE);
+        self.stop.stop(Duration::ZERO, "its caller", "the future that waited for the work was dropped");
     }
 }
 
 fn conclude<T>(
-    name: LeaseName,
-    report: TermReport,
+    (name, report, standings): Ended,
     returned: Option<Result<T, SharedError>>,
-    standings: Vec<Stood>,
 ) -> Result<Finished<T>, HoldError> {
     let TermReport { fence, worker, cause, release, .. } = report;
     let lost = (!cause.is_voluntary()).then_some(cause);

@@ -63,11 +63,12 @@ impl LeaseOptions {
             abort_on_overrun: self.abort_on_overrun,
             max_silence: self.max_silence,
             noticed_within: ctx.store.capabilities().wake_up * 2,
+            is_quiet: false,
         })
     }
 }
 
-/// The setters of both builders.
+/// The setters that the builders share.
 macro_rules! lease_option_setters {
     () => {
         /// How long the store keeps the lease without a renewal: 50 ms to 24 h, rounded up to whole milliseconds.

@@ -29,6 +29,7 @@
 //! * [`Node`]: one replica on one store. [`connect`] opens a store by its address.
 //! * [`Lease`]: holds a lease once, while a future runs. [`ElectionBuilder`] and [`Election`]: campaign for a lease
 //!   until stopped.
+//! * [`Semaphore`]: a limited number of holders at once.
 //! * [`Term`]: what the worker is given. [`Worker`] and [`Notice`]: an actor as the worker.
 //! * [`Fenced`]: a resource that checks fence tokens.
 //! * [`schedule`]: jobs that run once in each slot of a timetable, on one of the replicas.
@@ -56,8 +57,10 @@ mod lease_options;
 mod migrate;
 mod node;
 pub mod observe;
+mod queue;
 mod roster_entry;
 pub mod schedule;
+mod semaphore;
 #[cfg(feature = "postgres")]
 pub mod session_lock;
 pub mod shards;
@@ -87,6 +90,7 @@ pub use node::{Node, NodeBuilder};
 pub use ractor;
 #[doc(hidden)]
 pub use roster_entry::RosterEntry;
+pub use semaphore::Semaphore;
 pub use stopped::Stopped;
 pub use term::Term;
 pub use worker::{BoxError, Notice, WorkResult, Worker};

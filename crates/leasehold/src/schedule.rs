@@ -34,7 +34,8 @@ pub use promise::{AtLeastOnce, AtMostOnce, ExactlyOnce, Promise};
 pub use run::{Occasion, Run};
 
 use crate::{
-    election::{ElectionMsg, Position},
+    election::Position,
+    lease::StopHandle,
     lease_options::LeaseOptions,
     node::WeakNode,
     observe::{Measurement, telemetry},
@@ -62,7 +63,7 @@ pub(crate) enum ScheduleMsg {
     /// A run has begun, or another replica has changed the ledger.
     Changed(StoredLedger),
     /// An election for the lease of a lane has started.
-    Begun { lane: u8, election: ActorRef<ElectionMsg> },
+    Begun { lane: u8, hold: StopHandle },
     /// The attempt in this lane has ended.
     Ended { lane: u8, ended: Ended },
     /// The lease of a lane was observed while another replica holds it.
@@ -188,7 +189,7 @@ impl Actor for ScheduleActor {
             ScheduleMsg::Drain => s.drain(),
             ScheduleMsg::Read(read) => s.read_ended(read),
             ScheduleMsg::Changed(ledger) => s.changed(ledger),
-            ScheduleMsg::Begun { lane, election } => s.begun(lane, election),
+            ScheduleMsg::Begun { lane, hold } => s.begun(lane, hold),
             ScheduleMsg::Ended { lane, ended } => s.ended(lane, ended),
             ScheduleMsg::LeaseSeen { lane, record } => s.lease_seen(lane, &record),
             ScheduleMsg::Unseen { lane } => {

@@ -11,6 +11,7 @@ mod handoffs;
 mod identity;
 mod library;
 mod pause;
+mod queues;
 mod refusals;
 mod releases;
 mod schedules;

@@ -2,7 +2,11 @@
 
 mod candidacies;
 mod inbox;
+mod rank;
 mod readers;
+
+pub(crate) use candidacies::Announced;
+pub(crate) use rank::Rank;
 
 use crate::{
     client::calls::{Calls, bounded},
@@ -16,6 +20,7 @@ use leasehold_core::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{
     collections::{BTreeMap, HashMap},
+    sync::Arc,
     time::Duration,
 };
 use tokio::task::AbortHandle;
@@ -26,11 +31,11 @@ use readers::Readers;
 
 #[derive(Debug)]
 pub(crate) enum MessengerMsg {
-    /// Announce a candidacy, and refresh it. `ttl` is the lease's; `ranked` receives the candidacy's position.
+    /// Announce a candidacy, and refresh it. `ttl` is the lease's.
     Enlist {
         candidacy: Candidacy,
         ttl: Duration,
-        ranked: Callback<usize>,
+        announced: Announced,
     },
     Withdraw {
         id: AttemptId,
@@ -38,8 +43,8 @@ pub(crate) enum MessengerMsg {
     Announce,
     /// Candidacies may be due for a refresh.
     Refresh,
-    /// The number of candidates before each of ours.
-    Ranked(Vec<(AttemptId, usize)>),
+    /// The candidates before each of ours.
+    Ranked(Vec<(AttemptId, Rank)>),
     /// An announcement has finished.
     Announced {
         batch: u64,
@@ -127,15 +132,23 @@ impl Actor for Messenger {
     ) -> Result<(), ActorProcessingErr> {
         match msg {
             MessengerMsg::Listen => messaging.listen(),
-            MessengerMsg::Enlist { candidacy, ttl, ranked } => {
+            MessengerMsg::Enlist { candidacy, ttl, announced } => {
                 messaging.listen();
-                messaging.candidacies.enter(candidacy, ttl, ranked);
+                messaging.candidacies.enter(candidacy, ttl, announced);
             }
             MessengerMsg::Announce => messaging.announce(),
             MessengerMsg::Refresh => messaging.candidacies.refresh(),
             MessengerMsg::Ranked(places) => messaging.candidacies.ranked(places),
-            MessengerMsg::Announced { batch } => messaging.candidacies.announced(batch),
-            MessengerMsg::Withdraw { id } => messaging.withdraw(id),
+            MessengerMsg::Announced { batch } => {
+                for left in messaging.candidacies.announced(batch) {
+                    messaging.withdraw(left);
+                }
+            }
+            MessengerMsg::Withdraw { id } => {
+                if let Some(left) = messaging.candidacies.leave(id) {
+                    messaging.withdraw(left);
+                }
+            }
             MessengerMsg::Subscribe { name, id, reader } => {
                 messaging.listen();
                 messaging.readers.add(name, id, reader);
@@ -174,15 +187,16 @@ impl Messaging {
             return;
         }
         let (me, store) = (self.me.clone(), self.store.clone());
+        let mut names: BTreeMap<LeaseName, Vec<AttemptId>> = BTreeMap::new();
+        for (candidacy, _) in fresh.iter().filter(|(candidacy, _)| self.candidacies.wants_rank(candidacy.id))
+        {
+            names.entry(candidacy.name.clone()).or_default().push(candidacy.id);
+        }
         let task = self.task(async move {
             if let Some((first, _)) = fresh.first()
                 && let Err(error) = asked(&*store, Verb::Announce, || store.announce_all(&fresh)).await
             {
                 telemetry::roster_troubled(&first.name, &error);
-            }
-            let mut names: BTreeMap<LeaseName, Vec<AttemptId>> = BTreeMap::new();
-            for (candidacy, _) in fresh {
-                names.entry(candidacy.name).or_default().push(candidacy.id);
             }
             let (store, me) = (&*store, &me);
             let reading = stream::iter(names).for_each_concurrent(READINGS, |(name, ids)| async move {
@@ -194,8 +208,7 @@ impl Messaging {
         self.candidacies.announcing(batch, task);
     }
 
-    fn withdraw(&mut self, id: AttemptId) {
-        let Some(candidacy) = self.candidacies.leave(id) else { return };
+    fn withdraw(&mut self, candidacy: Candidacy) {
         let store = self.store.clone();
         self.task(async move {
             // An entry that could not be withdrawn expires.
@@ -262,8 +275,8 @@ impl Messaging {
 
     fn close(&mut self, done: Reply<()>) {
         self.stop_listening();
-        for id in self.candidacies.ids() {
-            self.withdraw(id);
+        for candidacy in self.candidacies.close() {
+            self.withdraw(candidacy);
         }
         self.closing.push(done);
         self.tidy();
@@ -297,17 +310,22 @@ where
     bounded(QUESTION, question).await.unwrap_or_else(|fault| Err(fault.error(verb, store)))
 }
 
-/// The number of candidates before each of ours. If the roster cannot be read, the order is unknown, and the positions are
+/// The candidates before each of ours. If the roster cannot be read, the order is unknown, and the positions are
 /// random, so that the candidates do not all ask at once.
-async fn places(store: &dyn Store, name: &LeaseName, ours: Vec<AttemptId>) -> Vec<(AttemptId, usize)> {
+async fn places(store: &dyn Store, name: &LeaseName, ours: Vec<AttemptId>) -> Vec<(AttemptId, Rank)> {
     match asked(store, Verb::Candidates, || store.candidates(name)).await {
         Ok(line) => {
             let places: HashMap<_, _> = line.iter().enumerate().map(|(place, c)| (c.id, place)).collect();
-            ours.into_iter().map(|id| (id, places.get(&id).copied().unwrap_or(line.len()))).collect()
+            let line: Arc<[ReplicaId]> = line.into_iter().map(|candidacy| candidacy.replica).collect();
+            ours.into_iter()
+                .map(|id| (id, Rank::new(line.clone(), places.get(&id).copied().unwrap_or(line.len()))))
+                .collect()
         }
         Err(error) => {
             telemetry::roster_troubled(name, &error);
-            ours.into_iter().map(|id| (id, usize::from(id.as_bytes()[0]) % LOTS)).collect()
+            ours.into_iter()
+                .map(|id| (id, Rank::new(Arc::default(), usize::from(id.as_bytes()[0]) % LOTS)))
+                .collect()
         }
     }
 }

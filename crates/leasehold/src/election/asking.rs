@@ -68,9 +68,7 @@ impl Electing {
             MessageKind::Propose { .. } | MessageKind::Yours | MessageKind::Abort => match self.phase {
                 // A leader cannot take over: the message is late, or not meant for this term.
                 Phase::Leading(_) => false,
-                Phase::Campaigning(_) | Phase::Resting => {
-                    self.succession.as_mut().is_some_and(|succession| succession.message(from, message))
-                }
+                Phase::Campaigning(_) | Phase::Resting => self.succession.message(from, message),
             },
             _ => {
                 if let Phase::Leading(holder) = &self.phase {

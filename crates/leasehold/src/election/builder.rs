@@ -130,6 +130,8 @@ impl ElectionBuilder {
             priority: self.options.priority,
             crash_witness: self.options.crash_witness,
             trace: ctx.traces.here(),
+            begun: ctx.now(),
+            is_quiet: false,
         };
         let (standings, stream) = Standings::open();
         let (position, watched) = watch::channel(Position::Campaigning);
@@ -145,7 +147,6 @@ impl ElectionBuilder {
             standings,
             position,
             leader,
-            once: None,
             warm_up: self.warm_up,
             preference: self.preference,
             last_end: last_end.clone(),

@@ -4,29 +4,24 @@ mod trouble;
 
 pub(super) use trouble::given_up;
 
-use super::ElectionMsg;
 use crate::{
     client::{
-        messenger::MessengerMsg,
+        messenger::{Announced, MessengerMsg, Rank},
         store_client::{Acquired, StoreClientMsg},
         watcher::WatcherMsg,
     },
     context::Context,
     observe::event::Happening,
-    support::{
-        reply::{Callback, Reply},
-        seed,
-    },
+    queue,
+    support::{alarm::Alarm, reply::Callback, seed},
     term::Scope,
 };
 use leasehold_core::{
     AcquireRequest, AttemptId, Candidacy, Fence, GrantWriter, Granted, LeaseName, LeaseRecord, Moment,
     StoreError, Timing, TraceContext,
-    campaign::{Action, Campaign, Config, Defeat, Event, Patience},
+    campaign::{Action, Campaign, Config, Defeat, Event, Obstacle, Patience},
 };
-use ractor::ActorRef;
 use std::{sync::Arc, time::Duration};
-use tokio::task::AbortHandle;
 use trouble::Trouble;
 
 #[derive(Debug)]
@@ -35,19 +30,19 @@ pub(crate) enum CampaignMsg {
     Answered(Acquired),
     Observed(LeaseRecord),
     Inspected(Result<LeaseRecord, StoreError>),
-    Ranked(usize),
+    Ranked(Rank),
     /// The holder has released the lease in favour of this replica. The next request belongs to that handoff.
     Invited(TraceContext),
 }
 
 /// How a campaign ended.
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Won(Win),
     Defeated(Defeat),
 }
 
 /// A lease that was won, ready for a holder.
-pub(super) struct Win {
+pub(crate) struct Win {
     pub(crate) sent: Moment,
     pub(crate) remaining: Duration,
     pub(crate) scope: Arc<Scope>,
@@ -61,6 +56,10 @@ pub(crate) struct CampaignOptions {
     pub(crate) priority: i32,
     pub(crate) crash_witness: bool,
     pub(crate) trace: TraceContext,
+    /// When the wait for the lease began.
+    pub(crate) begun: Moment,
+    /// Whether a win is logged at level debug.
+    pub(crate) is_quiet: bool,
 }
 
 /// The longest timeout of an acquire request, even if the ttl is longer.
@@ -68,9 +67,9 @@ const LONGEST_REQUEST: Duration = Duration::from_secs(10);
 /// The longest timeout for reading the record.
 const LONGEST_READ: Duration = Duration::from_secs(5);
 
-pub(super) struct Candidate {
+pub(crate) struct Candidate {
     ctx: Context,
-    me: ActorRef<ElectionMsg>,
+    me: Callback<CampaignMsg>,
     options: CampaignOptions,
     // Identifies the candidacy in the roster and at the watcher.
     id: AttemptId,
@@ -80,14 +79,22 @@ pub(super) struct Candidate {
     /// The trace context of the last answered request.
     acquired_in: TraceContext,
     enlisted: bool,
-    timer: Option<AbortHandle>,
-    begun: Moment,
+    is_queued: bool,
+    rank: Rank,
+    pub(crate) alarm: Alarm,
     trouble: Trouble,
 }
 
 impl Candidate {
-    pub(super) fn begin(ctx: Context, me: ActorRef<ElectionMsg>, options: CampaignOptions) -> Self {
-        let id = AttemptId::random();
+    /// The campaign of a `waiter` in a queue ends if the lease is held, because the queue does the waiting.
+    pub(crate) fn begin(
+        ctx: Context,
+        me: Callback<CampaignMsg>,
+        alarm: Alarm,
+        options: CampaignOptions,
+        waiter: Option<AttemptId>,
+    ) -> Self {
+        let id = waiter.unwrap_or_else(AttemptId::random);
         let (campaign, todo) = Campaign::begin(Config {
             me: ctx.replica.clone(),
             timing: options.timing,
@@ -97,8 +104,6 @@ impl Candidate {
             floor: ctx.floors.get(&options.name),
             seed: seed::of(id),
         });
-        ctx.events.emit(&options.name, None, Happening::Campaigning);
-        let begun = ctx.now();
         let mut candidate = Self {
             ctx,
             me,
@@ -108,15 +113,21 @@ impl Candidate {
             attempt: None,
             acquired_in: TraceContext::NONE,
             enlisted: false,
-            timer: None,
-            begun,
+            is_queued: waiter.is_some(),
+            rank: Rank::default(),
+            alarm,
             trouble: Trouble::default(),
         };
         let _ = candidate.perform(todo);
         candidate
     }
 
-    pub(super) fn on(&mut self, msg: CampaignMsg) -> Option<Verdict> {
+    pub(crate) const fn obstacle(&self) -> Option<&Obstacle> {
+        self.campaign.obstacle()
+    }
+
+    pub(crate) fn on(&mut self, msg: CampaignMsg) -> Option<Verdict> {
+        let mut todo = Vec::new();
         let event = match msg {
             CampaignMsg::Wake => Event::Wake,
             CampaignMsg::Answered(Acquired { sent, answer, trace }) => {
@@ -125,10 +136,16 @@ impl Candidate {
             }
             CampaignMsg::Observed(record) | CampaignMsg::Inspected(Ok(record)) => {
                 self.ctx.origins.remember_ended(&record.name, &record.predecessor);
+                if self.rank.observed(&record, self.campaign.floor()) {
+                    todo = self.campaign.step(self.ctx.now(), Event::Ranked(self.rank.get()));
+                }
                 Event::Observed(record)
             }
             CampaignMsg::Inspected(Err(error)) => Event::ReadFailed(error),
-            CampaignMsg::Ranked(before) => Event::Ranked(before),
+            CampaignMsg::Ranked(rank) => {
+                self.rank = rank;
+                Event::Ranked(self.rank.get())
+            }
             CampaignMsg::Invited(trace) => {
                 if trace != TraceContext::NONE {
                     self.options.trace = trace;
@@ -136,7 +153,7 @@ impl Candidate {
                 Event::Invited
             }
         };
-        let todo = self.campaign.step(self.ctx.now(), event);
+        todo.extend(self.campaign.step(self.ctx.now(), event));
         self.ctx.floors.raise(&self.options.name, self.campaign.floor());
         let verdict = self.perform(todo);
         if verdict.is_none() {
@@ -152,21 +169,20 @@ impl Candidate {
                 Action::Acquire { fresh, floor } => self.request(fresh, floor),
                 Action::ReadRecord => {
                     let within = LONGEST_READ.min(self.options.timing.ttl().max(Duration::from_secs(1)));
-                    let done = self.reply(CampaignMsg::Inspected);
+                    let done = self.me.reply(CampaignMsg::Inspected);
                     let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect {
                         name: self.options.name.clone(),
                         within,
                         done,
                     });
                 }
-                Action::Enlist => self.enlist(),
-                Action::WakeAt(at) => {
-                    let wake = || ElectionMsg::from(CampaignMsg::Wake);
-                    let timer = self.me.send_after(self.ctx.until(at), wake).abort_handle();
-                    if let Some(old) = self.timer.replace(timer) {
-                        old.abort();
+                Action::Enlist if !self.is_queued => self.enlist(),
+                Action::Enlist => {
+                    if let Some(Obstacle::Held(held)) = self.obstacle() {
+                        verdict = Some(Verdict::Defeated(Defeat::Busy(held.clone())));
                     }
                 }
+                Action::WakeAt(at) => self.alarm.set(&self.ctx, at),
                 Action::Undo => self.undo(),
                 Action::Won { sent, granted } => verdict = Some(Verdict::Won(self.won(sent, granted))),
                 Action::GiveUp(defeat) => verdict = Some(Verdict::Defeated(defeat)),
@@ -178,7 +194,7 @@ impl Candidate {
     fn request(&mut self, fresh: bool, floor: Option<Fence>) {
         let attempt = match self.attempt {
             Some(attempt) if !fresh => attempt,
-            _ => AttemptId::random(),
+            _ => queue::attempt_of(self.id),
         };
         self.attempt = Some(attempt);
         let request = AcquireRequest {
@@ -191,7 +207,7 @@ impl Candidate {
             trace: self.options.trace.clone(),
         };
         let within = self.options.timing.trust().min(LONGEST_REQUEST);
-        let done = self.reply(CampaignMsg::Answered);
+        let done = self.me.reply(CampaignMsg::Answered);
         let _ = self.ctx.store_client.cast(StoreClientMsg::Acquire { request, within, done });
     }
 
@@ -204,11 +220,11 @@ impl Candidate {
             priority: self.options.priority,
         };
         let me = self.me.clone();
-        let ranked = Callback::new(move |before| drop(me.cast(CampaignMsg::Ranked(before).into())));
+        let announced = Announced::Rank(Callback::new(move |rank| me.call(CampaignMsg::Ranked(rank))));
         let ttl = self.options.timing.ttl();
-        let _ = self.ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, ranked });
+        let _ = self.ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, announced });
         let me = self.me.clone();
-        let subscriber = Callback::new(move |record| drop(me.cast(CampaignMsg::Observed(record).into())));
+        let subscriber = Callback::new(move |record| me.call(CampaignMsg::Observed(record)));
         let (id, name) = (seed::of(self.id), self.options.name.clone());
         let _ = self.ctx.watcher.cast(WatcherMsg::Subscribe { id, name, subscriber });
     }
@@ -228,14 +244,15 @@ impl Candidate {
         self.ctx.origins.remember_ended(&claim.name, &predecessor);
         let trusted_until = self.options.timing.trusted_until(sent, remaining);
         let now = self.ctx.now();
-        self.ctx.events.emit(
+        self.ctx.events.emit_routine(
             &claim.name,
             Some(claim.fence),
             Happening::Acquired {
                 predecessor: predecessor.clone(),
-                waited: now.since(self.begun),
+                waited: now.since(self.options.begun),
                 trusted: trusted_until.since(now),
             },
+            self.options.is_quiet,
         );
         let grant = GrantWriter::new(claim, trusted_until, self.ctx.clock.clone());
         let trace = std::mem::take(&mut self.acquired_in);
@@ -244,19 +261,11 @@ impl Candidate {
         let scope = Scope::new(grant, predecessor, inherited, max_note, trace, clock, app);
         Win { sent, remaining, scope: Arc::new(scope) }
     }
-
-    fn reply<T: Send + 'static>(&self, fact: fn(T) -> CampaignMsg) -> Reply<T> {
-        let me = self.me.clone();
-        Reply::new(move |answer| drop(me.cast(fact(answer).into())))
-    }
 }
 
 /// Whatever ends the campaign, it leaves nothing behind: no attempt, roster entry, subscription or timer (I7, I11).
 impl Drop for Candidate {
     fn drop(&mut self) {
-        if let Some(timer) = self.timer.take() {
-            timer.abort();
-        }
         // A settled attempt has left nothing in the store, so this saves a request.
         if self.campaign.is_unsettled() {
             self.undo();

@@ -52,10 +52,6 @@ impl Changes {
 impl Electing {
     /// A term has begun on some replica.
     pub(super) fn changed(&mut self, fence: Fence, before: EndReason) {
-        if self.succession.is_none() {
-            // Leases for single terms are meant to change often.
-            return;
-        }
         if let Some(flapping) = self.changes.saw(self.args.ctx.now(), fence, before) {
             let Flapping { changes, within, cause } = flapping;
             let what = Happening::Flapping { changes, within, cause };

@@ -16,7 +16,7 @@ impl Electing {
     ) -> Result<(), ActorProcessingErr> {
         let fence = win.scope.grant.fence();
         self.changed(fence, win.scope.predecessor.end_reason());
-        if let Some(warmed) = self.succession.as_mut().and_then(|succession| succession.take_warmed()) {
+        if let Some(warmed) = self.succession.take_warmed() {
             win.scope.give_warmed(warmed);
         }
         let owner = me.clone();
@@ -24,13 +24,13 @@ impl Electing {
             ctx: self.args.ctx.clone(),
             settings: self.args.settings.clone(),
             scope: win.scope,
-            factory: self.args.factory.clone(),
             standings: self.args.standings.clone(),
             sent: win.sent,
             remaining: win.remaining,
             owner: Callback::new(move |news| drop(owner.cast(ElectionMsg::Term(news)))),
         };
-        let (holder, _) = Actor::spawn_linked(None, LeaseHolder, args, me.get_cell()).await?;
+        let (holder, _) =
+            Actor::spawn_linked(None, LeaseHolder(self.args.factory.clone()), args, me.get_cell()).await?;
         self.phase = Phase::Leading(holder);
         self.start_preference_checks(me);
         self.follow_up();
@@ -49,12 +49,6 @@ impl Electing {
         self.preference_check = None;
         self.args.last_end.forget();
         self.args.last_end.add(report.as_deref().map_or(Stopped::Unconfirmed, TermReport::stopped));
-        if self.succession.is_none() {
-            if let (Some(once), Some(report)) = (self.args.once.take(), report) {
-                let _ = once.send(Ok(report));
-            }
-            return me.stop(None);
-        }
         if self.stopping {
             return me.stop(None);
         }

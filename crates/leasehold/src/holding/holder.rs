@@ -1,4 +1,5 @@
-//! The lease holder: one actor per term. It owns the grant, and carries out the decisions of [`TermEnd`].
+//! The lease holder: one actor per term of an election, or a part of the task of a hold. It owns the grant,
+//! and carries out the decisions of [`TermEnd`].
 //!
 //! It never waits for I/O: it sends requests to the store client, and receives the answers as messages. It releases the lease
 //! only after the worker and every task of the term have been joined (I6).
@@ -13,16 +14,21 @@ mod term;
 
 pub(crate) use report::{TermNews, TermReport};
 pub(crate) use settings::{HolderArgs, Settings};
+pub(crate) use term::HeldTerm;
 
-use crate::{handoff::Asker, holding::renewer::RenewerNews, support::ended::ended};
+use crate::{
+    handoff::Asker,
+    holding::renewer::RenewerNews,
+    support::{alarm::Alarm, ended::ended, reply::Callback},
+    worker::WorkerFactory,
+};
 use leasehold_core::{
     LeaseRecord, Release, ReplicaId, StoreError, TraceContext,
     handoff::{Ask, HandoffMessage},
-    term_end::Event,
+    term_end::{Event, Phase},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
-use term::HeldTerm;
 
 // Large, rare variants are boxed, because every message of an actor is as large as the largest variant.
 #[derive(Debug)]
@@ -56,7 +62,7 @@ pub(crate) enum HolderMsg {
 #[cfg(feature = "cluster")]
 impl ractor::Message for HolderMsg {}
 
-pub(crate) struct LeaseHolder;
+pub(crate) struct LeaseHolder(pub(crate) Arc<dyn WorkerFactory>);
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for LeaseHolder {
@@ -69,59 +75,77 @@ impl Actor for LeaseHolder {
         me: ActorRef<HolderMsg>,
         args: HolderArgs,
     ) -> Result<HeldTerm, ActorProcessingErr> {
-        Ok(HeldTerm::new(me, args))
+        let me = Callback::new(move |msg| drop(me.cast(msg)));
+        let mut term = HeldTerm::new(me.clone(), Alarm::calling(move || me.call(HolderMsg::Wake)), args);
+        term.watch();
+        Ok(term)
     }
 
     /// Spawned here and not in `pre_start`, so that the holder already handles the renewer's messages.
     async fn post_start(
         &self,
-        _: ActorRef<HolderMsg>,
+        me: ActorRef<HolderMsg>,
         term: &mut HeldTerm,
     ) -> Result<(), ActorProcessingErr> {
-        Ok(term.start_renewer().await?)
+        term.start_renewer(self.0.clone(), me.get_cell()).await?;
+        Ok(())
     }
 
     async fn handle(
         &self,
-        _: ActorRef<HolderMsg>,
+        me: ActorRef<HolderMsg>,
         msg: HolderMsg,
         term: &mut HeldTerm,
     ) -> Result<(), ActorProcessingErr> {
-        match msg {
-            HolderMsg::Renewer(news) => match news {
-                RenewerNews::WorkerStarted { notify } => term.worker_started(notify),
-                RenewerNews::WorkerEnded(outcome) => term.worker_ended(outcome),
-                RenewerNews::WorkerJoined { not_started } => term.worker_joined(not_started),
-                RenewerNews::Stood(standing) => term.stood(standing),
-                RenewerNews::LastCall { within } => term.last_call(within),
-            },
-            HolderMsg::TaskPanicked { message } => term.task_panicked(message),
-            HolderMsg::Resumed => term.step(Event::Resumed),
-            HolderMsg::LeaseChanged(record) => term.lease_changed(record.as_deref()),
-            HolderMsg::Leave { within, by, reason, trace } => term.leave(within, by, reason, trace),
-            HolderMsg::HandOff { ask, asker } => term.hand_off(*ask, asker),
-            HolderMsg::Message { from, message } => term.step(Event::Message { from, message: *message }),
-            HolderMsg::Followed { who, asker } => term.observers.followers.add(who, asker),
-            HolderMsg::Candidates(line) => term.step(Event::Candidates(line)),
-            HolderMsg::Inspected(Ok(record)) => term.observed(&record),
-            // The deadline for the successor applies.
-            HolderMsg::Inspected(Err(_)) => {}
-            HolderMsg::Released(answer) => term.released(answer),
-            HolderMsg::Wake => term.step(Event::Wake),
-        }
+        term.on(msg);
+        stop_if_over(&me, term);
         Ok(())
     }
 
     async fn handle_supervisor_evt(
         &self,
-        _: ActorRef<HolderMsg>,
+        me: ActorRef<HolderMsg>,
         event: SupervisionEvent,
         term: &mut HeldTerm,
     ) -> Result<(), ActorProcessingErr> {
         if ended(event).is_some() {
             // The renewer is the only child.
             term.renewer_ended();
+            stop_if_over(&me, term);
         }
         Ok(())
+    }
+}
+
+fn stop_if_over(me: &ActorRef<HolderMsg>, term: &HeldTerm) {
+    if term.end.phase() == Phase::Over {
+        me.stop(None);
+    }
+}
+
+impl HeldTerm {
+    pub(crate) fn on(&mut self, msg: HolderMsg) {
+        match msg {
+            HolderMsg::Renewer(news) => match news {
+                RenewerNews::WorkerStarted { notify } => self.worker_started(notify),
+                RenewerNews::WorkerEnded(outcome) => self.worker_ended(outcome),
+                RenewerNews::WorkerJoined { not_started } => self.worker_joined(not_started),
+                RenewerNews::Stood(standing) => self.stood(standing),
+                RenewerNews::LastCall { within } => self.last_call(within),
+            },
+            HolderMsg::TaskPanicked { message } => self.task_panicked(message),
+            HolderMsg::Resumed => self.step(Event::Resumed),
+            HolderMsg::LeaseChanged(record) => self.lease_changed(record.as_deref()),
+            HolderMsg::Leave { within, by, reason, trace } => self.leave(within, by, reason, trace),
+            HolderMsg::HandOff { ask, asker } => self.hand_off(*ask, asker),
+            HolderMsg::Message { from, message } => self.step(Event::Message { from, message: *message }),
+            HolderMsg::Followed { who, asker } => self.observers.followers.add(who, asker),
+            HolderMsg::Candidates(line) => self.step(Event::Candidates(line)),
+            HolderMsg::Inspected(Ok(record)) => self.observed(&record),
+            // The deadline for the successor applies.
+            HolderMsg::Inspected(Err(_)) => {}
+            HolderMsg::Released(answer) => self.released(answer),
+            HolderMsg::Wake => self.step(Event::Wake),
+        }
     }
 }

@@ -21,7 +21,7 @@ use crate::{
         probe::Probing,
         standing::StandingFeed,
     },
-    support::{reply::Callback, seed},
+    support::{alarm::Alarm, reply::Callback, seed},
     term::{Scope, Term},
     worker::{Notice, SpawnedWorker, WorkerFactory},
 };
@@ -31,7 +31,6 @@ use leasehold_core::{
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
-use tokio::task::AbortHandle;
 
 #[derive(Debug)]
 pub(crate) enum RenewerMsg {
@@ -48,11 +47,18 @@ pub(crate) enum RenewerMsg {
 #[cfg(feature = "cluster")]
 impl ractor::Message for RenewerMsg {}
 
+/// What a holder tells its renewer.
+#[derive(Debug)]
+pub(crate) enum Order {
+    Recheck,
+    Stop,
+    Kill,
+}
+
 pub(crate) struct RenewerArgs {
     pub(crate) ctx: Context,
     pub(crate) timing: Timing,
     pub(crate) scope: Arc<Scope>,
-    pub(crate) factory: Arc<dyn WorkerFactory>,
     pub(crate) holder: Callback<RenewerNews>,
     pub(crate) standings: StandingFeed,
     /// When the granted request was sent.
@@ -66,22 +72,15 @@ pub(crate) struct RenewerArgs {
 pub(crate) struct Renewer {
     // Stored in the handler, not in the state. The handler is dropped with the actor's task, whatever ended it, while the state may
     // be moved into a supervision event.
-    kill_on_drop: KillOnDrop,
-    _probing: Probing,
-}
-
-impl Renewer {
-    pub(crate) const fn new(slot: Arc<WorkerCell>, scope: Arc<Scope>, probing: Probing) -> Self {
-        Self { kill_on_drop: KillOnDrop::new(slot, scope), _probing: probing }
-    }
+    pub(super) guard: KillOnDrop,
+    pub(super) factory: Arc<dyn WorkerFactory>,
 }
 
 pub(crate) struct Renewing {
     args: RenewerArgs,
-    /// Set until the store client takes over the tenure.
-    // Boxed, because the state is kept for a whole term.
-    begun: Option<Box<(Tenure, Vec<Action>)>>,
-    timer: Option<AbortHandle>,
+    me: Callback<RenewerMsg>,
+    pub(crate) alarm: Alarm,
+    _probing: Probing,
     notify: Option<Callback<Notice>>,
 }
 
@@ -96,43 +95,23 @@ impl Actor for Renewer {
         me: ActorRef<RenewerMsg>,
         args: RenewerArgs,
     ) -> Result<Renewing, ActorProcessingErr> {
-        let seed = seed::of(args.scope.grant.claim().attempt);
-        let (tenure, begun) = Tenure::begin(args.timing, args.sent, args.remaining, args.ctx.now(), seed);
-        let tenure = tenure.with_heartbeats(args.max_silence.unwrap_or_else(|| args.timing.ttl()));
         args.scope.belongings.supervised_by(me.get_cell());
-        args.scope.on_outranked(move |stale| drop(me.cast(RenewerMsg::Outranked(stale))));
-        Ok(Renewing { args, begun: Some(Box::new((tenure, begun))), timer: None, notify: None })
+        let me = Callback::new(move |msg| drop(me.cast(msg)));
+        Ok(Renewing::new(me.clone(), Alarm::calling(move || me.call(RenewerMsg::Guard)), args))
     }
 
     /// The worker is spawned here and not in `pre_start`, which runs even if the renewer's own spawn is refused.
     async fn post_start(&self, me: ActorRef<RenewerMsg>, s: &mut Renewing) -> Result<(), ActorProcessingErr> {
-        let Some((tenure, begun)) = s.begun.take().map(|begun| *begun) else { return Ok(()) };
-        if !tenure.is_over() {
-            s.spawn_worker(&me, &self.kill_on_drop);
-        }
-        let renews = |action: &Action| matches!(action, Action::Renew { .. } | Action::WakeAt(_));
-        let (renewals, others) = begun.into_iter().partition(renews);
-        s.perform(others)?;
-        s.guard(&me)?;
-        s.keep(&me, tenure, renewals)
+        s.begin(|args| self.spawn_worker(me.get_cell(), args))
     }
 
     async fn handle(
         &self,
-        me: ActorRef<RenewerMsg>,
+        _: ActorRef<RenewerMsg>,
         msg: RenewerMsg,
         s: &mut Renewing,
     ) -> Result<(), ActorProcessingErr> {
-        s.args.scope.supervise(s.args.ctx.now());
-        match msg {
-            RenewerMsg::Guard => s.guard(&me),
-            RenewerMsg::Happened(todo) => s.perform(todo),
-            RenewerMsg::Outranked(stale) => s.end(LostCause::Stale(stale)),
-            RenewerMsg::Recheck => {
-                let attempt = s.args.scope.grant.claim().attempt;
-                Ok(s.args.ctx.store_client.cast(StoreClientMsg::Recheck { attempt })?)
-            }
-        }
+        s.on(msg)
     }
 
     async fn handle_supervisor_evt(
@@ -141,7 +120,7 @@ impl Actor for Renewer {
         event: SupervisionEvent,
         s: &mut Renewing,
     ) -> Result<(), ActorProcessingErr> {
-        let is_worker = |child: &ActorCell| self.kill_on_drop.kills(child);
+        let is_worker = |child: &ActorCell| self.guard.kills(child);
         let outcome = match event {
             // An actor that the worker started. If it stops normally, the worker does not need it any more.
             SupervisionEvent::ActorTerminated(child, ..) if !is_worker(&child) => return Ok(()),
@@ -165,17 +144,16 @@ impl Actor for Renewer {
     }
 }
 
-impl Renewing {
-    fn spawn_worker(&mut self, me: &ActorRef<RenewerMsg>, kill_on_drop: &KillOnDrop) {
-        let RenewerArgs { ctx, scope, factory, holder, .. } = &self.args;
+impl Renewer {
+    fn spawn_worker(&self, me: ActorCell, args: &RenewerArgs) -> Option<Callback<Notice>> {
+        let RenewerArgs { ctx, scope, holder, .. } = args;
         let holder = holder.clone();
-        match factory.spawn_worker(Term::new(scope.clone()), me.get_cell(), &ctx.app) {
+        match self.factory.spawn_worker(Term::new(scope.clone()), me, &ctx.app) {
             Ok(SpawnedWorker { cell, join, notify }) => {
-                kill_on_drop.fill(cell);
+                self.guard.fill(cell);
                 if let Some(note) = &scope.inherited {
                     notify.call(Notice::Inherited { note: note.clone() });
                 }
-                self.notify = Some(notify.clone());
                 let scope = scope.clone();
                 // Spawned outside of the supervision tree, so that the end of the worker is reported even if the tree is killed.
                 ctx.own.spawn(async move {
@@ -190,25 +168,65 @@ impl Renewing {
                     scope.join_tasks().await;
                     holder.call(RenewerNews::WorkerJoined { not_started });
                 });
-                self.args.holder.call(RenewerNews::WorkerStarted { notify });
+                Some(notify)
             }
             Err(error) => {
-                kill_on_drop.fill_with_none();
+                self.guard.fill_with_none();
                 holder.call(RenewerNews::WorkerJoined { not_started: Some(error.to_string().into()) });
+                None
+            }
+        }
+    }
+}
+
+impl Renewing {
+    /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`RenewerMsg::Guard`].
+    pub(crate) fn new(me: Callback<RenewerMsg>, alarm: Alarm, args: RenewerArgs) -> Self {
+        let renewer = me.clone();
+        args.scope.on_outranked(move |stale| renewer.call(RenewerMsg::Outranked(stale)));
+        Self { _probing: args.ctx.probe.during(args.timing), args, me, alarm, notify: None }
+    }
+
+    /// Starts the worker, unless the term is over already. After an error, here and in `on`, the renewer must end.
+    pub(crate) fn begin(
+        &mut self,
+        start: impl FnOnce(&RenewerArgs) -> Option<Callback<Notice>>,
+    ) -> Result<(), ActorProcessingErr> {
+        let args = &self.args;
+        let seed = seed::of(args.scope.grant.claim().attempt);
+        let (tenure, begun) = Tenure::begin(args.timing, args.sent, args.remaining, args.ctx.now(), seed);
+        let tenure = tenure.with_heartbeats(args.max_silence.unwrap_or_else(|| args.timing.ttl()));
+        if !tenure.is_over()
+            && let Some(notify) = start(args)
+        {
+            self.notify = Some(notify.clone());
+            args.holder.call(RenewerNews::WorkerStarted { notify });
+        }
+        let renews = |action: &Action| matches!(action, Action::Renew { .. } | Action::WakeAt(_));
+        let (renewals, others) = begun.into_iter().partition(renews);
+        self.perform(others)?;
+        self.guard()?;
+        self.keep(tenure, renewals)
+    }
+
+    pub(crate) fn on(&mut self, msg: RenewerMsg) -> Result<(), ActorProcessingErr> {
+        self.args.scope.supervise(self.args.ctx.now());
+        match msg {
+            RenewerMsg::Guard => self.guard(),
+            RenewerMsg::Happened(todo) => self.perform(todo),
+            RenewerMsg::Outranked(stale) => self.end(LostCause::Stale(stale)),
+            RenewerMsg::Recheck => {
+                let attempt = self.args.scope.grant.claim().attempt;
+                Ok(self.args.ctx.store_client.cast(StoreClientMsg::Recheck { attempt })?)
             }
         }
     }
 
     /// Lets the store client renew the claim from now on.
-    fn keep(
-        &self,
-        me: &ActorRef<RenewerMsg>,
-        tenure: Tenure,
-        begun: Vec<Action>,
-    ) -> Result<(), ActorProcessingErr> {
+    fn keep(&self, tenure: Tenure, begun: Vec<Action>) -> Result<(), ActorProcessingErr> {
         let RenewerArgs { ctx, scope, holder, standings, timing, max_silence, sent, .. } = &self.args;
         let (me, holder, standings, events) =
-            (me.clone(), holder.clone(), standings.clone(), ctx.events.clone());
+            (self.me.clone(), holder.clone(), standings.clone(), ctx.events.clone());
         let fence = scope.grant.fence();
         let news = Callback::new(move |news| match news {
             // The holder reports this standing, so that observers see it in order with the other events of the term.
@@ -216,7 +234,7 @@ impl Renewing {
                 holder.call(RenewerNews::Stood(Standing::Held { until }));
             }
             News::Renewed(until) => standings.send(fence, Standing::Held { until }),
-            News::Happened(todo) => drop(me.cast(RenewerMsg::Happened(todo))),
+            News::Happened(todo) => me.call(RenewerMsg::Happened(todo)),
         });
         let keep = Keep {
             tenure,
@@ -231,7 +249,7 @@ impl Renewing {
 
     /// Enforces the end of trust even without the store or the store client (I4). The store client usually reports it in time; half
     /// of the margin is left to it, and the other half for clocks of different rates.
-    fn guard(&mut self, me: &ActorRef<RenewerMsg>) -> Result<(), ActorProcessingErr> {
+    fn guard(&mut self) -> Result<(), ActorProcessingErr> {
         let RenewerArgs { ctx, scope, timing, .. } = &self.args;
         let (now, end) = (ctx.now(), scope.grant.trusted_until().after(timing.margin() / 2));
         scope.supervise(now);
@@ -241,8 +259,7 @@ impl Renewing {
         if now >= end && !has_ended {
             return self.end(LostCause::Expired);
         }
-        let wait = if has_ended { timing.ttl() } else { end.since(now) };
-        self.timer = Some(me.send_after(wait, || RenewerMsg::Guard).abort_handle());
+        self.alarm.set(ctx, if has_ended { now.after(timing.ttl()) } else { end });
         Ok(())
     }
 
@@ -284,9 +301,6 @@ impl Renewing {
 
 impl Drop for Renewing {
     fn drop(&mut self) {
-        if let Some(timer) = self.timer.take() {
-            timer.abort();
-        }
         let attempt = self.args.scope.grant.claim().attempt;
         let _ = self.args.ctx.store_client.cast(StoreClientMsg::Forget { attempt });
     }

@@ -37,6 +37,7 @@ pub(super) async fn stop(parts: Parts, within: Duration) -> Stopped {
     if in_order && !last_calls(&parts, end).await {
         parts.ctx.worst_end.add(Stopped::Unconfirmed);
     }
+    let _ = timeout_at(end, parts.ctx.shutdown_hooks.run()).await;
     let root = parts.root.get_cell();
     // If the root ended before the shutdown did, its leases were not released.
     let intact = root.get_status() < ActorStatus::Stopping;
@@ -55,6 +56,7 @@ pub(super) async fn stop(parts: Parts, within: Duration) -> Stopped {
 }
 
 async fn in_order(parts: &Parts, quiesce: Duration) {
+    parts.ctx.stop_holds.send_replace(Some(quiesce));
     loop {
         // Repeated until no actor is left and none is being started.
         let members = parts.members.alive().await;
@@ -68,6 +70,7 @@ async fn in_order(parts: &Parts, quiesce: Duration) {
             let _ = member.cell.wait(None).await;
         }
     }
+    parts.ctx.stop_holds.closed().await;
     // No actor needs messages or watches any more.
     let Shared { messenger, watcher, .. } = &*parts.ctx;
     answer_to(|done| messenger.cast(MessengerMsg::Close { done }).is_ok()).await;

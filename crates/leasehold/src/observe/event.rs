@@ -297,6 +297,21 @@ impl Events {
         self.emit_as(lease, fence, what, true);
     }
 
+    /// An event of every term. If `is_quiet`, it is logged at level debug.
+    pub(crate) fn emit_routine(
+        &self,
+        lease: &LeaseName,
+        fence: Option<Fence>,
+        what: Happening,
+        is_quiet: bool,
+    ) {
+        if is_quiet {
+            let (replica, fence) = (&self.replica, fence.map(Fence::get));
+            telemetry::shielded(|| debug!(target: TARGET, %lease, %replica, fence, "{}", what.name()));
+        }
+        self.emit_as(lease, fence, what, !is_quiet);
+    }
+
     /// Without `is_logged`, only observers get the event.
     pub(crate) fn emit_as(&self, lease: &LeaseName, fence: Option<Fence>, what: Happening, is_logged: bool) {
         let event =

@@ -106,6 +106,15 @@ impl Probe {
         Probing { probe: self.clone(), ttl: timing.ttl() }
     }
 
+    /// Decided at a sample, and not when a term ends, so that short terms do not each start a task.
+    fn end_if_idle(&self) -> bool {
+        let mut holding = self.lock();
+        if holding.terms.is_empty() {
+            holding.running.drain(..).for_each(|task| task.abort());
+        }
+        holding.terms.is_empty()
+    }
+
     fn lock(&self) -> MutexGuard<'_, Holding> {
         self.0.holding.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -126,9 +135,6 @@ impl Drop for Probing {
                 holding.terms.remove(&self.ttl);
             }
         }
-        if holding.terms.is_empty() {
-            holding.running.drain(..).for_each(|task| task.abort());
-        }
     }
 }
 
@@ -138,6 +144,9 @@ async fn watch(probe: Probe, probed: Probed) {
         for _ in 0..VERDICT_AFTER {
             let begun = Instant::now();
             sleep_until(begun + PERIOD).await;
+            if probe.end_if_idle() {
+                return;
+            }
             probe.saw(runtime);
             let passed = begun.elapsed();
             let late = passed.saturating_sub(PERIOD);

@@ -7,16 +7,15 @@ use super::{
 };
 use crate::{
     client::{store_client::StoreClientMsg, watcher::WatcherMsg},
-    election::{self, ElectionMsg},
     error::HoldError,
-    lease::Lease,
+    lease::{Lease, StopHandle},
     support::{
         reply::{Callback, Reply},
         seed,
     },
 };
 use leasehold_core::{
-    LeaseName, LeaseRecord, LeaseState, StoreError, TraceContext, campaign::Defeat, schedule::StoredLedger,
+    LeaseName, LeaseRecord, LeaseState, StoreError, campaign::Defeat, schedule::StoredLedger,
 };
 use ractor::ActorRef;
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -25,7 +24,7 @@ use tokio::task::AbortHandle;
 /// What this replica is doing about a lane. Dropping it stops that.
 pub(super) enum Lane {
     /// It asks for the lease, and runs due slots under it.
-    Trying { task: AbortHandle, election: Option<ActorRef<ElectionMsg>> },
+    Trying { task: AbortHandle, hold: Option<StopHandle> },
     /// Another replica holds the lease. This one waits until that is over.
     StandingBy(StandingBy),
     /// The lease is free. The ledger may contain an unfinished run.
@@ -53,8 +52,8 @@ impl Lane {
     ) -> Self {
         let (me, settings) = (me.clone(), settings.clone());
         let task = tokio::spawn(async move {
-            let begun = |election: &ActorRef<ElectionMsg>| {
-                drop(me.cast(ScheduleMsg::Begun { lane, election: election.clone() }));
+            let begun = |hold: &StopHandle| {
+                drop(me.cast(ScheduleMsg::Begun { lane, hold: hold.clone() }));
             };
             let by = me.clone();
             let claimed = move |ledger| drop(by.cast(ScheduleMsg::Changed(ledger)));
@@ -69,13 +68,13 @@ impl Lane {
             };
             let _ = me.cast(ScheduleMsg::Ended { lane, ended });
         });
-        Self::Trying { task: task.abort_handle(), election: None }
+        Self::Trying { task: task.abort_handle(), hold: None }
     }
 
     /// Asks the job to stop within this time.
     pub(super) fn stop(&self, within: Duration, by: &str) {
-        if let Self::Trying { election: Some(election), .. } = self {
-            election::stop(election, within, by, "the schedule is being stopped", TraceContext::NONE);
+        if let Self::Trying { hold: Some(hold), .. } = self {
+            hold.stop(within, by, "the schedule is being stopped");
         }
     }
 }

@@ -6,16 +6,11 @@ use super::{
     lane::{Ended, Lane, StandingBy},
     settings::lease_name,
 };
-use crate::{
-    election::{ElectionMsg, Position},
-    error::HoldError,
-    lease::Lease,
-};
+use crate::{election::Position, error::HoldError, lease::Lease, lease::StopHandle};
 use leasehold_core::{
     LeaseRecord,
     schedule::{Ledger, Outlook, Slot, StoredLedger},
 };
-use ractor::ActorRef;
 use tokio::sync::watch;
 
 /// The longest time between two reads of the ledger, in seconds.
@@ -97,9 +92,9 @@ impl Scheduling {
         self.lanes.insert(lane, Lane::StandingBy(standing_by));
     }
 
-    pub(super) fn begun(&mut self, lane: u8, begun: ActorRef<ElectionMsg>) {
-        if let Some(Lane::Trying { election, .. }) = self.lanes.get_mut(&lane) {
-            *election = Some(begun);
+    pub(super) fn begun(&mut self, lane: u8, begun: StopHandle) {
+        if let Some(Lane::Trying { hold, .. }) = self.lanes.get_mut(&lane) {
+            *hold = Some(begun);
         }
         if let (Some((within, by)), Some(lane)) = (&self.stopping, self.lanes.get(&lane)) {
             lane.stop(*within, by);

@@ -29,6 +29,15 @@ impl<T> Callback<T> {
         Self(Arc::new(deliver))
     }
 
+    /// Receives one answer, as this kind of value.
+    pub(crate) fn reply<A: 'static>(&self, kind: fn(A) -> T) -> Reply<A>
+    where
+        T: 'static,
+    {
+        let me = self.clone();
+        Reply::new(move |answer| me.call(kind(answer)))
+    }
+
     pub(crate) fn call(&self, value: T) {
         (self.0)(value);
     }

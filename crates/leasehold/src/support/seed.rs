@@ -2,9 +2,9 @@
 
 use leasehold_core::AttemptId;
 
-/// A number made from an id.
+/// A number made from the end of an id, because related ids have the same beginning.
 pub(crate) fn of(id: AttemptId) -> u64 {
-    u64::from_le_bytes(std::array::from_fn(|at| id.as_bytes()[at]))
+    u64::from_le_bytes(std::array::from_fn(|at| id.as_bytes()[8 + at]))
 }
 
 /// A new random number.

@@ -1,5 +1,7 @@
 //! What a worker has started, and what therefore ends with its term: tasks, blocking calls and actors.
 
+mod supervisor;
+
 use super::panic_text;
 use crate::support::reply::Callback;
 use futures_util::FutureExt;
@@ -9,6 +11,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
 };
+use supervisor::Supervisor;
 use tokio::{runtime::Handle, sync::oneshot, task::JoinSet};
 
 /// What a worker has started in its term. It ends with the term, and is joined before the lease is released
@@ -88,10 +91,19 @@ impl Belongings {
         actor: A,
         args: A::Arguments,
     ) -> Result<ActorRef<A::Msg>, SpawnErr> {
-        let (Some(supervisor), Some(mut started)) = (self.supervisor.get(), self.open()) else {
+        let Some(mut started) = self.open() else {
             return Err(SpawnErr::StartupFailed(Box::new(TermIsOver)));
         };
         let _on_app = self.app.enter();
+        let supervisor = match self.supervisor.get() {
+            Some(renewer) => renewer,
+            None => {
+                let (supervisor, _) =
+                    ActorRuntime::spawn_instant(None, Supervisor(self.panicked.clone()), ())?;
+                started.actors.push(supervisor.get_cell());
+                self.supervisor.get_or_init(|| supervisor.get_cell())
+            }
+        };
         // Under the lock, so that the end of the term either prevents the start or kills the actor.
         let (actor, _) = ActorRuntime::spawn_linked_instant(None, actor, args, supervisor.clone())?;
         started.actors.push(actor.get_cell());

@@ -3,7 +3,7 @@
 //! An entry lives for four ttls, and is refreshed every one to two ttls. All entries of a process are refreshed together, so waiting
 //! for a thousand leases costs as many requests as waiting for one.
 
-use super::MessengerMsg;
+use super::{MessengerMsg, Rank};
 use crate::support::{reply::Callback, seed};
 use leasehold_core::{AttemptId, Candidacy, backoff::Backoff};
 use ractor::ActorRef;
@@ -32,10 +32,19 @@ pub(super) struct Candidacies {
     spread: Backoff,
 }
 
+/// What follows each announcement of a candidacy.
+#[derive(Debug)]
+pub(crate) enum Announced {
+    /// The roster is read for its position.
+    Rank(Callback<Rank>),
+    /// Only this call, for a queue, which reads the roster when it needs it.
+    Tell(Callback<()>),
+}
+
 struct Present {
     candidacy: Candidacy,
     every: Duration,
-    ranked: Callback<usize>,
+    announced: Announced,
     state: State,
 }
 
@@ -48,6 +57,8 @@ enum State {
 
 struct Batch {
     ids: Vec<AttemptId>,
+    /// Those of them that must be withdrawn afterwards.
+    left: Vec<Candidacy>,
     task: AbortHandle,
 }
 
@@ -66,10 +77,10 @@ impl Candidacies {
         }
     }
 
-    /// Adds a candidacy. `ttl` is the lease's; `ranked` receives the candidacy's position.
-    pub(super) fn enter(&mut self, candidacy: Candidacy, ttl: Duration, ranked: Callback<usize>) {
+    /// Adds a candidacy. `ttl` is the lease's.
+    pub(super) fn enter(&mut self, candidacy: Candidacy, ttl: Duration, announced: Announced) {
         let (id, every) = (candidacy.id, (ttl * 2).clamp(SHORTEST_REFRESH, LONGEST_REFRESH));
-        self.present.insert(id, Present { candidacy, every, ranked, state: State::Fresh });
+        self.present.insert(id, Present { candidacy, every, announced, state: State::Fresh });
         self.announce(id);
     }
 
@@ -81,30 +92,37 @@ impl Candidacies {
         self.fresh.push(id);
     }
 
-    /// Removes a candidacy and returns it. The caller must withdraw it from the store.
+    /// Removes a candidacy and returns it, if the caller must withdraw it from the store now.
     pub(super) fn leave(&mut self, id: AttemptId) -> Option<Candidacy> {
         let Present { candidacy, state, .. } = self.present.remove(&id)?;
         match state {
             State::Fresh => self.fresh.retain(|fresh| *fresh != id),
             State::Due(at) => _ = self.due.remove(&(at, id)),
             State::Announcing(batch) => {
-                // The announcement must not arrive after the withdrawal. The others in the same request are announced again.
-                if let Some(Batch { ids, task }) = self.batches.remove(&batch) {
-                    task.abort();
-                    for id in ids {
-                        if let Some(present) = self.present.get_mut(&id) {
-                            present.state = State::Fresh;
-                            self.announce(id);
-                        }
-                    }
+                // The announcement must not arrive after the withdrawal.
+                if let Some(batch) = self.batches.get_mut(&batch) {
+                    batch.left.push(candidacy);
+                    return None;
                 }
             }
         }
         Some(candidacy)
     }
 
-    pub(super) fn ids(&self) -> Vec<AttemptId> {
-        self.present.keys().copied().collect()
+    /// Removes all candidacies, and returns them. Announcements are cut off, because a shutdown has little time.
+    pub(super) fn close(&mut self) -> Vec<Candidacy> {
+        let mut all: Vec<_> = self.present.drain().map(|(_, present)| present.candidacy).collect();
+        for (_, Batch { task, left, .. }) in self.batches.drain() {
+            task.abort();
+            all.extend(left);
+        }
+        self.fresh.clear();
+        self.due.clear();
+        all
+    }
+
+    pub(super) fn wants_rank(&self, id: AttemptId) -> bool {
+        self.present.get(&id).is_some_and(|present| matches!(present.announced, Announced::Rank(_)))
     }
 
     /// The candidacies to announce now, each with its ttl: twice the refresh interval, so that one refresh may fail.
@@ -120,30 +138,34 @@ impl Candidacies {
     }
 
     pub(super) fn announcing(&mut self, batch: u64, task: AbortHandle) {
-        self.batches.insert(batch, Batch { ids: std::mem::take(&mut self.fresh), task });
+        self.batches.insert(batch, Batch { ids: std::mem::take(&mut self.fresh), left: Vec::new(), task });
     }
 
     /// The positions were read.
-    pub(super) fn ranked(&self, places: Vec<(AttemptId, usize)>) {
+    pub(super) fn ranked(&self, places: Vec<(AttemptId, Rank)>) {
         for (id, before) in places {
-            if let Some(present) = self.present.get(&id) {
-                present.ranked.call(before);
+            if let Some(Present { announced: Announced::Rank(ranked), .. }) = self.present.get(&id) {
+                ranked.call(before);
             }
         }
     }
 
-    /// An announcement has finished, successfully or not.
-    pub(super) fn announced(&mut self, batch: u64) {
-        let Some(Batch { ids, .. }) = self.batches.remove(&batch) else { return };
+    /// An announcement has finished, successfully or not. Returns the candidacies to withdraw.
+    pub(super) fn announced(&mut self, batch: u64) -> Vec<Candidacy> {
+        let Some(Batch { ids, left, .. }) = self.batches.remove(&batch) else { return Vec::new() };
         let now = Instant::now();
         for id in ids {
             if let Some(present) = self.present.get_mut(&id) {
                 let at = now + present.every - self.spread.jitter(present.every / 2);
                 present.state = State::Due(at);
                 self.due.insert((at, id));
+                if let Announced::Tell(tell) = &present.announced {
+                    tell.call(());
+                }
             }
         }
         self.set_timer();
+        left
     }
 
     /// Refreshes the candidacies that are due, and those that are due soon.

@@ -50,7 +50,7 @@ impl HeldTerm {
         let me = self.me.clone();
         let done = Reply::new(move |line: Option<Vec<Candidacy>>| {
             let line = line.map(|line| line.into_iter().map(|c| c.replica).collect());
-            let _ = me.cast(HolderMsg::Candidates(line));
+            me.call(HolderMsg::Candidates(line));
         });
         let name = self.claim().name.clone();
         let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
@@ -59,7 +59,7 @@ impl HeldTerm {
     pub(super) fn read_record(&self) {
         let me = self.me.clone();
         let done = Reply::new(move |answer: Result<LeaseRecord, StoreError>| {
-            drop(me.cast(HolderMsg::Inspected(answer.map(Box::new))));
+            me.call(HolderMsg::Inspected(answer.map(Box::new)));
         });
         let (name, within) = (self.claim().name.clone(), Plan::default().answer);
         let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within, done });

@@ -1,10 +1,7 @@
 //! The settings of a holder, and the term that it holds.
 
 use super::TermNews;
-use crate::{
-    context::Context, observe::standing::StandingFeed, support::reply::Callback, term::Scope,
-    worker::WorkerFactory,
-};
+use crate::{context::Context, observe::standing::StandingFeed, support::reply::Callback, term::Scope};
 use leasehold_core::{Moment, Timing, handoff::Plan};
 use std::{sync::Arc, time::Duration};
 
@@ -21,6 +18,8 @@ pub(crate) struct Settings {
     pub(crate) max_silence: Option<Duration>,
     /// How late candidates may notice a message or a release.
     pub(crate) noticed_within: Duration,
+    /// Whether the events of every term are logged at level debug.
+    pub(crate) is_quiet: bool,
 }
 
 impl Settings {
@@ -58,7 +57,6 @@ pub(crate) struct HolderArgs {
     pub(crate) ctx: Context,
     pub(crate) settings: Settings,
     pub(crate) scope: Arc<Scope>,
-    pub(crate) factory: Arc<dyn WorkerFactory>,
     pub(crate) standings: StandingFeed,
     /// When the granted request was sent.
     pub(crate) sent: Moment,

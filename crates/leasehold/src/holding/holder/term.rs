@@ -15,30 +15,35 @@ use super::{
 use crate::{
     client::{messenger::MessengerMsg, watcher::WatcherMsg},
     context::Context,
-    holding::renewer::{Renewer, RenewerArgs, RenewerMsg},
+    holding::renewer::{KillOnDrop, Order, Renewer, RenewerArgs, RenewerMsg, WorkerCell},
     observe::event::{Happening, WorkerOutcome},
     stopped::Stopped,
-    support::reply::Callback,
+    support::{alarm::Alarm, reply::Callback},
     term::Scope,
+    worker::WorkerFactory,
 };
 use leasehold_core::{
     Claim, LeaseRecord, LostCause, Moment, Standing, TraceContext,
     term_end::{Action, Event, Phase, TermEnd},
 };
-use ractor::{Actor, ActorRef, SpawnErr};
-use std::sync::Arc;
-use tokio::task::AbortHandle;
+use ractor::{Actor, ActorCell, SpawnErr};
+use std::{sync::Arc, time::Duration};
+use tokio::task::JoinHandle;
 
 pub(crate) struct HeldTerm {
-    pub(super) me: ActorRef<HolderMsg>,
+    pub(super) me: Callback<HolderMsg>,
     pub(super) ctx: Context,
     pub(super) settings: Settings,
     pub(super) scope: Arc<Scope>,
     begun: Moment,
+    /// When the granted request was sent, and the time that the store reported.
+    granted: (Moment, Duration),
     /// Decides when the lease may be released.
     pub(super) end: TermEnd,
-    timer: Option<AbortHandle>,
-    renewer: Child,
+    pub(crate) alarm: Alarm,
+    is_watched: bool,
+    /// Set while the renewer runs.
+    renewer: Option<Callback<Order>>,
     pub(super) worker: HeldWorker,
     pub(super) asked: Option<Asked>,
     /// The trace of the request to end the term, which the release belongs to.
@@ -49,51 +54,26 @@ pub(crate) struct HeldTerm {
     pub(super) observers: Observers,
 }
 
-enum Child {
-    // Boxed, because it is needed only once, while the state is kept for the whole term.
-    ToStart(Box<(Renewer, RenewerArgs)>),
-    Runs(ActorRef<RenewerMsg>),
-    Ended,
-}
-
 impl HeldTerm {
-    pub(super) fn new(me: ActorRef<HolderMsg>, args: HolderArgs) -> Self {
-        let HolderArgs { ctx, settings, scope, standings, owner, factory, sent, remaining } = args;
-        let claim = scope.grant.claim().clone();
+    /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`HolderMsg::Wake`].
+    pub(crate) fn new(me: Callback<HolderMsg>, alarm: Alarm, args: HolderArgs) -> Self {
+        let HolderArgs { ctx, settings, scope, standings, owner, sent, remaining } = args;
+        let claim = scope.grant.claim();
         let end = TermEnd::new(claim.replica.clone(), claim.name.clone(), claim.fence, settings.plan());
         let holder = me.clone();
-        let changed = Callback::new(move |record: Option<LeaseRecord>| {
-            drop(holder.cast(HolderMsg::LeaseChanged(record.map(Box::new))));
-        });
-        let _ = ctx.watcher.cast(WatcherMsg::Hold { claim, holder: changed });
-        let _ = ctx.messenger.cast(MessengerMsg::Listen);
-        let holder = me.clone();
-        scope.belongings.on_panic(move |message| drop(holder.cast(HolderMsg::TaskPanicked { message })));
-        let holder = me.clone();
-        let worker = HeldWorker::default();
-        let probing = ctx.probe.during(settings.timing);
-        let renewer = Renewer::new(worker.slot.clone(), scope.clone(), probing);
-        let to_start = RenewerArgs {
-            ctx: ctx.clone(),
-            timing: settings.timing,
-            scope: scope.clone(),
-            factory,
-            holder: Callback::new(move |news| drop(holder.cast(HolderMsg::Renewer(news)))),
-            standings: standings.clone(),
-            sent,
-            remaining,
-            max_silence: settings.max_silence,
-        };
+        scope.belongings.on_panic(move |message| holder.call(HolderMsg::TaskPanicked { message }));
         Self {
             me,
             begun: ctx.now(),
+            granted: (sent, remaining),
             ctx,
             settings,
             scope,
             end,
-            timer: None,
-            renewer: Child::ToStart(Box::new((renewer, to_start))),
-            worker,
+            alarm,
+            is_watched: false,
+            renewer: None,
+            worker: HeldWorker::default(),
             asked: None,
             asked_in: TraceContext::NONE,
             cause: None,
@@ -102,18 +82,64 @@ impl HeldTerm {
         }
     }
 
-    /// Starts the renewer as the holder's child.
-    pub(super) async fn start_renewer(&mut self) -> Result<(), SpawnErr> {
-        if let Child::ToStart(to_start) = std::mem::replace(&mut self.renewer, Child::Ended) {
-            let (renewer, args) = *to_start;
-            let (actor, _) = Actor::spawn_linked(None, renewer, args, self.me.get_cell()).await?;
-            self.renewer = Child::Runs(actor);
-        }
-        Ok(())
+    /// Listens for changes of the lease, and for requests of other replicas.
+    pub(crate) fn watch(&mut self) {
+        self.is_watched = true;
+        let me = self.me.clone();
+        let holder = Callback::new(move |record: Option<LeaseRecord>| {
+            me.call(HolderMsg::LeaseChanged(record.map(Box::new)));
+        });
+        let _ = self.ctx.watcher.cast(WatcherMsg::Hold { claim: self.claim().clone(), holder });
+        let _ = self.ctx.messenger.cast(MessengerMsg::Listen);
     }
 
-    pub(super) const fn renewer(&self) -> Option<&ActorRef<RenewerMsg>> {
-        if let Child::Runs(renewer) = &self.renewer { Some(renewer) } else { None }
+    /// Starts the renewer as an actor, which starts the worker. The caller reports [its end](Self::renewer_ended).
+    pub(crate) async fn start_renewer(
+        &mut self,
+        factory: Arc<dyn WorkerFactory>,
+        parent: ActorCell,
+    ) -> Result<JoinHandle<()>, SpawnErr> {
+        let (guard, args) = self.renewer_parts();
+        // Boxed, because a task reserves memory for its largest future as long as it lives.
+        let (actor, ended) =
+            Box::pin(Actor::spawn_linked(None, Renewer { guard, factory }, args, parent)).await?;
+        self.renewer = Some(Callback::new(move |order| match order {
+            Order::Recheck => drop(actor.cast(RenewerMsg::Recheck)),
+            Order::Stop => actor.stop(None),
+            Order::Kill => actor.kill(),
+        }));
+        Ok(ended)
+    }
+
+    /// The parts of a renewer that the caller runs itself, and that obeys `orders`.
+    pub(crate) fn renewer_at(&mut self, orders: Callback<Order>) -> (KillOnDrop, RenewerArgs) {
+        self.renewer = Some(orders);
+        self.renewer_parts()
+    }
+
+    fn renewer_parts(&self) -> (KillOnDrop, RenewerArgs) {
+        let (me, (sent, remaining)) = (self.me.clone(), self.granted);
+        let args = RenewerArgs {
+            ctx: self.ctx.clone(),
+            timing: self.settings.timing,
+            scope: self.scope.clone(),
+            holder: Callback::new(move |news| me.call(HolderMsg::Renewer(news))),
+            standings: self.observers.standings.clone(),
+            sent,
+            remaining,
+            max_silence: self.settings.max_silence,
+        };
+        (KillOnDrop::new(self.worker_cell(), self.scope.clone()), args)
+    }
+
+    pub(crate) fn worker_cell(&self) -> Arc<WorkerCell> {
+        self.worker.slot.clone()
+    }
+
+    pub(super) fn order(&self, order: Order) {
+        if let Some(renewer) = &self.renewer {
+            renewer.call(order);
+        }
     }
 
     pub(super) fn claim(&self) -> &Claim {
@@ -121,7 +147,12 @@ impl HeldTerm {
     }
 
     pub(super) fn event(&self, what: Happening) {
-        self.ctx.events.emit(&self.claim().name, Some(self.claim().fence), what);
+        let is_routine = matches!(
+            what,
+            Happening::Quiescing { .. } | Happening::WorkerEnded { .. } | Happening::Released { .. }
+        );
+        let Claim { name, fence, .. } = self.claim();
+        self.ctx.events.emit_routine(name, Some(*fence), what, is_routine && self.settings.is_quiet);
     }
 
     /// Passes an event to the state machine, and carries out its actions.
@@ -149,12 +180,7 @@ impl HeldTerm {
             Action::ReportStep(step) => self.report_step(&step),
             Action::Refuse { id, why } => self.refuse(id, why),
             Action::EndHandoff { ending, .. } => self.handoff_ended(ending),
-            Action::WakeAt(at) => {
-                let timer = self.me.send_after(self.ctx.until(at), || HolderMsg::Wake).abort_handle();
-                if let Some(old) = self.timer.replace(timer) {
-                    old.abort();
-                }
-            }
+            Action::WakeAt(at) => self.alarm.set(&self.ctx, at),
             Action::End => self.report(),
         }
         None
@@ -191,14 +217,12 @@ impl HeldTerm {
         if let Some(record) = record {
             self.observed(record);
         }
-        if let Some(renewer) = self.renewer() {
-            let _ = renewer.cast(RenewerMsg::Recheck);
-        }
+        self.order(Order::Recheck);
     }
 
     /// If the renewer was not asked to end, the lease is lost.
-    pub(super) fn renewer_ended(&mut self) {
-        self.renewer = Child::Ended;
+    pub(crate) fn renewer_ended(&mut self) {
+        self.renewer = None;
         let cause = self.scope.grant.cause().cloned().unwrap_or(LostCause::RenewerEnded);
         if !cause.is_voluntary() {
             self.over(cause);
@@ -262,17 +286,15 @@ impl HeldTerm {
             self.ctx.worst_end.add(Stopped::Interrupted);
         }
         self.observers.owner.call(TermNews::Ended(Box::new(report)));
-        self.me.stop(None);
     }
 }
 
 impl Drop for HeldTerm {
     fn drop(&mut self) {
-        if let Some(timer) = self.timer.take() {
-            timer.abort();
+        if self.is_watched {
+            let Claim { name, attempt, .. } = self.claim().clone();
+            let _ = self.ctx.watcher.cast(WatcherMsg::LetGo { name, attempt });
         }
-        let Claim { name, attempt, .. } = self.claim().clone();
-        let _ = self.ctx.watcher.cast(WatcherMsg::LetGo { name, attempt });
         // The holder was killed with its supervision tree, or panicked. The worker is killed by the supervision tree (I5), the
         // lease expires, and the observers learn that the term is over.
         let joined = self.end.phase() >= Phase::Joined;

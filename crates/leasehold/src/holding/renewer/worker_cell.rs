@@ -4,10 +4,11 @@ use crate::term::Scope;
 use leasehold_core::LostCause;
 use ractor::ActorCell;
 use std::sync::{Arc, OnceLock};
+use tokio::sync::Notify;
 
 /// The worker's handle, shared by its renewer and its holder. Set at most once, before the renewer first yields.
 #[derive(Default)]
-pub(crate) struct WorkerCell(OnceLock<Option<ActorCell>>);
+pub(crate) struct WorkerCell(OnceLock<Option<ActorCell>>, Notify);
 
 impl WorkerCell {
     /// Whether a worker was spawned. Only then is its end reported.
@@ -21,6 +22,17 @@ impl WorkerCell {
         if let Some(Some(worker)) = self.0.get() {
             worker.kill();
         }
+        self.1.notify_one();
+    }
+
+    /// For a worker that is no actor: its end will be reported.
+    pub(crate) fn fill_with_none(&self) {
+        let _ = self.0.set(None);
+    }
+
+    /// Resolves when a worker that is no actor must end.
+    pub(crate) async fn killed(&self) {
+        self.1.notified().await;
     }
 }
 
@@ -47,7 +59,7 @@ impl KillOnDrop {
     }
 
     pub(crate) fn fill_with_none(&self) {
-        let _ = self.slot.0.set(None);
+        self.slot.fill_with_none();
     }
 }
 

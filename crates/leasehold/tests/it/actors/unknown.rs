@@ -109,6 +109,18 @@ async fn a_release_that_came_after_the_expiry_is_not_taken_for_one() {
     assert!(matches!(held.release, Some(Release::NotHolder(_))), "{:?}", held.release);
 }
 
+/// A hold is woken only by its end. This one is also woken in each of its first milliseconds, so that it can be dropped there.
+async fn restless<F: Future>(hold: F) -> F::Output {
+    let wakes = async {
+        tokio::task::yield_now().await;
+        for _ in 0..8 {
+            sleep(MS).await;
+        }
+        std::future::pending().await
+    };
+    tokio::select! { biased; held = hold => held, never = wakes => never }
+}
+
 /// I7, B78: the future of `hold` dropped at each of its awaits. Nobody holds the lease soon after, and no work runs on.
 #[tokio::test(start_paused = true)]
 async fn a_hold_dropped_at_any_await_leaves_nothing_held() {
@@ -120,7 +132,7 @@ async fn a_hold_dropped_at_any_await_leaves_nothing_held() {
             // Longer than anybody waits: work that runs on is found out.
             let running = Running::default();
             let work = running.work(2 * SECOND);
-            let done = stepper.run(a.lease("l").hold(work)).await;
+            let done = stepper.run(restless(a.lease("l").hold(work))).await;
             assert_free_soon(&b, &format!("{fault:?} {stepper:?}")).await;
             assert_eq!(running.count(), 0, "{fault:?} {stepper:?}: the work runs on");
             assert_eq!(stage.store.candidates(&super::stage::name_of("l")).await.unwrap(), []);
@@ -146,7 +158,7 @@ async fn a_wait_dropped_at_any_await_leaves_the_line() {
             sleep(50 * MS).await;
             drop(end);
         });
-        let done = stepper.run(a.lease("l").hold(running.work(2 * SECOND))).await;
+        let done = stepper.run(restless(a.lease("l").hold(running.work(2 * SECOND)))).await;
         if done.is_none() {
             sleep(5 * MS).await;
             let line = stage.store.candidates(&super::stage::name_of("l")).await.unwrap();

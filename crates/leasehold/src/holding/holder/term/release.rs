@@ -7,7 +7,6 @@ use crate::{
         event::{Happening, WorkerOutcome},
         telemetry,
     },
-    support::reply::Reply,
 };
 use leasehold_core::{
     LostCause, Note, Release, ReleaseOptions, ReplicaId, StoreError, StoreErrorKind, TraceContext, Verb,
@@ -29,13 +28,12 @@ impl HeldTerm {
             // The store has already reported that the claim is over.
             return Some(Event::Released(Release::NotHolder(over.clone())));
         }
-        let me = self.me.clone();
         let message = StoreClientMsg::Release {
             claim: self.claim().clone(),
             options,
             within: self.settings.release_within,
             lives: self.settings.timing.ttl(),
-            done: Reply::new(move |answer| drop(me.cast(HolderMsg::Released(answer)))),
+            done: self.me.reply(HolderMsg::Released),
         };
         let asked = self.ctx.store_client.cast(message).is_ok();
         (!asked).then(|| {

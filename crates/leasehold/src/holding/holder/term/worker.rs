@@ -1,6 +1,6 @@
 //! The worker's side of a term: asking it to finish or to resume, killing and joining it.
 
-use super::{Asked, HeldTerm, HolderMsg, TermNews};
+use super::{Asked, HeldTerm, HolderMsg, Order, TermNews};
 use crate::{
     observe::{
         event::{Happening, WorkerOutcome},
@@ -74,7 +74,7 @@ impl HeldTerm {
         let me = self.me.clone();
         self.ctx.own.spawn(async move {
             if resumed.await.is_ok() {
-                let _ = me.cast(HolderMsg::Resumed);
+                me.call(HolderMsg::Resumed);
             }
         });
         None
@@ -100,9 +100,7 @@ impl HeldTerm {
         self.over(LostCause::Overrun);
         // The lease is not released before the worker is joined (I6), and not renewed for a worker that does not end,
         // so it expires. Killing the renewer is safe, because the worker was killed already.
-        if let Some(renewer) = self.renewer() {
-            renewer.kill();
-        }
+        self.order(Order::Kill);
     }
 
     pub(in crate::holding::holder) fn worker_ended(&mut self, outcome: WorkerOutcome) {
@@ -143,8 +141,6 @@ impl HeldTerm {
     pub(in crate::holding::holder) fn stop_renewer(&self) {
         self.scope.grant.end(self.expected_cause());
         // The worker has been joined, so the renewer has nothing left to end (I6).
-        if let Some(renewer) = self.renewer() {
-            renewer.stop(None);
-        }
+        self.order(Order::Stop);
     }
 }

@@ -1,0 +1,36 @@
+//! The position of an election's candidate, between two readings of the roster.
+
+use leasehold_core::{Fence, LeaseRecord, ReplicaId};
+use std::sync::Arc;
+
+#[derive(Debug, Default)]
+pub(crate) struct Rank {
+    roster: Arc<[ReplicaId]>,
+    position: usize,
+    /// The positions before it whose candidates have had a term since.
+    served: Vec<usize>,
+}
+
+impl Rank {
+    pub(super) const fn new(roster: Arc<[ReplicaId]>, position: usize) -> Self {
+        Self { roster, position, served: Vec::new() }
+    }
+
+    /// How many candidates are before it.
+    pub(crate) const fn get(&self) -> usize {
+        self.position - self.served.len()
+    }
+
+    /// Moves up for each term after `known` that the record shows. Returns whether it has moved.
+    pub(crate) fn observed(&mut self, record: &LeaseRecord, known: Option<Fence>) -> bool {
+        let before = self.get();
+        let ended = record.predecessor.ended().map(|ended| (ended.fence, &ended.replica));
+        let held = record.claim().map(|claim| (claim.fence, &claim.replica));
+        for (_, replica) in ended.into_iter().chain(held).filter(|(fence, _)| Some(*fence) > known) {
+            let at = (0..self.position)
+                .find(|at| self.roster.get(*at) == Some(replica) && !self.served.contains(at));
+            self.served.extend(at);
+        }
+        self.get() < before
+    }
+}

@@ -1,0 +1,76 @@
+//! The first half of a hold: waiting for its turn, and asking.
+
+use super::inbox::{Inbox, Msg};
+use crate::{
+    election::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win},
+    holding::holder::HolderMsg,
+    queue::{Ticket, Wanted},
+    support::alarm::Alarm,
+};
+use leasehold_core::campaign::{Defeat, Patience};
+use std::time::Duration;
+
+/// Acquires one of the wanted leases. `None` if the hold was stopped.
+pub(super) async fn acquire(
+    inbox: &mut Inbox,
+    wanted: &Wanted,
+    options: CampaignOptions,
+) -> Option<Result<(Win, Option<Ticket>), Defeat>> {
+    let of = |place: usize| CampaignOptions { name: wanted.places[place].clone(), ..options.clone() };
+    let end = match options.patience {
+        Patience::Forever => None,
+        Patience::Until(end) => Some(end),
+        Patience::Try => {
+            let mut place = 0;
+            loop {
+                match ask(inbox, of(place), None).await? {
+                    Verdict::Won(win) => return Some(Ok((win, None))),
+                    Verdict::Defeated(Defeat::Busy(_)) if place + 1 < wanted.places.len() => place += 1,
+                    Verdict::Defeated(defeat) => return Some(Err(defeat)),
+                }
+            }
+        }
+    };
+    let wait = end.map_or(Duration::MAX, |end| inbox.ctx.until(end));
+    let turn = inbox.address(Msg::Turn);
+    let mut ticket = Ticket::take(&inbox.ctx, wanted, options.priority, options.timing.ttl(), wait, turn);
+    loop {
+        match inbox.next(end).await? {
+            Msg::Turn(place) => match ask(inbox, of(place), Some(&ticket)).await? {
+                Verdict::Won(win) => {
+                    ticket.won(place, win.scope.grant.fence(), win.remaining);
+                    return Some(Ok((win, Some(ticket))));
+                }
+                Verdict::Defeated(Defeat::Busy(held)) => ticket.refused(held),
+                Verdict::Defeated(Defeat::TimedOut { last: None }) => break,
+                Verdict::Defeated(defeat) => return Some(Err(defeat)),
+            },
+            Msg::Holder(HolderMsg::Leave { .. }) => return None,
+            _ if end.is_some_and(|end| inbox.ctx.now() >= end) => break,
+            _ => {}
+        }
+    }
+    Some(Err(Defeat::TimedOut { last: ticket.obstacle() }))
+}
+
+/// Campaigns until the store grants the lease, or names its holder.
+async fn ask(inbox: &mut Inbox, options: CampaignOptions, ticket: Option<&Ticket>) -> Option<Verdict> {
+    let me = inbox.address(|msg| Msg::Campaign(Box::new(msg)));
+    let waiter = ticket.map(|ticket| ticket.id);
+    let mut candidate = Candidate::begin(inbox.ctx.clone(), me, Alarm::default(), options, waiter);
+    loop {
+        let msg = match inbox.next(candidate.alarm.at()).await? {
+            Msg::Campaign(msg) => *msg,
+            Msg::Holder(HolderMsg::Leave { .. }) => return None,
+            _ => CampaignMsg::Wake,
+        };
+        // Each step sets it again if it is needed.
+        candidate.alarm.clear();
+        if let Some(verdict) = candidate.on(msg) {
+            return Some(verdict);
+        }
+        if let (Some(ticket), Some(obstacle)) = (ticket, candidate.obstacle()) {
+            ticket.obstructed(obstacle.clone());
+        }
+    }
+}

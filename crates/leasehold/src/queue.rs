@@ -1,0 +1,257 @@
+//! The callers of one node that wait for a lease, or for any place of a semaphore.
+//!
+//! Each waiter has an entry in the roster, which orders the waiters of all nodes. Only the waiter whose turn it is asks for a lease.
+//! The order grants nothing, so a wrong view of it costs fairness or time, never exclusion.
+
+mod place;
+mod roster;
+mod turns;
+
+use crate::{
+    client::{
+        messenger::{Announced, MessengerMsg},
+        store_client::StoreClientMsg,
+        watcher::WatcherMsg,
+    },
+    context::Context,
+    support::{
+        alarm::Alarm,
+        reply::{Callback, Reply},
+        seed,
+    },
+};
+use leasehold_core::{AttemptId, Candidacy, Fence, Held, LeaseName, LeaseRecord, Moment, campaign::Obstacle};
+use roster::{QUEUE_BYTES, WAITER_BYTES, id_under};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use turns::{Action, Key, Turns};
+
+/// At least this many queues are kept while unused, for what they know of their rosters.
+const KEPT: usize = 1_024;
+/// The timeout for reading a record.
+const LONGEST_READ: Duration = Duration::from_secs(5);
+
+/// Leases of which a caller wants any one.
+#[derive(Debug, Clone)]
+pub(crate) struct Wanted {
+    /// What the caller calls them.
+    pub(crate) name: LeaseName,
+    pub(crate) roster: LeaseName,
+    pub(crate) places: Arc<[LeaseName]>,
+}
+
+impl From<LeaseName> for Wanted {
+    fn from(name: LeaseName) -> Self {
+        Self { roster: name.clone(), places: Arc::new([name.clone()]), name }
+    }
+}
+
+/// The queues of a node.
+#[derive(Debug, Default)]
+pub(crate) struct Queues {
+    /// By roster and last place, because callers of one semaphore may have different limits.
+    all: HashMap<(LeaseName, Option<LeaseName>), Arc<Mutex<Queue>>>,
+    sweep_at: usize,
+}
+
+#[derive(Debug)]
+struct Queue {
+    wanted: Wanted,
+    turns: Turns,
+    callers: HashMap<Key, (AttemptId, Callback<usize>)>,
+    /// The callers that have no entry in the roster yet, with their ttls.
+    unlisted: BTreeMap<Key, Duration>,
+    is_watching: bool,
+    /// Set while somebody waits.
+    alarm: Option<Alarm>,
+}
+
+/// A caller's position in a queue, and then its place. Dropping it lets the next one ask.
+pub(crate) struct Ticket {
+    handle: Handle,
+    key: Key,
+    pub(crate) id: AttemptId,
+    won: Option<(usize, Fence)>,
+}
+
+/// A fresh attempt of the waiter with this id.
+pub(crate) fn attempt_of(waiter: AttemptId) -> AttemptId {
+    id_under(waiter, WAITER_BYTES)
+}
+
+impl Ticket {
+    /// Joins the queue for at most `wait`. `turn` receives the index of the place to ask for.
+    pub(crate) fn take(
+        ctx: &Context,
+        wanted: &Wanted,
+        priority: i32,
+        ttl: Duration,
+        wait: Duration,
+        turn: Callback<usize>,
+    ) -> Self {
+        let queue = ctx.queues.lock().unwrap_or_else(PoisonError::into_inner).get(ctx, wanted);
+        let handle = Handle { ctx: ctx.clone(), queue };
+        let (key, id) = handle.change(|queue, now| {
+            let id = id_under(queue.turns.roster.id, QUEUE_BYTES);
+            let key = queue.turns.join(now, id, priority, wait);
+            queue.callers.insert(key, (id, turn));
+            queue.unlisted.insert(key, ttl);
+            (key, id)
+        });
+        Self { handle, key, id, won: None }
+    }
+
+    /// The place was taken. The caller keeps its position, and gets another turn.
+    pub(crate) fn refused(&self, held: Held) {
+        self.handle.change(|queue, now| queue.turns.answered(now, self.key, Some(held)));
+    }
+
+    pub(crate) fn won(&mut self, place: usize, fence: Fence, remaining: Duration) {
+        self.won = Some((place, fence));
+        self.handle.change(|queue, now| {
+            queue.turns.won(now, self.key, place, fence, remaining);
+            queue.leave(&self.handle.ctx, now, self.key);
+        });
+    }
+
+    /// What stands in this caller's way also stands in the way of those behind it.
+    pub(crate) fn obstructed(&self, obstacle: Obstacle) {
+        self.handle.change(|queue, _| queue.turns.obstacle = Some(obstacle));
+    }
+
+    pub(crate) fn obstacle(&self) -> Option<Obstacle> {
+        self.handle.change(|queue, _| queue.turns.obstacle.clone())
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.handle.change(|queue, now| match self.won {
+            Some((place, fence)) => queue.turns.ended(now, place, fence),
+            None => queue.leave(&self.handle.ctx, now, self.key),
+        });
+    }
+}
+
+impl Queues {
+    fn get(&mut self, ctx: &Context, wanted: &Wanted) -> Arc<Mutex<Queue>> {
+        if self.all.len() >= self.sweep_at.max(KEPT) {
+            self.all.retain(|_, queue| Arc::strong_count(queue) > 1);
+            self.sweep_at = self.all.len() * 2;
+        }
+        let queue =
+            self.all.entry((wanted.roster.clone(), wanted.places.last().cloned())).or_insert_with(|| {
+                let stride = ctx.store.capabilities().wake_up * 2;
+                Arc::new(Mutex::new(Queue {
+                    wanted: wanted.clone(),
+                    turns: Turns::new(ctx.now(), ctx.replica.clone(), wanted.places.len(), stride),
+                    callers: HashMap::new(),
+                    unlisted: BTreeMap::new(),
+                    is_watching: false,
+                    alarm: None,
+                }))
+            });
+        queue.clone()
+    }
+}
+
+impl Queue {
+    fn leave(&mut self, ctx: &Context, now: Moment, key: Key) {
+        self.turns.leave(now, key);
+        if let (Some((id, _)), None) = (self.callers.remove(&key), self.unlisted.remove(&key)) {
+            let _ = ctx.messenger.cast(MessengerMsg::Withdraw { id });
+        }
+        if self.callers.is_empty() {
+            self.alarm = None;
+            if std::mem::take(&mut self.is_watching) {
+                let id = seed::of(self.turns.roster.id);
+                for name in self.wanted.places.iter().cloned() {
+                    let _ = ctx.watcher.cast(WatcherMsg::Unsubscribe { id, name });
+                }
+            }
+        }
+    }
+}
+
+/// A queue is no actor, so that a caller whose turn it is asks without a detour. Under its lock, messages are only sent.
+#[derive(Clone)]
+struct Handle {
+    ctx: Context,
+    queue: Arc<Mutex<Queue>>,
+}
+
+impl Handle {
+    fn change<T>(&self, change: impl FnOnce(&mut Queue, Moment) -> T) -> T {
+        let queue = &mut *self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = self.ctx.now();
+        let changed = change(queue, now);
+        self.advance(queue, now);
+        changed
+    }
+
+    fn advance(&self, queue: &mut Queue, now: Moment) {
+        for action in queue.turns.advance(now) {
+            match action {
+                Action::Ask(key, place) => queue.callers[&key].1.call(place),
+                Action::Enlist => self.enlist(queue),
+                Action::ReadRoster => {
+                    let (name, done) = (queue.wanted.roster.clone(), Reply::new(self.on(Turns::roster_read)));
+                    let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
+                }
+                Action::ReadRecord(place) => {
+                    let done = Reply::new(self.on(move |turns, now, read| match read {
+                        Ok(record) => turns.observed(now, place, &record, true),
+                        Err(error) => {
+                            turns.obstacle = Some(Obstacle::Store(error));
+                            turns.unreadable(now, place);
+                        }
+                    }));
+                    let name = queue.wanted.places[place].clone();
+                    let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect {
+                        name,
+                        within: LONGEST_READ,
+                        done,
+                    });
+                }
+                Action::WakeAt(at) => {
+                    let alarm = queue.alarm.get_or_insert_with(|| {
+                        let handle = self.clone();
+                        Alarm::calling(move || handle.change(|queue, _| queue.alarm = None))
+                    });
+                    if alarm.at().is_none_or(|set| at < set) {
+                        alarm.set(&self.ctx, at);
+                    }
+                }
+            }
+        }
+    }
+
+    fn enlist(&self, queue: &mut Queue) {
+        for (key, ttl) in std::mem::take(&mut queue.unlisted) {
+            let (name, replica) = (queue.wanted.roster.clone(), self.ctx.replica.clone());
+            let candidacy = Candidacy { name, replica, id: queue.callers[&key].0, priority: key.0.0 };
+            let announced = Announced::Tell(Callback::new(self.on(move |turns, _, ()| turns.announced(key))));
+            let _ = self.ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, announced });
+        }
+        if !std::mem::replace(&mut queue.is_watching, true) {
+            let id = seed::of(queue.turns.roster.id);
+            for (place, name) in queue.wanted.places.iter().cloned().enumerate() {
+                let floors = self.ctx.floors.clone();
+                let subscriber = Callback::new(self.on(move |turns, now, record: LeaseRecord| {
+                    floors.raise(&record.name, record.counter);
+                    turns.observed(now, place, &record, false);
+                }));
+                let _ = self.ctx.watcher.cast(WatcherMsg::Subscribe { id, name, subscriber });
+            }
+        }
+    }
+
+    /// A function that passes an answer to the state machine.
+    fn on<T, F: Fn(&mut Turns, Moment, T)>(&self, step: F) -> impl Fn(T) + use<T, F> {
+        let handle = self.clone();
+        move |answer| handle.change(|queue, now| step(&mut queue.turns, now, answer))
+    }
+}

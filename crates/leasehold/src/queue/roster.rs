@@ -1,0 +1,143 @@
+//! The order of waiters, as this node last read it, and as it has changed since.
+//!
+//! The id of a waiter begins with four bytes of its queue and four of its own. Its attempts begin with the same eight, so
+//! every claim shows which waiter has left, and the others move up without a request.
+
+use leasehold_core::{AttemptId, Candidacy, Moment, ReplicaId};
+use std::collections::{HashMap, HashSet, VecDeque};
+
+/// More nodes than this before a waiter do not make it wait longer for a free lease.
+const MAX_NODES: usize = 32;
+
+/// A random id that begins with the first `bytes` of another.
+pub(super) fn id_under(parent: AttemptId, bytes: usize) -> AttemptId {
+    let mut id = *AttemptId::random().as_bytes();
+    id[..bytes].copy_from_slice(&parent.as_bytes()[..bytes]);
+    AttemptId::from_bytes(id)
+}
+
+pub(super) const QUEUE_BYTES: usize = 4;
+pub(super) const WAITER_BYTES: usize = 8;
+
+fn queue_of(id: AttemptId) -> [u8; QUEUE_BYTES] {
+    std::array::from_fn(|at| id.as_bytes()[at])
+}
+
+fn waiter_of(id: AttemptId) -> [u8; WAITER_BYTES] {
+    std::array::from_fn(|at| id.as_bytes()[at])
+}
+
+/// The waiters of other nodes that come first.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Ahead {
+    pub(super) waiters: usize,
+    pub(super) nodes: u32,
+}
+
+#[derive(Debug)]
+pub(super) struct Roster {
+    /// The ids of this queue's waiters begin like this one.
+    pub(super) id: AttemptId,
+    /// Each with the number of times that it was passed.
+    entries: VecDeque<(Candidacy, usize)>,
+    listed: HashSet<AttemptId>,
+    /// Waiters that were served or passed, and until when their entries are ignored. Not for ever, or a waiter that was
+    /// slow once would starve.
+    ignored: HashMap<[u8; WAITER_BYTES], Moment>,
+    /// Whether another node has shown interest in the lease.
+    pub(super) is_contended: bool,
+}
+
+impl Roster {
+    pub(super) fn new() -> Self {
+        let (entries, listed, ignored) = Default::default();
+        Self { id: AttemptId::random(), entries, listed, ignored, is_contended: false }
+    }
+
+    fn is_ours(&self, id: AttemptId) -> bool {
+        queue_of(id) == queue_of(self.id)
+    }
+
+    pub(super) fn lists(&self, id: AttemptId) -> bool {
+        self.listed.contains(&id)
+    }
+
+    /// `waits` tells this queue's waiters from those whose withdrawal is under way.
+    pub(super) fn read(&mut self, now: Moment, mut entries: Vec<Candidacy>, waits: &HashSet<AttemptId>) {
+        self.ignored.retain(|_, until| now < *until);
+        self.is_contended = entries.iter().any(|entry| !self.is_ours(entry.id));
+        entries.retain(|entry| match self.is_ours(entry.id) {
+            true => waits.contains(&entry.id),
+            false => !self.ignored.contains_key(&waiter_of(entry.id)),
+        });
+        self.listed = entries.iter().map(|entry| entry.id).filter(|id| self.is_ours(*id)).collect();
+        let passed: HashMap<_, _> =
+            self.entries.drain(..).map(|(entry, passed)| (entry.id, passed)).collect();
+        for entry in entries {
+            let passed = passed.get(&entry.id).copied().unwrap_or(0);
+            self.entries.push_back((entry, passed));
+        }
+    }
+
+    /// Who is before this node's next waiter, if `asking` of its waiters already have their turn. Counts at least to `enough`.
+    ///
+    /// The node's entries are interchangeable, because a store may list those of one request in any order.
+    pub(super) fn ahead(&self, priority: i32, mut asking: usize, enough: usize) -> Ahead {
+        let (mut waiters, mut nodes) = (0, Vec::new());
+        for (entry, _) in self.entries.iter().take_while(|(entry, _)| entry.priority >= priority) {
+            if self.is_ours(entry.id) {
+                let Some(fewer) = asking.checked_sub(1) else { break };
+                asking = fewer;
+                continue;
+            }
+            waiters += 1;
+            if nodes.len() < MAX_NODES && !nodes.contains(&queue_of(entry.id)) {
+                nodes.push(queue_of(entry.id));
+            }
+            if nodes.len() == MAX_NODES && waiters >= enough {
+                break;
+            }
+        }
+        Ahead { waiters, nodes: nodes.len() as u32 }
+    }
+
+    /// An attempt was granted. Its waiter is ignored until `until`, and so are those that have now been passed `passes` times.
+    pub(super) fn served(&mut self, attempt: AttemptId, passes: usize, until: Moment) {
+        if !self.is_ours(attempt) {
+            self.is_contended = true;
+            self.ignored.insert(waiter_of(attempt), until);
+        }
+        let Some(at) = self.position(|entry| waiter_of(entry.id) == waiter_of(attempt)) else { return };
+        let first = self.position(|entry| queue_of(entry.id) == queue_of(attempt) || self.is_ours(entry.id));
+        // A winner from behind this node's own waiter did not keep the order, so it says nothing about the others.
+        let before = first.filter(|first| queue_of(self.entries[*first].0.id) == queue_of(attempt));
+        self.entries.remove(at);
+        for at in (0..before.unwrap_or(0)).rev() {
+            let (entry, passed) = &mut self.entries[at];
+            *passed += 1;
+            if *passed >= passes {
+                self.ignored.insert(waiter_of(entry.id), until);
+                self.entries.remove(at);
+            }
+        }
+    }
+
+    /// A whole term of this replica went unseen, so its first waiter has probably left. Returns whether it had one.
+    pub(super) fn probably_served(&mut self, replica: &ReplicaId) -> bool {
+        let at = self.position(|entry| entry.replica == *replica && !self.is_ours(entry.id));
+        at.and_then(|at| self.entries.remove(at)).is_some()
+    }
+
+    /// One of this queue's waiters has left.
+    pub(super) fn left(&mut self, id: AttemptId) {
+        if self.listed.remove(&id)
+            && let Some(at) = self.position(|entry| entry.id == id)
+        {
+            self.entries.remove(at);
+        }
+    }
+
+    fn position(&self, wanted: impl Fn(&Candidacy) -> bool) -> Option<usize> {
+        self.entries.iter().position(|(entry, _)| wanted(entry))
+    }
+}

@@ -1,0 +1,263 @@
+//! Whose turn it is: the state machine of a queue, without a clock and without I/O.
+
+use super::{
+    place::{Place, State},
+    roster::Roster,
+};
+use leasehold_core::{
+    AttemptId, Candidacy, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, campaign::Obstacle,
+};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+
+/// How long a reading of the roster is relied on. So a caller in a loop pays for one reading in this time, and can only pass
+/// waiters that have come since.
+const FRESH: Duration = Duration::from_millis(50);
+/// The least time that a node has to take its turn before it is passed.
+const TURN: Duration = Duration::from_millis(100);
+/// For how many turns a node that missed one is passed without a wait.
+const IGNORED_TURNS: u32 = 10;
+/// When the first nodes look whether those before them still wait.
+const FIRST_LOOK: Duration = Duration::from_millis(10);
+/// The least time to wait for the roster. After it, the lease matters more than the order.
+const ROSTER_WITHIN: Duration = Duration::from_secs(1);
+
+/// The position of a waiter in its node: by priority, then by arrival.
+pub(super) type Key = (Reverse<i32>, u64);
+
+#[derive(Debug)]
+pub(super) enum Action {
+    /// This waiter may ask for this place.
+    Ask(Key, usize),
+    /// Somebody has to wait: enter all waiters in the roster, and watch the leases.
+    Enlist,
+    ReadRoster,
+    ReadRecord(usize),
+    WakeAt(Moment),
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Waiter {
+    id: AttemptId,
+    /// The longest time for which it leaves a free lease to others.
+    patience: Duration,
+    is_asking: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Turns {
+    me: ReplicaId,
+    /// The time in which a node usually learns of a release and takes the lease.
+    stride: Duration,
+    places: Vec<Place>,
+    waiters: BTreeMap<Key, Waiter>,
+    arrivals: u64,
+    pub(super) roster: Roster,
+    /// When the roster was last read, and how many waiters had arrived before that request.
+    read: Option<(Moment, u64)>,
+    /// The same for the request in flight.
+    reading: Option<(Moment, u64)>,
+    /// Whether the roster is known to have changed.
+    is_outdated: bool,
+    /// What a waiter is told if its time runs out.
+    pub(super) obstacle: Option<Obstacle>,
+}
+
+impl Turns {
+    pub(super) fn new(now: Moment, me: ReplicaId, places: usize, stride: Duration) -> Self {
+        Self {
+            me,
+            stride,
+            places: vec![Place::unknown(now); places],
+            waiters: BTreeMap::new(),
+            arrivals: 0,
+            roster: Roster::new(),
+            read: None,
+            reading: None,
+            is_outdated: false,
+            obstacle: None,
+        }
+    }
+
+    /// `wait` is the waiter's time limit.
+    pub(super) fn join(&mut self, now: Moment, id: AttemptId, priority: i32, wait: Duration) -> Key {
+        if self.waiters.is_empty() {
+            // Nothing was watched while nobody waited.
+            self.places
+                .iter_mut()
+                .filter(|place| place.ours.is_none())
+                .for_each(|place| *place = Place::unknown(now));
+            self.obstacle.take_if(|_| self.places.iter().all(|place| place.ours.is_none()));
+        }
+        self.arrivals += 1;
+        let key = (Reverse(priority), self.arrivals);
+        self.waiters.insert(key, Waiter { id, patience: wait / 3, is_asking: false });
+        key
+    }
+
+    pub(super) fn leave(&mut self, now: Moment, key: Key) {
+        self.answered(now, key, None);
+        if let Some(waiter) = self.waiters.remove(&key) {
+            self.roster.left(waiter.id);
+        }
+    }
+
+    /// A waiter's request is over. It keeps its position.
+    pub(super) fn answered(&mut self, now: Moment, key: Key, held: Option<Held>) {
+        let Some(waiter) = self.waiters.get_mut(&key).filter(|waiter| waiter.is_asking) else { return };
+        waiter.is_asking = false;
+        if let Some(place) = self.places.iter_mut().find(|place| place.is_asked_by(waiter.id)) {
+            place.answered(now, held.as_ref());
+        }
+        if let Some(held) = held {
+            self.obstacle = Some(Obstacle::Held(held));
+        }
+    }
+
+    pub(super) fn won(&mut self, now: Moment, key: Key, place: usize, fence: Fence, remaining: Duration) {
+        self.places[place].ours = Some(fence);
+        self.answered(now, key, Some(Held { by: self.me.clone(), fence, remaining, reserved: false }));
+        if let Some(waiter) = self.waiters.get(&key) {
+            self.served(now, waiter.id);
+        }
+    }
+
+    pub(super) fn ended(&mut self, now: Moment, place: usize, fence: Fence) {
+        self.places[place].ended(now, fence);
+    }
+
+    fn served(&mut self, now: Moment, attempt: AttemptId) {
+        // Waiters for several places ask at the same time, so being passed once or twice means nothing there.
+        let passes = self.places.len().min(3);
+        self.roster.served(attempt, passes, now.after(self.stride.max(TURN) * IGNORED_TURNS));
+    }
+
+    pub(super) fn observed(&mut self, now: Moment, place: usize, record: &LeaseRecord, is_read: bool) {
+        let known = self.places[place].term();
+        if !self.places[place].observed(now, record, &self.me, is_read) {
+            return;
+        }
+        if let Some(ended) =
+            record.predecessor.ended().filter(|ended| known.is_some_and(|known| known < ended.fence))
+            && self.roster.probably_served(&ended.replica)
+        {
+            // A guess must not give anybody a turn.
+            self.read = None;
+        }
+        let (by, reserved) = match &record.state {
+            LeaseState::Held { claim, .. } => {
+                self.served(now, claim.attempt);
+                (&claim.replica, false)
+            }
+            LeaseState::Reserved { successor, .. } => (successor, true),
+            LeaseState::Vacant => return,
+        };
+        let held =
+            |fence| Obstacle::Held(Held { by: by.clone(), fence, remaining: record.remaining(), reserved });
+        self.obstacle = record.counter.map(held);
+    }
+
+    /// The record could not be read. A waiter asks for the lease, because its campaign retries and reports failures.
+    pub(super) fn unreadable(&mut self, now: Moment, place: usize) {
+        if self.places[place].state == State::Reading {
+            self.places[place].state = State::Free { since: now };
+        }
+    }
+
+    /// A waiter's entry was written or refreshed.
+    pub(super) fn announced(&mut self, key: Key) {
+        self.is_outdated |= self.next().is_some_and(|(next, _)| next == key);
+    }
+
+    /// `None` if the roster could not be read.
+    pub(super) fn roster_read(&mut self, now: Moment, entries: Option<Vec<Candidacy>>) {
+        self.read = self.reading.take().map(|(_, arrivals)| (now, arrivals));
+        if let Some(entries) = entries {
+            self.roster.read(now, entries, &self.waiters.values().map(|waiter| waiter.id).collect());
+        }
+    }
+
+    fn next(&self) -> Option<(Key, Waiter)> {
+        self.waiters.iter().find(|(_, waiter)| !waiter.is_asking).map(|(key, waiter)| (*key, *waiter))
+    }
+
+    /// What to do after any change.
+    pub(super) fn advance(&mut self, now: Moment) -> Vec<Action> {
+        let mut todo = Vec::new();
+        while let Some((key, waiter)) = self.next() {
+            let Some(place) = self.turn(now, key, waiter, &mut todo) else { break };
+            self.places[place].ask(waiter.id);
+            self.waiters.insert(key, Waiter { is_asking: true, ..waiter });
+            todo.push(Action::Ask(key, place));
+        }
+        todo
+    }
+
+    /// The place that this node's next waiter may ask for now. The k-th waiter of all nodes has the k-th free place.
+    fn turn(&mut self, now: Moment, key: Key, waiter: Waiter, todo: &mut Vec<Action>) -> Option<usize> {
+        let places = self.places.iter().enumerate();
+        let mut free: Vec<(Moment, usize)> =
+            places.filter_map(|(at, place)| Some((place.free_since()?, at))).collect();
+        let asking = self.waiters.range(..key).filter(|(_, waiter)| self.roster.lists(waiter.id)).count();
+        let ahead = self.roster.ahead(key.0.0, asking, free.len());
+        // A reading from before the waiter's arrival may lack others that came before it.
+        let is_known = self.read.is_some_and(|(_, arrivals)| key.1 <= arrivals || !self.roster.is_contended);
+        let mut place = free.get(ahead.waiters).map(|(_, place)| *place);
+        free.sort_unstable();
+        if let (None, Some(&(since, longest_free))) = (place, free.first()) {
+            let passes_at = since.after((self.stride.max(TURN) * ahead.nodes).min(waiter.patience));
+            if is_due(now, passes_at, todo) {
+                place = Some(longest_free);
+            } else if self.reading.is_none() && is_due(now, self.next_look(since, ahead.nodes), todo) {
+                self.read_roster(now, todo);
+            }
+        }
+        if place.is_some() {
+            if is_known && self.read.is_some_and(|(at, _)| now.since(at) < FRESH) {
+                return place;
+            }
+            let within = ROSTER_WITHIN.max(self.stride).min(waiter.patience);
+            let enough = self.read_roster(now, todo).after(within);
+            return place.filter(|_| is_due(now, enough, todo));
+        }
+        todo.push(Action::Enlist);
+        if self.is_outdated || (self.read.is_some() && !is_known) {
+            self.read_roster(now, todo);
+        }
+        for (at, place) in self.places.iter_mut().enumerate() {
+            // The watch reports an expiry too, unless it is broken.
+            if let State::Taken { until } = place.state
+                && is_due(now, until.after(self.stride * ahead.nodes), todo)
+            {
+                place.state = State::Reading;
+                todo.push(Action::ReadRecord(at));
+            }
+        }
+        None
+    }
+
+    /// When to read the roster because a lease stays free: the first two nodes at once, the others one by one, and ever more rarely.
+    fn next_look(&self, free_since: Moment, nodes_ahead: u32) -> Moment {
+        let first = free_since.after(FIRST_LOOK + self.stride * nodes_ahead.saturating_sub(2));
+        match self.read {
+            Some((at, _)) if at >= first => at.after(at.since(free_since).max(self.stride / 2)),
+            _ => first,
+        }
+    }
+
+    /// Returns when the reading began.
+    fn read_roster(&mut self, now: Moment, todo: &mut Vec<Action>) -> Moment {
+        if self.reading.is_none() {
+            self.is_outdated = false;
+            todo.push(Action::ReadRoster);
+        }
+        self.reading.get_or_insert((now, self.arrivals)).0
+    }
+}
+
+/// Whether `at` has come. If not, the machine is woken then.
+fn is_due(now: Moment, at: Moment, todo: &mut Vec<Action>) -> bool {
+    if now < at {
+        todo.push(Action::WakeAt(at));
+    }
+    now >= at
+}

@@ -1,0 +1,115 @@
+//! A semaphore: several leases, of which a caller holds any one.
+
+use crate::{
+    error::{ConfigError, HoldError},
+    finished::Finished,
+    lease::{Lease, Wait},
+    lease_options::{LeaseOptions, lease_option_setters},
+    node::Node,
+    queue::Wanted,
+    term::Term,
+    worker::WorkResult,
+};
+use leasehold_core::LeaseName;
+use std::time::Duration;
+
+/// Lets a limited number of callers work at once, on all replicas together. Created by [`Node::semaphore`].
+///
+/// Each *place* is the lease `NAME/place/I`, with `I` from 0. So it expires if its holder crashes, and has fence tokens of its own.
+/// Tokens of different places cannot be compared. A holder that was paused past its lease can be one worker too many.
+///
+/// The limit is not stored. While callers disagree about it, the highest applies.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), leasehold::BoxError> {
+/// let node = leasehold::Node::connect("memory:").await?;
+/// let export = node.semaphore("exports", 3).hold(|place, term| async move {
+///     Ok::<_, leasehold::Lost>(format!("place {place}, fence {}", term.check()?.fence()))
+/// });
+/// assert_eq!(export.await?.output, "place 0, fence 1");
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+#[must_use = "a place is acquired only once `hold` is called"]
+pub struct Semaphore {
+    node: Node,
+    wanted: Result<Wanted, ConfigError>,
+    options: LeaseOptions,
+    wait: Wait,
+}
+
+impl Semaphore {
+    /// The highest limit.
+    pub const MAX_LIMIT: u32 = 256;
+
+    lease_option_setters!();
+
+    /// Waits at most this long for a place. Default: no limit.
+    pub const fn wait(mut self, at_most: Duration) -> Self {
+        self.wait = Wait::For(at_most);
+        self
+    }
+
+    /// Asks once for each place, until one is granted. If all are held, the result is [`HoldError::NotAcquired`].
+    pub const fn try_once(mut self) -> Self {
+        self.wait = Wait::Not;
+        self
+    }
+
+    /// Like [`Lease::hold`], under the first place that is free in this caller's turn. `work` is given the number of the place.
+    ///
+    /// # Errors
+    /// [`HoldError`]; [`HoldError::Config`] for a limit of 0 or above [`MAX_LIMIT`](Self::MAX_LIMIT).
+    pub fn hold<R, F, Fut>(
+        self,
+        work: F,
+    ) -> impl Future<Output = Result<Finished<R::Output>, HoldError>> + Send
+    where
+        R: WorkResult<Output: Send + 'static>,
+        F: FnOnce(u32, Term) -> Fut + Send + 'static,
+        Fut: Future<Output = R> + Send + 'static,
+    {
+        self.lease().hold(|term| work(place_of(&term), term))
+    }
+
+    /// Like [`Lease::hold_scoped`]: the work may borrow, and keeps its error type.
+    ///
+    /// # Errors
+    /// Like [`hold`](Self::hold), but an error of the work is in [`Finished::output`].
+    pub async fn hold_scoped<T, E, F, Fut>(self, work: F) -> Result<Finished<Result<T, E>>, HoldError>
+    where
+        F: FnOnce(u32, Term) -> Fut,
+        Fut: Future<Output = Result<T, E>>,
+    {
+        self.lease().hold_scoped(|term| work(place_of(&term), term)).await
+    }
+
+    fn lease(self) -> Lease {
+        Lease::any_of(self.node, self.wanted, self.options, self.wait)
+    }
+}
+
+impl Node {
+    /// Sets up a semaphore with `limit` places, 1 to 256. The name may have 190 bytes. An invalid name or limit is reported when
+    /// the semaphore is used.
+    pub fn semaphore(&self, name: impl AsRef<str>, limit: u32) -> Semaphore {
+        let wanted = places(name.as_ref(), limit);
+        Semaphore { node: self.clone(), wanted, options: LeaseOptions::default(), wait: Wait::Forever }
+    }
+}
+
+fn places(name: &str, limit: u32) -> Result<Wanted, ConfigError> {
+    if !(1..=Semaphore::MAX_LIMIT).contains(&limit) {
+        return Err(ConfigError::Limit { limit, max: Semaphore::MAX_LIMIT });
+    }
+    let name = LeaseName::new(name)?;
+    let places =
+        (0..limit).map(|place| LeaseName::new(format!("{name}/place/{place}"))).collect::<Result<_, _>>()?;
+    Ok(Wanted { roster: LeaseName::new(format!("{name}/waiters"))?, places, name })
+}
+
+fn place_of(term: &Term) -> u32 {
+    term.name().as_str().rsplit('/').next().and_then(|place| place.parse().ok()).unwrap_or_default()
+}

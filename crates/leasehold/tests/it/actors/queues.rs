@@ -1,0 +1,267 @@
+//! Callers that wait for a lease or a semaphore: their order, idle time and requests.
+
+use super::stage::{MS, SECOND, Stage, TTL, leads, name_of, until};
+use leasehold::{
+    ConfigError, HoldError, Node, SharedStore,
+    store::{
+        AttemptId, Candidacy, Roster, Verb,
+        campaign::{Defeat, Obstacle},
+    },
+};
+use leasehold_testkit::{Fault, FaultyStore};
+use std::{
+    future::pending,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
+
+/// Who began to work, and when.
+#[derive(Clone, Default)]
+struct Journal(Arc<Mutex<Vec<(usize, Instant)>>>);
+
+impl Journal {
+    async fn work(self, who: usize, takes: Duration) {
+        self.0.lock().unwrap().push((who, Instant::now()));
+        sleep(takes).await;
+    }
+
+    /// Calls the lease, or a semaphore if there are several places.
+    fn call(&self, node: &Node, places: u32, who: usize, takes: Duration) -> JoinHandle<()> {
+        let (node, work) = (node.clone(), self.clone().work(who, takes));
+        tokio::spawn(async move {
+            let held = match places {
+                1 => node.lease("l").hold(|_| work).await,
+                _ => node.semaphore("l", places).hold(|_, _| work).await,
+            };
+            assert_eq!(held.unwrap().lost, None);
+        })
+    }
+
+    fn order(&self) -> Vec<usize> {
+        self.0.lock().unwrap().iter().map(|(who, _)| *who).collect()
+    }
+
+    fn times(&self) -> Vec<Instant> {
+        self.0.lock().unwrap().iter().map(|(_, at)| *at).collect()
+    }
+}
+
+async fn nodes(stage: &Stage, count: usize) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for at in 0..count {
+        nodes.push(stage.node(&format!("n{at}")).await);
+    }
+    nodes
+}
+
+async fn join(calls: impl IntoIterator<Item = JoinHandle<()>>) {
+    for call in calls {
+        call.await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiters_are_served_in_order_without_idle_time_and_at_a_constant_cost() {
+    for (count, callers) in [(1, 50), (3, 50), (3, 500), (50, 50)] {
+        let (stage, journal) = (Stage::new(), Journal::default());
+        let (nodes, mut calls) = (nodes(&stage, count).await, Vec::new());
+        for who in 0..=callers {
+            let node = &nodes[(who + who * who / 7) % count];
+            calls.push(journal.call(node, 1, who, if who == 0 { SECOND } else { 5 * MS }));
+            sleep(MS).await;
+        }
+        let before = stage.faults.total();
+        join(calls).await;
+        assert_eq!(journal.order(), Vec::from_iter(0..=callers), "{count} nodes");
+        assert!(journal.times()[1..].windows(2).all(|two| two[1] - two[0] == 5 * MS), "{count} nodes");
+        let requests = (stage.faults.total() - before) as usize;
+        assert!(requests <= 5 * callers, "{requests} requests for {callers} callers on {count} nodes");
+        sleep(MS).await;
+        assert_eq!(stage.memory.candidates(&name_of("l")).await.unwrap(), [], "I11");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_in_a_loop_get_equal_shares_however_they_are_spread() {
+    for (spread, places) in [(&[12][..], 1), (&[1, 1], 1), (&[10, 1, 1], 1), (&[10, 1, 1], 3), (&[1; 8], 3)] {
+        let (stage, journal) = (Stage::new(), Journal::default());
+        stage.faults.everything(&Fault::Slow(MS));
+        let (nodes, end) = (nodes(&stage, spread.len()).await, Instant::now() + 2 * SECOND);
+        let callers = spread.iter().zip(nodes).flat_map(|(count, node)| vec![node; *count]);
+        let loops = callers.enumerate().map(|(who, node)| {
+            let journal = journal.clone();
+            tokio::spawn(async move {
+                while Instant::now() < end {
+                    journal.call(&node, places, who, 23 * MS).await.unwrap();
+                }
+            })
+        });
+        join(loops.collect::<Vec<_>>()).await;
+        let (order, callers) = (journal.order(), spread.iter().sum::<usize>());
+        let share = 80 * places as usize / callers;
+        let turns: Vec<_> =
+            (0..callers).map(|who| order.iter().filter(|other| **other == who).count()).collect();
+        assert!(
+            turns.iter().all(|turns| *turns >= share * 2 / 3),
+            "{spread:?}, {places}: {turns:?} of {share}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_newcomer_leaves_a_free_lease_to_the_waiter_that_is_on_its_way() {
+    let (stage, journal) = (Stage::new(), Journal::default());
+    let (near, far, new) = (stage.sound("near").await, stage.node("far").await, stage.sound("new").await);
+    stage.faults.always(Verb::Acquire, Fault::Slow(40 * MS));
+    let (first, second) = (journal.call(&near, 1, 0, SECOND), journal.call(&far, 1, 1, MS));
+    first.await.unwrap();
+    let third = journal.call(&near, 1, 2, MS);
+    sleep(MS).await;
+    join([second, third, journal.call(&new, 1, 3, MS)]).await;
+    assert_eq!(journal.order(), [0, 1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_higher_priority_comes_first_on_any_node() {
+    let (stage, journal) = (Stage::new(), Journal::default());
+    let (nodes, mut calls) = (nodes(&stage, 2).await, Vec::new());
+    for (who, priority) in [0, 0, -1, 5, 9].into_iter().enumerate() {
+        let work = journal.clone().work(who, SECOND);
+        calls.push(tokio::spawn(nodes[who % 2].lease("l").priority(priority).hold(|_| work)));
+        sleep(MS).await;
+    }
+    until("all have worked", || calls.iter().all(JoinHandle::is_finished)).await;
+    assert_eq!(journal.order(), [0, 4, 3, 1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_waiter_costs_ten_milliseconds_and_a_crashed_one_a_hundred() {
+    for (crashed, costs) in [(false, 10 * MS), (true, 100 * MS)] {
+        let (stage, journal) = (Stage::new(), Journal::default());
+        let (a, b, gone) = (stage.sound("a").await, stage.sound("b").await, stage.node("gone").await);
+        let first = journal.call(&a, 1, 0, SECOND);
+        sleep(MS).await;
+        let leaving: Vec<_> = (0..20).map(|_| journal.call(&gone, 1, 9, MS)).collect();
+        sleep(MS).await;
+        let rest = [1, 2, 3].map(|who| journal.call(&b, 1, who, MS));
+        sleep(MS).await;
+        if crashed {
+            stage.faults.everything(&Fault::Hang);
+        }
+        leaving.iter().for_each(JoinHandle::abort);
+        join(rest.into_iter().chain([first])).await;
+        assert_eq!(journal.order(), [0, 1, 2, 3]);
+        assert_eq!(journal.times()[3] - journal.times()[0], SECOND + costs + 2 * MS);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_dead_waiters_nor_a_silent_roster_use_up_a_short_wait() {
+    let stage = Stage::new();
+    let dead = Candidacy {
+        name: name_of("l"),
+        replica: "dead".try_into().unwrap(),
+        id: AttemptId::random(),
+        priority: 0,
+    };
+    stage.memory.announce(&dead, TTL).await.unwrap();
+    for fault in [Fault::None, Fault::Hang] {
+        stage.faults.always(Verb::Candidates, fault);
+        assert!(stage.node("a").await.lease("l").wait(30 * MS).hold(async |_| ()).await.is_ok());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_watch_a_waiter_is_served_within_a_ttl() {
+    let (stage, journal) = (Stage::new(), Journal::default());
+    stage.faults.always(Verb::Watch, Fault::Hang);
+    let first = journal.call(&stage.sound("a").await, 1, 0, SECOND);
+    sleep(MS).await;
+    join([first, journal.call(&stage.node("b").await, 1, 1, MS)]).await;
+    assert_eq!(journal.times()[1] - journal.times()[0], TTL);
+}
+
+#[tokio::test(start_paused = true)]
+async fn candidates_of_an_election_move_up() {
+    let (stage, journal) = (Stage::new(), Journal::default());
+    let mut elections = Vec::new();
+    for (who, node) in nodes(&stage, 8).await.iter().enumerate() {
+        let journal = journal.clone();
+        elections.push(node.election("l").lead(move |_| journal.clone().work(who, 20 * MS)).await.unwrap());
+        sleep(MS).await;
+    }
+    leads(&elections[7]).await;
+    sleep(MS).await;
+    assert_eq!(journal.order(), Vec::from_iter(0..8));
+    assert_eq!(journal.times()[7] - journal.times()[0], 140 * MS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_semaphore_keeps_its_limit_and_the_order_and_leaves_no_place_idle() {
+    for (count, places, callers) in [(1, 3, 60), (3, 3, 60), (20, 3, 60), (2, 32, 60)] {
+        let (stage, journal) = (Stage::new(), Journal::default());
+        let (nodes, mut calls) = (nodes(&stage, count).await, Vec::new());
+        for who in 0..callers {
+            calls.push(journal.call(&nodes[who % count], places, who, 300 * MS));
+            sleep(MS).await;
+        }
+        join(calls).await;
+        assert_eq!(journal.order(), Vec::from_iter(0..callers));
+        for jobs in journal.times().windows(places as usize + 1) {
+            assert_eq!(jobs[places as usize] - jobs[0], 300 * MS, "{count} nodes, {places} places");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_leaks_no_place_and_the_highest_limit_applies() {
+    let stage = Stage::new();
+    let (store, cut) = FaultyStore::new(stage.store.clone());
+    let crashes = Node::builder(store as SharedStore).clock(stage.clock.clone()).start().await.unwrap();
+    let node = stage.node("a").await;
+    for holder in [&node, &crashes] {
+        tokio::spawn(holder.semaphore("s", 2).hold(|_, _| pending::<()>()));
+        sleep(MS).await;
+    }
+    let tell = async |place, term: leasehold::Term| Ok::<_, ()>((place, term.fence().get()));
+    let full = node.semaphore("s", 2).try_once().hold_scoped(tell).await.unwrap_err();
+    assert!(matches!(full, HoldError::NotAcquired { defeat: Defeat::Busy(_), .. }), "{full}");
+    assert_eq!(node.semaphore("s", 3).try_once().hold_scoped(tell).await.unwrap().output, Ok((2, 1)));
+    cut.everything(&Fault::Hang);
+    assert_eq!(node.semaphore("s", 2).wait(TTL + SECOND).hold_scoped(tell).await.unwrap().output, Ok((1, 2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_ends_at_its_deadline_however_often_holders_change() {
+    let (stage, journal) = (Stage::new(), Journal::default());
+    let nodes = nodes(&stage, 2).await;
+    let _calls: Vec<_> = (0..40).map(|who| journal.call(&nodes[0], 2, who, 300 * MS)).collect();
+    for node in &nodes {
+        sleep(MS).await;
+        let begun = Instant::now();
+        let late = node.semaphore("l", 2).wait(2 * SECOND).hold(async |_, _| ()).await.unwrap_err();
+        assert!(
+            matches!(
+                late,
+                HoldError::NotAcquired { defeat: Defeat::TimedOut { last: Some(Obstacle::Held(_)) }, .. }
+            ),
+            "{late}"
+        );
+        assert_eq!(begun.elapsed(), 2 * SECOND);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limit_out_of_range_is_refused_before_any_request() {
+    let stage = Stage::new();
+    for limit in [0, 257, u32::MAX] {
+        let refused = stage.node("a").await.semaphore("s", limit).hold(async |_, _| ()).await.unwrap_err();
+        assert!(matches!(refused, HoldError::Config(ConfigError::Limit { .. })));
+        assert_eq!(refused.to_string(), format!("a semaphore has 1 to 256 places, not {limit}"));
+    }
+    assert_eq!(stage.faults.total(), 0);
+}

@@ -1,0 +1,124 @@
+//! Work in its caller's task.
+
+use super::stage::{Grave, MS, SECOND, Stage, TRUST, TTL, assert_at};
+use futures_util::FutureExt;
+use leasehold::{HoldError, Node, Stopped, Term, WorkEnd, store::LostCause};
+use leasehold_testkit::Fault;
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use std::{future::pending, panic::AssertUnwindSafe, rc::Rc};
+use tokio::time::{Instant, sleep, timeout};
+
+async fn last_work(node: &Node) -> WorkEnd {
+    let asked = node.lease("l").try_once().hold_scoped(async |term| Ok::<_, ()>(term.predecessor().work()));
+    asked.await.unwrap().output.unwrap()
+}
+
+async fn endless(grave: &Grave, term: Term) -> Result<(), ()> {
+    let _digger = grave.digger(&term);
+    pending().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_borrows_is_renewed_and_keeps_its_error() {
+    let (node, log) = Stage::new().told("a").await;
+    let (mut written, not_send) = (Vec::new(), Rc::new(404));
+    let held = node.lease("l").hold_scoped(async |term| {
+        sleep(5 * TTL).await;
+        written.push(term.check().unwrap().fence());
+        Err::<(), _>(&not_send)
+    });
+    let held = held.await.unwrap();
+    assert_eq!((held.output, held.lost, written), (Err(&not_send), None, vec![held.fence]));
+    assert_eq!(log.names(), ["campaigning", "acquired", "worker-ended", "released"]);
+    assert_eq!(last_work(&node).await, WorkEnd::Failed);
+    assert_eq!(tokio::spawn(async move { last_work(&node).await }).await.unwrap(), WorkEnd::Finished);
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_is_dropped_at_the_end_of_trust() {
+    let (stage, grave, begun) = (Stage::new(), Grave::default(), Instant::now());
+    let held = stage.node("a").await.lease("l").hold_scoped(|term| {
+        stage.faults.everything(&Fault::Hang);
+        endless(&grave, term)
+    });
+    assert!(matches!(held.await, Err(HoldError::Lost(lost)) if lost.cause == LostCause::Expired));
+    assert_at(grave.only().0, begun + TRUST);
+    assert!(!grave.only().1, "I4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_is_dropped_at_any_moment_leaves_the_lease_free() {
+    for after in 0..12 {
+        let stage = Stage::new();
+        let node = stage.node("a").await;
+        stage.faults.everything(&Fault::Late(2 * MS));
+        let work = async |_| sleep(2 * MS).map(Ok::<_, ()>).await;
+        let _ = timeout(after * MS, node.lease("l").hold_scoped(work)).await;
+        assert!(node.lease("l").wait(SECOND).hold_scoped(work).await.is_ok(), "I7, after {after} ms");
+        assert_eq!(node.shutdown(5 * SECOND).await, Stopped::Clean);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lease_is_not_released_under_work_that_is_not_polled() {
+    let (stage, grave) = (Stage::new(), Grave::default());
+    let node = stage.node("a").await;
+    let mut held = Box::pin(node.lease("l").hold_scoped(|term| endless(&grave, term)));
+    assert!(timeout(MS, &mut held).await.is_err());
+    assert_eq!(node.shutdown(SECOND).await, Stopped::Killed);
+    assert!(grave.is_empty() && stage.holder("l").await.is_some(), "I6");
+    assert!(matches!(held.await, Err(HoldError::Stopped { .. })));
+    assert!(!grave.only().1, "I5");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_asks_the_work_to_stop_and_sends_its_waiters_away() {
+    let node = Stage::new().node("a").await;
+    let hold = || node.lease("l").hold_scoped(async |term| Ok::<_, ()>(term.quiescing().await));
+    let (first, second, stopped) =
+        tokio::join!(hold(), hold(), sleep(SECOND).then(|()| node.shutdown(4 * SECOND)));
+    assert_eq!((first.unwrap().output, stopped), (Ok(3 * SECOND), Stopped::Clean));
+    assert!(matches!(
+        (second, hold().await),
+        (Err(HoldError::Stopped { .. }), Err(HoldError::Stopped { .. }))
+    ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_reaches_the_caller_after_its_tasks_and_the_release() {
+    let (node, grave) = (Stage::new().node("a").await, Grave::default());
+    let held = node.lease("l").hold_scoped(async |term| -> Result<(), ()> {
+        term.spawn(grave.work()(term.clone()).map(drop));
+        panic!("broken")
+    });
+    assert_eq!(AssertUnwindSafe(held).catch_unwind().await.unwrap_err().downcast_ref(), Some(&"broken"));
+    assert_eq!((grave.count(), last_work(&node).await), (1, WorkEnd::Failed));
+}
+
+struct Fails;
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for Fails {
+    type Msg = ();
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, me: ActorRef<()>, (): ()) -> Result<(), ActorProcessingErr> {
+        Ok(me.cast(())?)
+    }
+
+    async fn handle(&self, _: ActorRef<()>, (): (), (): &mut ()) -> Result<(), ActorProcessingErr> {
+        Err("broken".into())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_failure_of_its_actor_ends_the_work() {
+    let grave = Grave::default();
+    let held = Stage::new().node("a").await.lease("l").hold_scoped(|term| {
+        term.spawn_actor(Fails, ()).unwrap();
+        endless(&grave, term)
+    });
+    let failed = timeout(SECOND, held).await.unwrap().unwrap_err();
+    assert!(failed.to_string().ends_with("an actor of the term failed: broken"), "{failed}");
+}
