@@ -31,36 +31,54 @@ use std::{
 };
 
 pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let Run { holding, waiting, lost, command } = run;
+    let Run { limit, holding, waiting, lost, command } = run;
     let timing = timing(&holding)?;
     // Both listen from the beginning, so that no signal falls between waiting and working.
     let (reaper, mut signals) = reaper_and_signals()?;
     let mut passed_on = Signals::listen().map_err(|_| Exit::Internal)?;
     let patience_with_store = Some(waiting.wait.unwrap_or_default());
     let session = Session::wait_for(common, patience_with_store, &mut signals).await?;
-    not_of_an_ancestor(&session, &holding.name, &waiting).await?;
+    // A name that is too long for its places is refused by the semaphore.
+    let first = limit.and_then(|_| LeaseName::new(format!("{}/place/0", holding.name)).ok());
+    let first = first.unwrap_or_else(|| holding.name.clone());
+    if limit.is_none_or(|limit| limit == 1) {
+        not_of_an_ancestor(&session, &first, &waiting).await?;
+    }
     let node = session.node(observed).await?;
-    let duty = duty(&holding, &timing, command, &session, &reaper, Passing::All, observed)?;
+    let mut duty = duty(&holding, &timing, command, &session, &reaper, Passing::All, observed)?;
 
-    let lease = node
-        .lease(&holding.name)
-        .ttl(timing.ttl())
-        .grace(timing.grace())
-        .crash_witness(holding.crash_witness)
-        .priority(waiting.priority);
-    let lease = match (waiting.try_once, waiting.wait) {
-        (true, _) => lease.try_once(),
-        (false, Some(at_most)) => lease.wait(at_most),
-        (false, None) => lease,
-    };
     let working = Arc::new(AtomicBool::new(false));
     let begun = working.clone();
-    let held = lease.hold(move |term| async move {
+    let work = move |place: Option<u32>, term| async move {
         begun.store(true, Ordering::Relaxed);
+        if let Some(place) = place {
+            duty.command = duty.command.with("LEASEHOLD_PLACE", place.to_string());
+        }
         Ok::<_, Infallible>(duty.perform(&term, &mut passed_on).await)
-    });
-    let held =
-        until_asked_to_end(held, &mut signals, &working, patience(&session, &holding.name, &working)).await;
+    };
+    // The two builders have the same setters, but no common type.
+    macro_rules! configured {
+        ($builder:expr) => {{
+            let builder = $builder.ttl(timing.ttl()).grace(timing.grace());
+            let builder = builder.crash_witness(holding.crash_witness).priority(waiting.priority);
+            match (waiting.try_once, waiting.wait) {
+                (true, _) => builder.try_once(),
+                (false, Some(at_most)) => builder.wait(at_most),
+                (false, None) => builder,
+            }
+        }};
+    }
+    let held = async {
+        match limit {
+            Some(limit) => {
+                configured!(node.semaphore(&holding.name, limit))
+                    .hold(|place, term| work(Some(place), term))
+                    .await
+            }
+            None => configured!(node.lease(&holding.name)).hold(|term| work(None, term)).await,
+        }
+    };
+    let held = until_asked_to_end(held, &mut signals, &working, patience(&session, &first, &working)).await;
     // Gives back what a broken-off campaign may have got. What it cannot do in time, expires.
     closing::close(&node, &holding.name).await;
     reaper.settle().await;

@@ -23,3 +23,24 @@ fn a_store_that_cannot_grant_is_no_silence() {
         waiting.wait();
     }
 }
+
+#[test]
+fn a_limit_lets_so_many_commands_run_and_a_killed_one_frees_its_place() {
+    let store = Store::new();
+    let tells = "echo $LEASEHOLD_PLACE $LEASEHOLD_NAME $LEASEHOLD_FENCE";
+    let start = || {
+        Running::start(store.run(&["--limit", "2", "--crash-witness"], &format!("{tells}; exec sleep 600")))
+    };
+    let [_first, second] = [0, 1].map(|place| {
+        let mut holder = start();
+        holder.expect_line(&format!("{place} {JOB}/place/{place} 1"));
+        holder
+    });
+    assert_eq!(output(&mut store.run(&["--limit", "2", "--try"], tells)).0, 75);
+    let mut third = start();
+    drop(second);
+    third.expect_line(&format!("1 {JOB}/place/1 2"));
+    for limit in ["0", "257", "-1"] {
+        assert_eq!(output(&mut store.run(&["--limit", limit], tells)).0, 64);
+    }
+}
