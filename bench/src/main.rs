@@ -12,6 +12,7 @@
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
 //! | `takeover` | how long nobody leads, after a release, a kill and an expiry; beside a polling coordinator |
 //! | `handoff` | how long nobody leads when leadership is handed over; beside three other ways to move it |
+//! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks |
 //! | `idle` | what a waiting candidate writes |
 //! | `memory` | what a held lease weighs |
 //! | `scale` | what it costs one process to hold a thousand leases, and a hundred thousand |
@@ -34,6 +35,7 @@ mod crowd;
 mod fenced;
 mod fences;
 mod handoff;
+mod holds;
 mod idle;
 mod memory;
 mod pairs;
@@ -51,7 +53,8 @@ use anyhow::{Context, bail};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has.
-const TOPICS: [(&str, &[&str]); 10] = [
+const TOPICS: [(&str, &[&str]); 11] = [
+    ("Short holds", &["holds"]),
     ("Takeover", &["takeover"]),
     ("Handoff", &["handoff"]),
     ("Waiting", &["idle", "waiters"]),
@@ -85,6 +88,7 @@ fn main() -> anyhow::Result<()> {
         ["stores", kind] => stores::run(Some(kind))?,
         // The parts that need a process of their own.
         ["holder", rest @ ..] => takeover::holder(rest)?,
+        ["callers", kind, url, count] => holds::callers(kind, url, count.parse()?)?,
         ["mover", rest @ ..] => handoff::mover(rest)?,
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
         ["memory", what] => memory::child(what)?,
@@ -109,6 +113,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "scale" => scale::run(&mut table)?,
             "schedules" => schedules::run(&mut table)?,
             "telemetry" => telemetry::run(&mut table)?,
+            "holds" => holds::run(&mut table)?,
             "idle" => idle::run(&mut table)?,
             "takeover" => takeover::run(&mut table, None)?,
             "takeover-sqlite" => takeover::run(&mut table, Some("sqlite"))?,
