@@ -17,6 +17,7 @@ mod succession;
 
 pub use builder::{ElectError, ElectionBuilder};
 pub(crate) use candidate::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win};
+pub(crate) use handle::shut;
 pub use handle::{Election, Position};
 pub use leader::Leader;
 pub(crate) use succession::WarmUp;

@@ -32,12 +32,12 @@ fn a_limit_lets_so_many_commands_run_and_a_killed_one_frees_its_place() {
         Running::start(store.run(&["--limit", "2", "--crash-witness"], &format!("{tells}; exec sleep 600")))
     };
     let [_first, second] = [0, 1].map(|place| {
-        let mut holder = start();
+        let holder = start();
         holder.expect_line(&format!("{place} {JOB}/place/{place} 1"));
         holder
     });
     assert_eq!(output(&mut store.run(&["--limit", "2", "--try"], tells)).0, 75);
-    let mut third = start();
+    let third = start();
     drop(second);
     third.expect_line(&format!("1 {JOB}/place/1 2"));
     for limit in ["0", "257", "-1"] {

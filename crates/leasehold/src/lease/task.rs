@@ -78,7 +78,7 @@ async fn hold(
     let mut renews = true;
     match runs {
         Runs::AsWorker(factory) => {
-            inbox.renewer = Some(term.start_renewer(factory, ctx.root.clone()).await.ok()?)
+            inbox.renewer = Some(term.start_renewer(factory, ctx.root.clone()).await.ok()?);
         }
         Runs::Scoped(caller) => {
             let (guard, args) = term.renewer_at(inbox.address(Msg::Order));
