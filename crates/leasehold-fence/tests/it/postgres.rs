@@ -3,5 +3,7 @@
 mod contract;
 mod fenced;
 mod once;
+#[cfg(feature = "sqlx")]
+mod sqlx;
 mod support;
 mod triggers;

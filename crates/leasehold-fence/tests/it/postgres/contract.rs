@@ -14,7 +14,7 @@ async fn increment(tx: &Transaction<'_>, halfway: &Halfway) -> Result<(), Error>
     tx.execute("UPDATE number SET value = $1", &[&(read + 1)]).await.map(drop)
 }
 
-struct Rows(PostgresServer);
+pub(super) struct Rows(pub(super) PostgresServer);
 
 impl Resource for Rows {
     async fn write(&self, mark: &Mark, writer: &dyn Writer, value: u64) -> Result<(), FencedError> {
@@ -48,7 +48,7 @@ impl Counter for Rows {
     }
 }
 
-async fn rows() -> Rows {
+pub(super) async fn rows() -> Rows {
     let server = with_layout().await;
     server.sql("CREATE TABLE number (id text PRIMARY KEY, value bigint)");
     Rows(server)

@@ -14,20 +14,20 @@ use std::{convert::Infallible, future::pending, time::Duration};
 use tokio::sync::oneshot;
 use tokio_postgres::{Client, Error, IsolationLevel, Transaction};
 
-const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
-const INVOICES: &str = "SELECT count(*) FROM invoice";
+pub(super) const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
+pub(super) const INVOICES: &str = "SELECT count(*) FROM invoice";
 const LEVELS: [IsolationLevel; 3] =
     [IsolationLevel::ReadCommitted, IsolationLevel::RepeatableRead, IsolationLevel::Serializable];
 
-fn id(schedule: &str, slot: &str) -> SlotId {
+pub(super) fn id(schedule: &str, slot: &str) -> SlotId {
     SlotId { schedule: schedule.try_into().expect("a name"), slot: slot.parse().expect("a slot") }
 }
 
-fn march() -> SlotId {
+pub(super) fn march() -> SlotId {
     id("invoices", "2026-03-01T02:00:00Z")
 }
 
-async fn ready() -> PostgresServer {
+pub(super) async fn ready() -> PostgresServer {
     let server = with_layout().await;
     server.sql("CREATE TABLE invoice (id bigserial PRIMARY KEY)");
     server
