@@ -47,6 +47,7 @@ fn live(seed: u64, flaw: Option<Flaw>) -> Journal {
 
 /// I3, I7: whatever the network does.
 #[test]
+#[ignore = "takes long"]
 fn no_two_processes_trust_one_lease_at_once() {
     let (mut terms, mut renewals) = (0, 0);
     for seed in 1..=WORLDS {

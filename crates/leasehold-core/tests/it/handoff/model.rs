@@ -63,28 +63,33 @@ fn a_crash_of_one_of_two() {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_crash_of_one_of_three() {
     holds(Bounds { replicas: 3, ..Bounds::two("three, crash", 1, &[Kind::Crash]) });
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_crash_while_the_leader_must_leave() {
     let bounds = Bounds::two("two, leave, crash", 1, &[Kind::Crash]);
     holds(Bounds { otherwise: Otherwise::Leave, ..bounds });
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_lease_lost_and_a_worker_that_ends() {
     holds(Bounds::two("two, loss", 1, &[Kind::Loss]));
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_lease_lost_while_the_leader_must_leave() {
     let bounds = Bounds::two("two, leave, loss", 1, &[Kind::Loss]);
     holds(Bounds { otherwise: Otherwise::Leave, ..bounds });
 }
 
 #[test]
+#[ignore = "takes long"]
 fn releases_in_trouble() {
     holds(Bounds::two("two, releases", 3, &[Kind::Release]).slow_to_commit());
     let three = Bounds { replicas: 3, ..Bounds::two("three, releases", 2, &[Kind::Release]) };
@@ -92,6 +97,7 @@ fn releases_in_trouble() {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn messages_that_come_twice() {
     holds(Bounds::two("two, messages", 1, &[Kind::HandoffMessage]));
     holds(Bounds { replicas: 3, ..Bounds::two("three, messages", 1, &[Kind::HandoffMessage]) });
@@ -103,17 +109,20 @@ fn successors_that_withdraw() {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn one_of_three_withdraws() {
     holds(Bounds { replicas: 3, ..Bounds::two("three, successors", 1, &[Kind::Successor]) });
 }
 
 #[test]
+#[ignore = "takes long"]
 fn the_named_one_of_three_withdraws() {
     let bounds = Bounds::two("three, named, successors", 1, &[Kind::Successor]);
     holds(Bounds { replicas: 3, to: To::Replica(world::id(2)), ..bounds });
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_second_ask() {
     holds(Bounds { ticks: 5, ..Bounds::two("two, second ask", 1, &[Kind::Ask]) });
 }

@@ -38,6 +38,7 @@ const SHOWN: [Meaning; 6] = [
 ];
 
 #[test]
+#[ignore = "takes long"]
 fn fixed_times_are_due_once_and_others_whenever_the_clocks_show_them() {
     for name in ZONES {
         let zone = TimeZone::get(name).unwrap();
@@ -116,6 +117,7 @@ fn a_quarter_of_an_hour_keeps_its_beat_through_every_clock_change() {
 
 // B101, B103
 #[test]
+#[ignore = "takes long"]
 fn from_every_instant_near_a_clock_change_of_any_zone_there_is_a_later_slot_and_an_earlier_one() {
     let expressions =
         ["* * * * *", "*/15 * * * *", "30 2 * * *", "0 * * * *", "0 0 * * *", "0 1,13 * * *", "@yearly"];

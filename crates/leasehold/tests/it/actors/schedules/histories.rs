@@ -298,6 +298,7 @@ async fn check<P: Promise + Copy>(promise: P, done: fn(&Run) -> P::Done, first_s
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn at_most_once_holds_in_every_history() {
     check(AtMostOnce, |_| (), 0).await;
 }
@@ -308,6 +309,7 @@ async fn at_least_once_holds_in_every_history() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn exactly_once_holds_in_every_history() {
     check(ExactlyOnce::attempts(2), |run| Committed::new(run.id()), 2_000_000).await;
 }

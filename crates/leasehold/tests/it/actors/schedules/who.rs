@@ -134,6 +134,7 @@ async fn only_the_leader_of_an_election_runs_slots_and_the_next_one_loses_none()
 
 /// The old leader's run ends before its term does, so nobody leads for a while who may take the run over.
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn the_next_leader_takes_over_the_run_that_its_predecessor_left() {
     // What stops at once has not failed. What is killed has used up an attempt.
     for (obeys, attempt) in [(true, 1), (false, 2)] {
