@@ -37,7 +37,9 @@ pub(crate) fn run(selection: &[String]) -> Result<bool> {
         let doctests = ["test", "--locked", "--workspace", "--doc", "--no-fail-fast"];
         is_sound &= libtest(step::cargo().args(doctests), &mut report).context("the doctests did not run")?;
     }
-    eprintln!("{}\n{}\nbuilt and ran in {}", report.details(), missing.join("\n"), watch.elapsed());
+    // `.ci/run` repeats what follows this line.
+    eprintln!("{}\n== tests built and ran in {}", report.outputs(), watch.elapsed());
+    eprintln!("{}\n{}", report.details(), missing.join("\n"));
     println!("{report}");
     ensure!(report.has_run(), "no test ran, which is not a pass");
     Ok(is_sound && report.passes(crate::is_ci()))

@@ -16,7 +16,7 @@ pub(super) struct Report {
     /// Names and output.
     failures: Vec<(String, String)>,
     /// Those of the passed ones that failed first.
-    retried: Vec<String>,
+    retried: Vec<(String, String)>,
     /// Names, by what they need.
     skipped: BTreeMap<String, Vec<String>>,
 }
@@ -37,17 +37,19 @@ impl Report {
                 self.failures.push((name, output));
             } else if !has(&["skipped"]) {
                 self.passed += 1;
-                self.retried.extend(is_retried.then_some(name));
+                self.retried.extend(is_retried.then_some((name, output)));
             }
         }
         Ok(())
     }
 
-    /// Counts `test result: ok. 3 passed; 0 failed; …`, the last line of each test program, and no other.
+    /// Counts `test result: ok. 3 passed; 0 failed; …`, the last line of each test program, and notes the failed ones.
     pub(super) fn add_libtest(&mut self, line: &str) {
         let count = |at| line.strip_prefix("test result: ")?.split(' ').nth(at)?.parse().ok();
         self.passed += count(1).unwrap_or(0);
         self.failed += count(3).unwrap_or(0);
+        let failed = line.strip_prefix("test ").and_then(|rest| rest.strip_suffix(" ... FAILED"));
+        self.failures.extend(failed.map(|name| (name.to_owned(), String::new())));
     }
 
     pub(super) fn skip(&mut self, need: &str, test: &str) {
@@ -66,15 +68,20 @@ impl Report {
         self.failed == 0 && !(is_ci && self.has_skips())
     }
 
-    /// Every test that did not pass at once, by name.
+    /// All that the failed tests printed.
+    pub(super) fn outputs(&self) -> String {
+        self.failures.iter().map(|(name, output)| format!("\n---- {name} ----\n{output}\n")).collect()
+    }
+
+    /// Every test that did not pass at once, by name and with its message.
     pub(super) fn details(&self) -> String {
-        let outputs = self.failures.iter().map(|(name, output)| format!("\n---- {name} ----\n{output}\n"));
         let skipped = self.skipped.iter();
         let skipped =
             skipped.map(|(need, tests)| format!("\nSKIPPED without {need}\n    {}\n", tests.join("\n    ")));
-        let retried = self.retried.iter().map(|name| format!("\nRETRIED {name}"));
-        let failed = self.failures.iter().map(|(name, _)| format!("\nFAILED {name}"));
-        outputs.chain(skipped).chain(retried).chain(failed).collect()
+        let retried =
+            self.retried.iter().map(|(name, output)| format!("\nRETRIED {name}{}", message(output)));
+        let failed = self.failures.iter().map(|(name, output)| format!("\nFAILED {name}{}", message(output)));
+        skipped.chain(retried).chain(failed).collect()
     }
 }
 
@@ -92,6 +99,14 @@ fn output(case: Node<'_, '_>) -> String {
         _ => node.attribute("type"),
     });
     parts.collect::<Vec<_>>().join("\n")
+}
+
+/// The beginning of the first panic, or else of the output, which says how the attempt ended.
+fn message(output: &str) -> String {
+    let lines = output[output.find("panicked at ").unwrap_or(0)..].lines();
+    let lines =
+        lines.take_while(|line| !line.starts_with("stack backtrace") && !line.starts_with("note: run with"));
+    lines.take(5).map(|line| format!("\n    {line:.300}")).collect()
 }
 
 /// Assertions and history checks name what is violated, from `I1` on.
@@ -121,6 +136,14 @@ mod tests {
     }
 
     #[test]
+    fn the_summary_has_the_message_of_a_failure_and_not_its_log() {
+        let said = "a log\nthread 'test' panicked at a.rs:1:\nwrong\nstack backtrace:\n0: main";
+        let report = of(&format!("<failure/><system-err>{said}</system-err>"));
+        assert_eq!(report.details(), "\nFAILED suite test\n    panicked at a.rs:1:\n    wrong");
+        assert!(report.outputs().contains(said));
+    }
+
+    #[test]
     fn any_other_failure_fails() {
         for case in ["<failure/><system-err>panicked</system-err>", r#"<error type="leaked handles"/>"#] {
             assert_eq!(of(case).to_string(), "0 passed, 1 failed, 0 skipped");
@@ -135,7 +158,7 @@ mod tests {
         assert!(!retried("a slot ran twice (I12)").passes(false));
         let late = retried("I waited in vain");
         assert!(late.passes(true));
-        assert_eq!(late.details(), "\nRETRIED suite test");
+        assert_eq!(late.details(), "\nRETRIED suite test\n    I waited in vain");
     }
 
     #[test]
