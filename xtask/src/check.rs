@@ -85,7 +85,6 @@ fn clippy() -> Result<Verdict> {
 /// ractor's features change its traits for everyone in the graph, so each combination that we pass on is compiled;
 /// by clippy, which also holds the code behind the features to the lints. The program is compiled without its stores, too.
 fn features() -> Result<Verdict> {
-    cargo("clippy --locked --package leasehold -- -D warnings")?;
     cargo("clippy --locked --package leasehold --features async-trait -- -D warnings")?;
     cargo("clippy --locked --package leasehold --features cluster -- -D warnings")?;
     cargo("clippy --locked --package leasehold --features async-trait,cluster -- -D warnings")?;
@@ -93,11 +92,13 @@ fn features() -> Result<Verdict> {
     cargo("clippy --locked --package leasehold-cli --no-default-features -- -D warnings")
 }
 
+/// With an example among the targets, dependencies get the features that they have in `clippy`, and are not compiled again.
 fn rustdoc() -> Result<Verdict> {
     step::run(
         step::cargo()
             .env("RUSTDOCFLAGS", "-D warnings")
-            .args(words("doc --locked --workspace --no-deps --keep-going")),
+            .args(words("doc --locked --workspace --no-deps --keep-going"))
+            .args(words("--lib --bin leasehold-bench --bin replica --bin xtask --example lease")),
     )?;
     Ok(OK)
 }

@@ -17,8 +17,11 @@ use crate::step;
 /// It must know the format of the toolchain's rustdoc JSON.
 const TOOL_VERSION: &str = "0.51.0";
 
-/// JSON is unstable output. If cargo saw the variable that allows it, it would build all dependencies again.
-const RUSTDOC: &str = "#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc \"$@\"\n";
+/// JSON is unstable output. If cargo saw the variable that allows it, it would build all dependencies again. For the same
+/// reason, the crates that are not compared are left out here, and not by `--exclude`.
+const RUSTDOC: &str = r#"#!/bin/sh
+case "$CARGO_PKG_NAME" in "" | @compared@) RUSTC_BOOTSTRAP=1 exec rustdoc "$@" ;; esac
+"#;
 const RUSTDOC_FLAGS: &str = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
 
 /// The published libraries, each with its features and what they enable.
@@ -88,12 +91,13 @@ fn rustdoc(workspace: &Path, side: &str, libraries: &Libraries) -> Result<PathBu
     }
     fs::create_dir_all(&products)?;
     let rustdoc = products.join("rustdoc");
-    fs::write(&rustdoc, RUSTDOC)?;
+    let compared: Vec<_> = libraries.keys().map(String::as_str).collect();
+    fs::write(&rustdoc, RUSTDOC.replace("@compared@", &compared.join(" | ")))?;
     fs::set_permissions(&rustdoc, fs::Permissions::from_mode(0o755))?;
     let mut cargo = release::cargo(workspace, &products);
     cargo.env("RUSTDOC", rustdoc).env("RUSTDOCFLAGS", RUSTDOC_FLAGS);
-    // The whole workspace, so that dependencies have the features with which `check` has compiled them.
-    cargo.args(["doc", "--locked", "--workspace", "--lib", "--no-deps"]);
+    // The whole workspace and an example, so that dependencies have the features with which `clippy` has compiled them.
+    cargo.args(["doc", "--locked", "--workspace", "--lib", "--example=invoices", "--no-deps"]);
     for (name, features) in libraries {
         // Those of ractor add no item, and the examples do not compile with them.
         let own = features.iter().filter(|(_, enabled)| !enabled.iter().any(|e| e.starts_with("ractor/")));
