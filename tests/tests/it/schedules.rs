@@ -45,7 +45,7 @@ fn each_slot_is_run_as_was_promised_whatever_becomes_of_replicas_clocks_and_stor
         };
         match promised {
             Promised::AtMostOnce => {
-                assert_eq!(check("begun", &|times| times <= 1), BTreeMap::new(), "run more than once");
+                assert_eq!(check("begun", &|times| times <= 1), BTreeMap::new(), "I12: run more than once");
                 // Only whoever was interrupted may leave a slot out.
                 let left_out = check("done", &|times| times == 1);
                 assert!(
@@ -57,6 +57,7 @@ fn each_slot_is_run_as_was_promised_whatever_becomes_of_replicas_clocks_and_stor
                 assert_eq!(check("done", &|times| times >= 1), BTreeMap::new(), "never done");
             }
             Promised::ExactlyOnce => {
+                assert_eq!(check("effect", &|times| times <= 1), BTreeMap::new(), "I12: made twice");
                 assert_eq!(check("effect", &|times| times == 1), BTreeMap::new(), "not once");
             }
         }

@@ -14,14 +14,14 @@ use std::{collections::BTreeSet, fs, path::Path, process::Command};
 impl Store {
     /// `cron` around a shell script, due in every second.
     fn cron(&self, options: &[&str], script: &str) -> Command {
-        let mut command = self.leasehold(["cron", JOB, "--every=1s", "--ttl=2s"]);
+        let mut command = self.leasehold(["cron", JOB, "--every=1s"]);
         command.args(options).args(["--", "sh", "-c", script]);
         command
     }
 
     /// `slot` around a shell script.
     fn slot(&self, at: &str, options: &[&str], script: &str) -> Command {
-        let mut command = self.leasehold(["slot", JOB, "--at", at, "--ttl=2s"]);
+        let mut command = self.leasehold(["slot", JOB, "--at", at]);
         command.args(options).args(["--", "sh", "-c", script]);
         command
     }
@@ -70,7 +70,7 @@ fn a_killed_hosts_slot_is_run_by_another_under_a_higher_fence() {
     // Only the first try hangs.
     let script = format!("{NOTE_SLOT}; test $LEASEHOLD_ATTEMPT -gt 1 || exec sleep 1000");
     let start = || {
-        let mut command = store.cron(&[], &script);
+        let mut command = store.cron(&["--ttl=2s"], &script);
         command.env("OUT", store.path("runs"));
         Running::start(command)
     };
@@ -217,7 +217,7 @@ fn who_waits_for_a_slot_repeats_it_when_its_host_dies() {
     let store = Store::new();
     let script = format!("{NOTE_SLOT}; test $LEASEHOLD_ATTEMPT -gt 1 || exec sleep 1000");
     let start = || {
-        let mut command = store.slot(TWO_O_CLOCK, &[], &script);
+        let mut command = store.slot(TWO_O_CLOCK, &["--ttl=2s"], &script);
         command.env("OUT", store.path("runs"));
         Running::start(command)
     };

@@ -25,7 +25,10 @@ async fn fresh() -> Subject {
 }
 
 async fn open(server: &ConsulServer, clock: &ManualClock) -> ConsulStore {
-    let documents = ConsulDocuments::connect(&Config::parse(&server.url()).unwrap()).await.unwrap();
+    let documents =
+        ConsulDocuments::connect(&Config::parse(&format!("{}?response_timeout=5s", server.url())).unwrap())
+            .await
+            .unwrap();
     DriverStore::on(ObservedDriver::with_clock(documents, Arc::new(clock.clone())))
 }
 

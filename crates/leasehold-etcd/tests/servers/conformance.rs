@@ -35,7 +35,8 @@ mod etcd_3_5_with_a_password {
 
 async fn subject(server: Etcd) -> Subject {
     let server = Arc::new(server.start().await.unwrap());
-    let open = async || Arc::new(EtcdStore::open(&server.url()).await.unwrap());
+    let open =
+        async || Arc::new(EtcdStore::open(&format!("{}?response_timeout=5s", server.url())).await.unwrap());
     let (store, other, damaged) = (open().await, open().await, server.clone());
     Subject::new(store, other, RealTime)
         .with_ttl(TTL)

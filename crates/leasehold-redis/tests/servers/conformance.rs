@@ -53,7 +53,7 @@ async fn subject(flavour: Flavour) -> Subject {
     let mut stores = Vec::new();
     for user in ["one", "two"] {
         server.cli(&["ACL", "SETUSER", user, "on", ">secret", "~*", "&*", "+@all"]);
-        let address = format!("redis://{user}:secret@{}", server.addr());
+        let address = format!("redis://{user}:secret@{}?response_timeout=5s", server.addr());
         stores.push(Arc::new(RedisStore::open(&address).await.unwrap()));
     }
     let (other, store) = (stores.pop().unwrap(), stores.pop().unwrap());

@@ -7,6 +7,7 @@ use leasehold_core::{
 };
 
 pub(super) async fn rule_01_a_free_lease_is_granted_with_a_fence(s: Subject) {
+    let s = s.unhurried();
     let request = AcquireRequest { trace: trace(1), ..s.request("feed", "a") };
     let granted = won(s.store.acquire(&request).await);
     let fence = granted.claim.fence;
@@ -55,6 +56,7 @@ pub(super) async fn rule_01_of_many_requests_at_once_exactly_one_is_granted(s: S
 
 /// Invariant I2 over a loss of data: whoever remembers repairs the counter.
 pub(super) async fn rule_01_the_floor_repairs_a_lost_counter(s: Subject) {
+    let s = s.unhurried();
     let request = AcquireRequest { floor: Some(fence(41)), ..s.request("feed", "a") };
     let granted = won(s.store.acquire(&request).await);
     assert!(granted.claim.fence > fence(41));

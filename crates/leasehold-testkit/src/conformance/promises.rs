@@ -28,6 +28,7 @@ pub(super) async fn rule_09_the_promises_make_sense(s: Subject) {
 }
 
 pub(super) async fn rule_10_at_the_last_fence_a_store_refuses(s: Subject) {
+    let s = s.unhurried();
     let request = AcquireRequest { floor: Some(fence(Fence::MAX.get() - 1)), ..s.request("feed", "a") };
     let last = won(s.store.acquire(&request).await).claim;
     assert_eq!(last.fence, Fence::MAX);

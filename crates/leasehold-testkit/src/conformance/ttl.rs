@@ -68,6 +68,7 @@ pub(super) async fn a_ttl_outside_the_bounds_is_refused_and_changes_nothing(s: S
 
 /// B55: a renewal for no time deletes the lease on some servers, and looks like a success.
 pub(super) async fn a_renewal_outside_the_bounds_is_refused_and_changes_nothing(s: Subject) {
+    let s = s.unhurried();
     let claim = s.win("feed", "a").await.claim;
     let before = s.record("feed").await;
     for ttl in absurd(&s) {

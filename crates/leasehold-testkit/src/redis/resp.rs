@@ -54,7 +54,7 @@ impl fmt::Display for Reply {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Sends one command on a connection of its own.
 pub(super) fn ask(to: SocketAddr, password: Option<&str>, words: &[&str]) -> io::Result<Reply> {

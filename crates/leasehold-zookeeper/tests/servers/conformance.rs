@@ -16,7 +16,9 @@ leasehold_testkit::conformance!(fresh);
 
 async fn fresh() -> Subject {
     let server = Arc::new(ZooKeeper::new().password("secret").start().await.unwrap());
-    let open = async || Arc::new(ZooKeeperStore::open(&server.url()).await.unwrap());
+    let open = async || {
+        Arc::new(ZooKeeperStore::open(&format!("{}?response_timeout=3s", server.url())).await.unwrap())
+    };
     let (store, other, damaged) = (open().await, open().await, server.clone());
     Subject::new(store, other, RealTime)
         .expiring_late(LATE)

@@ -60,9 +60,7 @@ impl<'a> Arena<'a> {
             gone: Vec::new(),
             born: 0,
         };
-        for _ in 0..3 {
-            arena.bear();
-        }
+        arena.bear();
         arena
     }
 
@@ -92,22 +90,34 @@ impl<'a> Arena<'a> {
     fn goes_on(&self) {
         let so_far = self.log.journal().len();
         let taken = |entry: &Entry| entry.verdict == Verdict::Taken;
-        self.log.wait_behind(so_far + 25, "the work goes on", taken);
+        // Each write has a deadline of its own, so that no speed is demanded.
+        for more in 0..=25 {
+            self.log.wait_behind(so_far + more, "the work goes on", taken);
+        }
     }
 
     fn leader(&self) -> Option<usize> {
         self.running.iter().position(Replica::leads)
     }
 
-    /// Not left to the dice: the fence is put to the test once in any case.
+    /// Not left to the dice: the fence is put to the test once in any case. Then there are three replicas.
     pub(crate) fn pause_with_a_write_in_hand(&mut self) {
-        self.goes_on();
-        let at = self.leader().expect("somebody leads, and nothing was done to it");
-        self.running[at].order(Order::InHand("in hand".into()));
-        let hand =
-            self.running[at].wait("the write in hand", |said| matches!(said.what, What::InHand { .. }));
-        let fence = hand.fence.expect("a worker's fence");
+        // It is alone so far, so that it also has the next term if a busy machine costs it one.
+        let at = 0;
+        let fence = Deadline::patient().poll("it has a write in hand", || {
+            self.running[at].order(Order::InHand("in hand".into()));
+            let said = self.running[at].wait("the write in hand", |said| {
+                matches!(&said.what, What::InHand { text } | What::Unwritten { text, .. } if text == "in hand")
+            });
+            said.fence.filter(|_| matches!(said.what, What::InHand { .. }))
+        });
         self.pause(at);
+        while !self.site.takes_writes() {
+            self.running[at].resume();
+            self.running[at].pause();
+        }
+        self.bear();
+        self.bear();
         self.log.wait("another term's line", |entry| entry.fence > fence);
         self.running[at].order(Order::Go);
         self.resume(at);

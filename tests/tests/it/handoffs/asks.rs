@@ -37,7 +37,6 @@ fn two_who_ask_at_once_are_told_of_one_handoff(site: &Site) {
     let mut scene = Scene::open(site, LONG);
     let (mut leader, mut next) = (scene.leader(), scene.candidate());
     let third = scene.candidate();
-    site.wait_until_in_line(&[&next, &third]);
     leader.halt_at("ready");
     let one = site.hand_over(&leader, Some(next.id()), LONG);
     leader.halted("ready");
@@ -60,7 +59,6 @@ fn what_cannot_be_done_is_said_and_the_work_goes_on(site: &Site) {
     let declining = scene.casting().declining().elect();
     site.wait_until_in_line(&[&declining]);
     let gone = scene.candidate();
-    site.wait_until_in_line(&[&declining, &gone]);
     let its_id = gone.id().to_owned();
     scene.kill(gone);
     for (to, within, step, why) in [

@@ -17,7 +17,6 @@ fn a_leader_that_is_killed_at_any_step_is_followed(site: &Site) {
     for step in ["asked", "proposed", "ready", "quiescing", "joined", "released", "done"] {
         let before = site.inspect().fence();
         let mut next = scene.candidate();
-        site.wait_until_in_line(&[&next]);
         leader.halt_at(step);
         let _errand = site.hand_over(&leader, Some(next.id()), WITHIN);
         leader.halted(step);
@@ -39,7 +38,6 @@ fn a_leader_that_comes_back_under_its_name_disturbs_nobody(site: &Site) {
     for step in ["proposed", "ready", "joined"] {
         let before = site.inspect().fence();
         let next = scene.candidate();
-        site.wait_until_in_line(&[&next]);
         leader.halt_at(step);
         let _errand = site.hand_over(&leader, Some(next.id()), LONG);
         leader.halted(step);

@@ -16,7 +16,6 @@ fn a_rolling_deploy_hands_leadership_from_replica_to_replica(site: &Site) {
     for _ in 0..4 {
         let before = site.inspect().fence();
         let mut next = scene.candidate();
-        site.wait_until_in_line(&[&next]);
         leader.terminate();
         let term = next.acquired();
         assert_eq!(term.after, ("handed-off".into(), Some(before)));

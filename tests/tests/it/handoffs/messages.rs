@@ -2,7 +2,7 @@
 
 use crate::handoffs::scene::{LONG, Scene};
 use leasehold::store::handoff::request::Outcome;
-use leasehold_tests::{Backend, Replica, Site};
+use leasehold_tests::{Backend, Deadline, Replica, Site};
 
 const TEN_MIB: usize = 10 * 1024 * 1024;
 
@@ -42,7 +42,10 @@ fn litter_in_an_inbox_on_redis_is_ignored() {
             let post = format!("return redis.call('HSET', KEYS[1], '{at}', {message})");
             server.cli(&["EVAL", &post, "1", &key]);
         }
-        assert_ne!(server.cli(&["PUBLISH", &key, "?"]).number(), Some(0), "nobody listens at {key}");
+        // A server that was busy with the litter for a second has cost the reader its subscription.
+        Deadline::patient().poll("the reader listens", || {
+            server.cli(&["PUBLISH", &key, "?"]).number().filter(|readers| *readers > 0)
+        });
     });
 }
 

@@ -63,7 +63,7 @@ fn a_leader_that_is_cut_off_at_any_step_is_followed(site: &Site) {
         assert_eq!(term.after.1, Some(before), "cut off at {step:?}");
         scene.goes_on(term.fence);
         wires[at].mend();
-        site.wait_until_in_line(&[&leader]);
+        scene.rejoins(&leader);
         std::mem::swap(&mut leader, &mut next);
         at = 1 - at;
     }
@@ -93,7 +93,6 @@ fn a_successor_that_is_cut_off_at_any_step_costs_its_window_at_most(site: &Site)
         scene.goes_on(fence);
         wire.mend();
     }
-    site.wait_until_in_line(&[&next]);
-    scene.end_after_cut(next);
-    scene.judge([leader]);
+    scene.rejoins(&next);
+    scene.judge([next, leader]);
 }

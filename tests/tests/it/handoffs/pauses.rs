@@ -27,7 +27,7 @@ fn a_leader_that_is_paused_at_any_step_is_followed_and_wakes_as_a_candidate(site
         assert_eq!(term.after, (fate.into(), Some(before)), "paused at {step:?}");
         scene.goes_on(term.fence);
         scene.resume(&leader);
-        site.wait_until_in_line(&[&leader]);
+        scene.rejoins(&leader);
         assert_eq!(site.inspect().fence(), term.fence, "paused at {step:?}: it took nothing back");
         scene.goes_on(term.fence);
         swap(&mut leader, &mut next);
@@ -60,7 +60,7 @@ fn a_successor_that_is_paused_at_any_step_wakes_as_a_candidate(site: &Site) {
         let fence = if leads_on { before } else { leader.acquired().fence };
         scene.goes_on(fence);
         scene.resume(&next);
-        site.wait_until_in_line(&[&next]);
+        scene.rejoins(&next);
         assert_eq!(site.inspect().fence(), fence, "paused at {step:?}: it took nothing");
         scene.goes_on(fence);
     }

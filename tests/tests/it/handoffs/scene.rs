@@ -1,7 +1,7 @@
 //! Replicas that lead one after the other, and what must be true of it at the end.
 
 use leasehold_testkit::history::{What as Happened, safety};
-use leasehold_tests::{Casting, FencedLog, History, Replica, Site, Verdict, What};
+use leasehold_tests::{Casting, Deadline, FencedLog, History, Replica, Site, Verdict, What};
 use std::time::Duration;
 
 /// No test waits for it: whoever is killed is followed since its session has ended.
@@ -51,6 +51,7 @@ impl<'a> Scene<'a> {
     pub(crate) fn candidate(&mut self) -> Replica {
         let mut candidate = self.casting().elect();
         candidate.campaigning();
+        self.site.wait_until_in_line(&[&candidate]);
         candidate
     }
 
@@ -99,12 +100,16 @@ impl<'a> Scene<'a> {
         self.gone.push(replica);
     }
 
-    /// Ends one that was cut off a moment ago. The release of a lease that it lost meanwhile may be unconfirmed.
-    pub(crate) fn end_after_cut(&mut self, mut replica: Replica) {
-        replica.terminate();
-        assert!(replica.exit().success(), "{}", replica.complaints());
-        replica.heard("its end", |said| matches!(said.what, What::Stopped { .. }));
-        self.gone.push(replica);
+    /// Waits until one that was paused or cut off campaigns again. The roster may still have its old entry, while it has yet to end a term
+    /// that it lost; a shutdown would then report that term's killed worker.
+    pub(crate) fn rejoins(&self, replica: &Replica) {
+        Deadline::patient().poll("it campaigns again", || {
+            let said = replica.said();
+            let last =
+                said.iter().rfind(|said| matches!(said.what, What::Campaigning | What::Acquired { .. }))?;
+            (last.what == What::Campaigning).then_some(())
+        });
+        self.site.wait_until_in_line(&[replica]);
     }
 
     /// Ends whoever is left, in order, and judges everything that was done.

@@ -46,7 +46,7 @@ async fn overlaps(next: &Node, at_work: &AtWork) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_blocking_call_ends_before_the_lease_is_released() {
     let (a, b) = two().await;
-    let (at_work, (begins, begun)) = (AtWork::default(), mpsc::channel());
+    let (at_work, (begins, begun)) = (AtWork::default(), tokio::sync::oneshot::channel());
     let (free, freed) = mpsc::channel::<()>();
     let writing = at_work.clone();
     let job = a.lease("job").hold(move |term| async move {
@@ -57,9 +57,10 @@ async fn a_blocking_call_ends_before_the_lease_is_released() {
         })
         .await
     });
-    let cut_off = timeout(Duration::from_millis(200), job).await;
-    assert!(cut_off.is_err());
-    assert_eq!(begun.recv_timeout(PATIENCE).unwrap().get(), 1);
+    tokio::select! {
+        _ = job => panic!("it blocks"),
+        fence = soon(begun) => assert_eq!(fence.unwrap().get(), 1),
+    }
     let next = tokio::spawn(async move { overlaps(&b, &at_work).await });
     assert!(
         timeout(Duration::from_millis(200), async {

@@ -3,7 +3,7 @@
 use crate::library::{soon, two};
 use leasehold::{BoxError, Node, Stopped, Term, WorkEnd, store::EndReason};
 use std::{future::pending, time::Duration};
-use tokio::{sync::oneshot, time::timeout};
+use tokio::sync::oneshot;
 
 const MOMENT: Duration = Duration::from_millis(20);
 
@@ -34,8 +34,15 @@ async fn the_next_term_is_told_how_the_work_ended() {
     assert!(panics.is_err());
     assert_eq!(told(&b).await, (EndReason::Released, WorkEnd::Failed));
 
-    let cut_off = timeout(MOMENT, a.lease("job").hold(|_| pending::<()>())).await;
-    assert!(cut_off.is_err());
+    let (begins, begun) = oneshot::channel();
+    let endless = async move |_: Term| {
+        begins.send(()).unwrap();
+        pending::<()>().await;
+    };
+    tokio::select! {
+        _ = a.lease("job").hold(endless) => panic!("it never ends"),
+        begun = soon(begun) => begun.unwrap(),
+    }
     assert_eq!(told(&b).await, (EndReason::Released, WorkEnd::Killed));
 
     let says = |term: Term| async move { term.work_ended(WorkEnd::Failed) };

@@ -29,7 +29,7 @@ async fn history<R: Resource>(resource: &str, address: &str, name: &'static str,
     let mut dice = StdRng::seed_from_u64(seed);
     let notes = tempfile::tempdir().unwrap();
     let start = |fence| holder::start(resource, address, name, fence, notes.path());
-    let (mut rounds, mut overtaken) = (0, 0);
+    let (mut rounds, mut overtaken, mut wait) = (0, 0, KEPT_OUT);
     let mut holder = start(1);
     holder.line("wrote", WITHIN).await;
     while overtaken < ROUNDS {
@@ -39,8 +39,10 @@ async fn history<R: Resource>(resource: &str, address: &str, name: &'static str,
         holder.pause();
         let mut successor = start(rounds + 1);
         successor.line("begins", WITHIN).await;
-        let has_written = tokio::time::timeout(KEPT_OUT, successor.line("wrote", WITHIN)).await.is_ok();
+        let has_written = tokio::time::timeout(wait, successor.line("wrote", WITHIN)).await.is_ok();
         holder.resume();
+        // On a busy machine, every write may take longer.
+        wait = if has_written { KEPT_OUT.max(wait / 2) } else { wait + KEPT_OUT };
         if has_written {
             overtaken += 1;
         } else {

@@ -191,22 +191,21 @@ async fn a_commit_whose_answer_was_lost_is_settled_by_the_next_run() {
 #[ignore = "needs PostgreSQL"]
 async fn a_commit_that_is_still_on_its_way_is_waited_for() {
     let server = ready().await;
-    let set = |name: &str| {
-        server.sql(&format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'"));
-        server.sql("SELECT pg_reload_conf()");
-    };
     let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
     let mut cut = client(&server.url_at(proxy.addr())).await;
     let mut other = client(&server.url()).await;
-    // The commit waits for a standby that is not there.
-    set("nobody");
-    server.until("SHOW synchronous_standby_names", "nobody").await;
+    // The commit waits for a lock of this test.
+    let holder = client(&server.url()).await;
+    let hold_up = "CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON invoice INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION wait();
+        SELECT pg_advisory_lock(1)";
+    holder.batch_execute(hold_up).await.unwrap();
     proxy.cut_after(1, "COMMIT");
     let lost = within(exactly_once(&mut cut, &march(), bill)).await.unwrap_err();
     assert!(matches!(lost, OnceError::Commit(CommitError::Unknown(_))), "{lost}");
     let again = tokio::spawn(async move { run(&mut other, &march()).await });
-    server.until(BLOCKED, "1").await;
-    set("");
+    server.until(BLOCKED, "2").await;
+    drop(holder);
     assert!(!within(again).await.unwrap());
     assert_eq!(server.sql(INVOICES), "1");
 }
@@ -241,7 +240,7 @@ async fn a_run_that_is_killed_or_paused_in_the_middle_does_not_keep_out_the_next
     // As by SIGSTOP: the connection stays.
     let april = id("invoices", "2026-04-01T02:00:00Z");
     let paused =
-        stuck(format!("{url}?options=-c%20idle_in_transaction_session_timeout%3D100"), april.clone()).await;
+        stuck(format!("{url}?options=-c%20idle_in_transaction_session_timeout%3D2000"), april.clone()).await;
     assert!(run(&mut other, &april).await);
     paused.abort();
     // Dropped, as by the loss of the lease: the client can be used again.
