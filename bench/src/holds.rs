@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use futures_util::future::try_join_all;
 use leasehold::{
     Node,
-    store::{AttemptId, BootClock, Clock},
+    store::{Acquire, AcquireRequest, AttemptId, BootClock, Clock, Release, ReleaseOptions, TraceContext},
 };
 use leasehold_testkit::{postgres::Postgres, redis::Redis};
 use sqlx::postgres::{PgAdvisoryLock, PgPool};
@@ -26,6 +26,8 @@ const ROUNDS: usize = 9;
 enum Lock {
     Hold(Node),
     Scoped(Node),
+    /// The two requests of a hold, which bound its speed.
+    Store(Node),
     Rslock(rslock::LockManager),
     Advisory(PgPool),
 }
@@ -35,6 +37,7 @@ impl Lock {
         Ok(match kind {
             "hold" => Self::Hold(Node::connect(url).await?),
             "scoped" => Self::Scoped(Node::connect(url).await?),
+            "store" => Self::Store(Node::connect(url).await?),
             "rslock" => {
                 let mut locks = rslock::LockManager::new(vec![url]);
                 locks.set_retry(u32::MAX, Duration::from_millis(20));
@@ -54,6 +57,24 @@ impl Lock {
         match self {
             Self::Hold(node) => node.lease(name).hold(|_| work).await?.output,
             Self::Scoped(node) => node.lease(name).hold_scoped(|_| work).await?.output?,
+            Self::Store(node) => {
+                let request = AcquireRequest {
+                    name: name.try_into()?,
+                    replica: node.replica().clone(),
+                    attempt: AttemptId::random(),
+                    ttl: Duration::from_secs(10),
+                    floor: None,
+                    crash_witness: false,
+                    trace: TraceContext::NONE,
+                };
+                let Acquire::Granted(granted) = node.store().acquire(&request).await else {
+                    anyhow::bail!("it is held")
+                };
+                anyhow::ensure!(
+                    node.store().release(&granted.claim, &ReleaseOptions::default()).await
+                        == Release::Released
+                );
+            }
             Self::Rslock(locks) => {
                 let lock = locks
                     .lock(name, Duration::from_secs(10))
@@ -110,26 +131,27 @@ pub(crate) fn run(table: &mut Table) -> Result<()> {
 }
 
 async fn measure(table: &mut Table, store: &str, peer: &str, url: &str) -> Result<()> {
-    let locks =
-        [Lock::open("hold", url).await?, Lock::open("scoped", url).await?, Lock::open(peer, url).await?];
+    let locks = try_join_all(["hold", "scoped", peer, "store"].map(|kind| Lock::open(kind, url))).await?;
     for (what, callers, times, name, work) in [
         ("one caller, no work", 1, 500, one_name as fn(usize) -> String, Duration::ZERO),
         ("one caller, a new name each time", 1, 200, |_| AttemptId::random().to_hex(), Duration::ZERO),
         ("50 callers of 50 names, no work", 50, 40, |caller| format!("order/{caller}"), Duration::ZERO),
         ("50 callers of one name, 1 ms of work", 50, 1, one_name, WORK),
     ] {
-        let mut took = [const { Vec::new() }; 3];
+        let mut took = [const { Vec::new() }; 4];
         for _ in 0..ROUNDS {
-            for (lock, took) in locks.iter().zip(&mut took) {
+            for (lock, took) in locks.iter().zip(&mut took).take(if work.is_zero() { 4 } else { 3 }) {
                 took.push(lock.time(callers, times, name, work).await?);
             }
         }
-        let [hold, scoped, other] =
+        let [hold, scoped, other, bare] =
             took.map(|mut took| (callers * times) as f64 / median(&mut took).as_secs_f64());
+        let bare =
+            if work.is_zero() { format!("; the two store calls alone: {bare:.0}") } else { String::new() };
         table.row(
             format!("{what}: holds a second ({store})"),
             format!("`hold` {hold:.0}; `hold_scoped` {scoped:.0}"),
-            format!("{peer}: {other:.0} ({:.2}×; {:.2}×)", hold / other, scoped / other),
+            format!("{peer}: {other:.0} ({:.2}×; {:.2}×){bare}", hold / other, scoped / other),
             ROUNDS * callers * times,
         );
     }

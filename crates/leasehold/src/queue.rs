@@ -197,6 +197,7 @@ impl Handle {
             match action {
                 Action::Ask(key, place) => queue.callers[&key].1.call(place),
                 Action::Enlist => self.enlist(queue),
+                Action::Watch => self.watch(queue),
                 Action::ReadRoster => {
                     let (name, done) = (queue.wanted.roster.clone(), Reply::new(self.on(Turns::roster_read)));
                     let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
@@ -236,6 +237,9 @@ impl Handle {
             let announced = Announced::Tell(Callback::new(self.on(move |turns, _, ()| turns.announced(key))));
             let _ = self.ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, announced });
         }
+    }
+
+    fn watch(&self, queue: &mut Queue) {
         if !std::mem::replace(&mut queue.is_watching, true) {
             let id = seed::of(queue.turns.roster.id);
             for (place, name) in queue.wanted.places.iter().cloned().enumerate() {

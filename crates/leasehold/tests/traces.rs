@@ -198,3 +198,23 @@ async fn a_refused_write_is_linked_to_the_term_it_was_refused_for() {
     assert!(to("fence.check").is_some(), "{linked:?}");
     assert_ne!(to("fence.check"), Some(record.predecessor.ended().unwrap().trace.clone()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_scoped_hold_logs_nothing_above_debug() {
+    use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+
+    struct Levels(Arc<Mutex<Vec<tracing::Level>>>);
+    impl<S: tracing::Subscriber> Layer<S> for Levels {
+        fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+            self.0.lock().unwrap().push(*event.metadata().level());
+        }
+    }
+    let levels = Arc::<Mutex<_>>::default();
+    let _subscribed =
+        tracing::subscriber::set_default(tracing_subscriber::registry().with(Levels(levels.clone())));
+    let (node, ..) = traced().await;
+    for result in [Ok(()), Err(404)] {
+        assert_eq!(node.lease("l").hold_scoped(async |_| result).await.unwrap().output, result);
+    }
+    assert_eq!(levels.lock().unwrap().iter().min(), Some(&tracing::Level::DEBUG));
+}

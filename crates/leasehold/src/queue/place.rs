@@ -55,6 +55,11 @@ impl Place {
         }
     }
 
+    /// Whether this node holds it or asks for it.
+    pub(super) fn is_local(&self) -> bool {
+        self.asker.is_some() || self.ours.is_some_and(|ours| self.progress == (Some(ours), 0))
+    }
+
     pub(super) const fn ask(&mut self, waiter: AttemptId) {
         self.asker = Some((waiter, self.progress));
     }

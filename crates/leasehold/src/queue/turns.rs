@@ -28,8 +28,10 @@ pub(super) type Key = (Reverse<i32>, u64);
 pub(super) enum Action {
     /// This waiter may ask for this place.
     Ask(Key, usize),
-    /// Somebody has to wait: enter all waiters in the roster, and watch the leases.
+    /// Somebody has to wait: enter all waiters in the roster.
     Enlist,
+    /// Another node has a lease or comes first, so only the store can tell when that ends.
+    Watch,
     ReadRoster,
     ReadRecord(usize),
     WakeAt(Moment),
@@ -220,6 +222,9 @@ impl Turns {
             return place.filter(|_| is_due(now, enough, todo));
         }
         todo.push(Action::Enlist);
+        if !self.places.iter().all(Place::is_local) {
+            todo.push(Action::Watch);
+        }
         if self.is_outdated || (self.read.is_some() && !is_known) {
             self.read_roster(now, todo);
         }
