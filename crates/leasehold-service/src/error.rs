@@ -1,0 +1,166 @@
+//! The errors of this crate.
+
+use leasehold::{
+    ElectError, ReplicaId,
+    shards::ShardsError,
+    store::{NameError, StoreError},
+};
+use serde::{Deserialize, Serialize};
+use std::{error::Error, io, path::PathBuf};
+
+/// A call has no answer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CallError {
+    /// The request has not entered a mailbox, and never will. It is safe to send it again.
+    #[error("not delivered: {0}")]
+    NotDelivered(Reason),
+    /// The request may have been handled, or may still be.
+    #[error("outcome unknown: {0}")]
+    Unknown(Reason),
+}
+
+impl CallError {
+    /// Why there is no answer.
+    #[must_use]
+    pub const fn reason(&self) -> &Reason {
+        match self {
+            Self::NotDelivered(reason) | Self::Unknown(reason) => reason,
+        }
+    }
+}
+
+/// Why a call or a subscription failed. If it waited until its timeout, this is the last obstacle.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Reason {
+    /// The lease is vacant.
+    #[error("no replica holds the lease; check its name, and that a replica serves it")]
+    NoLeader,
+    /// The store could not say who leads, or where.
+    #[error("the leader cannot be looked up: {0}")]
+    Store(String),
+    /// This replica leads, but does not listen.
+    #[error("replica {0} leads, but has announced no address; it must start its actor with `Network::serve`")]
+    NoAddress(ReplicaId),
+    /// The connection could not be made, or broke.
+    #[error("the leader cannot be reached: {0}")]
+    Unreachable(String),
+    /// A certificate was refused, or the leader's address does not fit this [`Transport`](crate::Transport).
+    #[error("no trusted connection to the leader: {0}")]
+    Untrusted(String),
+    /// Another process, of this replica, answered at the leader's address.
+    #[error(
+        "another process, of replica {0}, answers at the leader's address; each process must advertise an address of its own"
+    )]
+    WrongProcess(ReplicaId),
+    /// The leader's actor admits no calls at present.
+    #[error("the leader's actor is starting or stopping, or was not started with `Network::serve`")]
+    NotReady,
+    /// A limit of calls or of their bytes is reached, here or at the leader.
+    #[error("too many calls are waiting")]
+    Overloaded,
+    /// A message exceeds [`max_message_bytes`](crate::NetworkBuilder::max_message_bytes), here or at the leader.
+    #[error("a message of {bytes} bytes exceeds `max_message_bytes`, which is {limit}")]
+    TooLarge {
+        /// Its size as JSON.
+        bytes: usize,
+        /// The limit.
+        limit: usize,
+    },
+    /// A message cannot be written as JSON, or does not fit the receiver's type.
+    #[error("a malformed message: {0}")]
+    Malformed(String),
+    /// The leader does not [accept](crate::Protocol::accepts) the caller's version.
+    #[error("the leader has version {leader} of the protocol, and does not accept version {caller}")]
+    Version {
+        /// The caller's version.
+        caller: u32,
+        /// The leader's version.
+        leader: u32,
+    },
+    /// The caller's number of shards is not that of the group.
+    #[error("{0}")]
+    Layout(String),
+    /// The time was up.
+    #[error("the leader did not answer within the timeout")]
+    Timeout,
+    /// The term ended before the answer came.
+    #[error("the leader's term ended before it answered")]
+    LeaderLost,
+    /// The [`Reply`](crate::Reply) was dropped.
+    #[error("the actor ended, or dropped the reply")]
+    NoReply,
+}
+
+impl Reason {
+    /// Whether a call goes on waiting, because a change of leader or a new connection is likely to help.
+    pub(crate) const fn is_transient(&self) -> bool {
+        !matches!(
+            self,
+            Self::Untrusted(_)
+                | Self::Overloaded
+                | Self::TooLarge { .. }
+                | Self::Malformed(_)
+                | Self::Version { .. }
+                | Self::Layout(_)
+        )
+    }
+}
+
+/// An event was not published.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PublishError {
+    /// The term is over.
+    #[error("the event was not published, because the term is over")]
+    TermOver,
+    /// The event is too large, or cannot be written as JSON.
+    #[error("the event was not published: {0}")]
+    Invalid(Reason),
+}
+
+/// A network, a service or a proxy was not started.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NetworkError {
+    /// A setting cannot work.
+    #[error("{0}")]
+    Config(String),
+    /// A certificate or key cannot be used.
+    #[error("cannot use {} for TLS: {why}", path.display())]
+    Tls {
+        /// Its file.
+        path: PathBuf,
+        /// The cause.
+        why: String,
+    },
+    /// The address cannot be resolved or bound.
+    #[error("cannot listen on {address:?}: {error}")]
+    Listen {
+        /// The address.
+        address: String,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The address could not be announced.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The name of the lease is invalid.
+    #[error(transparent)]
+    Name(#[from] NameError),
+    /// The election was not started.
+    #[error(transparent)]
+    Elect(#[from] ElectError),
+    /// The group of shards is invalid, or was not joined.
+    #[error(transparent)]
+    Shards(#[from] ShardsError),
+}
+
+/// An error, and all its sources.
+pub(crate) fn causes<'a>(
+    error: &'a (dyn Error + 'static),
+) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |error| (*error).source())
+}

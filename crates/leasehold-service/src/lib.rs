@@ -1,0 +1,47 @@
+//! Call the actor that [`leasehold`] has elected from any replica, and subscribe to its events.
+//!
+//! A call is answered, [not delivered](CallError::NotDelivered), or its outcome is [unknown](CallError::Unknown). Calls
+//! wait while the leader changes, and a planned handoff loses none. `docs/guide/services.md` has a whole example.
+//!
+//! # Map
+//! * [`Protocol`]: the types that callers and the actor share.
+//! * [`Network`]: a node's connections, and its listener. [`Transport`]: how they are secured.
+//! * [`Service`], [`Reply`] and [`Publisher`]: the side of the actor.
+//! * [`Proxy`], [`Sharded`] and [`Subscription`]: the side of its callers.
+//!
+//! The feature `tls`, which is on by default, adds mutual TLS.
+
+mod error;
+mod network;
+mod protocol;
+mod proxy;
+mod ring;
+mod server;
+mod transport;
+mod wire;
+
+pub use error::{CallError, NetworkError, PublishError, Reason};
+pub use network::{Network, NetworkBuilder};
+pub use protocol::{Protocol, Service};
+pub use proxy::{Credit, Event, Gap, Proxy, Sharded, Subscription};
+pub use server::{Publisher, Reply};
+pub use transport::Transport;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Of all spans and log messages.
+const TARGET: &str = "leasehold::service";
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No change under these locks can be left half done.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A task that ends with its owner.
+struct Task(tokio::task::JoinHandle<()>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

@@ -1,0 +1,212 @@
+//! Finds the process of a replica, and keeps one connection to each.
+
+use super::link::{Connection, Link};
+use crate::{
+    Reason, Transport, lock,
+    network::{Budget, Limits},
+    server::Server,
+    wire::{Recipient, TermInfo},
+};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use leasehold::{
+    Fence, Leader, LeaseName, Node, ReplicaId, SharedStore,
+    extension::Instruments,
+    store::{AttemptId, NameError, StoreError, name::MAX_NAME_BYTES},
+};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::{
+    runtime::Handle,
+    sync::Mutex as AsyncMutex,
+    time::{Instant, timeout},
+};
+
+/// The time to connect and probe, and the time for a request to the store.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The roster with the addresses of a replica. Long ids may share one, because each address is probed.
+pub(crate) fn address_roster(replica: &ReplicaId) -> Result<LeaseName, NameError> {
+    let name = format!("leasehold/address/{replica}");
+    LeaseName::new(&name[..name.floor_char_boundary(MAX_NAME_BYTES)])
+}
+
+pub(super) async fn ask_store<T>(request: impl Future<Output = Result<T, StoreError>>) -> Result<T, Reason> {
+    let answer =
+        timeout(PATIENCE, request).await.map_err(|_| Reason::Store("the store does not answer".into()))?;
+    answer.map_err(|error| Reason::Store(error.to_string()))
+}
+
+/// What the proxies of a network share.
+pub(crate) struct Client {
+    pub(crate) local: Option<Arc<Server>>,
+    pub(super) store: SharedStore,
+    pub(super) limits: Limits,
+    pub(super) budget: Budget,
+    pub(super) instruments: Instruments,
+    pub(super) runtime: Handle,
+    transport: Transport,
+    peers: Mutex<HashMap<ReplicaId, Arc<AsyncMutex<Peer>>>>,
+}
+
+/// The processes of one replica, the newest first. The address of one that crashed stays until it expires.
+#[derive(Default)]
+struct Peer {
+    endpoints: Vec<Arc<Endpoint>>,
+    read_at: Option<Instant>,
+}
+
+struct Endpoint {
+    process: AttemptId,
+    url: String,
+    connection: AsyncMutex<Option<Connection>>,
+}
+
+/// A term that has answered a probe.
+pub(super) struct Route {
+    pub(super) link: Link,
+    pub(super) info: TermInfo,
+    _peer: Arc<AsyncMutex<Peer>>,
+}
+
+impl Route {
+    pub(super) const fn fence(&self) -> Fence {
+        self.link.to.fence
+    }
+}
+
+/// What to look for.
+#[derive(Clone, Copy)]
+pub(super) struct Search<'a> {
+    pub(super) lease: &'a LeaseName,
+    pub(super) leader: &'a Leader,
+    pub(super) version: u32,
+    pub(super) until_open: bool,
+    /// Whether the known addresses have failed before.
+    pub(super) is_retry: bool,
+}
+
+impl Client {
+    pub(crate) fn new(
+        node: &Node,
+        transport: Transport,
+        limits: Limits,
+        local: Option<Arc<Server>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            local,
+            store: node.store().clone(),
+            limits,
+            budget: Budget::new(),
+            instruments: Instruments::of(node),
+            runtime: Handle::current(),
+            transport,
+            peers: Mutex::default(),
+        })
+    }
+
+    pub(super) async fn find(&self, search: Search<'_>) -> Result<Arc<Route>, Reason> {
+        let replica = &search.leader.replica;
+        let peer = self.peer(replica);
+        let mut probes = FuturesUnordered::new();
+        for (age, endpoint) in self.endpoints(&peer, search).await?.into_iter().enumerate() {
+            probes.push(async move {
+                let silent = |_| Err(Reason::Unreachable(format!("{} does not answer", endpoint.url)));
+                (age, timeout(PATIENCE, self.probe(&endpoint, search)).await.unwrap_or_else(silent))
+            });
+        }
+        let mut obstacle = Reason::NoAddress(replica.clone());
+        while let Some(probed) = probes.next().await {
+            match probed {
+                (_, Ok((link, info))) => return Ok(Arc::new(Route { link, info, _peer: peer })),
+                // Only the process that has the term knows its version.
+                (_, Err(reason @ Reason::Version { .. })) => return Err(reason),
+                (0, Err(reason)) => obstacle = reason,
+                (_, Err(_)) => {}
+            }
+        }
+        Err(obstacle)
+    }
+
+    fn peer(&self, replica: &ReplicaId) -> Arc<AsyncMutex<Peer>> {
+        let mut peers = lock(&self.peers);
+        if !peers.contains_key(replica) {
+            // Replica ids often change with each deploy.
+            peers.retain(|_, peer| {
+                Arc::strong_count(peer) > 1 || peer.try_lock().is_ok_and(|peer| peer.is_connected())
+            });
+        }
+        peers.entry(replica.clone()).or_default().clone()
+    }
+
+    async fn endpoints(
+        &self,
+        peer: &AsyncMutex<Peer>,
+        search: Search<'_>,
+    ) -> Result<Vec<Arc<Endpoint>>, Reason> {
+        let asked_at = Instant::now();
+        let mut peer = peer.lock().await;
+        // One read serves all the shards that have waited for it.
+        if peer.read_at <= Some(asked_at) && (search.is_retry || !peer.is_connected()) {
+            let roster =
+                address_roster(&search.leader.replica).map_err(|error| Reason::Store(error.to_string()))?;
+            match ask_store(self.store.candidates(&roster)).await {
+                Ok(entries) if !entries.is_empty() => {
+                    let endpoints = entries.iter().rev().map(|entry| {
+                        let (process, url) = (entry.id, entry.replica.to_string());
+                        let known = peer.endpoints.iter().find(|known| known.process == process).cloned();
+                        known.unwrap_or_else(|| {
+                            Arc::new(Endpoint { process, url, connection: AsyncMutex::default() })
+                        })
+                    });
+                    peer.endpoints = endpoints.collect();
+                }
+                Ok(_) if !peer.is_connected() => peer.endpoints.clear(),
+                Err(reason) if peer.endpoints.is_empty() => return Err(reason),
+                // Known addresses outlast an outage of the store, and the loss of its data.
+                Ok(_) | Err(_) => {}
+            }
+            peer.read_at = Some(Instant::now());
+        }
+        Ok(peer.endpoints.clone())
+    }
+
+    async fn probe(&self, endpoint: &Endpoint, search: Search<'_>) -> Result<(Link, TermInfo), Reason> {
+        let Search { lease, leader, version, until_open, .. } = search;
+        let to = Recipient { process: endpoint.process, lease: lease.clone(), fence: leader.fence, version };
+        let link = Link::new(self.connect(endpoint).await?, to)?;
+        let info = link.probe(until_open).await;
+        if let Err(Reason::WrongProcess(_)) = info {
+            // The name may lead to the right process by now.
+            *endpoint.connection.lock().await = None;
+        }
+        Ok((link, info?))
+    }
+
+    async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, Reason> {
+        let mut known = endpoint.connection.lock().await;
+        if let Some(connection) = known.as_ref().filter(|connection| connection.is_open()) {
+            return Ok(connection.clone());
+        }
+        let connection = match &self.local {
+            Some(server) if server.process == endpoint.process => Connection::Local(server.clone()),
+            _ if self.transport.is_in_process() => {
+                self.transport.address_in(&endpoint.url)?;
+                let elsewhere = || Reason::Unreachable("it is not in this process".into());
+                Connection::Local(Server::in_process(endpoint.process).ok_or_else(elsewhere)?)
+            }
+            _ => Box::pin(Connection::dial(&self.transport, &endpoint.url)).await?,
+        };
+        Ok(known.insert(connection).clone())
+    }
+}
+
+impl Peer {
+    fn is_connected(&self) -> bool {
+        let mut connections =
+            self.endpoints.iter().filter_map(|endpoint| endpoint.connection.try_lock().ok());
+        connections.any(|connection| connection.as_ref().is_some_and(Connection::is_open))
+    }
+}

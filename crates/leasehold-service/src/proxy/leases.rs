@@ -1,0 +1,132 @@
+//! One watch for all the leases behind a proxy.
+
+use super::client::{Client, ask_store};
+use crate::{Reason, Task};
+use leasehold::{
+    Fence, Leader, LeaseName, SharedStore,
+    shards::{Layout, ShardsError},
+    store::{EndReason, LeaseRecord, NameSet, Scope, WatchEvent, backoff::Backoff},
+};
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher, RandomState},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::{OnceCell, Semaphore, watch},
+    time::sleep,
+};
+
+pub(super) struct Leases {
+    pub(super) client: Arc<Client>,
+    /// The name in metrics.
+    pub(super) label: LeaseName,
+    pub(super) pending: Semaphore,
+    views: Arc<Views>,
+    /// Of a group, and whether it was found to be the stored one.
+    layout: Option<(Layout, OnceCell<()>)>,
+    _watch: Task,
+}
+
+type Views = HashMap<LeaseName, watch::Sender<View>>;
+
+/// What is known of a lease. It stays as it is while the store cannot be reached.
+#[derive(Clone, Default, PartialEq)]
+pub(super) struct View {
+    pub(super) leader: Option<Leader>,
+    /// The latest term that was seen to end without a release. Its process may never answer again.
+    pub(super) lost: Option<Fence>,
+}
+
+impl View {
+    /// Returns whether the record is news.
+    fn update(&mut self, record: &LeaseRecord) -> bool {
+        let leader =
+            record.claim().map(|claim| Leader { replica: claim.replica.clone(), fence: claim.fence });
+        let is_lost = !matches!(record.predecessor.end_reason(), EndReason::Released | EndReason::HandedOff);
+        let lost = record.predecessor.fence().filter(|_| is_lost).or(self.lost);
+        // A store that has lost its counter issues tokens again.
+        let lost = lost.filter(|lost| leader.as_ref().is_none_or(|leader| leader.fence > *lost));
+        std::mem::replace(self, Self { leader, lost }) != *self
+    }
+}
+
+pub(super) fn backoff() -> Backoff {
+    Backoff::new(Duration::from_millis(20), Duration::from_secs(1), RandomState::new().hash_one(0))
+}
+
+impl Leases {
+    pub(super) fn one(client: &Arc<Client>, name: &LeaseName) -> Arc<Self> {
+        Arc::new(Self::watch(client, name.clone(), vec![name.clone()], Scope::Names(vec![name.clone()])))
+    }
+
+    pub(super) fn group(client: &Arc<Client>, layout: &Layout) -> Arc<Self> {
+        let names: Vec<_> = (0..layout.count()).map(|shard| layout.lease(shard)).collect();
+        // `Scope::Names` would read each lease again whenever it could have expired.
+        let live = NameSet::default();
+        for name in &names {
+            live.insert(name.clone());
+        }
+        let leases = Self::watch(client, layout.name().clone(), names, Scope::Live(live));
+        Arc::new(Self { layout: Some((layout.clone(), OnceCell::new())), ..leases })
+    }
+
+    fn watch(client: &Arc<Client>, label: LeaseName, names: Vec<LeaseName>, scope: Scope) -> Self {
+        let views: Arc<Views> =
+            Arc::new(names.into_iter().map(|name| (name, watch::Sender::default())).collect());
+        Self {
+            _watch: Task(client.runtime.spawn(follow(client.store.clone(), scope, views.clone()))),
+            client: client.clone(),
+            label,
+            pending: Semaphore::new(client.limits.pending_calls),
+            views,
+            layout: None,
+        }
+    }
+
+    pub(super) fn view(&self, name: &LeaseName) -> watch::Receiver<View> {
+        self.views[name].subscribe()
+    }
+
+    /// With another count, a key would reach a shard that does not own it.
+    pub(super) async fn check_layout(&self) -> Result<(), Reason> {
+        let Some((layout, checked)) = &self.layout else { return Ok(()) };
+        let check = || async {
+            match layout.check(&self.client.store).await {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(Reason::NoLeader),
+                Err(error @ ShardsError::Mismatch { .. }) => Err(Reason::Layout(error.to_string())),
+                Err(error) => Err(Reason::Store(error.to_string())),
+            }
+        };
+        checked.get_or_try_init(check).await.copied()
+    }
+
+    /// Reads a lease, in case the watch is late.
+    pub(super) async fn refresh(&self, name: &LeaseName) -> Result<(), Reason> {
+        let before = self.views[name].borrow().clone();
+        let record = ask_store(self.client.store.inspect(name)).await?;
+        // What the watch has reported meanwhile may be newer.
+        self.views[name].send_if_modified(|view| *view == before && view.update(&record));
+        Ok(())
+    }
+}
+
+async fn follow(store: SharedStore, scope: Scope, views: Arc<Views>) {
+    let mut backoff = backoff();
+    loop {
+        // Callers learn of failures from `refresh`.
+        if let Ok(mut watch) = store.watch(scope.clone()).await {
+            while let Some(event) = watch.next().await {
+                if let WatchEvent::State(record) = event
+                    && let Some(view) = views.get(&record.name)
+                {
+                    view.send_if_modified(|view| view.update(&record));
+                    backoff.reset();
+                }
+            }
+        }
+        sleep(backoff.next_delay()).await;
+    }
+}

@@ -1,0 +1,167 @@
+//! What a subscriber reads.
+
+use super::relay::{Item, Relay};
+use crate::{TARGET, wire};
+use futures_util::{FutureExt, Stream, future::BoxFuture};
+use leasehold::{
+    Fence,
+    observe::Measurement,
+    ractor::{ActorRef, Message},
+};
+use serde::de::DeserializeOwned;
+use std::{
+    fmt,
+    marker::PhantomData,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// How many events [`Subscription::forward`] puts into a mailbox.
+const CREDITS: usize = 256;
+/// How much a subscriber takes from the shared buffer at once.
+const READ_BYTES: usize = 16 << 10;
+
+/// A published event. Its `(fence, sequence)` is higher than that of all events before it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Event<T> {
+    /// The fence token of the term that published it.
+    pub fence: Fence,
+    /// Its number within that term, from 0.
+    pub sequence: u64,
+    /// What was published.
+    pub value: T,
+}
+
+/// Events may be missing here. The subscription goes on with the oldest event that is left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Gap {
+    /// The subscriber fell behind by more than the [buffer](crate::NetworkBuilder::event_buffer_bytes).
+    #[error("events are missing, because the subscriber fell behind")]
+    Lagged,
+    /// A term could not be read to its end. This is reported when the next leader is reached.
+    #[error("events may be missing, because a leader was lost")]
+    LeaderLost,
+    /// An event does not fit the subscriber's type, or a new leader refuses the subscriber. A warning has the details.
+    #[error("events cannot be read; the log says why")]
+    Unreadable,
+}
+
+/// A place in the mailbox of an actor that events are [forwarded](Subscription::forward) to. Dropping it frees the place.
+#[derive(Debug)]
+pub struct Credit {
+    _place: OwnedSemaphorePermit,
+}
+
+/// The events of a service, in order, through all changes of leader. As a [`Stream`], it never ends. Drop it to unsubscribe.
+#[must_use = "dropping it unsubscribes"]
+pub struct Subscription<T> {
+    relay: Arc<Relay>,
+    taken: std::vec::IntoIter<Item>,
+    next: u64,
+    reading: Option<BoxFuture<'static, (u64, Vec<Item>)>>,
+    has_warned: bool,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
+    pub(super) fn new((relay, next): (Arc<Relay>, u64)) -> Self {
+        Self {
+            relay,
+            taken: Vec::new().into_iter(),
+            next,
+            reading: None,
+            has_warned: false,
+            value: PhantomData,
+        }
+    }
+
+    /// Waits for the next event. Cancel safe.
+    ///
+    /// # Errors
+    /// A [`Gap`] where events may be missing. You can go on receiving.
+    pub async fn recv(&mut self) -> Result<Event<T>, Gap> {
+        std::future::poll_fn(|cx| self.poll_recv(cx)).await
+    }
+
+    /// Sends all events and gaps to an actor, until it ends. Put the [`Credit`] into the message: then at most 256 events
+    /// are in the mailbox, and an actor that is too slow gets a gap instead of using up the memory.
+    pub fn forward<M: Message>(
+        mut self,
+        actor: ActorRef<M>,
+        mut message: impl FnMut(Result<Event<T>, Gap>, Credit) -> M + Send + 'static,
+    ) {
+        self.relay.target.leases.client.runtime.clone().spawn(async move {
+            let credits = Arc::new(Semaphore::new(CREDITS));
+            let forward = async {
+                while let Ok(place) = credits.clone().acquire_owned().await {
+                    let event = self.recv().await;
+                    if actor.cast(message(event, Credit { _place: place })).is_err() {
+                        break;
+                    }
+                }
+            };
+            tokio::select! {
+                () = forward => {}
+                _ = actor.wait(None) => {}
+            }
+        });
+    }
+
+    fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Event<T>, Gap>> {
+        let event = ready!(self.poll_item(cx)).and_then(|(fence, sequence, json)| match wire::decode(&json) {
+            Ok(value) => Ok(Event { fence, sequence, value }),
+            Err(reason) => {
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    tracing::warn!(target: TARGET, lease = %self.relay.target.name, %reason, "an event cannot be read");
+                }
+                Err(Gap::Unreadable)
+            }
+        });
+        if let Err(gap) = event {
+            let cause = match gap {
+                Gap::Lagged => "lagged",
+                Gap::LeaderLost => "leader-lost",
+                Gap::Unreadable => "unreadable",
+            };
+            let leases = &self.relay.target.leases;
+            leases.client.instruments.record(&Measurement::Gap { lease: &leases.label, cause });
+        }
+        Poll::Ready(event)
+    }
+
+    fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Item> {
+        loop {
+            if let Some(item) = self.taken.next() {
+                return Poll::Ready(item);
+            }
+            let from = self.next;
+            let reading = self.reading.get_or_insert_with(|| {
+                let items = self.relay.items.clone();
+                async move { items.read(from, READ_BYTES).await }.boxed()
+            });
+            let (first, items) = ready!(reading.poll_unpin(cx));
+            (self.reading, self.next, self.taken) = (None, first + items.len() as u64, items.into_iter());
+            if first != from {
+                return Poll::Ready(Err(Gap::Lagged));
+            }
+        }
+    }
+}
+
+impl<T: DeserializeOwned + Send + 'static> Stream for Subscription<T> {
+    type Item = Result<Event<T>, Gap>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.poll_recv(cx).map(Some)
+    }
+}
+
+impl<T> fmt::Debug for Subscription<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Subscription({})", self.relay.target.name)
+    }
+}

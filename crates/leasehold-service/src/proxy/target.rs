@@ -1,0 +1,194 @@
+//! Keeps the route to the leader of one lease.
+//!
+//! One task searches for all waiting calls, and only while there are any. Requests are sent only to a term that was found
+//! open, so a call that times out while it waits is known not to be delivered.
+
+use super::{
+    client::{Route, Search},
+    leases::{Leases, View, backoff},
+    relay::Relay,
+};
+use crate::{Reason, TARGET, Task};
+use leasehold::{Fence, Leader, LeaseName};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::{
+    sync::{Mutex, Notify, watch},
+    time::{Instant, sleep},
+};
+use tracing::Instrument;
+
+/// How long answers are still awaited from a term that was lost.
+const AFTER_LOSS: Duration = Duration::from_millis(250);
+/// The same after an orderly end. Its answers were sent, and only a slow process or network delays them.
+const AFTER_RELEASE: Duration = Duration::from_secs(20);
+/// A route that fails later than this is replaced without a pause.
+const STABLE: Duration = Duration::from_secs(1);
+
+pub(super) struct Target {
+    pub(super) leases: Arc<Leases>,
+    pub(super) name: LeaseName,
+    pub(super) view: watch::Receiver<View>,
+    pub(super) relay: Mutex<Weak<Relay>>,
+    resolver: Arc<Resolver>,
+    _resolving: Task,
+}
+
+struct Resolver {
+    version: u32,
+    /// Its receivers are those that wait for a route.
+    state: watch::Sender<State>,
+    wanted: Notify,
+    failed: Notify,
+}
+
+enum State {
+    Searching(Reason),
+    Found(Arc<Route>),
+    Refused(Reason),
+}
+
+impl Target {
+    pub(super) fn new(leases: &Arc<Leases>, name: LeaseName, version: u32) -> Arc<Self> {
+        let state = watch::Sender::new(State::Searching(Reason::NoLeader));
+        let resolver = Arc::new(Resolver { version, state, wanted: Notify::new(), failed: Notify::new() });
+        Arc::new(Self {
+            _resolving: Task(leases.client.runtime.spawn(resolver.clone().run(leases.clone(), name.clone()))),
+            leases: leases.clone(),
+            view: leases.view(&name),
+            name,
+            relay: Mutex::default(),
+            resolver,
+        })
+    }
+
+    pub(super) async fn route_for_call(&self) -> Result<Arc<Route>, Reason> {
+        if let State::Found(route) = &*self.resolver.state.borrow() {
+            return Ok(route.clone());
+        }
+        self.route(0)
+            .instrument(tracing::info_span!(target: TARGET, "service.wait", lease = %self.name))
+            .await
+    }
+
+    /// Waits for a route to a term whose fence token is at least `lowest`.
+    pub(super) async fn route(&self, lowest: u64) -> Result<Arc<Route>, Reason> {
+        let mut state = self.resolver.state.subscribe();
+        self.resolver.wanted.notify_one();
+        loop {
+            match &*state.borrow_and_update() {
+                State::Found(route) if route.fence().get() >= lowest => return Ok(route.clone()),
+                State::Refused(reason) => return Err(reason.clone()),
+                State::Found(_) | State::Searching(_) => {}
+            }
+            let _ = state.changed().await;
+        }
+    }
+
+    /// A route to a term that has ended, for its last events.
+    pub(super) async fn route_to_ended(&self, leader: &Leader) -> Result<Arc<Route>, Reason> {
+        let version = self.resolver.version;
+        self.leases
+            .client
+            .find(Search { lease: &self.name, leader, version, until_open: false, is_retry: false })
+            .await
+    }
+
+    /// Why a wait for a route has not ended.
+    pub(super) fn obstacle(&self) -> Reason {
+        match &*self.resolver.state.borrow() {
+            State::Searching(reason) | State::Refused(reason) => reason.clone(),
+            State::Found(_) => Reason::Timeout,
+        }
+    }
+
+    pub(super) fn failed(&self, route: &Arc<Route>, reason: Reason) {
+        self.resolver.state.send_if_modified(|state| {
+            let is_current = matches!(state, State::Found(current) if Arc::ptr_eq(current, route));
+            if is_current {
+                *state = State::Searching(reason);
+                self.resolver.failed.notify_waiters();
+            }
+            is_current
+        });
+    }
+
+    /// Resolves when nothing more is to be expected of a term.
+    pub(super) async fn superseded(&self, fence: Fence) {
+        let is_lost = |view: &View| view.lost == Some(fence);
+        let is_over =
+            |view: &View| is_lost(view) || view.leader.as_ref().is_some_and(|leader| leader.fence > fence);
+        let was_lost = self.view.clone().wait_for(is_over).await.is_ok_and(|view| is_lost(&view));
+        sleep(if was_lost { AFTER_LOSS } else { AFTER_RELEASE }).await;
+    }
+}
+
+impl Resolver {
+    async fn run(self: Arc<Self>, leases: Arc<Leases>, name: LeaseName) {
+        let mut view = leases.view(&name);
+        loop {
+            let leader = view.borrow().leader.clone();
+            tokio::select! {
+                biased;
+                _ = view.wait_for(|view| view.leader != leader) => {}
+                () = self.keep_route(&leases, &name, leader.as_ref()) => {}
+            }
+        }
+    }
+
+    /// Runs until it is dropped.
+    async fn keep_route(&self, leases: &Leases, lease: &LeaseName, leader: Option<&Leader>) {
+        self.state.send_replace(State::Searching(leader.map_or(Reason::NoLeader, |_| Reason::NotReady)));
+        let (mut backoff, mut is_retry) = (backoff(), false);
+        loop {
+            while self.state.receiver_count() == 0 {
+                self.wanted.notified().await;
+            }
+            match self.search(leases, lease, leader, is_retry).await {
+                Ok(route) => {
+                    let (failed, since) = (self.failed.notified(), Instant::now());
+                    self.state.send_replace(State::Found(route));
+                    failed.await;
+                    is_retry = false;
+                    if since.elapsed() < STABLE {
+                        // Short, because the leader was there just now.
+                        sleep(backoff.next_delay() / 10).await;
+                    } else {
+                        backoff.reset();
+                    }
+                }
+                Err(reason) => {
+                    // The first answer may have come from an outdated address.
+                    let state =
+                        if is_retry && !reason.is_transient() { State::Refused } else { State::Searching };
+                    self.state.send_replace(state(reason.clone()));
+                    sleep(backoff.next_delay()).await;
+                    self.state.send_replace(State::Searching(reason));
+                    is_retry = true;
+                }
+            }
+        }
+    }
+
+    async fn search(
+        &self,
+        leases: &Leases,
+        lease: &LeaseName,
+        leader: Option<&Leader>,
+        is_retry: bool,
+    ) -> Result<Arc<Route>, Reason> {
+        leases.check_layout().await?;
+        let refreshed = if is_retry { leases.refresh(lease).await } else { Ok(()) };
+        let Some(leader) = leader else { return refreshed.and(Err(Reason::NoLeader)) };
+        Box::pin(leases.client.find(Search {
+            lease,
+            leader,
+            version: self.version,
+            until_open: true,
+            is_retry,
+        }))
+        .await
+    }
+}

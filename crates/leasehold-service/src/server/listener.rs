@@ -1,0 +1,89 @@
+//! Accepts connections, and closes them in order.
+
+use super::{Server, grpc};
+use crate::{
+    TARGET, Transport,
+    wire::{KEEP_ALIVE, STREAMS},
+};
+use futures_util::FutureExt;
+use hyper::{server::conn::http2, service::service_fn};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use std::{convert::Infallible, io, pin::pin, sync::Arc, time::Duration};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::Notify,
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
+
+/// The time for the TLS handshake, and again for the first request.
+const HANDSHAKE: Duration = Duration::from_secs(5);
+/// The time for the last replies and events. Only a peer that does not read needs it all.
+const FLUSH: Duration = Duration::from_secs(10);
+/// Strangers must not be able to fill the log.
+const WARN_EVERY: Duration = Duration::from_secs(10);
+
+pub(crate) async fn run(socket: TcpListener, transport: Transport, server: Arc<Server>) {
+    let mut connections = JoinSet::new();
+    let mut warned: Option<Instant> = None;
+    loop {
+        let why = tokio::select! {
+            biased;
+            () = server.closed() => break,
+            Some(ended) = connections.join_next() => match ended {
+                Ok(Some(why)) => why,
+                _ => continue,
+            },
+            accepted = socket.accept() => match accepted {
+                Ok((_, peer)) if connections.len() >= server.limits.connections => {
+                    format!("{peer}: `max_connections` is reached")
+                }
+                Ok((stream, peer)) => {
+                    let served = serve(stream, transport.clone(), server.clone());
+                    // Health checks connect and leave. Only what TLS has refused is worth a warning.
+                    let is_refusal = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
+                    connections.spawn(served.map(move |end| Some(format!("{peer}: {}", end.err().filter(is_refusal)?))));
+                    continue;
+                }
+                Err(error) => {
+                    // Probably out of file descriptors.
+                    sleep(Duration::from_millis(100)).await;
+                    error.to_string()
+                }
+            },
+        };
+        if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+            warned = Some(Instant::now());
+            tracing::warn!(target: TARGET, why, "a connection was refused");
+        }
+    }
+    drop(socket);
+    let _ = timeout(FLUSH, async { while connections.join_next().await.is_some() {} }).await;
+}
+
+async fn serve(stream: TcpStream, transport: Transport, server: Arc<Server>) -> io::Result<()> {
+    let stream = timeout(HANDSHAKE, transport.accept(stream)).await??;
+    let used = Notify::new();
+    let service = service_fn(|request| {
+        used.notify_one();
+        grpc::answer(server.clone(), request).map(Ok::<_, Infallible>).boxed()
+    });
+    let connection = http2::Builder::new(TokioExecutor::new())
+        .timer(TokioTimer::new())
+        .keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE)
+        .auto_date_header(false)
+        .max_concurrent_streams(STREAMS)
+        // Cancelled calls and unread refusals are normal, and must not cost the other calls their connection.
+        .max_pending_accept_reset_streams(STREAMS as usize)
+        .max_local_error_reset_streams(None)
+        .serve_connection(TokioIo::new(stream), service);
+    let mut connection = pin!(connection);
+    tokio::select! {
+        biased;
+        ended = &mut connection => return ended.map_err(io::Error::other),
+        Err(unused) = timeout(HANDSHAKE, used.notified()) => return Err(unused.into()),
+        () = server.closed() => connection.as_mut().graceful_shutdown(),
+    }
+    connection.await.map_err(io::Error::other)
+}

@@ -1,0 +1,155 @@
+//! How connections are made and secured.
+
+#[cfg(feature = "tls")]
+mod tls;
+
+use crate::{NetworkError, Reason, TARGET};
+use http::uri::Authority;
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream, lookup_host},
+};
+
+/// How replicas reach each other. All of them must make the same choice. An address in the store never weakens it.
+#[derive(Debug, Clone)]
+pub struct Transport(Kind);
+
+#[derive(Debug, Clone)]
+enum Kind {
+    InProcess,
+    Loopback,
+    Plaintext,
+    #[cfg(feature = "tls")]
+    Tls(std::sync::Arc<tls::Tls>),
+}
+
+pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
+
+impl Transport {
+    /// TCP without encryption, between the processes of one host. It refuses to bind or dial any but a loopback address.
+    /// Every user of the host can call.
+    #[must_use]
+    pub const fn loopback() -> Self {
+        Self(Kind::Loopback)
+    }
+
+    /// TCP without encryption or authentication, for a service mesh that adds both. Whoever reaches the port can call. A
+    /// listener logs a warning.
+    #[must_use]
+    pub const fn insecure_plaintext() -> Self {
+        Self(Kind::Plaintext)
+    }
+
+    /// No sockets: it reaches the nodes of this process that have the same transport. For tests, also under tokio's paused
+    /// clock. `listen` and `advertise` are not needed, and are ignored.
+    #[must_use]
+    pub const fn in_process() -> Self {
+        Self(Kind::InProcess)
+    }
+
+    pub(crate) const fn is_in_process(&self) -> bool {
+        matches!(self.0, Kind::InProcess)
+    }
+
+    pub(crate) const fn scheme(&self) -> &'static str {
+        match self.0 {
+            Kind::InProcess => "in-process:",
+            Kind::Loopback | Kind::Plaintext => "http://",
+            #[cfg(feature = "tls")]
+            Kind::Tls(_) => "https://",
+        }
+    }
+
+    /// Fails with `PermissionDenied` for an address that this transport must not use.
+    async fn resolve(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
+        let found: Vec<_> = lookup_host(address).await?.collect();
+        if matches!(self.0, Kind::Loopback) && !found.iter().all(|found| found.ip().is_loopback()) {
+            let why = "`Transport::loopback` allows only loopback addresses; use `Transport::mutual_tls`";
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+        }
+        Ok(found)
+    }
+
+    pub(crate) async fn bind(&self, address: &str) -> Result<(TcpListener, SocketAddr), NetworkError> {
+        match &self.0 {
+            Kind::Plaintext => {
+                tracing::warn!(target: TARGET, address, "listening without TLS: whoever reaches the port can call")
+            }
+            #[cfg(feature = "tls")]
+            Kind::Tls(tls) => tls.check_own_name()?,
+            Kind::InProcess | Kind::Loopback => {}
+        }
+        let bound = async {
+            let listener = TcpListener::bind(&*self.resolve(address).await?).await?;
+            listener.local_addr().map(|bound| (listener, bound))
+        };
+        bound.await.map_err(|error| NetworkError::Listen { address: address.into(), error })
+    }
+
+    /// The URL that others dial.
+    pub(crate) fn url(&self, bound: SocketAddr, advertised: Option<&str>) -> Result<String, NetworkError> {
+        let text = advertised.map_or_else(|| bound.to_string(), str::to_owned);
+        let refuse = |why| Err(NetworkError::Config(format!("cannot advertise {text:?}: {why}")));
+        let address =
+            text.parse().map_or_else(|_| text.clone(), |ip| SocketAddr::new(ip, bound.port()).to_string());
+        let parsed = address.parse::<Authority>().ok().filter(|parsed| !parsed.host().is_empty());
+        let (host, port) = match parsed.as_ref().map(|parsed| (parsed.host(), parsed.port_u16())) {
+            Some((host, None)) if host == address => (host, bound.port()),
+            Some((host, Some(port @ 1..))) if !address.contains('@') => (host, port),
+            _ => return refuse("write HOST or HOST:PORT"),
+        };
+        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>().ok();
+        let is_loopback = ip.is_some_and(|ip| ip.is_loopback()) || host.eq_ignore_ascii_case("localhost");
+        if ip.is_some_and(|ip| ip.is_unspecified()) {
+            refuse("nobody can dial a wildcard; give `advertise` the address of this host")
+        } else if is_loopback && !bound.ip().is_loopback() {
+            refuse("other hosts would dial themselves; advertise another address, or listen on loopback")
+        } else if !is_loopback && matches!(self.0, Kind::Loopback) {
+            refuse("`Transport::loopback` allows only loopback addresses")
+        } else {
+            Ok(format!("{}{host}:{port}", self.scheme()))
+        }
+    }
+
+    pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<Box<dyn Io>> {
+        stream.set_nodelay(true)?;
+        #[cfg(feature = "tls")]
+        if let Kind::Tls(tls) = &self.0 {
+            return tls.accept(stream).await;
+        }
+        Ok(Box::new(stream))
+    }
+
+    /// What follows the scheme, if that is the scheme of this transport.
+    pub(crate) fn address_in<'a>(&self, url: &'a str) -> Result<&'a str, Reason> {
+        let scheme = self.scheme();
+        url.strip_prefix(scheme).ok_or_else(|| {
+            Reason::Untrusted(format!("it listens on `{url}`, but this replica's transport is `{scheme}`"))
+        })
+    }
+
+    pub(crate) async fn dial(&self, url: &str) -> Result<Box<dyn Io>, Reason> {
+        let address = self.address_in(url)?;
+        let dialled = async {
+            let stream = TcpStream::connect(&*self.resolve(address).await?).await?;
+            stream.set_nodelay(true)?;
+            #[cfg(feature = "tls")]
+            if let Kind::Tls(tls) = &self.0 {
+                return tls.connect(stream).await;
+            }
+            io::Result::Ok(Box::new(stream) as Box<dyn Io>)
+        };
+        dialled.await.map_err(|error| match error.kind() {
+            // rustls reports all its errors as invalid data.
+            io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData => {
+                Reason::Untrusted(format!("{url}: {error}"))
+            }
+            _ => Reason::Unreachable(format!("{url}: {error}")),
+        })
+    }
+}

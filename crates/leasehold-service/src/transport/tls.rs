@@ -1,0 +1,155 @@
+//! Mutual TLS from files that can be replaced.
+
+use super::{Io, Kind, Transport};
+use crate::{NetworkError, TARGET, lock};
+use std::{
+    fmt, fs, io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex},
+};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+use tokio_rustls::{
+    TlsAcceptor, TlsConnector,
+    rustls::{
+        ClientConfig, RootCertStore, ServerConfig,
+        client::{Resumption, verify_server_name},
+        crypto::ring,
+        pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+        server::{ParsedCertificate, WebPkiClientVerifier},
+        version::TLS13,
+    },
+};
+
+impl Transport {
+    /// TLS 1.3, in which both sides show a certificate of an authority in the file `ca`. Whoever has such a certificate can
+    /// call every service. The certificates of listeners must be valid for `server_name`, whatever their addresses are.
+    ///
+    /// The files are PEM. They are read again for each new connection, so they can be replaced. While they cannot be used,
+    /// the last good ones apply, and a warning is logged. Open connections are not checked again.
+    ///
+    /// # Errors
+    /// [`NetworkError`] if a file cannot be read, if the key is not that of the certificate, or for an invalid name.
+    pub fn mutual_tls(
+        ca: impl Into<PathBuf>,
+        cert: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+        server_name: &str,
+    ) -> Result<Self, NetworkError> {
+        let name = ServerName::try_from(server_name.trim().to_owned()).map_err(|_| {
+            NetworkError::Config(format!("the server name {server_name:?} is not a DNS name"))
+        })?;
+        let files = Files { ca: ca.into(), cert: cert.into(), key: key.into() };
+        let last_good = Mutex::new(files.load()?);
+        Ok(Self(Kind::Tls(Arc::new(Tls { files, name, last_good }))))
+    }
+}
+
+pub(super) struct Tls {
+    files: Files,
+    name: ServerName<'static>,
+    last_good: Mutex<(TlsAcceptor, TlsConnector)>,
+}
+
+#[derive(Debug, Clone)]
+struct Files {
+    ca: PathBuf,
+    cert: PathBuf,
+    key: PathBuf,
+}
+
+impl Tls {
+    /// A listener that nobody would trust must not become the leader.
+    pub(super) fn check_own_name(&self) -> Result<(), NetworkError> {
+        let chain = certificates(&self.files.cert)?;
+        let checked =
+            ParsedCertificate::try_from(&chain[0]).and_then(|own| verify_server_name(&own, &self.name));
+        checked.map_err(unusable(&self.files.cert))
+    }
+
+    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<Box<dyn Io>> {
+        match self.reload().await.0.accept(stream).into_fallible().await {
+            Ok(stream) => Ok(Box::new(stream)),
+            Err((error, mut stream)) => {
+                // Closing with unread data would reset the connection, and the peer might not see the alert.
+                let _ = stream.shutdown().await;
+                let _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
+                Err(error)
+            }
+        }
+    }
+
+    pub(super) async fn connect(&self, stream: TcpStream) -> io::Result<Box<dyn Io>> {
+        let mut stream = self.reload().await.1.connect(self.name.clone(), stream).await?;
+        // In TLS 1.3, the server judges our certificate after our handshake has ended. It then sends an alert, or its settings.
+        stream.fill_buf().await?;
+        Ok(Box::new(stream))
+    }
+
+    async fn reload(&self) -> (TlsAcceptor, TlsConnector) {
+        let files = self.files.clone();
+        match tokio::task::spawn_blocking(move || files.load()).await {
+            Ok(Ok(loaded)) => *lock(&self.last_good) = loaded,
+            Ok(Err(error)) => tracing::warn!(target: TARGET, %error, "keeping the previous certificates"),
+            Err(_) => {}
+        }
+        lock(&self.last_good).clone()
+    }
+}
+
+impl Files {
+    fn load(&self) -> Result<(TlsAcceptor, TlsConnector), NetworkError> {
+        let mut roots = RootCertStore::empty();
+        for authority in certificates(&self.ca)? {
+            roots.add(authority).map_err(unusable(&self.ca))?;
+        }
+        let chain = certificates(&self.cert)?;
+        ParsedCertificate::try_from(&chain[0]).map_err(unusable(&self.cert))?;
+        // The parser's errors may quote the file.
+        let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?)
+            .map_err(|_| unusable(&self.key)("it has no unencrypted private key in PEM"))?;
+        let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
+            .build()
+            .map_err(unusable(&self.ca))?;
+        let mut server = ServerConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(&[&TLS13])
+            .and_then(|config| {
+                config.with_client_cert_verifier(verifier).with_single_cert(chain.clone(), key.clone_key())
+            })
+            .map_err(unusable(&self.key))?;
+        let mut client = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])
+            .and_then(|config| config.with_root_certificates(roots).with_client_auth_cert(chain, key))
+            .map_err(unusable(&self.key))?;
+        server.alpn_protocols = vec![b"h2".into()];
+        client.alpn_protocols = vec![b"h2".into()];
+        // A resumed session would skip the check of certificates.
+        server.send_tls13_tickets = 0;
+        client.resumption = Resumption::disabled();
+        Ok((Arc::new(server).into(), Arc::new(client).into()))
+    }
+}
+
+/// At least one.
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, NetworkError> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read(path)?).collect();
+    all.ok().filter(|all| !all.is_empty()).ok_or_else(|| unusable(path)("it has no certificate in PEM"))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, NetworkError> {
+    let bytes = fs::read(path).map_err(unusable(path))?;
+    Ok(bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).to_vec())
+}
+
+fn unusable<E: fmt::Display>(path: &Path) -> impl FnOnce(E) -> NetworkError {
+    move |why| NetworkError::Tls { path: path.into(), why: why.to_string() }
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} for {:?}", self.files, self.name)
+    }
+}

@@ -1,0 +1,187 @@
+//! The gRPC service `leasehold.v1.Service`. Replicas of different releases speak it to each other, so only add to it.
+//!
+//! | method | request | response |
+//! |---|---|---|
+//! | `Probe` | whether to wait for open admission | [`TermInfo`] |
+//! | `Call` | the user's request | the user's reply |
+//! | `Cast` | the user's request | empty |
+//! | `Subscribe` | the first sequence number | a stream of [`Batch`]es |
+//!
+//! Messages are JSON, except for the framing of a batch.
+
+use crate::{CallError, Reason};
+use bytes::{Buf, BufMut, Bytes};
+use leasehold::{
+    Fence, LeaseName, ReplicaId,
+    store::{AttemptId, TraceContext},
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::time::Duration;
+use tonic::{Code, Status, codec};
+
+pub(crate) const PROBE: &str = "/leasehold.v1.Service/Probe";
+pub(crate) const CALL: &str = "/leasehold.v1.Service/Call";
+pub(crate) const CAST: &str = "/leasehold.v1.Service/Cast";
+pub(crate) const SUBSCRIBE: &str = "/leasehold.v1.Service/Subscribe";
+
+/// Metadata: the [`Recipient`].
+pub(crate) const RECIPIENT: &str = "leasehold-recipient-bin";
+/// Metadata: the size of the message, so that it can be refused unread.
+pub(crate) const SIZE: &str = "leasehold-size";
+/// Metadata: see [`Envelope::wait`].
+pub(crate) const WAIT: &str = "leasehold-wait-ms";
+pub(crate) const TRACE: &str = "traceparent";
+
+/// The highest value of `max_message_bytes`.
+pub(crate) const LARGEST_MESSAGE: usize = 32 << 20;
+/// A batch ends with the event that reaches this size.
+pub(crate) const BATCH_BYTES: usize = 64 << 10;
+/// The streams of one connection.
+pub(crate) const STREAMS: u32 = 8192;
+/// A silent peer is pinged after this time, and has as long again to answer.
+pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+/// The process and the term that a request is for. Any other refuses it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Recipient {
+    pub(crate) process: AttemptId,
+    pub(crate) lease: LeaseName,
+    pub(crate) fence: Fence,
+    pub(crate) version: u32,
+}
+
+/// What accompanies a request to the actor.
+pub(crate) struct Envelope {
+    pub(crate) is_cast: bool,
+    /// How long it may wait for room in the mailbox.
+    pub(crate) wait: Duration,
+    pub(crate) trace: TraceContext,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct TermInfo {
+    pub(crate) predecessor: Option<(ReplicaId, Fence)>,
+    pub(crate) next_event: u64,
+}
+
+/// Consecutive events of one term. An empty batch says that the term is over, and that all its events were sent.
+pub(crate) struct Batch {
+    pub(crate) first: u64,
+    pub(crate) events: Vec<Bytes>,
+}
+
+impl Batch {
+    /// The first sequence number, and then each event after its length. Numbers are big-endian.
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut bytes = Vec::with_capacity(self.events.iter().fold(8, |size, event| size + 4 + event.len()));
+        bytes.put_u64(self.first);
+        for event in &self.events {
+            bytes.put_u32(event.len() as u32);
+            bytes.put_slice(event);
+        }
+        bytes.into()
+    }
+
+    pub(crate) fn decode(mut bytes: Bytes) -> Option<Self> {
+        let mut batch = Self { first: bytes.try_get_u64().ok()?, events: Vec::new() };
+        while !bytes.is_empty() {
+            let length = bytes.try_get_u32().ok()? as usize;
+            batch.events.push((length <= bytes.len()).then(|| bytes.split_to(length))?);
+        }
+        Some(batch)
+    }
+}
+
+/// The details of a status. A code alone proves nothing about delivery, because anything on the way can produce it.
+#[derive(Serialize, Deserialize)]
+struct Failure<R> {
+    refused: bool,
+    reason: R,
+}
+
+pub(crate) fn to_status(error: &CallError) -> Status {
+    let refused = matches!(error, CallError::NotDelivered(_));
+    let details = serde_json::to_vec(&Failure { refused, reason: error.reason() }).unwrap_or_default();
+    // Not `Unavailable`, which a service mesh may retry.
+    let code = if refused { Code::FailedPrecondition } else { Code::Unknown };
+    Status::with_details(code, error.to_string(), details.into())
+}
+
+pub(crate) fn from_status(status: &Status) -> Option<CallError> {
+    let Failure { refused, reason } = serde_json::from_slice(status.details()).ok()?;
+    // A later release may know more reasons.
+    let reason =
+        serde_json::from_value(reason).unwrap_or_else(|_| Reason::Unreachable(status.message().into()));
+    Some(if refused { CallError::NotDelivered(reason) } else { CallError::Unknown(reason) })
+}
+
+pub(crate) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Reason> {
+    let json = serde_json::to_vec(value).map_err(|error| Reason::Malformed(error.to_string()))?;
+    if json.len() > limit {
+        return Err(Reason::TooLarge { bytes: json.len(), limit });
+    }
+    Ok(json.into_boxed_slice().into())
+}
+
+pub(crate) fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Reason> {
+    serde_json::from_slice(json).map_err(|error| {
+        // Most messages of serde quote a value, which may be a secret.
+        let text = error.to_string();
+        let hint = match text.rsplit_once(", expected ") {
+            Some((_, expected)) => format!("expected {expected:.300}"),
+            None if text.starts_with("missing field") || !error.is_data() => text,
+            None => format!("an invalid value at column {}", error.column()),
+        };
+        Reason::Malformed(format!("not a `{}`: {hint}", std::any::type_name::<T>()))
+    })
+}
+
+/// Passes messages on as they are.
+pub(crate) struct Raw;
+
+impl codec::Codec for Raw {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl codec::Encoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, item: Bytes, to: &mut codec::EncodeBuf<'_>) -> Result<(), Status> {
+        to.put(item);
+        Ok(())
+    }
+
+    fn buffer_settings(&self) -> codec::BufferSettings {
+        buffers()
+    }
+}
+
+impl codec::Decoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, from: &mut codec::DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(from.copy_to_bytes(from.remaining())))
+    }
+
+    fn buffer_settings(&self) -> codec::BufferSettings {
+        buffers()
+    }
+}
+
+/// Most messages are small, and each call has four buffers.
+fn buffers() -> codec::BufferSettings {
+    codec::BufferSettings::new(512, BATCH_BYTES)
+}

@@ -1,0 +1,110 @@
+//! Several nodes on one memory store.
+
+use crate::counter::{Counter, Journal};
+use leasehold::{
+    Election, MemoryStore, Node, NodeBuilder, Position,
+    handoff::To,
+    store::{LeaseStore, TokioClock},
+};
+use leasehold_service::{Network, NetworkBuilder, Proxy, Transport};
+use leasehold_testkit::faults::{Faults, FaultyStore};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::time::{sleep, timeout};
+
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const ANY_PORT: &str = "127.0.0.1:0";
+
+pub(crate) struct Cluster {
+    pub(crate) store: Arc<MemoryStore>,
+    clock: Arc<TokioClock>,
+    handled: Arc<Mutex<Vec<String>>>,
+}
+
+pub(crate) struct Replica {
+    pub(crate) node: Node,
+    pub(crate) network: Network,
+    pub(crate) election: Election,
+    pub(crate) proxy: Proxy<Counter>,
+}
+
+impl Cluster {
+    pub(crate) fn new() -> Self {
+        let clock = Arc::new(TokioClock::new());
+        Self { store: Arc::new(MemoryStore::new(clock.clone())), clock, handled: Arc::default() }
+    }
+
+    pub(crate) fn builder(&self, id: &str) -> NodeBuilder {
+        Node::builder(self.store.clone()).replica(id).clock(self.clock.clone())
+    }
+
+    pub(crate) async fn node(&self, id: &str) -> Node {
+        self.builder(id).start().await.unwrap()
+    }
+
+    pub(crate) async fn faulty_node(&self, id: &str) -> (Node, Faults) {
+        let (store, faults) = FaultyStore::new(self.store.clone());
+        (Node::builder(store).replica(id).clock(self.clock.clone()).start().await.unwrap(), faults)
+    }
+
+    pub(crate) async fn replica(&self, id: &str) -> Replica {
+        self.serve(self.node(id).await, Transport::in_process(), |network| network).await
+    }
+
+    /// Returns when some replica leads, so the first one does.
+    pub(crate) async fn serve(
+        &self,
+        node: Node,
+        transport: Transport,
+        set: impl FnOnce(NetworkBuilder) -> NetworkBuilder,
+    ) -> Replica {
+        let network = set(Network::builder(&node, transport).listen(ANY_PORT)).start().await.unwrap();
+        let journal = self.journal();
+        let make = move |term, publisher| (Counter { term, publisher, journal: journal.clone() }, ());
+        let election = network.serve(node.election("counter").ttl(20 * SECOND), make).await.unwrap();
+        until(|| election.leader().is_some()).await;
+        Replica { proxy: network.proxy("counter").unwrap(), node, network, election }
+    }
+
+    pub(crate) async fn caller(&self, transport: Transport) -> Proxy<Counter> {
+        proxy(&self.node("caller").await, transport).await
+    }
+
+    pub(crate) fn journal(&self) -> Journal {
+        let handled = self.handled.clone();
+        Arc::new(move |id| handled.lock().unwrap().push(id.into()))
+    }
+
+    pub(crate) fn handled(&self) -> Vec<String> {
+        self.handled.lock().unwrap().clone()
+    }
+
+    pub(crate) async fn force_release(&self) {
+        let (lease, by) = ("counter".try_into().unwrap(), "operator".try_into().unwrap());
+        let _ = self.store.force_release(&lease, &by, "a test").await;
+    }
+}
+
+pub(crate) async fn proxy(node: &Node, transport: Transport) -> Proxy<Counter> {
+    Network::builder(node, transport).start().await.unwrap().proxy("counter").unwrap()
+}
+
+impl Replica {
+    pub(crate) async fn hand_off(&self, to: &Self) {
+        until(|| *to.election.position().borrow() == Position::Campaigning).await;
+        self.election.hand_off(To::Replica(to.node.replica().clone()), MINUTE, "a test").await.unwrap();
+        until(|| to.election.leading().is_some()).await;
+    }
+}
+
+pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
+    let wait = async {
+        while !holds() {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(MINUTE, wait).await.expect("the condition holds within a minute");
+}

@@ -1,0 +1,15 @@
+//! Services through their public API.
+
+#![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
+
+mod calls;
+mod cluster;
+mod counter;
+mod local;
+mod processes;
+mod shards;
+mod sockets;
+mod subscriptions;
+mod telemetry;
+#[cfg(feature = "tls")]
+mod tls;

@@ -1,0 +1,99 @@
+//! Calls by key.
+
+use crate::{
+    cluster::{ANY_PORT, Cluster, MINUTE, SECOND, until},
+    counter::{Counter, Request, add},
+    subscriptions::expect,
+};
+use futures_util::future::join_all;
+use leasehold::{
+    Node,
+    shards::{Layout, Shards},
+    store::Verb,
+};
+use leasehold_service::{CallError, Network, Reason, Transport};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+use tokio::time::sleep;
+
+async fn replica(cluster: &Cluster, id: usize, count: u32, transport: &Transport) -> (Node, Shards) {
+    let (node, journal) = (cluster.node(&id.to_string()).await, cluster.journal());
+    let network = Network::builder(&node, transport.clone()).listen(ANY_PORT).start().await.unwrap();
+    let make = move |_, term, publisher| (Counter { term, publisher, journal: journal.clone() }, ());
+    let shards = network.serve_shards(node.shards("orders", count).ttl(10 * SECOND), make).await.unwrap();
+    (node, shards)
+}
+
+async fn rolling_restart(transport: Transport, replicas: usize, count: u32, pause: Duration) {
+    let (cluster, layout) = (Cluster::new(), Layout::new("orders", count).unwrap());
+    let mut fleet =
+        VecDeque::from(join_all((0..replicas).map(|id| replica(&cluster, id, count, &transport))).await);
+    let (node, faults) = cluster.faulty_node("caller").await;
+    let network = Network::builder(&node, transport.clone()).start().await.unwrap();
+    let orders = network.sharded::<Counter>("orders", count).unwrap();
+    let subscriptions = join_all(orders.shards().map(async |shard| shard.subscribe().await.unwrap())).await;
+
+    let (is_done, next_key) = (Cell::new(false), Cell::new(0_u32));
+    let callers = join_all((0..16).map(async |_| {
+        let mut answers = Vec::new();
+        while !is_done.get() {
+            let key = next_key.replace(next_key.get() + 1).to_string();
+            let call = Request::Add(key.clone(), pause.as_millis() as u64 / 20);
+            answers.push((layout.shard_of(&key), orders.key(&key).call(call).await.unwrap()));
+        }
+        answers
+    }));
+    let restart = async {
+        for id in replicas..2 * replicas {
+            fleet.push_back(replica(&cluster, id, count, &transport).await);
+            sleep(pause).await;
+            let (node, _shards) = fleet.pop_front().unwrap();
+            let _ = node.shutdown(MINUTE).await;
+        }
+        until(|| fleet.iter().map(|(_, shards)| shards.leading().len()).sum::<usize>() == count as usize)
+            .await;
+        is_done.set(true);
+    };
+    let mut answers = tokio::join!(callers, restart).0.concat();
+    answers.sort_unstable();
+    let mut counts = BTreeMap::new();
+    for (shard, answer) in answers {
+        assert_eq!(answer, counts.insert(shard, answer).unwrap_or(0) + 1, "shard {shard}");
+    }
+    for ((shard, proxy), events) in (0..).zip(orders.shards()).zip(subscriptions) {
+        let last = counts.get(&shard).unwrap_or(&0) + 1;
+        assert_eq!(proxy.call(add("last")).await, Ok(last));
+        expect(&mut { events }, 1..=last).await;
+    }
+    assert_eq!(faults.count(Verb::Watch), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_of_ten_replicas_with_256_shards_fails_no_call() {
+    rolling_restart(Transport::in_process(), 10, 256, 2 * SECOND).await;
+}
+
+#[tokio::test]
+async fn a_rolling_restart_over_tcp_fails_no_call() {
+    rolling_restart(Transport::loopback(), 3, 16, SECOND / 2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_with_another_count_is_refused_even_if_it_started_first() {
+    let (cluster, transport) = (Cluster::new(), Transport::in_process());
+    let network = Network::builder(&cluster.node("caller").await, transport.clone()).start().await.unwrap();
+    assert!(network.sharded::<Counter>("orders", 0).is_err());
+    let orders = network.sharded::<Counter>("orders", 8).unwrap();
+    let (refusals, _replica) =
+        tokio::join!(join_all(orders.shards().map(async |shard| shard.call(add(0)).await)), async {
+            sleep(SECOND).await;
+            replica(&cluster, 0, 4, &transport).await
+        });
+    for refusal in refusals {
+        let Err(CallError::NotDelivered(Reason::Layout(why))) = refusal else { panic!("{refusal:?}") };
+        assert!(why.contains("8 shards") && why.contains("4 shards"), "{why}");
+    }
+}

@@ -1,0 +1,124 @@
+//! What a subscription promises, under the paused clock.
+
+use crate::{
+    cluster::{Cluster, MINUTE, SECOND, proxy},
+    counter::{Request::Burst, add},
+};
+use leasehold::{
+    ractor::{Actor, ActorProcessingErr, ActorRef},
+    store::Verb,
+};
+use leasehold_service::{Credit, Event, Gap, Reason, Subscription, Transport};
+use leasehold_testkit::faults::Fault;
+use std::ops::RangeInclusive;
+use tokio::{
+    sync::mpsc,
+    time::{sleep, timeout},
+};
+
+pub(crate) async fn next(events: &mut Subscription<u64>) -> Result<u64, Gap> {
+    timeout(MINUTE, events.recv()).await.unwrap().map(|event| event.value)
+}
+
+pub(crate) async fn expect(events: &mut Subscription<u64>, values: RangeInclusive<u64>) {
+    for value in values {
+        assert_eq!(next(events).await, Ok(value));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn handoffs_skip_nothing_even_if_the_subscriber_misses_whole_terms() {
+    let cluster = Cluster::new();
+    let (node, faults) = cluster.faulty_node("late").await;
+    faults.always(Verb::Watch, Fault::Deaf);
+    let late = proxy(&node, Transport::in_process()).await;
+    assert_eq!(late.subscribe().await.unwrap_err(), Reason::NoLeader);
+    let (a, b) = (cluster.replica("a").await, cluster.replica("b").await);
+    a.proxy.call(add("before")).await.unwrap();
+    let subscriptions = [a.proxy.subscribe().await, b.proxy.subscribe().await, late.subscribe().await];
+    for (from, to) in [(&a, &b), (&b, &a)].repeat(3) {
+        a.proxy.cast(Burst(100)).await.unwrap();
+        from.hand_off(to).await;
+    }
+    for events in subscriptions {
+        expect(&mut events.unwrap(), 2..=601).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_subscriber_gets_a_gap_and_then_all_that_is_left_and_slows_nobody() {
+    let cluster = Cluster::new();
+    // A hundred events of three digits.
+    let a =
+        cluster.serve(cluster.node("a").await, Transport::in_process(), |n| n.event_buffer_bytes(6700)).await;
+    let (mut slow, mut quick) = (a.proxy.subscribe().await.unwrap(), a.proxy.subscribe().await.unwrap());
+    for _ in 0..10 {
+        let last = a.proxy.call(Burst(50)).await.unwrap();
+        expect(&mut quick, last - 49..=last).await;
+    }
+    assert_eq!(next(&mut slow).await, Err(Gap::Lagged));
+    expect(&mut slow, 401..=500).await;
+
+    // Now the leader's buffer overflows, and not the subscriber's.
+    let mut remote = cluster.caller(Transport::in_process()).await.subscribe().await.unwrap();
+    a.proxy.call(Burst(400)).await.unwrap();
+    assert_eq!(next(&mut remote).await, Err(Gap::Lagged));
+    expect(&mut remote, 801..=900).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_leader_is_a_gap_and_its_later_events_are_ignored() {
+    let cluster = Cluster::new();
+    let (node, faults) = cluster.faulty_node("a").await;
+    faults.always(Verb::Watch, Fault::Deaf);
+    let a = cluster.serve(node, Transport::in_process(), |network| network).await;
+    let b = cluster.replica("b").await;
+    let mut events = b.proxy.subscribe().await.unwrap();
+    a.proxy.call(Burst(10)).await.unwrap();
+    expect(&mut events, 1..=10).await;
+    faults.everything(&Fault::Hang);
+    cluster.force_release().await;
+    assert_eq!(next(&mut events).await, Err(Gap::LeaderLost));
+    for n in 1..=3 {
+        assert_eq!(a.proxy.call(add("stale")).await, Ok(10 + n), "it does not know yet");
+        b.proxy.call(add("new")).await.unwrap();
+        assert_eq!(next(&mut events).await, Ok(n), "I1");
+    }
+}
+
+type Forwarded = (Result<Event<u64>, Gap>, Credit);
+struct Inbox(mpsc::UnboundedSender<Forwarded>);
+
+impl Actor for Inbox {
+    type Msg = Forwarded;
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, _: ActorRef<Forwarded>, (): ()) -> Result<(), ActorProcessingErr> {
+        Ok(())
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<Forwarded>,
+        msg: Forwarded,
+        (): &mut (),
+    ) -> Result<(), ActorProcessingErr> {
+        Ok(self.0.send(msg)?)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_actor_is_sent_events_in_order_and_no_more_than_its_credit() {
+    let a = Cluster::new().replica("a").await;
+    let (sender, mut inbox) = mpsc::unbounded_channel();
+    let (actor, _) = Actor::spawn(None, Inbox(sender), ()).await.unwrap();
+    a.proxy.subscribe().await.unwrap().forward(actor, |event, credit| (event, credit));
+    a.proxy.call(Burst(1000)).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(inbox.len(), 256);
+    for n in 0..1000 {
+        let event = inbox.recv().await.unwrap().0.unwrap();
+        assert_eq!((Some(event.fence), event.sequence, event.value), (a.election.leading(), n, n + 1));
+    }
+}
