@@ -21,7 +21,7 @@ pub struct Args {
     #[arg(long, value_name = "N", default_value = "12")]
     pub seconds: u32,
     /// How often leadership is then handed over, from one replica to the next, while the feed runs on
-    #[arg(long, value_name = "N", default_value = "0")]
+    #[arg(long, value_name = "N", default_value = "1")]
     pub handoffs: u32,
     /// Print the result as one JSON object instead of the story
     #[arg(long)]
@@ -41,7 +41,7 @@ pub struct Part {
     /// Its id.
     #[arg(long, hide = true, required = false)]
     pub replica: String,
-    /// Where the parent serves the feed and the directory.
+    /// Where the parent serves the feed.
     #[arg(long, hide = true, required = false)]
     pub upstream: SocketAddr,
     /// Its journal.

@@ -20,7 +20,7 @@ pub struct Evidence {
     pub entries: Vec<Entry>,
     /// What the client of each replica got.
     pub ledgers: Vec<(String, Ledger)>,
-    /// What each gate wrote down, or why it cannot be read.
+    /// What each replica wrote down, or why it cannot be read.
     pub journals: Vec<(String, Result<Told, JournalError>)>,
     /// What the feed emitted.
     pub emitted: Vec<Event>,
@@ -83,7 +83,7 @@ impl Evidence {
             against.push(format!("only {done} of {} were begun", self.asked));
         }
         Check::unless("every handoff that was asked for came about", &against, || {
-            format!("{done} handoffs in a row, while the feed ran")
+            format!("{done} in a row, while the feed ran")
         })
     }
 
@@ -142,7 +142,7 @@ impl Evidence {
         )
     }
 
-    /// I1, from what the gates wrote down.
+    /// I1, from what the replicas wrote down.
     fn no_gate_went_back(&self) -> Check {
         let against: Vec<String> =
             self.journals.iter().filter_map(|(_, j)| j.as_ref().err().map(ToString::to_string)).collect();
@@ -161,7 +161,7 @@ impl Evidence {
                 promise,
                 kept: r.presented < r.highest,
                 seen: format!(
-                    "{} presented {} to {}, which had met {}",
+                    "{} presented {} to the {}, which had met {}",
                     r.from, r.presented, r.gate, r.highest
                 ),
             },

@@ -95,7 +95,7 @@ fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{endpoint::Endpoint, event::Event, gate::Gate};
+    use crate::{endpoint::Endpoint, event::Event};
     use leasehold::Fence;
     use std::{net::SocketAddr, path::Path};
     use tokio::net::TcpListener;
@@ -105,15 +105,15 @@ mod tests {
         journal: &Path,
         events: std::ops::RangeInclusive<u64>,
     ) -> (SocketAddr, tokio::runtime::Runtime) {
-        let mut gate = Gate::open(journal).unwrap();
+        let endpoint = Endpoint::open(journal).unwrap();
         let delivery = events.map(|seq| Event { seq, payload: format!("event {seq}") }).collect();
-        gate.deliver(Fence::new(1).unwrap(), delivery).unwrap();
+        endpoint.append(Fence::new(1).unwrap(), delivery).unwrap();
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap().into_std().unwrap();
         let addr = listener.local_addr().unwrap();
         runtime.spawn(async move {
-            axum::serve(TcpListener::from_std(listener).unwrap(), Endpoint::new(gate).router()).await
+            axum::serve(TcpListener::from_std(listener).unwrap(), endpoint.router()).await
         });
         (addr, runtime)
     }

@@ -1,6 +1,5 @@
-//! Where the replicas are: what a service registry is to a real service. A replica that restarts gets a new address.
+//! Where the demo's clients find the replicas. A replica that restarts gets a new address.
 
-use axum::{Json, extract::State};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -23,9 +22,4 @@ impl Directory {
     pub fn find(&self, replica: &str) -> Option<SocketAddr> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(replica).copied()
     }
-}
-
-/// The handler of `GET /replicas`.
-pub async fn replicas(State(directory): State<Directory>) -> Json<BTreeMap<String, SocketAddr>> {
-    Json(directory.0.read().unwrap_or_else(PoisonError::into_inner).clone())
 }

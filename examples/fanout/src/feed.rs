@@ -1,17 +1,15 @@
 //! The upstream feed: numbered events, readable from any number that is still retained.
 //!
-//! `GET /events?from=N` answers NDJSON, one event a line, and stays open for what is still to come; with `&to=M` it
-//! ends after M. An event that is no longer retained is `410 Gone`, never silently skipped.
+//! `GET /events?after=N` waits for the events after N, and answers with a JSON array of some. An event that is no longer
+//! retained is `410 Gone`, never silently skipped.
 
 use super::event::Event;
 use axum::{
     Json,
-    body::{Body, Bytes},
     extract::{Query, State},
-    http::{StatusCode, header},
+    http::StatusCode,
     response::{IntoResponse, Response},
 };
-use futures_util::stream;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::VecDeque,
@@ -30,16 +28,10 @@ pub struct Feed {
 
 /// What a reader asks for.
 #[derive(Debug, Clone, Copy, Deserialize)]
-pub struct Range {
-    /// The first event wanted; 1 by default.
-    #[serde(default = "first")]
-    pub from: u64,
-    /// The last event wanted; without it the answer does not end.
-    pub to: Option<u64>,
-}
-
-const fn first() -> u64 {
-    1
+pub struct After {
+    /// The last event that it has.
+    #[serde(default)]
+    pub after: u64,
 }
 
 /// The event asked for is no longer kept.
@@ -99,32 +91,12 @@ impl Feed {
 }
 
 /// The handler of `GET /events`.
-pub async fn events(State(feed): State<Feed>, Query(range): Query<Range>) -> Response {
-    if let Err(gone) = feed.read(range.from, 1) {
-        return (StatusCode::GONE, Json(gone)).into_response();
-    }
-    let head = feed.head.subscribe();
-    let start = (feed, head, range.from.max(1));
-    let lines = stream::unfold(start, move |(feed, mut head, next)| async move {
-        if range.to.is_some_and(|to| next > to) {
-            return None;
-        }
-        head.wait_for(|newest| *newest >= next).await.ok()?;
-        let limit = range.to.map_or(CHUNK, |to| usize::try_from(to - next + 1).unwrap_or(CHUNK).min(CHUNK));
-        // A reader so slow that its next event is gone is cut off: it comes back and gets its 410.
-        let events = feed.read(next, limit).ok()?;
-        let next = events.last()?.seq + 1;
-        let mut chunk = Vec::new();
-        for event in &events {
-            serde_json::to_writer(&mut chunk, event).ok()?;
-            chunk.push(b'\n');
-        }
-        Some((Ok::<_, std::convert::Infallible>(Bytes::from(chunk)), (feed, head, next)))
-    });
-    ([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response()
+pub async fn events(State(feed): State<Feed>, Query(After { after }): Query<After>) -> Response {
+    let _ = feed.head.subscribe().wait_for(|newest| *newest > after).await;
+    feed.read(after + 1, CHUNK).map(Json).map_err(|gone| (StatusCode::GONE, Json(gone))).into_response()
 }
 
-/// Events in one chunk of the answer, at most.
+/// Events in one answer, at most.
 const CHUNK: usize = 256;
 
 #[cfg(test)]
@@ -151,34 +123,5 @@ mod tests {
         assert_eq!(numbers(&feed.read(7, 2).unwrap()), [7, 8]);
         assert_eq!(feed.read(6, 1), Err(Gone { oldest: 7 }));
         assert_eq!(numbers(&feed.read(11, 99).unwrap()), [0; 0], "the future is empty, not gone");
-    }
-
-    async fn body(feed: &Feed, range: Range) -> (StatusCode, String) {
-        let answer = events(State(feed.clone()), Query(range)).await;
-        let status = answer.status();
-        let bytes = axum::body::to_bytes(answer.into_body(), 1 << 20).await.unwrap();
-        (status, String::from_utf8(bytes.to_vec()).unwrap())
-    }
-
-    #[tokio::test]
-    async fn a_range_ends_after_its_last_event_and_waits_for_those_to_come() {
-        let feed = feed(3, 99);
-        let reading = {
-            let feed = feed.clone();
-            tokio::spawn(async move { body(&feed, Range { from: 2, to: Some(5) }).await })
-        };
-        tokio::task::yield_now().await;
-        feed.emit("an event".to_owned());
-        feed.emit("an event".to_owned());
-        let (status, text) = reading.await.unwrap();
-        assert_eq!(status, StatusCode::OK);
-        let seqs: Vec<u64> = text.lines().map(|l| serde_json::from_str::<Event>(l).unwrap().seq).collect();
-        assert_eq!(seqs, [2, 3, 4, 5]);
-    }
-
-    #[tokio::test]
-    async fn what_is_no_longer_retained_is_gone_not_skipped() {
-        let (status, text) = body(&feed(10, 4), Range { from: 2, to: Some(8) }).await;
-        assert_eq!((status, text.as_str()), (StatusCode::GONE, r#"{"oldest":7}"#));
     }
 }

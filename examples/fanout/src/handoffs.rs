@@ -1,6 +1,6 @@
 //! Asking leaders to hand over, from outside: by message, through the store, as `leasehold handoff` does.
 
-use super::leader::LEASE;
+use super::service::LEASE;
 use leasehold::{
     BoxError, ReplicaId, SharedStore,
     handoff::{HandoffId, To},

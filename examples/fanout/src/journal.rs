@@ -1,13 +1,10 @@
-//! What a gate must not forget when its process is killed: which events it has, and the highest fence it met.
+//! What a replica must not forget when its process is killed: its events, each with the fence that brought it.
 //!
-//! One JSON object a line, appended with a single write before the delivery is acknowledged:
-//! `{"fence":2,"seq":17,"payload":"…"}` for an event, `{"fence":3}` for a higher fence alone. A line whose write was
-//! cut short was never acknowledged, and is dropped at the next start. The data survives the death of the process;
-//! one that should survive the loss of power would need an `fsync` before each acknowledgement.
+//! One JSON object a line, `{"fence":2,"seq":17,"payload":"…"}`, appended before a client gets the event. A line whose write
+//! was cut short is dropped at the next start. The data survives the death of the process, but not a loss of power.
 
-use super::event::{Stamped, number};
+use super::event::Stamped;
 use leasehold::Fence;
-use serde::{Deserialize, Serialize};
 use std::{
     fs::{File, OpenOptions},
     io::{self, Read, Seek, SeekFrom, Write},
@@ -78,19 +75,6 @@ pub enum Damage {
     },
 }
 
-#[derive(Serialize, Deserialize)]
-struct Mark {
-    #[serde(with = "number")]
-    fence: Fence,
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Entry {
-    Event(Stamped),
-    Mark(Mark),
-}
-
 impl Journal {
     /// Opens the journal at `path`, or begins it, and reads all of it.
     ///
@@ -114,19 +98,11 @@ impl Journal {
         Ok((Self { file }, told))
     }
 
-    /// Appends a higher fence.
-    ///
-    /// # Errors
-    /// Of the file; the mark then counts as not kept.
-    pub fn raise(&mut self, fence: Fence) -> io::Result<()> {
-        self.append(&[Mark { fence }])
-    }
-
     /// Appends events.
     ///
     /// # Errors
     /// Of the file; the events then count as not kept.
-    pub fn append<T: Serialize>(&mut self, entries: &[T]) -> io::Result<()> {
+    pub fn append(&mut self, entries: &[Stamped]) -> io::Result<()> {
         let mut lines = Vec::new();
         for entry in entries {
             serde_json::to_writer(&mut lines, entry)?;
@@ -160,22 +136,17 @@ impl Told {
     }
 
     fn learn(&mut self, line: &[u8]) -> Result<(), Damage> {
-        let entry: Entry = serde_json::from_slice(line)?;
-        let got = match &entry {
-            Entry::Event(event) => event.fence,
-            Entry::Mark(mark) => mark.fence,
-        };
+        let event: Stamped = serde_json::from_slice(line)?;
+        let got = event.fence;
         if let Some(highest) = self.highest.filter(|highest| *highest > got) {
             return Err(Damage::FenceWentBack { highest, got });
         }
         self.highest = Some(got);
-        if let Entry::Event(event) = entry {
-            let expected = self.events.len() as u64 + 1;
-            if event.seq != expected {
-                return Err(Damage::OutOfOrder { expected, got: event.seq });
-            }
-            self.events.push(event);
+        let expected = self.events.len() as u64 + 1;
+        if event.seq != expected {
+            return Err(Damage::OutOfOrder { expected, got: event.seq });
         }
+        self.events.push(event);
         Ok(())
     }
 }
@@ -195,11 +166,10 @@ mod tests {
         let (mut journal, told) = Journal::open(&path).unwrap();
         assert_eq!(told, Told::default());
         journal.append(&[event(1, 1), event(1, 2)]).unwrap();
-        journal.raise(Fence::new(5).unwrap()).unwrap();
         drop(journal);
 
         let (mut journal, told) = Journal::open(&path).unwrap();
-        assert_eq!(told, Told { highest: Fence::new(5).ok(), events: vec![event(1, 1), event(1, 2)] });
+        assert_eq!(told, Told { highest: Fence::new(1).ok(), events: vec![event(1, 1), event(1, 2)] });
         journal.append(&[event(5, 3)]).unwrap();
         assert_eq!(Told::audit(&path).unwrap().events.len(), 3);
     }

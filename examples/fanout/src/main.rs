@@ -3,11 +3,10 @@
 //! ```text
 //! cargo run -p fanout
 //! ```
-//! Three replicas run as processes of their own on one SQLite file. One is elected, reads the feed, and delivers every
-//! event to all replicas; each serves it to a WebSocket client. Then the leader is killed with SIGKILL, and the next
-//! one is frozen with SIGSTOP past its lease, just as it has a delivery in hand. It ends with status 0 if every client
-//! saw every event once and in order and the woken leader was refused by its fence, and with 1 if not. With `--handoffs N`
-//! leadership is then handed over N times, while the feed runs on.
+//! Three replicas run as processes of their own on one SQLite file. One is elected, reads the feed, and publishes every
+//! event to all replicas; each serves it to a WebSocket client. Then the leader is killed with SIGKILL, the next one is
+//! frozen with SIGSTOP past its lease, just before it commits its offset, and the third hands over. It ends with status 0
+//! if every client saw every event once and in order and the woken leader was refused by its fence, and with 1 if not.
 
 use clap::Parser;
 use fanout::{

@@ -167,7 +167,7 @@ impl Outcome {
             let Handoffs { done, gap_median_ms, gap_p99_ms, gap_longest_ms, .. } = handoffs;
             let _ = writeln!(
                 out,
-                "  {done} handoffs: nobody led for {} at the median, {} at the 99th percentile, {} at most\n",
+                "  handoffs: {done}; nobody led for {} at the median, {} at the 99th percentile, {} at most\n",
                 brief(*gap_median_ms),
                 brief(*gap_p99_ms),
                 brief(*gap_longest_ms),

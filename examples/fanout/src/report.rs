@@ -38,7 +38,7 @@ pub enum Report {
         /// How the term before ended: `none`, `released`, `expired`, `crashed` …
         predecessor: String,
     },
-    /// It read the replicas' positions and resumes the feed.
+    /// It read the committed offset and resumes the feed.
     Resumed {
         /// The fence of its term.
         #[serde(with = "number")]
@@ -56,15 +56,15 @@ pub enum Report {
         /// Whether the lease was lost, rather than given up.
         lost: bool,
     },
-    /// Its gate met a higher fence than ever before, and from now on refuses all lower ones.
+    /// The gate met a higher fence than ever before, and from now on refuses all lower ones.
     Raised {
         /// The new mark.
         #[serde(with = "number")]
         fence: Fence,
-        /// The last event in its journal.
+        /// The committed offset.
         last: u64,
     },
-    /// Its gate refused a delivery.
+    /// The gate refused a commit.
     Refused {
         /// The fence of the delivery.
         #[serde(with = "number")]
@@ -74,19 +74,8 @@ pub enum Report {
         highest: Fence,
         /// Who delivered.
         from: String,
-        /// The first event of the delivery.
+        /// Its offset.
         seq: u64,
-    },
-    /// It was refused by another replica's gate.
-    TurnedAway {
-        /// Whose gate.
-        to: String,
-        /// The fence it presented.
-        #[serde(with = "number")]
-        presented: Fence,
-        /// The gate's mark.
-        #[serde(with = "number")]
-        highest: Fence,
     },
     /// As asked, it stands still between its check and its write.
     InHand {
@@ -95,7 +84,7 @@ pub enum Report {
         fence: Fence,
         /// For whom the delivery is.
         to: String,
-        /// Its first event.
+        /// Its offset.
         seq: u64,
         /// For how long its own check says it may be trusted, in ms.
         trusted_ms: u64,

@@ -8,6 +8,7 @@ use super::{
     client::Client,
     directory::Directory,
     feed::Feed,
+    gate::Gate,
     handoffs::{Asker, Handed},
     journal::Told,
     report::Report,
@@ -42,7 +43,7 @@ pub async fn play(
     let retention = (args.ttl * 3 + Duration::from_secs(30)).as_millis() / ticker::EVERY.as_millis();
     let feed = Feed::new(usize::try_from(retention).unwrap_or(usize::MAX));
     let directory = Directory::default();
-    let upstream = upstream::serve(feed.clone(), directory.clone()).await?;
+    let upstream = upstream::serve(feed.clone(), Gate::new(chronicle.clone())).await?;
     let stage = Stage { args, upstream, dir: dir.to_owned(), directory, chronicle: chronicle.clone() };
 
     let handoffs = Vec::new();

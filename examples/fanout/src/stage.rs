@@ -16,7 +16,7 @@ use tokio::process::Command;
 pub struct Stage {
     /// The arguments of the run, with the store filled in.
     pub args: Args,
-    /// Where the parent serves the feed and the directory.
+    /// Where the parent serves the feed.
     pub upstream: SocketAddr,
     /// Where journals are.
     pub dir: PathBuf,

@@ -36,7 +36,7 @@ impl Story {
         };
         let dim = if self.colour { Style::new().dimmed() } else { Style::new() };
         let at = (entry.at - self.from).as_secs_f64();
-        Some(format!("{dim}{at:>9.3} s{dim:#}  {style}{:<3} {text}{style:#}", entry.who))
+        Some(format!("{dim}{at:>9.3} s{dim:#}  {style}{:<4} {text}{style:#}", entry.who))
     }
 
     fn sentence(&mut self, Entry { at, who, what }: &Entry) -> Option<(Option<AnsiColor>, String)> {
@@ -48,7 +48,7 @@ impl Story {
             }
             What::Stopped => {
                 self.leader_stops(who, *at);
-                return Some((odd, "is frozen (SIGSTOP) with that delivery in hand".to_owned()));
+                return Some((odd, "is frozen (SIGSTOP) with that commit in hand".to_owned()));
             }
             What::Continued => {
                 return Some((odd, "wakes (SIGCONT) and goes on where it stood: it sends".to_owned()));
@@ -83,12 +83,12 @@ impl Story {
             Report::InHand { fence, to, seq, trusted_ms } => Some((
                 odd,
                 format!(
-                    "has event {seq} for {to} in hand, under fence {fence}; its own check said yes, and is good \
+                    "has offset {seq} for the {to} in hand, under fence {fence}; its own check said yes, and is good \
                      for {trusted_ms} ms"
                 ),
             )),
             Report::Refused { presented, highest, from, seq } => {
-                Some((bad, format!("refuses event {seq} of {from}: fence {presented} is below {highest}")))
+                Some((bad, format!("refuses offset {seq} of {from}: fence {presented} is below {highest}")))
             }
             Report::Ended { fence, how, .. } => {
                 self.leader_stops(who, *at);
@@ -98,7 +98,7 @@ impl Story {
                 Some((None, format!("leads no more under fence {fence}: {how}")))
             }
             Report::Trouble { what } => Some((bad, format!("is in trouble: {what}"))),
-            Report::Raised { .. } | Report::TurnedAway { .. } => None,
+            Report::Raised { .. } => None,
         }
     }
 
@@ -138,12 +138,12 @@ mod tests {
         assert_eq!(tell(10, "r1", What::Started), None);
         assert_eq!(
             tell(200, "r1", leading(1, "none")).unwrap(),
-            "    0.200 s  r1  leads under fence 1 (the first term of this lease)"
+            "    0.200 s  r1   leads under fence 1 (the first term of this lease)"
         );
-        assert_eq!(tell(4_000, "r1", What::Killed).unwrap(), "    4.000 s  r1  is killed (SIGKILL)");
+        assert_eq!(tell(4_000, "r1", What::Killed).unwrap(), "    4.000 s  r1   is killed (SIGKILL)");
         assert_eq!(
             tell(4_028, "r2", leading(2, "crashed")).unwrap(),
-            "    4.028 s  r2  leads under fence 2 (the term before: crashed; nobody led for 28 ms)"
+            "    4.028 s  r2   leads under fence 2 (the term before: crashed; nobody led for 28 ms)"
         );
     }
 }

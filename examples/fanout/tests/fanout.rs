@@ -21,7 +21,7 @@ fn the_fan_out_survives_a_killed_and_a_frozen_leader_and_says_so_in_one_json_obj
     assert_eq!(result["ok"], true);
     let terms = result["terms"].as_array().unwrap();
     let ended: Vec<&str> = terms.iter().filter_map(|term| term["ended_by"].as_str()).collect();
-    assert!(ended.contains(&"SIGKILL") && ended.contains(&"SIGSTOP"), "{result}");
+    assert!(["SIGKILL", "SIGSTOP", "handoff"].iter().all(|end| ended.contains(end)), "{result}");
     assert!(terms.iter().any(|term| term["predecessor"] == "crashed"), "the session ended: {result}");
     let refused = &result["refused"][0];
     assert!(refused["presented"].as_u64() < refused["highest"].as_u64(), "{result}");
