@@ -11,6 +11,7 @@ pages! {
     quick_start = "guide/quick-start.md";
     leases = "guide/leases.md";
     elections = "guide/elections.md";
+    services = "guide/services.md";
     fences = "guide/fences.md";
     postgres = "guide/postgres.md";
     exactly_once = "guide/exactly-once.md";

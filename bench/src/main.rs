@@ -13,6 +13,7 @@
 //! | `takeover` | how long nobody leads, after a release, a kill and an expiry; beside a polling coordinator |
 //! | `handoff` | how long nobody leads when leadership is handed over; beside three other ways to move it |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks |
+//! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `idle` | what a waiting candidate writes |
 //! | `memory` | what a held lease weighs |
 //! | `scale` | what it costs one process to hold a thousand leases, and a hundred thousand |
@@ -43,6 +44,7 @@ mod postgres;
 mod renewals;
 mod scale;
 mod schedules;
+mod services;
 mod stores;
 mod table;
 mod takeover;
@@ -53,10 +55,11 @@ use anyhow::{Context, bail};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has.
-const TOPICS: [(&str, &[&str]); 11] = [
+const TOPICS: [(&str, &[&str]); 12] = [
     ("Short holds", &["holds"]),
     ("Takeover", &["takeover"]),
     ("Handoff", &["handoff"]),
+    ("Services", &["services"]),
     ("Waiting", &["idle", "waiters"]),
     ("Checks and fenced writes", &["check", "fenced", "fences"]),
     ("Redis", &["pairs", "renewals"]),
@@ -120,6 +123,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "takeover-redis" => takeover::run(&mut table, Some("redis"))?,
             "takeover-postgres" => takeover::run(&mut table, Some("postgres"))?,
             "handoff" => handoff::run(&mut table)?,
+            "services" => services::run(&mut table)?,
             "pairs" => pairs::run(&mut table)?,
             "renewals" => renewals::run(&mut table)?,
             "waiters" => waiters::run(&mut table)?,

@@ -1,0 +1,161 @@
+//! Calls and events of `leasehold-service`, beside bare tonic and Redis. Everything but Redis runs on one thread, over
+//! loopback, so that a rate shows the cost of both ends.
+
+mod bare;
+mod echo;
+
+use crate::table::{Table, median, ms};
+use anyhow::{Context, Result};
+use echo::Echo;
+use futures_util::{Stream, StreamExt, future::try_join_all};
+use leasehold::{Node, handoff::To};
+use leasehold_service::{Network, Transport};
+use leasehold_testkit::{faults::FaultyStore, redis::Redis};
+use std::{cell::Cell, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// The sides take turns, so that a busy moment of the machine does not favour one.
+const ROUNDS: usize = 15;
+const CALLS: usize = 3200;
+const SUBSCRIBERS: usize = 10;
+/// Of one round. They fit the buffer, so none is lost.
+const EVENTS: usize = 10_000;
+const HANDOFFS: usize = 100;
+
+/// A text, and how often it is to be published. The reply is the text.
+type Request = (String, usize);
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run(table: &mut Table) -> Result<()> {
+    let (redis, text) = (Redis::new().start().await?, "x".repeat(100));
+    let mut elections = Vec::new();
+    for _ in 0..2 {
+        let node = Node::connect(&redis.url()).await?;
+        let network = Network::builder(&node, Transport::loopback()).listen("127.0.0.1:0").start().await?;
+        elections.push(network.serve(node.election("echo"), |_, publisher| (Echo(publisher), ())).await?);
+    }
+    let (store, requests) = FaultyStore::new(leasehold::connect(&redis.url()).await?);
+    let node = Node::builder(store).start().await?;
+    let connect =
+        async || Network::builder(&node, Transport::loopback()).start().await?.proxy::<Echo>("echo");
+    let (proxy, address) = (connect().await?, bare::serve().await?);
+    let channel = bare::connect(address).await?;
+    let call = async |events| anyhow::Ok(proxy.call((text.clone(), events)).await?);
+    let call_bare = async |events| bare::call(&channel, (text.clone(), events)).await;
+    call(0).await?;
+
+    for callers in [1, 32] {
+        let (mut ours, mut theirs, before) = (Vec::new(), Vec::new(), requests.total());
+        for _ in 0..ROUNDS {
+            ours.push(calls(callers, &call).await?);
+            theirs.push(calls(callers, &call_bare).await?);
+        }
+        let [ours, theirs] = [ours, theirs].map(|times| rate(CALLS, times));
+        table.row(
+            format!("remote calls a second, {callers} at a time; their requests to the store"),
+            format!("{ours:.0}; {}", requests.total() - before),
+            format!("bare tonic: {theirs:.0} ({:.2}× as many)", ours / theirs),
+            ROUNDS * CALLS,
+        );
+    }
+
+    let client = redis::Client::open(redis.url())?;
+    let mut connection = client.get_multiplexed_async_connection().await?;
+    let (mut subscriptions, mut streams, mut channels) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..SUBSCRIBERS {
+        subscriptions.push(connect().await?.subscribe().await?.map(|event| Ok(event?.value)));
+        streams.push(bare::subscribe(bare::connect(address).await?).await?.map(|event| Ok(event?)));
+        let mut pubsub = client.get_async_pubsub().await?;
+        pubsub.subscribe("echo").await?;
+        channels.push(
+            pubsub.into_on_message().map(|event| Ok(serde_json::from_slice(event.get_payload_bytes())?)),
+        );
+    }
+    let mut times: [Vec<_>; 3] = Default::default();
+    for _ in 0..ROUNDS {
+        times[0].push(events(&mut subscriptions, call(EVENTS)).await?);
+        times[1].push(events(&mut streams, call_bare(EVENTS)).await?);
+        let publish = async {
+            let mut pipeline = redis::pipe();
+            for _ in 0..EVENTS / 20 {
+                pipeline.publish("echo", serde_json::to_vec(&text)?).ignore();
+            }
+            for _ in 0..20 {
+                pipeline.exec_async(&mut connection).await?;
+            }
+            Ok(())
+        };
+        times[2].push(events(&mut channels, publish).await?);
+    }
+    drop(subscriptions);
+    let [ours, theirs, pubsub] = times.map(|times| rate(EVENTS, times));
+    table.row(
+        format!("events a second, each to {SUBSCRIBERS} subscribers with connections of their own"),
+        format!("{ours:.0}"),
+        format!(
+            "bare tonic streams: {theirs:.0} ({:.2}× as many); Redis pub/sub, pipelined: {pubsub:.0}",
+            ours / theirs
+        ),
+        ROUNDS * EVENTS,
+    );
+
+    let (mut pauses, mut gaps) = (Vec::new(), Vec::new());
+    for _ in 0..HANDOFFS {
+        sleep(Duration::from_millis(30)).await;
+        let leader =
+            elections.iter().find(|election| election.leading().is_some()).context("nobody leads")?;
+        let is_over = Cell::new(false);
+        let hand_off = async {
+            let handover = leader.hand_off(To::Anyone, Duration::from_secs(10), "a benchmark").await?;
+            is_over.set(true);
+            handover.gap.context("nobody took over")
+        };
+        let longest_call = async {
+            let mut longest = Duration::ZERO;
+            while !is_over.get() {
+                let began = Instant::now();
+                call(0).await?;
+                longest = longest.max(began.elapsed());
+            }
+            Ok(longest)
+        };
+        let (gap, pause) = tokio::try_join!(hand_off, longest_call)?;
+        gaps.push(gap);
+        pauses.push(pause);
+    }
+    let (pause, gap) = (median(&mut pauses), median(&mut gaps));
+    let beside = format!("the gap of the handoff: {} ({:.2}× as long)", ms(gap), pause.div_duration_f64(gap));
+    table.row("the longest call during a handoff (Redis)", ms(pause), beside, HANDOFFS);
+    Ok(())
+}
+
+fn rate(count: usize, mut times: Vec<Duration>) -> f64 {
+    count as f64 / median(&mut times).as_secs_f64()
+}
+
+async fn calls(callers: usize, call: &impl AsyncFn(usize) -> Result<String>) -> Result<Duration> {
+    let began = Instant::now();
+    let caller = async |_| {
+        for _ in 0..CALLS / callers {
+            call(0).await?;
+        }
+        anyhow::Ok(())
+    };
+    try_join_all((0..callers).map(caller)).await?;
+    Ok(began.elapsed())
+}
+
+async fn events<S, T>(subscribers: &mut [S], publish: impl Future<Output = Result<T>>) -> Result<Duration>
+where
+    S: Stream<Item = Result<String>> + Unpin,
+{
+    let began = Instant::now();
+    let receive = async |subscriber: &mut S| {
+        for _ in 0..EVENTS {
+            subscriber.next().await.context("a stream has ended")??;
+        }
+        Ok(())
+    };
+    tokio::try_join!(publish, try_join_all(subscribers.iter_mut().map(receive)))?;
+    Ok(began.elapsed())
+}
