@@ -209,7 +209,7 @@ async fn calls_ask_nothing_of_the_store_and_outlast_its_outage() {
         sleep(SECOND).await;
     }
     assert_eq!(requests(), before);
-    let unrouted = proxy(&node, Transport::in_process()).await.call(add(0)).await;
+    let unrouted = proxy(&node, Transport::loopback()).await.call(add(0)).await;
     assert!(matches!(unrouted, Err(NotDelivered(Reason::Store(_)))), "{unrouted:?}");
 }
 
