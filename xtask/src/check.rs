@@ -89,6 +89,7 @@ fn features() -> Result<Verdict> {
     cargo("clippy --locked --package leasehold --features cluster -- -D warnings")?;
     cargo("clippy --locked --package leasehold --features async-trait,cluster -- -D warnings")?;
     cargo("clippy --locked --package leasehold --no-default-features -- -D warnings")?;
+    cargo("clippy --locked --package leasehold-service --no-default-features -- -D warnings")?;
     cargo("clippy --locked --package leasehold-cli --no-default-features -- -D warnings")
 }
 
