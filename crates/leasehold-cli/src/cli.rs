@@ -7,12 +7,14 @@ pub mod duration;
 mod holding;
 mod schedule;
 mod scheduling;
+mod sharding;
 mod verbs;
 mod waiting;
 
 pub use holding::Holding;
 pub use schedule::{ByHand, Crontab, Named, Next, Schedule};
 pub use scheduling::{Draining, MissedWord, OverlapWord, Promise, Promised, When};
+pub use sharding::Sharding;
 pub use verbs::{
     Cron, Doctor, Elect, Fence, FenceCheck, Handoff, List, Pause, Prune, Release, Resume, Run, Slot, Verb,
 };

@@ -30,6 +30,8 @@ pub(crate) struct Duty {
     pub(crate) at_most_for: Option<Duration>,
     /// Whether it is the job of a schedule. Those come from cron, which lets background work live.
     pub(crate) is_slot: bool,
+    /// Its shard, and the number of shards.
+    pub(crate) shard: Option<(u32, u32)>,
     pub(crate) passing: Passing,
     pub(crate) reaper: Reaper,
     pub(crate) events: Events,
@@ -75,6 +77,11 @@ impl Duty {
         self
     }
 
+    /// The same for one of `count` shards. Many such commands run at once, so none gets our input or terminal.
+    pub(crate) fn of_shard(self, shard: u32, count: u32) -> Self {
+        Self { shard: Some((shard, count)), command: self.command.with_input(""), ..self }
+    }
+
     /// Runs the command for as long as the term allows.
     ///
     /// Dropping the future kills the command's group and blocks until it is gone.
@@ -96,7 +103,8 @@ impl Duty {
         }
         // Dropped after the child, however this ends.
         let mut span = self.commands.begin(command.program(), term);
-        let mut child = match Child::spawn(&self.reaper, &command, Terminal::of_this_process()) {
+        let terminal = if self.shard.is_some() { None } else { Terminal::of_this_process() };
+        let mut child = match Child::spawn(&self.reaper, &command, terminal) {
             Ok(child) => child,
             Err(error) => {
                 span.not_started();
@@ -134,7 +142,7 @@ impl Duty {
             None if has_lapsed => WorkEnd::Killed,
             None => WorkEnd::Failed,
         });
-        self.events.note_status(ended.status);
+        self.events.note_status(term.name(), ended.status);
         if let Some(notes) = notes {
             notes.hand_on(term);
         }
@@ -173,6 +181,12 @@ impl Duty {
             .with("LEASEHOLD_STORE", &*self.url)
             .with("LEASEHOLD_PREDECESSOR", term.predecessor().end_reason().as_str())
             .with("LEASEHOLD_PREDECESSOR_WORK", term.predecessor().work().as_str());
+        let order = match self.shard {
+            Some((shard, count)) => {
+                order.with("LEASEHOLD_SHARD", shard.to_string()).with("LEASEHOLD_SHARDS", count.to_string())
+            }
+            None => order,
+        };
         // What it traces belongs to its term. Without one of ours, that of whoever started us stays.
         let order = match term.trace().traceparent() {
             Some(trace) => order.with("TRACEPARENT", trace),

@@ -13,11 +13,9 @@ use leasehold::{Fence, LeaseName, ReplicaId, observe::Happening};
 use rustix::io::Errno;
 use serde::Serialize;
 use std::{
+    collections::HashMap,
     path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicU16, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -29,12 +27,9 @@ pub struct Events {
     replica: ReplicaId,
     /// Renewals are events only for those who want to see everything.
     renewals: bool,
-    /// The status of the command that ended last, or [`UNKNOWN`]: the library knows that a worker ended, not with what.
-    status: Arc<AtomicU16>,
+    /// The status of the command that ended last under each lease: the library knows that a worker ended, not with what.
+    statuses: Arc<Mutex<HashMap<LeaseName, u8>>>,
 }
-
-/// No exit status.
-const UNKNOWN: u16 = 1 << 8;
 
 /// Why events cannot be written where they were asked for.
 #[derive(Debug, thiserror::Error)]
@@ -75,8 +70,7 @@ impl Events {
                     .map_err(|errno| EventsError { path: path.display().to_string(), errno })?,
             ),
         };
-        let status = Arc::new(AtomicU16::new(UNKNOWN));
-        Ok(Self { writer, replica: replica.clone(), renewals: log >= Level::Debug, status })
+        Ok(Self { writer, replica: replica.clone(), renewals: log >= Level::Debug, statuses: Arc::default() })
     }
 
     /// Writes an event of this replica that happens now.
@@ -91,7 +85,7 @@ impl Events {
         }
         let Some(mut event) = Event::of(&told.what) else { return };
         if let Event::WorkerEnded { status, .. } = &mut event {
-            *status = u8::try_from(self.status.swap(UNKNOWN, Ordering::Relaxed)).ok();
+            *status = self.statuses().remove(&told.lease);
         }
         // A clock beyond the year 9999 is no reason to lose the event.
         let at = Timestamp::try_from(told.at).unwrap_or(Timestamp::MAX);
@@ -99,8 +93,12 @@ impl Events {
     }
 
     /// Notes how the command ended, for the event that will tell it.
-    pub fn note_status(&self, status: ChildStatus) {
-        self.status.store(status.code().into(), Ordering::Relaxed);
+    pub fn note_status(&self, lease: &LeaseName, status: ChildStatus) {
+        self.statuses().insert(lease.clone(), status.code());
+    }
+
+    fn statuses(&self) -> MutexGuard<'_, HashMap<LeaseName, u8>> {
+        self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Lets the writer catch up, for at most `within`; how many events were dropped.

@@ -14,6 +14,8 @@ pub enum Passing {
     All,
     /// All but INT and TERM: somebody else answers these, by an end in good order.
     AllButEnds,
+    /// HUP, USR1 and USR2: the command is one of many of the same kind.
+    Notices,
     /// None: the command is one of many, and signals are meant for this process.
     None,
 }
@@ -65,6 +67,7 @@ pub async fn supervise<W>(
                 Signal::INT if passing != Passing::All => child.note_interrupt(),
                 Signal::TERM if passing == Passing::AllButEnds => {}
                 _ if passing == Passing::None => {}
+                _ if passing == Passing::Notices && ![Signal::HUP, Signal::USR1, Signal::USR2].contains(&signal) => {}
                 signal => {
                     passed = Some(signal);
                     child.pass(signal);

@@ -90,6 +90,7 @@ fn duty(
         health_every: timing.renew_every(),
         at_most_for: None,
         is_slot: false,
+        shard: None,
         passing,
         reaper: reaper.clone(),
         events: session.events.clone(),

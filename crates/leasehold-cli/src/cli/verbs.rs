@@ -1,6 +1,6 @@
 //! The commands and their arguments.
 
-use super::{Crontab, Draining, Holding, Losing, Promised, Schedule, Waiting, When, duration};
+use super::{Crontab, Draining, Holding, Losing, Promised, Schedule, Sharding, Waiting, When, duration};
 use crate::exit;
 use clap::{Args, Subcommand};
 use leasehold::{LeaseName, ReplicaId, schedule, store::ResourceName};
@@ -57,7 +57,7 @@ pub enum Verb {
     /// Resume a paused schedule, from the next slot on.
     #[command(after_help = exit::OF_OTHERS)]
     Resume(Resume),
-    /// Show leases with their holders, and schedules.
+    /// Show leases with their holders, groups of shards, semaphores, and schedules.
     #[command(after_help = exit::OF_OTHERS)]
     Status(List),
     /// Print one line for each event, including vacancies, until interrupted.
@@ -175,6 +175,9 @@ pub struct Elect {
     /// The exit status if it is lost.
     #[command(flatten)]
     pub lost: Losing,
+    /// Its shards.
+    #[command(flatten)]
+    pub sharding: Sharding,
     /// The command and its arguments, after `--`.
     #[arg(last = true, required = true, value_name = "CMD")]
     pub command: Vec<OsString>,

@@ -1,5 +1,7 @@
 //! `elect`: campaign for ever, run a command whenever leading, end on a signal.
 
+mod shards;
+
 use super::{duty, reaper_and_signals, run::not_of_an_ancestor, timing};
 use crate::{
     cli::{Common, Elect, Waiting},
@@ -46,7 +48,10 @@ enum Verdict {
 }
 
 pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let Elect { holding, waiting, lost, command } = elect;
+    if let Some(count) = elect.sharding.shards {
+        return Box::pin(shards::elect(elect, count, common, observed)).await;
+    }
+    let Elect { holding, waiting, lost, command, .. } = elect;
     let timing = timing(&holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     // Without a time of its own, whoever campaigns for ever has time for the store, too.

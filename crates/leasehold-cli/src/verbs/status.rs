@@ -1,6 +1,9 @@
 //! `status`: who holds what, and what schedules do.
 
+mod found;
+mod groups;
 mod schedules;
+mod semaphores;
 pub(super) mod table;
 
 use crate::{
@@ -10,12 +13,17 @@ use crate::{
     say,
     session::{Session, store_failed},
 };
+use found::Found;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use leasehold::{
     Predecessor,
-    store::{Candidacy, LeaseRecord, LeaseState, StoreError},
+    store::{Candidacy, LeaseRecord, LeaseState},
 };
 use serde::Serialize;
+
+/// How many rosters are read at once.
+const READINGS: usize = 16;
 
 /// One lease as `--json` shows it. Times are in milliseconds.
 #[derive(Debug, Serialize)]
@@ -63,19 +71,14 @@ struct Waiting {
 
 pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
-    let records = records(&list, &session).await?;
-    let mut exit = Exit::Done;
-    let mut rows = Vec::new();
-    for record in records {
-        match record {
-            Ok(record) => {
-                let candidates = session.ask(session.store.candidates(&record.name)).await?;
-                rows.push(Row::of(&record, &candidates));
-            }
-            // One damaged record hides no other, but a script must not take the list for whole.
-            Err(error) => exit = store_failed(&error),
-        }
-    }
+    let Found { leases, groups, semaphores, mut exit } = Found::read(&list, &session).await?;
+    let row = async |record: &LeaseRecord| {
+        session
+            .ask(session.store.candidates(&record.name))
+            .await
+            .map(|candidates| Row::of(record, &candidates))
+    };
+    let rows: Vec<_> = stream::iter(leases.iter().map(row)).buffered(READINGS).try_collect().await?;
     let mut scheduled = Vec::new();
     for (name, ledger) in session.ask(session.store.ledgers("")).await? {
         match ledger {
@@ -85,9 +88,9 @@ pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
         }
     }
     let text = if list.json {
-        json(&rows) + &json(&scheduled)
+        json(&rows) + &json(&scheduled) + &json(&groups) + &json(&semaphores)
     } else {
-        [table::of(&rows), schedules::text(&scheduled)]
+        [table::of(&rows), groups::text(&groups), semaphores::text(&semaphores), schedules::text(&scheduled)]
             .into_iter()
             .filter(|table| !table.is_empty())
             .collect::<Vec<_>>()
@@ -99,17 +102,6 @@ pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
 /// One object a line. As in `events::line`: what is written here can be written.
 pub(super) fn json(rows: &[impl Serialize]) -> String {
     rows.iter().filter_map(|row| serde_json::to_string(row).ok()).map(|row| row + "\n").collect()
-}
-
-async fn records(list: &List, session: &Session) -> Result<Vec<Result<LeaseRecord, StoreError>>, Exit> {
-    if list.names.is_empty() {
-        return session.ask(session.store.list("")).await;
-    }
-    let mut records = Vec::new();
-    for name in &list.names {
-        records.push(session.ask(async { Ok(session.store.inspect(name).await) }).await?);
-    }
-    Ok(records)
 }
 
 impl Row {
@@ -124,10 +116,7 @@ impl Row {
             held_for_ms: None,
             crash_witness: false,
             predecessor: Before::of(&record.predecessor),
-            candidates: candidates
-                .iter()
-                .map(|c| Waiting { replica: c.replica.to_string(), priority: c.priority })
-                .collect(),
+            candidates: candidates.iter().map(Waiting::of).collect(),
         };
         match &record.state {
             LeaseState::Vacant => {}
@@ -151,6 +140,12 @@ impl Row {
             }
         }
         row
+    }
+}
+
+impl Waiting {
+    fn of(candidacy: &Candidacy) -> Self {
+        Self { replica: candidacy.replica.to_string(), priority: candidacy.priority }
     }
 }
 

@@ -29,6 +29,7 @@ mod pty;
 mod redis;
 mod schedules;
 mod secrets;
+mod shards;
 mod signals;
 mod statuses;
 mod stored;

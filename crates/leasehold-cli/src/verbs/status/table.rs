@@ -60,7 +60,7 @@ pub(crate) fn none() -> String {
 }
 
 /// Tenths of a second below a minute; above it nobody counts them.
-fn length(ms: u64) -> String {
+pub(super) fn length(ms: u64) -> String {
     match ms {
         0..60_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
         _ => humantime::format_duration(Duration::from_secs(ms / 1000)).to_string(),

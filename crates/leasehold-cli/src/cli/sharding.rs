@@ -1,0 +1,28 @@
+//! Spreading a command over the replicas.
+
+use super::duration;
+use std::time::Duration;
+
+/// A group of shards in place of one lease.
+#[derive(Debug, clap::Args)]
+pub struct Sharding {
+    /// Spread N shards, 1 to 4096, over the replicas, and run the command once for each shard that this one leads.
+    ///
+    /// The command gets LEASEHOLD_SHARD (0 to N-1), LEASEHOLD_SHARDS (N), an empty standard input, and of the signals only
+    /// HUP, USR1 and USR2. N is fixed once the group exists.
+    #[arg(
+        long,
+        value_name = "N",
+        allow_negative_numbers = true,
+        conflicts_with_all = ["wait", "try_once", "priority", "conflict_exit_code", "lost_exit_code"]
+    )]
+    pub shards: Option<u32>,
+
+    /// This replica's share of the shards, relative to the others, 0 to 65535. With 0 it takes none.
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "shards", allow_negative_numbers = true)]
+    pub weight: u16,
+
+    /// How long the replicas must be the same before shards are moved for balance.
+    #[arg(long, value_name = "DUR", default_value = "30s", requires = "shards", value_parser = duration::span, allow_hyphen_values = true)]
+    pub settle: Duration,
+}

@@ -1,0 +1,78 @@
+//! `elect --shards`: one command for each shard that this replica leads.
+
+use super::{REAPING, Verdict, lead};
+use crate::{
+    cli::{Common, Elect},
+    closing,
+    exit::Exit,
+    observed::Observed,
+    say,
+    session::{Session, store_failed},
+    supervise::Passing,
+    systemd,
+    verbs::{duty, reaper_and_signals, timing},
+};
+use leasehold::shards::{Layout, ShardsError};
+use std::{sync::Arc, time::Duration};
+use tokio::sync::mpsc;
+
+pub(super) async fn elect(
+    elect: Elect,
+    count: u32,
+    common: Common,
+    observed: &Observed,
+) -> Result<Exit, Exit> {
+    let Elect { holding, sharding, command, .. } = elect;
+    let timing = timing(&holding)?;
+    Layout::new(&holding.name, count).map_err(refused)?;
+    let (reaper, mut signals) = reaper_and_signals()?;
+    let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::of_service)?;
+    let node = session.node(observed).await?;
+    let duty = duty(&holding, &timing, command, &session, &reaper, Passing::Notices, observed)?;
+    // Up to half of it is for finding the successor.
+    let ending = (duty.grace + REAPING) * 2;
+
+    let (tell, mut told) = mpsc::unbounded_channel();
+    let joining = node
+        .shards(&holding.name, count)
+        .ttl(timing.ttl())
+        .grace(timing.grace())
+        .crash_witness(holding.crash_witness)
+        .weight(sharding.weight)
+        .settle(sharding.settle)
+        .move_within(ending.max(Duration::from_secs(30)))
+        .lead(move |shard, term| {
+            lead(duty.clone().of_shard(shard, count), term, Arc::default(), tell.clone())
+        });
+    // Kept until the node has shut down, because dropping it would give the commands less time.
+    let mut shards = None;
+    let running = async {
+        let shards = match joining.await {
+            Ok(joined) => shards.insert(joined),
+            Err(error) => return refused(error),
+        };
+        systemd::ready(&format!("member of group {}", holding.name));
+        store_failed(&shards.failed().await)
+    };
+    let exit = tokio::select! {
+        biased;
+        Some(verdict) = told.recv() => if let Verdict::Hopeless(exit) = verdict { exit } else { Exit::Done },
+        _ = signals.next_end_beside(|| false) => Exit::Done,
+        exit = running => exit,
+    };
+    let _ = node.shutdown(ending + closing::WITHIN).await;
+    reaper.settle().await;
+    session.finish();
+    Ok(exit)
+}
+
+fn refused(error: ShardsError) -> Exit {
+    let exit = match &error {
+        ShardsError::Store(error) => return store_failed(error),
+        ShardsError::NotCreated(_) => Exit::Unreachable,
+        ShardsError::Start(_) => Exit::Internal,
+        _ => Exit::Usage,
+    };
+    say::note(error);
+    exit
+}

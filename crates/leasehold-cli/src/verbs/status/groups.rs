@@ -1,0 +1,160 @@
+//! Groups of shards: what each replica leads, and what is vacant.
+
+use super::table::{self, none};
+use crate::{exit::Exit, session::Session};
+use leasehold::{
+    LeaseName, WorkEnd,
+    shards::Layout,
+    store::{LeaseRecord, LeaseState},
+};
+use serde::Serialize;
+use std::{collections::BTreeMap, fmt};
+
+/// How many shards a line of the table names.
+const NAMED: usize = 16;
+
+/// A group, known by the lease that marks its layout.
+pub(super) struct Group {
+    pub(super) name: String,
+    /// `None` for named partitions.
+    count: Option<u32>,
+    /// What the names of its shards' leases begin with.
+    pub(super) prefix: String,
+}
+
+/// One group as `--json` shows it.
+#[derive(Debug, Serialize)]
+pub(super) struct Row {
+    group: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u32>,
+    replicas: Vec<Member>,
+    vacant: Vec<Shard>,
+}
+
+#[derive(Debug, Serialize)]
+struct Member {
+    replica: String,
+    /// `active`, `draining`, `quarantined`, or `absent` for a holder that is not in the roster.
+    state: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    weight: Option<u16>,
+    shards: Vec<Shard>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(untagged)]
+enum Shard {
+    Index(u32),
+    Name(String),
+}
+
+impl fmt::Display for Shard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Index(index) => index.fmt(f),
+            Self::Name(name) => name.fmt(f),
+        }
+    }
+}
+
+impl Group {
+    pub(super) fn marked_by(record: &LeaseRecord) -> Option<Self> {
+        let (name, layout) = record.name.as_str().rsplit_once("/layout/")?;
+        let (count, kind) = match layout {
+            "named" => (None, "partition"),
+            _ => (
+                Some(Layout::new(name, layout.strip_suffix("-sha256")?.parse().ok()?).ok()?.count()),
+                "shard",
+            ),
+        };
+        Some(Self { name: name.to_owned(), count, prefix: format!("{name}/{kind}/") })
+    }
+
+    /// Whether a lease only keeps the group's layout.
+    pub(super) fn is_kept_by(&self, record: &LeaseRecord) -> bool {
+        record.name.as_str().strip_suffix("/layout") == Some(&self.name)
+            || Self::marked_by(record).is_some_and(|group| group.name == self.name)
+    }
+
+    pub(super) fn has(&self, record: &LeaseRecord) -> bool {
+        self.shard(record).is_some()
+    }
+
+    fn shard(&self, record: &LeaseRecord) -> Option<Shard> {
+        let key = record.name.as_str().strip_prefix(&self.prefix)?;
+        match self.count {
+            Some(count) => key.parse().ok().filter(|index| *index < count).map(Shard::Index),
+            None => Some(Shard::Name(key.to_owned())),
+        }
+    }
+
+    pub(super) async fn row(&self, records: &[LeaseRecord], session: &Session) -> Result<Row, Exit> {
+        let roster = LeaseName::new(format!("{}/members", self.name)).map_err(|_| Exit::Internal)?;
+        let mut replicas = BTreeMap::new();
+        for entry in session.ask(session.store.candidates(&roster)).await? {
+            // Other entries are no members.
+            let Ok(weight) = u16::try_from(entry.priority.unsigned_abs()) else { continue };
+            let state = match entry.priority {
+                ..0 => "quarantined",
+                0 => "draining",
+                1.. => "active",
+            };
+            replicas.entry(entry.replica).or_insert((state, Some(weight), Vec::new()));
+        }
+        let mut holders: BTreeMap<_, _> =
+            (0..self.count.unwrap_or(0)).map(|at| (Shard::Index(at), None)).collect();
+        for record in records {
+            // The store does not know the names of partitions. One that was released, and did not fail, was probably removed.
+            let is_retired = record.state == LeaseState::Vacant
+                && record.predecessor.has_stopped()
+                && record.predecessor.work() != WorkEnd::Failed;
+            holders.extend(self.shard(record).filter(|_| !is_retired).map(|shard| (shard, record.claim())));
+        }
+        let mut vacant = Vec::new();
+        for (shard, claim) in holders {
+            match claim {
+                Some(claim) => replicas
+                    .entry(claim.replica.clone())
+                    .or_insert(("absent", None, Vec::new()))
+                    .2
+                    .push(shard),
+                None => vacant.push(shard),
+            }
+        }
+        let replicas = replicas.into_iter().map(|(replica, (state, weight, shards))| Member {
+            replica: replica.to_string(),
+            state,
+            weight,
+            shards,
+        });
+        Ok(Row { group: self.name.clone(), count: self.count, replicas: replicas.collect(), vacant })
+    }
+}
+
+impl Row {
+    fn cells(&self, member: Option<&Member>) -> [String; 6] {
+        let shards = member.map_or(&self.vacant, |member| &member.shards);
+        let mut named: Vec<_> = shards.iter().take(NAMED).map(Shard::to_string).collect();
+        named.extend((shards.len() > NAMED).then(|| "…".to_owned()));
+        [
+            self.group.clone(),
+            member.map_or_else(none, |member| member.replica.clone()),
+            member.map_or("vacant", |member| member.state).to_owned(),
+            member.and_then(|member| member.weight).map_or_else(none, |weight| weight.to_string()),
+            self.count
+                .map_or_else(|| shards.len().to_string(), |count| format!("{} of {count}", shards.len())),
+            if named.is_empty() { none() } else { named.join(", ") },
+        ]
+    }
+}
+
+/// One line a replica, and one for the vacant shards; nothing at all for no groups.
+pub(super) fn text(rows: &[Row]) -> String {
+    let mut lines = Vec::new();
+    for row in rows {
+        lines.extend(row.replicas.iter().map(|member| row.cells(Some(member))));
+        lines.extend((!row.vacant.is_empty() || row.replicas.is_empty()).then(|| row.cells(None)));
+    }
+    table::aligned(["GROUP", "REPLICA", "STATE", "WEIGHT", "COUNT", "SHARDS"], lines.into_iter())
+}

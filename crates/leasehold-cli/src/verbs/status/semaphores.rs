@@ -1,0 +1,71 @@
+//! Semaphores: who holds a place, and who waits for one.
+
+use super::{
+    Waiting,
+    table::{self, length, none},
+};
+use crate::{exit::Exit, session::Session};
+use leasehold::{LeaseName, store::LeaseRecord};
+use serde::Serialize;
+
+/// One semaphore as `--json` shows it. Its limit is not stored.
+#[derive(Debug, Serialize)]
+pub(super) struct Row {
+    semaphore: String,
+    holders: Vec<Holder>,
+    /// In the order of their turns.
+    waiters: Vec<Waiting>,
+}
+
+#[derive(Debug, Serialize)]
+struct Holder {
+    place: u16,
+    replica: String,
+    fence: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_for_ms: Option<u64>,
+}
+
+/// The semaphore and the place that a lease stands for.
+pub(super) fn place(record: &LeaseRecord) -> Option<(&str, u16)> {
+    let (name, place) = record.name.as_str().rsplit_once("/place/")?;
+    Some((name, place.parse().ok()?))
+}
+
+impl Row {
+    pub(super) async fn of(name: &str, records: &[LeaseRecord], session: &Session) -> Result<Self, Exit> {
+        let holder = |record| {
+            let (_, place) = place(record).filter(|(of, _)| *of == name)?;
+            let (claim, held_for_ms) = (record.claim()?, super::Row::of(record, &[]).held_for_ms);
+            Some(Holder { place, replica: claim.replica.to_string(), fence: claim.fence.get(), held_for_ms })
+        };
+        let mut holders: Vec<_> = records.iter().filter_map(holder).collect();
+        holders.sort_by_key(|holder| holder.place);
+        let roster = LeaseName::new(format!("{name}/waiters")).map_err(|_| Exit::Internal)?;
+        let waiters = session.ask(session.store.candidates(&roster)).await?;
+        Ok(Self { semaphore: name.to_owned(), holders, waiters: waiters.iter().map(Waiting::of).collect() })
+    }
+}
+
+/// One line a holder or waiter; nothing at all for no semaphores.
+pub(super) fn text(rows: &[Row]) -> String {
+    let mut lines = Vec::new();
+    for Row { semaphore, holders, waiters } in rows {
+        lines.extend(holders.iter().map(|Holder { place, replica, fence, held_for_ms }| {
+            let held_for = held_for_ms.map_or_else(none, length);
+            [
+                semaphore.clone(),
+                "held".to_owned(),
+                replica.clone(),
+                place.to_string(),
+                fence.to_string(),
+                held_for,
+            ]
+        }));
+        let placeless =
+            |state: &str, replica| [semaphore.clone(), state.to_owned(), replica, none(), none(), none()];
+        lines.extend(holders.is_empty().then(|| placeless("vacant", none())));
+        lines.extend(waiters.iter().map(|waiter| placeless("waiting", waiter.replica.clone())));
+    }
+    table::aligned(["SEMAPHORE", "STATE", "REPLICA", "PLACE", "FENCE", "HELD FOR"], lines.into_iter())
+}

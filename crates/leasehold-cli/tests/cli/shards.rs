@@ -1,0 +1,114 @@
+//! `elect --shards`, and groups and semaphores in `status`.
+
+use crate::launch::{Running, Store, eventually, output};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+fn lines(running: &Running, count: usize) -> BTreeSet<String> {
+    (0..count).map(|_| running.line()).collect()
+}
+
+/// The lines of `status`, with single spaces.
+fn table(store: &Store) -> Vec<String> {
+    let (code, out, err) = output(&mut store.leasehold(["status"]));
+    assert_eq!(code, 0, "{err}");
+    out.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
+}
+
+#[test]
+fn each_shard_has_a_command_and_moves_with_its_note() {
+    let store = Store::new();
+    let script = r#"trap 'echo $LEASEHOLD_SHARD >$LEASEHOLD_NOTE_OUT; exit $LEASEHOLD_SHARD' TERM
+        trap 'echo reloaded' USR1
+        echo $LEASEHOLD_SHARD/$LEASEHOLD_SHARDS $LEASEHOLD_NAME $(cat $LEASEHOLD_NOTE_IN)
+        while :; do sleep 1 & wait; done"#;
+    let start = |id: &str, weight| {
+        let events = format!("--events={}", store.path(id).display());
+        let options = ["--shards=3", "--settle=0s", "--grace=20s", "--replica", id, weight, &events];
+        Running::start(store.elect(&options, script))
+    };
+    let mut a = start("a", "--weight=1");
+    assert_eq!(lines(&a, 3), (0..3).map(|shard| format!("{shard}/3 job/shard/{shard}")).collect());
+    assert_eq!(table(&store), ["GROUP REPLICA STATE WEIGHT COUNT SHARDS", "job a active 1 3 of 3 0, 1, 2"]);
+    let all = output(&mut store.leasehold(["status", "--json"])).1;
+    assert_eq!(all.lines().filter(|line| line.starts_with(r#"{"lease":"#)).count(), 3, "{all}");
+
+    let mut b = start("b", "--weight=2");
+    let mut moved = lines(&b, 2);
+    a.signal(Signal::USR1);
+    a.expect_line("reloaded");
+    a.signal(Signal::TERM);
+    assert_eq!(a.code(), 0);
+    moved.insert(b.line());
+    assert_eq!(moved, (0..3).map(|shard| format!("{shard}/3 job/shard/{shard} {shard}")).collect());
+    let member = json!({"replica": "b", "state": "active", "weight": 2, "shards": [0, 1, 2]});
+    assert!(store.status()["replicas"].as_array().unwrap().contains(&member), "{}", store.status());
+
+    b.signal(Signal::TERM);
+    assert_eq!(b.code(), 0);
+    assert_eq!(table(&store).last().unwrap(), "job - vacant - 3 of 3 0, 1, 2");
+    let events = std::fs::read_to_string(store.path("b")).unwrap();
+    let events: Vec<Value> = events.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    for shard in 0..3 {
+        let is_its_end =
+            |event: &Value| event["lease"] == format!("job/shard/{shard}") && event["status"] == shard;
+        assert!(events.iter().any(is_its_end), "{events:?}");
+    }
+}
+
+#[test]
+fn a_wrong_count_is_refused_with_both_numbers() {
+    let store = Store::new();
+    assert_eq!(output(&mut store.leasehold(["elect", "job", "--shards=2", "--", "/no/such/program"])).0, 127);
+    for (options, said) in [
+        (&["--shards=0"][..], "0 shards: give it 1 to 4096"),
+        (&["--shards=4097"], "4097 shards: give it 1 to 4096"),
+        (&["--shards=3"], "has 2 shards, not 3"),
+        (&["--shards=2", "--try"], "--try"),
+        (&["--weight=2"], "--shards"),
+    ] {
+        let (code, out, err) = output(&mut store.elect(options, "echo ran"));
+        assert!(code == 64 && out.is_empty() && err.contains(said), "{options:?}: {code} {out} {err}");
+    }
+}
+
+#[test]
+fn status_shows_partitions_and_those_that_fail() {
+    let (store, runtime) = (Store::new(), tokio::runtime::Runtime::new().unwrap());
+    let names = tokio::sync::watch::Sender::new(["fails", "removed", "works"].map(String::from).into());
+    let _tenants = runtime.block_on(async {
+        let node = leasehold::Node::connect(&store.url()).await.unwrap();
+        let work = |name, term: leasehold::Term| async move {
+            if name == "fails" {
+                return Err("it fails");
+            }
+            term.quiescing().await;
+            Ok(())
+        };
+        node.partitions("job", names.subscribe()).lead(work).await.unwrap()
+    });
+    let shows = |led: Value| {
+        let status = store.status();
+        status["replicas"][0]["shards"] == led && status["vacant"] == json!(["fails"])
+    };
+    eventually("two are led", || shows(json!(["removed", "works"])));
+    names.send_modify(|names| _ = names.remove("removed"));
+    eventually("one is led", || shows(json!(["works"])));
+}
+
+#[test]
+fn status_shows_the_holders_and_waiters_of_a_semaphore() {
+    let store = Store::new();
+    let start = |id| Running::start(store.run(&["--limit=2", "--replica", id], "echo in; exec sleep 100"));
+    let holders = ["a", "b"].map(start);
+    holders.iter().for_each(|holder| holder.expect_line("in"));
+    let _waiter = start("c");
+    eventually("one waits", || store.status()["waiters"] == json!([{"replica": "c", "priority": 0}]));
+    let (status, table) = (store.status(), table(&store));
+    assert_eq!((&status["semaphore"], &status["holders"][1]["place"]), (&json!("job"), &json!(1)));
+    assert_eq!(table[3..], ["job waiting c - - -"]);
+    for holder in ["job held a ", "job held b "] {
+        assert!(table.iter().any(|line| line.starts_with(holder)), "{table:?}");
+    }
+}
