@@ -230,3 +230,19 @@ tests:
               summary: "Schedule paused does not run as a replica defines it"
               description: "The ledger of paused has another definition than a replica, or is ahead of its clock."
               runbook_url: docs/runbook.md#leaseholdschedulemismatch
+
+  - name: a shard that keeps failing is vacant, and those of a crashed replica are not for long
+    interval: 15s
+    input_series:
+      - { series: 'leasehold_shards_vacant{job="feeds",lease="failing",replica="a"}', values: "0x8 1 1 1 0 1 1 1 0 1 1 1 0 1 1 1 0" }
+      - { series: 'leasehold_shards_vacant{job="feeds",lease="crashed",replica="a"}', values: "0x16 85 85 0x6" }
+    alert_rule_test:
+      - { alertname: LeaseholdShardsVacant, eval_time: 3m, exp_alerts: [] }
+      - alertname: LeaseholdShardsVacant
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: feeds, lease: failing }
+            exp_annotations:
+              summary: "Group failing has vacant shards"
+              description: "For most of the last two minutes, some shards of failing had no worker."
+              runbook_url: docs/runbook.md#leaseholdshardsvacant

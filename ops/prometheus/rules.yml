@@ -140,3 +140,14 @@ groups:
           summary: "Schedule {{ $labels.lease }} does not run as a replica defines it"
           description: "The ledger of {{ $labels.lease }} has another definition than a replica, or is ahead of its clock."
           runbook_url: docs/runbook.md#leaseholdschedulemismatch
+
+      - alert: LeaseholdShardsVacant
+        # An average, because a shard that keeps failing is held for a moment at each attempt.
+        expr: max by (job, lease) (avg_over_time((leasehold_shards_vacant > bool 0)[2m:10s]) and leasehold_shards_vacant) > 0.5
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Group {{ $labels.lease }} has vacant shards"
+          description: "For most of the last two minutes, some shards of {{ $labels.lease }} had no worker."
+          runbook_url: docs/runbook.md#leaseholdshardsvacant

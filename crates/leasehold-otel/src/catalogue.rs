@@ -3,6 +3,7 @@
 //! Names contain no units, because Prometheus appends them (`leasehold_renewal_duration_seconds`).
 
 use crate::{
+    groups::{Counts, Groups},
     positions::Positions,
     schedules::{Schedules, Seen},
 };
@@ -35,6 +36,7 @@ pub(crate) struct Catalogue {
     pub(crate) subscription_gaps: Counter<u64>,
     pub(crate) slot_runs: Counter<u64>,
     pub(crate) schedules: Schedules,
+    pub(crate) groups: Groups,
 }
 
 impl Catalogue {
@@ -85,6 +87,7 @@ impl Catalogue {
                 "Possible losses of events that subscribers were told of.",
             ),
             schedules: observe_schedules(meter),
+            groups: observe_groups(meter),
             slot_runs: count(
                 "leasehold.slot.runs",
                 "{run}",
@@ -163,4 +166,21 @@ fn observe_schedules(meter: &Meter) -> Schedules {
         |seen| Some(seen.is_mismatched.into()),
     );
     schedules
+}
+
+fn observe_groups(meter: &Meter) -> Groups {
+    let groups = Groups::default();
+    let register = |name, what, value: fn(&Counts) -> usize| {
+        let groups = groups.clone();
+        let gauge = meter.u64_observable_gauge(name).with_description(what).with_callback(move |gauge| {
+            groups.counts().values().for_each(|counts| gauge.observe(value(counts) as u64, &counts.labels));
+        });
+        gauge.build();
+    };
+    register("leasehold.shards", "The shards or partitions of a group.", |counts| counts.all);
+    register("leasehold.shards.led", "The shards that this replica leads.", |counts| counts.led);
+    register("leasehold.shards.vacant", "The shards that no living member is known to hold.", |counts| {
+        counts.vacant
+    });
+    groups
 }

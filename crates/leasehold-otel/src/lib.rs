@@ -41,6 +41,7 @@ mod environment;
 mod error;
 mod exporters;
 mod flush;
+mod groups;
 #[cfg(feature = "install")]
 mod install;
 mod labels;

@@ -1,8 +1,9 @@
 //! Updates metrics from events and measurements. It runs in the actors of a node, so it holds no lock for long, and
 //! never waits.
 
-use crate::{catalogue::Catalogue, labels::Labels, positions::Positions, schedules::Seen};
+use crate::{catalogue::Catalogue, groups::Counts, labels::Labels, positions::Positions, schedules::Seen};
 use leasehold::{
+    LeaseName,
     handoff::Step,
     observe::{Event, Happening, Measurement},
     schedule::{Slot, SlotOutcome},
@@ -39,7 +40,7 @@ impl Meter {
     }
 
     pub(crate) fn event(&self, event: &Event) {
-        let lease = self.leases.of(event.lease.as_str());
+        let lease = self.label(&event.lease);
         let to = &self.catalogue;
         match &event.what {
             Happening::Campaigning => self.place(event, Duration::ZERO),
@@ -79,21 +80,23 @@ impl Meter {
         let to = &self.catalogue;
         match measurement {
             Measurement::Acquire { lease, outcome, .. } => {
-                let labels = [self.leases.of(lease.as_str()), KeyValue::new("outcome", *outcome)];
+                let labels = [self.label(lease), KeyValue::new("outcome", *outcome)];
                 to.acquire_attempts.add(1, &labels);
             }
             Measurement::Renewal { lease, outcome, took, gap, ttl } => {
+                let group = to.groups.of(lease);
+                let lease = group.as_ref().unwrap_or(lease);
                 if let Some(label) = self.leases.own(lease.as_str()) {
                     self.positions.set_ttl(lease, label, *ttl);
                 }
-                let labels = [self.leases.of(lease.as_str()), KeyValue::new("outcome", *outcome)];
+                let labels = [self.label(lease), KeyValue::new("outcome", *outcome)];
                 to.renewal_duration.record(took.as_secs_f64(), &labels);
                 if let Some(gap) = gap {
                     to.renewal_gap.record(gap.as_secs_f64(), &labels[..1]);
                 }
             }
             Measurement::WorkerStop { lease, took } => {
-                to.worker_stop_duration.record(took.as_secs_f64(), &[self.leases.of(lease.as_str())]);
+                to.worker_stop_duration.record(took.as_secs_f64(), &[self.label(lease)]);
             }
             Measurement::Left { lease, replica } => self.positions.leave((lease, replica)),
             &Measurement::Schedule {
@@ -119,18 +122,30 @@ impl Meter {
                 to.schedules.seen().remove(&(schedule.clone(), replica.clone()));
             }
             Measurement::Call { lease, outcome, took } => {
-                let labels = [self.leases.of(lease.as_str()), KeyValue::new("outcome", *outcome)];
+                let labels = [self.label(lease), KeyValue::new("outcome", *outcome)];
                 to.call_duration.record(took.as_secs_f64(), &labels);
             }
             Measurement::Gap { lease, cause } => {
-                to.subscription_gaps
-                    .add(1, &[self.leases.of(lease.as_str()), KeyValue::new("cause", *cause)]);
+                to.subscription_gaps.add(1, &[self.label(lease), KeyValue::new("cause", *cause)]);
+            }
+            &Measurement::Shards { group, replica, prefix, count, led, vacant, .. } => {
+                let Some(label) = self.leases.own(group.as_str()) else { return };
+                let labels = [label, KeyValue::new("replica", replica.to_string())];
+                to.groups.set((group, replica), prefix, Counts { labels, all: count, led, vacant });
+            }
+            &Measurement::ShardsEnded { group, replica, .. } => {
+                to.groups.counts().remove(&(group.clone(), replica.clone()));
             }
             Measurement::RuntimeLag { runtime, late } => {
                 to.runtime_lag.record(late.as_secs_f64(), &[KeyValue::new("runtime", *runtime)]);
             }
             _ => {}
         }
+    }
+
+    /// Shards have the label of their group.
+    fn label(&self, lease: &LeaseName) -> KeyValue {
+        self.leases.of(self.catalogue.groups.of(lease).as_ref().unwrap_or(lease).as_str())
     }
 
     pub(crate) fn refused(&self, resource: &str) {
@@ -147,7 +162,9 @@ impl Meter {
     /// Records which replica leads.
     fn place(&self, event: &Event, trusted: Duration) {
         let who = (&event.lease, &event.replica);
-        match (self.leases.own(event.lease.as_str()), event.fence) {
+        let is_shard = self.catalogue.groups.of(&event.lease).is_some();
+        let label = if is_shard { None } else { self.leases.own(event.lease.as_str()) };
+        match (label, event.fence) {
             (Some(label), Some(fence)) => {
                 self.positions.join(who, label);
                 self.positions.set(who, fence.get(), trusted);

@@ -178,3 +178,26 @@ async fn the_gauges_of_a_schedule_show_the_slot_that_hangs_and_end_with_it() {
     drop(schedule);
     until(page, "its end", |text| gauge(text, "paused").is_none()).await;
 }
+
+#[tokio::test]
+async fn shards_are_counted_by_their_group() {
+    let telemetry = Telemetry::builder("test").prometheus(ANY).start().unwrap();
+    let page = telemetry.metrics_address().unwrap();
+    let node = telemetry.observe(Node::builder(Arc::new(MemoryStore::default()))).start().await.unwrap();
+    let group = node.shards("feeds", 5).weight(0);
+    let feeds = group.lead(|_, term| async move { _ = term.quiescing().await }).await.unwrap();
+    let label = ("lease", "feeds");
+    let counts = |text: &str| {
+        ["", "_led", "_vacant"].map(|end| value(text, &format!("leasehold_shards{end}"), &[label]))
+    };
+    until(page, "all are vacant", |text| counts(text) == [5.0, 0.0, 5.0].map(Some)).await;
+    feeds.set_weight(1);
+    let text = until(page, "all are led", |text| {
+        counts(text) == [5.0, 5.0, 0.0].map(Some)
+            && value(text, "leasehold_transitions_total", &[label, ("cause", "none")]) == Some(5.0)
+    })
+    .await;
+    assert!(!text.contains("feeds/shard/"), "{text}");
+    drop(feeds);
+    until(page, "the gauges are gone", |text| counts(text) == [None; 3]).await;
+}

@@ -4,6 +4,7 @@ use super::{args::Args, jaeger, replica::LEASE, said::Said, tree::Trace};
 use leasehold::{
     BoxError, LeaseName, Node, Stopped,
     schedule::{AtMostOnce, Schedule},
+    shards::Shards,
 };
 use leasehold_examples_common::{cast::Cast, store};
 use leasehold_otel::Telemetry;
@@ -31,8 +32,9 @@ pub struct Scene {
     cast: Cast<Said>,
     // Without it, the ledger would be gone, and with it the replicas' terms.
     node: Node,
-    // So that there are slots to be seen.
+    // So that there are slots and shards to be seen.
     _audit: Schedule,
+    _index: Shards,
     telemetry: Telemetry,
     _dir: TempDir,
     /// What was seen.
@@ -71,6 +73,7 @@ pub async fn play(args: &Args) -> Result<Scene, BoxError> {
     let (ledger, _) = document::serve(&node, LEASE).await?;
     let audit = node.schedule("audit", AtMostOnce).every(Duration::from_secs(1));
     let audit = audit.run(|_| async { Ok::<_, BoxError>(()) }).await?;
+    let index = node.shards("index", 2).lead(|_, term| async move { _ = term.quiescing().await }).await?;
 
     let mut cast = Cast::new(args.json);
     // Whoever is killed has sent what it did before.
@@ -114,7 +117,7 @@ pub async fn play(args: &Args) -> Result<Scene, BoxError> {
 
     let traces = Trace::all(collector.spans()).into_iter().filter(|trace| !trace.is_idle()).collect();
     let evidence = Evidence { traces, handoff, crash, gap_us, metrics };
-    Ok(Scene { cast, node, _audit: audit, telemetry, _dir: dir, evidence })
+    Ok(Scene { cast, node, _audit: audit, _index: index, telemetry, _dir: dir, evidence })
 }
 
 impl Scene {

@@ -1,0 +1,47 @@
+//! What the replicas of this process last saw of their groups of shards.
+
+use leasehold::{LeaseName, ReplicaId};
+use opentelemetry::KeyValue;
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+};
+
+/// The gauges of one group on one replica.
+#[derive(Debug)]
+pub(crate) struct Counts {
+    pub(crate) labels: [KeyValue; 2],
+    pub(crate) all: usize,
+    pub(crate) led: usize,
+    pub(crate) vacant: usize,
+}
+
+/// Clones share the same.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Groups {
+    counts: Arc<Mutex<HashMap<(LeaseName, ReplicaId), Counts>>>,
+    /// The groups with their own label, by what their leases begin with. They stay, because a release may be reported late.
+    prefixes: Arc<RwLock<HashMap<String, LeaseName>>>,
+}
+
+impl Groups {
+    pub(crate) fn counts(&self) -> MutexGuard<'_, HashMap<(LeaseName, ReplicaId), Counts>> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set(&self, (group, replica): (&LeaseName, &ReplicaId), prefix: &str, counts: Counts) {
+        if self.counts().insert((group.clone(), replica.clone()), counts).is_none() {
+            self.prefixes
+                .write()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(prefix.to_owned(), group.clone());
+        }
+    }
+
+    /// The group of which this lease is a shard.
+    pub(crate) fn of(&self, lease: &LeaseName) -> Option<LeaseName> {
+        lease.as_str().match_indices('/').find_map(|(at, _)| {
+            self.prefixes.read().unwrap_or_else(PoisonError::into_inner).get(&lease.as_str()[..=at]).cloned()
+        })
+    }
+}
