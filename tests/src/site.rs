@@ -83,6 +83,12 @@ impl Site {
         Casting::new(self.program, &self.address, id)
     }
 
+    /// The address of the store.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
     /// What keeps the store.
     pub fn server(&self) -> Ref<'_, Server> {
         self.server.borrow()

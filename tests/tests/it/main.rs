@@ -17,4 +17,5 @@ mod releases;
 mod schedules;
 mod servers;
 mod session_lock;
+mod shards;
 mod shutdown;
