@@ -23,6 +23,7 @@
 //! | `waiters` | what a thousand candidates ask of a Redis server |
 //! | `stores` | four numbers of each kind of store |
 //! | `schedules` | ten thousand schedules, their punctuality, and a claim beside a bare conditional write |
+//! | `shards` | the moves, takeovers and idle traffic of a group on Redis |
 //! | `telemetry` | what metrics and spans add to a renewal and to a fenced write |
 //! | `cores` | a server on one core, its clients on the others |
 //! | `crowd` | thousands of leases, held at once by one node |
@@ -45,6 +46,7 @@ mod renewals;
 mod scale;
 mod schedules;
 mod services;
+mod shards;
 mod stores;
 mod table;
 mod takeover;
@@ -55,7 +57,7 @@ use anyhow::{Context, bail};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has.
-const TOPICS: [(&str, &[&str]); 12] = [
+const TOPICS: [(&str, &[&str]); 13] = [
     ("Short holds", &["holds"]),
     ("Takeover", &["takeover"]),
     ("Handoff", &["handoff"]),
@@ -66,6 +68,7 @@ const TOPICS: [(&str, &[&str]); 12] = [
     ("PostgreSQL", &["postgres"]),
     ("Many leases", &["memory", "scale"]),
     ("Schedules", &["schedules"]),
+    ("Shards", &["shards", "shards-idle"]),
     ("Telemetry", &["telemetry"]),
     ("Builds", &["builds"]),
 ];
@@ -96,6 +99,7 @@ fn main() -> anyhow::Result<()> {
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
         ["memory", what] => memory::child(what)?,
         ["schedules"] => schedules::child()?,
+        ["shards", url, count] => shards::member(url, count)?,
         ["telemetry", what] => telemetry::child(what)?,
         _ => bail!(
             "usage: leasehold-bench [--keep FILE | --only PART… | stores [KIND] | --only pairs REDIS_URL | --only scale STORE LEASES]"
@@ -115,6 +119,8 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "memory" => memory::run(&mut table)?,
             "scale" => scale::run(&mut table)?,
             "schedules" => schedules::run(&mut table)?,
+            "shards" => shards::run(&mut table)?,
+            "shards-idle" => shards::idle(&mut table)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,
             "idle" => idle::run(&mut table)?,

@@ -1,0 +1,137 @@
+//! The processes of one group, and what their workers report.
+
+use crate::memory::resident_of;
+use anyhow::{Context as _, ensure};
+use leasehold::{
+    Node,
+    store::{BootClock, Clock, Moment},
+};
+use std::{
+    collections::{HashMap, VecDeque},
+    process::Stdio,
+    time::Duration,
+};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader},
+    process::{Child, Command},
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+const SETTLE: Duration = Duration::from_secs(2);
+
+/// One replica, until its standard input ends.
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn member(url: &str, count: &str) -> anyhow::Result<()> {
+    let node = Node::connect(url).await?;
+    let group = node.shards("bench", count.parse()?).settle(SETTLE).crash_witness(true);
+    let joined = group.lead(|shard, term| async move {
+        println!("{shard} {}", BootClock.now().as_nanos());
+        term.quiescing().await;
+    });
+    let _shards = joined.await?;
+    println!("joined");
+    let _ = tokio::io::stdin().read_u8().await;
+    let _ = node.shutdown(Duration::from_secs(10)).await;
+    Ok(())
+}
+
+pub(super) struct Fleet {
+    url: String,
+    count: usize,
+    members: VecDeque<Child>,
+    terms: watch::Sender<Terms>,
+}
+
+#[derive(Default)]
+struct Terms {
+    /// When each shard's last worker began, and in which process.
+    last: HashMap<u64, (Moment, Option<u32>)>,
+    /// When workers began since the last rest.
+    begun: Vec<Moment>,
+}
+
+/// What happened until a group came to rest.
+pub(super) struct Rest {
+    pub(super) moves: usize,
+    /// From the first new worker to the last.
+    pub(super) took: Duration,
+    pub(super) loads: Vec<usize>,
+}
+
+impl Fleet {
+    pub(super) fn new(url: String, count: usize) -> Self {
+        Self { url, count, members: VecDeque::new(), terms: watch::Sender::default() }
+    }
+
+    pub(super) async fn join(&mut self, replicas: usize) -> anyhow::Result<()> {
+        for _ in 0..replicas {
+            let mut command = Command::new(std::env::current_exe()?);
+            command.args(["shards", &self.url, &self.count.to_string()]).kill_on_drop(true);
+            let mut member = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+            let mut lines = BufReader::new(member.stdout.take().context("piped")?).lines();
+            ensure!(lines.next_line().await?.as_deref() == Some("joined"), "a replica did not join");
+            let (terms, id) = (self.terms.clone(), member.id());
+            tokio::spawn(async move {
+                while let Ok(Some(line)) = lines.next_line().await
+                    && let [shard, at] = line.split(' ').flat_map(str::parse).collect::<Vec<u64>>()[..]
+                {
+                    terms.send_modify(|Terms { last, begun }| {
+                        let term = (Moment::from_nanos(at), id);
+                        last.entry(shard).and_modify(|last| *last = term.max(*last)).or_insert(term);
+                        begun.push(term.0);
+                    });
+                }
+            });
+            self.members.push_back(member);
+        }
+        Ok(())
+    }
+
+    /// Ends the oldest replica in order.
+    pub(super) async fn exit(&mut self) -> anyhow::Result<()> {
+        // Waiting closes its standard input.
+        self.members.pop_front().context("no replica is left")?.wait().await?;
+        Ok(())
+    }
+
+    /// Kills the oldest replicas. Returns the time until all shards are led.
+    pub(super) async fn kill(&mut self, replicas: usize) -> anyhow::Result<Duration> {
+        let killed = BootClock.now();
+        self.members.drain(..replicas);
+        self.until(|_| true).await?;
+        Ok(self.terms.borrow().begun.iter().max().context("nothing moved")?.since(killed))
+    }
+
+    /// Waits until all shards are led, and the numbers of shards on the replicas fit.
+    async fn until(&self, fit: impl Fn(&[usize]) -> bool) -> anyhow::Result<Vec<usize>> {
+        let load =
+            |member: &Child| self.terms.borrow().last.values().filter(|(_, id)| *id == member.id()).count();
+        let waiting = async {
+            loop {
+                let mut loads: Vec<_> = self.members.iter().map(load).collect();
+                loads.sort_unstable();
+                if loads.iter().sum::<usize>() == self.count && fit(&loads) {
+                    return loads;
+                }
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), waiting).await.context("the group is not led in balance")
+    }
+
+    pub(super) async fn rest(&self) -> anyhow::Result<Rest> {
+        self.until(|loads| loads[loads.len() - 1] - loads[0] <= 1).await?;
+        let mut terms = self.terms.subscribe();
+        while timeout(SETTLE * 9 / 8, terms.changed()).await.is_ok() {}
+        let mut begun = Vec::new();
+        self.terms.send_modify(|terms| begun = std::mem::take(&mut terms.begun));
+        let (first, last) = begun.iter().min().zip(begun.iter().max()).context("nothing moved")?;
+        Ok(Rest { moves: begun.len(), took: last.since(*first), loads: self.until(|_| true).await? })
+    }
+
+    /// The resident memory of all replicas, in bytes.
+    pub(super) fn memory(&self) -> anyhow::Result<u64> {
+        self.members.iter().filter_map(Child::id).map(resident_of).sum()
+    }
+}
