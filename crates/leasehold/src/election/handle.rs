@@ -10,7 +10,7 @@ use crate::{
     worker::{LocalWorker, Worker},
 };
 use leasehold_core::{
-    Fence, LeaseName, TraceContext,
+    Fence, LeaseName, ReplicaId, TraceContext,
     campaign::Defeat,
     handoff::{Ask, HandoffId, Otherwise, To},
 };
@@ -143,6 +143,18 @@ impl Election {
     /// The lease is released after the worker has ended.
     pub fn step_down(&self, within: Duration, reason: &str) {
         let ask = self.ask(To::Anyone, within, Otherwise::Leave, reason);
+        let _ = self.actor.cast(ElectionMsg::HandOff { ask: Box::new(ask), asker: Asker::nobody() });
+    }
+
+    /// Begins the handoff that a following [`stop`](Self::stop) joins, so that it asks no other candidate than `successor`.
+    pub(crate) fn leave_to(&self, successor: Option<ReplicaId>, within: Duration, reason: &str) {
+        let (to, otherwise) = match successor {
+            // Only such a handoff waits for a successor that is just becoming a candidate.
+            Some(successor) => (successor, Otherwise::LeadOn),
+            // A leader that is to hand over to itself asks nobody.
+            None => (self.node.replica().clone(), Otherwise::Leave),
+        };
+        let ask = self.ask(To::Replica(to), within, otherwise, reason);
         let _ = self.actor.cast(ElectionMsg::HandOff { ask: Box::new(ask), asker: Asker::nobody() });
     }
 

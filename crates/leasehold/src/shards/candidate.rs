@@ -144,10 +144,7 @@ async fn run(election: Election, mut orders: mpsc::UnboundedReceiver<Order>, tel
             }
         }
     };
-    if let Some(successor) = successor {
-        // Only begun: the stop joins this handoff, and releases the lease if it fails.
-        let _ = election.hand_off(To::Replica(successor), within, "it leaves the group").now_or_never();
-    }
+    election.leave_to(successor, within, "this replica gives the shard up");
     let actor = election.actor().clone();
     let mut stopping = pin!(election.stop(within));
     loop {

@@ -121,8 +121,9 @@ impl Names {
             let name = record?.name;
             let [stored, requested] = [&name, &self.marker].map(|marker| &marker.as_str()[prefix.len()..]);
             is_created |= stored == requested;
-            // A longer path belongs to a group whose name begins like the markers.
-            if stored != requested && !stored.contains('/') {
+            // Other leases may begin like the markers.
+            let is_marker = stored == "named" || stored.starts_with(|c: char| c.is_ascii_digit());
+            if stored != requested && is_marker && !stored.contains('/') {
                 let [stored, requested] = [stored, requested].map(describe);
                 return Err(ShardsError::Mismatch { group: self.group.clone(), stored, requested });
             }

@@ -18,6 +18,8 @@ const PROBATION: Duration = Duration::from_secs(30);
 const PROOF: Duration = Duration::from_secs(2);
 /// How long no shard is moved to a replica after a worker failed there. It finds out meanwhile whether it is the cause.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);
+/// The same after it gave up a shard that it should keep.
+const PAUSE_AFTER_RELEASE: Duration = Duration::from_secs(1);
 
 pub(super) struct View {
     group: LeaseName,
@@ -30,7 +32,8 @@ pub(super) struct View {
     pub(super) members: BTreeMap<ReplicaId, i32>,
     /// The members that take shards, in the order of their ids.
     takers: Vec<(ReplicaId, Member)>,
-    failures: HashMap<ReplicaId, Instant>,
+    /// Until when no shard is moved to these members for balance.
+    avoided: HashMap<ReplicaId, Instant>,
     has_targets: bool,
     has_standbys: bool,
 }
@@ -100,7 +103,7 @@ impl View {
             shards: BTreeMap::new(),
             members: BTreeMap::new(),
             takers: Vec::new(),
-            failures: HashMap::new(),
+            avoided: HashMap::new(),
             has_targets: false,
             has_standbys: false,
         }
@@ -142,9 +145,14 @@ impl View {
             // Terms before the first plan are those of an earlier process.
             let was_here = ended.replica == self.me && shard.target.is_some();
             shard.trial = (has_failed && was_here).then(|| lasted * 2 + PROOF);
-            if has_failed {
-                self.failures.insert(ended.replica.clone(), now);
-            }
+            // A member that loses shards against the plan may be dead or leaving, which the roster shows later.
+            let pause = match record.predecessor {
+                _ if has_failed => Some(PAUSE_AFTER_FAILURE),
+                _ if shard.target.as_ref() != Some(&ended.replica) => None,
+                Predecessor::Expired(_) => Some(self.patience * 2),
+                _ => Some(PAUSE_AFTER_RELEASE),
+            };
+            self.avoided.extend(pause.map(|pause| (ended.replica.clone(), now + pause)));
             let is_recent = was_held || !is_taken && ended.replica != self.me;
             if matches!(record.predecessor, Predecessor::Crashed(_)) && is_recent {
                 self.membership.crashed(&ended.replica, now);
@@ -173,7 +181,7 @@ impl View {
         if members != self.members {
             self.set_members(members, now);
         }
-        self.failures.retain(|_, at| now < *at + PAUSE_AFTER_FAILURE);
+        self.avoided.retain(|_, until| now < *until);
         for shard in self.shards.values_mut() {
             let is_led = shard.holder().is_some_and(|holder| self.members.contains_key(holder));
             shard.vacant_since = (!is_led).then(|| shard.vacant_since.unwrap_or(now));
@@ -265,7 +273,7 @@ impl View {
     pub(super) fn may_move(&self, shard: &Shard, to: &ReplicaId, now: Instant) -> bool {
         shard.holder() == Some(&self.me)
             && (shard.stickiness != Stickiness::Failed || now >= shard.since + PROBATION)
-            && !self.failures.contains_key(to)
+            && !self.avoided.contains_key(to)
             && self.membership.reliable_since(now).is_some()
     }
 }

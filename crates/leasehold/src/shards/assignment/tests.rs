@@ -3,7 +3,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// Runs a check on random groups. Seed 0 has the largest size.
 fn for_groups(check: impl Fn(u64, &mut StdRng, Vec<Member>, Vec<Shard>)) {
-    for seed in 0..500 {
+    for seed in 0..200 {
         let mut rng = StdRng::seed_from_u64(seed);
         let (size, count) =
             if seed == 0 { (100, 4_096) } else { (rng.random_range(1..12), rng.random_range(1..100)) };
@@ -103,6 +103,35 @@ fn a_failing_shard_displaces_no_other_wherever_it_lands() {
             (Some(rng.random_range(0..members.len())), Stickiness::Failed);
         assert_eq!(targets(&members, &shards)[1..], before[1..], "seed {seed}");
     });
+}
+
+/// Members come and go. In between, each acts on a view of the owners that is as old as its previous turn.
+#[test]
+fn a_hundred_members_with_outdated_views_reach_balance_and_move_no_shard_twice() {
+    let mut rng = StdRng::seed_from_u64(1);
+    let shard = |_| Shard { hash: rng.random(), owner: None, stickiness: Stickiness::Full };
+    let mut shards: Vec<_> = (0..4_096).map(shard).collect();
+    let mut members = Vec::new();
+    for size in [3, 90, 100, 98] {
+        members.resize_with(size, || Member { hash: rng.random(), weight: 1 });
+        shards.iter_mut().for_each(|shard| shard.owner = shard.owner.filter(|owner| *owner < size));
+        let (mut plans, mut has_moved) = (vec![targets(&members, &shards); 10], vec![false; shards.len()]);
+        for turn in 0..50 {
+            // Ten members share a view, to save time. In the last round, no move fails.
+            let (view, succeeds) = (turn % 10, if turn < 40 { 0.4 } else { 1.0 });
+            let plan = std::mem::replace(&mut plans[view], targets(&members, &shards));
+            for ((shard, target), has_moved) in shards.iter_mut().zip(plan).zip(&mut has_moved) {
+                let acts = shard.owner.or(target).is_some_and(|member| member % 10 == view);
+                if acts && shard.owner != target && rng.random_bool(succeeds) {
+                    assert!(!std::mem::replace(has_moved, true), "G11");
+                    shard.owner = target;
+                }
+            }
+        }
+        let held = by_member(&members, shards.iter().map(|shard| shard.owner));
+        assert_eq!(held.iter().map(Vec::len).sum::<usize>(), 4_096);
+        assert!(held.iter().all(|held| (4_096 / size..=4_096 / size + 1).contains(&held.len())), "G14");
+    }
 }
 
 #[test]

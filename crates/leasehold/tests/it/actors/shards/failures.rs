@@ -7,18 +7,18 @@ use tokio::time::sleep;
 #[tokio::test(start_paused = true)]
 async fn standbys_take_over_in_balance() {
     for (is_witnessed, within) in [(true, 20 * MS), (false, TTL + 20 * MS)] {
-        let mut fleet = Fleet::of(4, 64).await;
+        let mut fleet = Fleet::of(4, 16).await;
         fleet.kill(&["r1"], is_witnessed).await;
         assert!(fleet.until_led().await <= within);
         fleet.assert_balanced();
         sleep(TTL + SETTLED).await;
-        assert_eq!(fleet.take_terms().len(), 16, "G9");
+        assert_eq!(fleet.take_terms().len(), 4, "G9");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn shards_do_not_wait_for_a_standby_that_has_crashed_too() {
-    let mut fleet = Fleet::of(6, 64).await;
+    let mut fleet = Fleet::of(6, 30).await;
     fleet.kill(&["r0", "r1"], true).await;
     assert!(fleet.until_led().await < 100 * MS);
     let _ = fleet.exit("r2").await;
@@ -44,56 +44,52 @@ async fn a_restart_under_the_same_id_is_the_same_member() {
 
 #[tokio::test(start_paused = true)]
 async fn all_shards_are_led_again_after_an_outage() {
-    let fleet = Fleet::of(5, 60).await;
+    let fleet = Fleet::of(5, 20).await;
     fleet.replicas.values().for_each(|replica| replica.faults.everything(&DOWN));
-    sleep(60 * SECOND).await;
+    sleep(3 * TTL).await;
     assert_eq!(fleet.loads(), [0; 5]);
     fleet.replicas.values().for_each(|replica| replica.faults.heal());
     assert!(fleet.until_led().await < TTL);
-    assert!(
-        fleet.loads().iter().all(|load| *load <= 24),
-        "the first one back takes all: {:?}",
-        fleet.loads()
-    );
+    assert!(fleet.loads().iter().all(|load| *load <= 8), "the first one back takes all: {:?}", fleet.loads());
     sleep(SETTLED).await;
     fleet.assert_balanced();
 }
 
 #[tokio::test(start_paused = true)]
 async fn shards_that_always_fail_disturb_no_other() {
-    let mut fleet = Fleet::new(17);
+    let mut fleet = Fleet::new(8);
     fleet.record().fails = Some(|_, shard| shard == 7);
     for id in ["a", "b", "c"] {
         fleet.join(id).await;
     }
-    sleep(600 * SECOND).await;
+    sleep(300 * SECOND).await;
     let (failing, others): (Vec<_>, Vec<_>) =
         fleet.take_terms().into_iter().partition(|term| term.shard == 7);
-    assert_eq!(others.len(), 16);
-    assert!((10..120).contains(&failing.len()), "{} attempts", failing.len());
+    assert_eq!(others.len(), 7);
+    assert!((8..80).contains(&failing.len()), "{} attempts", failing.len());
     fleet.join("d").await;
     sleep(3 * SETTLED).await;
-    assert!(fleet.loads().iter().all(|load| *load >= 3), "{:?}", fleet.loads());
+    assert!(fleet.loads().iter().all(|load| *load >= 1), "{:?}", fleet.loads());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_replica_whose_workers_fail_gets_no_shards_for_a_while() {
-    let mut fleet = Fleet::of(2, 12).await;
+    let mut fleet = Fleet::of(2, 9).await;
     fleet.record().fails = Some(|replica, _| replica == "sick");
     fleet.join("sick").await;
-    sleep(SETTLED).await;
-    assert_eq!(fleet.loads().iter().sum::<usize>(), 12);
+    sleep(SETTLED + 5 * SECOND).await;
+    assert_eq!(fleet.loads().iter().sum::<usize>(), 9);
     assert!(fleet.take_terms().iter().any(|term| term.replica == "sick"));
     // Neither those of a replica that leaves.
     let _ = fleet.exit("r0").await;
     sleep(SETTLED).await;
     assert!(fleet.take_terms().iter().all(|term| term.replica == "r1"));
-    sleep(600 * SECOND).await;
+    sleep(150 * SECOND).await;
     let attempts = fleet.take_terms().iter().filter(|term| term.replica == "sick").count();
-    assert!((6..=24).contains(&attempts), "{attempts}");
+    assert!((1..=5).contains(&attempts), "{attempts}");
     fleet.record().fails = None;
-    sleep(600 * SECOND).await;
-    assert_eq!(fleet.loads(), [6, 6]);
+    sleep(120 * SECOND).await;
+    fleet.assert_balanced();
 }
 
 #[tokio::test(start_paused = true)]

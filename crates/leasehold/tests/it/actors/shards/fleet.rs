@@ -15,7 +15,7 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 /// Longer than the default settle time and the moves after it.
-pub(super) const SETTLED: Duration = Duration::from_secs(40);
+pub(super) const SETTLED: Duration = Duration::from_secs(35);
 
 pub(super) struct Fleet {
     pub(super) stage: Stage,

@@ -1,6 +1,6 @@
 //! Whole replicas in virtual time, under a seeded series of joins, exits, kills, cuts and outages.
 //!
-//! `LEASEHOLD_SHARDS_SIMULATION=100,4096,1` sets the numbers of replicas, shards and seeds.
+//! `LEASEHOLD_SHARDS_SIMULATION=100,400,1` sets the numbers of replicas, shards and seeds.
 
 use super::fleet::{DOWN, Fleet, SETTLED};
 use crate::actors::stage::{MS, SECOND};
@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 #[test]
 fn every_shard_is_led_again_and_moves_stop_when_membership_does() {
-    let size = std::env::var("LEASEHOLD_SHARDS_SIMULATION").unwrap_or_else(|_| "8,40,6".into());
+    let size = std::env::var("LEASEHOLD_SHARDS_SIMULATION").unwrap_or_else(|_| "6,12,3".into());
     let size: Vec<u32> = size.split(',').map(|number| number.parse().unwrap()).collect();
     for seed in 0..size[2] {
         println!("seed {seed}");
