@@ -17,6 +17,7 @@ pages! {
     exactly_once = "guide/exactly-once.md";
     schedules = "guide/schedules.md";
     workers = "guide/workers.md";
+    shards = "guide/shards.md";
     testing = "guide/testing.md";
     telemetry = "telemetry.md";
 }

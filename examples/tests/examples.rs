@@ -108,3 +108,20 @@ async fn a_handoff_is_printed_and_exported_as_one_trace() {
         assert!(spans.iter().any(|span| span.name == step && span.trace == root.trace), "{step}: {spans:?}");
     }
 }
+
+#[tokio::test]
+async fn each_shard_continues_at_its_next_event_on_another_replica() {
+    let dir = tempdir().unwrap();
+    let mut first = start("sharded_fanout", &[], &dir);
+    for _ in 0..4 {
+        first.line("event 0", PATIENCE).await;
+    }
+    let mut second = start("sharded_fanout", &[], &dir);
+    second.line("event", PATIENCE).await;
+    let output = interrupt(first).await + "\n" + &interrupt(second).await;
+    for shard in 0..4 {
+        let mut events = numbers(&output, &format!("shard {shard},"));
+        events.sort_unstable();
+        assert!(events.iter().copied().eq(0..events.len().max(1) as u64), "{output}");
+    }
+}
