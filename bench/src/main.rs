@@ -120,6 +120,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "scale" => scale::run(&mut table)?,
             "schedules" => schedules::run(&mut table)?,
             "shards" => shards::run(&mut table)?,
+            "shards-large" => shards::large(&mut table)?,
             "shards-idle" => shards::idle(&mut table)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,

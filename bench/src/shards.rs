@@ -57,6 +57,22 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
     Ok(())
 }
 
+#[tokio::main]
+pub(crate) async fn large(table: &mut Table) -> anyhow::Result<()> {
+    let (mut fleet, started, _server) = start(4_096, 100).await?;
+    let loads = format!("{} to {} each", started.loads[0], started.loads[99]);
+    table.row(
+        "4,096 shards on 100 replicas",
+        loads,
+        format!("{} terms in {}", started.moves, ms(started.took)),
+        1,
+    );
+    let took = fleet.kill(2).await?;
+    let moves = format!("{} moves", fleet.rest().await?.moves);
+    table.row("all of them are led after SIGKILL of 2", ms(took), moves, 1);
+    Ok(())
+}
+
 async fn growth(count: usize) -> anyhow::Result<[(&'static str, String); 4]> {
     let (mut fleet, started, _server) = start(count, 3).await?;
     let memory = fleet.memory()? as f64 / 3e6;

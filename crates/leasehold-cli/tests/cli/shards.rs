@@ -25,7 +25,7 @@ fn each_shard_has_a_command_and_moves_with_its_note() {
         while :; do sleep 1 & wait; done"#;
     let start = |id: &str, weight| {
         let events = format!("--events={}", store.path(id).display());
-        let options = ["--shards=3", "--settle=0s", "--grace=10s", "--replica", id, weight, &events];
+        let options = ["--shards=3", "--settle=1ms", "--grace=10s", "--replica", id, weight, &events];
         Running::start(store.elect(&options, script))
     };
     let mut a = start("a", "--weight=1");

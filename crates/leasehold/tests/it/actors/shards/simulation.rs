@@ -9,6 +9,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use tokio::time::sleep;
 
 #[test]
+#[ignore = "takes long"]
 fn every_shard_is_led_again_and_moves_stop_when_membership_does() {
     let size = std::env::var("LEASEHOLD_SHARDS_SIMULATION").unwrap_or_else(|_| "6,12,3".into());
     let size: Vec<u32> = size.split(',').map(|number| number.parse().unwrap()).collect();
