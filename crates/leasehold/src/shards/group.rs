@@ -55,11 +55,13 @@ pub(super) struct Report {
     pub(super) stopped: Option<Stopped>,
 }
 
+/// Starts the election for a lease, under a supervisor.
+type Elect = dyn Fn(&LeaseName, ActorCell) -> Starting + Send + Sync;
+
 pub(super) struct Settings {
     pub(super) node: Node,
     pub(super) names: Names,
-    /// Starts the election for a lease, under a supervisor.
-    pub(super) elect: Box<dyn Fn(&LeaseName, ActorCell) -> Starting + Send + Sync>,
+    pub(super) elect: Box<Elect>,
     pub(super) weight: u16,
     pub(super) move_within: Duration,
     /// Nothing is claimed before this, so that replicas that start together see each other first.
