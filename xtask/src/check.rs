@@ -99,7 +99,9 @@ fn rustdoc() -> Result<Verdict> {
         step::cargo()
             .env("RUSTDOCFLAGS", "-D warnings")
             .args(words("doc --locked --workspace --no-deps --keep-going"))
-            .args(words("--lib --bin leasehold-bench --bin replica --bin xtask --example lease")),
+            .args(words("--lib --example lease"))
+            // Not `--bins`: the page of a program would replace that of a library with its name.
+            .args(words("--bin carts --bin counter --bin leasehold-bench --bin replica --bin xtask")),
     )?;
     Ok(OK)
 }
