@@ -78,7 +78,7 @@ impl Transport {
     pub(crate) async fn bind(&self, address: &str) -> Result<(TcpListener, SocketAddr), NetworkError> {
         match &self.0 {
             Kind::Plaintext => {
-                tracing::warn!(target: TARGET, address, "listening without TLS: whoever reaches the port can call")
+                tracing::warn!(target: TARGET, address, "listening without TLS: whoever reaches the port can call");
             }
             #[cfg(feature = "tls")]
             Kind::Tls(tls) => tls.check_own_name()?,

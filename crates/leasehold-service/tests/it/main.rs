@@ -9,6 +9,7 @@ mod local;
 mod processes;
 mod shards;
 mod sockets;
+mod stores;
 mod subscriptions;
 mod telemetry;
 #[cfg(feature = "tls")]

@@ -225,18 +225,18 @@ impl Fleet {
                     // A term without a note counts from the start.
                     assert!(
                         after == before + 1 || (new > old && after == 1),
-                        "a loss without a gap: {pair:?}"
+                        "I13: a loss without a gap: {pair:?}"
                     );
                 }
             }
         }
         let all = journals.join("\n");
         let mut handled = BTreeSet::new();
-        column(&all, "handled", 1).for_each(|id| assert!(handled.insert(id), "{id} ran twice"));
+        column(&all, "handled", 1).for_each(|id| assert!(handled.insert(id), "I13: {id} ran twice"));
         column(&all, "ok", 1)
             .for_each(|id| assert!(handled.contains(id), "{id} was answered, but did not run"));
         column(&all, "not-delivered", 1)
-            .for_each(|id| assert!(!handled.contains(id), "{id} was not delivered, but ran"));
+            .for_each(|id| assert!(!handled.contains(id), "I13: {id} was not delivered, but ran"));
         println!(
             "{:?}",
             ["ok", "not-delivered", "unknown", "gap"].map(|kind| (kind, column(&all, kind, 0).count()))

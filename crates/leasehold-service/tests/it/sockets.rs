@@ -144,3 +144,15 @@ async fn a_cut_connection_makes_a_call_unknown_and_a_subscription_resumes() {
     expect(&mut events, 2..=5001).await;
     assert_eq!(counter.call(add(0)).await, Ok(5002));
 }
+
+#[tokio::test]
+async fn a_silent_stranger_loses_the_last_connection_to_a_caller() {
+    let cluster = Cluster::new();
+    let a = cluster.serve(cluster.node("a").await, Transport::loopback(), |n| n.max_connections(1)).await;
+    let mut stranger = TcpStream::connect(a.network.local_addr().unwrap()).await.unwrap();
+    let first = cluster.caller(Transport::loopback()).await;
+    assert_eq!(first.call(add(1)).await, Ok(1));
+    let _ = timeout(MINUTE, stranger.read_to_end(&mut Vec::new())).await.expect("it is disconnected");
+    let second = cluster.caller(Transport::loopback()).await.timeout(SECOND / 2).call(add(2)).await;
+    assert!(matches!(second, Err(NotDelivered(_))), "{second:?}");
+}
