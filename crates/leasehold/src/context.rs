@@ -10,7 +10,6 @@ use crate::{
         probe::Probe,
         telemetry::Traces,
     },
-    queue::Queues,
     stopped::Worst,
 };
 use leasehold_core::{Clock, Fence, LeaseName, Moment, ReplicaId, SharedStore, WallClock};
@@ -51,7 +50,6 @@ pub(crate) struct Shared {
     /// Why elections have given up, for as long as their handles exist.
     pub(crate) failures: watch::Sender<Vec<(ActorId, String)>>,
     pub(crate) root: ActorCell,
-    pub(crate) queues: Mutex<Queues>,
     /// Set by a shutdown to the time that work has to finish. Each hold has a receiver until it has ended.
     pub(crate) stop_holds: watch::Sender<Option<Duration>>,
     pub(crate) store_client: ActorRef<StoreClientMsg>,

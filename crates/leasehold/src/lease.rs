@@ -184,8 +184,8 @@ impl Lease {
         };
         let Some(inbox) = Inbox::open(ctx) else { return Err(HoldError::Stopped { name }) };
         let ((standings, stood), stop) = (Standings::open(), inbox.stop_handle());
-        let task =
-            ctx.own.spawn(task::run(inbox, wanted, options, settings, standings, runs).in_current_span());
+        let task = task::run(inbox, self.node.queues().clone(), wanted, options, settings, standings, runs);
+        let task = ctx.own.spawn(task.in_current_span());
         Ok(Holding { name, task, stood, stop })
     }
 }

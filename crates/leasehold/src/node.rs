@@ -7,7 +7,7 @@ mod stop;
 
 pub use builder::NodeBuilder;
 
-use crate::{context::Context, error::StartError, stopped::Stopped};
+use crate::{context::Context, error::StartError, queue::Queues, stopped::Stopped};
 use leasehold_core::{ReplicaId, SharedStore};
 use members::{Member, Members, Place};
 use ractor::{Actor, ActorRef};
@@ -35,6 +35,7 @@ struct Seat {
     ctx: Context,
     root: ActorRef<RootMsg>,
     members: Members,
+    queues: Queues,
 }
 
 /// A reference that does not keep the node alive.
@@ -76,6 +77,10 @@ impl Node {
 
     pub(crate) fn downgrade(&self) -> WeakNode {
         WeakNode(Arc::downgrade(&self.seat))
+    }
+
+    pub(crate) fn queues(&self) -> &Queues {
+        &self.seat.queues
     }
 
     pub(crate) fn context(&self) -> &Context {

@@ -49,9 +49,12 @@ impl From<LeaseName> for Wanted {
     }
 }
 
-/// The queues of a node.
+/// The queues of a node. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Queues(Arc<Mutex<Kept>>);
+
 #[derive(Debug, Default)]
-pub(crate) struct Queues {
+struct Kept {
     /// By roster and last place, because callers of one semaphore may have different limits.
     all: HashMap<(LeaseName, Option<LeaseName>), Arc<Mutex<Queue>>>,
     sweep_at: usize,
@@ -86,13 +89,14 @@ impl Ticket {
     /// Joins the queue for at most `wait`. `turn` receives the index of the place to ask for.
     pub(crate) fn take(
         ctx: &Context,
+        queues: &Queues,
         wanted: &Wanted,
         priority: i32,
         ttl: Duration,
         wait: Duration,
         turn: Callback<usize>,
     ) -> Self {
-        let queue = ctx.queues.lock().unwrap_or_else(PoisonError::into_inner).get(ctx, wanted);
+        let queue = queues.0.lock().unwrap_or_else(PoisonError::into_inner).get(ctx, wanted);
         let handle = Handle { ctx: ctx.clone(), queue };
         let (key, id) = handle.change(|queue, now| {
             let id = id_under(queue.turns.roster.id, QUEUE_BYTES);
@@ -136,7 +140,7 @@ impl Drop for Ticket {
     }
 }
 
-impl Queues {
+impl Kept {
     fn get(&mut self, ctx: &Context, wanted: &Wanted) -> Arc<Mutex<Queue>> {
         if self.all.len() >= self.sweep_at.max(KEPT) {
             self.all.retain(|_, queue| Arc::strong_count(queue) > 1);

@@ -4,7 +4,7 @@ use super::inbox::{Inbox, Msg};
 use crate::{
     election::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win},
     holding::holder::HolderMsg,
-    queue::{Ticket, Wanted},
+    queue::{Queues, Ticket, Wanted},
     support::alarm::Alarm,
 };
 use leasehold_core::campaign::{Defeat, Patience};
@@ -13,6 +13,7 @@ use std::time::Duration;
 /// Acquires one of the wanted leases. `None` if the hold was stopped.
 pub(super) async fn acquire(
     inbox: &mut Inbox,
+    queues: &Queues,
     wanted: &Wanted,
     options: CampaignOptions,
 ) -> Option<Result<(Win, Option<Ticket>), Defeat>> {
@@ -33,7 +34,8 @@ pub(super) async fn acquire(
     };
     let wait = end.map_or(Duration::MAX, |end| inbox.ctx.until(end));
     let turn = inbox.address(Msg::Turn);
-    let mut ticket = Ticket::take(&inbox.ctx, wanted, options.priority, options.timing.ttl(), wait, turn);
+    let mut ticket =
+        Ticket::take(&inbox.ctx, queues, wanted, options.priority, options.timing.ttl(), wait, turn);
     loop {
         match inbox.next(end).await? {
             Msg::Turn(place) => match ask(inbox, of(place), Some(&ticket)).await? {

@@ -15,6 +15,7 @@ use crate::{
         probe::Probe,
         telemetry::{Propagator, Traces},
     },
+    queue::Queues,
     stopped::Worst,
 };
 use leasehold_core::{BootClock, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock};
@@ -178,13 +179,12 @@ impl NodeBuilder {
             worst_end: Worst::default(),
             failures: tokio::sync::watch::Sender::default(),
             root: root.get_cell(),
-            queues: std::sync::Mutex::default(),
             stop_holds: tokio::sync::watch::Sender::default(),
             store_client: staff.store_client,
             watcher: staff.watcher,
             messenger: staff.messenger,
         });
-        Ok(Node { seat: Arc::new(Seat { ctx, root, members }) })
+        Ok(Node { seat: Arc::new(Seat { ctx, root, members, queues: Queues::default() }) })
     }
 }
 
