@@ -109,6 +109,21 @@ impl Reason {
     }
 }
 
+/// Events may be missing here. The subscription goes on with the oldest event that is left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Gap {
+    /// The subscriber fell behind by more than the [buffer](crate::NetworkBuilder::event_buffer_bytes).
+    #[error("events are missing, because the subscriber fell behind")]
+    Lagged,
+    /// A term could not be read to its end. This is reported when the next leader is reached.
+    #[error("events may be missing, because a leader was lost")]
+    LeaderLost,
+    /// An event does not fit the subscriber's type, or a new leader refuses the subscriber. A warning has the details.
+    #[error("events cannot be read; the log says why")]
+    Unreadable,
+}
+
 /// An event was not published.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]

@@ -12,19 +12,22 @@
 //! The feature `tls`, which is on by default, adds mutual TLS.
 
 mod error;
+mod limits;
 mod network;
 mod protocol;
 mod proxy;
+mod reply;
 mod ring;
 mod server;
 mod transport;
 mod wire;
 
-pub use error::{CallError, NetworkError, PublishError, Reason};
+pub use error::{CallError, Gap, NetworkError, PublishError, Reason};
 pub use network::{Network, NetworkBuilder};
 pub use protocol::{Protocol, Service};
-pub use proxy::{Credit, Event, Gap, Proxy, Sharded, Subscription};
-pub use server::{Publisher, Reply};
+pub use proxy::{Credit, Event, Proxy, Sharded, Subscription};
+pub use reply::Reply;
+pub use server::Publisher;
 pub use transport::Transport;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,16 +1,17 @@
 //! A node's connections and its listener.
 
 use crate::{
-    NetworkError, Protocol, Proxy, Publisher, Reason, Service, Transport,
+    NetworkError, Protocol, Proxy, Publisher, Service, Sharded, Transport,
+    limits::Limits,
     proxy::{Client, address_roster},
     server::{Server, listener},
-    wire::LARGEST_MESSAGE,
 };
 use leasehold::{
-    Election, ElectionBuilder, LeaseName, Node, ReplicaId, RosterEntry, Term, extension, store::Candidacy,
+    Election, ElectionBuilder, LeaseName, Node, ReplicaId, RosterEntry, Term, extension,
+    shards::{Layout, Shards, ShardsBuilder},
+    store::Candidacy,
 };
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// How long the store keeps the address of a process that has crashed.
 const ADDRESS_TTL: Duration = Duration::from_secs(30);
@@ -22,7 +23,7 @@ const ADDRESS_TTL: Duration = Duration::from_secs(30);
 /// it. Proxies go on working after that, so that the process can finish its own requests.
 #[derive(Clone)]
 pub struct Network {
-    pub(crate) client: Arc<Client>,
+    client: Arc<Client>,
     local_addr: Option<SocketAddr>,
 }
 
@@ -37,37 +38,14 @@ pub struct NetworkBuilder {
     limits: Limits,
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Limits {
-    pub(crate) message_bytes: usize,
-    pub(crate) pending_calls: usize,
-    pub(crate) admitted_calls: usize,
-    pub(crate) event_bytes: usize,
-    pub(crate) connections: usize,
-}
-
-/// Bounds the bytes of the requests that a network is sending, or of those that it is serving.
-pub(crate) struct Budget(Arc<Semaphore>);
-
-impl Budget {
-    pub(crate) fn new() -> Self {
-        Self(Arc::new(Semaphore::new(2 * LARGEST_MESSAGE)))
-    }
-
-    pub(crate) fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Reason> {
-        // Even an empty request has a task and a stream.
-        let bytes = u32::try_from(bytes.max(4096)).unwrap_or(u32::MAX);
-        self.0.clone().try_acquire_many_owned(bytes).map_err(|_| Reason::Overloaded)
-    }
-}
-
 impl Network {
     /// Sets up a network for `node`. Without [`listen`](NetworkBuilder::listen), it can only call and subscribe.
     pub fn builder(node: &Node, transport: Transport) -> NetworkBuilder {
         let limits = Limits {
             message_bytes: 1 << 20,
             pending_calls: 1024,
-            admitted_calls: 64,
+            queued_calls: 8,
+            admitted_calls: 1024,
             event_bytes: 4 << 20,
             connections: 512,
         };
@@ -93,7 +71,7 @@ impl Network {
         F: Fn(Term, Publisher<S::Protocol>) -> (S, S::Arguments) + Send + Sync + 'static,
     {
         let server = self.server()?;
-        Ok(election.lead_actor(move |term| make(term.clone(), server.begin::<S>(&term))).await?)
+        Ok(election.lead_actor(move |term| make(term.clone(), server.begin::<S>(&term, None))).await?)
     }
 
     /// A proxy for the actor that holds the lease `name`, now or later. It watches the lease, so make it once, and clone it.
@@ -104,7 +82,40 @@ impl Network {
         Ok(Proxy::new(&self.client, LeaseName::new(name.as_ref())?))
     }
 
-    pub(crate) fn server(&self) -> Result<Arc<Server>, NetworkError> {
+    /// Like [`serve`](Self::serve), with one actor for each shard or partition that this replica leads.
+    ///
+    /// # Errors
+    /// [`NetworkError`] if the network does not listen, or the group cannot be joined.
+    pub async fn serve_shards<K, S, F>(
+        &self,
+        shards: ShardsBuilder<K>,
+        make: F,
+    ) -> Result<Shards<K>, NetworkError>
+    where
+        K: Clone + Send + Sync + 'static,
+        S: Service,
+        F: Fn(K, Term, Publisher<S::Protocol>) -> (S, S::Arguments) + Send + Sync + 'static,
+    {
+        let (server, count) = (self.server()?, shards.count());
+        Ok(shards
+            .lead_actor(move |shard, term| make(shard, term.clone(), server.begin::<S>(&term, count)))
+            .await?)
+    }
+
+    /// Proxies for the group `name`, which has `count` shards. Make it once, and clone it. If the group has another count,
+    /// all calls are refused with [`Reason::Layout`](crate::Reason::Layout).
+    ///
+    /// # Errors
+    /// [`NetworkError`] for an invalid name or count.
+    pub fn sharded<P: Protocol>(
+        &self,
+        name: impl AsRef<str>,
+        count: u32,
+    ) -> Result<Sharded<P>, NetworkError> {
+        Ok(Sharded::new(&self.client, Layout::new(name, count)?))
+    }
+
+    fn server(&self) -> Result<Arc<Server>, NetworkError> {
         let why = "this network cannot serve, because it does not listen: call `listen` on its builder";
         self.client.local.clone().ok_or_else(|| NetworkError::Config(why.into()))
     }
@@ -124,7 +135,8 @@ impl NetworkBuilder {
         self
     }
 
-    /// The largest request, reply or event, in bytes of JSON. Default: 1 MiB. At most 32 MiB.
+    /// The largest message that this network sends, and the largest request that it serves, in bytes of JSON.
+    /// Default: 1 MiB. At most 32 MiB.
     pub const fn max_message_bytes(mut self, bytes: usize) -> Self {
         self.limits.message_bytes = bytes;
         self
@@ -136,8 +148,15 @@ impl NetworkBuilder {
         self
     }
 
-    /// The unanswered calls that one actor is given. Further calls wait in line. The actor must be able to answer this many
-    /// within the time of a handoff. Default: 64. At most 16,384.
+    /// The calls and casts in one actor's mailbox. Further ones wait in line, and go to the successor in a handoff. The actor
+    /// must be able to handle this many within its time to stop. Default: 8. At most 16,384.
+    pub const fn max_queued_calls(mut self, calls: usize) -> Self {
+        self.limits.queued_calls = calls;
+        self
+    }
+
+    /// The unused [`Reply`](crate::Reply)s of one actor, including those that it keeps or has passed on. Further calls wait in
+    /// line. Default: 1,024. At most 16,384.
     pub const fn max_admitted_calls(mut self, calls: usize) -> Self {
         self.limits.admitted_calls = calls;
         self
@@ -188,7 +207,14 @@ impl NetworkBuilder {
         let listening = socket.map(|socket| tokio::spawn(listener::run(socket, transport, server.clone())));
         let (mut shutdown, stopped) = (extension::shutdown_hook(&node), node.stopped());
         tokio::spawn(async move {
+            let announce_again = async {
+                loop {
+                    server.recovered.notified().await;
+                    entry.set_priority(0);
+                }
+            };
             tokio::select! {
+                _ = announce_again => {}
                 _ = shutdown.wait_for(|terms_ended| *terms_ended) => {}
                 () = stopped => {}
             }
@@ -197,25 +223,6 @@ impl NetworkBuilder {
             drop(shutdown);
         });
         Ok(Network { client, local_addr })
-    }
-}
-
-impl Limits {
-    fn check(&self) -> Result<(), NetworkError> {
-        for (name, value, most) in [
-            ("max_message_bytes", self.message_bytes, LARGEST_MESSAGE),
-            ("max_pending_calls", self.pending_calls, 1 << 14),
-            ("max_admitted_calls", self.admitted_calls, 1 << 14),
-            ("event_buffer_bytes", self.event_bytes, 1 << 30),
-            ("max_connections", self.connections, 1 << 16),
-        ] {
-            if !(1..=most).contains(&value) {
-                return Err(NetworkError::Config(format!(
-                    "`{name}` is {value}, but must be from 1 to {most}"
-                )));
-            }
-        }
-        Ok(())
     }
 }
 

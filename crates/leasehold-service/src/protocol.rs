@@ -4,7 +4,8 @@ use crate::Reply;
 use leasehold::Worker;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The types that a service and its callers share. They travel as JSON, also within one process.
+/// The types that a service and its callers share. They travel as JSON, also within one process. So the keys of maps
+/// must be texts or numbers, and an infinite or NaN float becomes `null`.
 pub trait Protocol: 'static {
     /// What callers send: usually an enum.
     type Request: Serialize + DeserializeOwned + Send + 'static;
@@ -28,8 +29,7 @@ pub trait Service: Worker {
     /// Its protocol. This may be `Self`, if callers know the actor's type.
     type Protocol: Protocol;
 
-    /// Converts a call or a cast into the actor's own message type. Put `reply` into the message even if there is nothing
-    /// to answer: that is what bounds the mailbox.
+    /// Converts a call or a cast into the actor's own message type. For a cast, nobody waits for `reply`.
     fn request(
         request: <Self::Protocol as Protocol>::Request,
         reply: Reply<<Self::Protocol as Protocol>::Reply>,

@@ -16,7 +16,7 @@ mod target;
 
 pub(crate) use client::{Client, address_roster};
 pub use sharded::Sharded;
-pub use subscription::{Credit, Event, Gap, Subscription};
+pub use subscription::{Credit, Event, Subscription};
 
 use crate::{
     CallError::{self, NotDelivered, Unknown},
@@ -27,6 +27,7 @@ use bytes::Bytes;
 use leasehold::{LeaseName, observe::Measurement, store::TraceContext};
 use leases::Leases;
 use link::Payload;
+use relay::Hub;
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use target::Target;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -36,7 +37,7 @@ use tracing::{Instrument, Span, field::Empty};
 ///
 /// Clones are cheap, and share the watch of the lease and the limit of pending calls. A call costs no request to the store.
 pub struct Proxy<P> {
-    target: Arc<Target>,
+    hub: Arc<Hub>,
     timeout: Duration,
     is_idempotent: bool,
     protocol: PhantomData<fn(P)>,
@@ -50,11 +51,11 @@ const REPEATS: u32 = 3;
 
 impl<P: Protocol> Proxy<P> {
     pub(crate) fn new(client: &Arc<Client>, name: LeaseName) -> Self {
-        Self::to(Target::new(&Leases::one(client, &name), name, P::VERSION))
+        Self::to(Hub::new(Target::new(&Leases::one(client, &name), name, P::VERSION)))
     }
 
-    const fn to(target: Arc<Target>) -> Self {
-        Self { target, timeout: DEFAULT_TIMEOUT, is_idempotent: false, protocol: PhantomData }
+    const fn to(hub: Arc<Hub>) -> Self {
+        Self { hub, timeout: DEFAULT_TIMEOUT, is_idempotent: false, protocol: PhantomData }
     }
 
     /// A clone with another time limit for each call, which includes the wait for a leader. Default: 30 s. More than 30
@@ -93,13 +94,13 @@ impl<P: Protocol> Proxy<P> {
     }
 
     /// Subscribes to the events of this and all later leaders. Every event that is published after this has returned is
-    /// received, or covered by a [`Gap`]. So subscribe first, and then call for the present state.
+    /// received, or covered by a [`Gap`](crate::Gap). So subscribe first, and then call for the present state.
     ///
     /// # Errors
     /// If no leader is reached within the timeout, or the leader refuses this caller.
     pub async fn subscribe(&self) -> Result<Subscription<P::Event>, Reason> {
-        let relay = tokio::time::timeout(self.timeout, Box::pin(relay::Relay::join(&self.target))).await;
-        relay.unwrap_or_else(|_| Err(self.target.obstacle())).map(Subscription::new)
+        let relay = tokio::time::timeout(self.timeout, Box::pin(self.hub.join())).await;
+        relay.unwrap_or_else(|_| Err(self.hub.target.obstacle())).map(Subscription::new)
     }
 
     async fn send<T>(
@@ -108,10 +109,10 @@ impl<P: Protocol> Proxy<P> {
         is_cast: bool,
         read: fn(&[u8]) -> Result<T, Reason>,
     ) -> Result<T, CallError> {
-        let leases = &*self.target.leases;
+        let leases = &*self.hub.target.leases;
         let span = tracing::info_span!(
             target: TARGET, "service.call",
-            lease = %self.target.name, outcome = Empty, otel.kind = "client", otel.status_code = Empty,
+            lease = %self.hub.target.name, outcome = Empty, otel.kind = "client", otel.status_code = Empty,
         );
         let mut report = Report { leases, span: &span, began: Instant::now(), outcome: "unknown" };
         let (deadline, trace) = (report.began + self.timeout, leases.client.instruments.context_of(&span));
@@ -142,10 +143,10 @@ impl<P: Protocol> Proxy<P> {
         let mut envelope = Envelope { is_cast, wait: Duration::ZERO, trace };
         let mut unknown = 0;
         let reason = loop {
-            let route = match timeout_at(deadline, self.target.route_for_call()).await {
+            let route = match timeout_at(deadline, self.hub.target.route_for_call()).await {
                 Ok(Ok(route)) if Instant::now() < deadline => route,
                 Ok(Err(reason)) => break reason,
-                _ => break self.target.obstacle(),
+                _ => break self.hub.target.obstacle(),
             };
             // The rest is for the answer, or for the refusal to arrive.
             envelope.wait = (deadline - Instant::now()) * 3 / 4;
@@ -156,13 +157,13 @@ impl<P: Protocol> Proxy<P> {
                     Ok(reply) => return Ok(reply),
                     Err(error) => error,
                 },
-                () = self.target.superseded(route.fence()) => payload.abandon(Reason::LeaderLost),
+                () = self.hub.target.superseded(route.fence()) => payload.abandon(Reason::LeaderLost),
                 () = sleep_until(deadline) => payload.abandon(Reason::Timeout),
             };
             unknown += u32::from(matches!(error, Unknown(_)));
             let reason = error.reason();
             if reason.is_transient() && !matches!(reason, Reason::Timeout | Reason::NoReply) {
-                self.target.failed(&route, reason.clone());
+                self.hub.target.failed(&route, reason.clone());
             }
             if !reason.is_transient() || unknown > REPEATS * u32::from(self.is_idempotent) {
                 break reason.clone();
@@ -197,12 +198,12 @@ impl Drop for Report<'_> {
 
 impl<P> Clone for Proxy<P> {
     fn clone(&self) -> Self {
-        Self { target: self.target.clone(), ..*self }
+        Self { hub: self.hub.clone(), ..*self }
     }
 }
 
 impl<P> fmt::Debug for Proxy<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Proxy({})", self.target.name)
+        write!(f, "Proxy({})", self.hub.target.name)
     }
 }

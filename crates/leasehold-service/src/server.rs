@@ -3,13 +3,16 @@
 mod admission;
 mod grpc;
 pub(crate) mod listener;
-mod ports;
+mod mailbox;
+mod publisher;
 
-pub use ports::{Publisher, Reply};
+pub use publisher::Publisher;
 
 use crate::{
-    CallError, Reason, Service, TARGET, Transport, lock,
-    network::{Budget, Limits},
+    CallError, Reason, Service, TARGET, Transport,
+    limits::{Budget, Limits},
+    lock,
+    reply::Port,
     wire::{BATCH_BYTES, Batch, Envelope, Recipient, TermInfo},
 };
 use admission::Admission;
@@ -18,7 +21,11 @@ use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use leasehold::{LeaseName, Node, ReplicaId, Term, extension::Instruments, store::AttemptId};
+use leasehold::{
+    LeaseName, Node, ReplicaId, Term,
+    extension::Instruments,
+    store::{AttemptId, EndReason},
+};
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     sync::{Arc, Mutex},
@@ -42,6 +49,8 @@ static IN_PROCESS: Mutex<BTreeMap<AttemptId, std::sync::Weak<Server>>> = Mutex::
 pub(crate) struct Server {
     /// Tells this process from others with the same replica id or address.
     pub(crate) process: AttemptId,
+    /// A term has begun after a failure, in which the store may have lost this address.
+    pub(crate) recovered: Notify,
     replica: ReplicaId,
     limits: Limits,
     instruments: Instruments,
@@ -58,6 +67,7 @@ impl Server {
             process: AttemptId::random(),
             replica: node.replica().clone(),
             limits,
+            recovered: Notify::new(),
             instruments: Instruments::of(node),
             budget: Budget::new(),
             terms: Mutex::default(),
@@ -77,8 +87,15 @@ impl Server {
     }
 
     /// Serves a term whose actor is about to be made.
-    pub(crate) fn begin<S: Service>(self: &Arc<Self>, term: &Term) -> Publisher<S::Protocol> {
-        let admission = Admission::begin::<S>(term, self.limits, self.opened.clone());
+    pub(crate) fn begin<S: Service>(
+        self: &Arc<Self>,
+        term: &Term,
+        shards: Option<u32>,
+    ) -> Publisher<S::Protocol> {
+        if !matches!(term.predecessor().end_reason(), EndReason::Released | EndReason::HandedOff) {
+            self.recovered.notify_one();
+        }
+        let admission = Admission::begin::<S>(term, shards, self.limits, self.opened.clone());
         let mut terms = lock(&self.terms);
         let kept = terms.entry(term.name().clone()).or_default();
         kept.push_front(admission.clone());
@@ -155,16 +172,21 @@ impl Server {
         bytes: OwnedSemaphorePermit,
     ) -> Result<Bytes, CallError> {
         let admission = self.find(to).map_err(CallError::NotDelivered)?;
-        let place = admission.wait_for_room(envelope.wait).await.map_err(CallError::NotDelivered)?;
+        let (place, slot) = admission.wait_for_room(envelope.wait).await.map_err(CallError::NotDelivered)?;
         let span = tracing::info_span!(
             target: TARGET, "service.handle",
             lease = %to.lease, replica = %self.replica, fence = to.fence.get(), otel.kind = "server",
         );
         let span = self.instruments.child(span, &envelope.trace);
         let (answer, answered) = oneshot::channel();
-        let port = ports::Port { answer, admission: admission.clone(), _held: (bytes, place, span.clone()) };
+        let port = Port {
+            answer,
+            grant: admission.grant.clone(),
+            max_bytes: self.limits.message_bytes,
+            _held: (bytes, place, span.clone()),
+        };
         // ractor runs the handler in the span in which its message was sent.
-        span.in_scope(|| admission.admit(&request, port)).map_err(CallError::NotDelivered)?;
+        span.in_scope(|| admission.admit(&request, port, slot)).map_err(CallError::NotDelivered)?;
         drop((span, request));
         if envelope.is_cast {
             return Ok(Bytes::new());

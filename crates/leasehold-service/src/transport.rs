@@ -81,7 +81,7 @@ impl Transport {
                 tracing::warn!(target: TARGET, address, "listening without TLS: whoever reaches the port can call");
             }
             #[cfg(feature = "tls")]
-            Kind::Tls(tls) => tls.check_own_name()?,
+            Kind::Tls(tls) => tls.check_own_certificate()?,
             Kind::InProcess | Kind::Loopback => {}
         }
         let bound = async {

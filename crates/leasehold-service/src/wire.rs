@@ -62,6 +62,8 @@ pub(crate) struct Envelope {
 pub(crate) struct TermInfo {
     pub(crate) predecessor: Option<(ReplicaId, Fence)>,
     pub(crate) next_event: u64,
+    /// The count of the group, if the lease is a shard.
+    pub(crate) shards: Option<u32>,
 }
 
 /// Consecutive events of one term. An empty batch says that the term is over, and that all its events were sent.

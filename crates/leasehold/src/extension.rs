@@ -6,6 +6,7 @@ use crate::{
 };
 use leasehold_core::TraceContext;
 use ractor::ActorCell;
+use std::any::Any;
 use tokio::sync::{mpsc, watch};
 use tracing::Span;
 
@@ -18,11 +19,16 @@ pub enum Intercepted {
     Notice(Notice),
 }
 
-/// Stands between a term and its actor. Call it once, in the closure that makes the actor.
+/// Stands between a term and its actor. Call it once, in the closure that makes the actor. `on_dequeue` sees each
+/// message just before the actor handles it.
 #[must_use]
-pub fn intercept(term: &Term) -> mpsc::UnboundedReceiver<Intercepted> {
+pub fn intercept(
+    term: &Term,
+    on_dequeue: impl Fn(&dyn Any) + Send + Sync + 'static,
+) -> mpsc::UnboundedReceiver<Intercepted> {
     let (sender, receiver) = mpsc::unbounded_channel();
     let _ = term.scope.interceptor.set(sender);
+    let _ = term.scope.on_dequeue.set(Box::new(on_dequeue));
     receiver
 }
 

@@ -2,8 +2,9 @@
 
 use super::link::{Connection, Link};
 use crate::{
-    Reason, Transport, lock,
-    network::{Budget, Limits},
+    Reason, Transport,
+    limits::{Budget, Limits},
+    lock,
     server::Server,
     wire::{Recipient, TermInfo},
 };

@@ -90,7 +90,18 @@ impl Leases {
     }
 
     /// With another count, a key would reach a shard that does not own it.
-    pub(super) async fn check_layout(&self) -> Result<(), Reason> {
+    pub(super) fn check_count(&self, of_leader: Option<u32>) -> Result<(), Reason> {
+        match (self.layout.as_ref().map(|(layout, _)| layout.count()), of_leader) {
+            (Some(ours), Some(theirs)) if ours != theirs => Err(Reason::Layout(format!(
+                "group {} has {theirs} shards, but this caller expects {ours} shards",
+                self.label
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// A shard may be vacant because the group does not have it.
+    pub(super) async fn check_stored_layout(&self) -> Result<(), Reason> {
         let Some((layout, checked)) = &self.layout else { return Ok(()) };
         let check = || async {
             match layout.check(&self.client.store).await {

@@ -3,13 +3,16 @@
 //! There is no gap between two terms if the first was read to its end, and the second names it as its predecessor. The
 //! stream is always read, so that a slow subscriber cannot fill the connection's window.
 
-use super::{Gap, client::Route, target::Target};
-use crate::{Reason, TARGET, Task, ring::Ring, wire::Batch};
+use super::{client::Route, target::Target};
+use crate::{Gap, Reason, TARGET, Task, ring::Ring, wire::Batch};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use leasehold::{Fence, Leader};
-use std::{sync::Arc, time::Duration};
-use tokio::time::sleep;
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::{sync::Mutex, time::sleep};
 
 /// An event with its fence token and sequence number.
 pub(super) type Item = Result<(Fence, u64, Bytes), Gap>;
@@ -20,10 +23,20 @@ pub(super) struct Relay {
     _reading: Task,
 }
 
-impl Relay {
-    /// The relay of a target, and the position from which a new subscriber reads.
-    pub(super) async fn join(target: &Arc<Target>) -> Result<(Arc<Self>, u64), Reason> {
-        let mut shared = target.relay.lock().await;
+/// What the clones of a proxy share. The relay runs only while there are subscribers.
+pub(super) struct Hub {
+    pub(super) target: Arc<Target>,
+    relay: Mutex<Weak<Relay>>,
+}
+
+impl Hub {
+    pub(super) fn new(target: Arc<Target>) -> Arc<Self> {
+        Arc::new(Self { target, relay: Mutex::default() })
+    }
+
+    /// The relay, and the position from which a new subscriber reads.
+    pub(super) async fn join(&self) -> Result<(Arc<Relay>, u64), Reason> {
+        let (target, mut shared) = (&self.target, self.relay.lock().await);
         if let Some(relay) = shared.upgrade() {
             let end = relay.items.end();
             return Ok((relay, end));
@@ -42,7 +55,7 @@ impl Relay {
         let client = &target.leases.client;
         let items = Arc::new(Ring::new(client.limits.event_bytes));
         let reader = Reader { target: target.clone(), items: items.clone(), fence, next, is_complete: false };
-        let relay = Arc::new(Self {
+        let relay = Arc::new(Relay {
             target: target.clone(),
             items,
             _reading: Task(client.runtime.spawn(reader.run())),

@@ -1,7 +1,7 @@
 //! What a subscriber reads.
 
 use super::relay::{Item, Relay};
-use crate::{TARGET, wire};
+use crate::{Gap, TARGET, wire};
 use futures_util::{FutureExt, Stream, future::BoxFuture};
 use leasehold::{
     Fence,
@@ -33,21 +33,6 @@ pub struct Event<T> {
     pub sequence: u64,
     /// What was published.
     pub value: T,
-}
-
-/// Events may be missing here. The subscription goes on with the oldest event that is left.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum Gap {
-    /// The subscriber fell behind by more than the [buffer](crate::NetworkBuilder::event_buffer_bytes).
-    #[error("events are missing, because the subscriber fell behind")]
-    Lagged,
-    /// A term could not be read to its end. This is reported when the next leader is reached.
-    #[error("events may be missing, because a leader was lost")]
-    LeaderLost,
-    /// An event does not fit the subscriber's type, or a new leader refuses the subscriber. A warning has the details.
-    #[error("events cannot be read; the log says why")]
-    Unreadable,
 }
 
 /// A place in the mailbox of an actor that events are [forwarded](Subscription::forward) to. Dropping it frees the place.

@@ -6,16 +6,12 @@
 use super::{
     client::{Route, Search},
     leases::{Leases, View, backoff},
-    relay::Relay,
 };
 use crate::{Reason, TARGET, Task};
 use leasehold::{Fence, Leader, LeaseName};
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 use tokio::{
-    sync::{Mutex, Notify, watch},
+    sync::{Notify, watch},
     time::{Instant, sleep},
 };
 use tracing::Instrument;
@@ -31,7 +27,6 @@ pub(super) struct Target {
     pub(super) leases: Arc<Leases>,
     pub(super) name: LeaseName,
     pub(super) view: watch::Receiver<View>,
-    pub(super) relay: Mutex<Weak<Relay>>,
     resolver: Arc<Resolver>,
     _resolving: Task,
 }
@@ -59,7 +54,6 @@ impl Target {
             leases: leases.clone(),
             view: leases.view(&name),
             name,
-            relay: Mutex::default(),
             resolver,
         })
     }
@@ -179,16 +173,17 @@ impl Resolver {
         leader: Option<&Leader>,
         is_retry: bool,
     ) -> Result<Arc<Route>, Reason> {
-        leases.check_layout().await?;
         let refreshed = if is_retry { leases.refresh(lease).await } else { Ok(()) };
-        let Some(leader) = leader else { return refreshed.and(Err(Reason::NoLeader)) };
-        Box::pin(leases.client.find(Search {
-            lease,
-            leader,
-            version: self.version,
-            until_open: true,
-            is_retry,
-        }))
-        .await
+        let Some(leader) = leader else {
+            refreshed?;
+            if is_retry {
+                leases.check_stored_layout().await?;
+            }
+            return Err(Reason::NoLeader);
+        };
+        let search = Search { lease, leader, version: self.version, until_open: true, is_retry };
+        let route = Box::pin(leases.client.find(search)).await?;
+        leases.check_count(route.info.shards)?;
+        Ok(route)
     }
 }

@@ -6,10 +6,11 @@
 //!                          └─ Resume, confirmed ┘
 //! ```
 
-use super::ports::{Port, Reply};
+use super::mailbox::Mailbox;
 use crate::{
-    Protocol, Reason, Service,
-    network::Limits,
+    Protocol, Reason, Service, TARGET,
+    limits::Limits,
+    reply::{Port, Reply},
     ring::Ring,
     wire::{self, TermInfo},
 };
@@ -22,7 +23,7 @@ use leasehold::{
 };
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
+    sync::{Arc, Once},
     time::Duration,
 };
 use tokio::{
@@ -40,14 +41,29 @@ pub(super) struct Admission {
     predecessor: Option<(ReplicaId, Fence)>,
     /// The actor, while admission is open.
     open: watch::Sender<Option<ActorCell>>,
+    /// For unanswered calls.
     room: Arc<Semaphore>,
+    /// For calls in the mailbox.
+    slots: Arc<Semaphore>,
+    warned: Once,
+    shards: Option<u32>,
     version: u32,
     accepts: fn(u32) -> bool,
-    deliver: fn(&Self, &[u8], Port) -> Result<(), Reason>,
+    deliver: Box<Deliver>,
 }
 
+type Deliver = dyn Fn(&Admission, &[u8], Port, OwnedSemaphorePermit) -> Result<(), Reason> + Send + Sync;
+
 impl Admission {
-    pub(super) fn begin<S: Service>(term: &Term, limits: Limits, opened: Arc<Notify>) -> Arc<Self> {
+    pub(super) fn begin<S: Service>(
+        term: &Term,
+        shards: Option<u32>,
+        limits: Limits,
+        opened: Arc<Notify>,
+    ) -> Arc<Self> {
+        let mailbox = Arc::new(Mailbox::new());
+        let observed = mailbox.clone();
+        let intercepted = intercept(term, move |message| observed.dequeued(message));
         let admission = Arc::new(Self {
             grant: term.grant().clone(),
             events: Ring::new(limits.event_bytes),
@@ -57,14 +73,19 @@ impl Admission {
             room: Arc::new(Semaphore::new(limits.admitted_calls)),
             version: S::Protocol::VERSION,
             accepts: S::Protocol::accepts,
-            deliver: Self::deliver::<S>,
+            slots: Arc::new(Semaphore::new(limits.queued_calls)),
+            warned: Once::new(),
+            shards,
+            deliver: Box::new(move |this, request, port, slot| {
+                this.deliver::<S>(&mailbox, request, port, slot)
+            }),
         });
-        term.spawn(Control { admission: admission.clone(), opened }.run::<S>(intercept(term)));
+        term.spawn(Control { admission: admission.clone(), opened }.run::<S>(intercepted));
         admission
     }
 
     pub(super) fn info(&self) -> TermInfo {
-        TermInfo { predecessor: self.predecessor.clone(), next_event: self.events.end() }
+        TermInfo { predecessor: self.predecessor.clone(), next_event: self.events.end(), shards: self.shards }
     }
 
     pub(super) fn is_open(&self) -> bool {
@@ -75,21 +96,39 @@ impl Admission {
         if (self.accepts)(caller) { Ok(()) } else { Err(Reason::Version { caller, leader: self.version }) }
     }
 
-    pub(super) async fn wait_for_room(&self, wait: Duration) -> Result<OwnedSemaphorePermit, Reason> {
+    /// A place among the unanswered calls, and a slot in the mailbox.
+    pub(super) async fn wait_for_room(
+        &self,
+        wait: Duration,
+    ) -> Result<(OwnedSemaphorePermit, OwnedSemaphorePermit), Reason> {
         let mut open = self.open.subscribe();
+        let both = async {
+            let slot = self.slots.clone().acquire_owned().await.ok()?;
+            if self.room.available_permits() == 0 && self.is_open() {
+                let why = "the actor has `max_admitted_calls` unused replies, so further calls wait";
+                self.warned.call_once(|| tracing::warn!(target: TARGET, lease = %self.grant.name(), "{why}"));
+            }
+            Some((self.room.clone().acquire_owned().await.ok()?, slot))
+        };
         tokio::select! {
             biased;
-            Ok(place) = self.room.clone().acquire_owned() => Ok(place),
+            Some(both) = both => Ok(both),
             _ = open.wait_for(Option::is_none) => Err(Reason::NotReady),
             () = sleep(wait) => Err(Reason::Overloaded),
         }
     }
 
-    pub(super) fn admit(&self, request: &[u8], port: Port) -> Result<(), Reason> {
-        (self.deliver)(self, request, port)
+    pub(super) fn admit(&self, request: &[u8], port: Port, slot: OwnedSemaphorePermit) -> Result<(), Reason> {
+        (self.deliver)(self, request, port, slot)
     }
 
-    fn deliver<S: Service>(&self, request: &[u8], port: Port) -> Result<(), Reason> {
+    fn deliver<S: Service>(
+        &self,
+        mailbox: &Mailbox<S::Msg>,
+        request: &[u8],
+        port: Port,
+        slot: OwnedSemaphorePermit,
+    ) -> Result<(), Reason> {
         let convert = || Ok(S::request(wire::decode(request)?, Reply::new(port)));
         let message = catch_unwind(AssertUnwindSafe(convert)).unwrap_or_else(|_| {
             Err(Reason::Malformed("the leader panicked while it read the request".into()))
@@ -97,7 +136,7 @@ impl Admission {
         // Sent under the lock, so that nothing enters the mailbox after admission has closed.
         match &*self.open.borrow() {
             Some(actor) if self.grant.check().is_ok() => {
-                actor.send_message(message).map_err(|_| Reason::NotReady)
+                mailbox.send(actor, message, slot).then_some(()).ok_or(Reason::NotReady)
             }
             _ => Err(Reason::NotReady),
         }

@@ -15,9 +15,9 @@ use tokio_rustls::{
     TlsAcceptor, TlsConnector,
     rustls::{
         ClientConfig, RootCertStore, ServerConfig,
-        client::{Resumption, verify_server_name},
+        client::{Resumption, WebPkiServerVerifier, danger::ServerCertVerifier},
         crypto::ring,
-        pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+        pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
         server::{ParsedCertificate, WebPkiClientVerifier},
         version::TLS13,
     },
@@ -62,11 +62,26 @@ struct Files {
 
 impl Tls {
     /// A listener that nobody would trust must not become the leader.
-    pub(super) fn check_own_name(&self) -> Result<(), NetworkError> {
+    pub(super) fn check_own_certificate(&self) -> Result<(), NetworkError> {
         let chain = certificates(&self.files.cert)?;
-        let checked =
-            ParsedCertificate::try_from(&chain[0]).and_then(|own| verify_server_name(&own, &self.name));
-        checked.map_err(unusable(&self.files.cert))
+        let (roots, provider) = (self.files.roots()?, Arc::new(ring::default_provider()));
+        let as_server = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
+            .build()
+            .map_err(unusable(&self.files.ca))?;
+        let as_client = WebPkiClientVerifier::builder_with_provider(roots, provider)
+            .build()
+            .map_err(unusable(&self.files.ca))?;
+        let (own, intermediates, now) = (&chain[0], &chain[1..], UnixTime::now());
+        if let Err(error) = as_server.verify_server_cert(own, intermediates, &self.name, &[], now) {
+            return Err(unusable(&self.files.cert)(format!(
+                "callers that trust {} would refuse it: {error}",
+                self.files.ca.display()
+            )));
+        }
+        if let Err(error) = as_client.verify_client_cert(own, intermediates, now) {
+            tracing::warn!(target: TARGET, %error, "with its certificate, this replica can serve, but not call others");
+        }
+        Ok(())
     }
 
     pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<Box<dyn Io>> {
@@ -100,17 +115,22 @@ impl Tls {
 }
 
 impl Files {
-    fn load(&self) -> Result<(TlsAcceptor, TlsConnector), NetworkError> {
+    fn roots(&self) -> Result<Arc<RootCertStore>, NetworkError> {
         let mut roots = RootCertStore::empty();
         for authority in certificates(&self.ca)? {
             roots.add(authority).map_err(unusable(&self.ca))?;
         }
+        Ok(Arc::new(roots))
+    }
+
+    fn load(&self) -> Result<(TlsAcceptor, TlsConnector), NetworkError> {
+        let roots = self.roots()?;
         let chain = certificates(&self.cert)?;
         ParsedCertificate::try_from(&chain[0]).map_err(unusable(&self.cert))?;
         // The parser's errors may quote the file.
         let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?)
             .map_err(|_| unusable(&self.key)("it has no unencrypted private key in PEM"))?;
-        let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
+        let provider = Arc::new(ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(unusable(&self.ca))?;

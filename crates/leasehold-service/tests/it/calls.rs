@@ -48,7 +48,7 @@ async fn casts_keep_their_order_through_a_handoff_and_cannot_flood_the_mailbox()
     let casts = async {
         for n in 0..500 {
             b.proxy.cast(Request::Add(n.to_string(), 10)).await.unwrap();
-            assert!(n < cluster.handled().len() + 64);
+            assert!(n < cluster.handled().len() + 8);
         }
     };
     tokio::join!(casts, async {
@@ -229,4 +229,28 @@ async fn of_two_processes_with_one_replica_id_the_leader_is_called() {
     assert_eq!(newer.proxy.call(add(1)).await, Ok(1));
     let _ = older.node.shutdown(MINUTE).await;
     assert_eq!(older.proxy.call(add(2)).await, Ok(2), "a proxy outlives its node");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_actor_leaves_its_backlog_to_the_successor() {
+    let cluster = Cluster::new();
+    let (a, b) = (cluster.replica("a").await, cluster.replica("b").await);
+    let (casts, _) =
+        tokio::join!(join_all((0..60).map(|n| b.proxy.cast(Request::Add(n.to_string(), 250)))), async {
+            sleep(SECOND).await;
+            a.node.shutdown(10 * SECOND).await
+        });
+    assert!(casts.iter().all(Result::is_ok), "{casts:?}");
+    assert_eq!(b.proxy.call(add(60)).await, Ok(61));
+}
+
+#[tokio::test(start_paused = true)]
+async fn kept_replies_leave_the_mailbox_free_up_to_their_own_limit() {
+    let a = Cluster::new().replica("a").await;
+    for _ in 0..1023 {
+        a.proxy.cast(Request::Defer(600_000)).await.unwrap();
+    }
+    assert_eq!(a.proxy.call(add(0)).await, Ok(1024));
+    a.proxy.cast(Request::Defer(600_000)).await.unwrap();
+    assert_eq!(a.proxy.call(add(0)).await, Err(NotDelivered(Reason::Overloaded)));
 }

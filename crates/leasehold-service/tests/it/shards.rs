@@ -9,9 +9,10 @@ use futures_util::future::join_all;
 use leasehold::{
     Node,
     shards::{Layout, Shards},
-    store::Verb,
+    store::{Roster, Verb},
 };
 use leasehold_service::{CallError, Network, Reason, Transport};
+use leasehold_testkit::faults::Fault;
 use std::{
     cell::Cell,
     collections::{BTreeMap, VecDeque},
@@ -96,4 +97,21 @@ async fn a_caller_with_another_count_is_refused_even_if_it_started_first() {
         let Err(CallError::NotDelivered(Reason::Layout(why))) = refusal else { panic!("{refusal:?}") };
         assert!(why.contains("8 shards") && why.contains("4 shards"), "{why}");
     }
+}
+
+/// As after a restart of a store that keeps no data.
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_is_reached_without_the_stored_layout_and_announces_its_address_again() {
+    let (cluster, transport) = (Cluster::new(), Transport::in_process());
+    let (node, journal) = (cluster.node("a").await, cluster.journal());
+    let network = Network::builder(&node, transport.clone()).start().await.unwrap();
+    let address = cluster.store.candidates(&"leasehold/address/a".try_into().unwrap()).await.unwrap();
+    cluster.store.withdraw(&address[0]).await.unwrap();
+    let make = move |_, term, publisher| (Counter { term, publisher, journal: journal.clone() }, ());
+    let _shards = network.serve_shards(node.shards("orders", 4), make).await.unwrap();
+    let (caller, faults) = cluster.faulty_node("caller").await;
+    faults.always(Verb::List, Fault::Hang);
+    let orders =
+        Network::builder(&caller, transport).start().await.unwrap().sharded::<Counter>("orders", 4).unwrap();
+    assert_eq!(orders.key("abc").timeout(8 * SECOND).call(add(0)).await, Ok(1));
 }

@@ -75,6 +75,8 @@ async fn an_unusable_file_is_named_at_the_start() {
     let misnamed =
         Network::builder(&node, tls(&ours, &ours, "other.test").unwrap()).listen(ANY_PORT).start().await;
     assert!(misnamed.unwrap_err().to_string().contains("other.test"));
+    let foreign = Network::builder(&node, tls(&ours, &theirs, NAME).unwrap()).listen(ANY_PORT).start().await;
+    assert!(foreign.unwrap_err().to_string().contains("UnknownIssuer"));
     let other_key = fs::read_to_string(theirs.path().join("key")).unwrap();
     for (file, text) in [("key", &*other_key), ("key", "-----BEGIN hunter2"), ("cert", ""), ("ca", "hunter2")]
     {

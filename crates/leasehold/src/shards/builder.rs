@@ -87,6 +87,13 @@ macro_rules! election_setters {
 }
 
 impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
+    /// The number of shards, for `leasehold-service`; `None` for partitions.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn count(&self) -> Option<u32> {
+        if let Keys::Count(count) = self.plain.keys { Some(count) } else { None }
+    }
+
     fn new(node: &Node, group: &str, keys: Keys, key: fn(&str) -> K) -> Self {
         let plain = Plain {
             node: node.clone(),

@@ -18,6 +18,8 @@ use tokio::{
     sync::{Notify, mpsc},
 };
 
+type OnDequeue = Box<dyn Fn(&dyn Any) + Send + Sync>;
+
 /// The result of a warm-up, for the worker.
 pub(crate) type Warmed = Box<dyn Any + Send>;
 
@@ -47,6 +49,7 @@ pub(crate) struct Scope {
     supervised: AtomicU64,
     outranked: OnceLock<Callback<Stale>>,
     pub(crate) interceptor: OnceLock<mpsc::UnboundedSender<Intercepted>>,
+    pub(crate) on_dequeue: OnceLock<OnDequeue>,
 }
 
 /// The request that the worker end.
@@ -103,6 +106,7 @@ impl Scope {
             supervised: AtomicU64::new(now),
             outranked: OnceLock::new(),
             interceptor: OnceLock::new(),
+            on_dequeue: OnceLock::new(),
         }
     }
 

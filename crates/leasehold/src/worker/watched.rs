@@ -42,6 +42,9 @@ impl<W: Worker> Actor for Watched<W> {
         message: W::Msg,
         state: &mut W::State,
     ) -> Result<(), ActorProcessingErr> {
+        if let Some(on_dequeue) = self.scope.on_dequeue.get() {
+            on_dequeue(&message);
+        }
         self.scope.progress.watch(self.worker.handle(me, message, state)).await
     }
 
