@@ -27,7 +27,9 @@ mod group;
 mod handle;
 mod layout;
 mod membership;
+mod message;
 mod quarantine;
+mod requests;
 mod sources;
 mod view;
 
@@ -38,3 +40,5 @@ pub use layout::Layout;
 
 /// The largest number of shards or partitions in a group.
 pub const MAX_SHARDS: u32 = 4_096;
+/// What the longest marker of a layout leaves of the name of a lease.
+const MAX_GROUP_BYTES: usize = 181;

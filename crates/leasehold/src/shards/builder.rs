@@ -3,10 +3,12 @@
 use super::{
     Layout, Shards, ShardsError,
     candidate::Starting,
-    group::{GroupActor, GroupArgs, GroupMsg, Report, Settings},
+    group::{GroupActor, GroupArgs, Report, Settings},
     layout::Names,
     membership::Membership,
-    sources::{Presence, ask, leases_of},
+    message::GroupMsg,
+    requests::{ask, retried},
+    sources::{Presence, leases_of},
     view::View,
 };
 use crate::{
@@ -155,7 +157,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///
     /// # Errors
     /// [`ShardsError`] for a setting that cannot work, or a count other than the group's. The store must answer at the start,
-    /// for that check. Later outages are waited out.
+    /// for that check; it is asked three times. Later outages are waited out.
     pub fn lead<F, Fut>(self, work: F) -> impl Future<Output = Result<Shards<K>, ShardsError>> + Send
     where
         F: Fn(K, Term) -> Fut + Send + Sync + 'static,
@@ -213,18 +215,18 @@ impl Plain {
             }
         };
         options.settings(node.context())?;
-        names.establish(&node).await?;
+        retried(|| names.establish(&node)).await?;
 
         // A live scope, because one of fixed names would read each lease in each ttl, on each replica (G15).
         let (store, watched) = (node.store(), NameSet::default());
         leases.iter().for_each(|lease| _ = watched.insert(lease.clone()));
-        let watch = ask(store, Verb::Watch, || store.watch(Scope::Live(watched.clone()))).await?;
-        let records = ask(store, Verb::List, || store.list(&names.prefix)).await?;
+        let watch = retried(|| ask(store, Verb::Watch, || store.watch(Scope::Live(watched.clone())))).await?;
+        let records = retried(|| ask(store, Verb::List, || store.list(&names.prefix))).await?;
         let is_idle = records.iter().flatten().all(|record| record.claim().is_none());
         let shortest = store.capabilities().min_ttl;
         let ttl = options.ttl.clamp(MEMBER_TTL.0, MEMBER_TTL.1).max(shortest);
         let starting = is_idle.then(|| settle.max(shortest));
-        let (presence, roster) = Presence::enter(&node, &names, weight, ttl, starting).await?;
+        let (presence, roster) = retried(|| Presence::enter(&node, &names, weight, ttl, starting)).await?;
 
         let (me, now) = (node.replica(), Instant::now());
         let mut view = View::new(names.group.clone(), me.clone(), Membership::new(ttl, settle, now), ttl / 2);

@@ -1,6 +1,6 @@
 //! This replica's election for one shard, in a task that carries out the group's orders.
 
-use super::group::GroupMsg;
+use super::message::{GroupMsg, News};
 use crate::{
     election::{ElectError, Election, Position, shut},
     handoff::{Ending, To},
@@ -23,13 +23,6 @@ pub(super) type Starting = BoxFuture<'static, Result<Election, ElectError>>;
 enum Order {
     Move(ReplicaId, Duration),
     Stop(Option<ReplicaId>, Duration),
-}
-
-pub(super) enum News {
-    Position(Position),
-    /// A move has ended; with the reason if it failed.
-    Moved(Result<(), String>),
-    Stopped(Stopped),
 }
 
 pub(super) struct Candidate {

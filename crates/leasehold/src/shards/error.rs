@@ -1,6 +1,6 @@
 //! Why a replica did not join a group.
 
-use super::MAX_SHARDS;
+use super::{MAX_GROUP_BYTES, MAX_SHARDS};
 use crate::error::{ConfigError, HoldError, StartError};
 use leasehold_core::{LeaseName, NameError, StoreError, campaign::Defeat};
 
@@ -11,6 +11,13 @@ pub enum ShardsError {
     /// A name or a setting was refused.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// The name is longer than 181 bytes, which leaves no room for the names of the group's leases.
+    #[error("a group name of {} bytes is too long: shorten it to at most {MAX_GROUP_BYTES} bytes", group.as_str().len())]
+    #[non_exhaustive]
+    NameTooLong {
+        /// The group.
+        group: LeaseName,
+    },
     /// There are no shards, or more than [`MAX_SHARDS`] shards or partitions.
     #[error("group {group} cannot have {count} shards: give it 1 to {MAX_SHARDS}")]
     #[non_exhaustive]

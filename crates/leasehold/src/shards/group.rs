@@ -3,8 +3,9 @@
 mod steering;
 
 use super::{
-    candidate::{Candidate, News, Starting},
+    candidate::{Candidate, Starting},
     layout::Names,
+    message::{GroupMsg, News},
     quarantine::Quarantine,
     sources::{self, Presence},
     view::View,
@@ -13,9 +14,7 @@ use crate::{
     election::Position, node::Node, observe::measurement::Measurement, stopped::Stopped,
     support::ended::ended,
 };
-use leasehold_core::{
-    Candidacy, LeaseName, LeaseRecord, NameSet, Scope, StoreError, Watch, campaign::Defeat, timing::MAX_TTL,
-};
+use leasehold_core::{LeaseName, NameSet, Scope, StoreError, Watch, campaign::Defeat, timing::MAX_TTL};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,19 +31,6 @@ use tokio::{
 const DEBOUNCE: Duration = Duration::from_millis(5);
 /// How long after a change standbys follow it. Takeovers go first, and passing states cost no requests.
 const STANDBYS_AFTER: Duration = Duration::from_millis(500);
-
-pub(super) enum GroupMsg {
-    Roster(Vec<Candidacy>),
-    Observed(Box<LeaseRecord>),
-    Leases(BTreeSet<LeaseName>),
-    Candidate(LeaseName, Box<News>),
-    Weight(u16),
-    Steer,
-    Stop(Duration),
-}
-
-#[cfg(feature = "cluster")]
-impl ractor::Message for GroupMsg {}
 
 /// What the handle sees.
 #[derive(Debug, Default)]
@@ -202,7 +188,7 @@ impl Group {
             News::Moved(moved) => {
                 candidate.moved(moved.is_ok(), now);
                 if let Err(why) = moved {
-                    tracing::warn!(lease = %name, why, "a shard was not moved");
+                    tracing::warn!(lease = %name, why, "a shard was not moved; if this repeats, check the warm-up, and that each process has its own replica id");
                 }
             }
             News::Stopped(stopped) => {

@@ -1,9 +1,6 @@
 //! The handle of a group on one replica.
 
-use super::{
-    group::{GroupMsg, Report},
-    layout::Names,
-};
+use super::{group::Report, layout::Names, message::GroupMsg};
 use crate::stopped::Stopped;
 use leasehold_core::{LeaseName, StoreError};
 use ractor::ActorRef;

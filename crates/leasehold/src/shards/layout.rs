@@ -7,7 +7,7 @@
 //! GROUP/layout                                    held while the marker is created
 //! ```
 
-use super::{MAX_SHARDS, ShardsError, sources::ask};
+use super::{MAX_GROUP_BYTES, MAX_SHARDS, ShardsError, requests::ask};
 use crate::{node::Node, worker::BoxError};
 use leasehold_core::{LeaseName, NameError, SharedStore, Verb};
 use sha2::{Digest, Sha256};
@@ -31,7 +31,7 @@ impl Layout {
     /// Describes a group, without asking the store.
     ///
     /// # Errors
-    /// If `count` is not 1 to [`MAX_SHARDS`], or the name is invalid. Names of up to 181 bytes fit every count.
+    /// If `count` is not 1 to [`MAX_SHARDS`], or the name is invalid or longer than 181 bytes.
     pub fn new(name: impl AsRef<str>, count: u32) -> Result<Self, ShardsError> {
         let group = LeaseName::new(name.as_ref())?;
         if !(1..=MAX_SHARDS).contains(&count) {
@@ -92,7 +92,10 @@ pub(super) struct Names {
 }
 
 impl Names {
-    fn new(group: LeaseName, kind: &str, layout: &str) -> Result<Self, NameError> {
+    fn new(group: LeaseName, kind: &str, layout: &str) -> Result<Self, ShardsError> {
+        if group.as_str().len() > MAX_GROUP_BYTES {
+            return Err(ShardsError::NameTooLong { group });
+        }
         Ok(Self {
             marker: LeaseName::new(format!("{group}/layout/{layout}"))?,
             members: LeaseName::new(format!("{group}/members"))?,
@@ -101,7 +104,7 @@ impl Names {
         })
     }
 
-    pub(super) fn of_partitions(group: &str) -> Result<Self, NameError> {
+    pub(super) fn of_partitions(group: &str) -> Result<Self, ShardsError> {
         Self::new(LeaseName::new(group)?, "partition", "named")
     }
 

@@ -1,6 +1,6 @@
 //! What a group reads: its roster, its leases, and the names of its partitions. Each has a task that reports to the actor.
 
-use super::{MAX_SHARDS, ShardsError, group::GroupMsg, layout::Names, membership::STARTING};
+use super::{MAX_SHARDS, ShardsError, layout::Names, membership::STARTING, message::GroupMsg, requests::ask};
 use crate::{
     client::{calls::bounded, messenger::MessengerMsg},
     node::Node,
@@ -12,8 +12,7 @@ use crate::{
     },
 };
 use leasehold_core::{
-    AttemptId, Candidacy, LeaseName, Message, Scope, SharedStore, StoreError, TraceContext, Verb, Watch,
-    WatchEvent,
+    AttemptId, Candidacy, LeaseName, Message, Scope, StoreError, TraceContext, Verb, Watch, WatchEvent,
 };
 use ractor::ActorRef;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -29,17 +28,6 @@ const MEMBERS_CHANGED: &str = "members-changed";
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 /// How often a member checks that the store still has the layout.
 const CHECK_LAYOUT_EVERY: Duration = Duration::from_secs(60);
-
-pub(super) async fn ask<T, F>(
-    store: &SharedStore,
-    verb: Verb,
-    call: impl FnOnce() -> F,
-) -> Result<T, StoreError>
-where
-    F: Future<Output = Result<T, StoreError>>,
-{
-    bounded(Duration::from_secs(30), call).await.unwrap_or_else(|fault| Err(fault.error(verb, &**store)))
-}
 
 /// This replica in the roster of its group.
 pub(super) struct Presence {

@@ -53,6 +53,7 @@ impl fmt::Display for Shard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Index(index) => index.fmt(f),
+            Self::Name(name) if name.is_empty() || name.contains([',', ' ', '"']) => write!(f, "{name:?}"),
             Self::Name(name) => name.fmt(f),
         }
     }

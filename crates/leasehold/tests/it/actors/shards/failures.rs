@@ -50,7 +50,11 @@ async fn all_shards_are_led_again_after_an_outage() {
     assert_eq!(fleet.loads(), [0; 5]);
     fleet.replicas.values().for_each(|replica| replica.faults.heal());
     assert!(fleet.until_led().await < TTL);
-    assert!(fleet.loads().iter().all(|load| *load <= 14), "the first one back takes all: {:?}", fleet.loads());
+    assert!(
+        fleet.loads().iter().all(|load| *load <= 14),
+        "the first one back takes all: {:?}",
+        fleet.loads()
+    );
     sleep(SETTLED).await;
     fleet.assert_balanced();
 }

@@ -1,9 +1,11 @@
 //! The count of a group, and the shard of a key.
 
+use super::fleet::DOWN;
 use crate::actors::stage::{MS, SECOND, Stage};
 use leasehold::{
     Node, Stopped,
     shards::{Layout, Shards, ShardsError},
+    store::Verb,
 };
 use leasehold_testkit::Fault;
 use tokio::sync::watch;
@@ -37,9 +39,9 @@ async fn bad_settings_are_refused_before_any_request() {
         let refused = join(&node, "g", count).await.unwrap_err().to_string();
         assert_eq!(refused, format!("group g cannot have {count} shards: give it 1 to 4096"));
     }
-    for name in ["", &"x".repeat(182)] {
-        assert!(matches!(join(&node, name, 4_096).await, Err(ShardsError::Config(_))));
-    }
+    assert!(matches!(join(&node, "", 1).await, Err(ShardsError::Config(_))));
+    let refused = join(&node, &"x".repeat(182), 1).await.unwrap_err().to_string();
+    assert!(refused.contains("182 bytes") && refused.contains("181 bytes"), "{refused}");
     assert!(Layout::new("x".repeat(181), 4_096).is_ok());
     assert!(matches!(node.shards("g", 1).ttl(MS).lead(|_, _| async {}).await, Err(ShardsError::Config(_))));
     assert_eq!(stage.faults.total(), 0);
@@ -67,4 +69,14 @@ async fn of_two_layouts_at_once_one_is_refused() {
     let joined = tokio::join!(join(&a, "g", 2), join(&b, "g", 3));
     let ((Ok(_), Err(refused)) | (Err(refused), Ok(_))) = &joined else { panic!("G17: {joined:?}") };
     assert!(matches!(refused, ShardsError::Mismatch { .. }), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_outlasts_a_busy_store_and_reports_one_that_is_down() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    stage.faults.next(Verb::List, [DOWN, Fault::Hang]);
+    let _joined = join(&node, "g", 1).await.unwrap();
+    stage.faults.everything(&DOWN);
+    assert!(matches!(join(&node, "h", 1).await, Err(ShardsError::Store(_))));
 }

@@ -1,0 +1,26 @@
+//! The messages to the actor of a group.
+
+use crate::{election::Position, stopped::Stopped};
+use leasehold_core::{Candidacy, LeaseName, LeaseRecord};
+use std::{collections::BTreeSet, time::Duration};
+
+pub(super) enum GroupMsg {
+    Roster(Vec<Candidacy>),
+    Observed(Box<LeaseRecord>),
+    Leases(BTreeSet<LeaseName>),
+    Candidate(LeaseName, Box<News>),
+    Weight(u16),
+    Steer,
+    Stop(Duration),
+}
+
+#[cfg(feature = "cluster")]
+impl ractor::Message for GroupMsg {}
+
+/// What a shard's candidate reports.
+pub(super) enum News {
+    Position(Position),
+    /// A move has ended; with the reason if it failed.
+    Moved(Result<(), String>),
+    Stopped(Stopped),
+}
