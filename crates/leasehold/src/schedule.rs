@@ -62,7 +62,7 @@ pub(crate) enum ScheduleMsg {
     Read(Result<Reading, StoreError>),
     /// A run has begun, or another replica has changed the ledger.
     Changed(StoredLedger),
-    /// An election for the lease of a lane has started.
+    /// A hold of the lease of a lane has started.
     Begun { lane: u8, hold: StopHandle },
     /// The attempt in this lane has ended.
     Ended { lane: u8, ended: Ended },

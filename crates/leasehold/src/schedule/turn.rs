@@ -6,7 +6,11 @@ use super::{
     lane::{Ended, Lane, StandingBy},
     settings::lease_name,
 };
-use crate::{election::Position, error::HoldError, lease::Lease, lease::StopHandle};
+use crate::{
+    election::Position,
+    error::HoldError,
+    lease::{Lease, StopHandle},
+};
 use leasehold_core::{
     LeaseRecord,
     schedule::{Ledger, Outlook, Slot, StoredLedger},
@@ -34,6 +38,12 @@ impl Scheduling {
             now.plus(if is_watched || !(is_quiet || self.leads()) { WATCHED_EVERY } else { READ_EVERY });
         let next =
             outlook.next.into_iter().chain(ledger.definition.timetable.next(now)).fold(latest, Slot::min);
+        // A manual run on another replica may end the retry that holds a slot back. That must be seen before the next slot replaces it.
+        let is_held_back = ledger.paused.is_none()
+            && ledger.runs.iter().any(|run| run.retry_at > Some(now))
+            && ledger.definition.timetable.next(ledger.through).is_some_and(|slot| slot <= now);
+        let next =
+            if is_held_back { next.plus(-1).clamp(now.plus(1), now.plus(WATCHED_EVERY)) } else { next };
         self.asleep = Some(now..next);
         self.sleep(next);
         if is_quiet {

@@ -131,3 +131,21 @@ async fn a_backfill_takes_the_window_and_the_place_of_a_retry() {
     assert_eq!(Vec::from_iter(windows.try_iter()), [(0, 2), (0, 2), (2, 3)]);
     assert!(schedule.past().await.unwrap().iter().map(PastRun::is_manual).eq([true, true, false, false]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_behind_a_retry_runs_when_another_replica_has_ended_that_retry() {
+    let stage = Stage::new();
+    let (tell, slots) = mpsc::channel();
+    let job = move |run: Run| {
+        tell.send(run.slot()).unwrap();
+        ready(if (run.occasion(), minute(run.slot())) == (Occasion::Due, 1) { Err("no") } else { Ok(()) })
+    };
+    let schedule = minutely(&stage.node("a").await, AtLeastOnce::default()).retry_pause(MINUTE * 10);
+    let _schedule = schedule.run(job.clone()).await.unwrap();
+    sleep(MINUTE * 2 + SECOND * 5).await;
+    let failed = slots.try_recv().unwrap();
+    let operator = minutely(&stage.node("b").await, AtLeastOnce::default()).attach(job).await.unwrap();
+    operator.backfill(failed..=failed).await.unwrap();
+    sleep(SECOND * 11).await;
+    assert_eq!(Vec::from_iter(slots.try_iter().map(minute)), [1, 2]);
+}
