@@ -40,6 +40,14 @@ pub enum ConfigError {
         /// The highest limit.
         max: u32,
     },
+    /// The name of a semaphore leaves no room for the names of its places.
+    #[error("the name of a semaphore may have {max} bytes, not {bytes}")]
+    SemaphoreName {
+        /// Its length.
+        bytes: usize,
+        /// The greatest length.
+        max: usize,
+    },
 }
 
 /// A lease was not acquired, or its work did not finish.

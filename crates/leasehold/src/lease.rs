@@ -18,11 +18,11 @@ use crate::{
         event::WorkerOutcome,
         standing::{Standings, Stood},
     },
-    queue::Wanted,
+    queue::{Ticket, Wanted},
     term::Term,
     worker::{Returned, SharedError, TaskFactory, WorkResult, once},
 };
-use inbox::Inbox;
+use inbox::{Inbox, Msg};
 use leasehold_core::{LeaseName, Lost, Standing, campaign::Patience};
 use std::{sync::Arc, time::Duration};
 use task::{Outcome, Runs};
@@ -113,7 +113,7 @@ impl Lease {
     /// If the lease is lost, the work is dropped at its next `.await`. It has always ended before the lease is released. A panic of
     /// the work is passed on after the release.
     ///
-    /// Poll the future to its end, or drop it. One that is kept without being polled keeps the lease.
+    /// Poll the future to its end, or drop it. Work that has begun keeps its lease even if it is no longer polled.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -167,10 +167,10 @@ impl Lease {
         let (wanted, ctx) = (self.wanted?, self.node.context());
         let name = wanted.name.clone();
         let settings = Settings { is_quiet: matches!(runs, Runs::Scoped(_)), ..self.options.settings(ctx)? };
-        let patience = match self.wait {
-            Wait::Forever => Patience::Forever,
-            Wait::For(at_most) => Patience::Until(ctx.now().after(at_most)),
-            Wait::Not => Patience::Try,
+        let (patience, wait) = match self.wait {
+            Wait::Forever => (Patience::Forever, Some(Duration::MAX)),
+            Wait::For(at_most) => (Patience::Until(ctx.now().after(at_most)), Some(at_most)),
+            Wait::Not => (Patience::Try, None),
         };
         let options = CampaignOptions {
             name: name.clone(),
@@ -184,7 +184,12 @@ impl Lease {
         };
         let Some(inbox) = Inbox::open(ctx) else { return Err(HoldError::Stopped { name }) };
         let ((standings, stood), stop) = (Standings::open(), inbox.stop_handle());
-        let task = task::run(inbox, self.node.queues().clone(), wanted, options, settings, standings, runs);
+        // Taken here, because tasks do not start in the order of their callers.
+        let ticket = wait.map(|wait| {
+            let (queues, turn) = (self.node.queues(), inbox.address(Msg::Turn));
+            Ticket::take(ctx, queues, &wanted, options.priority, options.timing.ttl(), wait, turn)
+        });
+        let task = task::run(inbox, ticket, wanted, options, settings, standings, runs);
         let task = ctx.own.spawn(task.in_current_span());
         Ok(Holding { name, task, stood, stop })
     }

@@ -10,7 +10,7 @@ use crate::{
     term::Term,
     worker::WorkResult,
 };
-use leasehold_core::LeaseName;
+use leasehold_core::{LeaseName, name::MAX_NAME_BYTES};
 use std::time::Duration;
 
 /// Lets a limited number of callers work at once, on all replicas together. Created by [`Node::semaphore`].
@@ -103,6 +103,10 @@ impl Node {
 fn places(name: &str, limit: u32) -> Result<Wanted, ConfigError> {
     if !(1..=Semaphore::MAX_LIMIT).contains(&limit) {
         return Err(ConfigError::Limit { limit, max: Semaphore::MAX_LIMIT });
+    }
+    let max = MAX_NAME_BYTES - "/place/255".len();
+    if name.len() > max {
+        return Err(ConfigError::SemaphoreName { bytes: name.len(), max });
     }
     let name = LeaseName::new(name)?;
     let places =

@@ -83,6 +83,18 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     closing::close(&node, &holding.name).await;
     reaper.settle().await;
     let exit = match held {
+        Ok(Err(HoldError::NotAcquired {
+            name,
+            defeat: defeat @ (Defeat::Busy(_) | Defeat::TimedOut { last: Some(Obstacle::Held(_)) }),
+        })) if limit.is_some() => {
+            match defeat {
+                Defeat::Busy(_) => say::to_a_person(format_args!("all places of semaphore {name} are taken")),
+                _ => {
+                    say::note(format_args!("no place of semaphore {name} was acquired within the time limit"))
+                }
+            }
+            Exit::NotAcquired(waiting.conflict_exit_code)
+        }
         Ok(held) => concluded(&holding.name, held, &waiting, Exit::Lost(lost.lost_exit_code)),
         Err(signal) => Exit::Signalled(signal.as_raw()),
     };

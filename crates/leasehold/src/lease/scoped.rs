@@ -28,6 +28,8 @@ impl Lent {
         holder: Callback<RenewerNews>,
     ) -> Self {
         slot.fill_with_none();
+        // A caller that has stopped polling must not keep a lease that it knows nothing about.
+        scope.progress.expect();
         Self { ctx, scope, slot, holder, outcome: WorkerOutcome::Killed }
     }
 

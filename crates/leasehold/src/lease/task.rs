@@ -12,7 +12,7 @@ use crate::{
         renewer::{KillOnDrop, Order, RenewerMsg, Renewing},
     },
     observe::{event::Happening, measurement::Measurement, standing::StandingFeed},
-    queue::{Queues, Wanted},
+    queue::{Ticket, Wanted},
     support::alarm::Alarm,
     worker::WorkerFactory,
 };
@@ -36,7 +36,7 @@ pub(super) type Outcome = Option<Result<(LeaseName, Box<TermReport>), Defeat>>;
 
 pub(super) async fn run(
     mut inbox: Inbox,
-    queues: Queues,
+    ticket: Option<Ticket>,
     wanted: Wanted,
     options: CampaignOptions,
     settings: Settings,
@@ -47,7 +47,7 @@ pub(super) async fn run(
     let left = |lease: &LeaseName| ctx.meters.record(&Measurement::Left { lease, replica: &ctx.replica });
     ctx.events.emit_routine(&wanted.name, None, Happening::Campaigning, options.is_quiet);
     // Boxed, so that a waiter does not carry the memory of a holder, and the reverse.
-    let outcome = match Box::pin(waiting::acquire(&mut inbox, &queues, &wanted, options)).await {
+    let outcome = match Box::pin(waiting::acquire(&mut inbox, ticket, &wanted, options)).await {
         Some(Ok((win, _ticket))) => {
             let name = win.scope.grant.name().clone();
             let report = Box::pin(hold(&mut inbox, win, settings, standings, runs)).await;

@@ -4,38 +4,30 @@ use super::inbox::{Inbox, Msg};
 use crate::{
     election::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win},
     holding::holder::HolderMsg,
-    queue::{Queues, Ticket, Wanted},
+    queue::{Ticket, Wanted},
     support::alarm::Alarm,
 };
 use leasehold_core::campaign::{Defeat, Patience};
-use std::time::Duration;
 
-/// Acquires one of the wanted leases. `None` if the hold was stopped.
+/// Acquires one of the wanted leases; without a ticket, it asks once for each. `None` if the hold was stopped.
 pub(super) async fn acquire(
     inbox: &mut Inbox,
-    queues: &Queues,
+    ticket: Option<Ticket>,
     wanted: &Wanted,
     options: CampaignOptions,
 ) -> Option<Result<(Win, Option<Ticket>), Defeat>> {
     let of = |place: usize| CampaignOptions { name: wanted.places[place].clone(), ..options.clone() };
-    let end = match options.patience {
-        Patience::Forever => None,
-        Patience::Until(end) => Some(end),
-        Patience::Try => {
-            let mut place = 0;
-            loop {
-                match ask(inbox, of(place), None).await? {
-                    Verdict::Won(win) => return Some(Ok((win, None))),
-                    Verdict::Defeated(Defeat::Busy(_)) if place + 1 < wanted.places.len() => place += 1,
-                    Verdict::Defeated(defeat) => return Some(Err(defeat)),
-                }
+    let Some(mut ticket) = ticket else {
+        let mut place = 0;
+        loop {
+            match ask(inbox, of(place), None).await? {
+                Verdict::Won(win) => return Some(Ok((win, None))),
+                Verdict::Defeated(Defeat::Busy(_)) if place + 1 < wanted.places.len() => place += 1,
+                Verdict::Defeated(defeat) => return Some(Err(defeat)),
             }
         }
     };
-    let wait = end.map_or(Duration::MAX, |end| inbox.ctx.until(end));
-    let turn = inbox.address(Msg::Turn);
-    let mut ticket =
-        Ticket::take(&inbox.ctx, queues, wanted, options.priority, options.timing.ttl(), wait, turn);
+    let end = if let Patience::Until(end) = options.patience { Some(end) } else { None };
     loop {
         match inbox.next(end).await? {
             Msg::Turn(place) => match ask(inbox, of(place), Some(&ticket)).await? {

@@ -50,6 +50,13 @@ impl Progress {
         done
     }
 
+    /// Until its first poll, the work counts as blocked.
+    pub(crate) fn expect(&self) {
+        let now = self.clock.now().as_nanos();
+        self.working_since.store(now, Ordering::Relaxed);
+        self.running_since.store(now, Ordering::Relaxed);
+    }
+
     pub(super) fn heartbeat(&self) {
         self.heartbeat.fetch_max(self.clock.now().as_nanos(), Ordering::Relaxed);
     }

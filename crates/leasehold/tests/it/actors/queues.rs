@@ -263,5 +263,7 @@ async fn a_limit_out_of_range_is_refused_before_any_request() {
         assert!(matches!(refused, HoldError::Config(ConfigError::Limit { .. })));
         assert_eq!(refused.to_string(), format!("a semaphore has 1 to 256 places, not {limit}"));
     }
+    let long = stage.node("a").await.semaphore("s".repeat(191), 1).hold(async |_, _| ()).await.unwrap_err();
+    assert_eq!(long.to_string(), "the name of a semaphore may have 190 bytes, not 191");
     assert_eq!(stage.faults.total(), 0);
 }

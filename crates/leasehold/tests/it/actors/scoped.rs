@@ -122,3 +122,20 @@ async fn the_failure_of_its_actor_ends_the_work() {
     let failed = timeout(SECOND, held).await.unwrap().unwrap_err();
     assert!(failed.to_string().ends_with("an actor of the term failed: broken"), "{failed}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_is_no_longer_polled_loses_its_lease() {
+    let node = Stage::new().node("a").await;
+    let mut forgotten = Box::pin(node.lease("l").hold_scoped(async |_| Ok::<_, ()>(())));
+    assert!(forgotten.as_mut().now_or_never().is_none());
+    assert!(node.lease("l").wait(2 * TTL + SECOND).hold(async |_| ()).await.is_ok());
+    assert!(matches!(forgotten.await, Err(HoldError::Lost(lost)) if lost.cause == LostCause::NoHeartbeat));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn callers_of_one_node_are_served_in_the_order_of_their_first_poll() {
+    let node = Node::connect("memory:").await.unwrap();
+    let hold = |_| node.lease("l").hold_scoped(async |term| Ok::<_, ()>(term.fence()));
+    let held = futures_util::future::join_all((0..30).map(hold)).await;
+    assert!(held.into_iter().map(|held| held.unwrap().fence).is_sorted());
+}
