@@ -28,6 +28,8 @@ pub struct Order {
     inherits: bool,
     /// Whether it gets neither our standard input nor our standard output.
     apart: bool,
+    /// Whether its standard output goes to our standard error.
+    output_to_stderr: bool,
     /// Until when it may run, as far as is known before it starts.
     end_of_trust: Option<Moment>,
     /// A directory that goes with it.
@@ -46,6 +48,7 @@ impl Order {
             input: None,
             inherits: false,
             apart: false,
+            output_to_stderr: false,
             end_of_trust: None,
             scratch: None,
         }
@@ -76,6 +79,10 @@ impl Order {
     pub fn with_input(mut self, input: &str) -> Self {
         self.input = Some(input.into());
         self
+    }
+
+    pub(crate) const fn send_output_to_stderr(&mut self) {
+        self.output_to_stderr = true;
     }
 
     /// Its own input, if it has one. A file, because a pipe would have to be fed while the command runs.
@@ -139,6 +146,9 @@ impl Order {
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments);
+        if self.output_to_stderr {
+            command.stdout(io::stderr());
+        }
         if self.apart {
             command.stdin(Stdio::null()).stdout(Stdio::null());
         }

@@ -75,7 +75,7 @@ pub struct ByHand {
     /// End a command that takes longer. This counts as a failure [default: no limit].
     #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
     pub at_most_for: Option<Duration>,
-    /// After the output of the last command, print one JSON object for each run that began, also after a signal.
+    /// Print one JSON object for each run that began, also after a signal. The command's output goes to standard error.
     #[arg(long)]
     pub json: bool,
     /// The exit status if the lease is lost.

@@ -148,7 +148,10 @@ async fn run(by_hand: ByHand, common: Common, observed: &Observed) -> Result<Exi
     }
     // Kept outside the backfill, which returns nothing if a signal or a lost lease cuts it short.
     let runs = watch::Sender::new(BTreeMap::new());
-    let run = async |timing: &Timing, node: &Node, command: SlotCommand| {
+    let run = async |timing: &Timing, node: &Node, mut command: SlotCommand| {
+        if by_hand.json {
+            command.send_output_to_stderr();
+        }
         let runs = runs.clone();
         let job = move |run| recorded(command.clone(), run, runs.clone());
         let schedule = held(node.schedule(name, AtMostOnce), holding, timing).attach(job).await?;

@@ -55,6 +55,11 @@ impl SlotCommand {
         (Self { duty, running: Arc::default(), ended }, ends)
     }
 
+    /// Keeps our standard output free for an answer that programs read.
+    pub(super) const fn send_output_to_stderr(&mut self) {
+        self.duty.command.send_output_to_stderr();
+    }
+
     /// Whether signals go to a command.
     pub(super) fn is_running(&self) -> bool {
         self.running.load(Ordering::Relaxed) > 0

@@ -66,7 +66,7 @@ fn a_run_by_hand_exits_as_its_command_and_the_history_says_why() {
             "--",
             "sh",
             "-uc",
-            ": $LEASEHOLD_SLOT; exit 3",
+            "printf $LEASEHOLD_SLOT; exit 3",
         ]))
     };
     let (code, stdout, _) = run(&["--json"]);
@@ -176,10 +176,11 @@ fn a_waiting_slot_shows_its_reason_until_a_manual_run_succeeds() {
 #[test]
 fn a_backfill_that_is_told_to_stop_prints_how_far_it_came() {
     let store = left_at("2026-03-01T00:00Z");
-    let script = "case $LEASEHOLD_SLOT in 2026-02-02*) echo ready; exec sleep 1000; esac";
+    let script = "case $LEASEHOLD_SLOT in 2026-02-02*) echo ready >&3; exec sleep 1000; esac";
     let mut command = store.leasehold(["schedule", "run", JOB, "--json", "--ttl=1m"]);
     command.args(["--from=2026-02-01T00:00Z", "--to=2026-02-09T00:00Z", "--", "sh", "-c", script]);
-    let mut backfill = Running::start(command);
+    // The command's own output is on standard error.
+    let mut backfill = Running::start(crate::launch::in_shell("exec \"$0\" \"$@\" 3>&1", &command));
     backfill.expect_line("ready");
     backfill.signal(Signal::TERM);
     for outcome in ["done", "interrupted"] {
