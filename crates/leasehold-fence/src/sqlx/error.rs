@@ -7,7 +7,7 @@ use sqlx::postgres::PgDatabaseError;
 use std::{error::Error, time::Duration};
 use tokio_postgres::error::SqlState;
 
-/// An exactly-once or locked transaction is not known to be committed. Only after `Unknown` may anything have been written.
+/// An exactly-once or locked transaction is not known to be committed. Only after `Unknown` and `Ended` may anything have been written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransactionError<E> {
@@ -27,6 +27,11 @@ pub enum TransactionError<E> {
     /// The work returned `Ok`, but ignored the error of a statement.
     #[error("{}", CommitError::Aborted)]
     Aborted,
+    /// The work itself sent `COMMIT` or `ROLLBACK`. Its later statements ran without the fence, the mark or the lock.
+    #[error(
+        "the work ended the transaction itself, so it is unknown what was written; return an error to roll back"
+    )]
+    Ended,
     /// The table of the slots' marks is missing, or this role may not use it.
     #[error(
         "the slot cannot be marked ({}); nothing was written: call `Database::install`, and grant this role the privileges \
@@ -47,7 +52,7 @@ impl TransactionError<FencedError> {
         match self {
             Self::Work(error) => error,
             Self::Postgres(error) => refused(error),
-            Self::Unknown(_) => FencedError::unknown(self),
+            Self::Unknown(_) | Self::Ended => FencedError::unknown(self),
             _ => FencedError::failed(self),
         }
     }

@@ -42,7 +42,7 @@ impl Database {
     {
         let mut lent = Lent::from(&self.pool).await.map_err(TransactionError::Postgres)?;
         // If this fails, a later run does it.
-        let _ = lent.connection.execute(AssertSqlSafe(expire_sql(&self.schema))).await;
+        let _ = lent.connection().execute(AssertSqlSafe(expire_sql(&self.schema))).await;
         let mut tx = lent.begin("BEGIN").await.map_err(TransactionError::Postgres)?;
         let worked = match self.mark(&mut tx, id).await {
             Ok(true) => {

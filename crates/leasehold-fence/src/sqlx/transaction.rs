@@ -3,9 +3,11 @@
 use super::error::{TransactionError, code};
 use leasehold_postgres_locks::ends_session;
 use sqlx::{
-    Connection, Executor, PgPool, PgTransaction, Postgres, SqlSafeStr, pool::PoolConnection,
+    Connection, Executor, PgConnection, PgPool, PgTransaction, Postgres, SqlSafeStr, pool::PoolConnection,
     postgres::PgArguments, query::Query,
 };
+use std::time::Duration;
+use tokio::{runtime::Handle, time::timeout};
 use tokio_postgres::error::SqlState;
 
 pub(super) const READ_COMMITTED: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
@@ -17,29 +19,37 @@ pub(super) fn statement(sql: impl SqlSafeStr) -> Query<'static, Postgres, PgArgu
 
 /// A connection that is closed unless it is given back. sqlx does not roll back a `BEGIN` whose future was dropped, so the pool's next
 /// user would write in a transaction that nobody commits.
-pub(super) struct Lent {
-    pub(super) connection: PoolConnection<Postgres>,
-    is_clean: bool,
-}
+pub(super) struct Lent(Option<PoolConnection<Postgres>>);
+
+/// How long a dropped call keeps its room in the pool, if its server does not answer.
+const LONGEST_STATEMENT: Duration = Duration::from_secs(60);
 
 impl Lent {
     pub(super) async fn from(pool: &PgPool) -> sqlx::Result<Self> {
-        Ok(Self { connection: pool.acquire().await?, is_clean: false })
+        Ok(Self(Some(pool.acquire().await?)))
+    }
+
+    pub(super) fn connection(&mut self) -> &mut PgConnection {
+        self.0.as_mut().expect("taken only by value")
     }
 
     pub(super) async fn begin(&mut self, begin: &'static str) -> sqlx::Result<PgTransaction<'_>> {
-        self.connection.begin_with(begin).await
+        self.connection().begin_with(begin).await
     }
 
     pub(super) fn give_back(mut self) {
-        self.is_clean = true;
+        self.0 = None;
     }
 }
 
 impl Drop for Lent {
     fn drop(&mut self) {
-        if !self.is_clean {
-            self.connection.close_on_drop();
+        let Some(mut connection) = self.0.take() else { return };
+        connection.close_on_drop();
+        // A session that waits for a lock does not notice a closed socket. If the pool replaced it at once, cancelled calls would
+        // use up the server's connections.
+        if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(async move { drop(timeout(LONGEST_STATEMENT, connection.ping()).await) });
         }
     }
 }
@@ -53,10 +63,11 @@ pub(super) async fn finish<T, E>(
         let _ = tx.rollback().await;
         return worked;
     }
-    // After a failed statement, this fails too, while a COMMIT would roll back in silence.
-    if let Err(error) = tx.execute("SELECT").await {
+    // This fails after a failed statement and outside of a transaction, where a COMMIT would do nothing in silence.
+    if let Err(error) = tx.execute("SAVEPOINT leasehold").await {
         return Err(match code(&error) {
             Some(SqlState::IN_FAILED_SQL_TRANSACTION) => TransactionError::Aborted,
+            Some(SqlState::NO_ACTIVE_SQL_TRANSACTION) => TransactionError::Ended,
             _ => TransactionError::Postgres(error),
         });
     }

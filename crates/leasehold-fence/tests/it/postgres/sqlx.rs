@@ -148,3 +148,33 @@ async fn a_lock_excludes_the_other_client_and_its_work_sees_what_that_committed(
     assert_eq!(seen.unwrap().get::<i64, _>(0), 2);
     assert_eq!(server.sql("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'"), "0");
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_cancelled_wait_keeps_its_room_in_the_pool_until_the_server_has_ended_it() {
+    let server = ready().await;
+    let (db, mut other) = (database(&server.url()), client(&server.url()).await);
+    let held = other.transaction().await.unwrap();
+    TransactionLock::exclusive("run").lock(&held).await.unwrap();
+    tokio::select! {
+        _ = db.exclusive("run", bill) => panic!("it is locked"),
+        () = server.until(BLOCKED, "1") => {}
+    }
+    for _ in 0..3 {
+        assert!(tokio::time::timeout(Duration::from_millis(200), db.exclusive("run", bill)).await.is_err());
+    }
+    assert_eq!(server.sql(BLOCKED), "1");
+    held.commit().await.unwrap();
+    db.exclusive("run", bill).await.unwrap();
+    assert_eq!(server.sql(INVOICES), "1");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn work_that_rolls_back_has_not_committed() {
+    let server = ready().await;
+    let db = database(&server.url());
+    let ended = db.exactly_once(&march(), async |tx| tx.execute("ROLLBACK").await).await;
+    assert!(matches!(ended, Err(TransactionError::Ended)), "{ended:?}");
+    assert!(db.exactly_once(&march(), bill).await.unwrap().is_new());
+}
