@@ -187,3 +187,9 @@ impl codec::Decoder for Raw {
 fn buffers() -> codec::BufferSettings {
     codec::BufferSettings::new(512, BATCH_BYTES)
 }
+
+#[test]
+fn floats_arrive_unchanged() {
+    let sent: Vec<_> = (1..100).map(|n| f64::from(n).sqrt() / 7.0).collect();
+    assert_eq!(decode::<Vec<f64>>(&encode(&sent, usize::MAX).unwrap()), Ok(sent));
+}
