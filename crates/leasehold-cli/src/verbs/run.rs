@@ -90,7 +90,9 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
             match defeat {
                 Defeat::Busy(_) => say::to_a_person(format_args!("all places of semaphore {name} are taken")),
                 _ => {
-                    say::note(format_args!("no place of semaphore {name} was acquired within the time limit"))
+                    say::note(format_args!(
+                        "no place of semaphore {name} was acquired within the time limit"
+                    ));
                 }
             }
             Exit::NotAcquired(waiting.conflict_exit_code)
