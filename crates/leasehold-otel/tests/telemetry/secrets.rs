@@ -49,6 +49,7 @@ async fn a_canary_in_a_stores_url_is_in_no_log_span_metric_event_or_panic() {
     let page = telemetry.metrics_address().unwrap();
     let writer = heard.clone();
     let log = tracing_subscriber::fmt::layer().with_writer(move || writer.clone());
+    let log = log.with_span_events(tracing_subscriber::fmt::format::FmtSpan::CLOSE);
     let subscriber = tracing_subscriber::registry().with(telemetry.layer()).with(log);
     let _subscribed = tracing::subscriber::set_default(subscriber);
 
