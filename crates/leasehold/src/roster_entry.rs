@@ -1,6 +1,11 @@
 //! An entry in a roster that is refreshed without an election.
 
-use crate::{client::calls::bounded, context::Context, node::Node, observe::telemetry};
+use crate::{
+    client::calls::{ask_within, bounded},
+    context::Context,
+    node::Node,
+    observe::telemetry,
+};
 use leasehold_core::{Candidacy, StoreError, Verb};
 use std::time::Duration;
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
@@ -62,6 +67,5 @@ impl RosterEntry {
 }
 
 async fn announce(ctx: &Context, candidacy: &Candidacy, ttl: Duration) -> Result<(), StoreError> {
-    let announced = bounded(ANNOUNCED_WITHIN, || ctx.store.announce(candidacy, ttl)).await;
-    announced.unwrap_or_else(|fault| Err(fault.error(Verb::Announce, &*ctx.store)))
+    ask_within(ANNOUNCED_WITHIN, &*ctx.store, Verb::Announce, || ctx.store.announce(candidacy, ttl)).await
 }

@@ -84,3 +84,16 @@ where
         Err(_) => Err(Fault::Silent(within)),
     }
 }
+
+/// Like [`bounded`], for a call that can fail: its timeout or panic is an error of the store too.
+pub(crate) async fn ask_within<T, F>(
+    within: Duration,
+    store: &dyn leasehold_core::Store,
+    verb: Verb,
+    call: impl FnOnce() -> F,
+) -> Result<T, StoreError>
+where
+    F: Future<Output = Result<T, StoreError>>,
+{
+    bounded(within, call).await.unwrap_or_else(|fault| Err(fault.error(verb, store)))
+}

@@ -9,7 +9,7 @@ pub(crate) use candidacies::Announced;
 pub(crate) use rank::Rank;
 
 use crate::{
-    client::calls::{Calls, bounded},
+    client::calls::{Calls, ask_within},
     observe::telemetry,
     support::reply::{Callback, Reply},
 };
@@ -307,7 +307,7 @@ async fn asked<T, F>(store: &dyn Store, verb: Verb, question: impl FnOnce() -> F
 where
     F: Future<Output = Result<T, StoreError>>,
 {
-    bounded(QUESTION, question).await.unwrap_or_else(|fault| Err(fault.error(verb, store)))
+    ask_within(QUESTION, store, verb, question).await
 }
 
 /// The candidates before each of ours. If the roster cannot be read, the order is unknown, and the positions are

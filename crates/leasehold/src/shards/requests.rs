@@ -1,7 +1,7 @@
 //! Single requests of a group to the store.
 
 use super::error::ShardsError;
-use crate::client::calls::bounded;
+use crate::client::calls::ask_within;
 use leasehold_core::{SharedStore, StoreError, StoreErrorKind, Verb};
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub(super) async fn ask<T, F>(
 where
     F: Future<Output = Result<T, StoreError>>,
 {
-    bounded(Duration::from_secs(30), call).await.unwrap_or_else(|fault| Err(fault.error(verb, &**store)))
+    ask_within(Duration::from_secs(30), &**store, verb, call).await
 }
 
 /// Tries a step of joining three times. A store is busiest just when the replicas of a large group start.

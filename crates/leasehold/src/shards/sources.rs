@@ -2,7 +2,7 @@
 
 use super::{MAX_SHARDS, ShardsError, layout::Names, membership::STARTING, message::GroupMsg, requests::ask};
 use crate::{
-    client::{calls::bounded, messenger::MessengerMsg},
+    client::{calls::ask_within, messenger::MessengerMsg},
     node::Node,
     observe::telemetry,
     roster_entry::RosterEntry,
@@ -96,8 +96,7 @@ impl Presence {
         let (store, name) = (self.node.store(), &self.own.name);
         let (mut told, mut had_twin, mut retry) = (None, false, SHORTEST_PAUSE);
         loop {
-            let read = bounded(self.ttl, || store.candidates(name)).await;
-            match read.unwrap_or_else(|fault| Err(fault.error(Verb::Candidates, &**store))) {
+            match ask_within(self.ttl, &**store, Verb::Candidates, || store.candidates(name)).await {
                 Ok(roster) => {
                     let shown = roster.iter().find(|entry| entry.id == self.own.id).map(|own| own.priority);
                     // Others are told only of what they can read.

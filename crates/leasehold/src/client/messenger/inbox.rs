@@ -1,7 +1,7 @@
 //! Reading this replica's messages.
 
 use super::MessengerMsg;
-use crate::{client::calls::bounded, observe::telemetry, support::seed};
+use crate::{client::calls::ask_within, observe::telemetry, support::seed};
 use leasehold_core::{ReplicaId, SharedStore, Verb};
 use ractor::ActorRef;
 use std::time::Duration;
@@ -19,8 +19,7 @@ pub(super) fn read(store: SharedStore, replica: ReplicaId, me: ActorRef<Messenge
             seed::fresh(),
         );
         loop {
-            let opened = bounded(OPENING, || store.inbox(&replica)).await;
-            match opened.unwrap_or_else(|fault| Err(fault.error(Verb::Inbox, &*store))) {
+            match ask_within(OPENING, &*store, Verb::Inbox, || store.inbox(&replica)).await {
                 Ok(mut inbox) => {
                     backoff.reset();
                     while let Some(message) = inbox.next().await {

@@ -1,7 +1,7 @@
 //! Keeping a watch open.
 
 use super::WatcherMsg;
-use crate::{client::calls::bounded, observe::telemetry, support::seed};
+use crate::{client::calls::ask_within, observe::telemetry, support::seed};
 use leasehold_core::{
     LeaseRecord, Scope, SharedStore, StoreError, Verb, Watch, WatchEvent, backoff::Backoff,
 };
@@ -22,8 +22,7 @@ pub(super) fn listen(
     let task = tokio::spawn(async move {
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5), seed::fresh());
         loop {
-            let opened = bounded(OPENING, || store.watch(scope.clone())).await;
-            match opened.unwrap_or_else(|fault| Err(fault.error(Verb::Watch, &*store))) {
+            match ask_within(OPENING, &*store, Verb::Watch, || store.watch(scope.clone())).await {
                 Ok(watch) => {
                     backoff.reset();
                     if forward(watch, &scope, &me, &message).await.is_err() {
