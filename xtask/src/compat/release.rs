@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::step;
 
-pub(super) const COMMIT: &str = "393a63549bdc22546d9033d71919d45fdcb305f5";
+pub(super) const COMMIT: &str = "ec707a9a671453dd845192484dacaaf03a5b937c";
 
 pub(super) fn is_in_history() -> bool {
     stdout(step::at_root("git").args(["cat-file", "-e", COMMIT])).is_ok()
