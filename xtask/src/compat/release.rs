@@ -42,12 +42,12 @@ pub(super) fn cargo(workspace: &Path, products: &Path) -> Command {
     cargo
 }
 
-/// Builds the program of the last release, with SQLite, Redis and PostgreSQL.
+/// Builds the program of the last release.
 pub(super) fn program() -> Result<PathBuf> {
     let source = source()?;
     let products = source.join("target");
-    let build =
-        "build --locked --package leasehold-cli --no-default-features --features sqlite,redis,postgres";
+    // With the whole workspace and an example, dependencies have the features of our tests, and are compiled once for both.
+    let build = "build --locked --workspace --bin leasehold --example lease";
     step::run(cargo(&source, &products).args(build.split(' ')))?;
     Ok(products.join("debug/leasehold"))
 }
