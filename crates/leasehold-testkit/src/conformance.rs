@@ -57,7 +57,10 @@ pub use passing::{Passing, RealTime};
 pub use subject::{Subject, lease, replica, won};
 
 use futures_util::future::LocalBoxFuture;
-use std::time::Duration;
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
 
 /// How long one case may take. Far above what any needs: it turns a hang into a failure.
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -69,6 +72,28 @@ pub struct Case {
     pub name: &'static str,
     // Not `Send`: a case runs on the thread of its test, only what it spawns moves.
     run: fn(Subject) -> LocalBoxFuture<'static, ()>,
+}
+
+impl Case {
+    /// Whether it renews or outlives a ttl. In [`RealTime`], it can then fail on a starved machine.
+    #[must_use]
+    pub fn is_timed(&self) -> bool {
+        const TIMED: [&str; 12] = [
+            "rule_02_the_counter_outlives",
+            "rule_03_renewing_keeps",
+            "rule_03_a_late_",
+            "rule_04_a_repeated_attempt",
+            "rule_04_an_attempt_is_spent",
+            "rule_05_after_the_window",
+            "rule_06_every_end_of_a_term",
+            "rule_06_a_note_passed_over",
+            "rule_06_the_trace_of_the_last_step",
+            "rule_11_",
+            "a_fraction_of_a_millisecond",
+            "a_candidacy_ends_by_withdrawal",
+        ];
+        TIMED.iter().any(|part| self.name.contains(part))
+    }
 }
 
 impl std::fmt::Debug for Case {
@@ -94,11 +119,29 @@ __leasehold_cases!([registry]);
 /// # Panics
 /// If the store breaks the case's rule, or needs longer than a minute.
 pub fn run<F: Future<Output = Subject>>(name: &str, build: impl FnOnce() -> F) {
+    run_erased(name, Box::pin(async { build().await }));
+}
+
+/// Runs the chosen cases in one test, for a server that takes long to start. `build` gets the number of the case, to give it a
+/// prefix of its own.
+///
+/// # Panics
+/// After all have run, with the names of those that failed.
+pub fn run_each<F: Future<Output = Subject>>(chosen: impl Fn(&Case) -> bool, build: impl Fn(usize) -> F) {
+    let fails =
+        |number: usize, name: &str| catch_unwind(AssertUnwindSafe(|| run(name, || build(number)))).is_err();
+    let cases = CASES.iter().enumerate();
+    let failed: Vec<_> = cases.filter(|(number, case)| chosen(case) && fails(*number, case.name)).collect();
+    assert!(failed.is_empty(), "{failed:?}");
+}
+
+/// Not generic, or the runtime would be compiled again for each caller.
+fn run_erased(name: &str, subject: LocalBoxFuture<'_, Subject>) {
     let case = CASES.iter().find(|case| case.name == name).expect("a case of this suite");
     // Two workers, so that concurrent requests are really concurrent.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.expect("a runtime").block_on(async {
-        let subject = build().await;
+        let subject = subject.await;
         let timed = tokio::time::timeout(DEADLINE, (case.run)(subject)).await;
         timed.unwrap_or_else(|_| panic!("{name} did not end within {DEADLINE:?}"));
     });

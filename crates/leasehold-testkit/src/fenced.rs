@@ -124,6 +124,11 @@ macro_rules! fenced_resource {
 /// Runs one case on a runtime of its own.
 #[doc(hidden)]
 pub fn run(name: &str, case: impl Future<Output = ()>) {
+    run_erased(name, std::pin::pin!(case));
+}
+
+/// Not generic, or the runtime would be compiled again for each case of each resource.
+fn run_erased(name: &str, case: std::pin::Pin<&mut dyn Future<Output = ()>>) {
     // Two workers, so that concurrent writes are really concurrent.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.expect("a runtime").block_on(async {

@@ -7,7 +7,7 @@ use leasehold_core::{
     driver::{Connect, ObservedDriver},
 };
 use leasehold_kubernetes::{KubernetesDocuments, KubernetesStore};
-use leasehold_testkit::conformance::{CASES, Observing, Subject, run};
+use leasehold_testkit::conformance::{Observing, Subject, run_each};
 use std::sync::Arc;
 
 /// In one test, because a server takes seconds to start. Each case has a namespace of its own.
@@ -15,9 +15,7 @@ use std::sync::Arc;
 fn every_case_holds() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (kubeconfig, _server) = runtime.block_on(cluster());
-    let fails = |name: &&str| std::panic::catch_unwind(|| run(name, || fresh(&kubeconfig))).is_err();
-    let failed: Vec<_> = CASES.iter().map(|case| case.name).filter(fails).collect();
-    assert!(failed.is_empty(), "{failed:#?}");
+    run_each(|_| true, |_| fresh(&kubeconfig));
 }
 
 async fn fresh(kubeconfig: &str) -> Subject {
