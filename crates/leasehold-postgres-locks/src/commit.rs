@@ -18,6 +18,11 @@ pub enum CommitError {
     /// The connection was lost during the commit. The transaction was committed, may still be, or was rolled back.
     #[error("the connection was lost during the commit ({said}); it is unknown whether the transaction was committed", said = crate::said(.0))]
     Unknown(Error),
+    /// The work itself sent `COMMIT` or `ROLLBACK`. Its later statements ran outside of the transaction.
+    #[error(
+        "the work ended the transaction itself, so it is unknown what was written; return an error to roll back"
+    )]
+    Ended,
 }
 
 /// Commits, unless a statement of the transaction has failed.
@@ -28,8 +33,8 @@ pub enum CommitError {
 /// # Errors
 /// [`CommitError`] says what is known of the outcome.
 pub async fn commit(tx: Transaction<'_>) -> Result<(), CommitError> {
-    // After a failed statement, the SELECT fails too, while a COMMIT alone would not.
-    let Err(error) = tx.batch_execute("SELECT; COMMIT").await else {
+    // The savepoint fails after a failed statement and outside of a transaction, while a COMMIT alone would not.
+    let Err(error) = tx.batch_execute("SAVEPOINT leasehold; COMMIT").await else {
         // Dropping `tx` would send a ROLLBACK, and the server would log a warning that there is no transaction. Forgetting it leaks
         // nothing: it only borrows the client, and owns a name only if it is nested.
         std::mem::forget(tx);
@@ -37,6 +42,7 @@ pub async fn commit(tx: Transaction<'_>) -> Result<(), CommitError> {
     };
     Err(match error.code() {
         Some(code) if *code == SqlState::IN_FAILED_SQL_TRANSACTION => CommitError::Aborted,
+        Some(code) if *code == SqlState::NO_ACTIVE_SQL_TRANSACTION => CommitError::Ended,
         Some(code) if !ends_session(code.code()) => CommitError::Refused(error),
         _ => CommitError::Unknown(error),
     })

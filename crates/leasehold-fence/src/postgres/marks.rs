@@ -108,7 +108,9 @@ impl Marks {
         }
         match commit(tx).await {
             Ok(()) => worked,
-            Err(unknown @ CommitError::Unknown(_)) => Err(FencedError::unknown(unknown)),
+            Err(unknown @ (CommitError::Unknown(_) | CommitError::Ended)) => {
+                Err(FencedError::unknown(unknown))
+            }
             Err(CommitError::Refused(error)) => Err(refused(error)),
             Err(aborted) => Err(FencedError::failed(aborted)),
         }

@@ -35,6 +35,11 @@ where
         Ok(known) => *known,
         Err(other) => FencedError::failed(other),
     })?;
+    if tx.is_autocommit() {
+        return Err(FencedError::unknown(
+            "the transaction ended during the work; return an error to roll back",
+        ));
+    }
     tx.commit().map_err(|error| match error.sqlite_error_code() {
         // The commit may or may not have reached the file.
         Some(ErrorCode::SystemIoFailure) | None => FencedError::unknown(error),

@@ -28,9 +28,7 @@ pub enum TransactionError<E> {
     #[error("{}", CommitError::Aborted)]
     Aborted,
     /// The work itself sent `COMMIT` or `ROLLBACK`. Its later statements ran without the fence, the mark or the lock.
-    #[error(
-        "the work ended the transaction itself, so it is unknown what was written; return an error to roll back"
-    )]
+    #[error("{}", CommitError::Ended)]
     Ended,
     /// The table of the slots' marks is missing, or this role may not use it.
     #[error(

@@ -45,6 +45,9 @@ pub enum LockError<E> {
     /// The server or the connection failed before the work was started. Nothing was written.
     #[error("the lock could not be taken ({said}); the work was not started", said = said(.0))]
     Postgres(tokio_postgres::Error),
+    /// The work itself sent `COMMIT` or `ROLLBACK`. Its later statements ran outside of the transaction.
+    #[error("{}", CommitError::Ended)]
+    Ended,
 }
 
 fn for_how_long(waited: Duration) -> String {
@@ -57,6 +60,7 @@ impl LockError<Infallible> {
             Self::Work(never) => match never {},
             Self::Busy { key, waited } => LockError::Busy { key, waited },
             Self::Aborted => LockError::Aborted,
+            Self::Ended => LockError::Ended,
             Self::NotCommitted(error) => LockError::NotCommitted(error),
             Self::Unknown(error) => LockError::Unknown(error),
             Self::Snapshot { key, level } => LockError::Snapshot { key, level },
@@ -69,6 +73,7 @@ impl<E> From<CommitError> for LockError<E> {
     fn from(error: CommitError) -> Self {
         match error {
             CommitError::Aborted => Self::Aborted,
+            CommitError::Ended => Self::Ended,
             CommitError::Refused(error) => Self::NotCommitted(error),
             CommitError::Unknown(error) => Self::Unknown(error),
         }

@@ -143,6 +143,9 @@ async fn work_whose_statement_failed_is_never_said_to_be_committed() {
         Ok::<_, tokio_postgres::Error>(())
     });
     assert!(matches!(overlooked.await, Err(LockError::Aborted)));
+    let ended =
+        exclusive(&mut client, "t", async |tx| tx.batch_execute("INSERT INTO t VALUES (1); ROLLBACK").await);
+    assert!(matches!(ended.await, Err(LockError::Ended)));
     let refused = exclusive(&mut client, "t", async |tx| tx.execute("INSERT INTO ref VALUES (7)", &[]).await);
     let refused = refused.await.unwrap_err();
     assert!(matches!(refused, LockError::NotCommitted(_)), "{refused}");

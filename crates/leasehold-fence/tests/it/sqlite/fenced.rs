@@ -159,3 +159,10 @@ fn a_snapshot_from_before_the_raise_cannot_get_past_it() {
     let refused = accept(&old.transaction().unwrap(), &prices(), fence(5));
     assert!(matches!(refused, Err(FencedError::Stale(stale)) if stale.highest == fence(6)));
 }
+
+#[test]
+fn work_that_commits_itself_is_not_said_to_be_rolled_back() {
+    let (rows, mark) = (Rows::new(), prices());
+    let written = write(&mut rows.open(), &mark, fence(1), |tx| tx.execute_batch("COMMIT"));
+    assert!(matches!(written, Err(FencedError::Unknown(_))), "{written:?}");
+}
