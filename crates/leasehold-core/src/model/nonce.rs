@@ -12,7 +12,11 @@ pub(crate) fn random() -> u128 {
 
 /// All 32 lower-case hex digits.
 pub(crate) fn to_hex(nonce: u128) -> String {
-    format!("{nonce:032x}")
+    // Without `format!`, which takes several times as long: a short hold needs seven of these.
+    let digits = nonce
+        .to_be_bytes()
+        .map(|byte| [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]));
+    String::from_utf8(digits.as_flattened().to_vec()).unwrap_or_default()
 }
 
 /// Parses the output of [`to_hex`]; `None` for anything else.

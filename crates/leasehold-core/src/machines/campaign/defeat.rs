@@ -11,7 +11,7 @@ pub enum Defeat {
     #[error("replica {} holds it under fence {} for another {:?}", .0.by, .0.fence, .0.remaining)]
     Busy(Held),
     /// The lease was not won within the time limit.
-    #[error("it was not acquired within the time limit; {}", .last.as_ref().map_or_else(|| "no answer came".to_owned(), ToString::to_string))]
+    #[error("the time limit has passed; {}", .last.as_ref().map_or_else(|| "no answer came".to_owned(), ToString::to_string))]
     TimedOut {
         /// The last obstacle.
         last: Option<Obstacle>,
