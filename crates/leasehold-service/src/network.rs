@@ -6,6 +6,7 @@ use crate::{
     proxy::{Client, address_roster},
     server::{Server, listener},
 };
+use futures_util::future::BoxFuture;
 use leasehold::{
     Election, ElectionBuilder, LeaseName, Node, ReplicaId, RosterEntry, Term, extension,
     shards::{Layout, Shards, ShardsBuilder},
@@ -181,6 +182,16 @@ impl NetworkBuilder {
     /// # Errors
     /// [`NetworkError`] for a limit of zero or above its maximum, or an address that cannot be bound, advertised or stored.
     pub async fn start(self) -> Result<Network, NetworkError> {
+        self.start_boxed().await
+    }
+
+    /// Boxed, so that the server is compiled once, and not in each crate that awaits this.
+    #[inline(never)]
+    fn start_boxed(self) -> BoxFuture<'static, Result<Network, NetworkError>> {
+        Box::pin(self.launch())
+    }
+
+    async fn launch(self) -> Result<Network, NetworkError> {
         self.limits.check()?;
         let Self { node, transport, listen, advertise, limits } = self;
         let (socket, local_addr, url) = match listen {

@@ -1,6 +1,8 @@
 //! Opening a store by its address.
 
-use leasehold_core::{MemoryStore, SharedStore, StoreError, StoreErrorKind, Verb, driver::address::clean};
+use leasehold_core::{
+    BoxFuture, MemoryStore, SharedStore, StoreError, StoreErrorKind, Verb, driver::address::clean,
+};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
@@ -95,6 +97,16 @@ const STORES: [Store; 9] = [
 /// [`StoreError`]. Its kind is `Config` if no compiled-in store understands the address. Errors never show a password
 /// from the address.
 pub async fn connect(url: &str) -> Result<SharedStore, StoreError> {
+    open_boxed(url).await
+}
+
+/// An `async fn` is compiled in each crate that polls it, with all that it calls: here every driver, after each edit of a user.
+#[inline(never)]
+fn open_boxed(url: &str) -> BoxFuture<'_, Result<SharedStore, StoreError>> {
+    Box::pin(open(url))
+}
+
+async fn open(url: &str) -> Result<SharedStore, StoreError> {
     let url = clean(url).map_err(|kind| StoreError::new(kind, Verb::Connect, "…"))?;
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
     // Errors quote the scheme, and other text before a colon may contain a password.

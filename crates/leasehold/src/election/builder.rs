@@ -13,7 +13,7 @@ use crate::{
     term::Term,
     worker::{ActorFactory, TaskFactory, WorkResult, Worker, WorkerFactory},
 };
-use leasehold_core::{LeaseName, NameError, campaign::Patience, handoff::Preference};
+use leasehold_core::{BoxFuture, LeaseName, NameError, campaign::Patience, handoff::Preference};
 use ractor::{Actor, ActorCell};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -119,7 +119,13 @@ impl ElectionBuilder {
         Ok(election)
     }
 
-    async fn start(self, factory: Arc<dyn WorkerFactory>) -> Result<Election, ElectError> {
+    /// Boxed, so that the actors are compiled once, and not in each crate that awaits this.
+    #[inline(never)]
+    fn start(self, factory: Arc<dyn WorkerFactory>) -> BoxFuture<'static, Result<Election, ElectError>> {
+        Box::pin(self.launch(factory))
+    }
+
+    async fn launch(self, factory: Arc<dyn WorkerFactory>) -> Result<Election, ElectError> {
         let name = self.name.map_err(ConfigError::from)?;
         let ctx = self.node.context();
         let settings = self.options.settings(ctx)?;

@@ -18,7 +18,9 @@ use crate::{
     queue::Queues,
     stopped::Worst,
 };
-use leasehold_core::{BootClock, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock};
+use leasehold_core::{
+    BootClock, BoxFuture, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock,
+};
 use ractor::{Actor, ActorCell};
 use std::{fmt, sync::Arc};
 use tokio::runtime::Handle;
@@ -128,6 +130,16 @@ impl NodeBuilder {
     /// # Errors
     /// [`StartError`] if the replica id is invalid, or if there is no runtime.
     pub async fn start(self) -> Result<Node, StartError> {
+        self.start_boxed().await
+    }
+
+    /// Boxed, so that the actors are compiled once, and not in each crate that awaits this.
+    #[inline(never)]
+    fn start_boxed(self) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(self.launch())
+    }
+
+    async fn launch(self) -> Result<Node, StartError> {
         let app = Handle::try_current().map_err(|_| StartError::NoRuntime)?;
         let replica = self.replica.transpose()?.unwrap_or_else(ReplicaId::generate);
         let apart = self.renew_on.is_some();

@@ -14,7 +14,7 @@ use crate::{
     worker::BoxError,
 };
 use leasehold_core::{
-    LeaseName, NameError,
+    BoxFuture, LeaseName, NameError,
     schedule::{Definition, Ledger, Missed, Overlap, Slot, Timetable, TimetableError},
 };
 use std::{sync::Arc, time::Duration};
@@ -191,10 +191,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             jitter: self.jitter,
             led_by: self.led_by,
         };
-        let stop = |actor: &ractor::ActorRef<ScheduleMsg>, within| {
-            drop(actor.cast(ScheduleMsg::Stop { within, by: "its node".into() }));
-        };
-        let actor = self.node.enrol(ScheduleActor, args, stop).await?;
+        let actor = enrol(&self.node, args).await?;
         Ok(Schedule { node: self.node, settings, options: self.options, wait: self.wait, actor: Some(actor) })
     }
 
@@ -274,4 +271,15 @@ impl Node {
     pub fn schedule<P: Promise>(&self, name: impl AsRef<str>, promise: P) -> ScheduleBuilder<P> {
         ScheduleBuilder::new(self.clone(), LeaseName::new(name.as_ref()), promise)
     }
+}
+
+/// Boxed, so that the actor is compiled once, and not in each crate that awaits this.
+#[inline(never)]
+fn enrol(
+    node: &Node,
+    args: ScheduleArgs,
+) -> BoxFuture<'_, Result<ractor::ActorRef<ScheduleMsg>, crate::error::StartError>> {
+    Box::pin(node.enrol(ScheduleActor, args, |actor, within| {
+        drop(actor.cast(ScheduleMsg::Stop { within, by: "its node".into() }));
+    }))
 }

@@ -12,21 +12,18 @@ use tokio::runtime::Handle;
 pub(crate) type Work = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>>;
 
 /// Starts a worker from a future for each term.
-pub(crate) struct TaskFactory<F> {
+pub(crate) struct TaskFactory {
     // Shared, so that the closure is called on the worker's runtime, and cannot panic or block in the renewer.
-    work: Arc<F>,
+    work: Arc<dyn Fn(Term) -> Work + Send + Sync>,
 }
 
-impl<F> TaskFactory<F> {
-    pub(crate) fn new(work: F) -> Self {
+impl TaskFactory {
+    pub(crate) fn new(work: impl Fn(Term) -> Work + Send + Sync + 'static) -> Self {
         Self { work: Arc::new(work) }
     }
 }
 
-impl<F> WorkerFactory for TaskFactory<F>
-where
-    F: Fn(Term) -> Work + Send + Sync + 'static,
-{
+impl WorkerFactory for TaskFactory {
     fn spawn_worker(&self, term: Term, renewer: ActorCell, app: &Handle) -> Result<SpawnedWorker, SpawnErr> {
         let scope = term.scope.clone();
         let make = self.work.clone();
