@@ -25,20 +25,15 @@ const POLL: Duration = Duration::from_millis(20);
 mod s3 {
     use super::*;
 
-    #[test]
-    fn all_cases_hold() {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        let server = Arc::new(runtime.block_on(S3::start()).unwrap());
-        leasehold_testkit::conformance::run_each(|_| true, |case| fresh(server.clone(), case));
-    }
+    leasehold_testkit::conformance!(fresh);
 
-    async fn fresh(server: Arc<S3>, case: usize) -> Subject {
-        let address = server.address().replace("/leasehold?", &format!("/case-{case}?"));
-        let config = Config::parse(&address).unwrap().with_poll(POLL).unwrap();
+    async fn fresh() -> Subject {
+        let server = Arc::new(S3::start().await.unwrap());
+        let config = Config::parse(&server.address()).unwrap().with_poll(POLL).unwrap();
         let open = async || BucketDocuments::connect(&config).await.unwrap();
         let (one, other, damaged) = (open().await, open().await, server.clone());
         let damage = move |name| {
-            damaged.ask("PUT", &format!("/case-{case}/lease/{name}"), DAMAGE).unwrap();
+            damaged.ask("PUT", &format!("/leasehold/lease/{name}"), DAMAGE).unwrap();
             Box::pin(std::future::ready(())) as BoxFuture<'static, ()>
         };
         // MinIO allows 255 bytes between two slashes of a key.

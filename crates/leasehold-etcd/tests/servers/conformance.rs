@@ -3,7 +3,7 @@
 use leasehold_core::{BoxFuture, LeaseName};
 use leasehold_etcd::EtcdStore;
 use leasehold_testkit::{
-    conformance::{Case, RealTime, Subject, run_each},
+    conformance::{RealTime, Subject},
     etcd::{Etcd, EtcdServer, Flavour},
 };
 use std::{sync::Arc, time::Duration};
@@ -16,57 +16,39 @@ const LATE: Duration = Duration::from_millis(1_500);
 mod etcd_3_4 {
     use super::*;
 
-    #[test]
-    fn timed_cases_hold() {
-        run_on(Etcd::new().flavour(Flavour::Etcd34), Case::is_timed);
-    }
+    leasehold_testkit::conformance!(fresh);
 
-    #[test]
-    fn other_cases_hold() {
-        run_on(Etcd::new().flavour(Flavour::Etcd34), |case| !case.is_timed());
+    async fn fresh() -> Subject {
+        subject(Etcd::new().flavour(Flavour::Etcd34)).await
     }
 }
 
 mod etcd_3_5_with_a_password {
     use super::*;
 
-    #[test]
-    fn timed_cases_hold() {
-        run_on(Etcd::new().password("secret"), Case::is_timed);
-    }
+    leasehold_testkit::conformance!(fresh);
 
-    #[test]
-    fn other_cases_hold() {
-        run_on(Etcd::new().password("secret"), |case| !case.is_timed());
+    async fn fresh() -> Subject {
+        subject(Etcd::new().password("secret")).await
     }
 }
 
-fn run_on(server: Etcd, chosen: fn(&Case) -> bool) {
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let server = Arc::new(runtime.block_on(server.start()).unwrap());
-    run_each(chosen, |case| fresh(server.clone(), case));
-}
-
-async fn fresh(server: Arc<EtcdServer>, case: usize) -> Subject {
-    let open = async || {
-        Arc::new(
-            EtcdStore::open(&format!("{}?prefix=leasehold/{case}/&response_timeout=5s", server.url()))
-                .await
-                .unwrap(),
-        )
-    };
+async fn subject(server: Etcd) -> Subject {
+    let server = Arc::new(server.start().await.unwrap());
+    let open =
+        async || Arc::new(EtcdStore::open(&format!("{}?response_timeout=5s", server.url())).await.unwrap());
     let (store, other, damaged) = (open().await, open().await, server.clone());
     Subject::new(store, other, RealTime)
         .with_ttl(TTL)
         .expiring_late(LATE)
-        .damaged_by(move |name| damage(damaged.clone(), case, name))
+        .damaged_by(move |name| damage(damaged.clone(), name))
         .keeping(server)
 }
 
 /// What no program of ours would write.
-fn damage(server: Arc<EtcdServer>, case: usize, name: LeaseName) -> BoxFuture<'static, ()> {
+fn damage(server: Arc<EtcdServer>, name: LeaseName) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let key = format!("leasehold/{case}/lease/{name}/value");
+        let key = format!("leasehold/lease/{name}/value");
         assert!(server.ctl(&["get", &key]).contains("\"fence\":1"), "it was there");
         server.ctl(&["put", &key, "fence=-1"]);
     })
