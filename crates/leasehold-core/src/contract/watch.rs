@@ -60,6 +60,8 @@ pub struct Watch {
     /// Notifies the store when the watch is dropped.
     #[allow(dead_code, reason = "held for its drop, which comes after that of the watch itself")]
     left: Option<NotifyOnDrop>,
+    /// Where it leaves its id when it is dropped, so that the store need not search its watches.
+    dropped: Option<(Arc<Mutex<Vec<u64>>>, u64)>,
 }
 
 /// The sending side of a watch, for stores. It never blocks, because it keeps at most one state per lease, and one
@@ -127,15 +129,16 @@ impl Watch {
         let channel = Arc::new(Channel { buffer, news: Notify::new() });
         (
             WatchFeed { channel: channel.clone(), alive: Arc::new(FeedAlive(channel.clone())) },
-            Self { channel, left: None },
+            Self { channel, left: None, dropped: None },
         )
     }
 
-    /// Notifies `left` when the watch is dropped.
-    pub(crate) fn notifying(self, left: Arc<Notify>) -> Self {
+    /// Adds `id` to `dropped`, and notifies `left`, when the watch is dropped.
+    pub(crate) fn notifying(self, left: Arc<Notify>, dropped: Arc<Mutex<Vec<u64>>>, id: u64) -> Self {
         // `Watch` implements `Drop`, so it must be changed in place.
         let mut watch = self;
         watch.left = Some(NotifyOnDrop(left));
+        watch.dropped = Some((dropped, id));
         watch
     }
 
@@ -167,6 +170,9 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         self.channel.buffer().reader_gone = true;
+        if let Some((dropped, id)) = &self.dropped {
+            dropped.lock().unwrap_or_else(PoisonError::into_inner).push(*id);
+        }
     }
 }
 

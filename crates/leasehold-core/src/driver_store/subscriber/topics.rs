@@ -119,7 +119,14 @@ impl Topics {
         subscription: &mut impl Subscription,
         sessions: impl Iterator<Item = &SessionId>,
     ) -> Result<(), DriverError> {
-        let wanted = sessions.cloned().map(Topic::Session).collect();
+        // This follows every event, and the sessions seldom change.
+        let wanted: Vec<_> = sessions.collect();
+        let is_same =
+            |(topic, wanted): (&Topic, &&SessionId)| matches!(topic, Topic::Session(id) if id == *wanted);
+        if wanted.len() == self.sessions.len() && self.sessions.iter().zip(&wanted).all(is_same) {
+            return Ok(());
+        }
+        let wanted = wanted.into_iter().cloned().map(Topic::Session).collect();
         let difference = Difference::between(&self.sessions, &wanted);
         difference.update(subscription).await?;
         difference.apply(&mut self.sessions);

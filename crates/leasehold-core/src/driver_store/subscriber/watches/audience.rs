@@ -3,7 +3,7 @@
 use crate::{LeaseName, Scope, Watch, WatchFeed};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
 };
 use tokio::sync::Notify;
 
@@ -21,6 +21,8 @@ pub(super) struct Audience {
     pub(super) changed: BTreeSet<LeaseName>,
     /// Notified when a watch is dropped.
     pub(super) left: Arc<Notify>,
+    /// The watches that were dropped since the last sweep.
+    dropped: Arc<Mutex<Vec<u64>>>,
 }
 
 /// Names whose watches have begun or ended.
@@ -46,7 +48,7 @@ impl Audience {
             Scope::Live(_) => _ = self.live.insert(id, None),
         }
         self.feeds.insert(id, (scope, feed));
-        watch.notifying(self.left.clone())
+        watch.notifying(self.left.clone(), self.dropped.clone(), id)
     }
 
     /// Applies the changes of live scopes.
@@ -78,8 +80,7 @@ impl Audience {
 
     /// Removes the watches that were dropped, and returns their names; `None` if there were none.
     pub(super) fn sweep(&mut self) -> Option<Vec<LeaseName>> {
-        let abandoned = |(id, (_, feed)): (&u64, &(Scope, WatchFeed))| feed.is_abandoned().then_some(*id);
-        let gone: Vec<u64> = self.feeds.iter().filter_map(abandoned).collect();
+        let gone = std::mem::take(&mut *self.dropped.lock().unwrap_or_else(PoisonError::into_inner));
         let mut went = Vec::new();
         for id in &gone {
             let names = match self.feeds.remove(id) {
