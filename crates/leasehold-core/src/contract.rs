@@ -4,6 +4,7 @@ pub mod bounds;
 pub mod capabilities;
 pub mod error;
 pub mod gate;
+pub mod listing;
 pub mod message;
 pub mod outcome;
 pub mod record;

@@ -36,6 +36,7 @@ mod entry;
 mod error;
 mod layout;
 mod observed;
+mod pages;
 mod server_clock;
 mod subscription;
 mod swap;
@@ -49,6 +50,7 @@ pub use error::{DriverError, root_cause};
 #[doc(hidden)]
 pub use layout::check_layout;
 pub use observed::{ObservedDriver, ObservedSubscription};
+pub use pages::{PAGE, Pages, pages_by_cursor, pages_by_keys};
 pub use server_clock::ServerClock;
 pub use subscription::{Event, Subscription, Topic};
 pub use swap::{Attachment, Condition, Swap, Swapped, Write};
@@ -113,6 +115,29 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
         collection: Collection,
         selection: Selection<'_>,
     ) -> impl Future<Output = Result<Listed, DriverError>> + Send;
+
+    /// The entries of a [permanent](Collection::is_permanent) collection whose groups begin with `prefix`, if possible in the order
+    /// of their groups. An entry that exists all the while is listed once, even if others are removed between two pages.
+    /// The default is one page.
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        Box::pin(futures_util::stream::once(self.list(collection, Selection::Prefix(prefix))))
+    }
+
+    /// The expiring entries of many groups, for a store on which listing their whole collection is costly. With `None`, the
+    /// default, the caller lists the collection.
+    fn list_groups(
+        &self,
+        _collection: Collection,
+        _groups: &[&str],
+    ) -> impl Future<Output = Result<Option<Listed>, DriverError>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// Removes what the driver keeps of deleted entries, such as tombstones, if their groups begin with `prefix`, and they were
+    /// deleted before this [time](Self::time). Their names are not used again. The default does nothing.
+    fn purge(&self, _prefix: &str, _before: u64) -> impl Future<Output = Result<(), DriverError>> + Send {
+        std::future::ready(Ok(()))
+    }
 
     /// Opens a subscription, at first without topics; see [`Subscription::update`].
     fn subscribe(&self) -> impl Future<Output = Result<Self::Subscription, DriverError>> + Send;

@@ -3,6 +3,7 @@
 //! ```text
 //! leases      acquire, renew, release, …: decide on the known state (`lease`), compare and swap; after a conflict decide again
 //! ├─ known    the last known state of each lease, which saves reads
+//! listing     reads many entries
 //! prune       removes unused leases
 //! fences      fence marks of resources
 //! ├─ gate     keeps other writers out; `shared_gates` has one for all callers of a process
@@ -18,6 +19,7 @@ mod gate;
 mod known;
 mod leases;
 mod ledgers;
+mod listing;
 mod messages;
 mod outcome;
 mod prune;

@@ -33,7 +33,9 @@ mod time;
 #[doc(hidden)]
 #[deprecated = "names of release 883b39d"]
 pub use compat::*;
-pub use contract::{bounds, capabilities, error, gate, message, outcome, record, roster, store, watch};
+pub use contract::{
+    bounds, capabilities, error, gate, listing, message, outcome, record, roster, store, watch,
+};
 pub use machines::{campaign, grant, handoff, standing, tenure, term_end};
 pub use model::{claim, fence, name, name_set, note, predecessor, trace};
 pub use time::{backoff, clock, stalls, timing};

@@ -11,6 +11,7 @@ use crate::{
     names,
     object::{self, COLLECTION, GROUP},
 };
+use futures_util::TryStreamExt;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{
     Error,
@@ -19,8 +20,8 @@ use kube::{
 use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
-        Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Revision,
-        Selection,
+        Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, PAGE, Pages,
+        Revision, Selection, pages_by_cursor,
     },
 };
 use std::{fmt, sync::Arc, time::Duration};
@@ -42,6 +43,45 @@ pub struct KubernetesDocuments {
 impl KubernetesDocuments {
     fn namespace(&self) -> &str {
         &self.link.access().default_namespace
+    }
+
+    fn paged<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> Pages<'a, Document> {
+        let mut labels = format!("{COLLECTION}={}", collection.as_str());
+        if let Selection::Group(group) = selection {
+            labels = format!("{labels},{GROUP}={}", names::group_label(group));
+        }
+        pages_by_cursor(ListParams::default().labels(&labels).limit(PAGE as u32), move |which| {
+            self.page(which, selection)
+        })
+    }
+
+    async fn page(
+        &self,
+        which: ListParams,
+        selection: Selection<'_>,
+    ) -> Result<(ListedDocuments, Option<ListParams>), DriverError> {
+        let asked = &which;
+        let (objects, next) =
+            match self.link.read(move |leases| async move { leases.list(asked).await }).await {
+                Ok(listed) => (listed.items, listed.metadata.continue_),
+                // The state of the first page was compacted. The server offers to go on in the present one.
+                Err(Error::Api(status))
+                    if status.code == 410
+                        && status.metadata.as_ref().is_some_and(|list| list.continue_.is_some()) =>
+                {
+                    (Vec::new(), status.metadata.and_then(|list| list.continue_))
+                }
+                Err(error) => return Err(error::failure(&error)),
+            };
+        let selected = objects.into_iter().map(object::read).filter(|(key, _)| selection.covers(&key.group));
+        let documents = selected.map(|(key, document)| {
+            let document = document.map_err(|problem| self.corrupt(&key, problem));
+            (key, document)
+        });
+        Ok((
+            documents.collect(),
+            next.filter(|next| !next.is_empty()).map(|next| which.continue_token(&next)),
+        ))
     }
 
     fn corrupt(&self, key: &Key, problem: String) -> DriverError {
@@ -130,20 +170,11 @@ impl Documents for KubernetesDocuments {
         collection: Collection,
         selection: Selection<'_>,
     ) -> Result<ListedDocuments, DriverError> {
-        let mut labels = format!("{COLLECTION}={}", collection.as_str());
-        if let Selection::Group(group) = selection {
-            labels = format!("{labels},{GROUP}={}", names::group_label(group));
-        }
-        let which = &ListParams::default().labels(&labels);
-        let listed = self.link.read(move |leases| async move { leases.list(which).await }).await;
-        let documents = listed.map_err(|error| error::failure(&error))?.items.into_iter().map(object::read);
-        let selected = documents.filter(|(key, _)| selection.covers(&key.group));
-        Ok(selected
-            .map(|(key, document)| {
-                let document = document.map_err(|problem| self.corrupt(&key, problem));
-                (key, document)
-            })
-            .collect())
+        self.paged(collection, selection).try_concat().await
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
+        self.paged(collection, Selection::Prefix(prefix))
     }
 
     async fn changes(&self) -> Result<KubernetesChanges, DriverError> {

@@ -16,7 +16,10 @@ use crate::{
 use futures_util::future::join_all;
 use leasehold_core::{
     BootClock, Capabilities, Clock, DriverStore, Durability, Finding, Moment, Reach, StoreErrorKind,
-    driver::{Collection, Connect, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped, Write},
+    driver::{
+        Collection, Connect, Driver, DriverError, Found, Key, Listed, PAGE, Pages, Selection, Swap, Swapped,
+        Write, pages_by_cursor,
+    },
 };
 use std::{
     fmt,
@@ -72,6 +75,24 @@ impl PostgresDriver {
             Err(error) => found.iter_mut().for_each(|found| *found = Err(error.clone())),
         }
         found
+    }
+
+    async fn listed(
+        &self,
+        collection: Collection,
+        statement: &Statement,
+        values: Values<'_>,
+    ) -> Result<Listed, DriverError> {
+        let asked = BootClock.now();
+        let rows = self.rows(statement, values).await?;
+        let mut listed = Vec::with_capacity(rows.len());
+        for row in &rows {
+            let (name, item) = (row.try_get(8).map_err(Fault::from)?, row.try_get(9).map_err(Fault::from)?);
+            let stored = self.stored(collection, row, asked).map_err(DriverError::from).transpose();
+            listed
+                .extend(stored.map(|stored| (Key::new(collection, name, item), stored.map(|one| one.entry))));
+        }
+        Ok(listed)
     }
 
     /// An expired entry counts as missing, whether it was removed or not.
@@ -167,16 +188,19 @@ impl Driver for PostgresDriver {
             Selection::Group(group) => (&statements.list_group, group),
             Selection::Prefix(prefix) => (&statements.list_prefix, prefix),
         };
-        let asked = BootClock.now();
-        let rows = self.rows(statement, &[&collection.as_str(), &name]).await?;
-        let mut listed = Vec::with_capacity(rows.len());
-        for row in &rows {
-            let (name, item) = (row.try_get(8).map_err(Fault::from)?, row.try_get(9).map_err(Fault::from)?);
-            let stored = self.stored(collection, row, asked).map_err(DriverError::from).transpose();
-            listed
-                .extend(stored.map(|stored| (Key::new(collection, name, item), stored.map(|one| one.entry))));
-        }
-        Ok(listed)
+        self.listed(collection, statement, &[&collection.as_str(), &name]).await
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        pages_by_cursor(None, move |last: Option<Key>| async move {
+            let (name, item) = last.as_ref().map_or((prefix, None), |last| (&*last.group, Some(&*last.item)));
+            let statement = &self.pool.server.statements.page;
+            let mut page = self.listed(collection, statement, &[&collection.as_str(), &name, &item]).await?;
+            // As a condition of the statement, this would read all rows after the last match.
+            page.retain(|(key, _)| key.group.starts_with(prefix));
+            let next = page.get(PAGE - 1).map(|(last, _)| Some(last.clone()));
+            Ok((page, next))
+        })
     }
 
     async fn subscribe(&self) -> Result<PostgresSubscription, DriverError> {

@@ -2,6 +2,7 @@
 //! because functions, operators and tables are written with their schema.
 
 use crate::{channel, config::Schema, error::LOCK_TIMEOUT};
+use leasehold_core::driver::PAGE;
 use tokio_postgres::types::Type;
 
 /// The number of statements that are prepared where possible: the frequent ones.
@@ -34,6 +35,8 @@ pub(crate) struct Statements {
     pub(crate) attachment: Statement,
     pub(crate) list_group: Statement,
     pub(crate) list_prefix: Statement,
+    /// A page of the entries after the name `$2` and the item `$3`, or from that name on if `$3` is null.
+    pub(crate) page: Statement,
     /// Overwrites an entry that has not changed since it was read. See [`crate::swap`] for the parameters.
     pub(crate) replace: Statement,
     /// Writes an entry that does not exist, or overwrites any.
@@ -151,6 +154,16 @@ impl Statements {
                      WHERE e.collection {eq} $1 AND e.name {ge} $2 AND pg_catalog.starts_with(e.name, $2) ORDER BY e.created"
                 ),
                 &keys[..2],
+            ),
+            // The subquery hides the limit from the planner. With outdated statistics, it would sort all rows for each page.
+            page: seldom(
+                Effect::None,
+                format!(
+                    "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
+                     WHERE e.collection {eq} $1 AND e.name {ge} $2 AND ($3 IS NULL OR e.name {gt} $2 OR e.item {gt} $3) \
+                     ORDER BY e.name, e.item LIMIT (SELECT {PAGE})"
+                ),
+                &keys,
             ),
             replace: often(
                 Effect::Same,

@@ -24,8 +24,8 @@ use futures_util::future::join_all;
 use leasehold_core::{
     BootClock, Capabilities, Clock, Finding, Moment, Reach, StoreErrorKind,
     driver::{
-        Collection, Connect, Driver, DriverError, Found, Key, Listed, Liveness, Selection, Swap, Swapped,
-        Write,
+        Collection, Connect, Driver, DriverError, Found, Key, Listed, Liveness, Pages, Selection, Swap,
+        Swapped, Write, pages_by_keys,
     },
     format,
 };
@@ -286,6 +286,21 @@ impl Driver for RedisDriver {
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
         self.entries(collection, selection).await.map_err(|error| error.with_unknown(false))
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        pages_by_keys(self.keys(collection, Selection::Prefix(prefix)), move |keys| async move {
+            Ok(self.strings(keys).await)
+        })
+    }
+
+    async fn list_groups(
+        &self,
+        collection: Collection,
+        groups: &[&str],
+    ) -> Result<Option<Listed>, DriverError> {
+        let keys: Vec<_> = groups.iter().map(|group| Key::new(collection, group, "")).collect();
+        self.hashes(&keys).await.map(Some)
     }
 
     async fn subscribe(&self) -> Result<RedisSubscription, DriverError> {

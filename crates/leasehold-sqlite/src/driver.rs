@@ -6,7 +6,10 @@ use crate::{
 };
 use leasehold_core::{
     Capabilities, Clock, Durability, Finding, Reach, StoreErrorKind,
-    driver::{Collection, Connect, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped},
+    driver::{
+        Collection, Connect, Driver, DriverError, Found, Key, Listed, PAGE, Pages, Selection, Swap, Swapped,
+        pages_by_cursor,
+    },
     driver_store::DriverStore,
 };
 use std::{fmt, sync::Arc, time::Duration};
@@ -110,6 +113,16 @@ impl Driver for SqliteDriver {
                 .list(collection, if is_group { Selection::Group(&text) } else { Selection::Prefix(&text) })
         };
         self.reader.run(|database| database.read(list)).await
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        pages_by_cursor(prefix.to_owned(), move |first| {
+            let prefix = prefix.to_owned();
+            let page = move |entries: &Entries<'_>| {
+                entries.page(collection, Selection::Prefix(&prefix), &first, PAGE)
+            };
+            self.reader.run(|database| database.read(page))
+        })
     }
 
     async fn subscribe(&self) -> Result<SqliteSubscription, DriverError> {

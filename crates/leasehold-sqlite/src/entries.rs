@@ -91,9 +91,20 @@ impl<'c> Entries<'c> {
     /// The entries of a collection, in the order of their creation.
     pub(crate) fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, Fault> {
         let (Selection::Prefix(first) | Selection::Group(first)) = selection;
+        Ok(self.page(collection, selection, first, usize::MAX)?.0)
+    }
+
+    /// Whole groups from `first` on, until there are `enough` entries, and the next group.
+    pub(crate) fn page(
+        &self,
+        collection: Collection,
+        selection: Selection<'_>,
+        first: &str,
+        enough: usize,
+    ) -> Result<(Listed, Option<String>), Fault> {
         let mut select = self.conn.prepare_cached(LIST)?;
         let mut rows = select.query((collection.as_str(), first))?;
-        let mut listed = Vec::new();
+        let (mut listed, mut next) = (Vec::<(i64, Key, _)>::new(), None);
         while let Some(row) = rows.next()? {
             let name = row.get_ref(1)?.as_bytes().map(String::from_utf8_lossy).unwrap_or_default();
             // Names are sorted by bytes, so the selected ones are adjacent.
@@ -108,6 +119,10 @@ impl<'c> Entries<'c> {
                 listed.push((0, key.clone(), Err(damaged(&key, problem.into()).into())));
                 continue;
             }
+            if listed.len() >= enough && listed.last().is_some_and(|(_, last, _)| last.group != key.group) {
+                next = Some(name.into_owned());
+                break;
+            }
             match self.stored(&key, row) {
                 Ok(stored) if !stored.is_there(collection) => {}
                 Ok(stored) => listed.push((stored.created, key, Ok(stored.entry))),
@@ -115,7 +130,7 @@ impl<'c> Entries<'c> {
             }
         }
         listed.sort_by_key(|(created, ..)| *created);
-        Ok(listed.into_iter().map(|(_, key, entry)| (key, entry)).collect())
+        Ok((listed.into_iter().map(|(_, key, entry)| (key, entry)).collect(), next))
     }
 
     /// The highest number in use.

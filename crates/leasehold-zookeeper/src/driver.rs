@@ -1,5 +1,7 @@
 //! Entries in ZooKeeper. They are read, compared here, and written if they have not changed since.
 
+mod listing;
+
 use crate::{
     change,
     clock::Clock,
@@ -11,12 +13,12 @@ use crate::{
     stored::{self, Stored},
     subscription::ZooKeeperSubscription,
 };
-use futures_util::{StreamExt, future::join_all, stream};
+use futures_util::{StreamExt, stream};
 use leasehold_core::{
     BootClock, Capabilities, Clock as _, Durability, Finding, Reach, StoreErrorKind,
     driver::{
-        Attachment, Collection, Condition, Connect, Driver, DriverError, Found, Key, Listed, Selection, Swap,
-        Swapped, Write,
+        Attachment, Collection, Connect, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap,
+        Swapped, Write, pages_by_keys,
     },
 };
 use std::{fmt, sync::Arc, time::Duration};
@@ -147,44 +149,6 @@ impl ZooKeeperDriver {
             Err(error) => Err(failure(&error)),
         }
     }
-
-    async fn children(&self, path: &str) -> Result<Vec<String>, DriverError> {
-        let client = self.link.client().await?;
-        let (synced, listed) = (client.sync("/"), client.list_children(path));
-        match self.link.within(async { synced.await.and(listed.await) }).await {
-            Err(Error::NoNode) => Ok(Vec::new()),
-            listed => listed.map_err(|error| failure(&error).with_unknown(false)),
-        }
-    }
-
-    async fn keys(&self, collection: Collection, selection: Selection<'_>) -> Result<Vec<Key>, DriverError> {
-        let groups = match selection {
-            Selection::Group(group) => vec![group.to_owned()],
-            Selection::Prefix(_) => {
-                nodes::selected(self.children(&nodes::root(collection)).await?, selection)
-            }
-        };
-        if !nodes::has_items(collection) {
-            return Ok(groups.iter().map(|group| Key::new(collection, group, "")).collect());
-        }
-        let mut keys = Vec::new();
-        for group in &groups {
-            let items = self.children(&nodes::group(collection, group)).await?;
-            let items = items.iter().filter_map(|item| nodes::decode(item));
-            keys.extend(items.map(|item| Key::new(collection, group, &item)));
-        }
-        Ok(keys)
-    }
-
-    /// Removes expired entries, because ZooKeeper does not do that by itself.
-    async fn sweep(&self, expired: Vec<(Key, Stored)>) {
-        let removed = expired.into_iter().map(|(key, stored)| async move {
-            // If another process has written an entry since, it stays. If a removal fails now, the next call repeats
-            // it.
-            drop(self.make(&Swap::delete(key, Condition::Always), Some(&stored), "").await);
-        });
-        join_all(removed).await;
-    }
 }
 
 /// The data of a node, if it exists.
@@ -255,29 +219,17 @@ impl Driver for ZooKeeperDriver {
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
-        let keys = self.keys(collection, selection).await?;
-        let read = self.read(&keys.iter().collect::<Vec<_>>(), false).await;
-        let (mut listed, mut expired) = (Vec::new(), Vec::new());
-        for (key, read) in keys.into_iter().zip(read) {
-            match read {
-                Ok(None) => {}
-                Ok(Some(stored)) if stored.shown(&key).is_some() => {
-                    listed.push((stored.node.czxid, (key, Ok(stored.entry))));
-                }
-                Ok(Some(stored)) => expired.push((key, stored)),
-                Err(error)
-                    if matches!(error.kind(), StoreErrorKind::Corrupt { .. } | StoreErrorKind::Denied) =>
-                {
-                    listed.push((0, (key, Err(error))));
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        if collection != Collection::Gate {
-            self.sweep(expired).await;
-        }
-        listed.sort_by_key(|(created, _)| *created);
-        Ok(listed.into_iter().map(|(_, listed)| listed).collect())
+        self.listed(collection, self.keys(collection, selection).await?).await
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        pages_by_keys(self.keys(collection, Selection::Prefix(prefix)), move |keys| {
+            self.listed(collection, keys)
+        })
+    }
+
+    async fn purge(&self, prefix: &str, before: u64) -> Result<(), DriverError> {
+        self.remove_gates(prefix, before).await
     }
 
     async fn subscribe(&self) -> Result<ZooKeeperSubscription, DriverError> {

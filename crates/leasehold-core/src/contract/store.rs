@@ -29,10 +29,12 @@
 
 use crate::{
     Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Force, Inbox, LeaseName,
-    LeaseRecord, Message, Note, Release, Renew, ReplicaId, ResourceName, Scope, StoreError, TraceContext,
-    Watch, WorkEnd, schedule::Ledgers,
+    LeaseRecord, Message, NameSet, Note, Release, Renew, ReplicaId, ResourceName, Scope, StoreError,
+    StoreErrorKind, TraceContext, Verb, Watch, WorkEnd,
+    listing::{Paged, PruneOptions, Pruned, Rosters},
+    schedule::Ledgers,
 };
-use futures_util::future::join_all;
+use futures_util::{future::join_all, stream};
 use std::{fmt, pin::Pin, sync::Arc, time::Duration};
 #[doc(hidden)]
 #[deprecated = "names of release 883b39d"]
@@ -102,12 +104,26 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     /// The state of one lease. A lease that was never held is [`LeaseRecord::unknown`], not an error.
     fn inspect<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<LeaseRecord, StoreError>>;
 
+    /// The states of several leases, in the same order, in one request if the store supports it.
+    fn inspect_all<'a>(
+        &'a self,
+        names: &'a [LeaseName],
+    ) -> BoxFuture<'a, Vec<Result<LeaseRecord, StoreError>>> {
+        Box::pin(join_all(names.iter().map(|name| self.inspect(name))))
+    }
+
     /// Every lease whose name begins with `prefix` (bytes, no wildcards), ordered by name. A damaged record is an error in its own place,
     /// and does not hide the others.
     fn list<'a>(
         &'a self,
         prefix: &'a str,
     ) -> BoxFuture<'a, Result<Vec<Result<LeaseRecord, StoreError>>, StoreError>>;
+
+    /// Like [`list`](Self::list), in pages of some thousand leases at most. Each page is ordered by name. On etcd and Kubernetes,
+    /// the pages follow each other in the order of the server's keys. The default is one page.
+    fn list_pages<'a>(&'a self, prefix: &'a str) -> Paged<'a, Vec<Result<LeaseRecord, StoreError>>> {
+        Box::pin(stream::once(self.list(prefix)))
+    }
 
     /// Removes leases that were not used for a long time, and returns their names. They are neither held nor reserved, have no note for the
     /// next holder, and their last term ended longer ago than `unused_for`. This is meant for names that contain ids, which would otherwise
@@ -116,6 +132,19 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     /// No fence is issued twice (I2), because the next fence of such a name follows the store's clock. Stores that count their fences
     /// instead, such as files and servers that report no time, refuse. The fence marks of resources stay.
     fn prune(&self, unused_for: Duration) -> BoxFuture<'_, Result<Vec<LeaseName>, StoreError>>;
+
+    /// Like [`prune`](Self::prune), in steps. What was removed before a failure is reported before the error. The default is one
+    /// step, and refuses [`PruneOptions::retired`].
+    fn prune_pages<'a>(&'a self, options: &'a PruneOptions) -> Paged<'a, Pruned> {
+        Box::pin(stream::once(async move {
+            let (Some(unused_for), None) = (options.unused_for, &options.retired) else {
+                let kind = StoreErrorKind::Config("this store prunes leases only by their age".into());
+                return Err(StoreError::new(kind, Verb::Prune, self.address()));
+            };
+            let leases = self.prune(unused_for).await?;
+            Ok(Pruned { examined: leases.len(), leases, unreadable: Vec::new() })
+        }))
+    }
 
     /// Opens a watch. Rule 7. Its first events are the present states.
     fn watch(&self, scope: Scope) -> BoxFuture<'_, Result<Watch, StoreError>>;
@@ -175,6 +204,17 @@ pub trait Roster: Send + Sync + 'static {
 
     /// The live candidacies, in the order of [`rank`](crate::roster::rank).
     fn candidates<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Vec<Candidacy>, StoreError>>;
+
+    /// The candidates of at least these leases, for a page of a listing. The default asks for one after the other.
+    fn rosters<'a>(&'a self, names: &'a [LeaseName]) -> BoxFuture<'a, Result<Rosters, StoreError>> {
+        Box::pin(async move {
+            let mut rosters = Rosters::default();
+            for name in names {
+                rosters.candidates.insert(name.clone(), self.candidates(name).await?);
+            }
+            Ok(rosters)
+        })
+    }
 }
 
 /// Messages between replicas: best effort, at most once, bounded in size, number and age.
@@ -191,6 +231,17 @@ pub trait Messages: Send + Sync + 'static {
 
     /// Opens the inbox of `me`. It contains the messages that are already waiting.
     fn inbox<'a>(&'a self, me: &'a ReplicaId) -> BoxFuture<'a, Result<Inbox, StoreError>>;
+
+    /// Like [`inbox`](Self::inbox), for a replica id that several processes share. It takes only messages about these leases, and
+    /// about those that `me` holds through this store. Others stay for the other processes. Add a name before messages about it
+    /// are sent. The default takes all.
+    fn inbox_about<'a>(
+        &'a self,
+        me: &'a ReplicaId,
+        _leases: NameSet,
+    ) -> BoxFuture<'a, Result<Inbox, StoreError>> {
+        self.inbox(me)
+    }
 }
 
 /// Fence checks in the store, for resources that cannot remember fences themselves (files, remote commands, scripts).

@@ -1,6 +1,6 @@
 //! The trait for stores that keep documents but cannot judge time, such as a bucket.
 
-use super::{Collection, DriverError, Key, Selection, Topic, Version};
+use super::{Collection, DriverError, Key, Pages, Selection, Topic, Version};
 use crate::{Capabilities, Finding};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,16 @@ pub trait Documents: Send + Sync + fmt::Debug + 'static {
         collection: Collection,
         selection: Selection<'_>,
     ) -> impl Future<Output = Result<ListedDocuments, DriverError>> + Send;
+
+    /// Like [`Driver::pages`](super::Driver::pages).
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
+        Box::pin(futures_util::stream::once(self.list(collection, Selection::Prefix(prefix))))
+    }
+
+    /// Like [`Driver::purge`](super::Driver::purge).
+    fn purge(&self, _prefix: &str, _before: u64) -> impl Future<Output = Result<(), DriverError>> + Send {
+        std::future::ready(Ok(()))
+    }
 
     /// Opens a stream of changes, at first without topics.
     fn changes(&self) -> impl Future<Output = Result<Self::Changes, DriverError>> + Send;

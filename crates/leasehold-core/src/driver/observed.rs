@@ -13,10 +13,10 @@ pub use subscription::ObservedSubscription;
 
 use super::{
     Attachment, Collection, Condition, Connect, Content, Document, Documents, Driver, DriverError, Entry,
-    Found, Key, Listed, Selection, Swap, Swapped, Version, Write,
+    Found, Key, Listed, Pages, Selection, Swap, Swapped, Version, Write,
 };
 use crate::{AttemptId, BootClock, Capabilities, Clock, Finding, StoreErrorKind};
-use futures_util::{StreamExt, future::join_all, stream};
+use futures_util::{StreamExt, stream};
 use observations::Observations;
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -299,9 +299,22 @@ impl<D: Documents> Driver for ObservedDriver<D> {
                 self.shared.observations.forget(key);
             }
         });
-        join_all(removed).await;
+        stream::iter(removed.collect::<Vec<_>>()).buffer_unordered(AT_ONCE).collect::<()>().await;
         listed.sort_by(|(one, (a, _)), (other, (b, _))| (one, a).cmp(&(other, b)));
         Ok(listed.into_iter().map(|(_, listed)| listed).collect())
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        let observe = |(key, document): (Key, Result<Document, DriverError>)| {
+            let entry = document.map(|document| self.shared.observe(&key, document).entry);
+            (key, entry)
+        };
+        let pages = self.shared.documents.pages(collection, prefix);
+        pages.map(move |page| Ok(page?.into_iter().map(observe).collect())).boxed()
+    }
+
+    async fn purge(&self, prefix: &str, before: u64) -> Result<(), DriverError> {
+        self.shared.documents.purge(prefix, before).await
     }
 
     async fn subscribe(&self) -> Result<ObservedSubscription<D>, DriverError> {

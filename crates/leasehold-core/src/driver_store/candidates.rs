@@ -3,11 +3,12 @@
 use super::DriverStore;
 use crate::{
     AttemptId, BoxFuture, Candidacy, LeaseName, ReplicaId, Roster, StoreError, Verb,
-    driver::{Collection, Condition, Driver, Entry, Key, Selection, Swap},
+    driver::{Collection, Condition, Driver, Entry, Key, Listed, Selection, Swap},
+    listing::Rosters,
     roster::rank,
 };
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 /// The value of an entry. The key has the other fields.
 #[derive(Serialize, Deserialize)]
@@ -30,9 +31,26 @@ fn entered(candidacy: &Candidacy, ttl: Duration) -> Swap {
 }
 
 /// `None` for an unreadable entry: a candidacy grants nothing, so skipping a damaged one is safe.
-fn read(name: &LeaseName, key: &Key, entry: &Entry) -> Option<Candidacy> {
+fn read(key: Key, entry: &Entry) -> Option<Candidacy> {
     let Text { replica, priority } = serde_json::from_str(&entry.value).ok()?;
-    Some(Candidacy { name: name.clone(), replica, id: AttemptId::from_hex(&key.item)?, priority })
+    Some(Candidacy {
+        name: LeaseName::new(key.group).ok()?,
+        replica,
+        id: AttemptId::from_hex(&key.item)?,
+        priority,
+    })
+}
+
+fn by_lease(entries: Listed) -> HashMap<LeaseName, Vec<Candidacy>> {
+    // The driver lists them in the order of their creation.
+    let mut ranked: Vec<_> =
+        entries.into_iter().filter_map(|(key, entry)| read(key, &entry.ok()?)).zip(0..).collect();
+    rank(&mut ranked);
+    let mut rosters: HashMap<_, Vec<_>> = HashMap::new();
+    for (candidacy, _) in ranked {
+        rosters.entry(candidacy.name.clone()).or_default().push(candidacy);
+    }
+    rosters
 }
 
 impl<D: Driver> DriverStore<D> {
@@ -75,13 +93,17 @@ impl<D: Driver> Roster for DriverStore<D> {
             let selection = Selection::Group(name.as_str());
             let entries = self.shared.driver.list(Collection::Candidate, selection).await;
             let entries = entries.map_err(|error| self.shared.error(error, Verb::Candidates, Some(name)))?;
-            // The driver lists them in the order of their creation.
-            let mut ranked: Vec<_> = (0..)
-                .zip(entries)
-                .filter_map(|(place, (key, entry))| Some((read(name, &key, &entry.ok()?)?, place)))
-                .collect();
-            rank(&mut ranked);
-            Ok(ranked.into_iter().map(|(candidacy, _)| candidacy).collect())
+            Ok(by_lease(entries).remove(name).unwrap_or_default())
+        })
+    }
+
+    fn rosters<'a>(&'a self, names: &'a [LeaseName]) -> BoxFuture<'a, Result<Rosters, StoreError>> {
+        Box::pin(async move {
+            let groups: Vec<_> = names.iter().map(LeaseName::as_str).collect();
+            let listed = self.shared.at_least(Collection::Candidate, &groups).await;
+            let (entries, is_complete) =
+                listed.map_err(|error| self.shared.error(error, Verb::Candidates, None))?;
+            Ok(Rosters { candidates: by_lease(entries), is_complete })
         })
     }
 }

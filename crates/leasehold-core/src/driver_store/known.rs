@@ -3,7 +3,7 @@
 //! It only saves reads. Every write is still compared at the store, and an answer that needs no write is never given from memory.
 
 use crate::{
-    BootClock, Clock, LeaseName, Moment,
+    BootClock, Clock, LeaseName, Moment, ReplicaId,
     driver::{Condition, Entry, Liveness, Version},
     lease::Lease,
 };
@@ -98,6 +98,12 @@ impl Known {
             leases.limit = leases.seen.len() * 2;
         }
         leases.seen.insert(name.clone(), seen);
+    }
+
+    /// Whether this process holds the lease under this id, as far as it knows.
+    pub(super) fn is_held_here(&self, name: &LeaseName, me: &ReplicaId) -> bool {
+        let seen = self.recall(name);
+        seen.is_ours && seen.lease.holder().is_some_and(|holder| holder.replica == *me)
     }
 
     pub(super) fn forget(&self, name: &LeaseName) {

@@ -6,12 +6,12 @@ use crate::{
     LeaseStore, Note, Reach, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope, Severity, StoreError,
     StoreErrorKind, Verb, Watch, bounds,
     driver::{
-        Collection, Condition, Driver, DriverError, Entry, Key, Liveness, Selection, Swap, Swapped, Version,
-        Write,
+        Collection, Condition, Driver, DriverError, Entry, Key, Liveness, Swap, Swapped, Version, Write,
     },
     lease::{Decision, Lease, Next, Owner},
+    listing::{Paged, PruneOptions, Pruned},
 };
-use futures_util::future::join_all;
+use futures_util::{TryStreamExt, future::join_all};
 use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
 
 /// How often a change is decided again because another client wrote first. Each time, that other client made progress.
@@ -249,21 +249,6 @@ impl<D: Driver> Shared<D> {
         findings.sort_by_key(|finding| Reverse(finding.severity));
         Ok(findings)
     }
-
-    async fn list(&self, prefix: &str) -> Result<Vec<Result<LeaseRecord, StoreError>>, DriverError> {
-        let mut entries = self.driver.list(Collection::Lease, Selection::Prefix(prefix)).await?;
-        entries.sort_by(|(a, _), (b, _)| a.group.cmp(&b.group));
-        let record = |(key, entry): (Key, Result<Entry, DriverError>)| {
-            // An entry whose key is not a valid lease name is not a lease.
-            let name = LeaseName::new(key.group.clone()).ok()?;
-            let seen = entry.and_then(|entry| self.read(&key, Some(&entry)));
-            Some(match seen {
-                Ok(seen) => Ok(self.shown(&name, &seen)),
-                Err(error) => Err(self.error(error, Verb::List, Some(&name))),
-            })
-        };
-        Ok(entries.into_iter().filter_map(record).collect())
-    }
 }
 
 fn written(key: &Key, seen: &Seen, next: &Next) -> Swap {
@@ -336,11 +321,30 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
         })
     }
 
+    fn inspect_all<'a>(
+        &'a self,
+        names: &'a [LeaseName],
+    ) -> BoxFuture<'a, Vec<Result<LeaseRecord, StoreError>>> {
+        Box::pin(self.shared.inspect_all(names))
+    }
+
+    fn list_pages<'a>(&'a self, prefix: &'a str) -> Paged<'a, Vec<Result<LeaseRecord, StoreError>>> {
+        let pages =
+            self.shared.driver.pages(Collection::Lease, prefix).map_ok(|page| self.shared.records(page));
+        Box::pin(pages.map_err(|error| self.shared.error(error, Verb::List, None)))
+    }
+
     fn prune(&self, unused_for: Duration) -> BoxFuture<'_, Result<Vec<LeaseName>, StoreError>> {
         Box::pin(async move {
-            let pruned = self.shared.prune(unused_for).await;
-            pruned.map_err(|error| self.shared.error(error, Verb::Prune, None))
+            let options = PruneOptions { unused_for: Some(unused_for), retired: None };
+            let mut names = self.prune_pages(&options).map_ok(|step| step.leases).try_concat().await?;
+            names.sort();
+            Ok(names)
         })
+    }
+
+    fn prune_pages<'a>(&'a self, options: &'a PruneOptions) -> Paged<'a, Pruned> {
+        Box::pin(self.shared.prune(options).map_err(|error| self.shared.error(error, Verb::Prune, None)))
     }
 
     fn watch(&self, scope: Scope) -> BoxFuture<'_, Result<Watch, StoreError>> {

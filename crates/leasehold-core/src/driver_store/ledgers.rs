@@ -3,7 +3,7 @@
 use super::{DriverStore, Shared};
 use crate::{
     BoxFuture, LeaseName, Reach, StoreError, StoreErrorKind, Verb,
-    driver::{Collection, Condition, Driver, DriverError, Entry, Key, Selection, Swap, Swapped},
+    driver::{Collection, Condition, Driver, DriverError, Entry, Key, Swap, Swapped},
     schedule::{Ledger, Ledgers, NamedLedgers, Slot, StoredLedger, WriteLedger},
 };
 use std::{sync::Arc, time::Duration};
@@ -101,7 +101,7 @@ impl<D: Driver> Ledgers for DriverStore<D> {
 
     fn ledgers<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<NamedLedgers, StoreError>> {
         Box::pin(async move {
-            let listed = self.shared.driver.list(Collection::Schedule, Selection::Prefix(prefix)).await;
+            let listed = self.shared.whole(Collection::Schedule, prefix).await;
             let mut listed = listed.map_err(|error| self.shared.error(error, Verb::ReadSchedule, None))?;
             listed.sort_by(|(a, _), (b, _)| a.group.cmp(&b.group));
             let read = |(key, entry): (Key, Result<Entry, DriverError>)| {

@@ -3,14 +3,17 @@
 
 use super::{DriverStore, Shared};
 use crate::{
-    AttemptId, BoxFuture, Inbox, LeaseName, Message, Messages, ReplicaId, StoreError, TraceContext, Verb,
-    bounds,
+    AttemptId, BoxFuture, Inbox, LeaseName, Message, Messages, NameSet, ReplicaId, StoreError, TraceContext,
+    Verb, bounds,
     driver::{Collection, Condition, Driver, DriverError, Entry, Key, Selection, Swap, Swapped},
     message::{MAX_MESSAGE_AGE, MAX_MESSAGES},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+
+/// The leases whose messages the inboxes of a replica take; `None` for all.
+pub(super) type Interest = Option<Vec<NameSet>>;
 
 /// The value of an entry.
 #[derive(Serialize, Deserialize)]
@@ -58,8 +61,12 @@ impl<D: Driver> Shared<D> {
         self.swap(Swap::put(key, Condition::Absent, write(message), Some(MAX_MESSAGE_AGE))).await.map(drop)
     }
 
-    /// Takes all waiting messages of a replica.
-    pub(super) async fn fetch(&self, me: &ReplicaId) -> Result<Vec<Message>, DriverError> {
+    /// Takes the waiting messages of a replica.
+    pub(super) async fn fetch(
+        &self,
+        me: &ReplicaId,
+        interest: &Interest,
+    ) -> Result<Vec<Message>, DriverError> {
         let listed = self.driver.list(Collection::Message, Selection::Group(me.as_str())).await?;
         let mut waiting = Vec::with_capacity(listed.len());
         for (key, entry) in listed {
@@ -70,25 +77,37 @@ impl<D: Driver> Shared<D> {
                 Err(error) => return Err(error),
             }
         }
-        self.take(waiting).await
+        self.take(me, interest, waiting).await
     }
 
-    /// Takes these messages, except those that another process has taken. If there are too many, the oldest are dropped.
+    /// Takes these messages, except those that another process has taken or should take. If there are too many, the oldest are dropped.
     /// Unreadable ones are dropped too, because messages only speed things up.
-    pub(super) async fn take(&self, waiting: Vec<(Key, Entry)>) -> Result<Vec<Message>, DriverError> {
+    pub(super) async fn take(
+        &self,
+        me: &ReplicaId,
+        interest: &Interest,
+        waiting: Vec<(Key, Entry)>,
+    ) -> Result<Vec<Message>, DriverError> {
+        let is_ours = |Message { lease, .. }: &Message| {
+            interest.as_ref().is_none_or(|sets| sets.iter().any(|set| set.contains(lease)))
+                || self.known.is_held_here(lease, me)
+        };
+        let waiting = waiting.into_iter().map(|(key, entry)| (read(&entry.value), key, entry));
+        let waiting: Vec<_> = waiting.filter(|(message, ..)| message.as_ref().is_none_or(is_ours)).collect();
         if waiting.is_empty() {
             return Ok(Vec::new());
         }
-        let taking = waiting.iter().map(|(key, entry)| {
+        let taking = waiting.iter().map(|(_, key, entry)| {
             let condition = Condition::Unchanged { version: entry.version.clone(), live: true };
             Swap::delete(key.clone(), condition)
         });
         let taken = self.driver.compare_and_swap(&taking.collect::<Vec<_>>()).await;
         let excess = waiting.len().saturating_sub(MAX_MESSAGES);
-        let messages = waiting.iter().zip(taken).skip(excess).filter_map(|((_, entry), taken)| match taken {
-            Ok(Swapped::Done(_)) => read(&entry.value),
-            _ => None,
-        });
+        let messages =
+            waiting.into_iter().zip(taken).skip(excess).filter_map(|((message, ..), taken)| match taken {
+                Ok(Swapped::Done(_)) => message,
+                _ => None,
+            });
         Ok(messages.collect())
     }
 }
@@ -103,7 +122,18 @@ impl<D: Driver> Messages for DriverStore<D> {
 
     fn inbox<'a>(&'a self, me: &'a ReplicaId) -> BoxFuture<'a, Result<Inbox, StoreError>> {
         Box::pin(async move {
-            let inbox = self.subscribers.inbox(me).await;
+            let inbox = self.subscribers.inbox(me, None).await;
+            inbox.map_err(|error| self.shared.error(error, Verb::Inbox, None))
+        })
+    }
+
+    fn inbox_about<'a>(
+        &'a self,
+        me: &'a ReplicaId,
+        leases: NameSet,
+    ) -> BoxFuture<'a, Result<Inbox, StoreError>> {
+        Box::pin(async move {
+            let inbox = self.subscribers.inbox(me, Some(leases)).await;
             inbox.map_err(|error| self.shared.error(error, Verb::Inbox, None))
         })
     }

@@ -1,61 +1,206 @@
-//! Removes leases that were not used for long.
+//! Removes leases that were not used for long, and all that is left of retired names.
 
 use super::Shared;
 use crate::{
-    LeaseName, StoreErrorKind,
-    driver::{Collection, Driver, DriverError, Entry, Key, Selection, Swap, Swapped},
+    LeaseName, StoreErrorKind, Verb,
+    driver::{Collection, Condition, Driver, DriverError, Key, Listed, Pages, Swap, Swapped},
+    lease::Owner,
+    listing::{PruneOptions, Pruned},
 };
-use std::time::Duration;
+use futures_util::{
+    StreamExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
-/// How many leases one request removes.
-const PRUNED_TOGETHER: usize = 256;
+/// How many entries one call of the driver removes.
+const TOGETHER: usize = 256;
+
+struct Pruning<'a, D> {
+    shared: &'a Shared<D>,
+    retired: Option<&'a str>,
+    /// What was used since this time of the store stays.
+    then: u64,
+    leases: stream::Fuse<Pages<'a>>,
+    marks: Pages<'a>,
+    /// The names with candidates, once all of them are known.
+    wanted: Option<HashSet<Arc<str>>>,
+    /// The names with a schedule, once they were read.
+    scheduled: Option<HashSet<Arc<str>>>,
+    /// Reported after the step that it has cut short.
+    failure: Option<DriverError>,
+}
 
 impl<D: Driver> Shared<D> {
-    pub(super) async fn prune(&self, unused_for: Duration) -> Result<Vec<LeaseName>, DriverError> {
-        let Some(now) = self.past() else {
-            let why = "this store counts fence tokens per lease: if a lease were removed, its count would restart, and \
-                       old tokens would be valid again";
-            return Err(StoreErrorKind::Config(why.into()).into());
+    pub(super) fn prune<'a>(
+        &'a self,
+        options: &'a PruneOptions,
+    ) -> BoxStream<'a, Result<Pruned, DriverError>> {
+        let retired = options.retired.as_ref().map(LeaseName::as_str);
+        let then = match (options.unused_for, retired) {
+            (Some(unused_for), _) => self.time_before(unused_for),
+            (None, Some(_)) => Ok(u64::MAX),
+            (None, None) => Err("name an age, or a prefix of retired names"),
         };
-        // The next fence of a removed lease comes from the clock alone, which another process may see behind ours (I2).
-        let unused_for = unused_for.saturating_add(self.driver.max_skew());
-        let then = now.get().saturating_sub(u64::try_from(unused_for.as_millis()).unwrap_or(u64::MAX));
-        let entries = self.driver.list(Collection::Lease, Selection::Prefix("")).await?;
-        let removal = |(key, entry): (Key, Result<Entry, DriverError>)| {
-            // Unreadable leases are left for an operator to check.
-            let (name, seen) =
-                (LeaseName::new(key.group.clone()).ok()?, self.read(&key, Some(&entry.ok()?)).ok()?);
-            let is_unused = seen.lease.is_unused_since(seen.liveness, then);
-            is_unused.then(|| (name, Swap::delete(key, seen.condition())))
+        let pruning = Pruning {
+            shared: self,
+            retired,
+            then: then.unwrap_or(0),
+            leases: self.driver.pages(Collection::Lease, retired.unwrap_or("")).fuse(),
+            marks: retired.map_or_else(
+                || stream::empty().boxed(),
+                |prefix| self.driver.pages(Collection::FenceMark, prefix),
+            ),
+            wanted: None,
+            scheduled: None,
+            failure: then.err().map(|why| StoreErrorKind::Config(why.into()).into()),
         };
-        let begun_before: Vec<(LeaseName, Swap)> = entries.into_iter().filter_map(removal).collect();
-        let mut pruned = Vec::new();
-        for removals in begun_before.chunks(PRUNED_TOGETHER) {
-            pruned.extend(self.remove_ended_before(then, removals).await?);
-        }
-        pruned.sort();
-        Ok(pruned)
+        stream::try_unfold(pruning, Pruning::step).boxed()
     }
 
-    async fn remove_ended_before(
-        &self,
-        then: u64,
-        removals: &[(LeaseName, Swap)],
-    ) -> Result<Vec<LeaseName>, DriverError> {
-        let keys: Vec<Key> = removals.iter().map(|(_, swap)| swap.key.clone()).collect();
-        let ends = self.driver.used_until(&keys).await?;
-        let ended = removals.iter().zip(ends).filter(|(_, end)| end.is_none_or(|end| end < then));
-        let (names, swaps): (Vec<LeaseName>, Vec<Swap>) = ended.map(|(removal, _)| removal.clone()).unzip();
-        let mut removed = Vec::new();
-        if swaps.is_empty() {
-            return Ok(removed);
+    fn time_before(&self, age: Duration) -> Result<u64, &'static str> {
+        let now = self.past().ok_or(
+            "this store counts fence tokens per lease, and keeps no time of use: a removed lease would restart its count. Remove \
+             names that are never used again with `prune --retired PREFIX`, without an age",
+        )?;
+        // The next fence of a removed lease comes from the clock alone, which another process may see behind ours (I2).
+        let age = age.saturating_add(self.driver.max_skew());
+        Ok(now.get().saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
+    }
+}
+
+impl<D: Driver> Pruning<'_, D> {
+    async fn step(mut self) -> Result<Option<(Pruned, Self)>, DriverError> {
+        self.failure.take().map_or(Ok(()), Err)?;
+        let mut step = Pruned::default();
+        // Marks go after their leases. The other way round, a stale token would be accepted in between (I1).
+        if let Some(page) = self.leases.try_next().await? {
+            step.examined = page.len();
+            self.failure = Box::pin(self.remove_leases(page, &mut step)).await.err();
+        } else if let Some(page) = self.marks.try_next().await? {
+            step.examined = page.len();
+            self.failure = Box::pin(self.remove_marks(page, &mut step)).await.err();
+        } else {
+            return Box::pin(self.sweep()).await.map(|()| None);
         }
-        for (name, swapped) in names.into_iter().zip(self.driver.compare_and_swap(&swaps).await) {
-            // A lease that was acquired in the meantime stays.
-            if !matches!(swapped?, Swapped::Conflict(_)) {
-                removed.push(name);
+        Ok(Some((step, self)))
+    }
+
+    async fn remove_leases(&mut self, mut page: Listed, step: &mut Pruned) -> Result<(), DriverError> {
+        page.sort_by(|(a, _), (b, _)| a.cmp(b));
+        let mut removals = Vec::new();
+        for (key, entry) in page.into_iter().filter(|(key, _)| LeaseName::new(key.group.clone()).is_ok()) {
+            let seen = entry.and_then(|entry| self.shared.read(&key, Some(&entry)));
+            let Some(seen) = self.readable(seen, step)? else { continue };
+            let is_retired = self.retired.is_some()
+                && seen.lease.settled(seen.liveness).owner == Owner::Nobody
+                && seen.lease.fence.is_none_or(|fence| fence.get() < self.then);
+            if is_retired || seen.lease.is_unused_since(seen.liveness, self.then) {
+                removals.push(Swap::delete(key, seen.condition()));
             }
         }
-        Ok(removed)
+        self.spare_names_in_use(&mut removals).await?;
+        let driver = &self.shared.driver;
+        for removals in removals.chunks(TOGETHER) {
+            let mut removals = removals.to_vec();
+            if self.then < u64::MAX {
+                let keys: Vec<_> = removals.iter().map(|swap| swap.key.clone()).collect();
+                let mut ends = driver.used_until(&keys).await?.into_iter();
+                removals.retain(|_| ends.next().flatten().is_none_or(|end| end < self.then));
+            }
+            Self::remove(driver, removals, step).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the marks and gates of leases that no longer exist.
+    async fn remove_marks(&mut self, page: Listed, step: &mut Pruned) -> Result<(), DriverError> {
+        let mut removals = Vec::new();
+        for (key, entry) in page {
+            let mark = entry.and_then(|entry| Ok((self.shared.accepted(Some(&entry), &key)?, entry)));
+            if let Some((Some(fence), entry)) = self.readable(mark, step)?
+                && fence.get() < self.then
+            {
+                let live = entry.liveness.is_live();
+                removals.push(Swap::delete(key, Condition::Unchanged { version: entry.version, live }));
+            }
+        }
+        self.spare_names_in_use(&mut removals).await?;
+        let driver = &self.shared.driver;
+        let gate = |mark: &Swap| Key { collection: Collection::Gate, ..mark.key.clone() };
+        for marks in removals.chunks(TOGETHER) {
+            let keys: Vec<_> = marks
+                .iter()
+                .flat_map(|mark| [Key::new(Collection::Lease, &mark.key.group, ""), gate(mark)])
+                .collect();
+            let mut removals = Vec::new();
+            for (mark, found) in marks.iter().zip(driver.get(&keys).await.chunks(2)) {
+                match found {
+                    [Ok(None), Ok(None)] => {
+                        removals.extend([Swap::delete(gate(mark), Condition::Always), mark.clone()]);
+                    }
+                    [Err(error), _] | [_, Err(error)] if !error.is_unreadable() => return Err(error.clone()),
+                    _ => {}
+                }
+            }
+            Self::remove(driver, removals, step).await?;
+        }
+        Ok(())
+    }
+
+    /// A name with a candidate or a schedule will be used again, whatever the caller has promised.
+    async fn spare_names_in_use(&mut self, removals: &mut Vec<Swap>) -> Result<(), DriverError> {
+        let Some(prefix) = self.retired.filter(|_| !removals.is_empty()) else { return Ok(()) };
+        let names = |listed: Listed| listed.into_iter().map(|(key, _)| key.group).collect::<HashSet<_>>();
+        if self.scheduled.is_none() {
+            self.scheduled = Some(names(self.shared.whole(Collection::Schedule, prefix).await?));
+        }
+        let mut is_complete = true;
+        if self.wanted.is_none() {
+            let groups: Vec<_> = removals.iter().map(|swap| &*swap.key.group).collect();
+            let (listed, is_all) = self.shared.at_least(Collection::Candidate, &groups).await?;
+            (self.wanted, is_complete) = (Some(names(listed)), is_all);
+        }
+        removals.retain(|swap| {
+            !self.wanted.iter().chain(&self.scheduled).any(|names| names.contains(&swap.key.group))
+        });
+        self.wanted.take_if(|_| !is_complete);
+        Ok(())
+    }
+
+    async fn remove(driver: &D, removals: Vec<Swap>, step: &mut Pruned) -> Result<(), DriverError> {
+        let answers = if removals.is_empty() { Vec::new() } else { driver.compare_and_swap(&removals).await };
+        let mut done = Ok(());
+        for (Swap { key, .. }, answer) in removals.into_iter().zip(answers) {
+            match answer {
+                Ok(Swapped::Done(_) | Swapped::Unconfirmed(..)) if key.collection == Collection::Lease => {
+                    step.leases.extend(LeaseName::new(key.group));
+                }
+                // What was written in the meantime stays.
+                Ok(_) => {}
+                Err(error) => done = Err(error),
+            }
+        }
+        done
+    }
+
+    /// An unreadable entry is left for an operator to check. Any other failure ends the pruning.
+    fn readable<T>(&self, read: Result<T, DriverError>, step: &mut Pruned) -> Result<Option<T>, DriverError> {
+        match read {
+            Err(error) if error.is_unreadable() || matches!(error.kind(), StoreErrorKind::NotLaidOut(_)) => {
+                step.unreadable.push(self.shared.error(error, Verb::Prune, None));
+                Ok(None)
+            }
+            read => read.map(Some),
+        }
+    }
+
+    /// Where the server does not remove expired entries, a listing does.
+    async fn sweep(self) -> Result<(), DriverError> {
+        for collection in [Collection::Candidate, Collection::Message, Collection::Gate] {
+            self.shared.at_least(collection, &[]).await?;
+        }
+        let Some(prefix) = self.retired else { return Ok(()) };
+        self.shared.driver.purge(prefix, self.then).await
     }
 }

@@ -117,8 +117,8 @@ impl<D: Driver> Subscriber<D> {
                 Request::Watch(scope, answer) => {
                     watchers.push((answer, scope.clone(), self.watches.add(scope)));
                 }
-                Request::Inbox(me, answer) => {
-                    readers.push((answer, me.clone(), self.inboxes.open(me)));
+                Request::Inbox(me, leases, answer) => {
+                    readers.push((answer, me.clone(), self.inboxes.open(me, leases)));
                 }
             }
         }

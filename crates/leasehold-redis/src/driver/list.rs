@@ -11,8 +11,8 @@ use leasehold_core::{
     BootClock, Clock, StoreErrorKind,
     driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection},
 };
-use redis::{FromRedisValue, RedisError, Value};
-use std::collections::{BTreeMap, BTreeSet};
+use redis::{Cmd, FromRedisValue, RedisError, Value};
+use std::collections::BTreeMap;
 
 /// How many keys a server checks in one step of a scan.
 const STEP: usize = 1_000;
@@ -29,34 +29,44 @@ impl RedisDriver {
             Selection::Group(group) if collection != Collection::FenceMark => {
                 vec![Key::new(collection, group, "")]
             }
-            _ => self.keys(collection).await?,
+            _ => self.keys(collection, selection).await?,
         };
-        let keys: Vec<_> = keys.into_iter().filter(|key| selection.covers(&key.group)).collect();
-        if !collection.is_permanent() {
-            let mut listed = Vec::new();
-            for fields in join_all(keys.iter().map(|key| self.fields(key))).await {
-                listed.extend(fields?);
-            }
-            return Ok(listed);
-        }
-        let found = self.get(&keys).await;
-        Ok(keys.into_iter().zip(found).filter_map(|(key, found)| Some((key, found.transpose()?))).collect())
+        if collection.is_permanent() { Ok(self.strings(keys).await) } else { self.hashes(&keys).await }
     }
 
-    /// The fields of a hash, in the order of their creation.
-    async fn fields(&self, group: &Key) -> Result<Listed, DriverError> {
+    pub(super) async fn strings(&self, keys: Vec<Key>) -> Listed {
+        let found = self.get(&keys).await;
+        keys.into_iter().zip(found).filter_map(|(key, found)| Some((key, found.transpose()?))).collect()
+    }
+
+    pub(super) async fn hashes(&self, groups: &[Key]) -> Result<Listed, DriverError> {
+        loop {
+            let portion = self.portion();
+            let read = join_all(groups.chunks(portion).map(|groups| self.fields(groups))).await;
+            // Otherwise the server has just shown that it has slots.
+            if portion == self.portion() {
+                return Ok(read.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect());
+            }
+        }
+    }
+
+    /// The fields of hashes, in the order of their creation.
+    async fn fields(&self, groups: &[Key]) -> Result<Listed, DriverError> {
         let asked = BootClock.now();
-        let answer = self.client.ask(LIST.call(&[self.client.names().key(group)])).await?;
-        let (server_time, mut fields) = self.split_time(answer.value, asked)?;
-        let Some(Value::Array(fields)) = fields.pop() else { return Err(StoreErrorKind::Other.into()) };
-        let mut listed = Vec::with_capacity(fields.len() / 2);
-        let mut fields = fields.into_iter();
-        while let (Some(Value::BulkString(item)), Some(value)) = (fields.next(), fields.next()) {
-            let key = Key { item: String::from_utf8_lossy(&item).into(), ..group.clone() };
-            match self.shown(&key, value, server_time) {
-                Ok(None) => {}
-                Ok(Some(stored)) => listed.push((stored.before, key, Ok(stored.entry))),
-                Err(error) => listed.push((String::new(), key, Err(error))),
+        let names: Vec<_> = groups.iter().map(|group| self.client.names().key(group)).collect();
+        let answer = self.client.ask(LIST.call(&names)).await?;
+        let (server_time, hashes) = self.split_time(answer.value, asked)?;
+        let mut listed = Vec::new();
+        for (group, fields) in groups.iter().zip(hashes) {
+            let Value::Array(fields) = fields else { return Err(StoreErrorKind::Other.into()) };
+            let mut fields = fields.into_iter();
+            while let (Some(Value::BulkString(item)), Some(value)) = (fields.next(), fields.next()) {
+                let key = Key { item: String::from_utf8_lossy(&item).into(), ..group.clone() };
+                match self.shown(&key, value, server_time) {
+                    Ok(None) => {}
+                    Ok(Some(stored)) => listed.push((stored.before, key, Ok(stored.entry))),
+                    Err(error) => listed.push((String::new(), key, Err(error))),
+                }
             }
         }
         listed.sort_by(|(a, ..), (b, ..)| a.cmp(b));
@@ -64,11 +74,22 @@ impl RedisDriver {
     }
 
     pub(super) async fn get_field(&self, key: &Key) -> Found {
-        let fields = self.fields(key).await.map_err(|error| error.with_unknown(false))?;
+        let fields =
+            self.fields(std::slice::from_ref(key)).await.map_err(|error| error.with_unknown(false))?;
         fields.into_iter().find(|(found, _)| found == key).map(|(_, entry)| entry).transpose()
     }
 
-    async fn keys(&self, collection: Collection) -> Result<Vec<Key>, DriverError> {
+    pub(super) async fn keys(
+        &self,
+        collection: Collection,
+        selection: Selection<'_>,
+    ) -> Result<Vec<Key>, DriverError> {
+        let mut keys = self.all_keys(collection).await?;
+        keys.retain(|key| selection.covers(&key.group));
+        Ok(keys)
+    }
+
+    async fn all_keys(&self, collection: Collection) -> Result<Vec<Key>, DriverError> {
         let names = self.client.names();
         if let Some(index) = names.index(collection).filter(|_| !self.client.is_sharded()) {
             match self.indexed(collection, &index).await {
@@ -93,11 +114,19 @@ impl RedisDriver {
         collection: Collection,
         [set, hash]: &[String; 2],
     ) -> Result<Vec<Key>, DriverError> {
-        // The second key does not exist, and is in another slot. So a server with shards, which has no index, refuses this.
-        let mut names: BTreeSet<String> =
-            self.query(redis::cmd("SUNION").arg(set).arg([set, ":"].concat())).await?;
+        // These keys do not exist, and are in different slots. So a server with shards, which has no index, refuses this.
+        self.query::<()>(redis::cmd("SUNION").arg([set, ":0"].concat()).arg([set, ":1"].concat())).await?;
+        let mut names = match self.scan_each(redis::cmd("SSCAN").arg(set), "*").await {
+            // One answer with all names keeps the server busy for longer, but needs no further right.
+            Err(error) if *error.kind() == StoreErrorKind::Denied => {
+                self.query(redis::cmd("SUNION").arg(set)).await?
+            }
+            names => names?,
+        };
         let more: BTreeMap<String, String> = self.query(redis::cmd("HGETALL").arg(hash)).await?;
         names.extend(more.into_keys());
+        names.sort();
+        names.dedup();
         Ok(names.iter().map(|name| Key::new(collection, name, "")).collect())
     }
 
@@ -118,10 +147,13 @@ impl RedisDriver {
 
     /// The keys that match a pattern, on every server in charge.
     pub(super) async fn scan(&self, pattern: &str) -> Result<Vec<String>, DriverError> {
-        let scanning =
-            self.client.each().await?.into_iter().map(async |(_, connection)| {
-                scan(connection?, pattern).await.map_err(|error| failure(&error))
-            });
+        self.scan_each(&redis::cmd("SCAN"), pattern).await
+    }
+
+    async fn scan_each(&self, command: &Cmd, pattern: &str) -> Result<Vec<String>, DriverError> {
+        let scanning = self.client.each().await?.into_iter().map(async |(_, connection)| {
+            scan(connection?, command, pattern).await.map_err(|error| failure(&error))
+        });
         let mut keys = Vec::new();
         for found in join_all(scanning).await {
             keys.extend(found?);
@@ -133,10 +165,10 @@ impl RedisDriver {
     }
 }
 
-async fn scan(mut connection: Connection, pattern: &str) -> Result<Vec<String>, RedisError> {
+async fn scan(mut connection: Connection, command: &Cmd, pattern: &str) -> Result<Vec<String>, RedisError> {
     let (mut keys, mut cursor) = (Vec::new(), 0_u64);
     loop {
-        let mut step = redis::cmd("SCAN");
+        let mut step = command.clone();
         step.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(STEP);
         let answer = connection.ask(&(&mut step).into()).await?;
         let (next, found) = <(u64, Vec<Vec<u8>>)>::from_redis_value(answer)?;

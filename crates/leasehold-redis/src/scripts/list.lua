@@ -1,3 +1,5 @@
--- KEYS: a hash of entries. Returns {the time in ms, {field, entry, …}}.
+-- KEYS: hashes of entries. Returns {the time in ms, and for each hash {field, entry, …}}.
 
-return {now, call('HGETALL', KEYS[1])}
+local answers = {now}
+for i, key in ipairs(KEYS) do answers[i + 1] = call('HGETALL', key) end
+return answers

@@ -3,9 +3,9 @@
 use super::{Fault, Faults};
 use leasehold_core::{
     Acquire, AcquireRequest, Admit, BoxFuture, Candidacy, Capabilities, Claim, Fence, FenceChecks, Finding,
-    Force, GateGuard, Inbox, LeaseName, LeaseRecord, LeaseStore, Message, Messages, Release, ReleaseOptions,
-    Renew, Renewal, ReplicaId, ResourceName, Roster, Scope, SharedStore, StoreError, StoreErrorKind, Verb,
-    Watch,
+    Force, GateGuard, Inbox, LeaseName, LeaseRecord, LeaseStore, Message, Messages, NameSet, Release,
+    ReleaseOptions, Renew, Renewal, ReplicaId, ResourceName, Roster, Scope, SharedStore, StoreError,
+    StoreErrorKind, Verb, Watch,
 };
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -106,6 +106,20 @@ impl FaultyStore {
         request: impl FnOnce() -> BoxFuture<'f, Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
         self.around(verb, lease, request, |error, _| Err(error)).await.0
+    }
+
+    async fn open_inbox<'f>(
+        &'f self,
+        request: impl FnOnce() -> BoxFuture<'f, Result<Inbox, StoreError>>,
+    ) -> Result<Inbox, StoreError> {
+        match self.around(Verb::Inbox, None, request, |error, _| Err(error)).await {
+            (Ok(_), Fault::Deaf) => {
+                let (slot, inbox) = Inbox::open();
+                self.keep(slot);
+                Ok(inbox)
+            }
+            (answer, _) => answer,
+        }
     }
 
     fn keep(&self, feed: impl Send + 'static) {
@@ -261,17 +275,15 @@ impl Messages for FaultyStore {
     }
 
     fn inbox<'a>(&'a self, me: &'a ReplicaId) -> BoxFuture<'a, Result<Inbox, StoreError>> {
-        Box::pin(async move {
-            let request = || self.store.inbox(me);
-            match self.around(Verb::Inbox, None, request, |error, _| Err(error)).await {
-                (Ok(_), Fault::Deaf) => {
-                    let (slot, inbox) = Inbox::open();
-                    self.keep(slot);
-                    Ok(inbox)
-                }
-                (answer, _) => answer,
-            }
-        })
+        Box::pin(self.open_inbox(|| self.store.inbox(me)))
+    }
+
+    fn inbox_about<'a>(
+        &'a self,
+        me: &'a ReplicaId,
+        leases: NameSet,
+    ) -> BoxFuture<'a, Result<Inbox, StoreError>> {
+        Box::pin(self.open_inbox(|| self.store.inbox_about(me, leases)))
     }
 }
 

@@ -155,10 +155,16 @@ impl Server {
         if namespace != "default" {
             items.clear();
         }
-        items.truncate(text("limit").parse().unwrap_or(usize::MAX));
+        let name =
+            |item: &serde_json::Value| item["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+        items.retain(|item| *name(item) > *text("continue"));
+        items.sort_by_cached_key(name);
+        let limit = text("limit").parse().ok().filter(|limit| (1..items.len()).contains(limit));
+        let next = limit.map(|limit| name(&items[limit - 1]));
+        items.truncate(limit.unwrap_or(usize::MAX));
         let list = json!({
             "kind": "LeaseList", "apiVersion": "coordination.k8s.io/v1",
-            "metadata": { "resourceVersion": version.to_string() }, "items": items,
+            "metadata": { "resourceVersion": version.to_string(), "continue": next }, "items": items,
         });
         Ok(Json(list).into_response())
     }

@@ -150,8 +150,8 @@ impl Actor for Messenger {
                 }
             }
             MessengerMsg::Subscribe { name, id, reader } => {
-                messaging.listen();
                 messaging.readers.add(name, id, reader);
+                messaging.listen();
             }
             MessengerMsg::Unsubscribe { name, id } => messaging.readers.remove(&name, id),
             MessengerMsg::Received(message) => messaging.message(&message),
@@ -177,7 +177,9 @@ impl Messaging {
     fn listen(&mut self) {
         // No messages are read after closing has begun.
         if self.reader.is_none() && self.closing.is_empty() {
-            self.reader = Some(inbox::read(self.store.clone(), self.replica.clone(), self.me.clone()));
+            let leases = self.readers.leases.clone();
+            self.reader =
+                Some(inbox::read(self.store.clone(), self.replica.clone(), leases, self.me.clone()));
         }
     }
 

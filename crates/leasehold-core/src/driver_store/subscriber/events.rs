@@ -20,7 +20,7 @@ impl<D: Driver> Subscriber<D> {
             next_event = ready(&mut self.subscription).await;
         }
         for (me, waiting) in messages {
-            match self.shared.take(waiting).await {
+            match self.shared.take(&me, &self.inboxes.interest(&me), waiting).await {
                 Ok(taken) => self.inboxes.deliver(&me, taken),
                 Err(_) => self.inboxes.reread(me),
             }

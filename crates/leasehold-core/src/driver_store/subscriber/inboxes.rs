@@ -1,6 +1,6 @@
 //! The open inboxes of a process on one store.
 
-use crate::{Inbox, Message, ReplicaId};
+use crate::{Inbox, Message, NameSet, ReplicaId, driver_store::messages::Interest};
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::sync::{Notify, mpsc};
 
@@ -15,15 +15,16 @@ pub(super) struct Inboxes {
 #[derive(Debug)]
 struct Reader {
     me: ReplicaId,
+    leases: Option<NameSet>,
     slot: mpsc::Sender<Message>,
 }
 
 impl Inboxes {
     /// Opens an inbox. Messages that already wait must be read.
-    pub(super) fn open(&mut self, me: ReplicaId) -> Inbox {
+    pub(super) fn open(&mut self, me: ReplicaId, leases: Option<NameSet>) -> Inbox {
         let (slot, inbox) = Inbox::open();
         self.unread.insert(me.clone());
-        self.open.push(Reader { me, slot });
+        self.open.push(Reader { me, leases, slot });
         inbox.notifying(self.left.clone())
     }
 
@@ -44,7 +45,7 @@ impl Inboxes {
     }
 
     pub(super) fn is_open(&self, me: &ReplicaId) -> bool {
-        self.slot(me).is_some()
+        self.of(me).next().is_some()
     }
 
     pub(super) fn readers(&self) -> impl Iterator<Item = &ReplicaId> {
@@ -67,16 +68,24 @@ impl Inboxes {
         unread.into_iter().filter(|me| self.is_open(me)).collect()
     }
 
-    /// Puts messages into the newest inbox of a replica. A full inbox drops them, so that a slow reader does not
-    /// use up memory.
+    pub(super) fn interest(&self, me: &ReplicaId) -> Interest {
+        self.of(me).map(|reader| reader.leases.clone()).collect()
+    }
+
+    /// Puts each message into the newest inbox of a replica that names its lease, or else into the newest. A full inbox drops
+    /// it, so that a slow reader does not use up memory.
     pub(super) fn deliver(&self, me: &ReplicaId, messages: impl IntoIterator<Item = Message>) {
-        if let Some(slot) = self.slot(me) {
-            messages.into_iter().for_each(|message| _ = slot.try_send(message));
+        for message in messages {
+            let wants = |reader: &&Reader| {
+                reader.leases.as_ref().is_none_or(|leases| leases.contains(&message.lease))
+            };
+            if let Some(reader) = self.of(me).find(wants).or_else(|| self.of(me).next()) {
+                let _ = reader.slot.try_send(message);
+            }
         }
     }
 
-    fn slot(&self, me: &ReplicaId) -> Option<&mpsc::Sender<Message>> {
-        let mut readers = self.open.iter().rev().map(|Reader { me, slot, .. }| (me, slot));
-        readers.find(|(whose, slot)| *whose == me && !slot.is_closed()).map(|(_, slot)| slot)
+    fn of(&self, me: &ReplicaId) -> impl Iterator<Item = &Reader> {
+        self.open.iter().rev().filter(move |reader| reader.me == *me && !reader.slot.is_closed())
     }
 }

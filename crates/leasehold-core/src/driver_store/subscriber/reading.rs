@@ -3,7 +3,7 @@
 use super::{EXPIRIES_WITHIN, Subscriber, now};
 use crate::{
     LeaseName, LeaseState, Verb,
-    driver::{Collection, Driver, DriverError, Entry, Key, Liveness, Selection, SessionId},
+    driver::{Collection, Driver, DriverError, Entry, Key, Liveness, SessionId},
     driver_store::known::Seen,
 };
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ impl<D: Driver> Subscriber<D> {
         let mut done = Ok(());
         let mut listed = BTreeSet::new();
         if self.watches.is_unlisted() {
-            match self.shared.driver.list(Collection::Lease, Selection::Prefix("")).await {
+            match self.shared.whole(Collection::Lease, "").await {
                 Ok(entries) => {
                     self.watches.listed([]);
                     for (key, entry) in entries {
@@ -79,7 +79,7 @@ impl<D: Driver> Subscriber<D> {
         let mut done = Ok(());
         for me in self.inboxes.take_unread() {
             self.unreadable.remove(&me);
-            match self.shared.fetch(&me).await {
+            match self.shared.fetch(&me, &self.inboxes.interest(&me)).await {
                 Ok(messages) => self.inboxes.deliver(&me, messages),
                 Err(error) => {
                     if error.is_unreadable() {

@@ -2,7 +2,7 @@
 
 use super::{Shared, Subscriber};
 use crate::{
-    Inbox, ReplicaId, Scope, StoreErrorKind, Watch,
+    Inbox, NameSet, ReplicaId, Scope, StoreErrorKind, Watch,
     driver::{Driver, DriverError},
 };
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,7 @@ use tokio::{
 /// A request to the task. It is answered once the watch or inbox is in place.
 pub(super) enum Request {
     Watch(Scope, oneshot::Sender<Result<Watch, DriverError>>),
-    Inbox(ReplicaId, oneshot::Sender<Result<Inbox, DriverError>>),
+    Inbox(ReplicaId, Option<NameSet>, oneshot::Sender<Result<Inbox, DriverError>>),
 }
 
 /// Starts the task on the first request, on the caller's runtime. The task ends when there are no more watches and inboxes. If
@@ -77,8 +77,12 @@ impl<D: Driver> Subscribers<D> {
     }
 
     /// Opens an inbox, and delivers the messages that already wait.
-    pub(in super::super) async fn inbox(&self, me: &ReplicaId) -> Result<Inbox, DriverError> {
-        self.ask(|answer| Request::Inbox(me.clone(), answer)).await
+    pub(in super::super) async fn inbox(
+        &self,
+        me: &ReplicaId,
+        leases: Option<NameSet>,
+    ) -> Result<Inbox, DriverError> {
+        self.ask(|answer| Request::Inbox(me.clone(), leases, answer)).await
     }
 
     async fn ask<T>(

@@ -2,7 +2,7 @@
 
 use super::MessengerMsg;
 use crate::{client::calls::ask_within, observe::telemetry, support::seed};
-use leasehold_core::{ReplicaId, SharedStore, Verb};
+use leasehold_core::{NameSet, ReplicaId, SharedStore, Verb};
 use ractor::ActorRef;
 use std::time::Duration;
 use tokio::task::AbortHandle;
@@ -11,7 +11,12 @@ use tokio::task::AbortHandle;
 const OPENING: Duration = Duration::from_secs(10);
 
 /// Reads messages until it is aborted.
-pub(super) fn read(store: SharedStore, replica: ReplicaId, me: ActorRef<MessengerMsg>) -> AbortHandle {
+pub(super) fn read(
+    store: SharedStore,
+    replica: ReplicaId,
+    leases: NameSet,
+    me: ActorRef<MessengerMsg>,
+) -> AbortHandle {
     let task = tokio::spawn(async move {
         let mut backoff = leasehold_core::backoff::Backoff::new(
             Duration::from_millis(200),
@@ -19,7 +24,9 @@ pub(super) fn read(store: SharedStore, replica: ReplicaId, me: ActorRef<Messenge
             seed::fresh(),
         );
         loop {
-            match ask_within(OPENING, &*store, Verb::Inbox, || store.inbox(&replica)).await {
+            match ask_within(OPENING, &*store, Verb::Inbox, || store.inbox_about(&replica, leases.clone()))
+                .await
+            {
                 Ok(mut inbox) => {
                     backoff.reset();
                     while let Some(message) = inbox.next().await {

@@ -1,30 +1,36 @@
 //! The readers of messages, by lease.
 
 use crate::support::reply::Callback;
-use leasehold_core::{LeaseName, Message};
+use leasehold_core::{LeaseName, Message, NameSet};
 use std::collections::HashMap;
 
 /// The readers of messages, by lease. Usually there is one election per lease, but there may be more.
 #[derive(Debug, Default)]
-pub(super) struct Readers(HashMap<LeaseName, Vec<(u64, Callback<Message>)>>);
+pub(super) struct Readers {
+    by_lease: HashMap<LeaseName, Vec<(u64, Callback<Message>)>>,
+    /// The same leases, for the inbox.
+    pub(super) leases: NameSet,
+}
 
 impl Readers {
     pub(super) fn add(&mut self, name: LeaseName, id: u64, reader: Callback<Message>) {
-        self.0.entry(name).or_default().push((id, reader));
+        self.leases.insert(name.clone());
+        self.by_lease.entry(name).or_default().push((id, reader));
     }
 
     pub(super) fn remove(&mut self, name: &LeaseName, id: u64) {
-        if let Some(readers) = self.0.get_mut(name) {
+        if let Some(readers) = self.by_lease.get_mut(name) {
             readers.retain(|(reader, _)| *reader != id);
             if readers.is_empty() {
-                self.0.remove(name);
+                self.by_lease.remove(name);
+                self.leases.remove(name);
             }
         }
     }
 
     /// Returns whether the message had a reader.
     pub(super) fn deliver(&self, message: &Message) -> bool {
-        let readers = self.0.get(&message.lease).map(Vec::as_slice).unwrap_or_default();
+        let readers = self.by_lease.get(&message.lease).map(Vec::as_slice).unwrap_or_default();
         readers.iter().for_each(|(_, reader)| reader.call(message.clone()));
         !readers.is_empty()
     }

@@ -1,0 +1,50 @@
+//! Reading and pruning a large store, page by page.
+
+use crate::{Candidacy, LeaseName, StoreError};
+use futures_util::stream::BoxStream;
+use std::{collections::HashMap, time::Duration};
+
+/// An answer in parts. Each part is worked on when it is polled for. Stop at the first error.
+pub type Paged<'a, T> = BoxStream<'a, Result<T, StoreError>>;
+
+/// The candidates of many leases; see [`Roster::rosters`](crate::Roster::rosters).
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Rosters {
+    /// The candidates of each lease, in the order of their rank. Leases without any may be missing.
+    pub candidates: HashMap<LeaseName, Vec<Candidacy>>,
+    /// Whether these are all rosters of the store, so that further names need no request.
+    pub is_complete: bool,
+}
+
+impl Rosters {
+    /// The candidates of one lease.
+    #[must_use]
+    pub fn of(&self, name: &LeaseName) -> &[Candidacy] {
+        self.candidates.get(name).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// What [`LeaseStore::prune_pages`](crate::LeaseStore::prune_pages) removes. At least one field must be set.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PruneOptions {
+    /// Only leases whose last term ended longer ago. Stores that count their fences do not know that, and refuse.
+    pub unused_for: Option<Duration>,
+    /// Only names that begin with this text. The caller promises that those which are removed are **never used again**, so their
+    /// notes and fence marks go too, on every store. Their tokens are then refused as never issued. If such a name is used
+    /// again, its tokens may repeat, and old ones may be accepted. Names with candidates or with a schedule are kept.
+    pub retired: Option<LeaseName>,
+}
+
+/// One step of pruning.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Pruned {
+    /// How many leases or fence marks were looked at.
+    pub examined: usize,
+    /// The leases that were removed.
+    pub leases: Vec<LeaseName>,
+    /// Entries that stay because they are damaged, or of another version.
+    pub unreadable: Vec<StoreError>,
+}

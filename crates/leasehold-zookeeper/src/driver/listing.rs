@@ -1,0 +1,112 @@
+//! Lists entries, and removes those that have expired.
+
+use super::{AT_ONCE, ZooKeeperDriver};
+use crate::{change, error::failure, nodes, stored::Stored};
+use futures_util::{StreamExt, future::try_join_all, stream};
+use leasehold_core::{
+    StoreErrorKind,
+    driver::{Collection, Condition, DriverError, Key, Listed, Selection, Swap},
+};
+use zookeeper_client::Error;
+
+impl ZooKeeperDriver {
+    pub(super) async fn listed(&self, collection: Collection, keys: Vec<Key>) -> Result<Listed, DriverError> {
+        let read = self.read(&keys.iter().collect::<Vec<_>>(), false).await;
+        let (mut listed, mut expired) = (Vec::new(), Vec::new());
+        for (key, read) in keys.into_iter().zip(read) {
+            match read {
+                Ok(None) => {}
+                Ok(Some(stored)) if stored.shown(&key).is_some() => {
+                    listed.push((stored.node.czxid, (key, Ok(stored.entry))));
+                }
+                Ok(Some(stored)) => expired.push((key, stored)),
+                Err(error)
+                    if matches!(error.kind(), StoreErrorKind::Corrupt { .. } | StoreErrorKind::Denied) =>
+                {
+                    listed.push((0, (key, Err(error))));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if collection != Collection::Gate {
+            self.sweep(expired).await;
+        }
+        listed.sort_by_key(|(created, _)| *created);
+        Ok(listed.into_iter().map(|(_, listed)| listed).collect())
+    }
+
+    async fn children(&self, path: &str) -> Result<Vec<String>, DriverError> {
+        let client = self.link.client().await?;
+        let (synced, listed) = (client.sync("/"), client.list_children(path));
+        match self.link.within(async { synced.await.and(listed.await) }).await {
+            Err(Error::NoNode) => Ok(Vec::new()),
+            listed => listed.map_err(|error| failure(&error).with_unknown(false)),
+        }
+    }
+
+    pub(super) async fn keys(
+        &self,
+        collection: Collection,
+        selection: Selection<'_>,
+    ) -> Result<Vec<Key>, DriverError> {
+        let groups = match selection {
+            Selection::Group(group) => vec![group.to_owned()],
+            Selection::Prefix(_) => {
+                nodes::selected(self.children(&nodes::root(collection)).await?, selection)
+            }
+        };
+        if !nodes::has_items(collection) {
+            return Ok(groups.iter().map(|group| Key::new(collection, group, "")).collect());
+        }
+        let mut keys = Vec::new();
+        for groups in groups.chunks(AT_ONCE) {
+            let paths: Vec<_> = groups.iter().map(|group| nodes::group(collection, group)).collect();
+            let listed = try_join_all(paths.iter().map(|path| self.children(path))).await?;
+            for (group, items) in groups.iter().zip(listed) {
+                let items = items.iter().filter_map(|item| nodes::decode(item));
+                keys.extend(items.map(|item| Key::new(collection, group, &item)));
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Removes expired entries, because ZooKeeper does not do that by itself.
+    async fn sweep(&self, expired: Vec<(Key, Stored)>) {
+        let removed = expired.into_iter().map(|(key, stored)| async move {
+            // If another process has written an entry since, it stays. If a removal fails now, the next call repeats
+            // it.
+            drop(self.make(&Swap::delete(key, Condition::Always), Some(&stored), "").await);
+        });
+        stream::iter(removed.collect::<Vec<_>>()).buffer_unordered(AT_ONCE).collect::<()>().await;
+    }
+
+    /// Removes the nodes of open gates whose leases no longer exist.
+    pub(super) async fn remove_gates(&self, prefix: &str, before: u64) -> Result<(), DriverError> {
+        for gates in self.keys(Collection::Gate, Selection::Prefix(prefix)).await?.chunks(AT_ONCE) {
+            try_join_all(gates.iter().map(|gate| self.remove_gate(gate, before))).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_gate(&self, gate: &Key, before: u64) -> Result<(), DriverError> {
+        let read = self.read(&[gate, &Key::new(Collection::Lease, &gate.group, "")], false).await;
+        let read = read.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let [Some(stored), None] = &read[..] else { return Ok(()) };
+        if stored.shown(gate).is_some() || stored.node.mtime.cast_unsigned() >= before {
+            return Ok(());
+        }
+        let client = self.link.client().await?;
+        let removing = async {
+            let mut writer = client.new_multi_writer();
+            writer.add_delete(&nodes::value(gate), Some(stored.node.version))?;
+            if let Some(time) = &stored.time {
+                writer.add_delete(&nodes::time(gate), Some(time.version))?;
+            }
+            self.link.within(writer.commit()).await.map_err(Error::from)
+        };
+        match removing.await {
+            Err(error) if !change::is_race(&error) => Err(failure(&error)),
+            _ => Ok(()),
+        }
+    }
+}
