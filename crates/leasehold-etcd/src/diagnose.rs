@@ -3,8 +3,9 @@
 use crate::{
     config::{Config, MIN_TTL},
     error::Failure,
+    keys::Keys,
     link::Link,
-    rpc::{Authenticate, LeaseGrant, LeaseRevoke, Status, StatusResponse},
+    rpc::{Authenticate, LeaseGrant, LeaseRevoke, Range, Status, StatusResponse},
 };
 use leasehold_core::{Finding, Severity, driver::address::Host};
 use std::sync::Arc;
@@ -18,6 +19,12 @@ const FAULTS: [((u32, u32), u32, Severity, &str); 5] = [
     ((3, 6), 9, Severity::Warning, "a member that was paused can answer with outdated data"),
 ];
 
+const MIB: i64 = 1 << 20;
+/// The space quota of a cluster that sets none.
+const DEFAULT_QUOTA: i64 = 2_048 * MIB;
+/// A smaller cluster may be too young for its first compaction.
+const GROWN: i64 = 8 * MIB;
+
 /// Conditions that endanger leases, the worst first.
 pub(crate) async fn all(link: &Link, config: &Config) -> Result<Vec<Finding>, Failure> {
     let answers = link.call_each(Status {}).await;
@@ -26,6 +33,7 @@ pub(crate) async fn all(link: &Link, config: &Config) -> Result<Vec<Finding>, Fa
         return Err(failure.clone());
     }
     let mut findings = of_members(config, &answers);
+    findings.extend(history(link, config, &answers).await);
     findings.extend(coarse(link).await);
     findings.extend(unguarded(link, config).await);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
@@ -111,6 +119,37 @@ fn of_member(member: &Host, status: &StatusResponse) -> Vec<Finding> {
     findings
 }
 
+/// Whether the history, to which every term adds, will fill the space quota.
+async fn history(
+    link: &Link,
+    config: &Config,
+    answers: &[Result<StatusResponse, Failure>],
+) -> Option<Finding> {
+    let largest = answers
+        .iter()
+        .flatten()
+        .max_by_key(|status| status.db_size)
+        .filter(|status| status.db_size >= GROWN)?;
+    let (quota, which) = match largest.db_size_quota {
+        ..=0 => (DEFAULT_QUOTA, "default quota"),
+        quota => (quota, "quota"),
+    };
+    let first = Range { revision: 1, ..Keys::new(config.prefix.clone()).any() };
+    let (code, found) = if link.call(first).await.is_ok() {
+        ("no-compaction", "its history was never compacted".to_owned())
+    } else if (quota / 5 * 4..=quota).contains(&largest.db_size) {
+        ("little-space", format!("the {which} is {} MiB", quota / MIB))
+    } else {
+        return None;
+    };
+    let text = format!(
+        "The cluster has {} MiB of data, and {found}. At its space quota, no lease can be acquired. Start the members with \
+         --auto-compaction-retention=1h, and then run `etcdctl defrag`.",
+        largest.db_size / MIB
+    );
+    Some(Finding { severity: Severity::Warning, code, text })
+}
+
 /// Finds the shortest ttl of the cluster, which no request returns, by asking for a shorter one.
 async fn coarse(link: &Link) -> Option<Finding> {
     let granted = link.call(LeaseGrant { ttl: 1 }).await.ok()?;
@@ -150,7 +189,8 @@ mod tests {
 
     fn found(version: &str, leader: u64, errors: &[&str]) -> Vec<(Severity, &'static str)> {
         let errors = errors.iter().map(|&error| error.to_owned()).collect();
-        let status = StatusResponse { version: version.to_owned(), leader, errors };
+        let status =
+            StatusResponse { version: version.to_owned(), leader, errors, ..StatusResponse::default() };
         let member = Host { name: "h".to_owned(), port: 1 };
         of_member(&member, &status).iter().map(|finding| (finding.severity, finding.code)).collect()
     }

@@ -4,10 +4,10 @@ use crate::{
     config::{Config, MIN_TTL},
     diagnose,
     error::Failure,
-    keys::Keys,
+    keys::{Keys, Part},
     leases::Leases,
     link::Link,
-    rpc::{Compare, KeyValue, Operation, Txn, TxnResponse},
+    rpc::{Compare, KeyValue, Operation, Range, RangeResponse, Txn, TxnResponse},
     stored,
     subscription::EtcdSubscription,
 };
@@ -16,7 +16,7 @@ use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, Connect, Driver, DriverError, Entry, Found, Key, Listed, Liveness,
-        Selection, Swap, Swapped, Version, Write,
+        PAGE, Pages, Selection, Swap, Swapped, Version, Write, pages_by_cursor,
     },
 };
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
@@ -66,6 +66,15 @@ impl EtcdDriver {
     }
 
     async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
+        let left = self.leases.left_by(swap);
+        let swapped = self.change(swap).await?;
+        if let (Some(lease), Swapped::Done(_)) = (left, &swapped) {
+            self.leases.revoke_now(lease).await;
+        }
+        Ok(swapped)
+    }
+
+    async fn change(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         match (&swap.write, &swap.condition, swap.ttl) {
             (Write::Put(text), ..) => self.put(swap, text).await,
             (Write::Delete, ..) => self.delete(&swap.key, &swap.condition).await,
@@ -268,6 +277,27 @@ impl Driver for EtcdDriver {
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
         let answer = self.link.call(self.keys.selected(collection, selection)).await.map_err(unread)?;
         Ok(self.listed(answer.kvs).await)
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        // A held lease has two keys.
+        let first =
+            Range { limit: 2 * PAGE as i64, ..self.keys.selected(collection, Selection::Prefix(prefix)) };
+        pages_by_cursor(first, move |range| async move {
+            let RangeResponse { mut kvs, more } = self.link.call(range.clone()).await.map_err(unread)?;
+            let mut next = None;
+            if more {
+                // The value is the last key of an entry, so no entry is cut in two.
+                let last =
+                    kvs.iter().rposition(|kv| matches!(self.keys.read(&kv.key), Some((_, Part::Value))));
+                let last = last.ok_or_else(|| {
+                    DriverError::corrupt(&*range.key, "thousands of foreign keys follow it")
+                })?;
+                kvs.truncate(last + 1);
+                next = Some(Range { key: format!("{}\0", String::from_utf8_lossy(&kvs[last].key)), ..range });
+            }
+            Ok((self.listed(kvs).await, next))
+        })
     }
 
     async fn subscribe(&self) -> Result<EtcdSubscription, DriverError> {

@@ -138,7 +138,7 @@ fn below(beginning: String) -> Range {
     if let Some(last) = range_end.last_mut() {
         *last += 1;
     }
-    Range { key: beginning, range_end, limit: 0 }
+    Range { key: beginning, range_end, ..Range::default() }
 }
 
 fn encode(name: &str) -> String {

@@ -8,7 +8,7 @@ use crate::{
 };
 use leasehold_core::{
     BootClock, Clock, Moment,
-    driver::{Collection, Key, Liveness, renewal_patience},
+    driver::{Collection, Condition, Key, Liveness, Swap, Write, renewal_patience},
 };
 use std::{
     collections::HashMap,
@@ -20,6 +20,10 @@ use std::{
 const REMEMBERED: usize = 1_024;
 /// Messages of this period share an etcd lease, and live longer by up to this time.
 const SHARED_FOR: Duration = Duration::from_secs(10);
+/// Up to this many seconds, an etcd lease is kept after its entry for the next term, which saves two writes.
+const LONGEST_KEPT: i64 = 60;
+/// How long a release waits for the revocation.
+const REVOKED_WITHIN: Duration = Duration::from_millis(250);
 
 /// The etcd leases that were granted to this process.
 pub(crate) struct Leases {
@@ -90,12 +94,15 @@ impl Leases {
         let kept =
             self.link.call_or_doubt(LeaseKeepAlive { id: lease.id }, Some(renewal_patience(ttl))).await?;
         let is_alive = kept.ttl > 0;
-        if is_alive {
-            self.remember(key, lease.id, ttl);
-        } else {
+        if !is_alive {
             self.forget(key);
         }
-        Ok(is_alive.then_some(lease.id))
+        // A release may have taken it in the meantime, to revoke it.
+        let mut granted = self.granted();
+        Ok(granted.by_entry.get_mut(key).filter(|known| known.id == lease.id).map(|known| {
+            known.until = BootClock.now().after(ttl);
+            known.id
+        }))
     }
 
     /// A new one.
@@ -138,6 +145,23 @@ impl Leases {
     pub(crate) fn revoke(&self, id: i64) {
         let link = self.link.clone();
         tokio::spawn(async move { link.call(LeaseRevoke { id }).await });
+    }
+
+    /// Takes the long etcd lease that a change will leave unused. It is not lent again, so revoking it ends no later claim.
+    pub(crate) fn left_by(&self, swap: &Swap) -> Option<i64> {
+        let may_end = matches!(
+            (&swap.write, &swap.condition),
+            (Write::Delete, _) | (Write::Put(_), Condition::Unchanged { live: true, .. })
+        );
+        let mut granted = self.granted();
+        let length = granted.by_entry.get(&swap.key)?.seconds;
+        let is_left = may_end && length > LONGEST_KEPT && swap.ttl.map(seconds) != Some(length);
+        is_left.then(|| granted.by_entry.remove(&swap.key))?.map(|lease| lease.id)
+    }
+
+    /// Like [`revoke`](Self::revoke), for a process that may end next.
+    pub(crate) async fn revoke_now(&self, id: i64) {
+        let _ = tokio::time::timeout(REVOKED_WITHIN, self.link.call(LeaseRevoke { id })).await;
     }
 
     /// The remaining time of an existing entry.

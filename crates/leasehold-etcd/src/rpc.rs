@@ -69,12 +69,18 @@ pub(crate) struct Range {
     pub(crate) range_end: Vec<u8>,
     #[prost(int64, tag = "3")]
     pub(crate) limit: i64,
+    /// 0: the latest.
+    #[prost(int64, tag = "4")]
+    pub(crate) revision: i64,
 }
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RangeResponse {
     #[prost(message, repeated, tag = "2")]
     pub(crate) kvs: Vec<KeyValue>,
+    /// Whether the limit has left keys out.
+    #[prost(bool, tag = "3")]
+    pub(crate) more: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -232,6 +238,12 @@ pub(crate) struct Status {}
 pub(crate) struct StatusResponse {
     #[prost(string, tag = "2")]
     pub(crate) version: String,
+    /// The size of its file, in bytes.
+    #[prost(int64, tag = "3")]
+    pub(crate) db_size: i64,
+    /// Reported since 3.6; otherwise 0.
+    #[prost(int64, tag = "12")]
+    pub(crate) db_size_quota: i64,
     /// 0: it has no leader.
     #[prost(uint64, tag = "4")]
     pub(crate) leader: u64,
