@@ -1,5 +1,7 @@
 //! The objects of a store: they are read, written on a condition, and removed without losing another process's change.
 
+mod file_names;
+
 use crate::{
     config::Config,
     error::{failure, is_conflict, is_missing},
@@ -17,6 +19,7 @@ use object_store::{
     Error, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutPayload, path::Path,
 };
 use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// The first bytes of a tombstone: an object that replaces a removed one.
 const TOMBSTONE: &str = "removed ";
@@ -34,6 +37,8 @@ pub(crate) struct Bucket {
     wire: Option<Wire>,
     /// What was listed.
     pub(crate) read: ReadBefore,
+    /// Whether the service refuses keys that are no file names, once a key has needed that.
+    has_file_names: OnceCell<bool>,
 }
 
 /// The object at a path.
@@ -64,7 +69,15 @@ impl Bucket {
         wire: Option<Wire>,
     ) -> Self {
         let (paths, address) = (config.paths(), config.address());
-        Self { store, once, paths, address, wire, read: ReadBefore::default() }
+        Self {
+            store,
+            once,
+            paths,
+            address,
+            wire,
+            read: ReadBefore::default(),
+            has_file_names: OnceCell::new(),
+        }
     }
 
     /// The service's clock, in milliseconds since 1970.
@@ -78,7 +91,7 @@ impl Bucket {
     }
 
     pub(crate) async fn get(&self, key: &Key, unless: Option<&Revision>) -> Result<Found, DriverError> {
-        let path = self.paths.of(key);
+        let path = self.stored(&self.paths.of(key)).await?;
         let if_none_match = unless.and_then(|revision| condition(revision).e_tag);
         let found =
             match self.store.get_opts(&path, GetOptions { if_none_match, ..GetOptions::default() }).await {
@@ -119,7 +132,7 @@ impl Bucket {
         body: impl Into<PutPayload>,
         mode: PutMode,
     ) -> Result<Option<Revision>, DriverError> {
-        put(&*self.once, path, body.into(), mode).await
+        put(&*self.once, &self.stored(path).await?, body.into(), mode).await
     }
 
     /// Like [`Self::put`], for writes that may be repeated.
@@ -129,7 +142,7 @@ impl Bucket {
         body: impl Into<PutPayload>,
         mode: PutMode,
     ) -> Result<Option<Revision>, DriverError> {
-        put(&*self.store, path, body.into(), mode).await
+        put(&*self.store, &self.stored(path).await?, body.into(), mode).await
     }
 
     /// Replaces an object by a tombstone, on the condition that it has not changed.
@@ -149,20 +162,24 @@ impl Bucket {
 
     /// Removes an object, whatever it contains.
     pub(crate) async fn delete(&self, path: &Path) -> Result<(), DriverError> {
-        match self.store.delete(path).await {
+        match self.store.delete(&self.stored(path).await?).await {
             Err(error) if !is_missing(&error) => Err(failure(&error)),
             _ => Ok(()),
         }
     }
 
     pub(crate) async fn list(&self, below: &Path) -> Result<Vec<ObjectMeta>, DriverError> {
-        let listed = self.store.list(Some(below)).try_collect().await;
+        let listed = self.store.list(Some(&self.stored(below).await?));
+        let listed = listed
+            .map_ok(|meta| ObjectMeta { location: self.plain(meta.location), ..meta })
+            .try_collect()
+            .await;
         listed.map_err(|error| failure(&error).with_unknown(false))
     }
 
     /// Identifies the state of this object, without reading it.
     pub(crate) async fn tag(&self, path: &Path) -> Result<Option<String>, DriverError> {
-        match self.store.head(path).await {
+        match self.store.head(&self.stored(path).await?).await {
             Ok(found) => Ok(found.e_tag),
             Err(error) if is_missing(&error) => Ok(None),
             Err(error) => Err(failure(&error).with_unknown(false)),

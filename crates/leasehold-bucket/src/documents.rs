@@ -14,8 +14,8 @@ use crate::{
 use leasehold_core::{
     AttemptId, Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
-        Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Revision,
-        Selection,
+        Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Pages,
+        Revision, Selection, pages_by_keys,
     },
     message::MAX_MESSAGE_AGE,
 };
@@ -175,6 +175,14 @@ impl Documents for BucketDocuments {
         selection: Selection<'_>,
     ) -> Result<ListedDocuments, DriverError> {
         self.bucket.documents(collection, selection).await
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
+        pages_by_keys(self.bucket.keys(collection, prefix), |keys| self.bucket.read_all(keys.into_iter()))
+    }
+
+    async fn purge(&self, prefix: &str, before: u64) -> Result<(), DriverError> {
+        self.bucket.delete_tombstones(prefix, before).await
     }
 
     async fn changes(&self) -> Result<BucketChanges, DriverError> {

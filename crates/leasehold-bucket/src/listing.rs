@@ -4,13 +4,17 @@ use crate::{
     bucket::{Bucket, Found},
     paths::Paths,
 };
-use futures_util::{StreamExt, future::join_all, stream};
+use futures_util::{
+    StreamExt,
+    future::{join_all, try_join_all},
+    stream,
+};
 use leasehold_core::{
     driver::{Collection, Document, DriverError, Key, ListedDocuments, Selection},
     message::MAX_MESSAGE_AGE,
 };
 use object_store::ObjectMeta;
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 /// How many objects are read at once.
 const AT_ONCE: usize = 64;
@@ -40,6 +44,31 @@ impl Bucket {
         self.read.remember(&read);
         documents.extend(read);
         Ok(documents)
+    }
+
+    pub(crate) async fn keys(&self, collection: Collection, prefix: &str) -> Result<Vec<Key>, DriverError> {
+        let listed = self.list(&self.paths.collection(collection)).await?;
+        let keys = listed.iter().filter_map(|listed| self.listed(collection, listed));
+        Ok(keys.filter(|key| key.group.starts_with(prefix)).collect())
+    }
+
+    /// Deletes the tombstones of names that have no lease. Such a delete has no condition, so the names must be retired.
+    pub(crate) async fn delete_tombstones(&self, prefix: &str, before: u64) -> Result<(), DriverError> {
+        let used: HashSet<_> =
+            self.keys(Collection::Lease, prefix).await?.into_iter().map(|key| key.group).collect();
+        for collection in [Collection::Lease, Collection::FenceMark, Collection::Gate, Collection::Schedule] {
+            let mut listed = self.list(&self.paths.collection(collection)).await?;
+            listed.retain(|listed| {
+                let key = self.paths.key(collection, &listed.location);
+                Self::is_tombstone(listed)
+                    && listed.last_modified.timestamp_millis().cast_unsigned() < before
+                    && key.is_some_and(|key| key.group.starts_with(prefix) && !used.contains(&key.group))
+            });
+            for tombstones in listed.chunks(AT_ONCE) {
+                try_join_all(tombstones.iter().map(|listed| self.delete(&listed.location))).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Whether a notification is for messages that have expired. It is kept until its replica must have seen it.

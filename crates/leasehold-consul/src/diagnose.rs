@@ -1,11 +1,11 @@
 //! Finds conditions of a cluster that endanger leases.
 
-use crate::{error::Failure, link::Link};
+use crate::{error::Failure, keys::Keys, kv::below, link::Link};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use leasehold_core::{
     Finding, Severity,
-    driver::{DriverError, address::Host},
+    driver::{Collection, DriverError, Key, address::Host},
 };
 use serde::{Deserialize, de::DeserializeOwned};
 
@@ -39,7 +39,7 @@ struct Settings {
 }
 
 /// Conditions that endanger leases, the worst first.
-pub(crate) async fn all(link: &Link) -> Result<Vec<Finding>, DriverError> {
+pub(crate) async fn all(link: &Link, keys: &Keys) -> Result<Vec<Finding>, DriverError> {
     let leader: String = ask(link, "status/leader").await?;
     let servers: Vec<String> = ask(link, "status/peers").await?;
     let settings = match ask::<Agent>(link, "agent/self").await {
@@ -48,8 +48,22 @@ pub(crate) async fn all(link: &Link) -> Result<Vec<Finding>, DriverError> {
     };
     let mut findings = of_servers(&leader, servers.len());
     findings.extend(of_agent(link.agent(), settings.as_ref(), servers.len()));
+    findings.extend(restricted(link, keys).await);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
+}
+
+/// Tries a key with `%`, because the validation of 1.21.5 was also released in older lines of the Enterprise edition.
+async fn restricted(link: &Link, keys: &Keys) -> Option<Finding> {
+    let target = below(&keys.path(&Key::new(Collection::Lease, "leasehold/probe", "")));
+    let answer = link.call(&Method::GET, &target, Bytes::new()).await.ok()?;
+    String::from_utf8_lossy(&answer.body).contains("invalid key name").then(|| Finding {
+        severity: Severity::Warning,
+        code: "restricted-names",
+        text: "The agent refuses `%` in keys, as Consul 1.21.5 does. Names with other characters than letters, digits, `-`, `_` \
+               and `.` cannot be used, and neither can shards and semaphores. Install a later release."
+            .to_owned(),
+    })
 }
 
 async fn ask<T: DeserializeOwned>(link: &Link, target: &str) -> Result<T, DriverError> {

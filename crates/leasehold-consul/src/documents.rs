@@ -1,5 +1,7 @@
 //! Documents in Consul's KV store.
 
+mod pages;
+
 use crate::{
     changes::ConsulChanges,
     config::Config,
@@ -12,8 +14,8 @@ use crate::{
 use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
-        Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Revision,
-        Selection,
+        Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Pages,
+        Revision, Selection,
     },
 };
 use percent_encoding::utf8_percent_encode;
@@ -93,11 +95,21 @@ impl Documents for ConsulDocuments {
         selection: Selection<'_>,
     ) -> Result<ListedDocuments, DriverError> {
         let keys = &self.shared.keys;
-        let pairs = self.shared.read(&(below(&keys.selected(collection, selection)) + "&consistent")).await?;
+        let mut beginning = keys.selected(collection, selection);
+        if matches!(selection, Selection::Group(_))
+            && !matches!(collection, Collection::Lease | Collection::Schedule)
+        {
+            beginning.push('/');
+        }
+        let pairs = self.shared.read(&(below(&beginning) + "&consistent")).await?;
         let documents = pairs.iter().filter_map(|pair| pair.document(keys));
         Ok(documents
             .filter(|(key, _)| key.collection == collection && selection.covers(&key.group))
             .collect())
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
+        self.paged(collection, prefix)
     }
 
     async fn changes(&self) -> Result<ConsulChanges, DriverError> {
@@ -105,7 +117,7 @@ impl Documents for ConsulDocuments {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        diagnose::all(&self.shared.link).await
+        diagnose::all(&self.shared.link, &self.shared.keys).await
     }
 }
 

@@ -38,7 +38,13 @@ enum Refusal {
 }
 
 /// What to do about an error. The first match is used.
-const REFUSALS: [(&str, Refusal, &str); 9] = [
+const REFUSALS: [(&str, Refusal, &str); 10] = [
+    (
+        "invalid key name",
+        Refusal::Config,
+        "Consul 1.21.5 refuses names with other characters than letters, digits, `-`, `_` and single dots: install a later \
+         release. Those refuse `..` as a part of a name, unless `disable_kv_key_validation` is set",
+    ),
     (
         "Permission denied",
         Refusal::Denied,
@@ -168,6 +174,16 @@ impl From<Failure> for DriverError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refused_key_names_the_release_and_is_no_outage() {
+        let said = b"invalid key name, keys should respect the format";
+        let error = DriverError::from(Failure::said(StatusCode::INTERNAL_SERVER_ERROR, said));
+        assert!(
+            matches!(error.kind(), StoreErrorKind::Config(why) if why.contains("1.21.5"))
+                && !error.is_unknown()
+        );
+    }
 
     #[test]
     fn what_consul_says_is_told_with_what_to_do_and_whether_anything_was_changed() {

@@ -7,7 +7,7 @@ use leasehold_core::{
     StoreErrorKind,
     driver::{Content, Document, DriverError, Key, Revision},
 };
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// A key and its value, as Consul returns them.
@@ -116,6 +116,10 @@ pub(crate) fn outcome(answer: &Answer) -> Result<Option<u64>, DriverError> {
 
 /// The documents of an answer, and the index of the whole answer.
 pub(crate) fn pairs(answer: &Answer) -> Result<(Vec<Pair>, u64), DriverError> {
+    listed(answer)
+}
+
+pub(crate) fn listed<T: DeserializeOwned>(answer: &Answer) -> Result<(Vec<T>, u64), DriverError> {
     let Some(index) = answer.index else {
         return Err(match answer.status {
             StatusCode::OK | StatusCode::NOT_FOUND => foreign(),

@@ -36,8 +36,7 @@ mod s3 {
             damaged.ask("PUT", &format!("/leasehold/lease/{name}"), DAMAGE).unwrap();
             Box::pin(std::future::ready(())) as BoxFuture<'static, ()>
         };
-        // MinIO allows 255 bytes between two slashes of a key.
-        subject(one, other).with_longest_non_ascii_name(188).damaged_by(damage).keeping(server)
+        subject(one, other).damaged_by(damage).keeping(server)
     }
 }
 

@@ -1,0 +1,49 @@
+//! Keys for MinIO, which keeps each part of a key as a file name, and refuses parts that cannot be one.
+//!
+//! Such a part is written as `^HEAD^/^TAIL`. That is done only if the service refuses it, so that no earlier version can have a
+//! lease under the plain key. In names, `^` is percent-encoded.
+
+use super::Bucket;
+use crate::error::{failure, is_missing};
+use leasehold_core::driver::{DriverError, root_cause};
+use object_store::{ObjectStoreExt, path::Path};
+
+/// The longest file name, in bytes.
+const LONGEST: usize = 255;
+
+fn is_refused(part: &str) -> bool {
+    part.len() > LONGEST || matches!(part.trim(), "." | "..")
+}
+
+impl Bucket {
+    /// The key that the service has for a path.
+    pub(super) async fn stored(&self, path: &Path) -> Result<Path, DriverError> {
+        if !path.as_ref().split('/').any(is_refused)
+            || !*self.has_file_names.get_or_try_init(|| self.probe()).await?
+        {
+            return Ok(path.clone());
+        }
+        let parts = path.as_ref().split('/').map(|part| {
+            let (head, tail) = part.split_at(part.floor_char_boundary(part.len() / 2));
+            if is_refused(part) { format!("^{head}^/^{tail}") } else { part.to_owned() }
+        });
+        Ok(Path::parse(parts.collect::<Vec<_>>().join("/")).unwrap_or_else(|_| path.clone()))
+    }
+
+    async fn probe(&self) -> Result<bool, DriverError> {
+        match self.store.get(&self.paths.probe().join("x".repeat(LONGEST + 1))).await {
+            Err(error) if root_cause(&error).contains("XMinioInvalidObjectName") => Ok(true),
+            Err(error) if !is_missing(&error) => Err(failure(&error).with_unknown(false)),
+            _ => Ok(false),
+        }
+    }
+
+    /// The path of a listed key.
+    pub(super) fn plain(&self, stored: Path) -> Path {
+        let prefix = self.paths.prefix();
+        let Some(rest) = stored.as_ref().strip_prefix(prefix).filter(|rest| rest.contains("^/^")) else {
+            return stored;
+        };
+        Path::parse([prefix, &rest.replace("^/^", "").replace('^', "")].concat()).unwrap_or(stored)
+    }
+}
