@@ -4,7 +4,7 @@ use crate::table::Table;
 use anyhow::{Context, bail};
 use std::{
     ffi::OsString,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
@@ -25,6 +25,14 @@ pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
         1,
     );
     crate::crontab::run(table, &program.target.path().join("release/leasehold"))
+}
+
+/// Builds the program as `cargo install` does, beside this one.
+pub(crate) fn program() -> anyhow::Result<PathBuf> {
+    let this = std::env::current_exe()?;
+    let target = this.ancestors().nth(2).context("no target directory")?;
+    cargo(&["build", "--package", "leasehold-cli", "--release"], target)?;
+    Ok(target.join("release/leasehold"))
 }
 
 struct Build {

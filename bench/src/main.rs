@@ -24,6 +24,7 @@
 //! | `stores` | four numbers of each kind of store |
 //! | `schedules` | ten thousand schedules, their punctuality, and a claim beside a bare conditional write |
 //! | `shards` | the moves, takeovers and idle traffic of a group on Redis |
+//! | `status` | `status` and `prune` of many names, beside the store's own listing |
 //! | `telemetry` | what metrics and spans add to a renewal and to a fenced write |
 //! | `cores` | a server on one core, its clients on the others |
 //! | `crowd` | thousands of leases, held at once by one node |
@@ -47,6 +48,7 @@ mod scale;
 mod schedules;
 mod services;
 mod shards;
+mod status;
 mod stores;
 mod table;
 mod takeover;
@@ -57,7 +59,7 @@ use anyhow::{Context, bail};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has.
-const TOPICS: [(&str, &[&str]); 13] = [
+const TOPICS: [(&str, &[&str]); 14] = [
     ("Short holds", &["holds"]),
     ("Takeover", &["takeover"]),
     ("Handoff", &["handoff"]),
@@ -67,6 +69,7 @@ const TOPICS: [(&str, &[&str]); 13] = [
     ("Redis", &["pairs", "renewals"]),
     ("PostgreSQL", &["postgres"]),
     ("Many leases", &["memory", "scale"]),
+    ("Many names", &["status"]),
     ("Schedules", &["schedules"]),
     ("Shards", &["shards", "shards-idle"]),
     ("Telemetry", &["telemetry"]),
@@ -89,6 +92,11 @@ fn main() -> anyhow::Result<()> {
             pairs::at(&mut table, url)?;
             print!("{}", table.markdown());
         }
+        ["--only", "status", program] if program.contains('/') => {
+            let mut table = Table::default();
+            status::run(&mut table, program.as_ref())?;
+            print!("{}", table.markdown());
+        }
         ["--only", parts @ ..] if !parts.is_empty() => print!("{}", measure(parts)?.markdown()),
         ["stores"] => stores::run(None)?,
         ["stores", kind] => stores::run(Some(kind))?,
@@ -98,11 +106,12 @@ fn main() -> anyhow::Result<()> {
         ["mover", rest @ ..] => handoff::mover(rest)?,
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
         ["memory", what] => memory::child(what)?,
+        ["select", file] => status::select(file)?,
         ["schedules"] => schedules::child()?,
         ["shards", url, count] => shards::member(url, count)?,
         ["telemetry", what] => telemetry::child(what)?,
         _ => bail!(
-            "usage: leasehold-bench [--keep FILE | --only PART… | stores [KIND] | --only pairs REDIS_URL | --only scale STORE LEASES]"
+            "usage: leasehold-bench [--keep FILE | --only PART… | stores [KIND] | --only pairs REDIS_URL | --only status PROGRAM | --only scale STORE LEASES]"
         ),
     }
     Ok(())
@@ -122,6 +131,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "shards" => shards::run(&mut table)?,
             "shards-large" => shards::large(&mut table)?,
             "shards-idle" => shards::idle(&mut table)?,
+            "status" => status::run(&mut table, &builds::program()?)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,
             "idle" => idle::run(&mut table)?,

@@ -51,7 +51,7 @@ pub struct Common {
     #[arg(long, global = true, value_name = "URL", env = "LEASEHOLD_STORE", hide_env_values = true)]
     pub store: Option<String>,
 
-    /// The name of this replica. Handoffs need a different one for each process on a store [default: host-pid-random].
+    /// The name of this replica. Processes may share it unless they compete for the same lease [default: host-pid-random].
     #[arg(long, global = true, value_name = "ID", env = "LEASEHOLD_REPLICA")]
     #[arg(value_parser = |id: &str| ReplicaId::new(id))]
     pub replica: Option<ReplicaId>,

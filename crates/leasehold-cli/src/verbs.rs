@@ -8,6 +8,7 @@ mod fence;
 mod handoff;
 mod pages;
 mod pause;
+mod progress;
 mod prune;
 mod release;
 mod run;

@@ -75,8 +75,9 @@ pub enum Verb {
     Release(Release),
     /// Remove leases that were not used for long, and print their names.
     ///
-    /// Use it if lease names are created without end, such as one for each order. It works on all stores except SQLite and
-    /// etcd. If a removed name is used again, its fence tokens are still higher than before.
+    /// Use it if lease names are created without end, such as one for each order. With --unused-for alone, a removed name
+    /// may be used again: its fence tokens are still higher than before, and its fence marks stay. SQLite and etcd take only
+    /// --retired.
     #[command(after_help = exit::OF_OTHERS)]
     Prune(Prune),
     /// Check a fence token before a script writes.
@@ -297,7 +298,12 @@ pub struct Prune {
     /// Remove leases whose last term ended longer ago than this. Leases that are held or reserved, or have a note for the
     /// next holder, are kept. Because their clocks are inexact, Kubernetes and S3 add about 30 s, and Consul 5 min.
     #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
-    pub unused_for: Duration,
+    #[arg(required_unless_present = "retired")]
+    pub unused_for: Option<Duration>,
+    /// Remove only vacant leases whose names begin with this text, with their notes and fence marks. They must NEVER be used
+    /// again: their tokens could repeat, and stale ones be accepted. Names with candidates or a schedule are kept.
+    #[arg(long, value_name = "PREFIX", value_parser = |prefix: &str| LeaseName::new(prefix))]
+    pub retired: Option<LeaseName>,
 }
 
 /// `fence`

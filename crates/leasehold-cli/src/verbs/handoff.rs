@@ -77,7 +77,14 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
     let session = Session::open(common).await?;
     let record = session.ask(session.store.inspect(&handoff.name)).await?;
     let Some(claim) = record.claim().cloned() else {
-        let why = format!("{}; there is nothing to hand over", whose(&record));
+        let name = &handoff.name;
+        let why = if Box::pin(super::status::named::is_group(name, &session)).await {
+            format!(
+                "this is a group; hand over one of its leases, {name}/shard/INDEX or {name}/partition/NAME, or stop a replica to move all of its shards"
+            )
+        } else {
+            format!("{}; there is nothing to hand over", whose(&record))
+        };
         say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };

@@ -1,15 +1,36 @@
 //! `prune`: remove leases that nobody used for long.
 
+use super::progress::Progress;
 use crate::{
     cli::{Common, Prune},
     exit::Exit,
-    say,
-    session::Session,
+    say::{self, Unwritten},
+    session::{Session, store_failed},
 };
+use leasehold::store::listing::PruneOptions;
 
 pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
-    let pruned = session.ask(session.store.prune(prune.unused_for)).await?;
-    let names: String = pruned.iter().map(|name| format!("{name}\n")).collect();
-    Ok(say::answer(&names, Exit::Done))
+    let mut options = PruneOptions::default();
+    (options.unused_for, options.retired) = (prune.unused_for, prune.retired);
+    // Each request has the time limit of the store. The whole has none.
+    let (mut steps, progress) = (session.store.prune_pages(&options), Progress::new());
+    let (mut examined, mut removed, mut exit) = (0, 0, Exit::Done);
+    while let Some(step) = progress.next(&mut steps, &format!("{examined} examined, {removed} removed")).await
+    {
+        let step = step.map_err(|error| store_failed(&error)).inspect_err(|_| {
+            if examined > 0 {
+                say::note(format_args!("stopped after removing {removed} leases; run it again for the rest"));
+            }
+        })?;
+        (examined, removed) = (examined + step.examined, removed + step.leases.len());
+        step.unreadable.iter().for_each(|error| exit = store_failed(error));
+        // Without a reader, as in `prune | head`, the work is still finished.
+        if let Err(failed @ Unwritten::Failed(_)) =
+            say::out(&step.leases.iter().map(|name| format!("{name}\n")).collect::<String>())
+        {
+            return Err(failed.exit());
+        }
+    }
+    Ok(exit)
 }

@@ -1,7 +1,9 @@
 //! `status`: who holds what, and what schedules do.
 
-mod found;
+mod all;
 mod groups;
+pub(super) mod named;
+mod report;
 mod schedules;
 mod semaphores;
 pub(super) mod table;
@@ -10,20 +12,15 @@ use crate::{
     cli::{Common, List},
     events::{Past, ms},
     exit::Exit,
-    say,
-    session::{Session, store_failed},
+    session::Session,
 };
-use found::Found;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use leasehold::{
     Predecessor,
     store::{Candidacy, LeaseRecord, LeaseState},
 };
+use report::Report;
 use serde::Serialize;
-
-/// How many rosters are read at once.
-const READINGS: usize = 16;
 
 /// One lease as `--json` shows it. Times are in milliseconds.
 #[derive(Debug, Serialize)]
@@ -71,32 +68,13 @@ struct Waiting {
 
 pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
-    let Found { leases, groups, semaphores, mut exit } = Found::read(&list, &session).await?;
-    let row = async |record: &LeaseRecord| {
-        session
-            .ask(session.store.candidates(&record.name))
-            .await
-            .map(|candidates| Row::of(record, &candidates))
-    };
-    let rows: Vec<_> = stream::iter(leases.iter().map(row)).buffered(READINGS).try_collect().await?;
-    let mut scheduled = Vec::new();
-    for (name, ledger) in session.ask(session.store.ledgers("")).await? {
-        match ledger {
-            _ if !list.names.is_empty() && !list.names.contains(&name) => {}
-            Ok(ledger) => scheduled.push(schedules::Row::of(&name, &ledger)),
-            Err(error) => exit = store_failed(&error),
-        }
-    }
-    let text = if list.json {
-        json(&rows) + &json(&scheduled) + &json(&groups) + &json(&semaphores)
+    let mut report = Report::new(list.json);
+    if list.names.is_empty() {
+        all::read(&session, &mut report).await?;
     } else {
-        [table::of(&rows), groups::text(&groups), semaphores::text(&semaphores), schedules::text(&scheduled)]
-            .into_iter()
-            .filter(|table| !table.is_empty())
-            .collect::<Vec<_>>()
-            .join("\n")
-    };
-    Ok(say::answer(&text, exit))
+        named::read(&list.names, &session, &mut report).await?;
+    }
+    Ok(report.finish())
 }
 
 /// One object a line. As in `events::line`: what is written here can be written.

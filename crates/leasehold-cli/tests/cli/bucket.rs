@@ -22,7 +22,7 @@ fn run_status_release_and_fence_check_work_as_on_any_store() {
 }
 
 /// The policy of `docs/semantics/bucket.md`, for the bucket and the prefix of the tests.
-fn policy() -> String {
+pub fn policy() -> String {
     let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/semantics/bucket.md"));
     let (_, policy) = page.split_once("```json").unwrap();
     policy

@@ -19,6 +19,7 @@ mod fleet;
 mod handoff;
 mod interface;
 mod kubernetes;
+mod large;
 mod launch;
 mod losing;
 mod operated;

@@ -33,6 +33,9 @@ fn each_shard_has_a_command_and_moves_with_its_note() {
     assert_eq!(table(&store), ["GROUP REPLICA STATE WEIGHT COUNT SHARDS", "job a active 1 3 of 3 0, 1, 2"]);
     let all = output(&mut store.leasehold(["status", "--json"])).1;
     assert_eq!(all.lines().filter(|line| line.starts_with(r#"{"lease":"#)).count(), 3, "{all}");
+    let (code, _, err) = output(&mut store.leasehold(["handoff", "job"]));
+    assert!(code == 79 && err.contains("job/shard/INDEX"), "{code} {err}");
+    assert!(output(&mut store.leasehold(["status", "job/shard/9"])).2.contains("has the shards 0 to 2"));
 
     let mut b = start("b", "--weight=2");
     let mut moved = lines(&b, 2);

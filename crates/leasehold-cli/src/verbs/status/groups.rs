@@ -1,11 +1,10 @@
 //! Groups of shards: what each replica leads, and what is vacant.
 
 use super::table::{self, none};
-use crate::{exit::Exit, session::Session};
 use leasehold::{
     LeaseName, WorkEnd,
     shards::Layout,
-    store::{LeaseRecord, LeaseState},
+    store::{Candidacy, LeaseRecord, LeaseState},
 };
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt};
@@ -17,7 +16,8 @@ const NAMED: usize = 16;
 pub(super) struct Group {
     pub(super) name: String,
     /// `None` for named partitions.
-    count: Option<u32>,
+    pub(super) count: Option<u32>,
+    pub(super) roster: LeaseName,
     /// What the names of its shards' leases begin with.
     pub(super) prefix: String,
 }
@@ -69,13 +69,22 @@ impl Group {
                 "shard",
             ),
         };
-        Some(Self { name: name.to_owned(), count, prefix: format!("{name}/{kind}/") })
+        let roster = LeaseName::new(format!("{name}/members")).ok()?;
+        Some(Self { name: name.to_owned(), count, roster, prefix: format!("{name}/{kind}/") })
+    }
+
+    /// The names of the groups that a lease could be a part of.
+    pub(super) fn possible_owners(lease: &LeaseName) -> impl Iterator<Item = &str> {
+        lease.as_str().match_indices('/').filter_map(|(at, _)| {
+            let (group, part) = lease.as_str().split_at(at);
+            (part == "/layout" || part.starts_with("/shard/") || part.starts_with("/partition/"))
+                .then_some(group)
+        })
     }
 
     /// Whether a lease only keeps the group's layout.
     pub(super) fn is_kept_by(&self, record: &LeaseRecord) -> bool {
         record.name.as_str().strip_suffix("/layout") == Some(&self.name)
-            || Self::marked_by(record).is_some_and(|group| group.name == self.name)
     }
 
     pub(super) fn has(&self, record: &LeaseRecord) -> bool {
@@ -90,10 +99,9 @@ impl Group {
         }
     }
 
-    pub(super) async fn row(&self, records: &[LeaseRecord], session: &Session) -> Result<Row, Exit> {
-        let roster = LeaseName::new(format!("{}/members", self.name)).map_err(|_| Exit::Internal)?;
+    pub(super) fn row(&self, records: &[LeaseRecord], members: &[Candidacy]) -> Row {
         let mut replicas = BTreeMap::new();
-        for entry in session.ask(session.store.candidates(&roster)).await? {
+        for entry in members {
             // Other entries are no members.
             let Ok(weight) = u16::try_from(entry.priority.unsigned_abs()) else { continue };
             let state = match entry.priority {
@@ -101,7 +109,7 @@ impl Group {
                 0 => "draining",
                 1.. => "active",
             };
-            replicas.entry(entry.replica).or_insert((state, Some(weight), Vec::new()));
+            replicas.entry(entry.replica.clone()).or_insert((state, Some(weight), Vec::new()));
         }
         let mut holders: BTreeMap<_, _> =
             (0..self.count.unwrap_or(0)).map(|at| (Shard::Index(at), None)).collect();
@@ -129,7 +137,7 @@ impl Group {
             weight,
             shards,
         });
-        Ok(Row { group: self.name.clone(), count: self.count, replicas: replicas.collect(), vacant })
+        Row { group: self.name.clone(), count: self.count, replicas: replicas.collect(), vacant }
     }
 }
 

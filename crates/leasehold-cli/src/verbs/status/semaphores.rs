@@ -4,8 +4,10 @@ use super::{
     Waiting,
     table::{self, length, none},
 };
-use crate::{exit::Exit, session::Session};
-use leasehold::{LeaseName, store::LeaseRecord};
+use leasehold::{
+    LeaseName,
+    store::{Candidacy, LeaseRecord},
+};
 use serde::Serialize;
 
 /// One semaphore as `--json` shows it. Its limit is not stored.
@@ -32,8 +34,12 @@ pub(super) fn place(record: &LeaseRecord) -> Option<(&str, u16)> {
     Some((name, place.parse().ok()?))
 }
 
+pub(super) fn roster(name: &str) -> Option<LeaseName> {
+    LeaseName::new(format!("{name}/waiters")).ok()
+}
+
 impl Row {
-    pub(super) async fn of(name: &str, records: &[LeaseRecord], session: &Session) -> Result<Self, Exit> {
+    pub(super) fn of(name: &str, records: &[LeaseRecord], waiters: &[Candidacy]) -> Self {
         let holder = |record| {
             let (_, place) = place(record).filter(|(of, _)| *of == name)?;
             let (claim, held_for_ms) = (record.claim()?, super::Row::of(record, &[]).held_for_ms);
@@ -41,9 +47,7 @@ impl Row {
         };
         let mut holders: Vec<_> = records.iter().filter_map(holder).collect();
         holders.sort_by_key(|holder| holder.place);
-        let roster = LeaseName::new(format!("{name}/waiters")).map_err(|_| Exit::Internal)?;
-        let waiters = session.ask(session.store.candidates(&roster)).await?;
-        Ok(Self { semaphore: name.to_owned(), holders, waiters: waiters.iter().map(Waiting::of).collect() })
+        Self { semaphore: name.to_owned(), holders, waiters: waiters.iter().map(Waiting::of).collect() }
     }
 }
 

@@ -7,9 +7,21 @@ use std::time::Duration;
 const HEADINGS: [&str; 8] =
     ["LEASE", "STATE", "FENCE", "REPLICA", "REMAINING", "HELD FOR", "BEFORE", "CANDIDATES"];
 
-/// The table, with its headings; nothing at all for no leases.
-pub(super) fn of(rows: &[Row]) -> String {
-    aligned(HEADINGS, rows.iter().map(cells))
+/// The table of leases, which is printed in parts. A later part may widen a column.
+#[derive(Default)]
+pub(super) struct Leases {
+    widths: [usize; HEADINGS.len()],
+}
+
+impl Leases {
+    pub(super) const fn has_begun(&self) -> bool {
+        self.widths[0] > 0
+    }
+
+    pub(super) fn more(&mut self, rows: &[Row]) -> String {
+        let headings = (!self.has_begun() && !rows.is_empty()).then_some(HEADINGS);
+        columns(headings, rows.iter().map(cells), &mut self.widths)
+    }
 }
 
 /// Lines in columns, under their headings; nothing at all without lines.
@@ -17,18 +29,30 @@ pub(crate) fn aligned<const N: usize>(
     headings: [&str; N],
     lines: impl ExactSizeIterator<Item = [String; N]>,
 ) -> String {
-    if lines.len() == 0 {
-        return String::new();
+    columns((lines.len() > 0).then_some(headings), lines, &mut [0; N])
+}
+
+fn columns<const N: usize>(
+    headings: Option<[&str; N]>,
+    lines: impl Iterator<Item = [String; N]>,
+    widths: &mut [usize; N],
+) -> String {
+    let mut lines: Vec<_> =
+        headings.map(|headings| headings.map(str::to_owned)).into_iter().chain(lines).collect();
+    for line in &mut lines {
+        for (cell, width) in line.iter_mut().zip(&mut *widths) {
+            if !cell.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+                *cell = escape::line(cell);
+            }
+            *width = cell.chars().count().max(*width);
+        }
     }
-    let lines = lines.map(|cells| cells.map(|cell| escape::line(&cell)));
-    let lines: Vec<_> = std::iter::once(headings.map(str::to_owned)).chain(lines).collect();
-    let widths: [usize; N] = std::array::from_fn(|column| {
-        lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0)
-    });
-    let mut text = String::new();
+    let (mut text, blanks) = (String::new(), " ".repeat(widths.iter().sum::<usize>() + 2));
     for line in &lines {
-        let cells: Vec<_> = line.iter().zip(widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
-        text.push_str(cells.join("  ").trim_end());
+        for (cell, width) in line.iter().zip(*widths) {
+            text.extend([cell, &blanks[..width + 2 - cell.chars().count()]]);
+        }
+        text.truncate(text.trim_end_matches(' ').len());
         text.push('\n');
     }
     text

@@ -1,0 +1,36 @@
+//! A line on the terminal that shows how far a long listing is.
+
+use futures_util::{Stream, StreamExt};
+use std::{
+    io::{IsTerminal, Write, stderr},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep_until};
+
+/// Work that ends sooner shows nothing.
+const QUIET_FOR: Duration = Duration::from_millis(300);
+
+pub(super) struct Progress {
+    from: Option<Instant>,
+}
+
+impl Progress {
+    pub(super) fn new() -> Self {
+        Self { from: stderr().is_terminal().then(|| Instant::now() + QUIET_FOR) }
+    }
+
+    /// Shows `text` while it waits for the next page. The line is erased before anything else is written.
+    pub(super) async fn next<S: Stream + Unpin>(&self, pages: &mut S, text: &str) -> Option<S::Item> {
+        let Some(from) = self.from else { return pages.next().await };
+        tokio::select! {
+            biased;
+            () = sleep_until(from) => {}
+            page = pages.next() => return page,
+        }
+        let line = format!("leasehold: {text}");
+        let _ = stderr().write_all(format!("{line}\r").as_bytes());
+        let page = pages.next().await;
+        let _ = stderr().write_all(format!("{}\r", " ".repeat(line.len())).as_bytes());
+        page
+    }
+}

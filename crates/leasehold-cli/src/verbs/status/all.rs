@@ -1,0 +1,125 @@
+//! `status` without names: the whole store, page by page.
+
+use super::{
+    Report, Row,
+    groups::Group,
+    schedules,
+    semaphores::{self, place},
+};
+use crate::{
+    exit::Exit,
+    session::{Session, store_failed},
+    verbs::progress::Progress,
+};
+use leasehold::{
+    LeaseName,
+    store::{LeaseRecord, driver::PAGE, listing::Rosters},
+};
+use std::collections::BTreeMap;
+
+struct Listing<'a> {
+    session: &'a Session,
+    report: &'a mut Report,
+    rosters: Rosters,
+    /// Leases that get a line of their own, and are not printed yet.
+    lines: Vec<LeaseRecord>,
+    groups: BTreeMap<String, (Group, Vec<LeaseRecord>)>,
+    /// Leases that are named like parts of a group. Its marker may be on any page.
+    parts: Vec<LeaseRecord>,
+    semaphores: BTreeMap<String, Vec<LeaseRecord>>,
+}
+
+pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), Exit> {
+    let (rosters, lines, groups, parts, semaphores) = Default::default();
+    let mut listing = Listing { session, report, rosters, lines, groups, parts, semaphores };
+    // Each request has the time limit of the store. The whole has none.
+    let (mut pages, progress, mut read) = (session.store.list_pages(""), Progress::new(), 0);
+    while let Some(page) = progress.next(&mut pages, &format!("{read} leases read")).await {
+        for record in page.map_err(|error| store_failed(&error))? {
+            read += 1;
+            if let Some(record) = listing.report.readable(record) {
+                listing.add(record);
+            }
+        }
+        if listing.lines.len() >= PAGE {
+            listing.print().await?;
+        }
+    }
+    listing.finish().await?;
+    for (name, ledger) in session.store.ledgers("").await.map_err(|error| store_failed(&error))? {
+        let row = report.readable(ledger).map(|ledger| schedules::Row::of(&name, &ledger));
+        report.schedules.extend(row);
+    }
+    Ok(())
+}
+
+impl Listing<'_> {
+    fn add(&mut self, record: LeaseRecord) {
+        if !record.name.as_str().contains('/') {
+            self.lines.push(record);
+        } else if let Some(group) = Group::marked_by(&record) {
+            self.groups.insert(group.name.clone(), (group, Vec::new()));
+        } else if Group::possible_owners(&record.name).next().is_some() {
+            self.parts.push(record);
+        } else {
+            self.add_ungrouped(record);
+        }
+    }
+
+    /// JSON keeps the lines of places, as of shards, for programs that look at every lease.
+    fn add_ungrouped(&mut self, record: LeaseRecord) {
+        let Some((name, _)) = place(&record) else { return self.lines.push(record) };
+        self.lines.extend(self.report.is_json.then(|| record.clone()));
+        self.semaphores.entry(name.to_owned()).or_default().push(record);
+    }
+
+    async fn read_rosters(&mut self, names: Vec<LeaseName>) -> Result<(), Exit> {
+        if !self.rosters.is_complete && !names.is_empty() {
+            self.rosters = self.session.store.rosters(&names).await.map_err(|error| store_failed(&error))?;
+        }
+        Ok(())
+    }
+
+    async fn print(&mut self) -> Result<(), Exit> {
+        let mut lines = std::mem::take(&mut self.lines);
+        lines.sort_by(|a, b| a.name.cmp(&b.name));
+        for page in lines.chunks(PAGE) {
+            self.read_rosters(page.iter().map(|record| record.name.clone()).collect()).await?;
+            let rows: Vec<_> =
+                page.iter().map(|record| Row::of(record, self.rosters.of(&record.name))).collect();
+            self.report.print(&rows)?;
+        }
+        Ok(())
+    }
+
+    async fn finish(mut self) -> Result<(), Exit> {
+        for record in std::mem::take(&mut self.parts) {
+            let owns = |name: &&str| {
+                self.groups
+                    .get(*name)
+                    .is_some_and(|(group, _)| group.has(&record) || group.is_kept_by(&record))
+            };
+            let owner = Group::possible_owners(&record.name).find(owns);
+            match owner.and_then(|name| self.groups.get_mut(name)) {
+                Some((group, shards)) if group.has(&record) => {
+                    self.lines.extend(self.report.is_json.then(|| record.clone()));
+                    shards.push(record);
+                }
+                Some(_) => {}
+                None => self.add_ungrouped(record),
+            }
+        }
+        self.print().await?;
+        let members = self.groups.values().map(|(group, _)| group.roster.clone());
+        let waiters = self.semaphores.keys().filter_map(|name| semaphores::roster(name));
+        self.read_rosters(members.chain(waiters).collect()).await?;
+        for (group, shards) in self.groups.values() {
+            self.report.groups.push(group.row(shards, self.rosters.of(&group.roster)));
+        }
+        for (name, places) in &self.semaphores {
+            let waiters = semaphores::roster(name).map(|roster| self.rosters.of(&roster));
+            self.report.semaphores.push(semaphores::Row::of(name, places, waiters.unwrap_or_default()));
+        }
+        Ok(())
+    }
+}

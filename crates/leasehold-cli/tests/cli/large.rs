@@ -1,0 +1,144 @@
+//! Many names, odd names and shared replica ids: one suite on every store, as a user with the documented least rights.
+//!
+//! `LEASEHOLD_TEST_NAMES=10000` sets the number of names.
+
+mod names;
+mod pruning;
+mod verbs;
+
+use crate::{
+    anywhere::on,
+    launch::{Store, output},
+};
+use leasehold::SharedStore;
+use leasehold_testkit::{
+    consul::Consul, etcd::Etcd, postgres::Postgres, redis::Redis, s3::S3, zookeeper::ZooKeeper,
+};
+use serde_json::Value;
+use std::process::Command;
+
+/// More than a page.
+const MANY: usize = 1_050;
+/// For servers on which so many take long to write.
+const FEW: usize = 30;
+
+struct Site {
+    store: SharedStore,
+    /// The address and the environment of the program.
+    url: String,
+    env: Vec<(&'static str, String)>,
+}
+
+impl Site {
+    async fn at(url: String) -> Self {
+        Self { store: leasehold::connect(&url).await.unwrap(), url, env: Vec::new() }
+    }
+
+    fn command(&self, words: &str) -> Command {
+        let mut command = on(&self.url, &words.split(' ').collect::<Vec<_>>());
+        command.envs(self.env.clone());
+        command
+    }
+
+    #[track_caller]
+    fn ok(&self, words: &str) -> String {
+        let (code, out, err) = output(&mut self.command(words));
+        assert_eq!(code, 0, "{words}: {out}{err}");
+        out
+    }
+
+    #[track_caller]
+    fn json(&self, words: &str) -> Vec<Value> {
+        self.ok(words).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    async fn suite(self, count: usize) {
+        let count = std::env::var("LEASEHOLD_TEST_NAMES").map_or(count, |count| count.parse().unwrap());
+        pruning::all_names_are_shown_and_retired_ones_removed(&self, count).await;
+        names::every_valid_name_works_in_every_role(&self.store).await;
+        verbs::services_that_share_a_replica_id_hand_over(&self);
+        verbs::the_rights_suffice_for_the_other_verbs(&self);
+    }
+}
+
+/// So that a busy machine fails no request.
+const PATIENT: &str = "response_timeout=20s";
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes long"]
+async fn on_sqlite() {
+    let file = Store::new();
+    Site::at(file.url()).await.suite(MANY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Redis"]
+async fn on_redis() {
+    let server = Redis::new().start().await.unwrap();
+    let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/semantics/redis.md"));
+    let rights = page.lines().find(|line| line.starts_with("ACL SETUSER")).unwrap();
+    server.cli(&rights.split(' ').collect::<Vec<_>>());
+    Site::at(format!("redis://lh:PASSWORD@{}?{PATIENT}", server.addr())).await.suite(MANY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn on_postgresql() {
+    let server = Postgres::new().start().await.unwrap();
+    server.sql("CREATE ROLE app LOGIN");
+    server.sql(&output(&mut on(&server.url(), &["doctor", "--print-sql", "--role", "app"])).1);
+    let place = server.url().split_once('@').unwrap().1.to_owned();
+    Site::at(format!("postgres://app@{place}?{PATIENT}")).await.suite(MANY).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
+async fn on_etcd() {
+    let server = Etcd::new().password("secret").start().await.unwrap();
+    Site::at(patient(&server.url())).await.suite(FEW).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs ZooKeeper"]
+async fn on_zookeeper() {
+    let server = ZooKeeper::new().password("secret").start().await.unwrap();
+    Site::at(patient(&server.url())).await.suite(FEW).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Consul"]
+async fn on_consul() {
+    let server = Consul::new().in_memory().token("secret").start().await.unwrap();
+    Site::at(patient(&server.url())).await.suite(FEW).await;
+}
+
+#[cfg(feature = "kubernetes")]
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes"]
+async fn on_kubernetes() {
+    let server = leasehold_testkit::kube_apiserver::KubeApiServer::start().await.unwrap();
+    Site::at(patient(&server.url())).await.suite(FEW).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MinIO"]
+async fn on_s3() {
+    let server = S3::start().await.unwrap();
+    let mut site = Site::at(format!("{}&poll=100ms&{PATIENT}", server.address())).await;
+    let keys = server.user(&crate::bucket::policy()).unwrap();
+    // This process has no keys. It gets the same rights.
+    let unsigned = crate::bucket::policy().replace(r#""Effect""#, r#""Principal": "*", "Effect""#);
+    server.ask("PUT", "?policy", &unsigned).unwrap();
+    site.env = vec![("AWS_ACCESS_KEY_ID", keys.id), ("AWS_SECRET_ACCESS_KEY", keys.secret)];
+    site.url = site.url.replace("&sign=no", "");
+    site.suite(FEW).await;
+    let objects = server.ask("GET", "?list-type=2", "").unwrap();
+    assert!(
+        objects.contains("order-held") && !objects.contains("order-0"),
+        "no tombstone is left: {objects}"
+    );
+}
+
+fn patient(url: &str) -> String {
+    format!("{url}{}{PATIENT}", if url.contains('?') { '&' } else { '?' })
+}

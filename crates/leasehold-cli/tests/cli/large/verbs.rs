@@ -1,0 +1,40 @@
+//! The verbs that need more than a lease.
+
+use super::Site;
+use crate::launch::{Running, eventually, output};
+
+pub(super) fn services_that_share_a_replica_id_hand_over(site: &Site) {
+    let start = |name, host| {
+        let mut command = site.command(&format!("elect {name} --ttl=60s --replica={host} -- sh -c"));
+        command.arg("echo leads; exec sleep 300");
+        Running::start(command)
+    };
+    let names = ["feed", "mail", "sync"];
+    let leaders = names.map(|name| start(name, "h1"));
+    leaders.iter().for_each(|leader| leader.expect_line("leads"));
+    let successors = names.map(|name| start(name, "h2"));
+    for (name, successor) in names.iter().zip(&successors) {
+        eventually("h2 waits", || {
+            site.json(&format!("status {name} --json"))[0]["candidates"][0]["replica"] == "h2"
+        });
+        let (code, out, err) = output(&mut site.command(&format!("handoff {name} --to=h2")));
+        // 79: the machine has stalled for longer than the lease was reserved.
+        assert!(matches!(code, 0 | 79), "{code} {out}{err}");
+        if code == 0 {
+            successor.expect_line("leads");
+        }
+    }
+}
+
+pub(super) fn the_rights_suffice_for_the_other_verbs(site: &Site) {
+    assert!(!Running::start(site.command("watch")).line().is_empty());
+    site.ok("run exports --limit=2 -- true");
+    assert_eq!(site.json("status exports --json")[0]["semaphore"], "exports");
+    site.ok("release order-held --force --reason=test");
+    site.ok("pause order-nightly --reason=test");
+    assert!(site.ok("status order-nightly").contains("paused"));
+    site.ok("resume order-nightly");
+    let (code, out, err) = output(&mut site.command("prune --unused-for=1h"));
+    let counts = matches!(site.store.capabilities().kind, "sqlite" | "etcd");
+    assert_eq!((code, &*out), (if counts { 64 } else { 0 }, ""), "{err}");
+}
