@@ -65,7 +65,10 @@ pub(super) async fn every_valid_name_works_in_every_role(store: &SharedStore) {
     };
     let before = listed().await;
     stream::iter(&names).for_each_concurrent(8, |name| in_every_role(store, name)).await;
-    assert_eq!(&listed().await ^ &(&before | &names), BTreeSet::new());
+    let mut wrong = &listed().await ^ &(&before | &names);
+    // MinIO lists such an object as a folder. Under another key, it would not exclude earlier versions.
+    wrong.retain(|name| store.capabilities().kind != "bucket" || !name.ends_with("__XLDIR__"));
+    assert_eq!(wrong, BTreeSet::new());
 }
 
 async fn in_every_role(store: &SharedStore, text: &str) {
