@@ -94,7 +94,7 @@ fn main() -> anyhow::Result<()> {
         }
         ["--only", "status", program] if program.contains('/') => {
             let mut table = Table::default();
-            status::run(&mut table, program.as_ref())?;
+            status::run(&mut table, Some(program.as_ref()))?;
             print!("{}", table.markdown());
         }
         ["--only", parts @ ..] if !parts.is_empty() => print!("{}", measure(parts)?.markdown()),
@@ -106,6 +106,7 @@ fn main() -> anyhow::Result<()> {
         ["mover", rest @ ..] => handoff::mover(rest)?,
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
         ["memory", what] => memory::child(what)?,
+        ["list", url] => status::list(url)?,
         ["select", file] => status::select(file)?,
         ["schedules"] => schedules::child()?,
         ["shards", url, count] => shards::member(url, count)?,
@@ -131,7 +132,8 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "shards" => shards::run(&mut table)?,
             "shards-large" => shards::large(&mut table)?,
             "shards-idle" => shards::idle(&mut table)?,
-            "status" => status::run(&mut table, &builds::program()?)?,
+            "status" => status::run(&mut table, Some(&builds::program()?))?,
+            "listing" => status::run(&mut table, None)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,
             "idle" => idle::run(&mut table)?,

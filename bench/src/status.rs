@@ -2,7 +2,11 @@
 
 use crate::table::{Table, median, ms};
 use anyhow::ensure;
-use leasehold::store::{BootClock, Clock};
+use futures_util::TryStreamExt;
+use leasehold::{
+    Node,
+    store::{BootClock, Clock, listing::Rosters},
+};
 use leasehold_testkit::{needs, postgres::Postgres, redis::Redis};
 use std::{
     io::{BufWriter, Write},
@@ -12,37 +16,13 @@ use std::{
 };
 
 const SAMPLES: usize = 5;
-/// The lease that the program writes. The others are copies of it.
+/// The lease that leasehold writes. The others are copies of it.
 const FIRST: &str = "order-1";
 
 #[tokio::main]
-pub(crate) async fn run(table: &mut Table, program: &Path) -> anyhow::Result<()> {
+pub(crate) async fn run(table: &mut Table, program: Option<&Path>) -> anyhow::Result<()> {
     for count in [10_000, 100_000] {
-        let mut measure = |store: &str,
-                           url: &str,
-                           copy: &dyn Fn() -> anyhow::Result<()>,
-                           own: (&str, &mut Command)| {
-            let verb = |words: &[&str], lines| {
-                timed(Command::new(program).args(["--store", url]).args(words), lines)
-            };
-            verb(&["run", FIRST, "--", "true"], 0)?;
-            copy()?;
-            let (mut ours, mut theirs, mut one) = (Vec::new(), Vec::new(), Vec::new());
-            for _ in 0..SAMPLES {
-                ours.push(verb(&["status"], count)?);
-                theirs.push(timed(own.1, count)?);
-                one.push(verb(&["status", FIRST], 1)?);
-            }
-            let [ours, theirs, one] = [ours, theirs, one].map(|mut times| median(&mut times));
-            let pruned = verb(&["prune", "--retired", "order-"], count)?;
-            table.row(
-                format!("{count} names on {store}: `status`; `status NAME`; `prune`, once"),
-                [ours, one, pruned].map(ms).join("; "),
-                format!("{}: {} (`status`: {:.1} times)", own.0, ms(theirs), ours.div_duration_f64(theirs)),
-                SAMPLES,
-            );
-            anyhow::Ok(())
-        };
+        let mut bench = Bench { table, program, count };
         let numbers =
             format!("WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < {count})");
         let insert = |table, columns| {
@@ -56,12 +36,14 @@ pub(crate) async fn run(table: &mut Table, program: &Path) -> anyhow::Result<()>
         let file = dir.path().join("leases.db");
         let copy = || Ok(rusqlite::Connection::open(&file)?.execute_batch(&insert("entry", "value"))?);
         let mut own = Command::new(std::env::current_exe()?);
-        measure(
-            "SQLite",
-            &format!("sqlite:{}", file.display()),
-            &copy,
-            ("`SELECT`", own.arg("select").arg(&file)),
-        )?;
+        bench
+            .measure(
+                "SQLite",
+                &format!("sqlite:{}", file.display()),
+                &copy,
+                ("`SELECT`", own.arg("select").arg(&file)),
+            )
+            .await?;
 
         let redis = Redis::new().start().await?;
         let script = format!(
@@ -83,7 +65,7 @@ pub(crate) async fn run(table: &mut Table, program: &Path) -> anyhow::Result<()>
             "GET",
             "leasehold:{*}:lease",
         ]);
-        measure("Redis", &redis.url(), &copy, ("`redis-cli SORT … GET`", &mut own))?;
+        bench.measure("Redis", &redis.url(), &copy, ("`redis-cli SORT … GET`", &mut own)).await?;
 
         let postgres = Postgres::new().start().await?;
         leasehold::connect(&format!("{}?migrate=yes", postgres.url())).await?;
@@ -96,9 +78,71 @@ pub(crate) async fn run(table: &mut Table, program: &Path) -> anyhow::Result<()>
             "-Xc",
             "SELECT name, value, expires_at FROM leasehold.entry WHERE collection = 'lease' ORDER BY name",
         ]);
-        measure("PostgreSQL", &postgres.url(), &copy, ("`psql`", &mut own))?;
+        bench.measure("PostgreSQL", &postgres.url(), &copy, ("`psql`", &mut own)).await?;
     }
     Ok(())
+}
+
+struct Bench<'a> {
+    table: &'a mut Table,
+    program: Option<&'a Path>,
+    count: usize,
+}
+
+impl Bench<'_> {
+    async fn measure(
+        &mut self,
+        store: &str,
+        url: &str,
+        copy: &dyn Fn() -> anyhow::Result<()>,
+        own: (&str, &mut Command),
+    ) -> anyhow::Result<()> {
+        let (node, count) = (Node::connect(url).await?, self.count);
+        drop(node.lease(FIRST).hold(|_| async {}).await?);
+        let _ = node.shutdown(Duration::from_secs(5)).await;
+        copy()?;
+        let theirs = sampled(own.1, count)?;
+        let mut row = |what, ours: Duration, more: &str| {
+            let beside = format!("{}: {} ({:.1} times)", own.0, ms(theirs), ours.div_duration_f64(theirs));
+            self.table.row(format!("{count} names on {store}: {what}"), ms(ours) + more, beside, SAMPLES);
+        };
+        row("the library", sampled(Command::new(std::env::current_exe()?).args(["list", url]), count)?, "");
+        let Some(program) = self.program else { return Ok(()) };
+        let all = sampled(Command::new(program).args(["--store", url, "status"]), count)?;
+        let one = sampled(Command::new(program).args(["--store", url, "status", FIRST]), 1)?;
+        let pruned = timed(Command::new(program).args(["--store", url, "prune", "--retired=order-"]), count)?;
+        row("`status`; `status NAME`; one `prune`", all, &format!("; {}; {}", ms(one), ms(pruned)));
+        Ok(())
+    }
+}
+
+/// Makes the requests of `status`, and prints a short line for each lease.
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn list(url: &str) -> anyhow::Result<()> {
+    let (store, mut out) = (leasehold::connect(url).await?, BufWriter::new(std::io::stdout()));
+    let (mut pages, mut rosters) = (store.list_pages(""), Rosters::default());
+    while let Some(page) = pages.try_next().await? {
+        let page = page.into_iter().collect::<Result<Vec<_>, _>>()?;
+        if !rosters.is_complete {
+            rosters = store.rosters(&page.iter().map(|lease| lease.name.clone()).collect::<Vec<_>>()).await?;
+        }
+        for lease in page {
+            writeln!(
+                out,
+                "{} {:?} {:?} {:?}",
+                lease.name,
+                lease.state,
+                lease.counter,
+                rosters.of(&lease.name)
+            )?;
+        }
+    }
+    store.ledgers("").await?;
+    Ok(out.flush()?)
+}
+
+fn sampled(command: &mut Command, names: usize) -> anyhow::Result<Duration> {
+    Ok(median(&mut (0..SAMPLES).map(|_| timed(command, names)).collect::<Result<Vec<_>, _>>()?))
 }
 
 /// Runs a command that must print this many names.

@@ -105,16 +105,17 @@ impl Fleet {
 
     /// Waits until all shards are led, and the numbers of shards on the replicas fit.
     async fn until(&self, fit: impl Fn(&[usize]) -> bool) -> anyhow::Result<Vec<usize>> {
-        let load =
-            |member: &Child| self.terms.borrow().last.values().filter(|(_, id)| *id == member.id()).count();
         let waiting = async {
             loop {
+                let mut led = HashMap::new();
+                self.terms.borrow().last.values().for_each(|(_, id)| *led.entry(*id).or_default() += 1);
+                let load = |member: &Child| led.get(&member.id()).copied().unwrap_or(0);
                 let mut loads: Vec<_> = self.members.iter().map(load).collect();
                 loads.sort_unstable();
                 if loads.iter().sum::<usize>() == self.count && fit(&loads) {
                     return loads;
                 }
-                sleep(Duration::from_millis(20)).await;
+                sleep(Duration::from_millis(100)).await;
             }
         };
         timeout(Duration::from_secs(60), waiting).await.context("the group is not led in balance")
