@@ -14,7 +14,8 @@ const KILLS: usize = 3;
 
 async fn start(count: usize, replicas: usize) -> anyhow::Result<(Fleet, fleet::Rest, RedisServer)> {
     let server = Redis::new().start().await?;
-    let mut fleet = Fleet::new(server.url(), count);
+    // A hundred replicas that start on a few cores keep each other waiting.
+    let mut fleet = Fleet::new(format!("{}?timeout=20s&response_timeout=20s", server.url()), count);
     fleet.join(replicas).await?;
     let rest = fleet.rest().await?;
     Ok((fleet, rest, server))

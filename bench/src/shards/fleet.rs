@@ -65,10 +65,13 @@ impl Fleet {
     }
 
     pub(super) async fn join(&mut self, replicas: usize) -> anyhow::Result<()> {
+        let mut started = Vec::new();
         for _ in 0..replicas {
             let mut command = Command::new(std::env::current_exe()?);
             command.args(["shards", &self.url, &self.count.to_string()]).kill_on_drop(true);
-            let mut member = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+            started.push(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+        }
+        for mut member in started {
             let mut lines = BufReader::new(member.stdout.take().context("piped")?).lines();
             ensure!(lines.next_line().await?.as_deref() == Some("joined"), "a replica did not join");
             let (terms, id) = (self.terms.clone(), member.id());
@@ -118,7 +121,7 @@ impl Fleet {
                 sleep(Duration::from_millis(100)).await;
             }
         };
-        timeout(Duration::from_secs(60), waiting).await.context("the group is not led in balance")
+        timeout(Duration::from_secs(180), waiting).await.context("the group is not led in balance")
     }
 
     pub(super) async fn rest(&self) -> anyhow::Result<Rest> {

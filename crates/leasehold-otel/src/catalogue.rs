@@ -179,6 +179,9 @@ fn observe_groups(meter: &Meter) -> Groups {
     };
     register("leasehold.shards", "The shards or partitions of a group.", |counts| counts.all);
     register("leasehold.shards.led", "The shards that this replica leads.", |counts| counts.led);
+    register("leasehold.shards.quarantined", "1 while this replica is in quarantine.", |counts| {
+        counts.quarantined.into()
+    });
     register("leasehold.shards.vacant", "The shards that no living member is known to hold.", |counts| {
         counts.vacant
     });

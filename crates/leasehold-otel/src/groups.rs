@@ -14,6 +14,7 @@ pub(crate) struct Counts {
     pub(crate) all: usize,
     pub(crate) led: usize,
     pub(crate) vacant: usize,
+    pub(crate) quarantined: bool,
 }
 
 /// Clones share the same.

@@ -128,10 +128,14 @@ impl Meter {
             Measurement::Gap { lease, cause } => {
                 to.subscription_gaps.add(1, &[self.label(lease), KeyValue::new("cause", *cause)]);
             }
-            &Measurement::Shards { group, replica, prefix, count, led, vacant, .. } => {
+            &Measurement::Shards { group, replica, prefix, count, led, vacant, quarantined, .. } => {
                 let Some(label) = self.leases.own(group.as_str()) else { return };
                 let labels = [label, KeyValue::new("replica", replica.to_string())];
-                to.groups.set((group, replica), prefix, Counts { labels, all: count, led, vacant });
+                to.groups.set(
+                    (group, replica),
+                    prefix,
+                    Counts { labels, all: count, led, vacant, quarantined },
+                );
             }
             &Measurement::ShardsEnded { group, replica, .. } => {
                 to.groups.counts().remove(&(group.clone(), replica.clone()));

@@ -11,6 +11,7 @@ mod flapping;
 mod handle;
 mod leader;
 mod leading;
+mod pacer;
 mod preferring;
 mod resting;
 mod succession;
@@ -20,6 +21,7 @@ pub(crate) use candidate::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win
 pub(crate) use handle::shut;
 pub use handle::{Election, Position};
 pub use leader::Leader;
+pub(crate) use pacer::Pacer;
 pub(crate) use succession::WarmUp;
 
 use crate::{

@@ -173,6 +173,7 @@ impl Lease {
             Wait::Not => (Patience::Try, None),
         };
         let options = CampaignOptions {
+            pacer: None,
             name: name.clone(),
             timing: settings.timing,
             patience,

@@ -185,6 +185,11 @@ impl Term {
         self.scope.work_ended(how);
     }
 
+    pub(crate) fn keeping_note(self, keeps: bool) -> Self {
+        self.scope.keeps_note.store(keeps, std::sync::atomic::Ordering::Relaxed);
+        self
+    }
+
     /// For work that could not begin. The next term gets what this term was given: its [note](Self::inherited), and
     /// how the previous work [had ended](Predecessor::work). Without this call, only one term gets them. A note that
     /// this term leaves replaces the earlier one.

@@ -25,4 +25,8 @@ pub struct Sharding {
     /// How long the replicas must be the same before shards are moved for balance.
     #[arg(long, value_name = "DUR", default_value = "30s", requires = "shards", value_parser = duration::span, allow_hyphen_values = true)]
     pub settle: Duration,
+
+    /// If a shard's command fails without leaving a note, pass on the note that it was given.
+    #[arg(long, requires = "shards")]
+    pub keep_note_on_failure: bool,
 }

@@ -1,7 +1,7 @@
 //! Setting up an election.
 
 use super::{
-    CampaignOptions, Election, ElectionActor, ElectionArgs, ElectionMsg, Position, WarmUp,
+    CampaignOptions, Election, ElectionActor, ElectionArgs, ElectionMsg, Pacer, Position, WarmUp,
     handle::{Seen, shut},
 };
 use crate::{
@@ -27,7 +27,7 @@ pub struct ElectionBuilder {
     options: LeaseOptions,
     warm_up: Option<WarmUp>,
     preference: Option<Preference>,
-    group: Option<ActorCell>,
+    group: Option<(ActorCell, Pacer)>,
 }
 
 /// An election was not started. Nothing was sent to the store.
@@ -58,8 +58,14 @@ impl ElectionBuilder {
     }
 
     /// Makes it the election of a shard. Its group supervises it, and stops it when the node shuts down.
-    pub(crate) fn under(self, group: ActorCell, options: LeaseOptions, warm_up: Option<WarmUp>) -> Self {
-        Self { options, warm_up, group: Some(group), ..self }
+    pub(crate) fn under(
+        self,
+        group: ActorCell,
+        pacer: Pacer,
+        options: LeaseOptions,
+        warm_up: Option<WarmUp>,
+    ) -> Self {
+        Self { options, warm_up, group: Some((group, pacer)), ..self }
     }
 
     /// Prepares this replica to take over, for example by filling caches or opening connections. It runs when a leader
@@ -138,6 +144,7 @@ impl ElectionBuilder {
             trace: ctx.traces.here(),
             begun: ctx.now(),
             is_quiet: false,
+            pacer: self.group.as_ref().map(|(_, pacer)| pacer.clone()),
         };
         let (standings, stream) = Standings::open();
         let (position, watched) = watch::channel(Position::Campaigning);
@@ -158,7 +165,7 @@ impl ElectionBuilder {
             last_end: last_end.clone(),
         };
         let actor = match self.group {
-            Some(group) => {
+            Some((group, _)) => {
                 Box::pin(Actor::spawn_linked(None, ElectionActor, args, group))
                     .await
                     .map_err(|_| StartError::Stopped)?

@@ -4,6 +4,7 @@ mod trouble;
 
 pub(super) use trouble::given_up;
 
+use super::Pacer;
 use crate::{
     client::{
         messenger::{Announced, MessengerMsg, Rank},
@@ -17,8 +18,8 @@ use crate::{
     term::Scope,
 };
 use leasehold_core::{
-    AcquireRequest, AttemptId, Candidacy, Fence, GrantWriter, Granted, LeaseName, LeaseRecord, Moment,
-    StoreError, Timing, TraceContext,
+    Acquire, AcquireRequest, AttemptId, Candidacy, Fence, GrantWriter, Granted, LeaseName, LeaseRecord,
+    Moment, StoreError, Timing, TraceContext,
     campaign::{Action, Campaign, Config, Defeat, Event, Obstacle, Patience},
 };
 use std::{sync::Arc, time::Duration};
@@ -60,6 +61,8 @@ pub(crate) struct CampaignOptions {
     pub(crate) begun: Moment,
     /// Whether a win is logged at level debug.
     pub(crate) is_quiet: bool,
+    /// Set for the shards of a group.
+    pub(crate) pacer: Option<Pacer>,
 }
 
 /// The longest timeout of an acquire request, even if the ttl is longer.
@@ -76,6 +79,8 @@ pub(crate) struct Candidate {
     campaign: Campaign,
     /// The last attempt, whose outcome this candidate must settle.
     attempt: Option<AttemptId>,
+    /// Whether the last request is the first of its attempt.
+    is_fresh: bool,
     /// The trace context of the last answered request.
     acquired_in: TraceContext,
     enlisted: bool,
@@ -111,6 +116,7 @@ impl Candidate {
             id,
             campaign,
             attempt: None,
+            is_fresh: false,
             acquired_in: TraceContext::NONE,
             enlisted: false,
             is_queued: waiter.is_some(),
@@ -128,9 +134,13 @@ impl Candidate {
 
     pub(crate) fn on(&mut self, msg: CampaignMsg) -> Option<Verdict> {
         let mut todo = Vec::new();
+        let is_invited = matches!(msg, CampaignMsg::Invited(_));
         let event = match msg {
             CampaignMsg::Wake => Event::Wake,
             CampaignMsg::Answered(Acquired { sent, answer, trace }) => {
+                if let Some(pacer) = &self.options.pacer {
+                    pacer.answered(self.id, matches!(answer, Acquire::Refused(_) | Acquire::Unknown(_)));
+                }
                 self.acquired_in = trace;
                 Event::Answered { sent, answer }
             }
@@ -156,6 +166,9 @@ impl Candidate {
         todo.extend(self.campaign.step(self.ctx.now(), event));
         self.ctx.floors.raise(&self.options.name, self.campaign.floor());
         let verdict = self.perform(todo);
+        if let Some(pacer) = self.options.pacer.as_ref().filter(|_| is_invited) {
+            pacer.hurry(self.id);
+        }
         if verdict.is_none() {
             self.trouble.check(self.ctx.now(), &self.options.name, self.campaign.obstacle());
         }
@@ -196,7 +209,7 @@ impl Candidate {
             Some(attempt) if !fresh => attempt,
             _ => queue::attempt_of(self.id),
         };
-        self.attempt = Some(attempt);
+        (self.attempt, self.is_fresh) = (Some(attempt), fresh);
         let request = AcquireRequest {
             name: self.options.name.clone(),
             replica: self.ctx.replica.clone(),
@@ -208,7 +221,11 @@ impl Candidate {
         };
         let within = self.options.timing.trust().min(LONGEST_REQUEST);
         let done = self.me.reply(CampaignMsg::Answered);
-        let _ = self.ctx.store_client.cast(StoreClientMsg::Acquire { request, within, done });
+        let request = StoreClientMsg::Acquire { request, within, done };
+        match &self.options.pacer {
+            Some(pacer) => pacer.send(self.id, request),
+            None => drop(self.ctx.store_client.cast(request)),
+        }
     }
 
     fn enlist(&mut self) {
@@ -266,8 +283,10 @@ impl Candidate {
 /// Whatever ends the campaign, it leaves nothing behind: no attempt, roster entry, subscription or timer (I7, I11).
 impl Drop for Candidate {
     fn drop(&mut self) {
+        let is_unsent =
+            self.options.pacer.as_ref().is_some_and(|pacer| pacer.cancel(self.id)) && self.is_fresh;
         // A settled attempt has left nothing in the store, so this saves a request.
-        if self.campaign.is_unsettled() {
+        if self.campaign.is_unsettled() && !is_unsent {
             self.undo();
         }
         if self.enlisted {

@@ -52,7 +52,9 @@ impl Changes {
 impl Electing {
     /// A term has begun on some replica.
     pub(super) fn changed(&mut self, fence: Fence, before: EndReason) {
-        if let Some(flapping) = self.changes.saw(self.args.ctx.now(), fence, before) {
+        // A group hands its shards over by plan, several times in a rolling restart.
+        let is_planned = self.args.options.pacer.is_some() && before == EndReason::HandedOff;
+        if !is_planned && let Some(flapping) = self.changes.saw(self.args.ctx.now(), fence, before) {
             let Flapping { changes, within, cause } = flapping;
             let what = Happening::Flapping { changes, within, cause };
             self.args.ctx.events.emit(&self.args.options.name, Some(fence), what);

@@ -116,6 +116,8 @@ pub enum Measurement<'a> {
         led: usize,
         /// How many no living member holds.
         vacant: usize,
+        /// Whether this replica takes no shards for now, because its workers have failed.
+        quarantined: bool,
     },
     /// A replica has left a group. Remove its gauges.
     #[non_exhaustive]

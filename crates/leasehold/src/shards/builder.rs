@@ -12,7 +12,7 @@ use super::{
     view::View,
 };
 use crate::{
-    election::{ElectionBuilder, WarmUp},
+    election::{ElectionBuilder, Pacer, WarmUp},
     lease_options::LeaseOptions,
     node::Node,
     term::Term,
@@ -32,6 +32,7 @@ const GATHERING: Duration = Duration::from_millis(300);
 pub struct ShardsBuilder<K = u32> {
     plain: Plain,
     key: fn(&str) -> K,
+    keeps_note: bool,
 }
 
 /// The part that is compiled once, whatever the types of keys and workers.
@@ -107,7 +108,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
             move_within: Duration::from_secs(30),
             warm_up: None,
         };
-        Self { plain, key }
+        Self { plain, key, keeps_note: false }
     }
 
     election_setters!(
@@ -137,6 +138,14 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         self
     }
 
+    /// Whether a worker that fails or panics without leaving a note passes on the one that it inherited, so that a broken replica
+    /// loses no state. The next worker then gets a note from before the failed work, and may repeat that work; its
+    /// [predecessor](Term::predecessor) shows the failure. A note that makes every worker fail stays too. Default: off.
+    pub const fn keep_note_on_failure(mut self, keep: bool) -> Self {
+        self.keeps_note = keep;
+        self
+    }
+
     /// Prepares this replica to take over a shard, like [`ElectionBuilder::warm_up`]. If it fails, the shard stays where it is,
     /// and the move is tried again after a pause that grows from 1 s to 60 s.
     pub fn warm_up<F, Fut>(mut self, warm_up: F) -> Self
@@ -163,10 +172,10 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         F: Fn(K, Term) -> Fut + Send + Sync + 'static,
         Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
     {
-        let (work, key) = (Arc::new(work), self.key);
+        let (work, key, keeps) = (Arc::new(work), self.key, self.keeps_note);
         self.start(Box::new(move |shard, election| {
             let (work, shard) = (work.clone(), key(shard));
-            Box::pin(election.lead(move |term| work(shard.clone(), term)))
+            Box::pin(election.lead(move |term| work(shard.clone(), term.keeping_note(keeps))))
         }))
     }
 
@@ -179,10 +188,10 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         W: Worker,
         F: Fn(K, Term) -> (W, W::Arguments) + Send + Sync + 'static,
     {
-        let (make, key) = (Arc::new(make), self.key);
+        let (make, key, keeps) = (Arc::new(make), self.key, self.keeps_note);
         self.start(Box::new(move |shard, election| {
             let (make, shard) = (make.clone(), key(shard));
-            Box::pin(election.lead_actor(move |term| make(shard.clone(), term)))
+            Box::pin(election.lead_actor(move |term| make(shard.clone(), term.keeping_note(keeps))))
         }))
     }
 
@@ -235,10 +244,11 @@ impl Plain {
         records.iter().flatten().for_each(|record| view.observe(record, now));
         let elect = {
             let (node, names) = (node.clone(), names.clone());
+            let pacer = Pacer::new(node.context().store_client.clone());
             Box::new(move |lease: &LeaseName, group| {
                 let key = names.key(lease);
                 let warm_up = warm_up.as_ref().map(|warm_up| warm_up(key));
-                lead(key, node.election(lease).under(group, options.clone(), warm_up))
+                lead(key, node.election(lease).under(group, pacer.clone(), options.clone(), warm_up))
             })
         };
         let begin_at = if is_idle { now + GATHERING } else { now };

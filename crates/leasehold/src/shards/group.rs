@@ -14,10 +14,12 @@ use crate::{
     election::Position, node::Node, observe::measurement::Measurement, stopped::Stopped,
     support::ended::ended,
 };
-use leasehold_core::{LeaseName, NameSet, Scope, StoreError, Watch, campaign::Defeat, timing::MAX_TTL};
+use leasehold_core::{
+    LeaseName, NameSet, ReplicaId, Scope, StoreError, Watch, campaign::Defeat, timing::MAX_TTL,
+};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
 };
 use steering::Leaving;
@@ -27,7 +29,7 @@ use tokio::{
     time::Instant,
 };
 
-/// Changes come in bursts. Those within this time are acted on together.
+/// Changes come in bursts. Those within this time are acted on together. This is for a small group.
 const DEBOUNCE: Duration = Duration::from_millis(5);
 /// How long after a change standbys follow it. Takeovers go first, and passing states cost no requests.
 const STANDBYS_AFTER: Duration = Duration::from_millis(500);
@@ -71,6 +73,9 @@ pub(super) struct Group {
     settings: Settings,
     view: View,
     candidates: BTreeMap<LeaseName, Candidate>,
+    /// The moves that were due at the last steering, by destination.
+    due: BTreeMap<ReplicaId, VecDeque<LeaseName>>,
+    moving: BTreeMap<LeaseName, ReplicaId>,
     quarantine: Quarantine,
     /// The priority to announce. Dropping it leaves the roster, and ends the actor.
     priority: Option<watch::Sender<i32>>,
@@ -107,6 +112,8 @@ impl Actor for GroupActor {
             settings,
             view,
             candidates: BTreeMap::new(),
+            due: BTreeMap::new(),
+            moving: BTreeMap::new(),
             quarantine: Quarantine::default(),
             priority: Some(priority),
             leaving: None,
@@ -147,7 +154,12 @@ impl Group {
                     leaving.is_announced |=
                         roster.iter().any(|entry| entry.replica == *me && entry.priority == 0);
                 }
-                self.view.membership.read(roster, me, now);
+                if self.view.membership.read(roster, me, now) {
+                    self.due.clear();
+                } else {
+                    // No takeover has to go first, so one steering is enough.
+                    self.standbys_at.get_or_insert(now);
+                }
             }
             GroupMsg::Observed(record) => {
                 self.settings.node.context().floors.raise(&record.name, record.counter);
@@ -164,7 +176,10 @@ impl Group {
                 self.view.set_leases(leases, now);
             }
             GroupMsg::Candidate(name, news) => self.heard(&name, *news, now),
-            GroupMsg::Weight(weight) => self.settings.weight = weight,
+            GroupMsg::Weight(weight) => {
+                self.settings.weight = weight;
+                self.due.clear();
+            }
             GroupMsg::Stop(within) => {
                 let within = within.min(MAX_TTL);
                 self.leaving.get_or_insert_with(|| Leaving::new(now, within)).hurry(now + within);
@@ -173,7 +188,14 @@ impl Group {
             }
         }
         self.standbys_at.get_or_insert(now + STANDBYS_AFTER);
-        self.steer_at(now + DEBOUNCE);
+        self.steer_at(now + self.debounce());
+    }
+
+    /// Steering visits each shard, and planning each member for it. Larger groups do so less often, so that it takes the same
+    /// share of the time.
+    fn debounce(&self) -> Duration {
+        let size = self.view.shards.len() * self.view.members.len().div_ceil(16);
+        (DEBOUNCE * size.div_ceil(256).max(1) as u32).min(STANDBYS_AFTER)
     }
 
     fn heard(&mut self, name: &LeaseName, news: News, now: Instant) {
@@ -188,13 +210,17 @@ impl Group {
             News::Moved(moved) => {
                 candidate.moved(moved.is_ok(), now);
                 if let Err(why) = moved {
-                    tracing::warn!(lease = %name, why, "a shard was not moved; if this repeats, check the warm-up, and that each process has its own replica id");
+                    tracing::warn!(lease = %name, why, "a shard was not moved; if this repeats, check the warm-up, and that each member has its own replica id");
                 }
+                self.moving.remove(name);
+                self.begin_moves(now);
             }
             News::Stopped(stopped) => {
                 self.candidates.remove(name);
+                self.moving.remove(name);
                 if let Some(leaving) = &mut self.leaving {
                     leaving.worst = leaving.worst.max(stopped);
+                    self.departed(name, now);
                 }
             }
         }

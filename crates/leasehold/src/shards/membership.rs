@@ -42,7 +42,8 @@ impl Membership {
         }
     }
 
-    pub(super) fn read(&mut self, roster: Vec<Candidacy>, me: &ReplicaId, now: Instant) {
+    /// Returns whether the roster differs from the known members.
+    pub(super) fn read(&mut self, roster: Vec<Candidacy>, me: &ReplicaId, now: Instant) -> bool {
         self.is_starting = roster.iter().any(|entry| entry.priority == STARTING);
         let members = roster.into_iter().rev().filter(|entry| entry.priority != STARTING);
         let entries: BTreeMap<_, _> =
@@ -57,10 +58,12 @@ impl Membership {
             // Where the store has no clock, an entry is seen to expire later than its ttl.
             !has_restarted && self.entries.contains_key(replica) && now < *at + self.ttl * 2
         });
+        let differs = entries != self.entries;
         if now >= self.doubt_until {
             self.entries.clear();
         }
         self.entries.extend(entries);
+        differs
     }
 
     pub(super) fn is_stale(&self, now: Instant) -> bool {

@@ -34,6 +34,8 @@ pub(super) struct View {
     takers: Vec<(ReplicaId, Member)>,
     /// Until when no shard is moved to these members for balance.
     avoided: HashMap<ReplicaId, Instant>,
+    /// When these members last won a vacant shard. They are working through their share, and need no help.
+    claiming: HashMap<ReplicaId, Instant>,
     has_targets: bool,
     has_standbys: bool,
 }
@@ -104,6 +106,7 @@ impl View {
             members: BTreeMap::new(),
             takers: Vec::new(),
             avoided: HashMap::new(),
+            claiming: HashMap::new(),
             has_targets: false,
             has_standbys: false,
         }
@@ -158,6 +161,14 @@ impl View {
                 self.membership.crashed(&ended.replica, now);
             }
         }
+        if is_taken
+            && matches!(
+                record.predecessor,
+                Predecessor::None | Predecessor::Expired(_) | Predecessor::Crashed(_)
+            )
+        {
+            self.claiming.extend(owner.clone().map(|owner| (owner, now)));
+        }
         // A move that follows the plan does not change it.
         self.has_targets &= is_taken && owner == shard.target && stickiness >= shard.stickiness;
         (shard.owner, shard.is_taken, shard.ended) = (owner, is_taken, fence);
@@ -182,6 +193,7 @@ impl View {
             self.set_members(members, now);
         }
         self.avoided.retain(|_, until| now < *until);
+        self.claiming.retain(|_, at| now < *at + self.patience);
         for shard in self.shards.values_mut() {
             let is_led = shard.holder().is_some_and(|holder| self.members.contains_key(holder));
             shard.vacant_since = (!is_led).then(|| shard.vacant_since.unwrap_or(now));
@@ -258,6 +270,9 @@ impl View {
     /// then four, and so on. All at once would overload a store that is only slow.
     fn steps_in(&self, shard: &Shard, me: Member, vacant_since: Instant, now: Instant) -> bool {
         let Some(reliable) = self.membership.reliable_since(now) else { return false };
+        if shard.target.as_ref().is_some_and(|target| self.claiming.contains_key(target)) {
+            return false;
+        }
         let rounds = (now - vacant_since.max(reliable)).as_millis() / self.patience.as_millis();
         let mine = score(shard.hash, me.hash);
         let before = self.takers.iter().filter(|(_, other)| score(shard.hash, other.hash) > mine);
@@ -267,6 +282,11 @@ impl View {
     /// The other replica that should lead a shard.
     pub(super) fn destination<'a>(&self, shard: &'a Shard) -> Option<&'a ReplicaId> {
         shard.target.as_ref().filter(|target| **target != self.me)
+    }
+
+    /// Whether the plan still follows from what is known.
+    pub(super) const fn is_planned(&self) -> bool {
+        self.has_targets
     }
 
     /// Whether a move for balance is worth it now.

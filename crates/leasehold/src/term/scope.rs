@@ -41,6 +41,8 @@ pub(crate) struct Scope {
     work_end: Mutex<WorkEnd>,
     // Set if no work was done: the next term is then told what this one was told.
     unused: AtomicBool,
+    /// Whether the inherited note is left again if the worker fails without leaving one.
+    pub(crate) keeps_note: AtomicBool,
     // Set when the user's code is given the term.
     begun: AtomicBool,
     pub(crate) belongings: Belongings,
@@ -100,6 +102,7 @@ impl Scope {
             warmed: Mutex::new(None),
             work_end: Mutex::default(),
             unused: AtomicBool::new(false),
+            keeps_note: AtomicBool::new(false),
             begun: AtomicBool::new(false),
             belongings: Belongings::new(app),
             progress: Progress::new(clock),
@@ -187,6 +190,10 @@ impl Scope {
 
     pub(crate) fn is_unused(&self) -> bool {
         self.unused.load(Ordering::Relaxed) || !self.begun.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn kept_note(&self, work: WorkEnd) -> Option<Note> {
+        self.inherited.clone().filter(|_| work == WorkEnd::Failed && self.keeps_note.load(Ordering::Relaxed))
     }
 
     pub(crate) fn take_note(&self) -> Option<Note> {

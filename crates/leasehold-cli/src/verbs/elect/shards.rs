@@ -40,6 +40,7 @@ pub(super) async fn elect(
         .crash_witness(holding.crash_witness)
         .weight(sharding.weight)
         .settle(sharding.settle)
+        .keep_note_on_failure(sharding.keep_note_on_failure)
         .move_within(ending.max(Duration::from_secs(30)))
         .lead(move |shard, term| {
             lead(duty.clone().of_shard(shard, count), term, Arc::default(), tell.clone())

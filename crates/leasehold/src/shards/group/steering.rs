@@ -2,7 +2,8 @@
 
 use super::{Candidate, Group, Settings};
 use crate::{observe::measurement::Measurement, shards::view::Role, stopped::Stopped};
-use std::time::Duration;
+use leasehold_core::LeaseName;
+use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 /// How many shards a replica moves at once for balance.
@@ -19,14 +20,20 @@ pub(super) struct Leaving {
     until: Instant,
     /// Whether the others can read that this replica leaves.
     pub(super) is_announced: bool,
-    /// How many handoffs have begun.
-    begun: usize,
+    /// The shards whose handoffs have begun.
+    begun: BTreeSet<LeaseName>,
     pub(super) worst: Stopped,
 }
 
 impl Leaving {
     pub(super) fn new(now: Instant, within: Duration) -> Self {
-        Self { since: now, until: now + within, is_announced: false, begun: 0, worst: Stopped::Clean }
+        Self {
+            since: now,
+            until: now + within,
+            is_announced: false,
+            begun: BTreeSet::new(),
+            worst: Stopped::Clean,
+        }
     }
 
     pub(super) fn hurry(&mut self, until: Instant) {
@@ -50,7 +57,7 @@ impl Group {
         }
         self.campaign(with_standbys, now);
         if !self.balance(now) || vacant > 0 {
-            self.steer_at(now + TICK);
+            self.steer_at(now + TICK.max(self.debounce()));
         }
         if let Some(at) = self.standbys_at {
             self.steer_at(at);
@@ -86,6 +93,7 @@ impl Group {
             count,
             led,
             vacant,
+            quarantined: self.quarantine.is_on(now),
         });
     }
 
@@ -115,25 +123,58 @@ impl Group {
 
     /// Begins the moves that are due. Returns whether this replica leads only shards that it should.
     fn balance(&mut self, now: Instant) -> bool {
-        let view = &mut self.view;
-        let moving = self.candidates.values().filter(|candidate| candidate.is_moving).count();
-        let led = self.candidates.iter_mut().filter(|(_, candidate)| candidate.leads);
-        let misplaced: Vec<_> = led
-            .filter_map(|(name, candidate)| {
-                Some((name, view.destination(view.shards.get(name)?)?.clone(), candidate))
-            })
-            .collect();
-        let is_balanced = misplaced.is_empty();
-        let is_settled = view.membership.is_settled(now, is_balanced);
-        let drains = self.settings.weight == 0;
-        let at_once = if drains { MOVES } else { (ARRIVALS / view.members.len()).clamp(1, MOVES) };
-        let due = misplaced.into_iter().filter(|(name, to, candidate)| {
-            candidate.can_move(now) && (drains || is_settled && view.may_move(&view.shards[*name], to, now))
-        });
-        for (_, to, candidate) in due.take(at_once.saturating_sub(moving)) {
-            candidate.move_to(to, self.settings.move_within);
+        self.due.clear();
+        for (name, _) in self.candidates.iter().filter(|(_, candidate)| candidate.leads) {
+            if let Some(to) = self.view.shards.get(name).and_then(|shard| self.view.destination(shard)) {
+                self.due.entry(to.clone()).or_default().push_back(name.clone());
+            }
         }
+        let is_balanced = self.due.is_empty();
+        if !self.view.membership.is_settled(now, is_balanced) && self.settings.weight > 0 {
+            self.due.clear();
+        }
+        self.begin_moves(now);
         is_balanced
+    }
+
+    /// Also called when a move has ended, so that the next one need not wait for a visit of all shards.
+    pub(super) fn begin_moves(&mut self, now: Instant) {
+        let (view, drains) = (&self.view, self.settings.weight == 0);
+        if self.leaving.is_some() || !view.is_planned() {
+            return;
+        }
+        let to_each = if drains { MOVES } else { (ARRIVALS / view.members.len()).max(1) };
+        for (to, names) in &mut self.due {
+            while self.moving.len() < MOVES
+                && self.moving.values().filter(|other| *other == to).count() < to_each
+                && let Some(name) = names.pop_front()
+            {
+                if let Some(candidate) = self.candidates.get_mut(&name)
+                    && candidate.leads
+                    && candidate.can_move(now)
+                    && (drains || view.may_move(&view.shards[&name], to, now))
+                {
+                    candidate.move_to(to.clone(), self.settings.move_within);
+                    self.moving.insert(name, to.clone());
+                }
+            }
+        }
+    }
+
+    /// An election of a leaving replica has ended. If it has handed over, the next one begins to.
+    pub(super) fn departed(&mut self, name: &LeaseName, now: Instant) {
+        let Some(leaving) = &mut self.leaving else { return };
+        if self.candidates.is_empty() {
+            self.leave(now);
+        } else if leaving.begun.contains(name)
+            && let Some(last) = leaving.begun.last()
+            && let Some((next, candidate)) =
+                self.candidates.range_mut::<LeaseName, _>(last..).find(|(_, next)| !next.is_stopping)
+        {
+            let successor = self.view.shards.get(next).and_then(|shard| self.view.destination(shard));
+            candidate.stop(successor.cloned(), leaving.until - now);
+            leaving.begun.insert(next.clone());
+        }
     }
 
     /// Hands over a few shards at a time. But all handoffs begin in the first quarter of the time, so that slow workers do
@@ -152,15 +193,16 @@ impl Group {
         let mut allowed = if elapsed >= ramp {
             waiting
         } else if leaving.is_announced || elapsed >= (ramp / 2).min(Duration::from_secs(1)) {
-            let due = ((leaving.begun + waiting) as f64 * elapsed.div_duration_f64(ramp)) as usize;
-            DEPARTURES.saturating_sub(under_way).max(due.saturating_sub(leaving.begun))
+            let due = ((leaving.begun.len() + waiting) as f64 * elapsed.div_duration_f64(ramp)) as usize;
+            DEPARTURES.saturating_sub(under_way).max(due.saturating_sub(leaving.begun.len()))
         } else {
             0
         };
         for (name, candidate) in self.candidates.iter_mut().filter(|(_, candidate)| !candidate.is_stopping) {
             if candidate.leads {
                 let Some(left) = allowed.checked_sub(1) else { continue };
-                (allowed, leaving.begun) = (left, leaving.begun + 1);
+                allowed = left;
+                leaving.begun.insert(name.clone());
             }
             let successor = self.view.shards.get(name).and_then(|shard| self.view.destination(shard));
             candidate.stop(successor.cloned(), leaving.until - now);

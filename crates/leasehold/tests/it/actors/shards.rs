@@ -5,4 +5,5 @@ mod failures;
 mod fleet;
 mod layouts;
 mod partitions;
+mod saturation;
 mod simulation;

@@ -56,7 +56,8 @@ impl HeldTerm {
         let asked = [&self.asked_in, &self.scope.acquired_in];
         let trace =
             asked.into_iter().find(|trace| **trace != TraceContext::NONE).cloned().unwrap_or_default();
-        let options = ReleaseOptions { successor, note: self.note(), work, unused, trace };
+        let note = self.note().or_else(|| self.scope.kept_note(work));
+        let options = ReleaseOptions { successor, note, work, unused, trace };
         self.leaving = Some(Leaving { options: options.clone(), answer: None });
         options
     }

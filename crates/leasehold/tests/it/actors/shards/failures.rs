@@ -106,3 +106,28 @@ async fn a_failed_warm_up_leaves_its_shard_in_place_and_blocks_no_other() {
     assert_eq!(fleet.replicas["s"].shards.leading(), (20..40).collect::<Vec<_>>());
     assert_eq!(fleet.take_terms().len(), 20);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_replica_passes_notes_on_if_it_is_told_to() {
+    for keep in [false, true] {
+        let mut fleet = Fleet::of(1, 4).await;
+        fleet.record().fails = Some(|replica, _| replica == "sick");
+        fleet.join_with("sick", |group| group.keep_note_on_failure(keep)).await;
+        sleep(SETTLED).await;
+        let back: Vec<_> = fleet.take_terms().into_iter().filter(|term| term.replica == "r0").collect();
+        assert!(!back.is_empty() && back.iter().all(|term| term.has_note == keep), "I9: {back:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn planned_moves_are_no_flapping() {
+    let mut fleet = Fleet::of(1, 2).await;
+    for _ in 0..4 {
+        fleet.join("other").await;
+        sleep(SETTLED).await;
+        let _ = fleet.exit("other").await;
+    }
+    sleep(SECOND).await;
+    assert_eq!(fleet.take_terms().len(), 8);
+    assert!(!fleet.record().has_flapped);
+}

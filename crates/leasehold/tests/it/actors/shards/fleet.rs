@@ -2,7 +2,7 @@
 
 use crate::actors::stage::{MS, SECOND, Stage};
 use leasehold::{
-    BoxError, Node, Stopped, Term,
+    BoxError, Happening, Node, SharedStore, Stopped, Term,
     shards::{Shards, ShardsBuilder},
     store::StoreErrorKind,
 };
@@ -39,6 +39,7 @@ pub(super) struct Record {
     pub(super) terms: Vec<Begun>,
     /// Whether the worker of a shard fails on a replica.
     pub(super) fails: Option<fn(&str, u32) -> bool>,
+    pub(super) has_flapped: bool,
     /// How long a worker needs to finish.
     pub(super) finishing: Duration,
 }
@@ -49,6 +50,7 @@ pub(super) struct Begun {
     pub(super) replica: String,
     /// Whether it got the note of the shard's previous worker, and the result of the shard's warm-up.
     pub(super) is_handed_over: bool,
+    pub(super) has_note: bool,
 }
 
 struct Running(Arc<Mutex<Record>>, u32);
@@ -68,7 +70,12 @@ async fn work(shared: Arc<Mutex<Record>>, shard: u32, term: Term) -> Result<(), 
             record.violations.push(format!("shard {shard} under fence {fence}, after {before:?}"));
         }
         let is_handed_over = term.inherited_as(1)? == before && term.take_warmed() == Some(shard);
-        record.terms.push(Begun { shard, replica: term.replica().to_string(), is_handed_over });
+        record.terms.push(Begun {
+            shard,
+            replica: term.replica().to_string(),
+            is_handed_over,
+            has_note: term.inherited().is_some(),
+        });
     }
     if shared.lock().unwrap().fails.is_some_and(|fails| fails(term.replica().as_str(), shard)) {
         sleep(100 * MS).await;
@@ -104,8 +111,23 @@ impl Fleet {
     }
 
     pub(super) async fn join_with(&mut self, id: &str, with: impl FnOnce(ShardsBuilder) -> ShardsBuilder) {
-        let (store, faults) = FaultyStore::new(Arc::new(self.stage.memory.peer()));
-        let node = Node::builder(store).replica(id).clock(self.stage.clock.clone()).start().await.unwrap();
+        self.join_on(Arc::new(self.stage.memory.peer()), id, with).await;
+    }
+
+    pub(super) async fn join_on(
+        &mut self,
+        store: SharedStore,
+        id: &str,
+        with: impl FnOnce(ShardsBuilder) -> ShardsBuilder,
+    ) {
+        let (store, faults) = FaultyStore::new(store);
+        let record = self.record.clone();
+        let node = Node::builder(store).observe(move |event| {
+            if matches!(event.what, Happening::Flapping { .. }) {
+                record.lock().unwrap().has_flapped = true;
+            }
+        });
+        let node = node.replica(id).clock(self.stage.clock.clone()).start().await.unwrap();
         let group = node.shards("g", self.count).crash_witness(true);
         let group = with(group.warm_up(|shard| async move { Ok::<_, BoxError>(shard) }));
         let record = self.record.clone();
