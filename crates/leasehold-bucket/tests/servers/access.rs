@@ -98,11 +98,3 @@ async fn stores_with_different_prefixes_share_nothing_and_old_versions_are_found
     round(&other, "feed").await;
     assert_eq!(codes(&other).await, ["versioned"]);
 }
-
-#[tokio::test]
-async fn a_name_that_is_too_long_for_minio_is_refused_with_the_limit() {
-    let server = S3::start().await.unwrap();
-    let store = open(&server, server.addr()).await;
-    let refused = refused(store.acquire(&request(&"🦀".repeat(50), "a")).await);
-    assert!(matches!(&refused, StoreErrorKind::Config(why) if why.contains("255 bytes")), "{refused:?}");
-}

@@ -197,6 +197,7 @@ async fn shards_are_counted_by_their_group() {
             && value(text, "leasehold_transitions_total", &[label, ("cause", "none")]) == Some(5.0)
     })
     .await;
+    assert_eq!(value(&text, "leasehold_shards_quarantined", &[label]), Some(0.0));
     assert!(!text.contains("feeds/shard/"), "{text}");
     drop(feeds);
     until(page, "the gauges are gone", |text| counts(text) == [None; 3]).await;

@@ -8,11 +8,11 @@ use tokio::io::AsyncWriteExt;
 
 /// As `docs/semantics/redis.md` gives it.
 pub(crate) const ACL: &str = "resetkeys ~leasehold:* resetchannels &leasehold:* -@all +eval +evalsha +get +set +setrange \
-                   +del +sadd +srem +sunion +hget +hset +hdel +hgetall +hrandfield +pttl +pexpire +publish +subscribe +unsubscribe \
+                   +del +sadd +srem +sunion +sscan +scan +hget +hset +hdel +hgetall +hrandfield +pttl +pexpire +publish +subscribe +unsubscribe \
                    +psubscribe +punsubscribe +pubsub|numsub +time +ping +wait +select +client|setname";
 
 /// What a Cluster needs besides.
-pub(crate) const CLUSTER_ACL: &str = "+scan +cluster|slots +cluster|nodes +asking";
+pub(crate) const CLUSTER_ACL: &str = "+cluster|slots +cluster|nodes +asking";
 
 #[tokio::test]
 async fn databases_are_apart() {
