@@ -34,7 +34,7 @@ pub(crate) struct Bucket {
     pub(crate) paths: Paths,
     pub(crate) address: String,
     /// For what is known from the answers of the service.
-    wire: Option<Wire>,
+    pub(crate) wire: Option<Wire>,
     /// What was listed.
     pub(crate) read: ReadBefore,
     /// Whether the service refuses keys that are no file names, once a key has needed that.

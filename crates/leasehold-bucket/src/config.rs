@@ -3,7 +3,7 @@
 mod address;
 
 use crate::paths::Paths;
-use leasehold_core::{StoreErrorKind, driver::address::refuse};
+use leasehold_core::{StoreErrorKind, driver::address::refuse, driver::link::Limits};
 use object_store::path::Path;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub struct Config {
     pub(crate) region: Option<String>,
     pub(crate) is_signed: bool,
     pub(crate) poll: Duration,
-    pub(crate) response_timeout: Duration,
+    pub(crate) limits: Limits,
 }
 
 impl Config {
@@ -57,7 +57,7 @@ impl Config {
             region: None,
             is_signed: true,
             poll: Duration::from_secs(5),
-            response_timeout: Duration::from_secs(2),
+            limits: Limits::default(),
         })
     }
 

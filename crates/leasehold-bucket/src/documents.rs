@@ -8,6 +8,7 @@ use crate::{
     diagnose,
     error::misconfigured,
     listing::removes_names,
+    refresh::Refreshed,
     revision::condition,
     wire::Wire,
 };
@@ -15,7 +16,7 @@ use leasehold_core::{
     AttemptId, Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Pages,
-        Revision, Selection, pages_by_keys,
+        Revision, Selection, link::Limits, pages_by_keys,
     },
     message::MAX_MESSAGE_AGE,
 };
@@ -93,7 +94,7 @@ impl BucketDocuments {
             }
         };
         let notifying = tokio::spawn(timeout(MAX_MESSAGE_AGE, notifying));
-        _ = timeout(self.config.response_timeout, notifying).await;
+        _ = timeout(self.config.limits.response(), notifying).await;
     }
 }
 
@@ -114,6 +115,10 @@ impl Documents for BucketDocuments {
         self.bucket.name(key)
     }
 
+    fn limits(&self) -> Option<&Limits> {
+        self.bucket.wire.as_ref().map(Wire::limits)
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &self.capabilities
     }
@@ -124,7 +129,7 @@ impl Documents for BucketDocuments {
 
     /// The time may be ahead by the duration of the request that returned it.
     fn clock_skew(&self) -> Duration {
-        SKEW + self.config.response_timeout
+        SKEW + self.config.limits.request()
     }
 
     async fn read(&self, key: &Key) -> Result<Option<Document>, DriverError> {
@@ -208,7 +213,7 @@ impl Connect for BucketDocuments {
     }
 
     async fn connect(config: &Config) -> Result<Self, DriverError> {
-        let wire = Wire::new(config.response_timeout).map_err(|error| {
+        let wire = Wire::new(config.limits.clone()).map_err(|error| {
             StoreErrorKind::Config(
                 format!("this host has no trusted certificate authorities: {error}").into(),
             )
@@ -219,7 +224,11 @@ impl Connect for BucketDocuments {
             max_backoff: Duration::from_millis(500),
             base: 2.0,
         };
-        let retry = RetryConfig { backoff, max_retries: 2, retry_timeout: config.response_timeout * 3 };
+        let retry = RetryConfig {
+            backoff,
+            max_retries: 2,
+            retry_timeout: config.limits.response_timeout.map_or(Duration::from_secs(6), |limit| limit * 3),
+        };
         let mut builder = AmazonS3Builder::from_env()
             .with_bucket_name(&config.bucket)
             .with_conditional_put(S3ConditionalPut::ETagMatch)
@@ -236,9 +245,12 @@ impl Connect for BucketDocuments {
         if !config.is_signed {
             builder = builder.with_skip_signature(true);
         }
+        let sources = builder.clone();
+        let keys = Refreshed::new(wire.clone(), move || Ok(sources.clone().build()?.credentials().clone()));
+        let builder = builder.with_credentials(Arc::new(keys.map_err(|error| misconfigured(&error))?));
         let store = builder.clone().build().map_err(|error| misconfigured(&error))?;
         let never = RetryConfig { max_retries: 0, ..RetryConfig::default() };
-        let once = builder.with_credentials(store.credentials().clone()).with_retry(never).build();
+        let once = builder.with_retry(never).build();
         let once = once.map_err(|error| misconfigured(&error))?;
         Self::open(Arc::new(store), Arc::new(once), config, Some(wire)).await
     }

@@ -38,6 +38,21 @@ impl WrongRegion {
     }
 }
 
+/// The codes for keys that are wrong, revoked or expired. Some come with the status 400.
+const BAD_KEYS: [&str; 6] = [
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidToken",
+    "InvalidTokenId",
+    "SignatureDoesNotMatch",
+    "TokenRefreshRequired",
+];
+
+pub(crate) fn refuses_keys(answer: &Response<impl AsRef<[u8]>>) -> bool {
+    let code = || element(str::from_utf8(answer.body().as_ref()).ok()?, "Code");
+    answer.status().is_client_error() && code().is_some_and(|code| BAD_KEYS.contains(&code))
+}
+
 /// The text between these tags of an XML answer.
 fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
@@ -96,7 +111,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
             refused(StoreErrorKind::Config(why.into()), said)
         }
         // For list requests, only the text shows this.
-        _ if status.starts_with("403") || status.starts_with("401") => {
+        _ if status.starts_with("403") || status.starts_with("401") || BAD_KEYS.contains(&code) => {
             let is_about_keys = !matches!(code, "" | "AccessDenied");
             refused(StoreErrorKind::Denied, if is_about_keys { said } else { format!("{said}; {NO_RIGHT}") })
         }

@@ -32,6 +32,7 @@ mod error;
 mod listing;
 mod paths;
 mod read_before;
+mod refresh;
 mod revision;
 mod watched;
 mod wire;

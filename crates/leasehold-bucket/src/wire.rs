@@ -1,10 +1,10 @@
 //! The HTTP connections to the service, which are replaced when they are silent, and the service's clock.
 
-use crate::error::WrongRegion;
+use crate::error::{WrongRegion, refuses_keys};
 use futures_util::future::BoxFuture;
 use http::{
     Response, StatusCode,
-    header::{DATE, SERVER},
+    header::{DATE, RETRY_AFTER, SERVER},
 };
 use http_body_util::BodyExt;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -17,7 +17,10 @@ use hyper_util::{
 };
 use leasehold_core::{
     BootClock, Clock,
-    driver::{ServerClock, or_doubt},
+    driver::{
+        ServerClock,
+        link::{Limits, Pool, Reply},
+    },
 };
 use object_store::{
     ClientOptions,
@@ -29,17 +32,16 @@ use object_store::{
 use std::{
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, UNIX_EPOCH},
 };
-use tokio::time::timeout;
 
 type Connections = Client<HttpsConnector<Tcp>, HttpRequestBody>;
 
-/// If a request has no answer after this part of its time limit, later requests use another connection.
-const PART: u32 = 4;
+/// A sound service may take this long, however short a lease is.
+const LEAST_PATIENCE: Duration = Duration::from_millis(250);
 /// Services close idle connections. If that happens during a request, its outcome is unknown.
 const IDLE: Duration = Duration::from_secs(10);
 
@@ -50,12 +52,12 @@ pub(crate) struct Wire(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     connector: HttpsConnector<Tcp>,
-    /// The open connections. They are replaced together.
-    connections: Mutex<Arc<Connections>>,
+    pool: Pool<Connections>,
     clock: ServerClock,
-    patience: Duration,
+    limits: Limits,
     /// Whether the service announced that it will delete one of our objects.
     expires: AtomicBool,
+    refusals: AtomicU64,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -64,14 +66,29 @@ struct Silence(Duration);
 
 impl Wire {
     /// For `http://`, and for `https://` with the authorities that this host trusts.
-    pub(crate) fn new(patience: Duration) -> io::Result<Self> {
+    pub(crate) fn new(limits: Limits) -> io::Result<Self> {
         #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
         let provider = rustls::crypto::ring::default_provider();
         let connector = HttpsConnectorBuilder::new().with_provider_and_native_roots(provider)?;
         let connector = connector.https_or_http().enable_http1().build();
-        let connections = Mutex::new(open(&connector).into());
         let (clock, expires) = (ServerClock::default(), AtomicBool::new(false));
-        Ok(Self(Arc::new(Shared { connector, connections, clock, patience, expires })))
+        Ok(Self(Arc::new(Shared {
+            connector,
+            pool: Pool::default(),
+            clock,
+            limits,
+            expires,
+            refusals: AtomicU64::new(0),
+        })))
+    }
+
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.0.limits
+    }
+
+    /// How often the service has refused the keys.
+    pub(crate) fn refusals(&self) -> u64 {
+        self.0.refusals.load(Ordering::Relaxed)
     }
 
     /// See [`Driver::time`](leasehold_core::driver::Driver::time).
@@ -89,25 +106,36 @@ fn open(connector: &HttpsConnector<Tcp>) -> Connections {
     Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE).build(connector.clone())
 }
 
-impl Shared {
-    fn connections(&self) -> MutexGuard<'_, Arc<Connections>> {
-        // The value is only replaced as a whole, so it is consistent after a panic.
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+struct Answer(HttpResponse);
+
+impl Reply for Answer {
+    fn status(&self) -> u16 {
+        self.0.status().as_u16()
     }
 
-    /// All open connections may be silent, for example because a firewall has dropped them. If many requests notice
-    /// this, the first one replaces them.
-    fn doubt(&self, used: &Arc<Connections>) {
-        let mut connections = self.connections();
-        if Arc::ptr_eq(&connections, used) {
-            *connections = open(&self.connector).into();
+    fn retry_after(&self) -> Option<u32> {
+        self.0.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()
+    }
+}
+
+impl Shared {
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (limits, make) = (&self.limits, || Ok(open(&self.connector)));
+        let patience = limits.renewal_patience().max(LEAST_PATIENCE);
+        let ask = |connections| self.ask(connections, request.clone());
+        match self.pool.send(limits, patience, request.method().is_safe(), make, ask).await {
+            Some(answer) => Ok(answer?.0),
+            None => Err(HttpError::new(HttpErrorKind::Timeout, Silence(limits.request()))),
         }
     }
 
-    async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn ask(
+        &self,
+        connections: Arc<Connections>,
+        mut request: HttpRequest,
+    ) -> Result<Answer, HttpError> {
         // At this address, a cloud host gets its credentials. The time there is from another clock.
         let is_service = request.uri().host().is_some_and(|host| !host.starts_with("169.254."));
-        let connections = self.connections().clone();
         let connection = capture_connection(&mut request);
         let answer = async {
             let (parts, body) = connections.request(request).await.map_err(failed)?.into_parts();
@@ -123,21 +151,21 @@ impl Shared {
             Ok::<_, HttpError>(Response::from_parts(parts, body.to_bytes()))
         };
         let asked = BootClock.now();
-        let answer = or_doubt(Some(self.patience / PART), answer, || self.doubt(&connections));
-        let answer = timeout(self.patience, answer)
-            .await
-            .map_err(|_| HttpError::new(HttpErrorKind::Timeout, Silence(self.patience)))??;
+        let answer = answer.await?;
         if let Some(time) = told_time(&answer).filter(|_| is_service) {
             self.clock.learn_seconds(time, asked);
         }
         if answer.headers().contains_key("x-amz-expiration") {
             self.expires.store(true, Ordering::Relaxed);
         }
+        if refuses_keys(&answer) {
+            self.refusals.fetch_add(1, Ordering::Relaxed);
+        }
         // The client's error would quote the text that it cannot parse.
         if let Some(region) = WrongRegion::told(&answer) {
             return Err(HttpError::new(HttpErrorKind::Unknown, region));
         }
-        Ok(answer.map(Into::into))
+        Ok(Answer(answer.map(Into::into)))
     }
 }
 
@@ -192,7 +220,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_service_tells_its_time_and_whether_it_removes_objects() {
-        let wire = Wire::new(Duration::from_secs(20)).unwrap();
+        let wire = Wire::new(Limits::default()).unwrap();
         assert_eq!((wire.time(), wire.expires()), (None, false));
         for (answer, expected) in [
             ("200 OK\r\nDate: Sun, 06 Nov 1994 08:49:37 GMT", 784_111_777_000),
@@ -209,16 +237,5 @@ mod tests {
         let elsewhere =
             ask(&wire, "301 Moved Permanently\r\nx-amz-bucket-region: eu-west-1").await.unwrap_err();
         assert!(elsewhere.to_string().contains("region=eu-west-1"), "{elsewhere}");
-    }
-
-    #[test]
-    fn of_many_slow_requests_one_replaces_the_connections() {
-        let wire = Wire::new(Duration::from_secs(20)).unwrap().0;
-        let used = wire.connections().clone();
-        wire.doubt(&used);
-        let next = wire.connections().clone();
-        assert!(!Arc::ptr_eq(&used, &next));
-        wire.doubt(&used);
-        assert!(Arc::ptr_eq(&next, &wire.connections()));
     }
 }

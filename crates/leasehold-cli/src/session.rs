@@ -4,7 +4,7 @@ use crate::signals::Signals;
 use crate::{cli::Common, config, events::Events, exit::Exit, observed::Observed, say};
 use leasehold::{
     Node, ReplicaId, SharedStore, StartError,
-    store::{StoreError, StoreErrorKind},
+    store::{StoreError, StoreErrorKind, driver::link::backoff},
 };
 use std::{future::Future, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -12,8 +12,10 @@ use tokio::time::{Instant, sleep, timeout};
 /// The longest that a store may take to answer a question that no lease depends on.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Between two attempts to reach a store that is not there yet.
-const PAUSE: Duration = Duration::from_millis(500);
+/// The longest that opening a store may take. Each of its steps has a shorter limit.
+const OPEN_WITHIN: Duration = Duration::from_secs(120);
+/// The first and the longest pause between two attempts to reach a store that is not there yet.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(3));
 /// Who takes a connection and then says nothing for so long may be a database that wakes up.
 const WAKES: Duration = Duration::from_secs(1);
 
@@ -90,10 +92,11 @@ impl Session {
         length: Duration,
         question: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, Exit> {
-        match timeout(length + ANSWER_WITHIN, question).await {
+        let within = ANSWER_WITHIN.max(self.store.time_limit());
+        match timeout(length + within, question).await {
             Ok(answer) => answer.map_err(|error| store_failed(&error)),
             Err(_) => {
-                say::note(format_args!("{} did not answer within {ANSWER_WITHIN:?}", self.store.address()));
+                say::note(format_args!("{} did not answer within {within:?}", self.store.address()));
                 Err(Exit::Unreachable)
             }
         }
@@ -138,28 +141,30 @@ pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
 /// Opens a store, and tries again for as long as that can help.
 async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
     let begun = Instant::now();
-    let mut was_said = false;
+    let (mut was_said, mut pauses) = (false, backoff(PAUSES.0, PAUSES.1));
     loop {
         let tried = Instant::now();
-        let failure = match timeout(ANSWER_WITHIN, leasehold::connect(url)).await {
+        let failure = match timeout(OPEN_WITHIN, leasehold::connect(url)).await {
             Ok(Ok(store)) => return Ok(store),
             Ok(Err(error)) => Some(error),
             Err(_) => None,
         };
-        // A file is there or not; a server may start.
-        let may_come = !url.starts_with("sqlite:")
-            && failure.as_ref().is_none_or(|error| {
-                matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_))
-            });
-        let wakes = tried.elapsed() >= WAKES && begun.elapsed() < ANSWER_WITHIN;
+        let is_file = url.starts_with("sqlite:");
+        let may_come = failure.as_ref().is_none_or(|error| match error.kind() {
+            StoreErrorKind::Locked(_) => true,
+            // A file is there or not; a server may start, be promoted, or find its peers.
+            StoreErrorKind::Unreachable
+            | StoreErrorKind::TimedOut(_)
+            | StoreErrorKind::ReadOnly
+            | StoreErrorKind::NotWriting(_) => !is_file,
+            _ => false,
+        });
+        let wakes = !is_file && tried.elapsed() >= WAKES && begun.elapsed() < ANSWER_WITHIN;
         if !may_come || !(wakes || at_most.is_none_or(|at_most| begun.elapsed() < at_most)) {
             return Err(match failure {
                 Some(error) => store_failed(&error),
                 None => {
-                    say::note(format_args!(
-                        "{} did not open within {ANSWER_WITHIN:?}",
-                        config::redacted(url)
-                    ));
+                    say::note(format_args!("{} did not open within {OPEN_WITHIN:?}", config::redacted(url)));
                     Exit::Unreachable
                 }
             });
@@ -168,7 +173,8 @@ async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Ex
             was_said = true;
             say::note(format_args!("{error}; retrying until the store answers"));
         }
-        sleep(PAUSE).await;
+        let left = at_most.and_then(|at_most| at_most.checked_sub(begun.elapsed()));
+        sleep(pauses.next_delay().min(left.unwrap_or(Duration::MAX))).await;
     }
 }
 

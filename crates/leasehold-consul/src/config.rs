@@ -8,8 +8,9 @@ pub(crate) use tls::client;
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Secret, Tls},
+    driver::link::Limits,
 };
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 /// The settings of a store.
 #[derive(Clone)]
@@ -20,8 +21,7 @@ pub struct Config {
     pub(crate) prefix: Arc<str>,
     pub(crate) datacenter: Option<String>,
     pub(crate) namespace: Option<String>,
-    pub(crate) connect_timeout: Duration,
-    pub(crate) response_timeout: Duration,
+    pub(crate) limits: Limits,
 }
 
 impl Config {
@@ -49,8 +49,8 @@ impl fmt::Debug for Config {
             .field("address", &self.address())
             .field("datacenter", &self.datacenter)
             .field("namespace", &self.namespace)
-            .field("connect_timeout", &self.connect_timeout)
-            .field("response_timeout", &self.response_timeout)
+            .field("connect_timeout", &self.limits.connect_timeout)
+            .field("response_timeout", &self.limits.response_timeout)
             .finish_non_exhaustive()
     }
 }

@@ -15,7 +15,7 @@ use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Pages,
-        Revision, Selection,
+        Revision, Selection, link::Limits,
     },
 };
 use percent_encoding::utf8_percent_encode;
@@ -48,6 +48,10 @@ impl Documents for ConsulDocuments {
         self.shared.keys.path(key)
     }
 
+    fn limits(&self) -> Option<&Limits> {
+        Some(self.shared.link.limits())
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &self.capabilities
     }
@@ -74,9 +78,6 @@ impl Documents for ConsulDocuments {
         content: &Content,
         revision: Option<&Revision>,
     ) -> Result<Option<Revision>, DriverError> {
-        if let Some(ttl) = content.ttl.filter(|_| key.collection == Collection::Lease) {
-            self.shared.link.hurry(ttl);
-        }
         let path = self.shared.keys.path(key);
         let written = Transaction::write(&path, revision.map_or(0, pairs::index), content);
         let written = self.shared.change(written).await?;

@@ -7,7 +7,10 @@ use crate::{
     error::Failure,
 };
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, StatusCode, header::DATE};
+use http::{
+    HeaderValue, Method, Request, StatusCode,
+    header::{DATE, RETRY_AFTER},
+};
 use http_body_util::{BodyExt, Full};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
@@ -16,13 +19,14 @@ use hyper_util::{
 };
 use leasehold_core::{
     BootClock, Clock, StoreErrorKind,
-    driver::{ServerClock, address::Host, or_doubt, renewal_patience},
+    driver::{
+        ServerClock,
+        address::Host,
+        link::{Limits, Pool, Reply},
+    },
 };
 use std::{
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 use tokio::{sync::Semaphore, time::timeout};
@@ -37,11 +41,8 @@ const KEEPALIVE: Duration = Duration::from_secs(10);
 /// Connects when needed.
 pub(crate) struct Link {
     config: Config,
-    // A std mutex, because it is never held across an await.
-    connections: Mutex<Option<Arc<Connections>>>,
+    pool: Pool<Connections>,
     clock: ServerClock,
-    /// The shortest ttl of an entry so far, in milliseconds. Its next renewal cannot wait long for a silent connection.
-    shortest: AtomicU64,
 }
 
 /// The connections since the last one was found silent, with the certificates of that time.
@@ -59,16 +60,22 @@ pub(crate) struct Answer {
     pub(crate) body: Bytes,
     /// The agent's time of the answer, in whole seconds since 1970.
     date: Option<Duration>,
+    retry_after: Option<u32>,
+}
+
+impl Reply for Answer {
+    fn status(&self) -> u16 {
+        self.status.as_u16()
+    }
+
+    fn retry_after(&self) -> Option<u32> {
+        self.retry_after
+    }
 }
 
 impl Link {
     pub(crate) fn new(config: &Config) -> Self {
-        Self {
-            config: config.clone(),
-            connections: Mutex::default(),
-            clock: ServerClock::default(),
-            shortest: AtomicU64::new(u64::MAX),
-        }
+        Self { config: config.clone(), pool: Pool::default(), clock: ServerClock::default() }
     }
 
     pub(crate) const fn agent(&self) -> &Host {
@@ -84,58 +91,40 @@ impl Link {
         self.clock.time()
     }
 
-    /// Records that an entry will be renewed within this time.
-    pub(crate) fn hurry(&self, ttl: Duration) {
-        let ttl = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-        self.shortest.fetch_min(ttl, Ordering::Relaxed);
+    pub(crate) const fn limits(&self) -> &Limits {
+        &self.config.limits
     }
 
-    fn latest(&self) -> MutexGuard<'_, Option<Arc<Connections>>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    fn connect(&self) -> Result<Connections, Failure> {
+        Connections::new(&self.config).map_err(Failure::config)
     }
 
     pub(crate) fn connections(&self) -> Result<Arc<Connections>, Failure> {
-        let mut latest = self.latest();
-        match &*latest {
-            Some(connections) => Ok(connections.clone()),
-            None => {
-                let made = Connections::new(&self.config).map_err(Failure::config)?;
-                Ok(latest.insert(Arc::new(made)).clone())
-            }
-        }
+        self.pool.get(|| self.connect())
     }
 
     /// Whether these connections are still in use.
     pub(crate) fn is_latest(&self, connections: &Arc<Connections>) -> bool {
-        self.latest().as_ref().is_some_and(|latest| Arc::ptr_eq(latest, connections))
-    }
-
-    /// Later requests use new connections. Requests in progress may still be answered.
-    fn doubt(&self, connections: &Arc<Connections>) {
-        let mut latest = self.latest();
-        if latest.as_ref().is_some_and(|latest| Arc::ptr_eq(latest, connections)) {
-            *latest = None;
-            // Wakes the callers that wait for a free place here. They continue with the new connections.
-            connections.room.close();
-        }
+        self.pool.is_latest(connections)
     }
 
     /// Sends a request that the agent answers at once.
     pub(crate) async fn call(&self, method: &Method, target: &str, body: Bytes) -> Result<Answer, Failure> {
-        loop {
-            let connections = self.connections()?;
-            let Ok(_room) = connections.room.acquire().await else { continue };
-            let shortest = Duration::from_millis(self.shortest.load(Ordering::Relaxed));
+        let (limits, body) = (self.limits(), &body);
+        let ask = |connections: Arc<Connections>| async move {
             let asked = BootClock.now();
-            let request = self.send(&connections, method, target, body, self.config.response_timeout);
-            let answer =
-                or_doubt(Some(renewal_patience(shortest)), request, || self.doubt(&connections)).await?;
+            let answer = self.send(&connections, method, target, body.clone()).await?;
             if let Some(date) = answer.date {
                 // The time of a blocking query is not used, because its age is unknown.
                 self.clock.learn_seconds(date, asked);
             }
-            return Ok(answer);
-        }
+            Ok(answer)
+        };
+        let connections = self.connections()?;
+        let _room = connections.room.acquire().await;
+        let answer =
+            self.pool.send(limits, limits.renewal_patience(), method == Method::GET, || self.connect(), ask);
+        Box::pin(answer).await.unwrap_or_else(|| Err(Failure::silence(limits.request())))
     }
 
     /// Sends a request that the agent may answer later, within `wait`, when something changes.
@@ -145,8 +134,13 @@ impl Link {
         target: &str,
         wait: Duration,
     ) -> Result<Answer, Failure> {
-        let within = wait + self.config.response_timeout;
-        self.send(connections, &Method::GET, target, Bytes::new(), within).await
+        let within = wait + self.limits().request();
+        timeout(within, self.send(connections, &Method::GET, target, Bytes::new())).await.unwrap_or_else(
+            |_| {
+                self.pool.doubt(connections);
+                Err(Failure::silence(within))
+            },
+        )
     }
 
     async fn send(
@@ -155,24 +149,16 @@ impl Link {
         method: &Method,
         target: &str,
         body: Bytes,
-        within: Duration,
     ) -> Result<Answer, Failure> {
         let request = self.request(method, target, body).map_err(Failure::config)?;
-        let answer = async {
-            let (head, body) = connections.client.request(request).await?.into_parts();
-            let body = body.collect().await.map_err(|error| Failure::lost(&error))?;
-            Ok::<_, Failure>((head, body.to_bytes()))
-        };
-        let Ok(answer) = timeout(within, answer).await else {
-            self.doubt(connections);
-            return Err(Failure::silence(within));
-        };
-        let (head, body) = answer?;
+        let (head, body) = connections.client.request(request).await?.into_parts();
+        let body = body.collect().await.map_err(|error| Failure::lost(&error))?.to_bytes();
         let text = |name: &str| head.headers.get(name)?.to_str().ok();
         let date = text(DATE.as_str()).and_then(|date| httpdate::parse_http_date(date).ok());
         let date = date.and_then(|date| date.duration_since(SystemTime::UNIX_EPOCH).ok());
         let index = text("X-Consul-Index").and_then(|index| index.parse().ok());
-        Ok(Answer { status: head.status, index, body, date })
+        let retry_after = text(RETRY_AFTER.as_str()).and_then(|seconds| seconds.parse().ok());
+        Ok(Answer { status: head.status, index, body, date, retry_after })
     }
 
     fn request(
@@ -210,9 +196,9 @@ impl Connections {
         let mut http = HttpConnector::new();
         http.enforce_http(false);
         http.set_nodelay(true);
-        http.set_connect_timeout(Some(config.connect_timeout));
+        http.set_connect_timeout(Some(config.limits.connect(1)));
         http.set_keepalive(Some(KEEPALIVE));
-        http.set_keepalive_interval(Some(config.response_timeout.max(Duration::from_secs(1))));
+        http.set_keepalive_interval(Some(config.limits.patience()));
         http.set_keepalive_retries(Some(3));
         let tls = client(config.tls.as_ref())?;
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();

@@ -35,6 +35,8 @@ mod doubt;
 mod entry;
 mod error;
 mod layout;
+#[doc(hidden)]
+pub mod link;
 mod observed;
 mod pages;
 mod server_clock;
@@ -75,6 +77,17 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
     /// The name of an entry in errors, such that an operator finds it with the store's own tools.
     fn name(&self, key: &Key) -> String {
         key.to_string()
+    }
+
+    /// The time limits of a server, which follow the ttls of the requested leases.
+    #[doc(hidden)]
+    fn limits(&self) -> Option<&link::Limits> {
+        None
+    }
+
+    /// See [`LeaseStore::is_overdue`](crate::LeaseStore::is_overdue).
+    fn is_overdue(&self, _key: &Key) -> impl Future<Output = bool> + Send {
+        std::future::ready(false)
     }
 
     /// What the store guarantees.

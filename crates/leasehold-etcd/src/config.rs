@@ -5,6 +5,7 @@ mod address;
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Secret, Tls, refuse},
+    driver::link::Limits,
 };
 use std::{fmt, sync::Arc, time::Duration};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
@@ -22,8 +23,7 @@ pub struct Config {
     pub(crate) login: Option<(String, Secret)>,
     pub(crate) tls: Option<Tls>,
     pub(crate) prefix: Arc<str>,
-    pub(crate) connect_timeout: Duration,
-    pub(crate) response_timeout: Duration,
+    pub(crate) limits: Limits,
 }
 
 impl Config {
@@ -52,9 +52,9 @@ impl Config {
         let endpoint =
             endpoint.or_else(|_| refuse("a host in the address is not a valid name or IP address"))?;
         let endpoint = endpoint
-            .connect_timeout(self.connect_timeout)
+            .connect_timeout(self.limits.connect(1))
             .http2_keep_alive_interval(PING_EVERY)
-            .keep_alive_timeout(self.response_timeout);
+            .keep_alive_timeout(self.limits.response());
         match &self.tls {
             None => Ok(endpoint),
             // The client's error may quote the address.
@@ -86,8 +86,8 @@ impl fmt::Debug for Config {
             .field("address", &self.address())
             .field("user", &self.login.as_ref().map(|(user, _)| user))
             .field("prefix", &self.prefix)
-            .field("connect_timeout", &self.connect_timeout)
-            .field("response_timeout", &self.response_timeout)
+            .field("connect_timeout", &self.limits.connect_timeout)
+            .field("response_timeout", &self.limits.response_timeout)
             .finish_non_exhaustive()
     }
 }

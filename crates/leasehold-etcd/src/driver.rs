@@ -16,7 +16,7 @@ use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, Connect, Driver, DriverError, Entry, Found, Key, Listed, Liveness,
-        PAGE, Pages, Selection, Swap, Swapped, Version, Write, pages_by_cursor,
+        PAGE, Pages, Selection, Swap, Swapped, Version, Write, link::Limits, pages_by_cursor,
     },
 };
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
@@ -250,6 +250,10 @@ impl Driver for EtcdDriver {
 
     fn address(&self) -> &str {
         &self.address
+    }
+
+    fn limits(&self) -> Option<&Limits> {
+        Some(self.link.limits())
     }
 
     fn capabilities(&self) -> &Capabilities {

@@ -60,6 +60,10 @@ impl Failure {
         self.said.contains(text)
     }
 
+    pub(crate) const fn is_silence(&self) -> bool {
+        matches!(self.reason, Reason::Silence(_))
+    }
+
     /// Whether the user lacks permission.
     pub(crate) fn is_denial(&self) -> bool {
         self.kind() == StoreErrorKind::Denied

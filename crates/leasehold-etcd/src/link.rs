@@ -3,13 +3,14 @@
 use crate::{
     config::Config,
     error::Failure,
-    rpc::{Authenticate, Request, WATCH, Watch, WatchResponse},
+    rpc::{Authenticate, Request, Status, WATCH, Watch, WatchResponse},
 };
 use futures_util::{Stream, stream};
 use leasehold_core::{
     StoreErrorKind,
     driver::{
-        address::{Host, Secret},
+        address::Host,
+        link::{Credentials, LOGIN, Limits, backoff, first_ok},
         or_doubt,
     },
 };
@@ -20,7 +21,7 @@ use std::{
 };
 use tokio::{
     sync::{Mutex, mpsc},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tonic::{
     Streaming,
@@ -31,16 +32,18 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
+/// How often a request is repeated while a member is too busy to accept it.
+const THROTTLED: u32 = 5;
+
 /// Connects when needed, and again after a failure.
 pub(crate) struct Link {
     config: Config,
-    // Tokio's mutexes, because they are held during a connection attempt or a login. So of many callers, only one
-    // connects.
+    // Tokio's mutex, because it is held during a connection attempt. So of many callers, only one connects.
     connection: Mutex<Latest>,
-    token: Mutex<Option<Token>>,
+    token: Credentials<Token, Failure>,
     /// How often all members were tried without success.
     refusals: AtomicUsize,
-    /// The number of the last connection that took too long for a lease.
+    /// Connections with a lower number have failed, or took too long.
     doubted: AtomicUsize,
 }
 
@@ -69,14 +72,14 @@ impl Link {
         Ok(Self {
             config: config.clone(),
             connection: Mutex::default(),
-            token: Mutex::default(),
+            token: Credentials::default(),
             refusals: AtomicUsize::new(0),
-            doubted: AtomicUsize::new(usize::MAX),
+            doubted: AtomicUsize::new(0),
         })
     }
 
-    pub(crate) const fn response_timeout(&self) -> Duration {
-        self.config.response_timeout
+    pub(crate) const fn limits(&self) -> &Limits {
+        &self.config.limits
     }
 
     /// Sends a request to the cluster. If a member is down, the request is repeated at the next one, unless the first
@@ -91,28 +94,63 @@ impl Link {
         request: R,
         patience: Option<Duration>,
     ) -> Result<R::Response, Failure> {
-        let mut repeats = self.config.members.len();
+        let (mut repeats, mut throttled, mut pauses) = (self.config.members.len(), 0, None);
         loop {
             let connection = self.connect().await?;
             let token = self.token(&connection).await;
             let answer = match &token {
-                Ok(token) => {
-                    let doubt = || self.doubted.store(connection.number, Ordering::Relaxed);
-                    let answer = self.ask(&connection.channel, request.clone(), token.clone());
-                    or_doubt(patience, answer, doubt).await
-                }
+                Ok(token) => Box::pin(self.send(&connection, &request, token, patience)).await,
                 Err(failure) => Err(failure.clone()),
             };
-            let Err(failure) = answer else { return answer };
-            let may_repeat = token.is_err() || failure.is_certain() || request.is_repeatable();
-            if !self.can_recover(&connection, token.ok().flatten(), &failure).await
-                || !may_repeat
-                || repeats == 0
+            let Err(failure) = answer else {
+                self.token.accepted();
+                return answer;
+            };
+            if failure.says("too many requests") && failure.is_certain() && throttled < THROTTLED {
+                throttled += 1;
+                let pauses =
+                    pauses.get_or_insert_with(|| backoff(Duration::from_millis(100), Duration::from_secs(2)));
+                sleep(pauses.next_delay()).await;
+                continue;
+            }
+            // After a long silence, the other members have been asked already.
+            let limits = self.limits();
+            let was_hedged = failure.is_silence() && limits.patience() < limits.request();
+            let may_repeat = token.is_err() || failure.is_certain() || request.is_repeatable() && !was_hedged;
+            if !self.can_recover(&connection, &token.ok().flatten(), &failure) || !may_repeat || repeats == 0
             {
                 return Err(failure);
             }
             repeats -= 1;
         }
+    }
+
+    /// While a member is silent, a repeatable request is sent to the next ones too.
+    async fn send<R: Request>(
+        &self,
+        first: &Connection,
+        request: &R,
+        token: &Token,
+        patience: Option<Duration>,
+    ) -> Result<R::Response, Failure> {
+        let (limits, mut unused) = (self.limits(), Some(first.clone()));
+        let attempt = || {
+            let (unused, request) = (unused.take(), request.clone());
+            async move {
+                let connection = match unused {
+                    Some(connection) => connection,
+                    None => {
+                        self.give_up(first);
+                        self.connect().await?
+                    }
+                };
+                let answer = unary(&connection.channel, request, token.clone());
+                or_doubt(patience.or_else(|| Some(limits.patience())), answer, || self.give_up(&connection))
+                    .await
+            }
+        };
+        let answer = limits.send(request.is_repeatable(), attempt).await;
+        answer.unwrap_or_else(|| Err(Failure::silence(limits.request())))
     }
 
     /// Asks each member separately: the connected one over the shared connection, the others over new ones.
@@ -153,7 +191,7 @@ impl Link {
         };
         let answer = self.in_time(opening).await;
         if let Err(failure) = &answer {
-            self.can_recover(connection, token, failure).await;
+            self.can_recover(connection, &token, failure);
         }
         answer
     }
@@ -163,7 +201,7 @@ impl Link {
         let refusals = self.refusals.load(Ordering::Acquire);
         let mut latest = self.connection.lock().await;
         let doubted = self.doubted.load(Ordering::Relaxed);
-        latest.connection.take_if(|latest| latest.number == doubted);
+        latest.connection.take_if(|latest| latest.number < doubted);
         if let Some(connection) = &latest.connection {
             return Ok(connection.clone());
         }
@@ -172,18 +210,23 @@ impl Link {
         if let (Some(failure), true) = (&latest.refused, refusals != self.refusals.load(Ordering::Acquire)) {
             return Err(failure.clone());
         }
-        for _ in &self.config.members {
-            let number = latest.count;
-            // Set this before the await: if the caller stops waiting, the next caller tries the next member.
-            latest.count += 1;
-            match self.reach(&self.config.members[number % self.config.members.len()]).await {
-                Ok(channel) => {
-                    let connection = Connection { channel, number };
-                    latest.connection = Some(connection.clone());
-                    return Ok(connection);
-                }
-                Err(failure) => latest.refused = Some(failure),
+        let members = &self.config.members;
+        let attempts = (latest.count..latest.count + members.len()).map(|number| async move {
+            let channel = self.reach(&members[number % members.len()]).await?;
+            if members.len() > 1 {
+                probe(&channel, self.limits().request()).await?;
             }
+            Ok(Connection { channel, number })
+        });
+        let connecting = first_ok(self.limits().renewal_patience(), attempts.collect());
+        // Before the await: if the caller stops waiting, the next caller begins with the next member.
+        latest.count += 1;
+        match connecting.await {
+            Some(Ok(connection)) => {
+                latest.count = connection.number + 1;
+                return Ok(latest.connection.insert(connection).clone());
+            }
+            failed => latest.refused = failed.and_then(Result::err),
         }
         self.refusals.fetch_add(1, Ordering::Release);
         Err(latest.refused.clone().unwrap_or_else(|| Failure::silence(Duration::ZERO)))
@@ -193,63 +236,47 @@ impl Link {
         let endpoint = self.config.endpoint(member).map_err(|kind| Failure::unsent(&kind))?;
         // The endpoint's own time limit covers only TCP. A member that hangs accepts the connection, but never answers
         // the TLS handshake.
-        match timeout(self.config.connect_timeout, endpoint.connect()).await {
+        match timeout(self.limits().connect(2), endpoint.connect()).await {
             Ok(connected) => connected.map_err(|error| Failure::unsent(&error)),
             Err(_) => Err(Failure::unsent(&io::Error::from(io::ErrorKind::TimedOut))),
         }
     }
 
     /// Sends later requests to another member, unless that has happened already.
-    pub(crate) async fn give_up(&self, connection: &Connection) {
-        let mut latest = self.connection.lock().await;
-        latest.connection.take_if(|latest| latest.number == connection.number);
+    pub(crate) fn give_up(&self, connection: &Connection) {
+        self.doubted.fetch_max(connection.number + 1, Ordering::Relaxed);
     }
 
     /// Whether requests still use this connection.
-    pub(crate) async fn is_latest(&self, connection: &Connection) -> bool {
-        let latest = self.connection.lock().await;
-        latest.connection.as_ref().is_some_and(|latest| latest.number == connection.number)
+    pub(crate) fn is_latest(&self, connection: &Connection) -> bool {
+        connection.number >= self.doubted.load(Ordering::Relaxed)
     }
 
     /// Reacts to an error: logs in again or changes the member. Returns whether to repeat the request.
-    async fn can_recover(&self, connection: &Connection, token: Token, failure: &Failure) -> bool {
+    fn can_recover(&self, connection: &Connection, token: &Token, failure: &Failure) -> bool {
         if failure.is_of_the_member() {
-            self.give_up(connection).await;
+            self.give_up(connection);
             return true;
         }
         if failure.is_of_the_token() && self.config.login.is_some() {
-            self.token.lock().await.take_if(|known| *known == token);
+            self.token.refused(|known| known == token);
             return true;
         }
         false
     }
 
     /// The next request logs in again.
-    pub(crate) async fn log_out(&self) {
-        *self.token.lock().await = None;
+    pub(crate) fn log_out(&self) {
+        self.token.refused(|_| true);
     }
 
-    /// The token of the login. Waiting for another caller's login is limited to the same time.
     async fn token(&self, connection: &Connection) -> Result<Token, Failure> {
-        match &self.config.login {
-            Some((user, password)) => self.in_time(self.log_in(connection, user, password)).await,
-            None => Ok(None),
-        }
-    }
-
-    async fn log_in(&self, connection: &Connection, user: &str, password: &Secret) -> Result<Token, Failure> {
-        let mut known = self.token.lock().await;
-        if let Some(token) = &*known {
-            return Ok(token.clone());
-        }
-        let login = Authenticate { name: user.to_owned(), password: password.reveal().as_ref().to_owned() };
-        let token = match self.ask(&connection.channel, login, None).await {
-            Ok(answer) => answer.token.parse().ok(),
-            Err(failure) if failure.says("authentication is not enabled") => None,
-            Err(failure) => return Err(failure),
+        let Some((user, password)) = &self.config.login else { return Ok(None) };
+        let load = || {
+            let login = Authenticate { name: user.clone(), password: password.reveal().as_ref().to_owned() };
+            log_in(connection.channel.clone(), login, self.limits().request())
         };
-        *known = Some(token.clone());
-        Ok(token)
+        Ok(Token::clone(&*self.token.get(load).await?))
     }
 
     async fn ask<R: Request>(
@@ -258,22 +285,54 @@ impl Link {
         message: R,
         token: Token,
     ) -> Result<R::Response, Failure> {
-        let mut client = client(channel);
-        let asking = async {
-            client.ready().await.map_err(|error| Failure::unsent(&error))?;
-            let codec = ProstCodec::<R, R::Response>::default();
-            Ok(client
-                .unary(request(message, token), PathAndQuery::from_static(R::PATH), codec)
-                .await?
-                .into_inner())
-        };
-        self.in_time(asking).await
+        self.in_time(unary(channel, message, token)).await
     }
 
     async fn in_time<T>(&self, asking: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        let answer = timeout(self.config.response_timeout, asking).await;
-        answer.unwrap_or_else(|_| Err(Failure::silence(self.config.response_timeout)))
+        within(self.limits().request(), asking).await
     }
+}
+
+async fn within<T>(limit: Duration, asking: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    timeout(limit, asking).await.unwrap_or_else(|_| Err(Failure::silence(limit)))
+}
+
+/// Hashing passwords takes a busy member long, so the login is awaited for as long as the member answers other requests.
+async fn log_in(
+    channel: Channel,
+    login: Authenticate,
+    limit: Duration,
+) -> Result<(Token, Duration), Failure> {
+    let silence = async {
+        loop {
+            sleep(limit / 4).await;
+            probe(&channel, limit).await?;
+        }
+    };
+    let answer = tokio::select! {
+        answer = within(LOGIN, unary(&channel, login, None)) => answer,
+        failure = silence => failure,
+    };
+    match answer {
+        Ok(answer) => Ok((answer.token.parse().ok(), Duration::MAX)),
+        Err(failure) if failure.says("authentication is not enabled") => Ok((None, Duration::MAX)),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Checks that a member answers, if only with a refusal. One that hangs still accepts connections.
+async fn probe(channel: &Channel, limit: Duration) -> Result<(), Failure> {
+    match within(limit, unary(channel, Status {}, None)).await {
+        Err(failure) if failure.is_silence() => Err(failure),
+        _ => Ok(()),
+    }
+}
+
+async fn unary<R: Request>(channel: &Channel, message: R, token: Token) -> Result<R::Response, Failure> {
+    let mut client = client(channel);
+    client.ready().await.map_err(|error| Failure::unsent(&error))?;
+    let (path, codec) = (PathAndQuery::from_static(R::PATH), ProstCodec::<R, R::Response>::default());
+    Ok(client.unary(request(message, token), path, codec).await?.into_inner())
 }
 
 /// Lists may be longer than the client's default limit.

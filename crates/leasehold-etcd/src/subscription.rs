@@ -65,13 +65,13 @@ impl EtcdSubscription {
 
     /// Returns when all watches have started.
     async fn begun(&mut self) -> Result<(), DriverError> {
-        let (patience, link) = (self.link.response_timeout(), self.link.clone());
+        let (patience, link) = (self.link.limits().request(), self.link.clone());
         while let Some(stream) = self.stream.as_ref().filter(|stream| !stream.pending.is_empty()) {
             let connection = stream.connection.clone();
             if timeout(patience, self.receive()).await.unwrap_or(Ok(false))? {
                 continue;
             }
-            link.give_up(&connection).await;
+            link.give_up(&connection);
             self.lose();
             return Err(Failure::silence(patience).into());
         }
@@ -90,7 +90,7 @@ impl EtcdSubscription {
         let Ok(Some(response)) = stream.responses.message().await else {
             let connection = stream.connection.clone();
             self.lose();
-            self.link.give_up(&connection).await;
+            self.link.give_up(&connection);
             return Ok(false);
         };
         stream.pending.remove(&response.watch_id);
@@ -100,7 +100,7 @@ impl EtcdSubscription {
         } else if response.canceled && !response.cancel_reason.is_empty() {
             // The token of the stream has expired, or the user may not read there.
             self.lose();
-            self.link.log_out().await;
+            self.link.log_out();
             return Err(Failure::refusal(response.cancel_reason).into());
         }
         self.queue(response.events);
@@ -187,7 +187,7 @@ impl Subscription for EtcdSubscription {
     /// Use the same member as requests do: a request may have found out that this one is silent.
     async fn check(&mut self) -> Result<(), DriverError> {
         let Some(stream) = &self.stream else { return Ok(()) };
-        if self.link.is_latest(&stream.connection).await {
+        if self.link.is_latest(&stream.connection) {
             return Ok(());
         }
         self.lose();

@@ -130,8 +130,8 @@ impl Changes for KubernetesChanges {
                     self.version = Some(mark.metadata.resource_version);
                     None
                 }
-                // The server no longer has the changes since then.
-                Some(Ok(WatchEvent::Error(status))) if status.code == 410 => {
+                // The server no longer has the changes since then. It says so in an event, or as its whole answer.
+                Some(Ok(WatchEvent::Error(status)) | Err(Error::Api(status))) if status.code == 410 => {
                     (self.watch, self.version) = (None, None);
                     None
                 }
@@ -151,11 +151,10 @@ impl Changes for KubernetesChanges {
     }
 
     async fn check(&mut self) -> Result<(), DriverError> {
-        let is_silent = self.watch.as_ref().is_some_and(|watch| {
-            let told_for = BootClock.now().since(watch.since);
-            // Another request on the same connection may have noticed the failure before.
-            watch.connection != self.link.number() || told_for > Duration::from_secs(TOLD_FOR.into()) + LATE
-        });
+        // A request has found the connection silent, or the credentials have changed. The next watch resumes this one.
+        self.watch.take_if(|watch| watch.connection != self.link.number());
+        let longest = Duration::from_secs(TOLD_FOR.into()) + LATE;
+        let is_silent = self.watch.as_ref().is_some_and(|watch| BootClock.now().since(watch.since) > longest);
         if is_silent { Err(StoreErrorKind::Unreachable.into()) } else { Ok(()) }
     }
 }

@@ -5,8 +5,8 @@ mod address;
 
 pub(crate) use access::access;
 
-use leasehold_core::StoreErrorKind;
-use std::{fmt, path::PathBuf, time::Duration};
+use leasehold_core::{StoreErrorKind, driver::link::Limits};
+use std::{fmt, path::PathBuf};
 
 /// The settings of a store.
 #[derive(Debug, Clone)]
@@ -14,8 +14,7 @@ pub struct Config {
     pub(crate) namespace: Option<String>,
     pub(crate) context: Option<String>,
     pub(crate) kubeconfig: Option<PathBuf>,
-    pub(crate) connect_timeout: Duration,
-    pub(crate) response_timeout: Duration,
+    pub(crate) limits: Limits,
 }
 
 impl Config {

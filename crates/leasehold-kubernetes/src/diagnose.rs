@@ -43,7 +43,8 @@ pub(crate) async fn all(link: &Arc<Link>) -> Result<Vec<Finding>, DriverError> {
         );
         findings.push(finding(Severity::Danger, "missing-rights", text));
     }
-    if let Ok(version) = link.client().apiserver_version().await
+    if let Ok(client) = link.client().await
+        && let Ok(version) = client.apiserver_version().await
         && is_old(&version.major, &version.minor)
     {
         let text = format!(
@@ -77,7 +78,8 @@ pub(crate) async fn namespace(link: &Arc<Link>) -> Result<(), DriverError> {
 
 /// The verbs that the user may not use.
 async fn missing(link: &Arc<Link>) -> Result<Vec<&'static str>, DriverError> {
-    let reviews: Api<SelfSubjectAccessReview> = Api::all(link.client());
+    let reviews: Api<SelfSubjectAccessReview> =
+        Api::all(link.client().await.map_err(|error| failure(&error))?);
     let namespace = &link.access().default_namespace;
     let asked = VERBS.map(async |verb| {
         let right = ResourceAttributes {

@@ -21,7 +21,7 @@ use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, PAGE, Pages,
-        Revision, Selection, pages_by_cursor,
+        Revision, Selection, link::Limits, pages_by_cursor,
     },
 };
 use std::{fmt, sync::Arc, time::Duration};
@@ -104,6 +104,14 @@ impl Documents for KubernetesDocuments {
 
     fn name(&self, key: &Key) -> String {
         format!("lease {} of the namespace {}", names::name(key), self.namespace())
+    }
+
+    fn limits(&self) -> Option<&Limits> {
+        Some(self.link.limits())
+    }
+
+    fn renewed(&self, document: &Document) -> Option<u64> {
+        crate::foreign::renewed(document)
     }
 
     fn capabilities(&self) -> &Capabilities {
@@ -218,7 +226,7 @@ impl Connect for KubernetesDocuments {
         let access = access(config).await?;
         let address =
             Config { namespace: Some(access.default_namespace.clone()), ..config.clone() }.to_string();
-        let link = Arc::new(Link::new(access, config.response_timeout).await?);
+        let link = Arc::new(Link::new(config, access));
         diagnose::namespace(&link).await?;
         let mut capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
         capabilities.min_ttl = MIN_TTL;

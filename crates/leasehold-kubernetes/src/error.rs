@@ -11,6 +11,11 @@ use std::time::Duration;
 #[error("timed out")]
 struct TimedOut(Duration);
 
+/// The credential plugin has failed.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct NoCredentials(pub(crate) String);
+
 /// No answer came in time.
 pub(crate) fn timed_out(patience: Duration) -> Error {
     Error::Service(Box::new(TimedOut(patience)))
@@ -22,6 +27,9 @@ pub(crate) fn failure(error: &Error) -> DriverError {
         Error::Api(status) => return refused(status),
         Error::Service(error) if let Some(TimedOut(patience)) = error.downcast_ref() => {
             return DriverError::unknown(StoreErrorKind::TimedOut(*patience));
+        }
+        Error::Service(error) if error.is::<NoCredentials>() => {
+            (DriverError::refused(StoreErrorKind::Denied), error.to_string())
         }
         // The output of a credentials program may contain a secret.
         Error::Auth(_) => (

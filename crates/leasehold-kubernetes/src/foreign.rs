@@ -3,10 +3,10 @@
 //! Such a client changes the `spec`, and leaves our annotations as they are. It has no fence tokens, so each of its
 //! terms gets one here: higher than that of the term before, and lower than that of the term after.
 
-use k8s_openapi::api::coordination::v1::LeaseSpec;
+use k8s_openapi::api::coordination::v1::{Lease as Object, LeaseSpec};
 use leasehold_core::{
     AcquireRequest, AttemptId, Fence, LeaseName, ReplicaId, TraceContext,
-    driver::{Content, Liveness},
+    driver::{Content, Document, Liveness},
     lease::{Decision, Lease},
     name::MAX_NAME_BYTES,
 };
@@ -22,7 +22,12 @@ pub(crate) struct Ours {
 ///
 /// # Errors
 /// What is wrong with our own text.
-pub(crate) fn read(name: &LeaseName, spec: &LeaseSpec, ours: Option<&Ours>) -> Result<Content, String> {
+pub(crate) fn read(
+    name: &LeaseName,
+    spec: &LeaseSpec,
+    ours: Option<&Ours>,
+    written: Option<u64>,
+) -> Result<Content, String> {
     let before = ours.map(|ours| Lease::from_text(&ours.content.value)).transpose()?.unwrap_or_default();
     // The other client has ended our term, if there was one.
     let mut lease = before.settled(Liveness::Expired);
@@ -44,7 +49,7 @@ pub(crate) fn read(name: &LeaseName, spec: &LeaseSpec, ours: Option<&Ours>) -> R
             crash_witness: false,
             trace: TraceContext::NONE,
         };
-        let since = u64::try_from(acquired / 1_000).ok();
+        let since = u64::try_from(acquired / 1_000).ok().filter(|since| *since > 0);
         if let Decision::Write(next, _) = lease.acquire(Liveness::Expired, since, &request) {
             lease = next.lease;
         }
@@ -60,11 +65,34 @@ pub(crate) fn read(name: &LeaseName, spec: &LeaseSpec, ours: Option<&Ours>) -> R
         version: format!("{version}/{transitions}/{acquired}/{holder}").into(),
         ttl: (!holder.is_empty()).then(|| Duration::from_secs(duration)),
         writes: 0,
-        // The time is by the clock of the other client.
-        written: None,
+        written,
         place: 0,
         attachment: ours.and_then(|ours| ours.content.attachment.clone()),
     })
+}
+
+/// When the object was last written at the latest, in milliseconds by the server's clock. `None` if the server's record does not
+/// cover renewals.
+pub(crate) fn written(object: &Object) -> Option<u64> {
+    let managers = object.metadata.managed_fields.as_ref()?;
+    let mut fields = managers.iter().filter_map(|manager| manager.fields_v1.as_ref());
+    fields.find(|fields| fields.0.pointer("/f:spec/f:renewTime").is_some())?;
+    let times: Option<Vec<_>> =
+        managers.iter().map(|manager| Some(manager.time.as_ref()?.0.as_second())).collect();
+    // The server cuts off the fraction of the second.
+    u64::try_from((times?.into_iter().max()? + 1) * 1_000).ok()
+}
+
+/// When the holder last renewed a lease. Another client may tell an earlier time than the server, by a clock that may be wrong.
+pub(crate) fn renewed(document: &Document) -> Option<u64> {
+    let Content { version, written, .. } = &document.content;
+    // Only the versions that `read` makes have one.
+    if !version.contains('/') {
+        return *written;
+    }
+    let spec = serde_json::from_str::<Object>(&document.revision).ok()?.spec?;
+    let told = spec.renew_time.and_then(|time| u64::try_from(time.0.as_millisecond()).ok()).unwrap_or(0);
+    Some(written.map_or(told, |written| written.min(told)))
 }
 
 /// An identity may be any text. If it is not a valid replica id, it is shortened to one. A client that released the

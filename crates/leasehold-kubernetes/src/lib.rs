@@ -32,6 +32,7 @@ mod foreign;
 mod link;
 mod names;
 mod object;
+mod plugin;
 mod spec;
 mod time;
 

@@ -1,17 +1,26 @@
-//! Sends requests to the API server, and replaces a silent connection.
+//! Sends requests to the API server, with the current credentials.
 
-use crate::{error, time};
+use crate::{
+    config::{Config, access},
+    error::{self, NoCredentials},
+    plugin, time,
+};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, Client, Error, api::PostParams, client::ClientBuilder};
-use leasehold_core::driver::{DriverError, ServerClock, or_doubt};
+use leasehold_core::driver::{
+    ServerClock,
+    link::{Credentials, Limits, Pool, Reply},
+};
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
-use tokio::{
-    task::{JoinHandle, spawn_blocking},
-    time::timeout,
-};
+
+/// The lifetime of credentials that name none, such as those in files.
+const REREAD: Duration = Duration::from_mins(10);
 
 /// The name of leasehold as a field manager, in the server's record of who wrote an object.
 pub(crate) fn by_us() -> PostParams {
@@ -19,30 +28,47 @@ pub(crate) fn by_us() -> PostParams {
 }
 
 pub(crate) struct Link {
+    config: Config,
     access: kube::Config,
     clock: Arc<ServerClock>,
-    response_timeout: Duration,
-    // A std mutex, because it is never held across an await.
-    connection: Mutex<Connection>,
+    login: Credentials<Login, NoCredentials>,
+    clients: AtomicU64,
 }
 
-#[derive(Clone)]
-struct Connection {
-    client: Client,
-    /// The number of earlier connections.
-    number: u64,
+/// Credentials, and the connections that use them.
+struct Login {
+    access: kube::Config,
+    pool: Pool<Client>,
+}
+
+/// What the server said, which may be a refusal.
+struct Answer<T>(kube::Result<T>);
+
+impl<T> Reply for Answer<T> {
+    fn status(&self) -> u16 {
+        if let Err(Error::Api(status)) = &self.0 { status.code } else { 200 }
+    }
+
+    fn retry_after(&self) -> Option<u32> {
+        let Err(Error::Api(status)) = &self.0 else { return None };
+        // Priority and Fairness names its second only in a header, which the client drops.
+        let told = status.details.as_ref().map(|details| details.retry_after_seconds);
+        told.or_else(|| (status.code == 429).then_some(1))
+    }
 }
 
 impl Link {
-    pub(crate) async fn new(access: kube::Config, response_timeout: Duration) -> Result<Self, DriverError> {
-        let clock = Arc::new(ServerClock::default());
-        let client = client(access.clone(), clock.clone()).await.map_err(|error| error::failure(&error))?;
-        let connection = Mutex::new(Connection { client, number: 0 });
-        Ok(Self { access, clock, response_timeout, connection })
+    pub(crate) fn new(config: &Config, access: kube::Config) -> Self {
+        let (clock, login, clients) = Default::default();
+        Self { config: config.clone(), access, clock, login, clients }
     }
 
     pub(crate) const fn access(&self) -> &kube::Config {
         &self.access
+    }
+
+    pub(crate) const fn limits(&self) -> &Limits {
+        &self.config.limits
     }
 
     /// The server's clock, in milliseconds since 1970.
@@ -50,76 +76,90 @@ impl Link {
         self.clock.time()
     }
 
-    fn connection(&self) -> MutexGuard<'_, Connection> {
-        // Each change is one assignment, so the value is consistent after a panic.
-        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Which connection new requests use. It changes each time that one was silent.
+    /// Which connections new requests use. It changes after one was silent, and with the credentials.
     pub(crate) fn number(&self) -> u64 {
-        self.connection().number
+        self.clients.load(Ordering::Relaxed)
     }
 
-    /// The leases of the namespace, over this connection only.
-    pub(crate) fn leases(&self) -> Api<Lease> {
-        Api::namespaced(self.connection().client.clone(), &self.access.default_namespace)
-    }
-
-    pub(crate) fn client(&self) -> Client {
-        self.connection().client.clone()
-    }
-
-    /// Later requests use another connection than this silent one.
-    fn doubt(self: &Arc<Self>, number: u64) -> JoinHandle<()> {
-        let link = self.clone();
-        tokio::spawn(async move {
-            if link.number() != number {
-                return;
-            }
-            let client = client(link.access.clone(), link.clock.clone()).await;
-            let mut connection = link.connection();
-            if let Ok(client) = client
-                && connection.number == number
-            {
-                *connection = Connection { client, number: number + 1 };
-            }
-        })
-    }
-
-    /// Sends a read. If there is no answer in half of the time, sends it again over another connection.
-    pub(crate) async fn read<T, F: Future<Output = kube::Result<T>> + Send>(
-        self: &Arc<Self>,
+    /// Sends a read. If its answer is late, sends it over another connection too.
+    pub(crate) async fn read<T: Send, F: Future<Output = kube::Result<T>> + Send>(
+        &self,
         ask: impl Fn(Api<Lease>) -> F + Send + Sync,
     ) -> kube::Result<T> {
-        let half = self.response_timeout / 2;
-        let number = self.number();
-        if let Ok(answer) = timeout(half, ask(self.leases())).await {
-            return answer;
-        }
-        // If there is no other connection, uses the same one.
-        self.doubt(number).await.ok();
-        timeout(half, ask(self.leases()))
-            .await
-            .unwrap_or_else(|_| Err(error::timed_out(self.response_timeout)))
+        self.send(true, ask).await
     }
 
-    /// Sends a change, once. If there is no answer in half of the time, later requests use another connection. It does
-    /// not change sooner, however short a lease is, because new connections would put more load on a busy server.
-    pub(crate) async fn change<T, F: Future<Output = kube::Result<T>> + Send>(
-        self: &Arc<Self>,
-        ask: impl FnOnce(Api<Lease>) -> F + Send,
+    /// Sends a change. It is repeated only after a refusal.
+    pub(crate) async fn change<T: Send, F: Future<Output = kube::Result<T>> + Send>(
+        &self,
+        ask: impl FnOnce(Api<Lease>) -> F + Clone + Send + Sync,
     ) -> kube::Result<T> {
-        let number = self.number();
-        let answer =
-            or_doubt(Some(self.response_timeout / 2), ask(self.leases()), || drop(self.doubt(number)));
-        timeout(self.response_timeout, answer)
-            .await
-            .unwrap_or_else(|_| Err(error::timed_out(self.response_timeout)))
+        self.send(false, |leases| ask.clone()(leases)).await
+    }
+
+    async fn send<T: Send, F: Future<Output = kube::Result<T>> + Send>(
+        &self,
+        is_repeatable: bool,
+        ask: impl Fn(Api<Lease>) -> F + Send + Sync,
+    ) -> kube::Result<T> {
+        let (limits, mut was_refused) = (self.limits(), false);
+        let ask = |client: Arc<Client>| {
+            let answer = ask(Api::namespaced(Client::clone(&client), &self.access.default_namespace));
+            // Boxed, because the client's futures are large.
+            Box::pin(async move {
+                match answer.await {
+                    answer @ (Ok(_) | Err(Error::Api(_))) => Ok(Answer(answer)),
+                    Err(error) => Err(error),
+                }
+            })
+        };
+        loop {
+            let login = self.login().await?;
+            // No sooner for a short lease, because handshakes add to the load of a busy server.
+            let answer =
+                login.pool.send(limits, limits.patience(), is_repeatable, || self.connect(&login), &ask);
+            let answer = answer.await.unwrap_or_else(|| Err(error::timed_out(limits.request())))?;
+            if answer.status() != 401 {
+                self.login.accepted();
+                return answer.0;
+            }
+            self.login.refused(|current| std::ptr::eq(current, &*login));
+            if std::mem::replace(&mut was_refused, true) {
+                return answer.0;
+            }
+        }
+    }
+
+    /// For requests about other things than leases.
+    pub(crate) async fn client(&self) -> kube::Result<Client> {
+        let login = self.login().await?;
+        login.pool.get(|| self.connect(&login)).map(Arc::unwrap_or_clone)
+    }
+
+    async fn login(&self) -> kube::Result<Arc<Login>> {
+        let load = || log_in(self.config.clone(), self.access.clone(), self.number() == 0);
+        self.login.get(load).await.map_err(|error| Error::Service(error.into()))
+    }
+
+    fn connect(&self, login: &Login) -> kube::Result<Client> {
+        let builder = ClientBuilder::try_from(login.access.clone())?;
+        self.clients.fetch_add(1, Ordering::Relaxed);
+        Ok(builder.with_layer(&time::learning(self.clock.clone())).build())
     }
 }
 
-/// On a thread for blocking work, because a kubeconfig may name a program that provides the credentials.
-async fn client(access: kube::Config, clock: Arc<ServerClock>) -> Result<Client, Error> {
-    let build = move || Ok(ClientBuilder::try_from(access)?.with_layer(&time::learning(clock)).build());
-    spawn_blocking(build).await.unwrap_or_else(|panic| Err(Error::Service(panic.into())))
+async fn log_in(
+    config: Config,
+    mut known: kube::Config,
+    is_first: bool,
+) -> Result<(Login, Duration), NoCredentials> {
+    // The kubeconfig may be gone, or its current context may be another cluster by now.
+    if !is_first
+        && let Ok(fresh) = access(&config).await
+        && (&fresh.cluster_url, &fresh.default_namespace) == (&known.cluster_url, &known.default_namespace)
+    {
+        known = fresh;
+    }
+    let lifetime = plugin::resolve(&mut known.auth_info, is_first).await.map_err(NoCredentials)?;
+    Ok((Login { access: known, pool: Pool::default() }, lifetime.unwrap_or(REREAD)))
 }

@@ -86,7 +86,7 @@ pub(crate) fn read(mut object: Lease) -> (Key, Result<Document, String>) {
         let problem = format!("its annotations {NAME} and {ITEM} are those of another object");
         return (Key::new(key.collection, name, ""), Err(problem));
     }
-    let content = content(&key, &ours, object.spec.as_ref());
+    let content = content(&key, &ours, &object);
     // The server keeps its own record of field managers.
     object.metadata.managed_fields = None;
     let revision = serde_json::to_string(&object).map_err(|error| error.to_string());
@@ -94,7 +94,7 @@ pub(crate) fn read(mut object: Lease) -> (Key, Result<Document, String>) {
     (key, document)
 }
 
-fn content(key: &Key, ours: &BTreeMap<&str, String>, spec: Option<&LeaseSpec>) -> Result<Content, String> {
+fn content(key: &Key, ours: &BTreeMap<&str, String>, object: &Lease) -> Result<Content, String> {
     let written = match (ours.get(VALUE), ours.get(STATE)) {
         (Some(value), Some(state)) => {
             let state = Content::from_json(state.as_bytes());
@@ -113,12 +113,13 @@ fn content(key: &Key, ours: &BTreeMap<&str, String>, spec: Option<&LeaseSpec>) -
     }
     let known = ours.get(SPEC).map(|spec| serde_json::from_str::<LeaseSpec>(spec)).transpose();
     let known = known.map_err(|error| format!("its annotation {SPEC}: {error}"))?.unwrap_or_default();
-    let spec = spec.cloned().unwrap_or_default();
+    let spec = object.spec.clone().unwrap_or_default();
     match written {
         Some(content) if known == spec => Ok(content),
         written => {
             let name = LeaseName::new(key.group.clone()).map_err(|error| error.to_string())?;
-            foreign::read(&name, &spec, written.map(|content| Ours { content, spec: known }).as_ref())
+            let ours = written.map(|content| Ours { content, spec: known });
+            foreign::read(&name, &spec, ours.as_ref(), foreign::written(object))
         }
     }
 }

@@ -98,6 +98,9 @@ impl Meter {
             Measurement::WorkerStop { lease, took } => {
                 to.worker_stop_duration.record(took.as_secs_f64(), &[self.label(lease)]);
             }
+            Measurement::Obstructed { lease, replica, by, .. } => {
+                self.positions.obstruct((lease, replica), *by)
+            }
             Measurement::Left { lease, replica } => self.positions.leave((lease, replica)),
             &Measurement::Schedule {
                 schedule,

@@ -8,6 +8,7 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
+use leasehold::store::{Retry, StoreErrorKind, campaign::Obstacle};
 use prometheus::{Encoder, Registry, TEXT_FORMAT, TextEncoder};
 use std::{
     fmt::Write,
@@ -31,10 +32,10 @@ pub(crate) fn serve(page: Page, address: SocketAddr, on: &Handle) -> Result<Sock
     });
     let (address, listener) = bound.map_err(|source| SetupError::Bind { address, source })?;
     let page = Arc::new(page);
-    let (ready, leader, of_lease) = (page.clone(), page.clone(), page.clone());
+    let (health, ready, leader, of_lease) = (page.clone(), page.clone(), page.clone(), page.clone());
     let router = Router::new()
         .route("/metrics", get(move || std::future::ready(page.metrics())))
-        .route("/healthz", get(|| std::future::ready("ok\n")))
+        .route("/healthz", get(move || std::future::ready(health.health())))
         .route("/readyz", get(move || std::future::ready(ready.readiness())))
         .route("/leader", get(move || std::future::ready(leader.leadership(None))))
         .route(
@@ -55,6 +56,26 @@ impl Page {
                 (StatusCode::INTERNAL_SERVER_ERROR, [(CONTENT_TYPE, TEXT_FORMAT)], words)
             }
         }
+    }
+
+    /// Names the leases for which this process cannot campaign. It fails only if a restart may help and costs no lease: otherwise an
+    /// outage of the store would restart every replica.
+    fn health(&self) -> (StatusCode, String) {
+        let (mut text, mut is_shut_out) = (String::new(), false);
+        for (lease, obstacle) in self.positions.obstacles() {
+            // Only the kind, because anyone may read this page.
+            let mut cause = "late-grant";
+            if let Obstacle::Store(error) = obstacle {
+                cause = error.kind().as_str();
+                is_shut_out |= error.retry() == Retry::Never
+                    || matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Untrusted(_));
+            }
+            let _ = writeln!(text, "cannot campaign for {lease}: {cause}");
+        }
+        if is_shut_out && self.positions.led(None).is_empty() {
+            return (StatusCode::SERVICE_UNAVAILABLE, text);
+        }
+        (StatusCode::OK, if text.is_empty() { "ok\n".to_owned() } else { text })
     }
 
     /// Whether this process leads this lease, or any lease: for load balancers that route requests to the leader. The answer is based on

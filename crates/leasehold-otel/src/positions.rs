@@ -2,7 +2,7 @@
 
 use leasehold::{
     LeaseName, ReplicaId,
-    store::{Clock, Moment},
+    store::{Clock, Moment, campaign::Obstacle},
 };
 use opentelemetry::KeyValue;
 use std::{
@@ -24,6 +24,7 @@ struct Known {
     seats: HashMap<(LeaseName, ReplicaId), Seat>,
     /// The fences and deadlines of leases above the limit of labels, only while they are held.
     unlabelled: HashMap<(LeaseName, ReplicaId), (u64, Moment)>,
+    obstacles: HashMap<(LeaseName, ReplicaId), Obstacle>,
     ttls: HashMap<LeaseName, (KeyValue, Duration)>,
 }
 
@@ -52,6 +53,7 @@ impl Positions {
     /// Records a candidate. A replica that already leads, and campaigns for the same lease again, still leads.
     pub(crate) fn join(&self, (lease, replica): (&LeaseName, &ReplicaId), label: KeyValue) {
         let mut known = self.known();
+        known.obstacles.remove(&(lease.clone(), replica.clone()));
         known.seats.entry((lease.clone(), replica.clone())).or_insert_with(|| Seat {
             labels: [label, KeyValue::new("replica", replica.as_str().to_owned())],
             fence: None,
@@ -106,6 +108,19 @@ impl Positions {
         if known.seats.get(&who).is_some_and(|seat| seat.until.since(now).is_zero()) {
             known.seats.remove(&who);
         }
+    }
+
+    pub(crate) fn obstruct(&self, who: (&LeaseName, &ReplicaId), by: Option<&Obstacle>) {
+        let (obstacles, who) = (&mut self.known().obstacles, (who.0.clone(), who.1.clone()));
+        match by {
+            Some(by) => obstacles.insert(who, by.clone()),
+            None => obstacles.remove(&who),
+        };
+    }
+
+    /// The leases for which this process cannot campaign, and why.
+    pub(crate) fn obstacles(&self) -> Vec<(LeaseName, Obstacle)> {
+        self.known().obstacles.iter().map(|((lease, _), by)| (lease.clone(), by.clone())).collect()
     }
 
     pub(crate) fn set_ttl(&self, lease: &LeaseName, label: KeyValue, ttl: Duration) {

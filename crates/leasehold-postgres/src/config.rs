@@ -10,7 +10,7 @@ mod tls;
 pub use schema::Schema;
 pub(crate) use tls::{Tls, Trust};
 
-use leasehold_core::{StoreErrorKind, driver::address::Secret};
+use leasehold_core::{StoreErrorKind, driver::address::Secret, driver::link::Limits};
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use tokio_postgres::config::{Host, SslMode};
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -27,8 +27,7 @@ pub struct Config {
     pub(crate) password: Option<Secret>,
     pub(crate) tls: Tls,
     pub(crate) schema: Schema,
-    pub(crate) connect_timeout: Duration,
-    pub(crate) response_timeout: Duration,
+    pub(crate) limits: Limits,
     pub(crate) connections: usize,
     pub(crate) session_poll: Duration,
     pub(crate) migrates: bool,
@@ -71,7 +70,7 @@ impl Config {
             // PostgreSQL does not encrypt connections over Unix sockets.
             server.ssl_mode(SslMode::Disable);
         }
-        server.connect_timeout(self.connect_timeout);
+        server.connect_timeout(self.limits.connect(1));
         server.keepalives_idle(KEEPALIVE).keepalives_interval(KEEPALIVE / 4).keepalives_retries(3);
         server.tcp_user_timeout(KEEPALIVE);
         Ok((server, self.tls.connector()?))
@@ -113,8 +112,8 @@ impl fmt::Debug for Config {
             .field("user", &self.server.get_user())
             .field("tls", &self.tls.trust)
             .field("schema", &self.schema)
-            .field("connect_timeout", &self.connect_timeout)
-            .field("response_timeout", &self.response_timeout)
+            .field("connect_timeout", &self.limits.connect_timeout)
+            .field("response_timeout", &self.limits.response_timeout)
             .field("connections", &self.connections)
             .finish_non_exhaustive()
     }

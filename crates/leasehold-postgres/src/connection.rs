@@ -4,6 +4,7 @@ use crate::{
     error::{Fault, said},
     statements::{COUNT, Statement},
 };
+use leasehold_core::driver::{link::Limits, or_doubt};
 use std::{
     future::poll_fn,
     sync::{
@@ -37,8 +38,7 @@ pub(crate) struct Backend {
 pub(crate) struct Connection {
     client: Client,
     task: AbortHandle,
-    /// The time limit for an answer.
-    patience: Duration,
+    limits: Arc<Limits>,
     runtime: Handle,
     backend: Backend,
     /// Whether the connection is one session of the server, with the settings of leasehold.
@@ -53,11 +53,11 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(client: Client, task: AbortHandle, patience: Duration, runtime: Handle) -> Self {
+    pub(crate) fn new(client: Client, task: AbortHandle, limits: Arc<Limits>, runtime: Handle) -> Self {
         Self {
             client,
             task,
-            patience,
+            limits,
             runtime,
             backend: Backend { pid: 0, since: SystemTime::UNIX_EPOCH, server_since: SystemTime::UNIX_EPOCH },
             is_direct: false,
@@ -109,8 +109,18 @@ impl Connection {
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Vec<Row>, Fault> {
+        self.query_or_doubt(statement, values, None).await
+    }
+
+    /// The same, but the connection is doubted if a round trip takes longer than `patience`.
+    pub(crate) async fn query_or_doubt(
+        self: &Arc<Self>,
+        statement: &Statement,
+        values: Values<'_>,
+        patience: Option<Duration>,
+    ) -> Result<Vec<Row>, Fault> {
         let mut request = Request::begin(self);
-        let answer = self.bounded(self.send(statement, values)).await;
+        let answer = self.send(statement, values, patience).await;
         request.is_answered = true;
         answer
     }
@@ -129,29 +139,42 @@ impl Connection {
     }
 
     async fn bounded<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Fault> {
-        match timeout(self.patience, answer).await {
+        let limit = self.limits.response();
+        match timeout(limit, answer).await {
             Ok(answer) => Ok(answer?),
             Err(_) => {
                 self.is_silent.store(true, Ordering::Relaxed);
-                Err(Fault::Silence(self.patience))
+                Err(Fault::Silence(limit))
             }
         }
     }
 
-    async fn send(&self, statement: &Statement, values: Values<'_>) -> Result<Vec<Row>, Error> {
+    async fn send(
+        &self,
+        statement: &Statement,
+        values: Values<'_>,
+        patience: Option<Duration>,
+    ) -> Result<Vec<Row>, Fault> {
+        let doubt = || self.doubt();
         let Some(prepared) = statement.place.filter(|_| self.is_direct).map(|place| &self.prepared[place])
         else {
             let typed: Vec<_> = values.iter().copied().zip(statement.types.iter().cloned()).collect();
-            return self.client.query_typed(&statement.sql, &typed).await;
+            return or_doubt(patience, self.bounded(self.client.query_typed(&statement.sql, &typed)), doubt)
+                .await;
         };
         let prepared = match prepared.get() {
             Some(prepared) => prepared,
             None => {
-                let made = self.client.prepare_typed(&statement.sql, &statement.types).await?;
+                let made = or_doubt(
+                    patience,
+                    self.bounded(self.client.prepare_typed(&statement.sql, &statement.types)),
+                    doubt,
+                )
+                .await?;
                 prepared.get_or_init(|| made)
             }
         };
-        self.client.query(prepared, values).await
+        or_doubt(patience, self.bounded(self.client.query(prepared, values)), doubt).await
     }
 }
 

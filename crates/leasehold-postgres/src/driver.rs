@@ -18,7 +18,7 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, DriverStore, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Driver, DriverError, Found, Key, Listed, PAGE, Pages, Selection, Swap, Swapped,
-        Write, pages_by_cursor,
+        Write, link::Limits, pages_by_cursor,
     },
 };
 use std::{
@@ -130,6 +130,10 @@ impl Driver for PostgresDriver {
 
     fn address(&self) -> &str {
         &self.address
+    }
+
+    fn limits(&self) -> Option<&Limits> {
+        Some(&self.pool.server.limits)
     }
 
     fn capabilities(&self) -> &Capabilities {

@@ -4,8 +4,7 @@
 //! before has failed, or has been silent for a while. The first login that succeeds is used.
 
 use crate::{connection::Stream, error::Fault};
-use futures_util::{StreamExt, stream::FuturesUnordered};
-use leasehold_core::StoreErrorKind;
+use leasehold_core::{StoreErrorKind, driver::link::first_ok};
 use std::{net::IpAddr, time::Duration};
 use tokio::{net::lookup_host, time::timeout};
 use tokio_postgres::{
@@ -17,8 +16,8 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// A session of the server, and the task that drives it.
 pub(crate) type Login = (Client, Connection<Socket, Stream>);
 
-/// The next address is tried after this part of the time to connect.
-const HEAD_START: u32 = 4;
+/// The next address is tried after this time, or a quarter of the time to connect.
+const HEAD_START: Duration = Duration::from_millis(500);
 
 /// Logs in at the first address that answers. Each address has the full time to connect.
 pub(crate) async fn log_in(
@@ -26,7 +25,7 @@ pub(crate) async fn log_in(
     tls: &MakeRustlsConnect,
     patience: Duration,
 ) -> Result<Login, Fault> {
-    let mut ways = match timeout(patience, ways(client)).await {
+    let ways = match timeout(patience, ways(client)).await {
         Ok(ways) if ways.len() > 1 => ways,
         // Use the name unresolved: the error of the connection attempt explains best why it cannot be resolved.
         _ => vec![client.clone()],
@@ -36,17 +35,8 @@ pub(crate) async fn log_in(
         Ok(made) => made.map_err(Fault::from),
         Err(_) => Err(Fault::Silence(patience)),
     };
-    let (mut trying, mut failed) = (FuturesUnordered::new(), Fault::from(StoreErrorKind::Unreachable));
-    loop {
-        trying.extend(ways.next().map(log_in));
-        let head_start = if ways.len() > 0 { patience / HEAD_START } else { patience };
-        match timeout(head_start, trying.next()).await {
-            Ok(Some(Ok(login))) => return Ok(login),
-            Ok(Some(Err(fault))) => failed = fault,
-            Ok(None) => return Err(failed),
-            Err(_) => {}
-        }
-    }
+    let login = first_ok(HEAD_START.min(patience / 4), ways.map(log_in).collect()).await;
+    login.unwrap_or_else(|| Err(StoreErrorKind::Unreachable.into()))
 }
 
 /// One configuration for each address of each host, in order.

@@ -15,9 +15,8 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use leasehold_core::{
-    AttemptId,
     backoff::Backoff,
-    driver::{DriverError, or_doubt},
+    driver::{DriverError, link::backoff},
 };
 use std::{
     sync::{
@@ -120,9 +119,7 @@ impl Pool {
                 error.with_unknown(is_unknown && statement.effect != Effect::None)
             };
             let answer = match connection {
-                Ok(connection) => {
-                    or_doubt(patience, connection.query(statement, values), || connection.doubt()).await
-                }
+                Ok(connection) => connection.query_or_doubt(statement, values, patience).await,
                 Err(error) => return Err(blame(error.with_unknown(false), &earlier)),
             };
             let fault = match answer {
@@ -151,9 +148,7 @@ impl Pool {
 
 impl Slot {
     fn new() -> Self {
-        let [a, b, c, d, e, f, g, h, ..] = *AttemptId::random().as_bytes();
-        // From the operating system's random numbers, because process ids are the same in every container.
-        let backoff = Backoff::new(PAUSES.0, PAUSES.1, u64::from_ne_bytes([a, b, c, d, e, f, g, h]));
+        let backoff = backoff(PAUSES.0, PAUSES.1);
         Self { present: Mutex::new(Present { connecting: None, ghost: None, backoff }) }
     }
 

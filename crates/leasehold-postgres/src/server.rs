@@ -8,7 +8,10 @@ use crate::{
     pooler::{POOLED, is_one_session},
     statements::Statements,
 };
-use leasehold_core::{AttemptId, BootClock, Clock, Moment, StoreErrorKind, driver::ServerClock};
+use leasehold_core::{
+    AttemptId, BootClock, Clock, Moment, StoreErrorKind,
+    driver::{ServerClock, link::Limits},
+};
 use std::{
     sync::{
         Arc,
@@ -40,6 +43,7 @@ const LONGEST_CHECK: Duration = Duration::from_millis(500);
 /// The server of a store.
 pub(crate) struct Server {
     pub(crate) config: Config,
+    pub(crate) limits: Arc<Limits>,
     pub(crate) statements: Statements,
     client: tokio_postgres::Config,
     tls: MakeRustlsConnect,
@@ -77,6 +81,7 @@ impl Server {
         let (client, tls) = config.connector()?;
         Ok(Self {
             statements: Statements::new(config.schema()),
+            limits: config.limits.clone().into(),
             config: config.clone(),
             client,
             tls,
@@ -141,8 +146,7 @@ impl Server {
             None => self.log_in(&self.client).await?,
         };
         let task = tokio::spawn(drive(connection, notifications)).abort_handle();
-        let patience = self.config.response_timeout;
-        let mut connection = Connection::new(client, task, patience, self.runtime.clone());
+        let mut connection = Connection::new(client, task, self.limits.clone(), self.runtime.clone());
         let asked = BootClock.now();
         let rows = connection.query_new(&self.statements.greeting).await?;
         let Some(row) = rows.first() else { return Err(StoreErrorKind::Other.into()) };
@@ -160,7 +164,9 @@ impl Server {
             client.password(&*password.reveal());
         }
         let tls = if self.config.tls.files.is_in_files() { &self.config.tls.connector()? } else { &self.tls };
-        log_in(&client, tls, self.config.connect_timeout).await
+        // TLS, SCRAM and the check for a primary each take round trips.
+        let limit = self.limits.connect(4);
+        self.limits.open(4, || log_in(&client, tls, limit)).await.unwrap_or(Err(Fault::Silence(limit)))
     }
 
     /// Opens a connection for notifications.
@@ -180,16 +186,16 @@ impl Server {
             return Ok(false);
         }
         let other = self.connect(None, None).await?;
-        let within = self.config.response_timeout.min(LONGEST_CHECK);
+        let within = self.limits.response().min(LONGEST_CHECK);
         let check = is_one_session(ours.client(), ours.backend().pid, other.client(), within);
         // Each wait for a session has its own limit. This one is for a server that does not answer at all.
-        match timeout(self.config.response_timeout.saturating_mul(4), check).await {
+        match timeout(self.limits.response().saturating_mul(4), check).await {
             Ok(answer) => {
                 let is_one = answer?;
                 self.lends_sessions.store(!is_one, Ordering::Relaxed);
                 Ok(is_one)
             }
-            Err(_) => Err(Fault::Silence(self.config.response_timeout)),
+            Err(_) => Err(Fault::Silence(self.limits.response())),
         }
     }
 

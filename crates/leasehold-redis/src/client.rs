@@ -53,7 +53,6 @@ use tokio::{
 pub(crate) struct Client(Arc<Inner>);
 
 struct Inner {
-    config: Config,
     names: Names,
     servers: Servers,
     clock: ServerClock,
@@ -119,7 +118,6 @@ impl Client {
     /// Connects.
     pub(crate) async fn open(config: &Config) -> Result<Self, DriverError> {
         let client = Self(Arc::new(Inner {
-            config: config.clone(),
             names: Names::new(config.prefix.clone(), config.database),
             servers: Servers::new(config)?,
             clock: ServerClock::default(),
@@ -147,7 +145,7 @@ impl Client {
     }
 
     pub(crate) fn config(&self) -> &Config {
-        &self.0.config
+        &self.0.servers.config
     }
 
     pub(crate) fn names(&self) -> &Names {
@@ -155,7 +153,7 @@ impl Client {
     }
 
     pub(crate) fn is_to_a_cluster(&self) -> bool {
-        matches!(self.0.config.target, Target::Cluster(_))
+        matches!(self.config().target, Target::Cluster(_))
     }
 
     /// Whether all keys of a request must have one slot: in a Cluster, and behind a proxy that hides one.
@@ -202,6 +200,10 @@ impl Client {
 
     fn send(&self, mut connection: Connection, number: u64, request: Arc<Request>) -> Sent {
         let client = self.clone();
+        if let Connection::Server(server) = &mut connection {
+            // The limit may have changed since the connection was opened.
+            server.set_response_timeout(self.config().limits.response());
+        }
         let answer = async move {
             let answer = connection.ask(&request).await;
             if let Err(error) = &answer
@@ -237,13 +239,13 @@ impl Client {
 
     fn connect(&self, state: &mut State) -> Attempt {
         let (tell, told) = oneshot::channel();
-        let (client, due) = (self.clone(), state.retry.due());
+        let (client, due, is_first) = (self.clone(), state.retry.due(), state.number == 0);
         state.spawn(async move {
             if due.is_some() {
                 until(due).await;
             }
             let secrets = client.config().secrets();
-            let connected = client.0.servers.connect(client.config().response_timeout).await;
+            let connected = client.0.servers.connect_shared(is_first).await;
             let connected = match connected {
                 Ok(connection) => client.greet(connection).await,
                 failed => failed,
@@ -318,7 +320,7 @@ impl Client {
         if !self.is_to_a_cluster() {
             return Ok(vec![(None, self.connection().await.map(|(connection, _)| connection))]);
         }
-        let (servers, patience) = (&self.0.servers, self.config().response_timeout);
+        let (servers, patience) = (&self.0.servers, self.config().limits.response());
         let connecting = self.primaries().await?.nodes.into_iter().map(async |node| {
             let connected = match servers.at(&node) {
                 Ok(client) => servers.connect_to(&client, patience).await,

@@ -55,13 +55,15 @@ impl Config {
     }
 
     #[deprecated = "use `timeout=` in the address"]
-    pub fn with_connect_timeout(self, timeout: Duration) -> Result<Self, StoreErrorKind> {
-        Ok(Self { connect_timeout: checked_timeout("timeout", timeout)?, ..self })
+    pub fn with_connect_timeout(mut self, timeout: Duration) -> Result<Self, StoreErrorKind> {
+        self.limits.connect_timeout = Some(checked_timeout("timeout", timeout)?);
+        Ok(self)
     }
 
     #[deprecated = "use `response_timeout=` in the address"]
-    pub fn with_response_timeout(self, timeout: Duration) -> Result<Self, StoreErrorKind> {
-        Ok(Self { response_timeout: checked_timeout("response_timeout", timeout)?, ..self })
+    pub fn with_response_timeout(mut self, timeout: Duration) -> Result<Self, StoreErrorKind> {
+        self.limits.response_timeout = Some(checked_timeout("response_timeout", timeout)?);
+        Ok(self)
     }
 
     #[deprecated = "use `session_poll=` in the address"]

@@ -5,6 +5,7 @@ pub(crate) mod address;
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Login, Secret, Tls},
+    driver::link::Limits,
 };
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -16,8 +17,7 @@ pub struct Config {
     pub(crate) tls: Option<Tls>,
     pub(crate) database: i64,
     pub(crate) prefix: Arc<str>,
-    pub(crate) connect_timeout: Duration,
-    pub(crate) response_timeout: Duration,
+    pub(crate) limits: Limits,
     pub(crate) wait: Option<Wait>,
     pub(crate) session_poll: Duration,
 }

@@ -30,7 +30,7 @@ pub(crate) async fn findings(client: &Client, store: &str) -> Result<Vec<Finding
 /// Logs the findings above the level of information, once, when a store is opened. Returns what the data survives.
 pub(crate) async fn durability(client: &Client, store: &str) -> Durability {
     // If one server of a Cluster is down, the leases of the others must still be usable.
-    let asking = tokio::time::timeout(client.config().connect_timeout, ask(client)).await;
+    let asking = tokio::time::timeout(client.config().limits.connect(1), ask(client)).await;
     let Ok(Ok(servers)) = asking else { return Durability::Server };
     for finding in found(&servers, store) {
         if finding.severity > Severity::Info {

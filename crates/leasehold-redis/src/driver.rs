@@ -25,7 +25,7 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, Finding, Moment, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Driver, DriverError, Found, Key, Listed, Liveness, Pages, Selection, Swap,
-        Swapped, Write, pages_by_keys,
+        Swapped, Write, link::Limits, pages_by_keys,
     },
     format,
 };
@@ -241,6 +241,10 @@ impl Driver for RedisDriver {
 
     fn name(&self, key: &Key) -> String {
         self.client.names().key(key)
+    }
+
+    fn limits(&self) -> Option<&Limits> {
+        Some(&self.client.config().limits)
     }
 
     fn capabilities(&self) -> &Capabilities {

@@ -40,10 +40,10 @@ pub(crate) fn silence(waited: std::time::Duration, by_tls: bool) -> DriverError 
 /// Such a server takes the TLS handshake for an incomplete request, and waits for the rest.
 const WITHOUT_TLS: &str = "if the server does not use TLS there, write redis instead of rediss";
 
-/// Whether the server of a connection is gone, silent, or no longer in charge, so that a new connection is needed.
+/// Whether the server of a connection is gone, silent, no longer in charge, or wants a new login.
 pub(crate) fn is_lost(error: &RedisError) -> bool {
     match code(error) {
-        Some(code) => matches!(code, "READONLY" | "MASTERDOWN" | "LOADING"),
+        Some(code) => matches!(code, "READONLY" | "MASTERDOWN" | "LOADING" | "NOAUTH" | "WRONGPASS"),
         None => {
             error.is_io_error()
                 || matches!(error.kind(), ErrorKind::Parse | ErrorKind::ClusterConnectionNotFound)

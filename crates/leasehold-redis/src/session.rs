@@ -138,7 +138,7 @@ impl Connections {
                 Some(node) => client.listen_at(node).await?,
                 None => client.listen().await?,
             };
-            let patience = client.config().response_timeout;
+            let patience = client.config().limits.response();
             match timeout(patience, connection.subscribe(channel)).await {
                 Ok(done) => done.map_err(|error| failure(&error))?,
                 Err(_) => return Err(silence(patience, false)),
@@ -165,7 +165,7 @@ impl Connections {
     /// Whether all connections answer, and lead to the servers that are in charge now, as far as this is known. Removes
     /// those that do not.
     async fn check(&mut self, client: &Client) -> bool {
-        let patience = client.config().response_timeout;
+        let patience = client.config().limits.response();
         let asking = self.0.iter_mut().map(async |(node, connection)| {
             let answer = timeout(patience, connection.ping::<Value>()).await;
             (!matches!(answer, Ok(Ok(_)))).then(|| node.clone())

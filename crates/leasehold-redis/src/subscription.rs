@@ -65,7 +65,7 @@ impl RedisSubscription {
     }
 
     fn patience(&self) -> Duration {
-        self.client.config().response_timeout
+        self.client.config().limits.response()
     }
 
     /// The channels of topics, and whether they include the pattern of all channels.

@@ -74,9 +74,8 @@ pub(crate) async fn make(
 pub(crate) async fn make_room(link: &Link, client: &Client, swap: &Swap) -> Result<(), Error> {
     let options = link.options(CreateMode::Container);
     let value = nodes::value(&swap.key);
-    for folder in [nodes::parent(&value), "/time", "/attachment"] {
-        link.within(client.mkdir(folder, &options)).await?;
-    }
+    let make = |folder| link.within(client.mkdir(folder, &options));
+    tokio::try_join!(make(nodes::parent(&value)), make("/time"), make("/attachment"))?;
     Ok(())
 }
 

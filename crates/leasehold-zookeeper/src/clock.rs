@@ -4,7 +4,8 @@
 //! a node is written from time to time, and the time in between is calculated.
 //!
 //! The clocks of two leaders are never compared. For leases, an entry that was written under an earlier leader counts
-//! as written at the start of the current leader's term, which is the time of the first write to `/term` in that term.
+//! as written at the start of the current leader's term, which is the time of the first write to `/term` in that term,
+//! unless it is older by more than any two clocks differ.
 
 use crate::link::Link;
 use leasehold_core::{
@@ -20,6 +21,8 @@ const TERM: &str = "/term";
 
 /// How long the time is calculated before it is requested again.
 const RECKONED: Duration = Duration::from_secs(5);
+/// The largest difference between the clocks of two leaders that is allowed for.
+const SKEW: Duration = Duration::from_mins(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
@@ -84,9 +87,18 @@ impl Clock {
 }
 
 impl Told {
+    /// Whether a node's expiry would be over if the clocks of all leaders agreed.
+    pub(crate) fn is_overdue(&self, stat: &Stat, ttl: Duration) -> bool {
+        since_1970(stat) + ttl <= self.time + BootClock.now().since(self.at)
+    }
+
     /// The remaining time of a node's expiry, counted from its last write.
     pub(crate) fn liveness(&self, stat: &Stat, ttl: Duration) -> Liveness {
-        let began = if term(stat.mzxid) < self.term { self.begun } else { since_1970(stat) };
+        let began = if term(stat.mzxid) < self.term {
+            self.begun.min(since_1970(stat) + SKEW)
+        } else {
+            since_1970(stat)
+        };
         let now = self.time + BootClock.now().since(self.at);
         match (began + ttl).saturating_sub(now) {
             Duration::ZERO => Liveness::Expired,
@@ -98,7 +110,8 @@ impl Told {
 /// When a term began; `None` if it is over.
 async fn begun(link: &Link, client: &Client, now: i64) -> Result<Option<Duration>, Error> {
     loop {
-        let (synced, stat) = tokio::join!(client.sync(TERM), link.within(client.check_stat(TERM)));
+        let (synced, stat) =
+            tokio::join!(link.within(client.sync(TERM)), link.within(client.check_stat(TERM)));
         synced?;
         let stat = match stat? {
             Some(stat) if term(stat.mzxid) >= now => stat,
@@ -132,4 +145,33 @@ const fn term(zxid: i64) -> i64 {
 
 fn since_1970(stat: &Stat) -> Duration {
     Duration::from_millis(stat.mtime.unsigned_abs())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_election_revives_no_lease_that_is_long_overdue() {
+        let (ttl, written) = (Duration::from_secs(60), Duration::from_secs(1_000));
+        let stat = Stat {
+            czxid: 0,
+            mzxid: 1 << 32,
+            pzxid: 0,
+            ctime: 0,
+            mtime: 1_000_000,
+            version: 0,
+            cversion: 0,
+            aversion: 0,
+            ephemeral_owner: 0,
+            data_length: 0,
+            num_children: 0,
+        };
+        for (later, expected) in
+            [(ttl / 2, (true, false)), (ttl * 2, (true, true)), (ttl + SKEW, (false, true))]
+        {
+            let told = Told { term: 2, begun: written + later, time: written + later, at: BootClock.now() };
+            assert_eq!((told.liveness(&stat, ttl).is_live(), told.is_overdue(&stat, ttl)), expected);
+        }
+    }
 }

@@ -5,8 +5,9 @@ mod address;
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Secret},
+    driver::link::Limits,
 };
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 /// The settings of a store.
 #[derive(Clone)]
@@ -15,8 +16,7 @@ pub struct Config {
     /// The user and the password, for the authentication scheme `digest`.
     pub(crate) login: Option<(String, Secret)>,
     pub(crate) chroot: Arc<str>,
-    pub(crate) connect_timeout: Duration,
-    pub(crate) response_timeout: Duration,
+    pub(crate) limits: Limits,
 }
 
 impl Config {
@@ -48,8 +48,8 @@ impl fmt::Debug for Config {
         f.debug_struct("Config")
             .field("address", &self.address())
             .field("user", &self.login.as_ref().map(|(user, _)| user))
-            .field("connect_timeout", &self.connect_timeout)
-            .field("response_timeout", &self.response_timeout)
+            .field("connect_timeout", &self.limits.connect_timeout)
+            .field("response_timeout", &self.limits.response_timeout)
             .finish_non_exhaustive()
     }
 }

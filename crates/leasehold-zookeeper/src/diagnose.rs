@@ -13,7 +13,7 @@ const OLDEST: (u32, u32) = (3, 6);
 
 /// Conditions that endanger leases, the worst first.
 pub(crate) async fn all(config: &Config) -> Result<Vec<Finding>, DriverError> {
-    let asked = config.members.iter().map(|member| member::status(member, config.response_timeout));
+    let asked = config.members.iter().map(|member| member::status(member, config.limits.response()));
     let answers = join_all(asked).await;
     if let (Some(Err(error)), true) = (answers.first(), answers.iter().all(Result::is_err)) {
         return Err(unsent(&error.to_string()));

@@ -18,7 +18,7 @@ use leasehold_core::{
     BootClock, Capabilities, Clock as _, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Attachment, Collection, Connect, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap,
-        Swapped, Write, pages_by_keys,
+        Swapped, Write, link::Limits, pages_by_keys,
     },
 };
 use std::{fmt, sync::Arc, time::Duration};
@@ -52,7 +52,9 @@ impl ZooKeeperDriver {
             if read.as_ref().is_err_and(DriverError::is_unknown) {
                 read = self.read_portion(keys, attachments).await;
             }
-            read.unwrap_or_else(|error| vec![Err(error.with_unknown(false)); keys.len()])
+            let read = read.unwrap_or_else(|error| vec![Err(error.with_unknown(false)); keys.len()]);
+            read.iter().find_map(|read| read.as_ref().err()).inspect(|error| self.link.failed(error));
+            read
         });
         let portions: Vec<_> = portions.collect();
         stream::iter(portions).buffered(AT_ONCE).collect::<Vec<_>>().await.concat()
@@ -60,7 +62,12 @@ impl ZooKeeperDriver {
 
     async fn read_portion(&self, keys: &[&Key], attachments: bool) -> Result<Vec<Read>, DriverError> {
         let client = self.link.client().await?;
-        let results = self.read_nodes(&client, keys, attachments).await.map_err(|error| failure(&error))?;
+        // The time is requested beside the read, which saves a round trip.
+        let read = tokio::try_join!(
+            self.read_nodes(&client, keys, attachments),
+            self.clock.told(&self.link, &client, 0)
+        );
+        let (results, _) = read.map_err(|error| failure(&error))?;
         let latest = results.iter().filter_map(|result| match result {
             MultiReadResult::Data { stat, .. } => Some(stat.mzxid),
             _ => None,
@@ -178,6 +185,14 @@ impl Driver for ZooKeeperDriver {
         format!("{}{}", self.config.chroot, nodes::value(key))
     }
 
+    fn limits(&self) -> Option<&Limits> {
+        Some(self.link.limits())
+    }
+
+    async fn is_overdue(&self, key: &Key) -> bool {
+        matches!(self.read(&[key], false).await[..], [Ok(Some(Stored { is_overdue: true, .. }))])
+    }
+
     fn capabilities(&self) -> &Capabilities {
         &self.capabilities
     }
@@ -257,7 +272,7 @@ impl Connect for ZooKeeperDriver {
     }
 
     async fn connect(config: &Config) -> Result<Self, DriverError> {
-        let (link, clock) = (Arc::new(Link::new(config)), Clock::default());
+        let (link, clock) = (Link::new(config), Clock::default());
         let client = link.client().await?;
         // Checks that the user may write there, and reads the time.
         let told = clock.told(&link, &client, 0).await;

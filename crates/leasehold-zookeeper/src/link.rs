@@ -1,75 +1,161 @@
-//! A session with the ensemble, and a new one after it has expired.
+//! A session with one member, and a new one when that member fails.
 //!
-//! Nothing in the store ends with a session, so no lease is lost when it expires. When a connection is lost, the client
-//! moves the session to another member by itself.
+//! Nothing in the store ends with a session, so no lease is lost with it. The client would move a session by itself, but has
+//! only one time limit, which cannot be both short for a dead member and long for a slow one.
 
 use crate::{
     config::Config,
     error::{failure, unsent},
     member,
 };
-use leasehold_core::{StoreErrorKind, driver::DriverError};
-use std::time::Duration;
-use tokio::{sync::Mutex, time::timeout};
+use leasehold_core::{
+    AttemptId, StoreErrorKind,
+    driver::{
+        DriverError,
+        link::{Limits, first_ok},
+        or_doubt,
+    },
+};
+use std::{
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::{
+    sync::{Mutex, watch},
+    time::timeout,
+};
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SessionState};
 
-/// How long the ensemble keeps a session without hearing from it.
-const SESSION: Duration = Duration::from_secs(10);
+/// How long the ensemble keeps a session without hearing from it. The client gives up a connection after 2/5 of it.
+const SESSION: Duration = Duration::from_secs(40);
 
 pub(crate) struct Link {
+    me: Weak<Self>,
     config: Config,
-    client: Mutex<Option<Client>>,
+    session: watch::Sender<Option<Session>>,
+    /// Held while a session is opened.
+    opening: Mutex<()>,
+    answers: AtomicUsize,
+    /// Whether nothing was sent since [`Self::is_quiet`] was called.
+    is_quiet: AtomicBool,
+}
+
+struct Session {
+    client: Client,
+    member: usize,
+    password: Option<Arc<str>>,
 }
 
 impl Link {
-    pub(crate) fn new(config: &Config) -> Self {
-        Self { config: config.clone(), client: Mutex::default() }
+    pub(crate) fn new(config: &Config) -> Arc<Self> {
+        let (session, opening, answers, is_quiet) = Default::default();
+        Arc::new_cyclic(|me| Self {
+            me: me.clone(),
+            config: config.clone(),
+            session,
+            opening,
+            answers,
+            is_quiet,
+        })
+    }
+
+    pub(crate) const fn limits(&self) -> &Limits {
+        &self.config.limits
+    }
+
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.is_quiet.swap(true, Relaxed)
     }
 
     /// A connected client. A client without a connection would queue requests, and send them after their callers have
     /// given up.
     pub(crate) async fn client(&self) -> Result<Client, DriverError> {
-        let patience = self.config.connect_timeout;
+        if let Some(client) = self.connected() {
+            return Ok(client);
+        }
+        let opening = async {
+            let _opening = self.opening.lock().await;
+            if let Some(client) = self.connected() {
+                return Ok(client);
+            }
+            let session = self.open().await?;
+            let client = session.client.clone();
+            self.session.send_replace(Some(session));
+            Ok(client)
+        };
         // A caller that waits for another's attempt to connect waits only as long as for its own.
-        match timeout(patience, self.connected()).await {
+        match timeout(self.limits().connect(4), Box::pin(opening)).await {
             Ok(client) => client,
             Err(_) => Err(self.why_nobody_answers().await),
         }
     }
 
-    async fn connected(&self) -> Result<Client, DriverError> {
-        let mut kept = self.client.lock().await;
-        if let Some(client) = &*kept {
-            let mut watcher = client.state_watcher();
-            let mut state = client.state();
-            while state == SessionState::Disconnected {
-                state = watcher.changed().await;
-            }
-            if !state.is_terminated() {
-                return Ok(client.clone());
-            }
-        }
-        *kept = None;
-        let client = self.connect().await?;
-        Ok(kept.insert(client).clone())
+    fn connected(&self) -> Option<Client> {
+        let client = self.session.borrow().as_ref()?.client.clone();
+        (client.state() == SessionState::SyncConnected).then_some(client)
     }
 
-    async fn connect(&self) -> Result<Client, DriverError> {
-        let mut connector = Client::connector()
-            .with_session_timeout(SESSION)
-            .with_connection_timeout(self.config.response_timeout)
-            .with_fail_eagerly();
+    fn password(&self) -> Option<Arc<str>> {
+        self.config.login.as_ref().map(|(_, password)| password.reveal())
+    }
+
+    /// After a denial, the next request logs in again if the password has changed.
+    pub(crate) fn failed(&self, error: &DriverError) {
+        if *error.kind() == StoreErrorKind::Denied {
+            let password = self.password();
+            self.session
+                .send_if_modified(|session| session.take_if(|old| old.password != password).is_some());
+        }
+    }
+
+    /// Opens another session, which replaces the present one unless that answers first.
+    fn doubt(&self, answers: usize) {
+        let Some(link) = self.me.upgrade() else { return };
+        tokio::spawn(async move {
+            let is_silent = || link.answers.load(Relaxed) == answers;
+            if is_silent()
+                && let Ok(_opening) = link.opening.try_lock()
+                && let Ok(session) = link.open().await
+                && is_silent()
+            {
+                link.session.send_replace(Some(session));
+            }
+        });
+    }
+
+    /// Begins with the member after the present one.
+    async fn open(&self) -> Result<Session, DriverError> {
+        let (limits, count, password) = (self.limits(), self.config.members.len(), self.password());
+        let present = self.session.borrow().as_ref().map(|session| session.member);
+        let first = present.map_or_else(|| AttemptId::random().as_bytes()[0].into(), |member| member + 1);
+        let attempt = || async {
+            let attempts = (first..first + count).map(|member| self.connect(member % count)).collect();
+            first_ok(limits.renewal_patience(), attempts).await.unwrap_or(Err(Error::NoHosts))
+        };
+        let (client, member) = match limits.open(3, attempt).await {
+            Some(Ok(connected)) => connected,
+            Some(Err(Error::AuthFailed)) => return Err(failure(&Error::AuthFailed)),
+            _ => return Err(self.why_nobody_answers().await),
+        };
+        if present.is_none() {
+            self.settle(&client).await?;
+        }
+        let client = client.chroot(&*self.config.chroot).map_err(|_| StoreErrorKind::Other)?;
+        Ok(Session { client, member, password })
+    }
+
+    async fn connect(&self, member: usize) -> Result<(Client, usize), Error> {
+        let mut connector = Client::connector().with_session_timeout(SESSION).with_fail_eagerly();
         if let Some((user, password)) = &self.config.login {
             let login = format!("{user}:{}", password.reveal());
             connector = connector.with_auth("digest", login.as_bytes());
         }
-        let client = match connector.connect(&self.config.members()).await {
-            Ok(client) => client,
-            Err(Error::AuthFailed) => return Err(failure(&Error::AuthFailed)),
-            Err(_) => return Err(self.why_nobody_answers().await),
-        };
-        self.settle(&client).await?;
-        client.chroot(&*self.config.chroot).map_err(|_| StoreErrorKind::Other.into())
+        let address = self.config.members[member].to_string();
+        let client = timeout(self.limits().connect(3), connector.connect(&address)).await;
+        Ok((client.unwrap_or(Err(Error::Timeout))?, member))
     }
 
     /// Creates the chroot, if its parent exists.
@@ -96,7 +182,7 @@ impl Link {
     async fn why_nobody_answers(&self) -> DriverError {
         let mut said = String::new();
         for member in &self.config.members {
-            match member::status(member, self.config.response_timeout).await {
+            match member::status(member, self.limits().patience()).await {
                 Ok(status) if status.contains("not currently serving") => {
                     return unsent(
                         "a member answers, but can reach too few of the others to accept requests: start them",
@@ -123,6 +209,21 @@ impl Link {
         &self,
         answer: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        timeout(self.config.response_timeout, answer).await.unwrap_or_else(|_| Err(Error::Timeout.into()))
+        let (limits, answers, mut session) =
+            (self.limits(), self.answers.load(Relaxed), self.session.subscribe());
+        self.is_quiet.store(false, Relaxed);
+        let answer = or_doubt(Some(limits.patience()), limits.timed(answer), || self.doubt(answers));
+        tokio::select! {
+            biased;
+            answer = timeout(limits.request(), answer) => {
+                let Ok(answer) = answer else {
+                    self.doubt(answers);
+                    return Err(Error::Timeout.into());
+                };
+                self.answers.fetch_add(1, Relaxed);
+                answer
+            }
+            _ = session.changed() => Err(Error::ConnectionLoss.into()),
+        }
     }
 }

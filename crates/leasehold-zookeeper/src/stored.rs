@@ -18,6 +18,7 @@ pub(crate) struct Stored {
     pub(crate) node: Stat,
     /// The node with its expiry, if it has one.
     pub(crate) time: Option<Stat>,
+    pub(crate) is_overdue: bool,
     pub(crate) has_attachment: bool,
 }
 
@@ -46,16 +47,16 @@ impl Stored {
             Some((Arc::from(text), Arc::from(&*version)))
         };
         let (value, version) = read(value).ok_or_else(|| by_hand(nodes::value(key)))?;
-        let liveness = match &time {
-            None => Liveness::Expired,
+        let (liveness, is_overdue) = match &time {
+            None => (Liveness::Expired, false),
             Some((ttl, stat)) => {
                 let millis = std::str::from_utf8(ttl).ok().and_then(|ttl| ttl.parse().ok());
                 let ttl = Duration::from_millis(millis.ok_or_else(|| by_hand(nodes::time(key)))?);
-                told.liveness(stat, ttl)
+                (told.liveness(stat, ttl), told.is_overdue(stat, ttl))
             }
         };
         let entry = Entry { version, value, liveness, session: None };
-        Ok(Self { entry, node, time: time.map(|(_, stat)| stat), has_attachment })
+        Ok(Self { entry, node, time: time.map(|(_, stat)| stat), is_overdue, has_attachment })
     }
 
     /// The entry, if it still exists: an entry that is not permanent is gone when it expires.

@@ -11,7 +11,7 @@ use tokio::{
     sync::mpsc,
     task::{AbortHandle, JoinSet},
 };
-use zookeeper_client::{AddWatchMode, EventType, PersistentWatcher};
+use zookeeper_client::{AddWatchMode, EventType, PersistentWatcher, SessionId};
 
 /// How many watches are started at once.
 const AT_ONCE: usize = 128;
@@ -28,6 +28,8 @@ pub struct ZooKeeperSubscription {
     is_lost: bool,
     /// Whether it was lost, and this has not been reported yet.
     has_missed: bool,
+    /// The session of the oldest watch.
+    session: Option<SessionId>,
 }
 
 /// The event of a watch; `None` if its connection is lost.
@@ -37,11 +39,12 @@ impl ZooKeeperSubscription {
     pub(crate) fn new(link: Arc<Link>) -> Self {
         let (told, events) = mpsc::unbounded_channel();
         let (topics, tasks) = (BTreeMap::new(), JoinSet::new());
-        Self { link, topics, tasks, told, events, is_lost: false, has_missed: false }
+        Self { link, topics, tasks, told, events, is_lost: false, has_missed: false, session: None }
     }
 
     async fn watch(&mut self, topics: Vec<Topic>) -> Result<(), DriverError> {
         let client = self.link.client().await?;
+        self.session.get_or_insert_with(|| client.session_id());
         let (link, client) = (&self.link, &client);
         let begun = topics.into_iter().filter_map(|topic| Some((watched(&topic)?, topic)));
         let begun = begun.map(|(path, topic)| async move {
@@ -60,6 +63,7 @@ impl ZooKeeperSubscription {
     /// Starts all watches again if they were lost. If the future is dropped, the next call does it.
     async fn mend(&mut self) -> Result<(), DriverError> {
         if self.is_lost {
+            self.session = None;
             self.tasks.abort_all();
             (self.told, self.events) = mpsc::unbounded_channel();
             self.watch(self.topics.keys().cloned().collect()).await?;
@@ -107,6 +111,19 @@ impl Subscription for ZooKeeperSubscription {
             }
         }
         while self.tasks.try_join_next().is_some() {}
+        Ok(())
+    }
+
+    /// A request notices a silent member sooner than the client's pings do.
+    async fn check(&mut self) -> Result<(), DriverError> {
+        let client = self.link.client().await?;
+        self.is_lost |= self.session.is_some_and(|session| session != client.session_id());
+        self.mend().await?;
+        if self.link.is_quiet() {
+            let link = self.link.clone();
+            self.tasks.spawn(async move { drop(link.within(client.check_stat("/")).await) });
+            while self.tasks.try_join_next().is_some() {}
+        }
         Ok(())
     }
 

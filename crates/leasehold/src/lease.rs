@@ -72,6 +72,8 @@ impl Lease {
 
     /// Asks for the lease once. If another replica holds it, [`hold`](Self::hold) returns [`HoldError::NotAcquired`]
     /// at once. It does not queue, so it can take a lease that was just released before those who wait.
+    ///
+    /// A lease that is [overdue](crate::store::LeaseStore::is_overdue) is watched for at most its ttl first.
     pub const fn try_once(mut self) -> Self {
         self.wait = Wait::Not;
         self

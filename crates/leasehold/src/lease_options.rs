@@ -59,7 +59,10 @@ impl LeaseOptions {
         Ok(Settings {
             timing,
             join_within: self.join_within,
-            release_within: timing.ttl().clamp(Duration::from_millis(500), Duration::from_secs(5)),
+            release_within: timing
+                .ttl()
+                .clamp(Duration::from_millis(500), Duration::from_secs(5))
+                .max(timing.ttl().min(ctx.store.time_limit()) / 2),
             abort_on_overrun: self.abort_on_overrun,
             max_silence: self.max_silence,
             noticed_within: ctx.store.capabilities().wake_up * 2,

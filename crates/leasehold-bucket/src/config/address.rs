@@ -1,6 +1,6 @@
 //! Parses an address.
 
-use super::Config;
+use super::{Config, Limits};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Parameters, check_literal, clean, decode, refuse},
@@ -32,7 +32,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     if let Some(poll) = parameters.duration("poll")? {
         config = config.with_poll(poll)?;
     }
-    config.response_timeout = parameters.timeout("response_timeout", config.response_timeout)?;
+    config.limits = Limits::read_response(&mut parameters)?;
     config.is_signed = match parameters.take("sign").as_deref() {
         None | Some("yes") => true,
         Some("no") => false,
@@ -82,7 +82,7 @@ mod tests {
             (Some("http://[::1]:9000"), Some("eu-central-1"))
         );
         assert_eq!((config.poll, config.min_ttl()), (Duration::from_secs(30), Duration::from_secs(30)));
-        assert!(!config.is_signed && config.response_timeout == Duration::from_secs(1));
+        assert!(!config.is_signed && config.limits.response() == Duration::from_secs(1));
     }
 
     #[test]

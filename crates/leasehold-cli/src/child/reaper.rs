@@ -2,13 +2,13 @@
 //!
 //! The program is the *subreaper* of all its descendants: when a member of a command's group loses its parent, it
 //! becomes ours, and so the group can be seen to end. Anything that waits for "any child" takes the status of every
-//! child, so there is one waiter: nothing else in this program may spawn or wait (`tokio::process` least of all).
-//! It also does what process 1 of a container must do.
+//! child, so there is one waiter on the main thread, to which Linux gives orphans. It also does what process 1 of a
+//! container must do. The children of other threads, such as credential plugins, are left to those threads.
 
 use super::{ChildStatus, Guard, group::Group};
 use rustix::{
     io::Errno,
-    process::{Pid, WaitOptions, wait},
+    process::{Pid, WaitOptions, WaitStatus},
 };
 use std::{
     collections::HashMap,
@@ -98,8 +98,8 @@ impl Reaper {
     /// Starts a guard. Nobody waits for it, except the sweep that reaps it.
     pub(super) fn post_guard(&self, scratch: Option<&Path>) -> io::Result<Guard> {
         let (guard, mut command) = Guard::prepare(scratch)?;
-        let _book = self.shared.book();
-        command.spawn()?;
+        let mut book = self.shared.book();
+        book.lives.insert(Pid::from_child(&command.spawn()?), watch::Sender::default());
         Ok(guard)
     }
 
@@ -152,6 +152,19 @@ impl Reaper {
     const SLOWEST: Duration = Duration::from_millis(50);
 }
 
+impl Book {
+    /// The next change of a process that we started or adopted.
+    fn wait(&self, options: WaitOptions) -> Result<Option<(Pid, WaitStatus)>, Errno> {
+        if cfg!(target_os = "linux") && std::thread::current().name() == Some("main") {
+            /// `__WNOTHREAD`, which rustix has no name for.
+            const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
+            return rustix::process::wait(options | OF_THIS_THREAD);
+        }
+        // Elsewhere, no orphans are adopted.
+        Ok(self.lives.keys().find_map(|pid| rustix::process::waitpid(Some(*pid), options).ok()?))
+    }
+}
+
 impl Shared {
     fn book(&self) -> MutexGuard<'_, Book> {
         // Each change of the book is one call, so that a panic leaves it whole.
@@ -162,7 +175,7 @@ impl Shared {
         let mut book = self.book();
         let mut any = false;
         loop {
-            match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED) {
+            match book.wait(WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED) {
                 Ok(Some((pid, status))) => {
                     if let Some(status) = ChildStatus::of(status) {
                         any = true;

@@ -11,6 +11,7 @@ mod safety;
 mod secrets;
 mod servers;
 mod signals;
+mod strained;
 mod temporary;
 mod tokens;
 mod troubles;

@@ -1,11 +1,11 @@
 //! Parses an address.
 
-use super::Config;
+use super::{Config, Limits};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Parameters, Secret, clean, decode, refuse},
 };
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 /// The longest prefix of keys, in bytes.
 const MAX_PREFIX: usize = 100;
@@ -40,8 +40,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         prefix: prefix(path)?,
         datacenter: name(&mut parameters, "datacenter")?,
         namespace: name(&mut parameters, "namespace")?,
-        connect_timeout: parameters.timeout("timeout", Duration::from_secs(1))?,
-        response_timeout: parameters.timeout("response_timeout", Duration::from_secs(1))?,
+        limits: Limits::read(&mut parameters)?,
         tls: parameters.tls(is_encrypted, "consuls")?,
         token: parameters.secret("token")?.or(token.map(secret).transpose()?),
     };
@@ -89,6 +88,7 @@ const fn is_plain(byte: u8) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     #[test]
     fn an_address_says_which_agent_and_shows_no_secret() {
@@ -107,7 +107,7 @@ mod tests {
         }
         let config = parse("consul://h?timeout=2s&response_timeout=50ms&namespace=team-a").unwrap();
         assert_eq!(
-            (config.connect_timeout, config.response_timeout.as_millis()),
+            (config.limits.connect(1), config.limits.response().as_millis()),
             (Duration::from_secs(2), 50)
         );
         assert_eq!(config.namespace.as_deref(), Some("team-a"));

@@ -17,7 +17,11 @@ async fn server() -> ConsulServer {
 }
 
 async fn by_way_of(server: &ConsulServer, addr: SocketAddr) -> ConsulStore {
-    open(&server.url().replace(&server.addr().to_string(), &addr.to_string())).await
+    open(
+        &(server.url().replace(&server.addr().to_string(), &addr.to_string())
+            + "?response_timeout=1s&timeout=2s"),
+    )
+    .await
 }
 
 #[tokio::test]

@@ -73,6 +73,18 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     /// The store's address without secrets, for errors and spans.
     fn address(&self) -> &str;
 
+    /// How long one operation may take on a slow server. A caller's own limit should not be shorter. Zero, the default, for a store
+    /// without a server.
+    fn time_limit(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Whether a lease that was just found held has outlived its ttl, by a clock that is not trusted to end it. Its holder is
+    /// probably dead, so even a caller that tries only once waits for the remaining time.
+    fn is_overdue<'a>(&'a self, _name: &'a LeaseName) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     /// What the store guarantees.
     fn capabilities(&self) -> &Capabilities;
 

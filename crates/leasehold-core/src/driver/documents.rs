@@ -28,6 +28,18 @@ pub trait Documents: Send + Sync + fmt::Debug + 'static {
         key.to_string()
     }
 
+    /// The time limits of a server, which follow the ttls of the requested leases.
+    #[doc(hidden)]
+    fn limits(&self) -> Option<&super::link::Limits> {
+        None
+    }
+
+    /// When a document seems to have been renewed, in milliseconds since 1970. No entry expires by it; it only decides whether one is
+    /// [overdue](crate::LeaseStore::is_overdue).
+    fn renewed(&self, document: &Document) -> Option<u64> {
+        document.content.written
+    }
+
     /// Like [`Driver::capabilities`](super::Driver::capabilities).
     fn capabilities(&self) -> &Capabilities;
 

@@ -13,7 +13,7 @@ pub use subscription::ObservedSubscription;
 
 use super::{
     Attachment, Collection, Condition, Connect, Content, Document, Documents, Driver, DriverError, Entry,
-    Found, Key, Listed, Pages, Selection, Swap, Swapped, Version, Write,
+    Found, Key, Listed, Pages, Selection, Swap, Swapped, Version, Write, link::Limits,
 };
 use crate::{AttemptId, BootClock, Capabilities, Clock, Finding, StoreErrorKind};
 use futures_util::{StreamExt, stream};
@@ -57,7 +57,9 @@ impl Observed {
 
 impl<D: Documents> Shared<D> {
     fn observe(&self, key: &Key, document: Document) -> Observed {
-        let liveness = self.observations.liveness(key, &document, self.documents.time());
+        let liveness = self
+            .observations
+            .liveness(key, &document, self.documents.time(), || self.documents.renewed(&document));
         // A message is removed after it was read, and never changed in between.
         if key.collection == Collection::Message && liveness.is_live() {
             self.observations.know(key, document.clone());
@@ -237,6 +239,14 @@ impl<D: Documents> Driver for ObservedDriver<D> {
 
     fn name(&self, key: &Key) -> String {
         self.shared.documents.name(key)
+    }
+
+    fn limits(&self) -> Option<&Limits> {
+        self.shared.documents.limits()
+    }
+
+    async fn is_overdue(&self, key: &Key) -> bool {
+        self.shared.observations.is_overdue(key)
     }
 
     fn capabilities(&self) -> &Capabilities {

@@ -7,6 +7,7 @@ use crate::{
     StoreErrorKind, Verb, Watch, bounds,
     driver::{
         Collection, Condition, Driver, DriverError, Entry, Key, Liveness, Swap, Swapped, Version, Write,
+        link::Limits,
     },
     lease::{Decision, Lease, Next, Owner},
     listing::{Paged, PruneOptions, Pruned},
@@ -145,6 +146,9 @@ impl<D: Driver> Shared<D> {
 
     async fn acquire(&self, request: &AcquireRequest) -> Result<Acquire, DriverError> {
         self.check_ttl(request.ttl)?;
+        if let Some(limits) = self.driver.limits() {
+            limits.follow(request.ttl);
+        }
         let crash_witness = request.crash_witness && self.driver.capabilities().crash_witness;
         // Memory helps to repair a store that was emptied (I2): the server's clock alone cannot distinguish two terms within one
         // millisecond.
@@ -267,6 +271,14 @@ fn written(key: &Key, seen: &Seen, next: &Next) -> Swap {
 impl<D: Driver> LeaseStore for DriverStore<D> {
     fn address(&self) -> &str {
         self.shared.driver.address()
+    }
+
+    fn time_limit(&self) -> Duration {
+        self.shared.driver.limits().map_or(Duration::ZERO, Limits::operation)
+    }
+
+    fn is_overdue<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, bool> {
+        Box::pin(async move { self.shared.driver.is_overdue(&Key::lease(name)).await })
     }
 
     fn capabilities(&self) -> &Capabilities {

@@ -1,11 +1,11 @@
 //! Parses an address. This uses no URL library, because a list of hosts is not a valid URL by RFC 3986.
 
-use super::Config;
+use super::{Config, Limits};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Parameters, clean, refuse},
 };
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 /// The longest prefix of keys, in bytes.
 const MAX_PREFIX: usize = 100;
@@ -29,8 +29,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let config = Config {
         members: hosts.split(',').map(member).collect::<Result<_, _>>()?,
         prefix: prefix(parameters.take("prefix").as_deref().unwrap_or("leasehold/"))?,
-        connect_timeout: parameters.timeout("timeout", Duration::from_secs(1))?,
-        response_timeout: parameters.timeout("response_timeout", Duration::from_secs(1))?,
+        limits: Limits::read(&mut parameters)?,
         tls: parameters.tls(is_encrypted, "etcds")?,
         login: parameters.login(login)?.pair()?,
     };
@@ -59,6 +58,7 @@ fn prefix(text: &str) -> Result<Arc<str>, StoreErrorKind> {
 mod tests {
     use super::*;
     use leasehold_core::driver::address::Secret;
+    use std::time::Duration;
 
     #[test]
     fn an_address_says_which_members_and_shows_no_secret() {
@@ -76,7 +76,7 @@ mod tests {
         let config = parse("etcd://u%40x:c%61nary@h?timeout=2s&response_timeout=50ms").unwrap();
         assert_eq!(config.login, Some(("u@x".into(), Secret::new("canary"))));
         assert_eq!(
-            (config.connect_timeout, config.response_timeout.as_millis()),
+            (config.limits.connect(1), config.limits.response().as_millis()),
             (Duration::from_secs(2), 50)
         );
     }

@@ -18,7 +18,7 @@ pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKi
         None if may_use_pod => of_pod(config)?,
         context => of_context(config, kubeconfig, context, may_use_pod).await?,
     };
-    access.connect_timeout = Some(config.connect_timeout);
+    access.connect_timeout = Some(config.limits.connect(2));
     // Requests are not retried here, because only the callers know their time limits.
     access.default_retry = false;
     if let Some(namespace) = &config.namespace {

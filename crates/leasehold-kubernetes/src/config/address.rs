@@ -1,12 +1,11 @@
 //! Parses an address.
 
-use super::Config;
+use super::{Config, Limits};
 use crate::names;
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Parameters, clean, decode, refuse},
 };
-use std::time::Duration;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let Some(rest) = clean(address)?.strip_prefix("kubernetes:") else {
@@ -31,8 +30,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         namespace,
         context: named(&mut parameters, "context")?,
         kubeconfig: named(&mut parameters, "kubeconfig")?.map(Into::into),
-        connect_timeout: parameters.timeout("timeout", Duration::from_secs(2))?,
-        response_timeout: parameters.timeout("response_timeout", Duration::from_secs(2))?,
+        limits: Limits::read(&mut parameters)?,
     };
     parameters.finish()?;
     Ok(config)
@@ -50,6 +48,7 @@ fn named(parameters: &mut Parameters, parameter: &str) -> Result<Option<String>,
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     #[test]
     fn an_address_says_where_leases_are_and_who_we_are() {
@@ -63,7 +62,7 @@ mod tests {
         let config = parse("kubernetes:?kubeconfig=/x%20y&timeout=3s&response_timeout=50ms").unwrap();
         assert_eq!(config.kubeconfig.unwrap().to_str(), Some("/x y"));
         assert_eq!(
-            (config.connect_timeout, config.response_timeout),
+            (config.limits.connect(1), config.limits.response()),
             (Duration::from_secs(3), Duration::from_millis(50))
         );
     }

@@ -2,7 +2,10 @@
 
 use crate::{client_go::Elector, conformance::open, place::Place};
 use kube::api::PostParams;
-use leasehold_core::{Acquire, Claim, LeaseRecord, LeaseStore, ManualClock, Renew, Scope};
+use leasehold_core::{
+    Acquire, Claim, LeaseRecord, LeaseStore, ManualClock, Renew, Scope,
+    driver::{Driver, Key},
+};
 use leasehold_kubernetes::KubernetesStore;
 use leasehold_testkit::{
     conformance::{lease, won},
@@ -60,6 +63,24 @@ async fn a_lease_of_client_go_is_respected_until_nobody_has_renewed_it_for_its_d
         scene.place.leases().await.get("feed").await.unwrap().spec.unwrap().lease_transitions,
         Some(1)
     );
+
+    // The holder's own clock ends no lease, but makes a single try wait.
+    let left = serde_json::json!({
+        "metadata": { "name": "left" },
+        "spec": { "holderIdentity": "gone", "leaseDurationSeconds": 600, "renewTime": "2020-01-01T00:00:00.000000Z" },
+    });
+    scene
+        .place
+        .leases()
+        .await
+        .create(&PostParams::default(), &serde_json::from_value(left).unwrap())
+        .await
+        .unwrap();
+    assert!(matches!(scene.store.acquire(&request("left", "us")).await, Acquire::Held(_)));
+    assert!(scene.store.is_overdue(&lease("left")).await);
+    let driver = scene.store.driver();
+    let written = driver.used_until(&[Key::lease(&lease("left"))]).await.unwrap()[0].unwrap();
+    assert!(written.abs_diff(driver.time().unwrap()) < 60_000, "by the server's clock");
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ async fn server() -> KubeApiServer {
 }
 
 async fn by_way_of(server: &KubeApiServer, addr: SocketAddr) -> KubernetesStore {
-    open(&server.url_by(addr)).await
+    open(&(server.url_by(addr) + "&response_timeout=2s")).await
 }
 
 /// On the stand-in: the proxy cannot tell requests apart within TLS.

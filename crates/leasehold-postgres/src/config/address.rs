@@ -1,7 +1,7 @@
 //! Parses an address: the parts that PostgreSQL's own clients know, and the parameters of leasehold.
 
 use super::{
-    Config, Schema, Tls, Trust, schema, servers,
+    Config, Limits, Schema, Tls, Trust, schema, servers,
     service::{self, Env},
     settings::Settings,
 };
@@ -30,7 +30,8 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
     parameters.alias("witness_poll", "session_poll")?;
     let schema = Schema::new(parameters.take("schema").as_deref().unwrap_or(schema::DEFAULT))?;
     let connections = connections(parameters.take("connections"))?;
-    let response_timeout = parameters.timeout("response_timeout", Duration::from_secs(2))?;
+    // A statement may wait a second for a lock.
+    let mut limits = Limits::read_response(&mut parameters)?.at_least(Duration::from_secs(2));
     let session_poll = parameters.timeout("session_poll", Duration::from_millis(10))?;
     let migrates = match parameters.take("migrate").as_deref() {
         Some("true" | "yes" | "1") => true,
@@ -40,19 +41,9 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
     let password = parameters.secret("password")?;
     let settings = Settings::read(body, parameters, env)?;
     let tls = tls(&settings, env)?;
-    let connect_timeout = connect_timeout(settings.get("connect_timeout"))?;
+    limits.connect_timeout = settings.get("connect_timeout").map(connect_timeout).transpose()?;
     let server = servers::client(&settings, env)?;
-    Ok(Config {
-        server,
-        password,
-        tls,
-        schema,
-        connect_timeout,
-        response_timeout,
-        connections,
-        session_poll,
-        migrates,
-    })
+    Ok(Config { server, password, tls, schema, limits, connections, session_poll, migrates })
 }
 
 /// One for requests that never wait, and the others for changes, which may wait for a locked row.
@@ -64,8 +55,7 @@ fn connections(number: Option<String>) -> Result<usize, StoreErrorKind> {
 }
 
 /// Whole seconds, as in other clients. There, 0 means no limit; here, it means the longest one.
-fn connect_timeout(text: Option<&str>) -> Result<Duration, StoreErrorKind> {
-    let Some(text) = text else { return Ok(Duration::from_secs(2)) };
+fn connect_timeout(text: &str) -> Result<Duration, StoreErrorKind> {
     let timeout = match text.parse() {
         Ok(0) => MAX_PATIENCE,
         Ok(seconds) => Duration::from_secs(seconds),
@@ -137,8 +127,8 @@ mod tests {
             read("postgres://u:c%61nary@h?connect_timeout=3&response_timeout=50ms&migrate=true", &[])
                 .unwrap();
         assert_eq!(config.server.get_password(), Some(&b"canary"[..]));
-        assert_eq!(config.connect_timeout, Duration::from_secs(3));
-        assert_eq!(config.response_timeout, Duration::from_millis(50));
+        assert_eq!(config.limits.connect(1), Duration::from_secs(3));
+        assert_eq!(config.limits.response(), Duration::from_millis(50));
         assert!(config.migrates);
         assert_eq!(read("postgres://h?witness_poll=3s", &[]).unwrap().session_poll, Duration::from_secs(3));
     }
@@ -157,7 +147,7 @@ mod tests {
         let config = read("postgres://", &env).unwrap();
         assert_eq!(&*config.address(), "postgres://a:7,b:8/app");
         assert_eq!((config.server.get_user(), config.tls.trust), (Some("me"), Trust::VerifyFull));
-        assert_eq!(config.connect_timeout, Duration::from_secs(7));
+        assert_eq!(config.limits.connect(1), Duration::from_secs(7));
         let config = read("postgres://you:own@h:1/db?sslmode=disable", &env).unwrap();
         assert_eq!(&*config.address(), "postgres://h:1/db");
         assert_eq!(config.server.get_password(), Some(&b"own"[..]));

@@ -13,5 +13,5 @@ async fn fresh() -> PostgresServer {
 }
 
 async fn by_way_of(server: &PostgresServer, addr: SocketAddr) -> PostgresStore {
-    open(&server.url_at(addr)).await
+    open(&(server.url_at(addr) + "?response_timeout=2s&connect_timeout=2")).await
 }

@@ -88,7 +88,7 @@ impl Client {
         let (give, given) = oneshot::channel();
         let client = self.clone();
         self.spawn(async move {
-            let patience = client.config().response_timeout + wait.timeout;
+            let patience = client.config().limits.response() + wait.timeout;
             let connected = match client.0.servers.connect(patience).await {
                 Ok(connection) => client.greet(connection).await,
                 failed => failed,

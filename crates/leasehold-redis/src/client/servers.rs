@@ -6,29 +6,28 @@ use crate::{
     error::{not_connected, silence},
 };
 use futures_util::future::select_ok;
-use leasehold_core::driver::{
-    DriverError,
-    address::{Host, Login},
-};
+use leasehold_core::driver::{DriverError, address::Host};
 use redis::{
-    AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, ConnectionInfo, FromRedisValue,
-    IntoConnectionInfo, RedisConnectionInfo, RedisError, TlsCertificates, TlsMode, Value,
+    AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, ConnectionInfo, ErrorKind,
+    FromRedisValue, IntoConnectionInfo, RedisConnectionInfo, RedisError, TlsCertificates, TlsMode, Value,
     aio::PubSub,
     cluster::{ClusterClient, ClusterConfig},
-    sentinel::{SentinelClient, SentinelClientBuilder, SentinelServerType},
 };
 use std::{
+    collections::HashMap,
     sync::{Arc, PoisonError},
     time::Duration,
 };
-use tokio::{sync::Mutex, time::timeout};
+use tokio::time::timeout;
 
 /// The number of slots of a Cluster.
 const SLOTS: u32 = 16_384;
+/// The limits with which a Cluster is tried first.
+const QUICK: Duration = Duration::from_secs(1);
 
 /// Connects to the servers of an address.
 pub(super) struct Servers {
-    config: Config,
+    pub(super) config: Config,
     known: std::sync::Mutex<Known>,
 }
 
@@ -43,7 +42,7 @@ enum Way {
     /// The servers are fixed.
     Fixed(Box<Client>),
     /// Through sentinels. Each new connection asks all of them at once, so a silent one causes no delay.
-    Sentinels(Vec<Mutex<SentinelClient>>),
+    Sentinels(Vec<Client>, String),
     /// Through the servers of the Cluster.
     Cluster(Box<ClusterClient>),
 }
@@ -74,14 +73,34 @@ impl Servers {
         Ok(known.way.clone())
     }
 
+    /// Opens the connection that all requests share.
+    pub(super) async fn connect_shared(&self, is_first: bool) -> Result<Connection, DriverError> {
+        let limits = &self.config.limits;
+        // A Cluster's client keeps its limits, and no ttl is known yet. With long ones, a silent node would cost short leases.
+        if let (true, None, Way::Cluster(client)) = (is_first, limits.connect_timeout, &*self.way()?) {
+            let quick = ClusterConfig::new().set_connection_timeout(QUICK);
+            let quick = quick.set_response_timeout(limits.response_timeout.unwrap_or(QUICK));
+            if let Ok(Ok(connection)) =
+                timeout(QUICK * 3, client.get_async_connection_with_config(quick)).await
+            {
+                return Ok(Connection::Cluster(connection));
+            }
+        }
+        self.connect(limits.response()).await
+    }
+
     /// Connects to the server in charge, for requests that take at most `patience`.
     pub(super) async fn connect(&self, patience: Duration) -> Result<Connection, DriverError> {
         let way = self.way()?;
         let Way::Cluster(client) = &*way else {
             return self.connect_to(&self.primary().await?, patience).await;
         };
-        let limits = ClusterConfig::new().set_response_timeout(patience);
-        self.within(3, client.get_async_connection_with_config(limits)).await.map(Connection::Cluster)
+        let limits = ClusterConfig::new()
+            .set_connection_timeout(self.config.limits.connect(2))
+            .set_response_timeout(patience);
+        self.within(3, || client.get_async_connection_with_config(limits.clone()))
+            .await
+            .map(Connection::Cluster)
     }
 
     /// Connects to one server.
@@ -91,32 +110,63 @@ impl Servers {
         patience: Duration,
     ) -> Result<Connection, DriverError> {
         let limits = AsyncConnectionConfig::new()
-            .set_connection_timeout(Some(self.config.connect_timeout))
+            .set_connection_timeout(self.config.limits.connect_timeout)
             .set_response_timeout(Some(patience));
         // The client's own limit does not include the TLS handshake with a server that accepts the connection, but then
         // stays silent.
-        let connecting = server.get_multiplexed_async_connection_with_config(&limits);
+        let connecting = || server.get_multiplexed_async_connection_with_config(&limits);
         self.within(2, connecting).await.map(Connection::Server)
     }
 
     /// A connection for messages from a server.
     pub(super) async fn listen(&self, server: &Client) -> Result<PubSub, DriverError> {
-        self.within(1, server.get_async_pubsub()).await
+        self.within(2, || server.get_async_pubsub()).await
     }
 
     /// The one server in charge.
     pub(super) async fn primary(&self) -> Result<Client, DriverError> {
         match &*self.way()? {
             Way::Fixed(client) => Ok(Client::clone(client)),
-            Way::Sentinels(sentinels) => {
-                let each = sentinels
-                    .iter()
-                    .map(|sentinel| Box::pin(async { sentinel.lock().await.async_get_client().await }));
-                self.within(3, async { Ok(select_ok(each).await?.0) }).await
+            Way::Sentinels(sentinels, name) => {
+                let ask_all = || async {
+                    let each: Vec<_> =
+                        sentinels.iter().map(|sentinel| Box::pin(self.named_by(sentinel, name))).collect();
+                    Ok(select_ok(each).await?.0)
+                };
+                self.within(4, ask_all).await
             }
             // There are several: see `Client::primaries`.
             Way::Cluster(_) => Err(leasehold_core::StoreErrorKind::Unreachable.into()),
         }
+    }
+
+    /// The primary that a sentinel names, if it still is one. The `redis` crate's own search allows only 500 ms for an answer.
+    async fn named_by(&self, sentinel: &Client, name: &str) -> Result<Client, RedisError> {
+        let limits = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(self.config.limits.connect(2)))
+            .set_response_timeout(Some(self.config.limits.response()));
+        let none = || {
+            RedisError::from((ErrorKind::MasterNameNotFoundBySentinel, "no sentinel knows such a primary"))
+        };
+        let mut sentinel = sentinel.get_multiplexed_async_connection_with_config(&limits).await?;
+        let known: Vec<HashMap<String, String>> =
+            redis::cmd("SENTINEL").arg("MASTERS").query_async(&mut sentinel).await?;
+        let node = known.iter().find_map(|one| {
+            let node = Host { name: one.get("ip")?.clone(), port: one.get("port")?.parse().ok()? };
+            (one.get("name")? == name && !one.get("flags")?.contains("_down")).then_some(node)
+        });
+        let primary = client(address(&node.ok_or_else(none)?, &self.config), &self.config)?;
+        let mut server = primary.get_multiplexed_async_connection_with_config(&limits).await?;
+        let is_primary = match redis::cmd("ROLE").query_async::<Vec<Value>>(&mut server).await {
+            // The user may have the right to only one of the two commands.
+            Err(error) if error.code().is_some() => redis::cmd("INFO")
+                .arg("REPLICATION")
+                .query_async::<String>(&mut server)
+                .await?
+                .contains("role:master"),
+            role => matches!(role?.first(), Some(Value::BulkString(role)) if role == b"master"),
+        };
+        if is_primary { Ok(primary) } else { Err(none()) }
     }
 
     /// One server of a Cluster.
@@ -145,15 +195,16 @@ impl Servers {
     }
 
     /// Gives up after this many times the time to connect.
-    async fn within<T>(
+    async fn within<T, F: Future<Output = Result<T, RedisError>>>(
         &self,
         times: u32,
-        work: impl Future<Output = Result<T, RedisError>>,
+        attempt: impl FnMut() -> F,
     ) -> Result<T, DriverError> {
-        let (limit, by_tls) = (self.config.connect_timeout * times, self.config.tls.is_some());
-        match timeout(limit, work).await {
-            Ok(done) => done.map_err(|error| not_connected(&error, by_tls)),
-            Err(_) => Err(silence(limit, by_tls)),
+        let limits = &self.config.limits;
+        let (limit, by_tls) = (limits.connect(1) * times, self.config.tls.is_some());
+        match timeout(limit, Box::pin(limits.open(times, attempt))).await {
+            Ok(Some(done)) => done.map_err(|error| not_connected(&error, by_tls)),
+            _ => Err(silence(limit, by_tls)),
         }
     }
 }
@@ -174,8 +225,9 @@ impl Way {
                 Self::Fixed(client(ConnectionAddr::Unix((&**path).into()), config)?.into())
             }
             Target::Sentinel { sentinels, master, login } => {
-                let each = sentinels.iter().map(|node| Ok(sentinel(node, master, login, config)?.into()));
-                Self::Sentinels(each.collect::<Result<_, RedisError>>()?)
+                let config = Config { login: login.clone(), database: 0, ..config.clone() };
+                let each = sentinels.iter().map(|node| client(address(node, &config), &config));
+                Self::Sentinels(each.collect::<Result<_, _>>()?, master.clone())
             }
             Target::Cluster(nodes) => Self::Cluster(cluster(nodes, config)?.into()),
         })
@@ -219,37 +271,10 @@ fn client(address: ConnectionAddr, config: &Config) -> Result<Client, RedisError
     }
 }
 
-fn sentinel(node: &Host, master: &str, login: &Login, config: &Config) -> Result<SentinelClient, RedisError> {
-    let mut builder =
-        SentinelClientBuilder::new([address(node, config)], master, SentinelServerType::Master)?
-            .set_client_to_redis_db(config.database);
-    if let Some(user) = &config.login.user {
-        builder = builder.set_client_to_redis_username(user);
-    }
-    if let Some(password) = &config.login.password {
-        builder = builder.set_client_to_redis_password(&*password.reveal());
-    }
-    if let Some(user) = &login.user {
-        builder = builder.set_client_to_sentinel_username(user);
-    }
-    if let Some(password) = &login.password {
-        builder = builder.set_client_to_sentinel_password(&*password.reveal());
-    }
-    if let Some(certificates) = certificates(config) {
-        builder = builder
-            .set_client_to_redis_tls_mode(TlsMode::Secure)
-            .set_client_to_redis_certificates(certificates.clone())
-            .set_client_to_sentinel_tls_mode(TlsMode::Secure)
-            .set_client_to_sentinel_certificates(certificates);
-    }
-    builder.build()
-}
-
 fn cluster(nodes: &[Host], config: &Config) -> Result<ClusterClient, RedisError> {
     let nodes =
         nodes.iter().map(|node| info(address(node, config), config)).collect::<Result<Vec<_>, _>>()?;
     let mut builder = ClusterClient::builder(nodes)
-        .connection_timeout(config.connect_timeout)
         // See `super::cluster`.
         .retries(0);
     if let Some(certificates) = certificates(config) {

@@ -1,6 +1,6 @@
 //! Parses an address. This uses no URL library, because a list of hosts is not a valid URL by RFC 3986.
 
-use super::{Config, Target, Wait};
+use super::{Config, Limits, Target, Wait};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Login, Parameters, Secret, clean, decode, refuse},
@@ -46,8 +46,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         login: parameters.login(login)?,
         tls: parameters.tls(matches!(protocol, "rediss" | "valkeys"), "rediss")?,
         prefix: prefix(parameters.take("prefix").as_deref().unwrap_or("leasehold:"))?,
-        connect_timeout: parameters.timeout("timeout", Duration::from_secs(1))?,
-        response_timeout: parameters.timeout("response_timeout", Duration::from_secs(1))?,
+        limits: Limits::read(&mut parameters)?,
         wait: wait(&mut parameters)?,
         session_poll: parameters.timeout("session_poll", Duration::from_millis(10))?,
     };
@@ -171,7 +170,7 @@ mod tests {
         let config = parse("redis://u%40x:c%61nary@h?timeout=2s&wait=1&wait_timeout=50ms").unwrap();
         assert_eq!(config.login.user.as_deref(), Some("u@x"));
         assert_eq!(config.login.password.as_ref().map(Secret::reveal).as_deref(), Some("canary"));
-        assert_eq!(config.connect_timeout, Duration::from_secs(2));
+        assert_eq!(config.limits.connect(1), Duration::from_secs(2));
         assert_eq!(parse("redis://h?witness_poll=3s").unwrap().session_poll, Duration::from_secs(3));
         assert!(config.wait.is_some_and(|wait| wait.replicas == 1));
     }

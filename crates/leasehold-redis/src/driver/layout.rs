@@ -15,7 +15,7 @@ pub(super) const MIGRATED: &str = "2 migrated";
 impl RedisDriver {
     /// Refuses another layout, and records this one at the first use of a prefix. Returns whether the store was migrated.
     pub(super) async fn check_layout(&self) -> Result<bool, DriverError> {
-        match timeout(self.client.config().connect_timeout, self.layout()).await {
+        match timeout(self.client.config().limits.connect(1), self.layout()).await {
             Ok(Ok(None)) => {}
             Ok(Ok(Some(layout))) => return Ok(layout == MIGRATED),
             Ok(Err(error)) if matches!(error.kind(), StoreErrorKind::NewerSchema { .. }) => {
@@ -47,7 +47,7 @@ impl RedisDriver {
     }
 
     async fn look_for_layout_1(&self) -> Option<StoreErrorKind> {
-        let found = timeout(self.client.config().response_timeout, self.first_of_layout_1()).await;
+        let found = timeout(self.client.config().limits.response(), self.first_of_layout_1()).await;
         Some(not_migrated(format_args!("lease {}", found.ok()?.ok()??.group)))
     }
 

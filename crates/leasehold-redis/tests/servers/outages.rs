@@ -13,5 +13,5 @@ async fn server() -> RedisServer {
 }
 
 async fn by_way_of(_: &RedisServer, addr: SocketAddr) -> RedisStore {
-    open(&format!("redis://{addr}")).await
+    open(&format!("redis://{addr}?response_timeout=1s&timeout=1s")).await
 }

@@ -217,9 +217,10 @@ mod time {
     async fn whoever_comes_later_waits_for_the_whole_ttl() {
         let Scene { clock, shelf, holder } = Scene::new();
         let claim = won(ask(&holder, "a").await).claim;
-        clock.advance(TTL + Duration::from_secs(29));
+        clock.advance(TTL);
         let candidate = shelf.visitor(&clock);
         assert!(matches!(ask(&candidate, "b").await, Acquire::Held(held) if held.remaining == TTL));
+        assert!(candidate.is_overdue(&claim.name).await);
         clock.advance(TTL);
         assert!(won(ask(&candidate, "b").await).claim.fence > claim.fence, "I2");
     }

@@ -1,11 +1,11 @@
 //! Parses an address. This uses no URL library, because a list of hosts is not a valid URL by RFC 3986.
 
-use super::Config;
+use super::{Config, Limits};
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Parameters, check_literal, clean, decode, refuse},
 };
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 /// The longest chroot, in bytes.
 const MAX_CHROOT: usize = 100;
@@ -26,8 +26,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let config = Config {
         members: hosts.split(',').map(member).collect::<Result<_, _>>()?,
         chroot: chroot(&decode(path)?)?,
-        connect_timeout: parameters.timeout("timeout", Duration::from_secs(2))?,
-        response_timeout: parameters.timeout("response_timeout", Duration::from_secs(1))?,
+        limits: Limits::read(&mut parameters)?,
         login: parameters.login(login)?.pair()?,
     };
     parameters.finish()?;
@@ -61,6 +60,7 @@ fn is_allowed(c: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
 
     #[test]
     fn an_address_says_which_members_and_shows_no_secret() {
@@ -78,7 +78,7 @@ mod tests {
         let (user, password) = config.login.unwrap();
         assert_eq!((&*user, &*password.reveal()), ("u@x", "canary"));
         assert_eq!(
-            (config.connect_timeout, config.response_timeout.as_millis()),
+            (config.limits.connect(1), config.limits.response().as_millis()),
             (Duration::from_secs(3), 50)
         );
     }

@@ -18,7 +18,11 @@ async fn server() -> ZooKeeperServer {
 }
 
 async fn by_way_of(server: &ZooKeeperServer, addr: SocketAddr) -> ZooKeeperStore {
-    open(&server.url().replace(&server.addr().to_string(), &addr.to_string())).await
+    open(
+        &(server.url().replace(&server.addr().to_string(), &addr.to_string())
+            + "?response_timeout=1s&timeout=2s"),
+    )
+    .await
 }
 
 #[tokio::test]

@@ -85,7 +85,8 @@ where
     }
 }
 
-/// Like [`bounded`], for a call that can fail: its timeout or panic is an error of the store too.
+/// Like [`bounded`], for a call that can fail: its timeout or panic is an error of the store too. A server gets at
+/// least the time that its driver allows it.
 pub(crate) async fn ask_within<T, F>(
     within: Duration,
     store: &dyn leasehold_core::Store,
@@ -95,5 +96,5 @@ pub(crate) async fn ask_within<T, F>(
 where
     F: Future<Output = Result<T, StoreError>>,
 {
-    bounded(within, call).await.unwrap_or_else(|fault| Err(fault.error(verb, store)))
+    bounded(within.max(store.time_limit()), call).await.unwrap_or_else(|fault| Err(fault.error(verb, store)))
 }

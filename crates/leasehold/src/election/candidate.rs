@@ -169,8 +169,16 @@ impl Candidate {
         if let Some(pacer) = self.options.pacer.as_ref().filter(|_| is_invited) {
             pacer.hurry(self.id);
         }
-        if verdict.is_none() {
-            self.trouble.check(self.ctx.now(), &self.options.name, self.campaign.obstacle());
+        let (ctx, name) = (&self.ctx, &self.options.name);
+        match &verdict {
+            None => self.trouble.check(ctx, name, self.campaign.obstacle()),
+            Some(Verdict::Defeated(Defeat::Store(error)))
+                if self.options.patience == Patience::Forever && !self.is_queued =>
+            {
+                self.trouble.end(ctx, name);
+                trouble::report(ctx, name, Some(&Obstacle::Store(error.clone())));
+            }
+            Some(_) => {}
         }
         verdict
     }
@@ -219,7 +227,7 @@ impl Candidate {
             crash_witness: self.options.crash_witness,
             trace: self.options.trace.clone(),
         };
-        let within = self.options.timing.trust().min(LONGEST_REQUEST);
+        let within = self.options.timing.trust().min(LONGEST_REQUEST.max(self.ctx.store.time_limit()));
         let done = self.me.reply(CampaignMsg::Answered);
         let request = StoreClientMsg::Acquire { request, within, done };
         match &self.options.pacer {
@@ -285,6 +293,7 @@ impl Drop for Candidate {
     fn drop(&mut self) {
         let is_unsent =
             self.options.pacer.as_ref().is_some_and(|pacer| pacer.cancel(self.id)) && self.is_fresh;
+        self.trouble.end(&self.ctx, &self.options.name);
         // A settled attempt has left nothing in the store, so this saves a request.
         if self.campaign.is_unsettled() && !is_unsent {
             self.undo();

@@ -7,7 +7,14 @@ use crate::{
     queue::{Ticket, Wanted},
     support::alarm::Alarm,
 };
-use leasehold_core::campaign::{Defeat, Patience};
+use leasehold_core::{
+    Held,
+    campaign::{Defeat, Patience},
+};
+use std::time::Duration;
+
+/// How often an overdue lease is requested, which shows whether its holder lives after all.
+const OVERDUE_EVERY: Duration = Duration::from_secs(2);
 
 /// Acquires one of the wanted leases; without a ticket, it asks once for each. `None` if the hold was stopped.
 pub(super) async fn acquire(
@@ -18,14 +25,22 @@ pub(super) async fn acquire(
 ) -> Option<Result<(Win, Option<Ticket>), Defeat>> {
     let of = |place: usize| CampaignOptions { name: wanted.places[place].clone(), ..options.clone() };
     let Some(mut ticket) = ticket else {
-        let mut place = 0;
-        loop {
+        let mut busy = Vec::new();
+        for place in 0..wanted.places.len() {
             match ask(inbox, of(place), None).await? {
                 Verdict::Won(win) => return Some(Ok((win, None))),
-                Verdict::Defeated(Defeat::Busy(_)) if place + 1 < wanted.places.len() => place += 1,
+                Verdict::Defeated(Defeat::Busy(held)) => busy.push(held),
                 Verdict::Defeated(defeat) => return Some(Err(defeat)),
             }
         }
+        for (place, held) in busy.iter().enumerate() {
+            match Box::pin(outwait(inbox, of(place), held.clone())).await? {
+                Verdict::Won(win) => return Some(Ok((win, None))),
+                Verdict::Defeated(Defeat::Busy(_)) => {}
+                Verdict::Defeated(defeat) => return Some(Err(defeat)),
+            }
+        }
+        return busy.pop().map(|held| Err(Defeat::Busy(held)));
     };
     let end = if let Patience::Until(end) = options.patience { Some(end) } else { None };
     loop {
@@ -45,6 +60,25 @@ pub(super) async fn acquire(
         }
     }
     Some(Err(Defeat::TimedOut { last: ticket.obstacle() }))
+}
+
+/// Watches an overdue lease until it expires or is renewed. Otherwise a dead holder would keep out all who ask only once.
+async fn outwait(inbox: &mut Inbox, options: CampaignOptions, mut held: Held) -> Option<Verdict> {
+    let ctx = inbox.ctx.clone();
+    while ctx.store.is_overdue(&options.name).await {
+        let again = ctx.now().after(held.remaining.min(OVERDUE_EVERY));
+        while ctx.now() < again {
+            if let Msg::Holder(HolderMsg::Leave { .. }) = inbox.next(Some(again)).await? {
+                return None;
+            }
+        }
+        match ask(inbox, options.clone(), None).await? {
+            // With a wrong clock, a renewal looks overdue too, but it adds time.
+            Verdict::Defeated(Defeat::Busy(still)) if still.remaining < held.remaining => held = still,
+            verdict => return Some(verdict),
+        }
+    }
+    Some(Verdict::Defeated(Defeat::Busy(held)))
 }
 
 /// Campaigns until the store grants the lease, or names its holder.

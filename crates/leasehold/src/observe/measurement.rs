@@ -1,6 +1,6 @@
 //! Measurements of leases, for statistics.
 
-use leasehold_core::{LeaseName, ReplicaId, schedule::Slot};
+use leasehold_core::{LeaseName, ReplicaId, campaign::Obstacle, schedule::Slot};
 use std::{
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -54,6 +54,16 @@ pub enum Measurement<'a> {
         lease: &'a LeaseName,
         /// The replica.
         replica: &'a ReplicaId,
+    },
+    /// The store keeps a replica from campaigning, or no longer does. A failure that may pass is reported after three seconds.
+    #[non_exhaustive]
+    Obstructed {
+        /// The lease.
+        lease: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
+        /// The cause; `None` when it is over. An election that has given up never reports that.
+        by: Option<&'a Obstacle>,
     },
     /// A timer of a runtime fired late. A busy runtime delays renewals in the same way.
     RuntimeLag {

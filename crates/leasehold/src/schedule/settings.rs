@@ -60,7 +60,9 @@ impl Settings {
         verb: Verb,
         request: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
-        bounded(LONGEST, || request).await.unwrap_or_else(|fault| Err(fault.error(verb, &*self.ctx.store)))
+        bounded(LONGEST.max(self.ctx.store.time_limit()), || request)
+            .await
+            .unwrap_or_else(|fault| Err(fault.error(verb, &*self.ctx.store)))
     }
 
     /// Reads the ledger, and writes nothing.

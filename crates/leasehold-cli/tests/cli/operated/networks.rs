@@ -4,7 +4,7 @@ use super::{
     containers::where_it_reads,
     servers::{etcd, on, postgres, redis},
 };
-use crate::launch::{Running, output};
+use crate::launch::{Running, eventually, output};
 use leasehold_testkit::{
     etcd::Etcd,
     faults::{Direction, Proxy},
@@ -67,24 +67,17 @@ fn each_address_of_a_name_has_its_turn() {
     assert_eq!((code, &*out), (0, "ran\n"), "{err}");
 }
 
-/// The host starts its services before its database. Whoever has time waits; whoever asks only once says why not.
+/// A failover is under way when the replica starts.
 #[test]
-#[ignore = "needs Redis"]
-fn a_store_that_comes_up_late_is_waited_for() {
-    let host = redis(Redis::new());
+#[ignore = "needs PostgreSQL"]
+fn a_database_that_takes_no_writes_yet_is_waited_for() {
+    let host = postgres(Postgres::new());
     let (proxy, url) = host.behind_a_proxy();
-    proxy.refuse();
-    let start = |words: &[&str]| {
-        Running::start(on(&url, &[words, &["--", "sh", "-c", "echo ran; exec sleep 1"]].concat()))
-    };
-    let (mut once, elected) = (start(&["run", "once", "--wait=30s"]), start(&["elect", "service"]));
-    let (code, _, err) = output(&mut on(&url, &["run", "now", "--try", "--", "true"]));
-    assert!(code == 69 && err.contains("cannot be reached"), "{code} {err}");
-    proxy.heal();
-    once.expect_line("ran");
+    host.server.sql("ALTER DATABASE postgres SET default_transaction_read_only = on");
+    let elected = Running::start(on(&url, &["elect", "service", "--", "echo", "ran"]));
+    eventually("it tries again", || proxy.connections() > 2);
+    host.server.sql("BEGIN READ WRITE; ALTER DATABASE postgres RESET default_transaction_read_only; COMMIT");
     elected.expect_line("ran");
-    assert_eq!(once.code(), 0);
-    assert!(once.stderr().contains("retrying"));
 }
 
 /// A database that sleeps takes connections at once and answers after some seconds.

@@ -25,8 +25,10 @@ pub(super) struct Observations {
 #[derive(Debug)]
 struct Seen {
     revision: Revision,
-    /// When this revision was first seen; `None` if it was already overdue.
-    since: Option<Moment>,
+    /// When this revision expires.
+    ends: Moment,
+    /// Whether its ttl was over by the store's clock when it was first seen.
+    is_overdue: bool,
     /// The document, if this process wrote it or is about to change it.
     known: Option<Document>,
 }
@@ -43,26 +45,42 @@ impl Observations {
 
     /// The remaining time of a document that was just read, by the clock of this process. The store's clock, if known, counts only for a
     /// document that was never seen before.
-    pub(super) fn liveness(&self, key: &Key, document: &Document, store_time: Option<u64>) -> Liveness {
+    pub(super) fn liveness(
+        &self,
+        key: &Key,
+        document: &Document,
+        store_time: Option<u64>,
+        renewed: impl FnOnce() -> Option<u64>,
+    ) -> Liveness {
         let Some(ttl) = document.content.ttl else {
             self.forget(key);
             return Liveness::Expired;
         };
         let now = self.clock.now();
         let mut all = self.seen();
-        let since = match all.get(key) {
-            Some(seen) if seen.revision == document.revision => seen.since,
+        let ends = match all.get(key) {
+            Some(seen) if seen.revision == document.revision => seen.ends,
             before => {
-                let is_overdue = before.is_none() && is_overdue(document, ttl + self.skew, store_time);
-                let since = (!is_overdue).then_some(now);
-                all.insert(key.clone(), Seen { revision: document.revision.clone(), since, known: None });
-                since
+                let age = |then: Option<u64>| Some(Duration::from_millis(store_time?.saturating_sub(then?)));
+                let certain_age = age(document.content.written).filter(|_| before.is_none());
+                let certain_age = certain_age.unwrap_or_default().saturating_sub(self.skew);
+                let (ends, is_overdue) =
+                    (now.after(ttl.saturating_sub(certain_age)), age(renewed()) >= Some(ttl));
+                all.insert(
+                    key.clone(),
+                    Seen { revision: document.revision.clone(), ends, is_overdue, known: None },
+                );
+                ends
             }
         };
-        match since.map(|since| ttl.saturating_sub(now.since(since))) {
-            None | Some(Duration::ZERO) => Liveness::Expired,
-            Some(left) => Liveness::Live(left),
+        match ends.since(now) {
+            Duration::ZERO => Liveness::Expired,
+            left => Liveness::Live(left),
         }
+    }
+
+    pub(super) fn is_overdue(&self, key: &Key) -> bool {
+        self.seen().get(key).is_some_and(|seen| seen.is_overdue)
     }
 
     pub(super) fn wrote(&self, key: &Key, document: Document) {
@@ -70,7 +88,7 @@ impl Observations {
         if document.content.ttl.is_none() || key.collection == Collection::Message {
             return self.forget(key);
         }
-        self.liveness(key, &document, None);
+        self.liveness(key, &document, None, || None);
         self.know(key, document);
     }
 
@@ -113,11 +131,6 @@ impl Observations {
     }
 }
 
-fn is_overdue(document: &Document, after: Duration, store_time: Option<u64>) -> bool {
-    let age = store_time.zip(document.content.written).map(|(now, written)| now.saturating_sub(written));
-    age.is_some_and(|age| Duration::from_millis(age) >= after)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,7 +158,7 @@ mod tests {
                 place: 0,
                 attachment: None,
             };
-            observations.liveness(key, &Document { revision: "1".into(), content }, None);
+            observations.liveness(key, &Document { revision: "1".into(), content }, None, || None);
         }
         let left = |observations: &Observations| observations.seen().keys().cloned().collect::<Vec<_>>();
         let listed = BTreeSet::from([all[1].clone()]);

@@ -1,7 +1,7 @@
 //! When to retry a failed connection, for stores that reconnect by themselves.
 
 use super::Backoff;
-use crate::AttemptId;
+use crate::driver::link::backoff;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -24,10 +24,7 @@ impl Retry {
     /// Starts with nothing lost.
     #[must_use]
     pub fn new() -> Self {
-        let [a, b, c, d, e, f, g, h, ..] = *AttemptId::random().as_bytes();
-        // Seeded from the system's randomness: process ids are the same in every container.
-        let seed = u64::from_ne_bytes([a, b, c, d, e, f, g, h]);
-        Self { backoff: Backoff::new(PAUSES.0, PAUSES.1, seed), is_calm: true, due: None }
+        Self { backoff: backoff(PAUSES.0, PAUSES.1), is_calm: true, due: None }
     }
 
     /// The connection was lost.

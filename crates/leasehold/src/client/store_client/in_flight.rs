@@ -20,7 +20,7 @@ use crate::{
 };
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, Release, ReleaseOptions, Renew,
-    SharedStore, StoreError, Verb,
+    Renewal, SharedStore, StoreError, Verb,
 };
 use ractor::ActorRef;
 use std::{
@@ -36,6 +36,8 @@ use tracing::Instrument;
 
 /// The largest number of renewals in one request.
 const BATCH: usize = 512;
+/// A quicker grant is never renewed before its work begins.
+const SLOW_GRANT: Duration = Duration::from_secs(3);
 
 pub(crate) struct InFlight {
     me: ActorRef<StoreClientMsg>,
@@ -98,11 +100,25 @@ impl InFlight {
         self.acquiring.insert(request.attempt, Acquiring { request, done: Some(done) });
         self.task(
             async move {
-                let sent = clock.now();
-                let answer = bounded(within, || store.acquire(&sent_request)).await.unwrap_or_else(|fault| {
-                    Acquire::Unknown(fault.error(Verb::Acquire, &*store).on(&sent_request.name))
-                });
+                let mut sent = clock.now();
+                let mut answer =
+                    bounded(within, || store.acquire(&sent_request)).await.unwrap_or_else(|fault| {
+                        Acquire::Unknown(fault.error(Verb::Acquire, &*store).on(&sent_request.name))
+                    });
                 let (outcome, took) = (answer.as_str(), clock.now().since(sent));
+                // A slow server needs several round trips for a grant, and too little trust may be left for the first renewal.
+                if let Acquire::Granted(granted) = &mut answer
+                    && took > SLOW_GRANT.max(sent_request.ttl / 3)
+                    && !store.time_limit().is_zero()
+                {
+                    let (again, ttl) = (clock.now(), sent_request.ttl);
+                    let renewal = [Renewal { claim: granted.claim.clone(), ttl }];
+                    if let Ok([Renew::Renewed { remaining }]) =
+                        bounded(ttl / 3, || store.renew(&renewal)).await.as_deref()
+                    {
+                        (sent, granted.remaining) = (again, *remaining);
+                    }
+                }
                 meters.record(&Measurement::Acquire { lease: &sent_request.name, outcome, took });
                 at_span.record("outcome", outcome);
                 if let Acquire::Refused(error) | Acquire::Unknown(error) = &answer {
@@ -257,7 +273,7 @@ impl InFlight {
         }
         let (store, me) = (self.store.clone(), self.me.clone());
         self.task(async move {
-            let answer = bounded(within, || store.inspect(&name)).await;
+            let answer = bounded(within.max(store.time_limit() / 3), || store.inspect(&name)).await;
             let answer = answer.unwrap_or_else(|fault| Err(fault.error(Verb::Inspect, &*store).on(&name)));
             let _ = me.cast(StoreClientMsg::Inspected { name, answer });
         });

@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::settle::{QUESTION, ended_by_us};
+use super::settle::{ended_by_us, question};
 use crate::{
     client::calls::bounded,
     observe::{
@@ -90,7 +90,7 @@ impl Overdue {
 
     /// Repeats the release once. Returns the answer if it is final.
     async fn repeat(&mut self, store: &dyn Store) -> Option<Release> {
-        let patience = self.left().min(QUESTION);
+        let patience = self.left().min(question(store));
         self.error = match bounded(patience, || store.release(&self.claim, &self.options)).await {
             Ok(Release::Released) => return Some(Release::Released),
             // An earlier attempt may have released the claim.

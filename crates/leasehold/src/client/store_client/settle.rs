@@ -15,13 +15,17 @@ use tokio::{
 };
 
 /// The timeout of one request.
-pub(super) const QUESTION: Duration = Duration::from_secs(2);
+const QUESTION: Duration = Duration::from_secs(2);
 
 /// How long to look for a missing claim. Its request may still be on the network, or in a store that waits for its
 /// disk.
 const SEARCH: Duration = QUESTION;
 /// The same, if the store client is closing.
 const LAST_SEARCH: Duration = Duration::from_millis(250);
+
+pub(super) fn question(store: &dyn Store) -> Duration {
+    QUESTION.max(store.time_limit() / 3)
+}
 
 /// What a missing claim proves about its attempt.
 pub(super) enum Absence {
@@ -80,10 +84,10 @@ enum Seen {
 }
 
 async fn find_and_release(store: &dyn Store, name: &LeaseName, attempt: AttemptId) -> Seen {
-    let Ok(Ok(record)) = bounded(QUESTION, || store.inspect(name)).await else { return Seen::Nothing };
+    let Ok(Ok(record)) = bounded(question(store), || store.inspect(name)).await else { return Seen::Nothing };
     let Some(claim) = record.claim().filter(|claim| claim.attempt == attempt) else { return Seen::Absent };
     let nothing = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
-    match bounded(QUESTION, || store.release(claim, &nothing)).await {
+    match bounded(question(store), || store.release(claim, &nothing)).await {
         Ok(Release::Released | Release::NotHolder(_)) => Seen::Released,
         _ => Seen::Nothing,
     }
@@ -100,7 +104,7 @@ pub(super) async fn release(
     let mut backoff = backoff(claim.attempt);
     let mut open: Option<StoreError> = None;
     loop {
-        let left = end.saturating_duration_since(Instant::now()).min(QUESTION);
+        let left = end.saturating_duration_since(Instant::now()).min(question(store));
         let error: StoreError = match bounded(left, || store.release(claim, options)).await {
             Ok(Release::NotHolder(answer)) => match open {
                 None => return Release::NotHolder(answer),

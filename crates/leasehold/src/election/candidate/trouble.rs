@@ -1,6 +1,7 @@
 //! Logs why a campaign does not get its lease, unless it is simply held. Otherwise a candidate would wait silently for a
 //! store that is full, damaged or unreachable.
 
+use crate::{context::Context, observe::measurement::Measurement};
 use leasehold_core::{
     LeaseName, Moment, Retry,
     campaign::{Defeat, Obstacle},
@@ -41,13 +42,28 @@ impl Trouble {
         due
     }
 
-    pub(super) fn check(&mut self, now: Moment, lease: &LeaseName, obstacle: Option<&Obstacle>) {
-        if self.is_due(now, obstacle)
+    pub(super) fn check(&mut self, ctx: &Context, lease: &LeaseName, obstacle: Option<&Obstacle>) {
+        let was_reported = self.logged_at.is_some();
+        if self.is_due(ctx.now(), obstacle)
             && let Some(cause) = obstacle
         {
             tracing::warn!(%lease, %cause, "the lease was not acquired; this replica keeps trying");
         }
+        if was_reported || self.logged_at.is_some() {
+            report(ctx, lease, self.logged_at.and(obstacle));
+        }
     }
+
+    /// The campaign has ended, and with it its problem.
+    pub(super) fn end(&mut self, ctx: &Context, lease: &LeaseName) {
+        if self.logged_at.take().is_some() {
+            report(ctx, lease, None);
+        }
+    }
+}
+
+pub(super) fn report(ctx: &Context, lease: &LeaseName, by: Option<&Obstacle>) {
+    ctx.meters.record(&Measurement::Obstructed { lease, replica: &ctx.replica, by });
 }
 
 /// Logs that a campaign without a time limit has given up.

@@ -1,0 +1,106 @@
+//! The program, with default limits, on every server: slow, crowded or late ones, changing credentials, and dead holders.
+
+mod credentials;
+mod relay;
+mod sites;
+
+use crate::launch::{Running, eventually, output};
+use relay::Relay;
+use rustix::process::Signal;
+use sites::Site;
+use std::{thread, time::Duration};
+
+/// One test, because servers are costly to start, and the waits can overlap.
+#[test]
+#[ignore = "needs every server"]
+fn every_server_may_be_slow_crowded_or_late_and_lose_holders_and_credentials() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let sites = sites::all(&runtime);
+    let on_all = |checks: &[fn(&Site)]| {
+        thread::scope(|scope| {
+            for (site, check) in sites.iter().flat_map(|site| checks.iter().map(move |check| (site, check))) {
+                thread::Builder::new()
+                    .name(site.kind.into())
+                    .spawn_scoped(scope, move || check(site))
+                    .unwrap();
+            }
+        });
+    };
+    sites.iter().for_each(callers_that_start_together_all_succeed);
+    on_all(&[
+        a_slow_store_opens_and_keeps_a_lease,
+        a_store_that_becomes_slow_keeps_a_lease,
+        a_dead_holder_does_not_block_a_lone_caller,
+        a_store_that_comes_up_late_is_waited_for,
+        a_store_that_throttles_is_asked_again,
+    ]);
+    on_all(&[credentials::a_refused_replica_says_so_and_leads_again_with_new_ones]);
+}
+
+/// A tenth of the ttl.
+const DELAY: Duration = Duration::from_secs(3);
+
+fn callers_that_start_together_all_succeed(site: &Site) {
+    let start = |n| Running::start(site.run(site.addr, &format!("run job-{n} --try --ttl=30s"), "true"));
+    for mut caller in (0..30).map(start).collect::<Vec<_>>() {
+        assert_eq!(caller.code(), 0, "{}: {}", site.kind, caller.stderr());
+    }
+}
+
+fn a_slow_store_opens_and_keeps_a_lease(site: &Site) {
+    let relay = Relay::to(site.addr);
+    relay.delay(DELAY);
+    // Longer than a grant is trusted.
+    let (code, _, err) = output(&mut site.run(relay.addr, "run job-0 --try --ttl=30s", "sleep 25"));
+    assert!(code == 0 && !err.contains("did not confirm the release"), "{code} {err}");
+}
+
+fn a_store_that_becomes_slow_keeps_a_lease(site: &Site) {
+    let relay = Relay::to(site.addr);
+    let script = "echo up; sleep 20; echo up; sleep 20; echo up";
+    let mut holder = Running::start(site.run(relay.addr, "run job-1 --ttl=30s", script));
+    holder.expect_line("up");
+    relay.delay(DELAY);
+    holder.expect_line("up");
+    holder.expect_line("up");
+    assert_eq!(holder.code(), 0, "{}", holder.stderr());
+}
+
+fn a_dead_holder_does_not_block_a_lone_caller(site: &Site) {
+    let mut holder = Running::start(site.run(site.addr, "run dead --ttl=10s", "echo up; exec sleep 100"));
+    holder.expect_line("up");
+    let try_once = || output(&mut site.run(site.addr, "run dead --try", "true"));
+    assert_eq!(try_once().0, 75);
+    holder.signal(Signal::KILL);
+    holder.wait();
+    // Beyond the ttl, and well within what clocks may differ by.
+    thread::sleep(Duration::from_secs(15));
+    let (code, _, err) = try_once();
+    assert_eq!(code, 0, "{err}");
+}
+
+/// Whoever has time waits; whoever asks only once says why not.
+fn a_store_that_comes_up_late_is_waited_for(site: &Site) {
+    for words in ["run late --wait=60s", "elect late-service"] {
+        let relay = Relay::to(site.addr);
+        relay.turn_away(usize::MAX, "");
+        let (code, _, err) = output(&mut site.run(relay.addr, "run now --try", "true"));
+        assert!(code == 69 && err.contains("cannot be reached"), "{code} {err}");
+        let said = tempfile::NamedTempFile::new().unwrap();
+        let script = format!("exec \"$0\" \"$@\" 2>'{}'", said.path().display());
+        let waiting =
+            Running::start(crate::launch::in_shell(&script, &site.run(relay.addr, words, "echo ran")));
+        eventually("it waits", || std::fs::read_to_string(&said).unwrap().contains("retrying"));
+        relay.turn_away(0, "");
+        waiting.expect_line("ran");
+    }
+}
+
+fn a_store_that_throttles_is_asked_again(site: &Site) {
+    for status in ["429 Too Many Requests", "503 Service Unavailable"].iter().filter(|_| site.is_plain_http) {
+        let relay = Relay::to(site.addr);
+        relay.turn_away(2, &format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"));
+        let (code, _, err) = output(&mut site.run(relay.addr, "run throttled --try", "true"));
+        assert_eq!(code, 0, "{status}: {err}");
+    }
+}

@@ -1,0 +1,118 @@
+//! Credentials that take time to get, and that expire or are revoked.
+
+use super::backoff;
+use crate::{BoxFuture, backoff::Backoff};
+use futures_util::{FutureExt, future::Shared};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep_until};
+
+/// The limit for a login, or for a program that provides credentials. Giving up sooner only adds to the server's work.
+pub const LOGIN: Duration = Duration::from_secs(60);
+/// The first and the longest pause between two loads.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// Credentials that were not refused for this long had been good.
+const LASTED: Duration = Duration::from_secs(10);
+
+/// A cache of credentials. One load serves all callers, and goes on when they stop waiting.
+pub struct Credentials<T, E>(Arc<Mutex<State<T, E>>>);
+
+type Loading<T, E> = Shared<BoxFuture<'static, Result<Arc<T>, E>>>;
+
+struct State<T, E> {
+    current: Option<Arc<T>>,
+    loaded: Instant,
+    lifetime: Duration,
+    loading: Option<Loading<T, E>>,
+    /// No load begins earlier.
+    next: Instant,
+    pauses: Backoff,
+}
+
+impl<T, E> Default for Credentials<T, E> {
+    fn default() -> Self {
+        let (now, pauses) = (Instant::now(), backoff(PAUSES.0, PAUSES.1));
+        let state =
+            State { current: None, loaded: now, lifetime: Duration::ZERO, loading: None, next: now, pauses };
+        Self(Arc::new(state.into()))
+    }
+}
+
+impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, E> {
+    fn state(&self) -> MutexGuard<'_, State<T, E>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The current credentials. `load` gets new ones and their lifetime; after half of that, it runs in the background.
+    ///
+    /// # Errors
+    /// That of `load`, if there are no valid credentials.
+    pub async fn get<F>(&self, load: impl FnOnce() -> F) -> Result<Arc<T>, E>
+    where
+        F: Future<Output = Result<(T, Duration), E>> + Send + 'static,
+    {
+        let loading = {
+            let mut state = self.state();
+            let age = state.loaded.elapsed();
+            let valid = state.current.clone().filter(|_| age < state.lifetime);
+            if let Some(valid) = valid.clone().filter(|_| age < state.lifetime / 2) {
+                return Ok(valid);
+            }
+            let next = state.next;
+            let loading = state.loading.get_or_insert_with(|| self.start(next, load()));
+            match valid {
+                Some(valid) => return Ok(valid),
+                None => loading.clone(),
+            }
+        };
+        loading.await
+    }
+
+    fn start(
+        &self,
+        at: Instant,
+        load: impl Future<Output = Result<(T, Duration), E>> + Send + 'static,
+    ) -> Loading<T, E> {
+        let cache = Arc::downgrade(&self.0);
+        let loading = async move {
+            sleep_until(at).await;
+            let loaded = load.await.map(|(value, lifetime)| (Arc::new(value), lifetime));
+            if let Some(cache) = cache.upgrade().map(Self) {
+                let (mut state, now) = (cache.state(), Instant::now());
+                if let Ok((value, lifetime)) = &loaded {
+                    if now - state.loaded >= LASTED {
+                        state.pauses.reset();
+                    }
+                    (state.current, state.loaded, state.lifetime) = (Some(value.clone()), now, *lifetime);
+                }
+                (state.loading, state.next) = (None, now + state.pauses.next_delay());
+            }
+            loaded.map(|(value, _)| value)
+        };
+        let loading = loading.boxed().shared();
+        tokio::spawn(loading.clone());
+        loading
+    }
+
+    /// The server has refused credentials. If they are the current ones, the next caller loads others.
+    pub fn refused(&self, were_used: impl FnOnce(&T) -> bool) {
+        self.state().current.take_if(|current| were_used(current));
+    }
+
+    /// The server has accepted the current credentials, so no pause is needed if it refuses them later.
+    pub fn accepted(&self) {
+        let mut state = self.state();
+        if state.loaded.elapsed() < state.lifetime / 2 {
+            state.pauses.reset();
+        }
+    }
+}
+
+impl<T, E> fmt::Debug for Credentials<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("***")
+    }
+}

@@ -1,0 +1,56 @@
+//! Attempts that run beside each other: a later one never cancels an earlier one.
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use std::{pin::pin, time::Duration};
+use tokio::time::{sleep, timeout};
+
+/// Starts an attempt, and more after doubling pauses. Ends with any success, or with the failure of the first attempt. At the
+/// limit, it returns the failure of a later one, if there is any.
+pub(super) async fn hedged<T, E, F: Future<Output = Result<T, E>>>(
+    mut pause: Duration,
+    limit: Duration,
+    mut attempt: impl FnMut() -> F,
+) -> Option<Result<T, E>> {
+    let mut first = pin!(attempt());
+    if let Ok(answer) = timeout(pause.min(limit), &mut first).await {
+        return Some(answer);
+    }
+    let (mut later, mut failure) = (FuturesUnordered::new(), None);
+    let mut left = limit.saturating_sub(pause);
+    while !left.is_zero() {
+        later.push(attempt());
+        pause = (pause * 2).min(left);
+        left -= pause;
+        let mut next = pin!(sleep(pause));
+        loop {
+            tokio::select! {
+                biased;
+                answer = &mut first => return Some(answer),
+                Some(answer) = later.next() => match answer {
+                    Ok(answer) => return Some(Ok(answer)),
+                    Err(error) => failure = Some(error),
+                },
+                () = &mut next => break,
+            }
+        }
+    }
+    failure.map(Err)
+}
+
+/// Tries servers in order: the next one starts when one has failed, or has had its head start. Returns the first success, or else
+/// the last failure; `None` if there are no servers.
+pub async fn first_ok<T, E>(
+    head_start: Duration,
+    attempts: Vec<impl Future<Output = Result<T, E>>>,
+) -> Option<Result<T, E>> {
+    let (mut attempts, mut trying, mut failure) = (attempts.into_iter(), FuturesUnordered::new(), None);
+    loop {
+        trying.extend(attempts.next());
+        match timeout(head_start, trying.next()).await {
+            Ok(Some(Ok(answer))) => return Some(Ok(answer)),
+            Ok(Some(Err(error))) => failure = Some(error),
+            Ok(None) => return failure.map(Err),
+            Err(_) => {}
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Requests over an HTTP client, which is replaced with all its connections when one of them is silent.
+
+use super::{Limits, backoff};
+use crate::driver::or_doubt;
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+/// An answer of an HTTP server.
+pub trait Reply {
+    /// Its status code.
+    fn status(&self) -> u16;
+    /// Its `Retry-After`, in seconds.
+    fn retry_after(&self) -> Option<u32>;
+}
+
+/// The client that new requests use.
+#[derive(Debug)]
+pub struct Pool<C>(Mutex<Option<Arc<C>>>);
+
+impl<C> Default for Pool<C> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<C> Pool<C> {
+    fn latest(&self) -> MutexGuard<'_, Option<Arc<C>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The current client, or a new one.
+    ///
+    /// # Errors
+    /// That of `make`.
+    pub fn get<E>(&self, make: impl FnOnce() -> Result<C, E>) -> Result<Arc<C>, E> {
+        let mut latest = self.latest();
+        match &*latest {
+            Some(client) => Ok(client.clone()),
+            None => Ok(latest.insert(make()?.into()).clone()),
+        }
+    }
+
+    /// Whether this client is still in use.
+    pub fn is_latest(&self, client: &Arc<C>) -> bool {
+        self.latest().as_ref().is_some_and(|latest| Arc::ptr_eq(latest, client))
+    }
+
+    /// Later requests use another client than this one. Those in progress go on.
+    pub fn doubt(&self, client: &Arc<C>) {
+        self.latest().take_if(|latest| Arc::ptr_eq(latest, client));
+    }
+
+    /// Like [`Limits::send`], with a client that is doubted after `patience`. While the server throttles, the request is
+    /// repeated after pauses, which end within the same limit.
+    pub async fn send<T: Reply, E, F: Future<Output = Result<T, E>>>(
+        &self,
+        limits: &Limits,
+        patience: Duration,
+        is_repeatable: bool,
+        make: impl Fn() -> Result<C, E>,
+        ask: impl Fn(Arc<C>) -> F,
+    ) -> Option<Result<T, E>> {
+        let (end, mut pauses, ask) = (Instant::now() + limits.request(), None, &ask);
+        loop {
+            let mut used = None;
+            let attempt = || {
+                used.take().inspect(|silent| self.doubt(silent));
+                let client = self.get(&make);
+                used = client.as_ref().ok().cloned();
+                async move {
+                    let client = client?;
+                    or_doubt(Some(patience), ask(client.clone()), || self.doubt(&client)).await
+                }
+            };
+            let reply = match limits.send(is_repeatable, attempt).await {
+                Some(Ok(reply)) => reply,
+                failed => {
+                    // The next client also reads its certificates again, which the server may have refused.
+                    used.inspect(|client| self.doubt(client));
+                    return failed;
+                }
+            };
+            // A proxy may answer 503 to a write that it has passed on.
+            if !(reply.status() == 429 || reply.status() == 503 && is_repeatable) {
+                return Some(Ok(reply));
+            }
+            let pauses =
+                pauses.get_or_insert_with(|| backoff(Duration::from_millis(100), Duration::from_secs(2)));
+            let pause = Duration::from_secs(reply.retry_after().unwrap_or(0).into()) + pauses.next_delay();
+            if Instant::now() + pause >= end {
+                return Some(Ok(reply));
+            }
+            sleep(pause).await;
+        }
+    }
+}

@@ -1,0 +1,99 @@
+use super::*;
+use futures_util::future::join_all;
+use std::cell::Cell;
+use tokio::time::{Instant, sleep, timeout};
+
+const S: Duration = Duration::from_secs(1);
+
+#[test]
+fn limits_follow_the_longest_ttl_and_patience_the_shortest() {
+    let mut limits = Limits::default();
+    assert_eq!(limits.response(), 5 * S);
+    for (ttl, response) in [(2, 1), (12, 2), (3, 2), (3_600, 10)] {
+        limits.follow(ttl * S);
+        assert_eq!((limits.response(), limits.renewal_patience()), (response * S, S / 4));
+    }
+    limits.response_timeout = Some(S / 5);
+    assert_eq!((limits.response(), limits.request()), (S / 5, S / 5));
+}
+
+struct Answer(u16, Option<u32>);
+
+impl Reply for Answer {
+    fn status(&self) -> u16 {
+        self.0
+    }
+
+    fn retry_after(&self) -> Option<u32> {
+        self.1
+    }
+}
+
+/// The server answers each request after so many seconds. Returns the status, the seconds, the requests and the clients.
+async fn send(is_repeatable: bool, answers: &[(u32, u16, Option<u32>)]) -> (Option<u16>, u64, usize, usize) {
+    let (begun, requests, clients) = (Instant::now(), Cell::new(0), Cell::new(0));
+    let make = || Ok::<_, ()>(clients.replace(clients.get() + 1));
+    let ask = async |_| {
+        let (after, status, retry_after) =
+            answers[requests.replace(requests.get() + 1).min(answers.len() - 1)];
+        sleep(after * S).await;
+        Ok(Answer(status, retry_after))
+    };
+    let answer = Pool::default().send(&Limits::default(), S, is_repeatable, make, ask).await;
+    (answer.map(|answer| answer.unwrap().0), begun.elapsed().as_secs(), requests.get(), clients.get())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_request_does_not_cancel_the_first_and_a_write_is_sent_once() {
+    assert_eq!(send(true, &[(2, 200, None), (2, 201, None)]).await, (Some(200), 2, 2, 2));
+    assert_eq!(send(true, &[(99, 200, None), (0, 201, None)]).await, (Some(201), 1, 2, 2));
+    assert_eq!(send(true, &[(99, 200, None)]).await, (None, 10, 4, 4));
+    assert_eq!(send(false, &[(9, 200, None)]).await, (Some(200), 9, 1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_throttled_request_is_repeated_when_the_server_wants_it() {
+    assert_eq!(send(false, &[(0, 429, Some(3)), (0, 200, None)]).await, (Some(200), 3, 2, 1));
+    assert_eq!(send(false, &[(0, 429, Some(u32::MAX))]).await, (Some(429), 0, 1, 1));
+    assert_eq!(send(false, &[(0, 503, None)]).await, (Some(503), 0, 1, 1));
+    assert!(matches!(send(true, &[(0, 503, None)]).await, (Some(503), 7..=10, 8..=15, 1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn credentials_are_loaded_once_ahead_of_their_expiry_and_after_a_refusal() {
+    let (credentials, loads, works) = (Credentials::default(), Cell::new(0), Cell::new(true));
+    let load = || {
+        loads.set(loads.get() + 1);
+        let loaded = works.get().then_some((loads.get(), 80 * S)).ok_or(());
+        async move {
+            sleep(4 * S).await;
+            loaded
+        }
+    };
+    let get = async || credentials.get(load).await.map(|token| *token);
+    assert!(timeout(S, get()).await.is_err());
+    assert_eq!(join_all((0..30).map(|_| get())).await, [Ok(1); 30]);
+    for (after, token) in [(41, 1), (5, 2)] {
+        sleep(after * S).await;
+        assert_eq!(timeout(Duration::ZERO, get()).await, Ok(Ok(token)));
+    }
+    for _ in 0..2 {
+        credentials.refused(|token| *token == 2);
+        assert_eq!(get().await, Ok(3));
+    }
+    works.set(false);
+    for (after, token) in [(41, Ok(3)), (30, Ok(3)), (10, Err(()))] {
+        sleep(after * S).await;
+        assert_eq!(get().await, token);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn credentials_that_are_always_refused_are_loaded_less_and_less_often() {
+    let (credentials, begun) = (Credentials::<(), ()>::default(), Instant::now());
+    for _ in 0..30 {
+        credentials.get(async || Ok(((), Duration::MAX))).await.unwrap();
+        credentials.refused(|()| true);
+    }
+    assert!(begun.elapsed() > 55 * S);
+}

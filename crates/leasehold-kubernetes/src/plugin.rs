@@ -1,0 +1,112 @@
+//! Runs the credential plugin that a kubeconfig names with `exec`.
+//!
+//! `kube` would run it three times for each client, and refresh its token within a request.
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use k8s_openapi::jiff::Timestamp;
+use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
+use leasehold_core::driver::link::LOGIN;
+use serde::Deserialize;
+use serde_json::json;
+use std::{
+    io::{self, IsTerminal, Read},
+    process::{Command, Stdio},
+    thread,
+    time::Duration,
+};
+use tokio::{sync::oneshot, time::timeout};
+
+/// The most bytes that a plugin may print.
+const MAX_OUTPUT: u64 = 1 << 20;
+
+#[derive(Deserialize)]
+struct ExecCredential {
+    status: Status,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Status {
+    token: Option<String>,
+    client_certificate_data: Option<String>,
+    client_key_data: Option<String>,
+    expiration_timestamp: Option<String>,
+}
+
+/// Replaces the user's plugin by the credentials that it prints. Returns their lifetime, if they have one.
+///
+/// An error quotes neither arguments nor output, which may contain secrets.
+pub(crate) async fn resolve(user: &mut AuthInfo, is_first: bool) -> Result<Option<Duration>, String> {
+    let has_others = user.token.is_some() || user.token_file.is_some() || user.password.is_some();
+    let Some(exec) = user.exec.take().filter(|_| !has_others) else { return Ok(None) };
+    let program = exec.command.as_deref().unwrap_or_default();
+    let failed =
+        |problem: &str| format!("cannot get the credentials: the kubeconfig's program `{program}` {problem}");
+    let output = output(command(program, &exec, is_first)).await.map_err(|problem| failed(&problem))?;
+    let printed = serde_saphyr::from_slice(&output);
+    let ExecCredential { status } = printed.map_err(|_| failed("printed no ExecCredential with a status"))?;
+    if let (Some(certificate), Some(key)) = (status.client_certificate_data, status.client_key_data) {
+        user.client_certificate_data = Some(BASE64_STANDARD.encode(certificate));
+        user.client_key_data = Some(BASE64_STANDARD.encode(key).into());
+    } else if status.token.is_none() {
+        return Err(failed("printed neither a token nor a certificate with its key"));
+    }
+    user.token = status.token.map(Into::into);
+    let Some(expiry) = status.expiration_timestamp else { return Ok(Some(Duration::MAX)) };
+    let expiry: Timestamp = expiry.parse().map_err(|_| failed("printed an invalid expirationTimestamp"))?;
+    // If it is past, this host's clock may be wrong. The server decides.
+    Ok(expiry.duration_since(Timestamp::now()).try_into().ok())
+}
+
+fn command(program: &str, exec: &ExecConfig, is_first: bool) -> Command {
+    let may_talk = exec.interactive_mode != Some(ExecInteractiveMode::Never);
+    // Later, the terminal belongs to the work.
+    let is_interactive = may_talk && is_first && io::stdin().is_terminal();
+    let mut info = json!({ "apiVersion": exec.api_version, "kind": "ExecCredential", "spec": { "interactive": is_interactive } });
+    if exec.provide_cluster_info {
+        info["spec"]["cluster"] = json!(exec.cluster);
+    }
+    let inherit_if = |is_so| if is_so { Stdio::inherit() } else { Stdio::null() };
+    let mut command = Command::new(program);
+    command.args(exec.args.iter().flatten());
+    command.envs(exec.env.iter().flatten().filter_map(|pair| pair.get("name").zip(pair.get("value"))));
+    command.env("KUBERNETES_EXEC_INFO", info.to_string());
+    command.stdin(inherit_if(is_interactive)).stdout(Stdio::piped()).stderr(inherit_if(may_talk));
+    command
+}
+
+/// On a thread of its own, because a runtime that ends waits for its blocking tasks.
+async fn output(mut command: Command) -> Result<Vec<u8>, String> {
+    let (tell, told) = oneshot::channel();
+    thread::spawn(move || {
+        let output = run(&mut command, || tell.is_closed());
+        tell.send(output).ok();
+    });
+    match timeout(LOGIN, told).await {
+        Ok(Ok(output)) => output,
+        _ => Err(format!("did not end within {LOGIN:?}")),
+    }
+}
+
+fn run(command: &mut Command, is_abandoned: impl Fn() -> bool) -> Result<Vec<u8>, String> {
+    let mut child = command.spawn().map_err(|error| format!("cannot be started: {}", error.kind()))?;
+    let stdout = child.stdout.take();
+    let reader = thread::spawn(move || {
+        let mut output = Vec::new();
+        stdout?.take(MAX_OUTPUT + 1).read_to_end(&mut output).ok()?;
+        Some(output).filter(|output| output.len() as u64 <= MAX_OUTPUT)
+    });
+    while matches!(child.try_wait(), Ok(None)) {
+        if is_abandoned() {
+            child.kill().ok();
+        }
+        thread::sleep(Duration::from_millis(5));
+    }
+    let status = child.wait().map_err(|error| format!("cannot be waited for: {error}"))?;
+    let output = reader.join().ok().flatten().ok_or("printed more than 1 MiB")?;
+    if status.success() {
+        Ok(output)
+    } else {
+        Err(format!("failed ({status}); `kubectl get lease` shows the reason"))
+    }
+}
