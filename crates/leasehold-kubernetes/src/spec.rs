@@ -71,7 +71,7 @@ mod tests {
             lease_duration_seconds: Some(10),
             ..LeaseSpec::default()
         };
-        let content = foreign::read(&LeaseName::new("feed").unwrap(), &held, None).unwrap();
+        let content = foreign::read(&LeaseName::new("feed").unwrap(), &held, None, None).unwrap();
         let at = |seconds: u64| Content { written: Some(seconds * 1_000), ..content.clone() };
         let mut before = of(&at(1_000), None);
         let mut seen = Vec::new();

@@ -99,7 +99,7 @@ impl Meter {
                 to.worker_stop_duration.record(took.as_secs_f64(), &[self.label(lease)]);
             }
             Measurement::Obstructed { lease, replica, by, .. } => {
-                self.positions.obstruct((lease, replica), *by)
+                self.positions.obstruct((lease, replica), *by);
             }
             Measurement::Left { lease, replica } => self.positions.leave((lease, replica)),
             &Measurement::Schedule {
