@@ -62,7 +62,7 @@ impl LeaseOptions {
             release_within: timing
                 .ttl()
                 .clamp(Duration::from_millis(500), Duration::from_secs(5))
-                .max(timing.ttl().min(ctx.store.time_limit()) / 2),
+                .max(timing.ttl().min(ctx.store.time_limit())),
             abort_on_overrun: self.abort_on_overrun,
             max_silence: self.max_silence,
             noticed_within: ctx.store.capabilities().wake_up * 2,

@@ -16,6 +16,8 @@ use tokio::{
 
 /// The timeout of one request.
 const QUESTION: Duration = Duration::from_secs(2);
+/// A slow release is awaited for longer, but one that keeps failing is left to the background.
+const REPEATED_FOR: Duration = Duration::from_secs(5);
 
 /// How long to look for a missing claim. Its request may still be on the network, or in a store that waits for its
 /// disk.
@@ -24,7 +26,7 @@ const SEARCH: Duration = QUESTION;
 const LAST_SEARCH: Duration = Duration::from_millis(250);
 
 pub(super) fn question(store: &dyn Store) -> Duration {
-    QUESTION.max(store.time_limit() / 3)
+    QUESTION.max(store.time_limit())
 }
 
 /// What a missing claim proves about its attempt.
@@ -100,7 +102,7 @@ pub(super) async fn release(
     options: &ReleaseOptions,
     within: Duration,
 ) -> Release {
-    let end = Instant::now() + within;
+    let (end, last_repeat) = (Instant::now() + within, Instant::now() + within.min(REPEATED_FOR));
     let mut backoff = backoff(claim.attempt);
     let mut open: Option<StoreError> = None;
     loop {
@@ -120,7 +122,7 @@ pub(super) async fn release(
             Err(fault) => fault.error(Verb::Release, store).on(&claim.name),
         };
         let delay = backoff.next_delay();
-        if Instant::now() + delay >= end {
+        if Instant::now() + delay >= last_repeat {
             telemetry::release_failed(claim, &error);
             return Release::Unknown(error);
         }

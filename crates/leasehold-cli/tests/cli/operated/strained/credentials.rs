@@ -5,15 +5,13 @@ use super::{
     sites::{RIGHT, Site},
 };
 use crate::launch::{Running, eventually};
+use leasehold_testkit::s3::S3;
 use std::{
     io::{Read, Write},
     net::TcpStream,
 };
 
 pub fn a_refused_replica_says_so_and_leads_again_with_new_ones(site: &Site) {
-    if site.kind == "s3" {
-        return;
-    }
     std::fs::write(site.path("hurry"), "").unwrap();
     let relay = Relay::to(site.addr);
     let page = format!("127.0.0.1:{}", leasehold_testkit::server::free_port().unwrap());
@@ -27,13 +25,36 @@ pub fn a_refused_replica_says_so_and_leads_again_with_new_ones(site: &Site) {
         });
     };
     let words = format!("elect service --ttl=5s --metrics={page}");
-    let replica = Running::start(site.run(relay.addr, &words, "echo up; exec sleep 200"));
+    let mut command = site.run(relay.addr, &words, "echo up; exec sleep 200");
+    // S3 gets its keys as a container does, from this relay.
+    let keys = Relay::to(site.addr);
+    command.env_remove("AWS_ACCESS_KEY_ID").env_remove("AWS_SECRET_ACCESS_KEY").env("HOME", site.path(""));
+    command.env_remove("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").env_remove("AWS_WEB_IDENTITY_TOKEN_FILE");
+    command.env("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", site.path("secret"));
+    for name in
+        ["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_METADATA_ENDPOINT", "AWS_EC2_METADATA_SERVICE_ENDPOINT"]
+    {
+        command.env(name, format!("http://{}", keys.addr));
+    }
+    let set_secret = |secret: &str| {
+        site.set_secret(secret);
+        let secret = if secret == RIGHT { S3::SECRET } else { secret };
+        let json = serde_json::json!({
+            "AccessKeyId": S3::KEY_ID, "SecretAccessKey": secret, "Token": "", "Expiration": "2099-01-01T00:00:00Z",
+        });
+        keys.turn_away(usize::MAX, &format!("HTTP/1.0 200 OK\r\n\r\n{json}"));
+    };
+    set_secret(RIGHT);
+    let replica = Running::start(command);
     replica.expect_line("up");
-    site.set_secret("wrong");
+    set_secret("wrong");
     (site.log_out)();
+    if site.kind == "s3" {
+        relay.turn_away(5, "HTTP/1.0 400 Bad Request\r\n\r\n<Error><Code>ExpiredToken</Code></Error>");
+    }
     relay.close_connections();
     answers("/healthz", "503", "cannot campaign for service: denied");
-    site.set_secret(RIGHT);
+    set_secret(RIGHT);
     answers("/leader", "200", "leads service");
     answers("/healthz", "200", "\nok");
 }
