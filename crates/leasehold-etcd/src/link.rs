@@ -21,7 +21,7 @@ use std::{
 };
 use tokio::{
     sync::{Mutex, mpsc},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tonic::{
     Streaming,
@@ -98,6 +98,7 @@ impl Link {
         loop {
             let connection = self.connect().await?;
             let token = self.token(&connection).await;
+            let asked = Instant::now();
             let answer = match &token {
                 Ok(token) => Box::pin(self.send(&connection, &request, token, patience)).await,
                 Err(failure) => Err(failure.clone()),
@@ -115,7 +116,7 @@ impl Link {
             }
             // After a long silence, the other members have been asked already.
             let limits = self.limits();
-            let was_hedged = failure.is_silence() && limits.patience() < limits.request();
+            let was_hedged = asked.elapsed() > limits.request() / 2 && limits.patience() < limits.request();
             let may_repeat = token.is_err() || failure.is_certain() || request.is_repeatable() && !was_hedged;
             if !self.can_recover(&connection, &token.ok().flatten(), &failure) || !may_repeat || repeats == 0
             {

@@ -29,7 +29,7 @@ async fn a_leader_that_is_killed_costs_no_lease_and_without_most_servers_nothing
     let mut cluster = ConsulCluster::start().await.unwrap();
     let leader = cluster.leader(0).unwrap();
     let (asked, last) = ((leader + 1) % 3, (leader + 2) % 3);
-    let store = open(&cluster.servers[asked].url()).await;
+    let store = open(&(cluster.servers[asked].url() + "?response_timeout=1s")).await;
     assert_eq!(codes(&store).await, ["no-authentication"]);
     let claim = win(&store, "feed").await.claim;
     let mut watch = store.watch(Scope::All).await.unwrap();

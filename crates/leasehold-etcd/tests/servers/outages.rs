@@ -52,7 +52,7 @@ async fn a_member_that_is_down_or_stands_still_costs_no_lease_and_no_watch() {
 #[tokio::test]
 async fn without_most_of_the_members_nothing_is_granted_and_doctor_says_why() {
     let mut cluster = EtcdCluster::start().await.unwrap();
-    let store = open(&cluster.url()).await;
+    let store = open(&(cluster.url() + "?response_timeout=1s")).await;
     let claim = win(&store, "feed").await.claim;
     for at in [0, 1] {
         cluster.members[at].kill().await;
