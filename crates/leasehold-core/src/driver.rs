@@ -34,6 +34,7 @@ mod documents;
 mod doubt;
 mod entry;
 mod error;
+mod findings;
 mod layout;
 #[doc(hidden)]
 pub mod link;

@@ -4,7 +4,7 @@ use crate::boot::{self, HostClock};
 pub use leasehold_core::driver::address::MAX_PATIENCE;
 use leasehold_core::{
     Clock, StoreErrorKind,
-    driver::address::{Parameters, check_literal, clean, refuse},
+    driver::address::{Parameters, check_literal, normalize, refuse},
 };
 use percent_encoding::percent_decode_str;
 use std::{
@@ -49,7 +49,7 @@ impl Config {
     /// [`StoreErrorKind::Config`] for a store that could not be shared (`:memory:`, no path), another scheme, an
     /// unknown parameter, or a value out of range.
     pub fn parse(address: &str) -> Result<Self, StoreErrorKind> {
-        let url = if address.contains("sqlite:") { clean(address)? } else { address };
+        let url = if address.contains("sqlite:") { normalize(address)? } else { address.to_owned() };
         let Some(rest) = url.strip_prefix("sqlite:") else {
             return Self::literal(address);
         };
@@ -76,6 +76,13 @@ impl Config {
         let path = OsString::from_vec(percent_decode_str(path).collect());
         let mut config = Self::at(PathBuf::from(path))?;
         let mut parameters = Parameters::read("a sqlite store", query)?;
+        // Those of Rails, Prisma and Go for their own connections.
+        parameters.ignore("cache pool timeout connection_limit socket_timeout _busy_timeout _journal_mode _foreign_keys _txlock");
+        if parameters.take("mode").is_some_and(|mode| mode != "rwc") {
+            return refuse(
+                "mode must be rwc: the store is a file that is read, written, and created if it is missing",
+            );
+        }
         if let Some(timeout) = parameters.duration("busy_timeout")? {
             config = config.with_busy_timeout(timeout)?;
         }
@@ -194,7 +201,7 @@ mod tests {
             ("sqlite:", "needs the path"),
             (":memory:", "its own leases"),
             ("sqlite::memory:", "its own leases"),
-            ("sqlite:x?mode=memory", "no parameter \"mode\""),
+            ("sqlite:x?mode=memory", "mode must be rwc"),
             ("sqlite:x?busy_timeout=2m", "too long"),
             ("sqlite:x?safety_poll=0s", "out of range"),
             ("sqlite://host/x", "is read as a host"),

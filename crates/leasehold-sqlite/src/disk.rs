@@ -101,3 +101,9 @@ pub(crate) fn trouble(db: &Path) -> StoreErrorKind {
         StoreErrorKind::Unreachable
     }
 }
+
+/// The error if this process cannot open as many files as a database has.
+pub(crate) fn lack_of_descriptors() -> Option<std::io::Error> {
+    let opened: Result<Vec<_>, _> = (0..3).map(|_| std::io::pipe()).collect();
+    opened.err()
+}

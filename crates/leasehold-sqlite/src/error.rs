@@ -62,6 +62,13 @@ impl Fault {
             Self::File { cause, .. } => file_kind(cause),
             Self::Sqlite(error) | Self::Commit(error) => sqlite_kind(error, db, busy_timeout),
         };
+        // SQLite says only that it cannot open a file.
+        if let Self::Sqlite(error) = &self
+            && error.sqlite_error_code() == Some(ErrorCode::CannotOpen)
+            && let Some(cause) = disk::lack_of_descriptors()
+        {
+            return DriverError::refused(kind).because(cause);
+        }
         let is_unknown = matches!(self, Self::Commit(_));
         let whose = if kind == StoreErrorKind::Denied { disk::whose(db) } else { None };
         let error = DriverError::refused(kind).with_unknown(is_unknown);

@@ -1,7 +1,7 @@
 //! Opening a store by its address.
 
 use leasehold_core::{
-    BoxFuture, MemoryStore, SharedStore, StoreError, StoreErrorKind, Verb, driver::address::clean,
+    BoxFuture, MemoryStore, SharedStore, StoreError, StoreErrorKind, Verb, driver::address::normalize,
 };
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -83,7 +83,7 @@ const STORES: [Store; 9] = [
 /// * `postgres://…`: a PostgreSQL database, shared by many hosts. See the crate `leasehold-postgres`. Feature
 ///   `postgres`.
 /// * `etcd://…`, `etcds://…`: an etcd cluster, shared by many hosts. See the crate `leasehold-etcd`. Feature `etcd`.
-/// * `zookeeper://…`: a ZooKeeper ensemble, shared by many hosts. See the crate `leasehold-zookeeper`. Feature
+/// * `zookeeper://…`, `zookeepers://…`: a ZooKeeper ensemble, shared by many hosts. See the crate `leasehold-zookeeper`. Feature
 ///   `zookeeper`.
 /// * `consul://…`, `consuls://…`: the KV store of a Consul cluster, shared by many hosts. See the crate `leasehold-consul`.
 ///   Feature `consul`.
@@ -107,7 +107,7 @@ fn open_boxed(url: &str) -> BoxFuture<'_, Result<SharedStore, StoreError>> {
 }
 
 async fn open(url: &str) -> Result<SharedStore, StoreError> {
-    let url = clean(url).map_err(|kind| StoreError::new(kind, Verb::Connect, "…"))?;
+    let url = &normalize(url).map_err(|kind| StoreError::new(kind, Verb::Connect, "…"))?;
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
     // Errors quote the scheme, and other text before a colon may contain a password.
     let is_scheme =

@@ -1,6 +1,6 @@
 //! Bringing a store to the layout of this version.
 
-use leasehold_core::{StoreError, driver::address::clean};
+use leasehold_core::{StoreError, driver::address::normalize};
 
 /// Brings the store at `url` to the layout of this version, as `leasehold doctor --migrate` does. Tokens, marks, notes,
 /// predecessors and fence triggers are kept. It may be interrupted, repeated, and run by several processes at once.
@@ -12,7 +12,7 @@ use leasehold_core::{StoreError, driver::address::clean};
 /// Like [`connect`](crate::connect); also the kind `NotLaidOut` while a program of the earlier layout holds a lease or a gate.
 pub async fn migrate(url: &str) -> Result<(), StoreError> {
     // `connect` says what is wrong with an address.
-    let url = clean(url).unwrap_or(url);
+    let url = &normalize(url).unwrap_or_else(|_| url.to_owned());
     #[cfg(feature = "sqlite")]
     if url.starts_with("sqlite:")
         && let Ok(config) = leasehold_sqlite::Config::parse(url)

@@ -94,7 +94,9 @@ pub enum StoreErrorKind {
     SpentAttempt,
     /// The claim was made with a crash witness, but the store does not see the session of this process now, and does
     /// not extend the claim. The store client opens the session again by itself.
-    #[error("the store has lost the session of this process; the session is being reopened")]
+    #[error(
+        "the store has lost the session of this process; the session is being reopened. If this lasts, run `leasehold doctor`"
+    )]
     SessionMissing,
     /// The store accepts no writes until its operator repairs it. The text gives the reason.
     #[error("the store accepts no writes ({0}): repair it, or use another store")]

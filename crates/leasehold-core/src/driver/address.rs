@@ -2,6 +2,9 @@
 //!
 //! Nothing here quotes a part of an address that may be a password.
 
+mod dialect;
+mod environment;
+mod file;
 mod host;
 mod login;
 mod parameters;
@@ -9,11 +12,14 @@ mod secret;
 mod text;
 mod tls;
 
+pub use dialect::normalize;
+pub use environment::{secret_variable, variable};
+pub use file::{MAX_FILE_BYTES, read_file};
 pub use host::Host;
 pub use login::Login;
 pub use parameters::Parameters;
 pub use secret::Secret;
-pub use text::{MAX_ADDRESS_BYTES, check_literal, clean, warn_changed};
+pub use text::{MAX_ADDRESS_BYTES, check_literal, clean, warn_changed, warn_once};
 pub use tls::Tls;
 
 use crate::StoreErrorKind;

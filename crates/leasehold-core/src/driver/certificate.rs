@@ -17,7 +17,7 @@ const TROUBLES: [(&[&str], &str); 6] = [
     ),
     (
         &["UnknownIssuer"],
-        "it is signed by an unknown authority; name that authority's certificate in the address",
+        "it is signed by an unknown authority; name that authority's certificate in the address, or install it on this host",
     ),
     (
         &["NotValidForName", "not valid for name"],

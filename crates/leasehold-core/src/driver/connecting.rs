@@ -48,6 +48,10 @@ const TROUBLES: [(&[&str], &str); 10] = [
 /// Replaces a client's error message by the cause and what to do. Returns an unknown message unchanged.
 #[must_use]
 pub fn unreachable(said: String) -> String {
+    // The advice would be about the server.
+    if said.contains("the proxy ") {
+        return said;
+    }
     let known = TROUBLES.iter().find(|(words, _)| words.iter().any(|word| said.contains(word)));
     known.map_or(said, |(_, sentence)| (*sentence).to_owned())
 }

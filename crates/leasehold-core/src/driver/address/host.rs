@@ -39,6 +39,13 @@ impl Host {
         Ok(Self { name: decode(name)?, port })
     }
 
+    /// Whether both name one server, as far as the names tell.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.port == other.port
+            && (self.name.eq_ignore_ascii_case(&other.name) || (self.is_loopback() && other.is_loopback()))
+    }
+
     /// Whether it is this host, by a name or an address that no other host can use.
     #[must_use]
     pub fn is_loopback(&self) -> bool {

@@ -1,6 +1,8 @@
 //! What stands behind the `?` of an address.
 
-use super::{Login, Secret, Tls, check_literal, checked_timeout, decode, duration, is_word, refuse};
+use super::{
+    Login, Secret, Tls, check_literal, checked_timeout, decode, duration, is_word, refuse, variable,
+};
 use crate::StoreErrorKind;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -15,6 +17,8 @@ pub struct Parameters {
     known: Vec<String>,
     /// Names that may be the rest of a password with an `&` or `?` in it.
     hidden: Vec<String>,
+    /// What the user has called a parameter, if not by its name.
+    origins: BTreeMap<String, String>,
 }
 
 impl Parameters {
@@ -41,17 +45,56 @@ impl Parameters {
             hidden.extend(is_hidden.then(|| name.to_owned()));
             may_be_secret |= name.ends_with("password") || name == "token";
         }
-        Ok(Self { store, given, known: Vec::new(), hidden })
+        Ok(Self { store, given, known: Vec::new(), hidden, origins: BTreeMap::new() })
     }
 
-    /// Accepts `former` as another name of the parameter `name`.
+    /// Accepts `other` as another name of the parameter `name`.
     ///
     /// # Errors
     /// [`StoreErrorKind::Config`] if both are given.
-    pub fn alias(&mut self, former: &str, name: &str) -> Result<(), StoreErrorKind> {
-        match self.given.remove(former).and_then(|value| self.given.insert(name.to_owned(), value)) {
-            Some(_) => refuse(format!("{former} is the former name of {name}: remove one")),
-            None => Ok(()),
+    pub fn alias(&mut self, other: &str, name: &str) -> Result<(), StoreErrorKind> {
+        let Some(value) = self.given.remove(other) else { return Ok(()) };
+        if self.given.insert(name.to_owned(), value).is_some() {
+            return refuse(format!("{other} is another name of {}: remove one", self.origin(name)));
+        }
+        self.origins.insert(name.to_owned(), other.to_owned());
+        Ok(())
+    }
+
+    /// Takes a parameter that the address lacks from a [variable] of the store's own client.
+    pub fn or_variable(&mut self, name: &str, from: &str) {
+        if let Some(value) = variable(from).filter(|_| !self.has(name)) {
+            self.given.insert(name.to_owned(), value);
+            self.origins.insert(name.to_owned(), from.to_owned());
+        }
+    }
+
+    /// Accepts and drops parameters of other clients, whose names are separated by blanks. None of them may change the server, or
+    /// the security of the connection.
+    pub fn ignore(&mut self, names: &str) {
+        self.given.retain(|given, _| !names.split_whitespace().any(|name| name == given));
+    }
+
+    /// Whether a parameter is there to be taken.
+    #[must_use]
+    pub fn has(&self, name: &str) -> bool {
+        self.given.contains_key(name)
+    }
+
+    fn origin<'a>(&'a self, name: &'a str) -> &'a str {
+        self.origins.get(name).map_or(name, String::as_str)
+    }
+
+    /// A yes or no, as any client spells it.
+    ///
+    /// # Errors
+    /// [`StoreErrorKind::Config`] if the value is neither.
+    pub fn flag(&mut self, name: &str) -> Result<Option<bool>, StoreErrorKind> {
+        match self.take(name).map(|value| value.to_ascii_lowercase()).as_deref() {
+            None => Ok(None),
+            Some("true" | "t" | "yes" | "on" | "1") => Ok(Some(true)),
+            Some("false" | "f" | "no" | "off" | "0") => Ok(Some(false)),
+            Some(_) => refuse(format!("{} must be true or false", self.origin(name))),
         }
     }
 
@@ -66,7 +109,11 @@ impl Parameters {
     /// # Errors
     /// [`StoreErrorKind::Config`] if the value is none.
     pub fn duration(&mut self, name: &str) -> Result<Option<Duration>, StoreErrorKind> {
-        self.take(name).map(|text| duration(name, &text)).transpose()
+        let Some(text) = self.take(name) else { return Ok(None) };
+        // Other clients have this one too, in seconds.
+        let seconds = text.parse().ok().filter(|_| name == "timeout");
+        let seconds = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        seconds.map_or_else(|| duration(name, &text), Ok).map(Some)
     }
 
     /// A [time to connect or to wait for an answer](checked_timeout).
@@ -109,6 +156,7 @@ impl Parameters {
     /// [`StoreErrorKind::Config`] for [files that cannot be used](Tls::in_files), or without encryption for any.
     pub fn tls(&mut self, is_encrypted: bool, scheme: &str) -> Result<Option<Tls>, StoreErrorKind> {
         let files = ["ca", "cert", "key"].map(|name| (name, self.take(name)));
+        let files = files.map(|(name, path)| (self.origin(name), path));
         if is_encrypted {
             return Tls::in_files(files).map(Some);
         }

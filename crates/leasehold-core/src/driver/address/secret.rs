@@ -1,9 +1,9 @@
 //! A password, a key or a certificate, which nothing shows.
 
-use super::refuse;
+use super::{read_file, refuse, warn_once};
 use crate::StoreErrorKind;
 use std::{
-    fmt, fs,
+    fmt,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
 };
@@ -46,7 +46,10 @@ impl Secret {
     /// [`StoreErrorKind::Config`] if there is no such variable.
     pub fn in_variable(parameter: &str, name: &str) -> Result<Self, StoreErrorKind> {
         match std::env::var(name) {
-            Ok(value) => Ok(Self::new(value)),
+            Ok(value) => {
+                warn_if_odd(&format!("{parameter}={name}"), &value);
+                Ok(Self::new(value))
+            }
             Err(_) => {
                 // With `password_env=$NAME`, a shell has put the password here.
                 let is_name = name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_');
@@ -59,7 +62,7 @@ impl Secret {
     /// One that is the only line of a file.
     ///
     /// # Errors
-    /// [`StoreErrorKind::Config`] if it cannot be read now.
+    /// [`StoreErrorKind::Config`] if it [cannot be read](read_file) now.
     pub fn in_file(parameter: &str, path: &str) -> Result<Self, StoreErrorKind> {
         Self::read(parameter, path, Kind::Line)
     }
@@ -73,10 +76,18 @@ impl Secret {
     }
 
     fn read(parameter: &str, path: &str, kind: Kind) -> Result<Self, StoreErrorKind> {
-        match kind.read(Path::new(path)) {
+        // The process may change its directory.
+        let absolute = std::path::absolute(path).unwrap_or_else(|_| path.into());
+        match kind.read(&absolute) {
             Ok(text) => {
-                let source = Source::File { path: path.into(), kind, last: Mutex::new(text) };
+                if kind == Kind::Line {
+                    warn_if_odd(&format!("{parameter}={path}"), &text);
+                }
+                let source = Source::File { path: absolute, kind, last: Mutex::new(text) };
                 Ok(Self(source.into()))
+            }
+            Err(_) if path.contains("-----BEGIN") => {
+                refuse(format!("{parameter} must be the path of a file, not its content"))
             }
             Err(problem) => refuse(format!("{parameter}={path} {problem}")),
         }
@@ -89,7 +100,10 @@ impl Secret {
             Source::Given(text) => text.clone(),
             Source::File { path, kind, last } => {
                 let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
-                if let Ok(text) = kind.read(path) {
+                // A file is empty for a moment while it is written.
+                if let Ok(text) = kind.read(path)
+                    && !text.is_empty()
+                {
                     *last = text;
                 }
                 last.clone()
@@ -100,18 +114,35 @@ impl Secret {
 
 impl Kind {
     fn read(self, path: &Path) -> Result<Arc<str>, String> {
-        let bytes = fs::read(path).map_err(|error| format!("cannot be read: {error}"))?;
+        let text = read_file(path)?;
         match self {
-            Self::Line => match String::from_utf8(bytes) {
-                Ok(text) => Ok(text.trim_end_matches(['\r', '\n']).into()),
-                Err(_) => Err("is not UTF-8".into()),
-            },
-            Self::Pem => match String::from_utf8_lossy(&bytes) {
-                text if text.contains("-----BEGIN ") => Ok(text.into()),
-                _ => Err("contains nothing in PEM format".into()),
-            },
+            Self::Line if text.contains(char::REPLACEMENT_CHARACTER) => Err("is not UTF-8".into()),
+            Self::Line => {
+                let mut filled = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
+                Ok(match (filled.next(), filled.next()) {
+                    (Some(only), None) => only.into(),
+                    _ => text.trim_end_matches(['\r', '\n']).into(),
+                })
+            }
+            // What was copied out of YAML is indented.
+            Self::Pem if text.contains("-----BEGIN ") => {
+                let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
+                Ok(lines.flat_map(|line| [line, "\n"]).collect::<String>().into())
+            }
+            Self::Pem => Err("contains nothing in PEM format".into()),
         }
     }
+}
+
+/// The server would say only that the secret is wrong. It may be right, though, so it is not refused.
+fn warn_if_odd(setting: &str, secret: &str) {
+    let problem = match secret {
+        "" => "is empty",
+        _ if secret.contains(['\r', '\n']) => "contains a line break, which counts as part of the secret",
+        _ if secret.trim() != secret => "begins or ends with a blank, which counts as part of the secret",
+        _ => return,
+    };
+    warn_once(&format!("{setting} {problem}"));
 }
 
 /// Whether both are the same now.
@@ -132,6 +163,7 @@ impl fmt::Debug for Secret {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[test]
     fn a_secret_in_a_file_can_be_changed_and_is_never_shown() {

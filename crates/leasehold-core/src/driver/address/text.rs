@@ -9,7 +9,7 @@ pub const MAX_ADDRESS_BYTES: usize = 32 * 1024;
 
 const QUOTES: [char; 2] = ['"', '\''];
 
-/// An address without the white space, the byte order mark and the pair of quotes around it. A parser calls this first.
+/// An address without the white space, the byte order mark and the pair of quotes around it.
 ///
 /// # Errors
 /// [`StoreErrorKind::Config`] for more than [`MAX_ADDRESS_BYTES`], a control character, a comment, and a `password=` that is no
@@ -18,9 +18,7 @@ pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
     if address.len() > MAX_ADDRESS_BYTES {
         return refuse(format!("an address has at most {MAX_ADDRESS_BYTES} bytes"));
     }
-    let trimmed = address.trim_matches(is_blank);
-    let unquoted = QUOTES.iter().find_map(|quote| trimmed.strip_prefix(*quote)?.strip_suffix(*quote));
-    let cleaned = unquoted.unwrap_or(trimmed).trim_matches(is_blank);
+    let cleaned = unwrapped(address);
     if cleaned.contains(" #") || cleaned.contains("\t#") {
         return refuse("the address ends with a comment: move it to a line of its own, or write # as %23");
     }
@@ -43,6 +41,13 @@ pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
         );
     }
     Ok(cleaned)
+}
+
+/// Without the white space and the pair of quotes around it.
+pub(super) fn unwrapped(text: &str) -> &str {
+    let trimmed = text.trim_matches(is_blank);
+    let unquoted = QUOTES.iter().find_map(|quote| trimmed.strip_prefix(*quote)?.strip_suffix(*quote));
+    unquoted.unwrap_or(trimmed).trim_matches(is_blank)
 }
 
 fn is_blank(c: char) -> bool {
@@ -79,15 +84,21 @@ pub fn check_literal(what: &str, text: &str) -> Result<(), StoreErrorKind> {
     refuse(format!("the {what} {problem}"))
 }
 
-/// Warns that a setting meant another store to earlier versions. Callers retry, so recent warnings are not repeated.
+/// Warns that a setting meant another store to earlier versions.
 #[doc(hidden)]
 pub fn warn_changed(what: &str) {
+    warn_once(&format!("{what}, so that old and new processes share one store"));
+}
+
+/// Warns of a setting. Callers retry, so recent warnings are not repeated.
+#[doc(hidden)]
+pub fn warn_once(what: &str) {
     static RECENT: Mutex<Vec<String>> = Mutex::new(Vec::new());
     let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
     if !recent.iter().any(|said| said == what) {
         recent.insert(0, what.to_owned());
         recent.truncate(16);
         drop(recent);
-        tracing::warn!(target: "leasehold", "{what}, so that old and new processes share one store");
+        tracing::warn!(target: "leasehold", "{what}");
     }
 }

@@ -1,0 +1,73 @@
+//! Addresses as frameworks and providers hand them out.
+
+use super::{MAX_ADDRESS_BYTES, clean, text::unwrapped};
+use crate::StoreErrorKind;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+/// Not `=`, so that [`clean`] finds a password behind a wrong separator.
+const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'#').add(b'@').add(b'?');
+
+/// A [clean] address with the scheme that its store knows. A parser calls this first.
+///
+/// The scheme may have capitals, `jdbc:` in front, or the suffix of a driver, as in `postgresql+asyncpg`. A connection string of
+/// libpq, `host=… dbname=…`, becomes a URL.
+///
+/// # Errors
+/// As [`clean`].
+pub fn normalize(address: &str) -> Result<String, StoreErrorKind> {
+    if address.len() <= MAX_ADDRESS_BYTES
+        && let Some(url) = of_libpq(unwrapped(address))
+    {
+        return clean(&url).map(str::to_owned);
+    }
+    let address = clean(address)?;
+    let url = match address.split_once(':') {
+        Some((first, rest)) if first.eq_ignore_ascii_case("jdbc") => rest,
+        _ => address,
+    };
+    let Some((scheme, mut rest)) = url.split_once(':') else { return Ok(address.to_owned()) };
+    let scheme = scheme.to_ascii_lowercase();
+    let scheme = match scheme.split_once('+').unwrap_or((&scheme, "")) {
+        ("postgresql", _) => "postgresql",
+        ("postgres" | "postgis" | "pgsql", _) => "postgres",
+        ("sqlite" | "sqlite3", "") => "sqlite",
+        ("sqlite", "pysqlite" | "aiosqlite") => {
+            // To SQLAlchemy, the path begins behind the third slash.
+            rest = rest.strip_prefix("///").unwrap_or(rest);
+            "sqlite"
+        }
+        ("redis", "socket") => "redis+unix",
+        ("etcd3", "") => "etcd",
+        ("zk", "") => "zookeeper",
+        ("s3a", "") => "s3",
+        _ => &scheme,
+    };
+    Ok(format!("{scheme}:{rest}"))
+}
+
+/// `NAME=VALUE`, separated by white space. A value may be in single quotes, and a backslash escapes any character.
+fn of_libpq(mut text: &str) -> Option<String> {
+    let (mut pairs, mut names_a_server) = (Vec::new(), false);
+    while !text.is_empty() {
+        let (name, rest) = text.split_once('=')?;
+        let (name, rest) = (name.trim_end(), rest.trim_start());
+        if name.is_empty() || !name.chars().all(|c| c.is_ascii_lowercase() || c == '_') {
+            return None;
+        }
+        names_a_server |= matches!(name, "host" | "hostaddr" | "dbname" | "service");
+        let quoted = rest.strip_prefix('\'');
+        let (mut chars, mut value) = (quoted.unwrap_or(rest).chars(), String::new());
+        loop {
+            match (chars.next(), quoted) {
+                (None, Some(_)) => return None,
+                (None, None) | (Some('\''), Some(_)) => break,
+                (Some(c), None) if c.is_ascii_whitespace() => break,
+                (Some('\\'), _) => value.extend(chars.next()),
+                (Some(c), _) => value.push(c),
+            }
+        }
+        pairs.push(format!("{name}={}", utf8_percent_encode(&value, ENCODED)));
+        text = chars.as_str().trim_start();
+    }
+    names_a_server.then(|| format!("postgres://?{}", pairs.join("&")))
+}

@@ -1,0 +1,28 @@
+//! Findings that the drivers share.
+
+use crate::{Finding, Severity};
+
+impl Finding {
+    /// The part of [`LOG_TARGET`](Self::LOG_TARGET) that has the findings of [`Severity::Danger`].
+    pub const DANGER_LOG_TARGET: &'static str = "leasehold::findings::danger";
+
+    /// Logs a warning about the store at this address, unless the finding is only information.
+    pub fn log(&self, store: &str) {
+        let Self { severity, code, text } = self;
+        match severity {
+            Severity::Info => {}
+            Severity::Warning => tracing::warn!(target: Finding::LOG_TARGET, %store, code, "{text}"),
+            Severity::Danger => tracing::warn!(target: Finding::DANGER_LOG_TARGET, %store, code, "{text}"),
+        }
+    }
+
+    /// The finding for a `setting` that turns off the check of the server's certificate.
+    #[must_use]
+    pub fn unverified_server(setting: &str) -> Self {
+        let text = format!(
+            "The server's certificate is not checked ({setting}), so anyone on the network path can take every lease, and the \
+             credentials. Name the server's certificate authority instead."
+        );
+        Self { severity: Severity::Warning, code: "unverified-server", text }
+    }
+}
