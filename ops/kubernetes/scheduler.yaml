@@ -17,11 +17,19 @@ spec:
       serviceAccountName: leasehold
       # `--grace`, which is 2 s unless the command below says more, and ten seconds.
       terminationGracePeriodSeconds: 12
+      # With that of the container, what a `restricted` namespace asks for.
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile: { type: RuntimeDefault }
       containers:
       - name: scheduler
         # Yours.
         image: registry.example/scheduler:1
         command: [leasehold, elect, scheduler, "--metrics=0.0.0.0:9464", --, /usr/local/bin/scheduler]
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities: { drop: [ALL] }
         env:
         # The namespace of the pod.
         - name: LEASEHOLD_STORE

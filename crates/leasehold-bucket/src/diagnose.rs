@@ -53,5 +53,8 @@ pub(crate) async fn all(bucket: &Bucket, config: &Config) -> Result<Vec<Finding>
         ),
     ];
     let found = found.into_iter().filter(|(is_so, ..)| *is_so);
-    Ok(found.map(|(_, severity, code, text)| Finding { severity, code, text: text.to_owned() }).collect())
+    let found = found.map(|(_, severity, code, text)| Finding { severity, code, text: text.to_owned() });
+    let mut findings: Vec<_> = found.chain(config.tls.finding("skip_verify")).collect();
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    Ok(findings)
 }

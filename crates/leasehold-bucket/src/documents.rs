@@ -1,12 +1,13 @@
 //! Documents in a bucket, each as one object.
 
 use crate::{
+    aws::Aws,
     bucket::{Bucket, Found},
     changes::BucketChanges,
     conditions,
     config::Config,
     diagnose,
-    error::misconfigured,
+    error::{WrongRegion, misconfigured},
     listing::removes_names,
     refresh::Refreshed,
     revision::condition,
@@ -20,10 +21,7 @@ use leasehold_core::{
     },
     message::MAX_MESSAGE_AGE,
 };
-use object_store::{
-    BackoffConfig, ObjectStore, PutMode, RetryConfig,
-    aws::{AmazonS3Builder, AmazonS3ConfigKey, S3ConditionalPut},
-};
+use object_store::{BackoffConfig, ObjectStore, PutMode, RetryConfig, aws::S3ConditionalPut};
 use std::{fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::OnceCell,
@@ -213,11 +211,24 @@ impl Connect for BucketDocuments {
     }
 
     async fn connect(config: &Config) -> Result<Self, DriverError> {
-        let wire = Wire::new(config.limits.clone()).map_err(|error| {
-            StoreErrorKind::Config(
-                format!("this host has no trusted certificate authorities: {error}").into(),
-            )
-        })?;
+        match Box::pin(Self::connect_in_region(config)).await {
+            // The region of the environment or the profile is for all their buckets.
+            Err(error)
+                if config.region.is_none()
+                    && let Some(region) = WrongRegion::of(&error) =>
+            {
+                Box::pin(Self::connect_in_region(&Config { region: Some(region), ..config.clone() })).await
+            }
+            connected => connected,
+        }
+    }
+}
+
+impl BucketDocuments {
+    async fn connect_in_region(config: &Config) -> Result<Self, DriverError> {
+        let mut aws = Aws::read(config)?;
+        let config = &Config { endpoint: aws.endpoint.clone(), ..config.clone() };
+        let wire = Wire::new(config.limits.clone(), aws.tls.clone());
         // Callers have little time, and repeat requests by themselves.
         let backoff = BackoffConfig {
             init_backoff: Duration::from_millis(50),
@@ -229,24 +240,16 @@ impl Connect for BucketDocuments {
             max_retries: 2,
             retry_timeout: config.limits.response_timeout.map_or(Duration::from_secs(6), |limit| limit * 3),
         };
-        let mut builder = AmazonS3Builder::from_env()
-            .with_bucket_name(&config.bucket)
+        aws.builder = aws.builder.with_retry(retry);
+        let builder = aws
+            .builder
+            .clone()
             .with_conditional_put(S3ConditionalPut::ETagMatch)
             .with_disable_bulk_delete(true)
-            .with_retry(retry)
             .with_http_connector(wire.clone());
-        if let Some(endpoint) = &config.endpoint {
-            // The second setting takes precedence, and the environment may contain it. So set both.
-            builder = builder.with_endpoint(endpoint).with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
-        }
-        if let Some(region) = &config.region {
-            builder = builder.with_region(region);
-        }
-        if !config.is_signed {
-            builder = builder.with_skip_signature(true);
-        }
-        let sources = builder.clone();
-        let keys = Refreshed::new(wire.clone(), move || Ok(sources.clone().build()?.credentials().clone()));
+        // Not the bucket's, which takes the time of each answer for the bucket's time.
+        let to_issuers = Wire::new(config.limits.clone(), aws.tls.clone());
+        let keys = Refreshed::new(wire.clone(), move || aws.credentials(to_issuers.clone()));
         let builder = builder.with_credentials(Arc::new(keys.map_err(|error| misconfigured(&error))?));
         let store = builder.clone().build().map_err(|error| misconfigured(&error))?;
         let never = RetryConfig { max_retries: 0, ..RetryConfig::default() };

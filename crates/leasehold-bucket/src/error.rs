@@ -1,5 +1,6 @@
 //! Why a request failed, and whether it may have been carried out.
 
+use crate::aws::NoCredentials;
 use http::{Response, StatusCode};
 use leasehold_core::{
     StoreErrorKind,
@@ -11,10 +12,6 @@ use object_store::{
 };
 use std::{error::Error as StdError, iter::successors};
 
-const NO_KEYS: &str = "no credentials: none are set in the environment, and this host has no role; set \
-                       AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the host a role. Files such as \
-                       ~/.aws/credentials are not read: `aws configure export-credentials --format env` prints their \
-                       credentials";
 const NO_RIGHT: &str = "the store's user needs permission to read, write and delete the objects below the prefix, and \
                         to list the bucket";
 
@@ -24,6 +21,12 @@ const NO_RIGHT: &str = "the store's user needs permission to read, write and del
 pub(crate) struct WrongRegion(String);
 
 impl WrongRegion {
+    /// The right region, if a request has failed with this error.
+    pub(crate) fn of(error: &DriverError) -> Option<String> {
+        let StoreErrorKind::Config(said) = error.kind() else { return None };
+        Some(said.strip_prefix("the bucket is in the region ")?.split_once(';')?.0.to_owned())
+    }
+
     /// Whether an answer has this error.
     pub(crate) fn told(answer: &Response<impl AsRef<[u8]>>) -> Option<Self> {
         let body = || str::from_utf8(answer.body().as_ref()).unwrap_or_default();
@@ -81,11 +84,10 @@ pub(crate) fn misconfigured(error: &Error) -> DriverError {
 
 /// The error of a request. A write may have been made, unless the service refused it.
 pub(crate) fn failure(error: &Error) -> DriverError {
-    // The path at which a cloud host asks for its credentials. No path of an object has two slashes.
-    if error.to_string().contains("//169.254.") {
-        return DriverError::refused(StoreErrorKind::Denied).because(NO_KEYS);
-    }
     let mut causes = successors(Some(error as &(dyn StdError + 'static)), |&error| error.source());
+    if let Some(NoCredentials(why)) = causes.clone().find_map(|cause| cause.downcast_ref()) {
+        return why.clone();
+    }
     if let Some(error) = causes.find_map(|cause| cause.downcast_ref::<HttpError>()) {
         return transport(error);
     }

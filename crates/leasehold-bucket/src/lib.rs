@@ -7,7 +7,7 @@
 //! ```
 //!
 //! # Addresses
-//! `s3://BUCKET/PREFIX`, with credentials from the environment. `docs/semantics/bucket.md` describes the parameters,
+//! `s3://BUCKET/PREFIX`, with credentials from the environment or a profile. `docs/semantics/bucket.md` describes the parameters,
 //! what the store guarantees, and what it costs.
 //!
 //! # Map
@@ -19,9 +19,11 @@
 //! └─ bucket, listing   objects; `read_before`: those that need not be read again
 //!    ├─ paths          where they are
 //!    ├─ wire           the way to the service, and its clock
+//!    ├─ aws            what the tools of AWS read: variables, profiles, credentials
 //!    └─ config, error
 //! ```
 
+mod aws;
 mod bucket;
 mod changes;
 mod conditions;

@@ -7,7 +7,6 @@ use http::{
     header::{DATE, RETRY_AFTER, SERVER},
 };
 use http_body_util::BodyExt;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
     client::legacy::{
         Client,
@@ -22,6 +21,7 @@ use leasehold_core::{
         link::{Limits, Pool, Reply},
     },
 };
+use leasehold_net::{Connector, TlsClient};
 use object_store::{
     ClientOptions,
     client::{
@@ -30,7 +30,6 @@ use object_store::{
     },
 };
 use std::{
-    io,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -38,7 +37,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-type Connections = Client<HttpsConnector<Tcp>, HttpRequestBody>;
+type Connections = Client<Connector, HttpRequestBody>;
 
 /// A sound service may take this long, however short a lease is.
 const LEAST_PATIENCE: Duration = Duration::from_millis(250);
@@ -51,7 +50,7 @@ pub(crate) struct Wire(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    connector: HttpsConnector<Tcp>,
+    tls: TlsClient,
     pool: Pool<Connections>,
     clock: ServerClock,
     limits: Limits,
@@ -65,21 +64,9 @@ struct Shared {
 struct Silence(Duration);
 
 impl Wire {
-    /// For `http://`, and for `https://` with the authorities that this host trusts.
-    pub(crate) fn new(limits: Limits) -> io::Result<Self> {
-        #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
-        let provider = rustls::crypto::ring::default_provider();
-        let connector = HttpsConnectorBuilder::new().with_provider_and_native_roots(provider)?;
-        let connector = connector.https_or_http().enable_http1().build();
-        let (clock, expires) = (ServerClock::default(), AtomicBool::new(false));
-        Ok(Self(Arc::new(Shared {
-            connector,
-            pool: Pool::default(),
-            clock,
-            limits,
-            expires,
-            refusals: AtomicU64::new(0),
-        })))
+    pub(crate) fn new(limits: Limits, tls: TlsClient) -> Self {
+        let (pool, clock, expires, refusals) = Default::default();
+        Self(Arc::new(Shared { tls, pool, clock, limits, expires, refusals }))
     }
 
     pub(crate) fn limits(&self) -> &Limits {
@@ -102,8 +89,11 @@ impl Wire {
     }
 }
 
-fn open(connector: &HttpsConnector<Tcp>) -> Connections {
-    Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE).build(connector.clone())
+/// With the current certificates.
+fn open(tls: &TlsClient) -> Result<Connections, HttpError> {
+    let connector = leasehold_net::connector(Tcp::new(), Some(tls))
+        .map_err(|kind| HttpError::new(HttpErrorKind::Connect, kind))?;
+    Ok(Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE).build(connector))
 }
 
 struct Answer(HttpResponse);
@@ -120,7 +110,7 @@ impl Reply for Answer {
 
 impl Shared {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (limits, make) = (&self.limits, || Ok(open(&self.connector)));
+        let (limits, make) = (&self.limits, || open(&self.tls));
         let patience = limits.renewal_patience().max(LEAST_PATIENCE);
         let ask = |connections| self.ask(connections, request.clone());
         match self.pool.send(limits, patience, request.method().is_safe(), make, ask).await {
@@ -134,8 +124,6 @@ impl Shared {
         connections: Arc<Connections>,
         mut request: HttpRequest,
     ) -> Result<Answer, HttpError> {
-        // At this address, a cloud host gets its credentials. The time there is from another clock.
-        let is_service = request.uri().host().is_some_and(|host| !host.starts_with("169.254."));
         let connection = capture_connection(&mut request);
         let answer = async {
             let (parts, body) = connections.request(request).await.map_err(failed)?.into_parts();
@@ -152,7 +140,7 @@ impl Shared {
         };
         let asked = BootClock.now();
         let answer = answer.await?;
-        if let Some(time) = told_time(&answer).filter(|_| is_service) {
+        if let Some(time) = told_time(&answer) {
             self.clock.learn_seconds(time, asked);
         }
         if answer.headers().contains_key("x-amz-expiration") {
@@ -220,7 +208,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_service_tells_its_time_and_whether_it_removes_objects() {
-        let wire = Wire::new(Limits::default()).unwrap();
+        let wire = Wire::new(Limits::default(), TlsClient::default());
         assert_eq!((wire.time(), wire.expires()), (None, false));
         for (answer, expected) in [
             ("200 OK\r\nDate: Sun, 06 Nov 1994 08:49:37 GMT", 784_111_777_000),

@@ -1,15 +1,14 @@
 //! Connection settings and timeouts.
 
 mod address;
-mod tls;
-
-pub(crate) use tls::client;
+mod environment;
 
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Secret, Tls},
+    driver::address::{Host, Secret},
     driver::link::Limits,
 };
+use leasehold_net::TlsClient;
 use std::{fmt, sync::Arc};
 
 /// The settings of a store.
@@ -17,7 +16,9 @@ use std::{fmt, sync::Arc};
 pub struct Config {
     pub(crate) agent: Host,
     pub(crate) token: Option<Secret>,
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: Option<TlsClient>,
+    /// `USER:PASSWORD`, for a proxy in front of the agent.
+    pub(crate) basic_auth: Option<Secret>,
     pub(crate) prefix: Arc<str>,
     pub(crate) datacenter: Option<String>,
     pub(crate) namespace: Option<String>,

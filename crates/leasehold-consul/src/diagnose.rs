@@ -49,6 +49,7 @@ pub(crate) async fn all(link: &Link, keys: &Keys) -> Result<Vec<Finding>, Driver
     let mut findings = of_servers(&leader, servers.len());
     findings.extend(of_agent(link.agent(), settings.as_ref(), servers.len()));
     findings.extend(restricted(link, keys).await);
+    findings.extend(link.tls().and_then(|tls| tls.finding("skip_verify or CONSUL_HTTP_SSL_VERIFY")));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
 }

@@ -2,17 +2,14 @@
 //!
 //! An agent accepts 200 connections from one host, and all processes on the host use the same agent.
 
-use crate::{
-    config::{Config, client},
-    error::Failure,
-};
+use crate::{config::Config, error::Failure};
+use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use http::{
     HeaderValue, Method, Request, StatusCode,
     header::{DATE, RETRY_AFTER},
 };
 use http_body_util::{BodyExt, Full};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
@@ -47,7 +44,7 @@ pub(crate) struct Link {
 
 /// The connections since the last one was found silent, with the certificates of that time.
 pub(crate) struct Connections {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: Client<leasehold_net::Connector, Full<Bytes>>,
     room: Semaphore,
 }
 
@@ -80,6 +77,10 @@ impl Link {
 
     pub(crate) const fn agent(&self) -> &Host {
         &self.config.agent
+    }
+
+    pub(crate) const fn tls(&self) -> Option<&leasehold_net::TlsClient> {
+        self.config.tls.as_ref()
     }
 
     pub(crate) fn namespace(&self) -> Option<&str> {
@@ -179,6 +180,10 @@ impl Link {
             }
         }
         let mut request = Request::builder().method(method).uri(uri);
+        if let Some(login) = &self.config.basic_auth {
+            request = request
+                .header("Authorization", format!("Basic {}", BASE64_STANDARD.encode(&*login.reveal())));
+        }
         if let Some(token) = token {
             let refused = |_| StoreErrorKind::Config("the Consul token must be one line of ASCII".into());
             let mut token = HeaderValue::from_str(&token.reveal()).map_err(refused)?;
@@ -194,19 +199,16 @@ impl Link {
 impl Connections {
     fn new(config: &Config) -> Result<Self, StoreErrorKind> {
         let mut http = HttpConnector::new();
-        http.enforce_http(false);
         http.set_nodelay(true);
         http.set_connect_timeout(Some(config.limits.connect(1)));
         http.set_keepalive(Some(KEEPALIVE));
         http.set_keepalive_interval(Some(config.limits.patience()));
         http.set_keepalive_retries(Some(3));
-        let tls = client(config.tls.as_ref())?;
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE)
             .pool_max_idle_per_host(AT_ONCE)
-            .build(connector.wrap_connector(http));
+            .build(leasehold_net::connector(http, config.tls.as_ref())?);
         Ok(Self { client, room: Semaphore::new(AT_ONCE) })
     }
 }

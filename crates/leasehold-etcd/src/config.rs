@@ -1,14 +1,17 @@
 //! Connection settings and timeouts.
 
 mod address;
+mod environment;
+mod route;
 
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Secret, Tls, refuse},
+    driver::address::{Host, Secret},
     driver::link::Limits,
 };
+use leasehold_net::TlsClient;
+use route::Route;
 use std::{fmt, sync::Arc, time::Duration};
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 /// The shortest lease that a server with the usual election timeout of 1 s grants.
 pub(crate) const MIN_TTL: Duration = Duration::from_secs(2);
@@ -21,7 +24,7 @@ const PING_EVERY: Duration = Duration::from_secs(6);
 pub struct Config {
     pub(crate) members: Vec<Host>,
     pub(crate) login: Option<(String, Secret)>,
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: Option<TlsClient>,
     pub(crate) prefix: Arc<str>,
     pub(crate) limits: Limits,
 }
@@ -46,37 +49,14 @@ impl Config {
     }
 
     /// The settings for a connection to a member, with the current certificates.
-    pub(crate) fn endpoint(&self, member: &Host) -> Result<Endpoint, StoreErrorKind> {
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let endpoint = Endpoint::from_shared(format!("{scheme}://{member}"));
-        let endpoint =
-            endpoint.or_else(|_| refuse("a host in the address is not a valid name or IP address"))?;
-        let endpoint = endpoint
+    pub(crate) fn endpoint(&self, member: &Host) -> Result<Route, StoreErrorKind> {
+        let mut route = Route::new(member, self.tls.clone())?;
+        route.endpoint = route
+            .endpoint
             .connect_timeout(self.limits.connect(1))
             .http2_keep_alive_interval(PING_EVERY)
             .keep_alive_timeout(self.limits.response());
-        match &self.tls {
-            None => Ok(endpoint),
-            // The client's error may quote the address.
-            Some(tls) => endpoint.tls_config(client(tls)).or_else(|_| {
-                refuse(
-                    "cannot set up TLS: ca, cert and key must name PEM files, and the key must not be encrypted",
-                )
-            }),
-        }
-    }
-}
-
-fn client(tls: &Tls) -> ClientTlsConfig {
-    let client = match &tls.ca {
-        Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&*ca.reveal())),
-        None => ClientTlsConfig::new().with_native_roots(),
-    };
-    match &tls.client {
-        Some((certificate, key)) => {
-            client.identity(Identity::from_pem(&*certificate.reveal(), &*key.reveal()))
-        }
-        None => client,
+        Ok(route)
     }
 }
 

@@ -36,6 +36,9 @@ pub(crate) async fn all(link: &Link, config: &Config) -> Result<Vec<Finding>, Fa
     findings.extend(history(link, config, &answers).await);
     findings.extend(coarse(link).await);
     findings.extend(unguarded(link, config).await);
+    findings.extend(
+        config.tls.as_ref().and_then(|tls| tls.finding("skip_verify or ETCDCTL_INSECURE_SKIP_TLS_VERIFY")),
+    );
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
 }
@@ -45,10 +48,7 @@ pub(crate) fn warn(link: Arc<Link>, config: &Config) {
     let config = config.clone();
     tokio::spawn(async move {
         for finding in of_members(&config, &link.call_each(Status {}).await) {
-            if finding.severity > Severity::Info {
-                let store = config.address();
-                tracing::warn!(target: Finding::LOG_TARGET, %store, code = finding.code, "{}", finding.text);
-            }
+            finding.log(&config.address());
         }
     });
 }
@@ -168,7 +168,7 @@ async fn coarse(link: &Link) -> Option<Finding> {
 
 /// Whether the cluster accepts writes without authentication, from other hosts.
 async fn unguarded(link: &Link, config: &Config) -> Option<Finding> {
-    let has_certificate = config.tls.as_ref().is_some_and(|tls| tls.client.is_some());
+    let has_certificate = config.tls.as_ref().is_some_and(|tls| tls.files.client.is_some());
     if has_certificate || config.members.iter().all(Host::is_loopback) {
         return None;
     }

@@ -26,7 +26,10 @@ enum Reason {
 
 /// Errors of servers, and what to do.
 const ADVICE: [(&str, &str); 4] = [
-    ("user name is empty", "the server requires a user and a password; put them in the address"),
+    (
+        "user name is empty",
+        "the server requires a user and a password; put them in the address, or in ETCDCTL_USER",
+    ),
     ("permission denied", "the user needs permission to read and write all keys below the prefix"),
     (
         "space exceeded",

@@ -54,9 +54,7 @@ pub(crate) async fn all(link: &Arc<Link>) -> Result<Vec<Finding>, DriverError> {
         findings.push(finding(Severity::Danger, "old-version", text));
     }
     if link.access().accept_invalid_certs {
-        let text = "The kubeconfig sets `insecure-skip-tls-verify`, so anyone on the network path can take every \
-                    lease, and the credentials. Set `certificate-authority` instead.";
-        findings.push(finding(Severity::Warning, "unverified-server", text.to_owned()));
+        findings.push(Finding::unverified_server("insecure-skip-tls-verify in the kubeconfig"));
     }
     findings.sort_by_key(|finding| Reverse(finding.severity));
     Ok(findings)

@@ -1,6 +1,7 @@
 //! Connection settings and timeouts.
 
 pub(crate) mod address;
+mod password;
 mod schema;
 mod servers;
 mod service;
@@ -10,9 +11,9 @@ mod tls;
 pub use schema::Schema;
 pub(crate) use tls::{Tls, Trust};
 
-use leasehold_core::{StoreErrorKind, driver::address::Secret, driver::link::Limits};
+use leasehold_core::{StoreErrorKind, driver::link::Limits};
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
-use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::config::{Host, SslMode, SslNegotiation};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// How long a connection may be idle before the operating system probes it, and how long it may then be silent.
@@ -24,7 +25,7 @@ pub struct Config {
     /// Hosts, user, database, and the other settings of the client. Contains the password if the address does.
     pub(crate) server: tokio_postgres::Config,
     /// The password, if it comes from a file or variable.
-    pub(crate) password: Option<Secret>,
+    pub(crate) password: Option<password::Password>,
     pub(crate) tls: Tls,
     pub(crate) schema: Schema,
     pub(crate) limits: Limits,
@@ -69,6 +70,8 @@ impl Config {
         if !hosts.is_empty() && hosts.iter().all(|host| matches!(host, Host::Unix(_))) {
             // PostgreSQL does not encrypt connections over Unix sockets.
             server.ssl_mode(SslMode::Disable);
+        } else if self.tls.is_direct {
+            server.ssl_negotiation(SslNegotiation::Direct);
         }
         server.connect_timeout(self.limits.connect(1));
         server.keepalives_idle(KEEPALIVE).keepalives_interval(KEEPALIVE / 4).keepalives_retries(3);

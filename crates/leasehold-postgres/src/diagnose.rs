@@ -13,6 +13,7 @@ const SETTINGS: &str = "SELECT s.name, s.setting FROM pg_catalog.pg_settings s W
 /// The server's state, in the same form as settings.
 const CONDITIONS: &str = "SELECT 'recovery', pg_catalog.pg_is_in_recovery()::pg_catalog.text UNION ALL \
     SELECT 'clients', pg_catalog.count(*)::pg_catalog.text FROM pg_catalog.pg_stat_activity WHERE datid IS NOT NULL UNION ALL \
+    SELECT 'sees-all', pg_catalog.pg_has_role('pg_read_all_stats', 'USAGE')::pg_catalog.text UNION ALL \
     SELECT 'standbys', pg_catalog.count(*)::pg_catalog.text FROM pg_catalog.pg_stat_replication";
 
 /// How full the notification queue is, in percent, and the session with the oldest open transaction: `SECONDS` and its
@@ -40,13 +41,18 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
         }
     }
     let mut findings = judge(&facts);
-    // If the server has no free connection, report that.
-    if is_pooled(pool).await.unwrap_or(false) {
-        findings.push(Finding {
+    match is_pooled(pool).await {
+        Ok(false) => {}
+        Ok(true) => findings.push(Finding {
             severity: Severity::Warning,
             code: "pooler",
             text: format!("{}.", capitalized(POOLED)),
-        });
+        }),
+        // If the server has no free connection, the other findings say so.
+        Err(error) => {
+            let text = format!("The mode of the pooler was not checked: {}.", error.kind());
+            findings.push(Finding { severity: Severity::Info, code: "blind", text });
+        }
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
@@ -55,9 +61,7 @@ pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
 /// Logs the findings above the level of information, once, when a store is opened.
 pub(crate) async fn warn(pool: &Pool) {
     for finding in diagnose(pool).await.unwrap_or_default() {
-        if finding.severity > Severity::Info {
-            tracing::warn!(target: Finding::LOG_TARGET, store = %pool.server.config.address(), code = finding.code, "{}", finding.text);
-        }
+        finding.log(&pool.server.config.address());
     }
 }
 
@@ -136,6 +140,11 @@ fn judge(facts: &HashMap<String, String>) -> Vec<Finding> {
              crash witness. Set it to 0, or to more than ten seconds, for the user that leasehold connects as."
         );
         add(Severity::Warning, "idle-session-timeout", text);
+    }
+    if fact("sees-all") == Some("false") {
+        let text = "This user cannot see the sessions of other users, so their old transactions, which slow down renewals, \
+                    were not checked. Ask as a user with the role pg_read_all_stats.";
+        add(Severity::Info, "blind", text.to_owned());
     }
     let oldest = fact("oldest-transaction").and_then(|oldest| oldest.split_once(' '));
     let oldest = oldest.and_then(|(secs, who)| Some((secs.parse::<i64>().ok()?, who)));

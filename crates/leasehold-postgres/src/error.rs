@@ -105,7 +105,10 @@ pub(crate) fn said(error: &tokio_postgres::Error) -> String {
 
 /// Errors of the client itself, and their explanation.
 const SAID_BY_CLIENT: [(&str, &str); 2] = [
-    ("password missing", "the server requires a password; put it in the address"),
+    (
+        "password missing",
+        "the server requires a password; put it in the address, in PGPASSWORD, or in a line of ~/.pgpass for this host, port, database and user",
+    ),
     ("does not allow writes", STANDBY),
 ];
 const STANDBY: &str = "it is a standby, or default_transaction_read_only is on: use the address of the primary, or list all hosts";
@@ -171,6 +174,10 @@ fn kind_of(error: &DbError) -> StoreErrorKind {
             };
         }
         _ => {}
+    }
+    if error.message().contains("statement pooling mode") {
+        let why = "this pooler allows no transactions, which a migration needs: run it on the server itself";
+        return StoreErrorKind::Config(why.into());
     }
     match error.code().code().get(..2) {
         // SQLSTATE classes: connections, resources, operator intervention.

@@ -68,6 +68,10 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
 
 pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
     let connection = server.connect(None, None).await?;
+    // Without a transaction, which a pooler in statement mode refuses.
+    if let Ok(Found::Version(LAYOUT_VERSION)) = find(&connection, server.config.schema()).await {
+        return Ok(());
+    }
     // Every pooler keeps a transaction on one session. The lock ends with the transaction, and allows one migration at
     // a time.
     let lock = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '30s'; SET LOCAL synchronous_commit = on; \
@@ -125,7 +129,7 @@ impl Found {
                 }
             },
             Self::Foreign => Err(StoreErrorKind::Foreign {
-                found: format!("schema {schema} contains tables of another program").into(),
+                found: format!("schema {schema} contains tables of another program; if schema= is meant for that program, as in Prisma, leave it out").into(),
             }),
         }
     }

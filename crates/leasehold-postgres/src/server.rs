@@ -175,7 +175,8 @@ impl Server {
         let connection = self.connect(None, Some(tell)).await?;
         let is_session = connection.is_direct() || self.is_one_session(&connection).await?;
         if !is_session {
-            tracing::warn!(store = %self.config.address(), "{POOLED}");
+            // The warning is one of the store's findings.
+            tracing::debug!(store = %self.config.address(), "{POOLED}");
         }
         Ok(Listening { connection, notifications, is_session, _silent: None })
     }

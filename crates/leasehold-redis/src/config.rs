@@ -1,6 +1,7 @@
 //! Connection settings and timeouts.
 
 pub(crate) mod address;
+mod dialect;
 
 use leasehold_core::{
     StoreErrorKind,
@@ -15,6 +16,8 @@ pub struct Config {
     pub(crate) target: Target,
     pub(crate) login: Login,
     pub(crate) tls: Option<Tls>,
+    /// Whether the server's certificate is not checked.
+    pub(crate) skips_verify: bool,
     pub(crate) database: i64,
     pub(crate) prefix: Arc<str>,
     pub(crate) limits: Limits,

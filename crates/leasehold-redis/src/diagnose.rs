@@ -1,9 +1,13 @@
 //! Finds server settings that endanger leases.
 
 use crate::{client::Client, error::failure};
-use leasehold_core::{Durability, Finding, Severity, StoreErrorKind, Verb, driver::DriverError};
+use futures_util::StreamExt;
+use leasehold_core::{AttemptId, Durability, Finding, Severity, StoreErrorKind, Verb, driver::DriverError};
 use redis::{FromRedisValue, Value};
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
+
+/// How long after the answer to `PUBLISH` its message may arrive.
+const ECHO_WITHIN: Duration = Duration::from_secs(3);
 
 type Settings = HashMap<String, String>;
 
@@ -24,7 +28,45 @@ pub(crate) async fn findings(client: &Client, store: &str) -> Result<Vec<Finding
     {
         return Err(error.clone());
     }
-    Ok(found(&servers, store))
+    let mut findings = found(&servers, store);
+    findings.extend(channels(client).await);
+    findings.extend(
+        client.config().skips_verify.then(|| Finding::unverified_server("ssl_cert_reqs or skip_verify")),
+    );
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    Ok(findings)
+}
+
+/// Tries what waiters and the crash witness do. The client does not report a refused subscription, so a message must arrive.
+async fn channels(client: &Client) -> Option<Finding> {
+    let channel = client.names().echo(&AttemptId::random().to_hex());
+    let hears = async {
+        let mut listener = client.listen().await?;
+        listener.subscribe(&channel).await.map_err(|error| failure(&error))?;
+        client.ask(redis::cmd("PUBLISH").arg(&channel).arg("")).await?;
+        let heard = tokio::time::timeout(ECHO_WITHIN, listener.on_message().next()).await;
+        heard.ok().flatten().ok_or(DriverError::refused(StoreErrorKind::Denied))
+    };
+    let counts = async { client.ask(redis::cmd("PUBSUB").arg("NUMSUB").arg(&channel)).await };
+    let (severity, code, text) = match hears.await {
+        Err(error) if is_denied(&error) => (
+            Severity::Warning,
+            "no-channels",
+            format!(
+                "This user cannot use the store's channels, so waiting replicas notice a release late, and the crash witness \
+                 does not work. Give it +publish, +subscribe and &{}.",
+                client.names().every_channel()
+            ),
+        ),
+        Err(error) => (Severity::Info, "blind", format!("Subscriptions were not checked: {}.", error.kind())),
+        Ok(_) if counts.await.is_err_and(|error| is_denied(&error)) => (
+            Severity::Info,
+            "no-crash-witness",
+            "This user may not run PUBSUB NUMSUB, so the crash witness does not work. Give it +pubsub|numsub.".to_owned(),
+        ),
+        Ok(_) => return None,
+    };
+    Some(Finding { severity, code, text })
 }
 
 /// Logs the findings above the level of information, once, when a store is opened. Returns what the data survives.
@@ -33,9 +75,7 @@ pub(crate) async fn durability(client: &Client, store: &str) -> Durability {
     let asking = tokio::time::timeout(client.config().limits.connect(1), ask(client)).await;
     let Ok(Ok(servers)) = asking else { return Durability::Server };
     for finding in found(&servers, store) {
-        if finding.severity > Severity::Info {
-            tracing::warn!(target: Finding::LOG_TARGET, %store, code = finding.code, "{}", finding.text);
-        }
+        finding.log(store);
     }
     let strength = |durability: &Durability| match durability {
         Durability::PowerLoss => 2,
@@ -117,9 +157,14 @@ fn judge(info: &Settings, settings: &Settings) -> Vec<Finding> {
     let setting = |name: &str| settings.get(name).or_else(|| info.get(name)).map(String::as_str);
     let mut found = Vec::new();
     let mut add = |severity, code, text: String| found.push(Finding { severity, code, text });
-    if let Some(policy) = setting("maxmemory_policy").or_else(|| setting("maxmemory-policy"))
-        && policy != "noeviction"
-    {
+    let policy = setting("maxmemory_policy").or_else(|| setting("maxmemory-policy")).unwrap_or("noeviction");
+    if policy.starts_with("volatile-") {
+        let text = format!(
+            "maxmemory-policy is {policy}. Leases, marks and gates have no expiry in Redis, and are not evicted. At its memory \
+             limit, the server may evict candidates and messages, which delays handoffs."
+        );
+        add(Severity::Info, "eviction", text);
+    } else if policy != "noeviction" {
         let limited = setting("maxmemory").is_some_and(|limit| limit != "0");
         let severity = if limited { Severity::Danger } else { Severity::Warning };
         let mut text = format!(

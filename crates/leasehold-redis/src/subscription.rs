@@ -37,6 +37,8 @@ pub struct RedisSubscription {
     /// A channel for test messages to this process, unless the user may not use it.
     echo: Option<String>,
     polls: Polls,
+    /// Whether all leases are watched on a server that refuses patterns. Each check then has them read again.
+    polls_all: bool,
 }
 
 impl RedisSubscription {
@@ -44,8 +46,15 @@ impl RedisSubscription {
     pub(crate) async fn begin(client: &Client, session: &SessionId) -> Result<Self, DriverError> {
         let (sink, stream) = client.listen().await?.split();
         let polls = Polls::new(client.clone(), session.clone());
-        let mut subscription =
-            Self { client: client.clone(), sink, stream, events: VecDeque::new(), echo: None, polls };
+        let mut subscription = Self {
+            client: client.clone(),
+            sink,
+            stream,
+            events: VecDeque::new(),
+            echo: None,
+            polls,
+            polls_all: false,
+        };
         let echo = client.names().echo(session);
         match subscription.subscribe(std::slice::from_ref(&echo)).await {
             Ok(()) => subscription.echo = Some(echo),
@@ -147,10 +156,13 @@ impl Subscription for RedisSubscription {
         self.subscribe(&channels).await?;
         let pattern = self.client.names().every_channel();
         if all {
-            within(self.patience(), self.sink.psubscribe(&pattern)).await?;
+            match within(self.patience(), self.sink.psubscribe(&pattern)).await {
+                Err(error) if !error.is_unknown() => self.polls_all = true,
+                subscribed => subscribed?,
+            }
         }
         let (channels, all) = self.channels(remove);
-        if all {
+        if all && !std::mem::take(&mut self.polls_all) {
             within(self.patience(), self.sink.punsubscribe(&pattern)).await?;
         }
         for portion in channels.chunks(PORTION) {
@@ -175,6 +187,9 @@ impl Subscription for RedisSubscription {
     }
 
     async fn check(&mut self) -> Result<(), DriverError> {
+        if self.polls_all && self.events.is_empty() {
+            self.events.push_back(Event::Missed);
+        }
         if let Some(echo) = &self.echo
             // If the message cannot be published, the cause may be another connection.
             && self.client.ask(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok()

@@ -7,6 +7,7 @@ use leasehold_core::{
     driver::address::{Host, Secret},
     driver::link::Limits,
 };
+use leasehold_net::TlsClient;
 use std::{fmt, sync::Arc};
 
 /// The settings of a store.
@@ -15,13 +16,16 @@ pub struct Config {
     pub(crate) members: Vec<Host>,
     /// The user and the password, for the authentication scheme `digest`.
     pub(crate) login: Option<(String, Secret)>,
+    /// Whether they are for SASL instead. `None`: if the server demands it.
+    pub(crate) sasl: Option<bool>,
+    pub(crate) tls: Option<TlsClient>,
     pub(crate) chroot: Arc<str>,
     pub(crate) limits: Limits,
 }
 
 impl Config {
     /// The schemes of the addresses that [`Self::parse`] reads.
-    pub const SCHEMES: &[&str] = &["zookeeper"];
+    pub const SCHEMES: &[&str] = &["zookeeper", "zookeepers"];
 
     /// Reads an address; see [the crate](crate#addresses).
     ///
@@ -39,7 +43,7 @@ impl Config {
 
     /// The address as errors and spans show it: without user, password and parameters.
     pub(crate) fn address(&self) -> String {
-        format!("zookeeper://{}{}", self.members(), self.chroot)
+        format!("zookeeper{}://{}{}", if self.tls.is_some() { "s" } else { "" }, self.members(), self.chroot)
     }
 }
 

@@ -13,7 +13,10 @@ const OLDEST: (u32, u32) = (3, 6);
 
 /// Conditions that endanger leases, the worst first.
 pub(crate) async fn all(config: &Config) -> Result<Vec<Finding>, DriverError> {
-    let asked = config.members.iter().map(|member| member::status(member, config.limits.response()));
+    let asked = config
+        .members
+        .iter()
+        .map(|member| member::status(member, config.tls.as_ref(), config.limits.response()));
     let answers = join_all(asked).await;
     if let (Some(Err(error)), true) = (answers.first(), answers.iter().all(Result::is_err)) {
         return Err(unsent(&error.to_string()));
@@ -25,6 +28,7 @@ pub(crate) async fn all(config: &Config) -> Result<Vec<Finding>, DriverError> {
         .filter_map(|(member, answer)| of_member(member, answer))
         .collect();
     findings.extend(unguarded(config));
+    findings.extend(config.tls.as_ref().and_then(|tls| tls.finding("skip_verify")));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
 }

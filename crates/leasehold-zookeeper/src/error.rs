@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, unreachable},
+    driver::{DriverError, unreachable, untrusted},
 };
 use zookeeper_client::Error;
 
@@ -14,7 +14,12 @@ const NO_RIGHT: &str = "the user needs all permissions on the nodes below the ch
 pub(crate) fn failure(error: &Error) -> DriverError {
     let refused = DriverError::refused;
     let (failure, said) = match error {
-        Error::NoAuth | Error::AuthFailed | Error::InvalidAcl => {
+        Error::AuthFailed => {
+            let why = "the server requires a login by SASL: put a user and a password of its JAAS file in the address; \
+                       DIGEST-MD5 is supported, and Kerberos is not";
+            (refused(StoreErrorKind::Denied), why.to_owned())
+        }
+        Error::NoAuth | Error::InvalidAcl => {
             (refused(StoreErrorKind::Denied), format!("{error}; {NO_RIGHT}"))
         }
         Error::NotReadOnly => {
@@ -46,5 +51,6 @@ pub(crate) fn failure(error: &Error) -> DriverError {
 
 /// There is no connection.
 pub(crate) fn unsent(said: &str) -> DriverError {
-    DriverError::refused(StoreErrorKind::Unreachable).because(unreachable(said.to_owned()))
+    DriverError::refused(untrusted(said).unwrap_or(StoreErrorKind::Unreachable))
+        .because(unreachable(said.to_owned()))
 }

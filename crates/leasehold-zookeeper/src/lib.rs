@@ -7,7 +7,7 @@
 //! ```
 //!
 //! # Addresses
-//! `zookeeper://USER:PASSWORD@HOST:PORT,HOST:PORT/CHROOT`, with the members of the ensemble.
+//! `zookeeper://USER:PASSWORD@HOST:PORT,HOST:PORT/CHROOT`, with the members of the ensemble; `zookeepers://` for TLS.
 //! `docs/semantics/zookeeper.md` describes the parameters, and what the store guarantees.
 //!
 //! # Map
@@ -19,6 +19,7 @@
 //! ├─ subscription     changes, as ZooKeeper's watches tell them
 //! ├─ diagnose         what in the ensemble endangers leases
 //! └─ link             a session; another one when it has expired
+//!    ├─ tunnel        TLS, and the order of a login
 //!    └─ config, error, member
 //! ```
 
@@ -33,6 +34,7 @@ mod member;
 mod nodes;
 mod stored;
 mod subscription;
+mod tunnel;
 
 pub use config::Config;
 pub use driver::ZooKeeperDriver;

@@ -7,6 +7,7 @@ use crate::{
     config::Config,
     error::{failure, unsent},
     member,
+    tunnel::Tunnels,
 };
 use leasehold_core::{
     AttemptId, StoreErrorKind,
@@ -24,10 +25,10 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Mutex, watch},
+    sync::{Mutex, OnceCell, watch},
     time::timeout,
 };
-use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SessionState};
+use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SaslOptions, SessionState};
 
 /// How long the ensemble keeps a session without hearing from it. The client gives up a connection after 2/5 of it.
 const SESSION: Duration = Duration::from_secs(40);
@@ -38,6 +39,7 @@ pub(crate) struct Link {
     session: watch::Sender<Option<Session>>,
     /// Held while a session is opened.
     opening: Mutex<()>,
+    tunnels: OnceCell<Tunnels>,
     answers: AtomicUsize,
     /// Whether nothing was sent since [`Self::is_quiet`] was called.
     is_quiet: AtomicBool,
@@ -51,10 +53,11 @@ struct Session {
 
 impl Link {
     pub(crate) fn new(config: &Config) -> Arc<Self> {
-        let (session, opening, answers, is_quiet) = Default::default();
+        let (session, opening, tunnels, answers, is_quiet) = Default::default();
         Arc::new_cyclic(|me| Self {
             me: me.clone(),
             config: config.clone(),
+            tunnels,
             session,
             opening,
             answers,
@@ -129,6 +132,11 @@ impl Link {
     /// Begins with the member after the present one.
     async fn open(&self) -> Result<Session, DriverError> {
         let (limits, count, password) = (self.limits(), self.config.members.len(), self.password());
+        if self.config.tls.is_some() || self.config.sasl == Some(true) {
+            self.open_tunnels()
+                .await
+                .map_err(|error| DriverError::refused(StoreErrorKind::Other).because(error))?;
+        }
         let present = self.session.borrow().as_ref().map(|session| session.member);
         let first = present.map_or_else(|| AttemptId::random().as_bytes()[0].into(), |member| member + 1);
         let attempt = || async {
@@ -147,13 +155,42 @@ impl Link {
         Ok(Session { client, member, password })
     }
 
+    async fn open_tunnels(&self) -> std::io::Result<&Tunnels> {
+        self.tunnels.get_or_try_init(|| Tunnels::open(&self.config.members, self.config.tls.as_ref())).await
+    }
+
+    /// The client does not tell why a login has failed, so each remedy is tried: a tunnel, then SASL.
     async fn connect(&self, member: usize) -> Result<(Client, usize), Error> {
+        let has_failed = |tried: &Result<_, _>| {
+            self.config.login.is_some() && !matches!(tried, Ok(_) | Err(Error::Timeout))
+        };
+        let was_direct = !self.tunnels.initialized();
+        let mut tried = Box::pin(self.log_in(member, self.config.sasl == Some(true))).await;
+        if has_failed(&tried) && was_direct && self.open_tunnels().await.is_ok() {
+            tried = Box::pin(self.log_in(member, false)).await;
+        }
+        if has_failed(&tried) && self.config.sasl.is_none() {
+            tried = Box::pin(self.log_in(member, true)).await.or(tried);
+        }
+        tried
+    }
+
+    async fn log_in(&self, member: usize, by_sasl: bool) -> Result<(Client, usize), Error> {
         let mut connector = Client::connector().with_session_timeout(SESSION).with_fail_eagerly();
         if let Some((user, password)) = &self.config.login {
-            let login = format!("{user}:{}", password.reveal());
-            connector = connector.with_auth("digest", login.as_bytes());
+            let password = password.reveal().to_string();
+            // Also beside a SASL that was only guessed, since the nodes may belong to this identity.
+            if self.config.sasl != Some(true) {
+                connector = connector.with_auth("digest", format!("{user}:{password}").as_bytes());
+            }
+            if by_sasl {
+                connector = connector.with_sasl(SaslOptions::digest_md5(user.clone(), password));
+            }
         }
-        let address = self.config.members[member].to_string();
+        let address = match self.tunnels.get() {
+            Some(tunnels) => tunnels.entrances[member].to_string(),
+            None => self.config.members[member].to_string(),
+        };
         let client = timeout(self.limits().connect(3), connector.connect(&address)).await;
         Ok((client.unwrap_or(Err(Error::Timeout))?, member))
     }
@@ -182,7 +219,7 @@ impl Link {
     async fn why_nobody_answers(&self) -> DriverError {
         let mut said = String::new();
         for member in &self.config.members {
-            match member::status(member, self.limits().patience()).await {
+            match member::status(member, self.config.tls.as_ref(), self.limits().patience()).await {
                 Ok(status) if status.contains("not currently serving") => {
                     return unsent(
                         "a member answers, but can reach too few of the others to accept requests: start them",
@@ -190,7 +227,8 @@ impl Link {
                 }
                 Ok(_) => {
                     return unsent(
-                        "a member answers, but opened no session in time; it is overloaded, or has reached maxClientCnxns",
+                        "a member answers, but opened no session in time; it requires another user or password for SASL, is \
+                         overloaded, or has reached maxClientCnxns",
                     );
                 }
                 Err(error) => said = error.to_string(),

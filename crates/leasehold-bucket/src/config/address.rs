@@ -3,11 +3,13 @@
 use super::{Config, Limits};
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Parameters, check_literal, clean, decode, refuse},
+    driver::address::{Parameters, check_literal, decode, normalize, refuse},
 };
+use leasehold_net::TlsClient;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
-    let Some(rest) = clean(address)?.strip_prefix("s3://") else {
+    let address = normalize(address)?;
+    let Some(rest) = address.strip_prefix("s3://") else {
         return refuse("this is not the address of a store in a bucket: write s3://BUCKET/PREFIX");
     };
     let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -24,7 +26,13 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         config = config.with_prefix(&decode(prefix)?)?;
     }
     let mut parameters = Parameters::read("a store in a bucket", query)?;
+    // The bucket is in the path anyway.
+    parameters.ignore("s3ForcePathStyle forcePathStyle force_path_style use_path_style awssdk");
+    parameters.alias("endpoint_url", "endpoint")?;
     config.endpoint = parameters.take("endpoint").map(endpoint).transpose()?;
+    let is_plain = config.endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http:"));
+    config.tls = TlsClient::read(&mut parameters, !is_plain, "endpoint=https")?.unwrap_or_default();
+    config.profile = parameters.take("profile");
     config.region = parameters.take("region");
     if config.region.as_deref().is_some_and(|region| !is_region(region)) {
         return refuse("invalid region: write one such as eu-central-1");

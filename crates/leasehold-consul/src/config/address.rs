@@ -1,10 +1,11 @@
 //! Parses an address.
 
-use super::{Config, Limits};
+use super::{Config, Limits, environment};
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Parameters, Secret, clean, decode, refuse},
+    driver::address::{Host, Parameters, Secret, decode, normalize, refuse, secret_variable},
 };
+use leasehold_net::TlsClient;
 use std::sync::Arc;
 
 /// The longest prefix of keys, in bytes.
@@ -15,7 +16,8 @@ const TLS_PORT: u16 = 8501;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a token anywhere.
-    let Some((scheme, rest)) = clean(address)?.split_once("://") else {
+    let address = normalize(address)?;
+    let Some((scheme, rest)) = address.split_once("://") else {
         return refuse("this is not the address of a Consul store: write consul://HOST:PORT");
     };
     let (is_encrypted, port) = match scheme {
@@ -35,14 +37,33 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
              one if the first fails",
         );
     }
+    parameters.alias("dc", "datacenter")?;
+    parameters.alias("ns", "namespace")?;
+    let (agent, is_encrypted) = match host {
+        "" => environment::agent().map(|(agent, with_tls)| (agent, with_tls || is_encrypted))?,
+        _ => (Host::parse(host, port, "consul://HOST:PORT")?, is_encrypted),
+    };
+    let uses_variables = environment::are_for(&agent, is_encrypted);
+    if uses_variables {
+        environment::place(&mut parameters, !host.is_empty())?;
+    }
+    let named = parameters.take("token").map(Secret::new);
+    let token = token.map(secret).transpose()?.or(named);
     let config = Config {
-        agent: Host::parse(host, port, "consul://HOST:PORT")?,
+        agent,
         prefix: prefix(path)?,
         datacenter: name(&mut parameters, "datacenter")?,
         namespace: name(&mut parameters, "namespace")?,
         limits: Limits::read(&mut parameters)?,
-        tls: parameters.tls(is_encrypted, "consuls")?,
-        token: parameters.secret("token")?.or(token.map(secret).transpose()?),
+        tls: match uses_variables && is_encrypted {
+            true => environment::tls(&mut parameters)?,
+            false => TlsClient::read(&mut parameters, is_encrypted, "consuls")?,
+        },
+        token: match parameters.secret("token")?.or(token) {
+            None if uses_variables => environment::token()?,
+            token => token,
+        },
+        basic_auth: secret_variable("CONSUL_HTTP_AUTH").filter(|_| uses_variables).map(Secret::new),
     };
     parameters.finish()?;
     Ok(config)

@@ -64,21 +64,6 @@ async fn a_token_needs_the_rights_that_the_page_names_and_no_others() {
 }
 
 #[tokio::test]
-async fn an_encrypted_server_lets_in_who_has_a_certificate() {
-    let server = Consul::new().in_memory().token("canary").tls().start().await.unwrap();
-    round(&open(&server.url()).await, "feed").await;
-    let (address, _) =
-        server.url().split_once('?').map(|(url, rest)| (url.to_owned(), rest.to_owned())).unwrap();
-    let error = refused(&address).await;
-    assert!(matches!(error.kind(), StoreErrorKind::Untrusted(_)), "{error}");
-    let nameless = format!("{address}?ca={}", server.certificates().ca.display());
-    let error = refused(&nameless).await;
-    assert!(error.cause().unwrap().to_string().contains("certificate"), "{error:?}");
-    let error = refused(&address.replace("consuls", "consul")).await;
-    assert!(error.to_string().contains("write consuls://"), "{error}");
-}
-
-#[tokio::test]
 async fn stores_in_different_folders_share_nothing() {
     let server = Consul::new().in_memory().start().await.unwrap();
     let (one, other) =

@@ -1,10 +1,11 @@
 //! Parses an address. This uses no URL library, because a list of hosts is not a valid URL by RFC 3986.
 
-use super::{Config, Limits};
+use super::{Config, Limits, environment};
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Parameters, clean, refuse},
+    driver::address::{Host, Parameters, normalize, refuse},
 };
+use leasehold_net::TlsClient;
 use std::sync::Arc;
 
 /// The longest prefix of keys, in bytes.
@@ -14,7 +15,8 @@ const PORT: u16 = 2379;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password anywhere.
-    let Some((scheme, rest)) = clean(address)?.split_once("://") else {
+    let address = normalize(address)?;
+    let Some((scheme, rest)) = address.split_once("://") else {
         return refuse("this is not the address of an etcd store: write etcd://HOST:PORT");
     };
     let is_encrypted = match scheme {
@@ -25,16 +27,37 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut parameters = Parameters::read("an etcd store", query)?;
     let (login, hosts) = rest.rsplit_once('@').unwrap_or(("", rest));
-    let hosts = hosts.strip_suffix('/').unwrap_or(hosts);
+    parameters.alias("cacert", "ca")?;
+    let (members, with_tls) = match hosts {
+        "" | "/" => environment::endpoints()?,
+        _ => members(hosts).map(|(members, with_tls)| (members, with_tls == Some(true)))?,
+    };
+    let (is_encrypted, mut login) = (is_encrypted || with_tls, parameters.login(login)?);
+    environment::fill(&members, is_encrypted, &mut parameters, &mut login);
     let config = Config {
-        members: hosts.split(',').map(member).collect::<Result<_, _>>()?,
+        members,
         prefix: prefix(parameters.take("prefix").as_deref().unwrap_or("leasehold/"))?,
         limits: Limits::read(&mut parameters)?,
-        tls: parameters.tls(is_encrypted, "etcds")?,
-        login: parameters.login(login)?.pair()?,
+        tls: TlsClient::read(&mut parameters, is_encrypted, "etcds")?,
+        login: login.pair()?,
     };
     parameters.finish()?;
     Ok(config)
+}
+
+/// A list of hosts or of URLs, as `--endpoints` takes it, and whether the URLs ask for TLS.
+pub(super) fn members(list: &str) -> Result<(Vec<Host>, Option<bool>), StoreErrorKind> {
+    let (mut members, mut with_tls) = (Vec::new(), None);
+    for text in list.split(',').map(str::trim) {
+        let (scheme, host) = text.split_once("://").unwrap_or(("", text));
+        match scheme {
+            "" => {}
+            "http" | "https" if *with_tls.get_or_insert(scheme == "https") == (scheme == "https") => {}
+            _ => return refuse("the members must all have http://, or all https://, or no scheme"),
+        }
+        members.push(member(host.strip_suffix('/').unwrap_or(host))?);
+    }
+    Ok((members, with_tls))
 }
 
 fn member(text: &str) -> Result<Host, StoreErrorKind> {

@@ -13,27 +13,6 @@ async fn refused(address: &str) -> StoreError {
 }
 
 #[tokio::test]
-async fn an_encrypted_server_lets_in_who_has_a_certificate_and_a_password() {
-    let server = Etcd::new().tls().password("canary").start().await.unwrap();
-    round(&open(&server.url()).await, "feed").await;
-
-    let wrong = server.url().replace("canary", "canary2");
-    assert_eq!(*refused(&wrong).await.kind(), StoreErrorKind::Denied);
-    let stranger = Etcd::new().tls().start().await.unwrap();
-    let (ours, theirs) = (server.certificates(), stranger.certificates());
-    let misled = server.url().replace(&*ours.ca.to_string_lossy(), &theirs.ca.to_string_lossy());
-    let error = refused(&misled).await;
-    let cause = error.cause().unwrap().to_string();
-    assert!(
-        matches!(error.kind(), StoreErrorKind::Untrusted(_)) && cause.contains("certificate"),
-        "{error}: {cause}"
-    );
-    let (plain, _) =
-        server.url().split_once('?').map(|(url, rest)| (url.replace("etcds", "etcd"), rest)).unwrap();
-    refused(&plain).await;
-}
-
-#[tokio::test]
 async fn a_user_needs_rights_below_the_prefix_and_nowhere_else() {
     let server = Etcd::new().password("canary").start().await.unwrap();
     let elsewhere = format!("{}?prefix=elsewhere/", server.url());

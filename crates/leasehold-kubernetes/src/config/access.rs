@@ -1,12 +1,16 @@
 //! The credentials for the cluster, and the address of its API server.
 
 use super::Config;
-use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
+use http::{HeaderValue, header::USER_AGENT};
+use kube::config::{Context, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, refuse, warn_changed},
+    driver::address::{Host, MAX_FILE_BYTES, read_file, refuse, variable, warn_changed},
 };
-use std::{env, path::PathBuf};
+use std::{
+    env, io,
+    path::{Path, PathBuf},
+};
 
 /// As for `kubectl`: those of the kubeconfig, and in a pod without one, those of its service account.
 pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKind> {
@@ -21,16 +25,13 @@ pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKi
     access.connect_timeout = Some(config.limits.connect(2));
     // Requests are not retried here, because only the callers know their time limits.
     access.default_retry = false;
+    access
+        .headers
+        .push((USER_AGENT, HeaderValue::from_static(concat!("leasehold/", env!("CARGO_PKG_VERSION")))));
     if let Some(namespace) = &config.namespace {
         access.default_namespace.clone_from(namespace);
     }
     Ok(access)
-}
-
-/// Without what an env file may leave around it.
-fn variable(name: &str) -> Option<String> {
-    let value = env::var(name).ok()?;
-    Some(value.trim().trim_matches(['"', '\'']).to_owned()).filter(|value| !value.is_empty())
 }
 
 /// Merges the files. Missing ones are skipped, unless nothing else names a cluster.
@@ -43,7 +44,41 @@ fn kubeconfig(config: &Config, may_use_pod: bool) -> Result<Kubeconfig, Kubeconf
     if may_use_pod || paths.iter().any(|path| path.exists()) {
         paths.retain(|path| path.exists());
     }
-    paths.iter().try_fold(Kubeconfig::default(), |merged, path| merged.merge(Kubeconfig::read_from(path)?))
+    paths.iter().try_fold(Kubeconfig::default(), |merged, path| merged.merge(read(path)?))
+}
+
+fn read(path: &Path) -> Result<Kubeconfig, KubeconfigError> {
+    match path.metadata() {
+        // The client resolves the paths in it.
+        Ok(file) if file.is_file() && file.len() <= MAX_FILE_BYTES => Kubeconfig::read_from(path),
+        _ => {
+            let unread = |problem| KubeconfigError::ReadConfig(io::Error::other(problem), path.into());
+            Kubeconfig::from_yaml(&read_file(path).map_err(unread)?)
+        }
+    }
+}
+
+/// The client would read the files of this context whole, whatever their size.
+fn check_files(kubeconfig: &Kubeconfig, context: &Context) -> Result<(), StoreErrorKind> {
+    let clusters = kubeconfig
+        .clusters
+        .iter()
+        .filter(|named| named.name == context.cluster)
+        .flat_map(|named| &named.cluster);
+    let users = kubeconfig
+        .auth_infos
+        .iter()
+        .filter(|named| Some(&named.name) == context.user.as_ref())
+        .flat_map(|named| &named.auth_info);
+    let files = users.flat_map(|user| [&user.client_certificate, &user.client_key, &user.token_file]);
+    let is_too_large =
+        |path: &&String| Path::new(path).metadata().is_ok_and(|file| file.len() > MAX_FILE_BYTES);
+    match files.chain(clusters.map(|cluster| &cluster.certificate_authority)).flatten().find(is_too_large) {
+        Some(path) => {
+            refuse(format!("{path}, which the kubeconfig names, has more than {} MiB", MAX_FILE_BYTES >> 20))
+        }
+        None => Ok(()),
+    }
 }
 
 fn of_pod(config: &Config) -> Result<kube::Config, StoreErrorKind> {
@@ -74,10 +109,19 @@ async fn of_context(
 ) -> Result<kube::Config, StoreErrorKind> {
     let context = kubeconfig.contexts.iter().find(|context| Some(&context.name) == name.as_ref());
     let context = context.and_then(|named| named.context.clone()).unwrap_or_default();
+    check_files(&kubeconfig, &context)?;
     let cluster = kubeconfig.clusters.iter().find(|cluster| cluster.name == context.cluster);
     let names_proxy = cluster.and_then(|named| named.cluster.as_ref()?.proxy_url.as_ref()).is_some();
     let options = KubeConfigOptions { context: name, ..KubeConfigOptions::default() };
     let mut access = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.or_else(unusable)?;
+    // The client would send a line end as part of the token. A clean file is left to it, and read again each minute.
+    if let Some(path) = access.auth_info.token_file.clone().filter(|_| access.auth_info.token.is_none()) {
+        let text =
+            read_file(path.as_ref()).or_else(|problem| refuse(format!("the tokenFile {path} {problem}")))?;
+        if !Path::new(&path).metadata().is_ok_and(|file| file.len() == text.trim().len() as u64) {
+            (access.auth_info.token, access.auth_info.token_file) = (Some(text.trim().into()), None);
+        }
+    }
     if may_use_pod {
         if config.namespace.is_none() && context.namespace.is_none_or(|namespace| namespace.is_empty()) {
             return refuse(

@@ -4,11 +4,12 @@ use super::{Config, Limits};
 use crate::names;
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Parameters, clean, decode, refuse},
+    driver::address::{Parameters, decode, normalize, refuse},
 };
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
-    let Some(rest) = clean(address)?.strip_prefix("kubernetes:") else {
+    let address = normalize(address)?;
+    let Some(rest) = address.strip_prefix("kubernetes:") else {
         return refuse("this is not the address of a Kubernetes store: write kubernetes:NAMESPACE");
     };
     let (namespace, query) = rest.split_once('?').unwrap_or((rest, ""));

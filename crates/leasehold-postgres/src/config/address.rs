@@ -1,13 +1,15 @@
 //! Parses an address: the parts that PostgreSQL's own clients know, and the parameters of leasehold.
 
 use super::{
-    Config, Limits, Schema, Tls, Trust, schema, servers,
+    Config, Limits, Schema, Tls, Trust,
+    password::Password,
+    schema, servers,
     service::{self, Env},
     settings::Settings,
 };
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{self, MAX_PATIENCE, Parameters, checked_timeout, clean, duration, refuse},
+    driver::address::{self, MAX_PATIENCE, Parameters, checked_timeout, duration, normalize, refuse},
 };
 use std::time::Duration;
 
@@ -17,7 +19,8 @@ pub(crate) const MAX_CONNECTIONS: usize = 64;
 /// Parses an address, and takes missing parts from the environment.
 pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password anywhere.
-    let Some((scheme, rest)) = clean(address)?.split_once("://") else {
+    let address = normalize(address)?;
+    let Some((scheme, rest)) = address.split_once("://") else {
         return refuse(
             "this is not the address of a postgres store: write postgres://USER@HOST:PORT/DATABASE",
         );
@@ -33,16 +36,16 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
     // A statement may wait a second for a lock.
     let mut limits = Limits::read_response(&mut parameters)?.at_least(Duration::from_secs(2));
     let session_poll = parameters.timeout("session_poll", Duration::from_millis(10))?;
-    let migrates = match parameters.take("migrate").as_deref() {
-        Some("true" | "yes" | "1") => true,
-        None | Some("false" | "no" | "0") => false,
-        Some(_) => return refuse("migrate must be true or false"),
-    };
+    let migrates = parameters.flag("migrate")?.unwrap_or_default();
     let password = parameters.secret("password")?;
     let settings = Settings::read(body, parameters, env)?;
     let tls = tls(&settings, env)?;
     limits.connect_timeout = settings.get("connect_timeout").map(connect_timeout).transpose()?;
     let server = servers::client(&settings, env)?;
+    let password = match password {
+        None if server.get_password().is_none() => Password::listed(&settings, &server, env)?,
+        named => named.map(Password::Named),
+    };
     Ok(Config { server, password, tls, schema, limits, connections, session_poll, migrates })
 }
 
@@ -58,7 +61,7 @@ fn connections(number: Option<String>) -> Result<usize, StoreErrorKind> {
 fn connect_timeout(text: &str) -> Result<Duration, StoreErrorKind> {
     let timeout = match text.parse() {
         Ok(0) => MAX_PATIENCE,
-        Ok(seconds) => Duration::from_secs(seconds),
+        Ok(seconds) => Duration::from_secs(seconds).min(MAX_PATIENCE),
         Err(_) => duration("connect_timeout", text)?,
     };
     checked_timeout("connect_timeout", timeout)
@@ -85,12 +88,35 @@ fn tls(settings: &Settings, env: Env<'_>) -> Result<Tls, StoreErrorKind> {
         (Some(Trust::Require) | None, Some(_)) => Trust::VerifyCa,
         (trust, _) => trust.unwrap_or(Trust::Prefer),
     };
-    let files = address::Tls::in_files([
-        ("sslrootcert", roots.filter(|roots| roots != "system")),
-        ("sslcert", get("sslcert")),
-        ("sslkey", get("sslkey")),
-    ])?;
-    Ok(Tls { trust, files })
+    if matches!(trust, Trust::VerifyCa | Trust::VerifyFull)
+        && service::at_home(".postgresql/root.crl", env).is_some()
+    {
+        address::warn_once(
+            "~/.postgresql/root.crl is not used: leasehold does not check whether a certificate is revoked",
+        );
+    }
+    let is_direct = match settings.get("sslnegotiation") {
+        None | Some("postgres") => false,
+        // It leaves no way back to plain text.
+        Some("direct") => !matches!(trust, Trust::Disable | Trust::Prefer),
+        Some(_) => return settings.refuse("sslnegotiation", "must be postgres or direct"),
+    };
+    let sends_name = settings.get("sslsni") != Some("0");
+    let roots = roots.filter(|roots| roots != "system");
+    let with = |certificate, key| {
+        let files = address::Tls::in_files([
+            ("sslrootcert", roots.clone()),
+            ("sslcert", certificate),
+            ("sslkey", key),
+        ])?;
+        Ok::<_, StoreErrorKind>(Tls { trust, files, is_direct, sends_name })
+    };
+    let or_usual =
+        |name, file| get(name).or_else(|| Some(service::at_home(file, env)?.display().to_string()));
+    // Nobody has named the usual files, so they count only if they can be used.
+    with(or_usual("sslcert", ".postgresql/postgresql.crt"), or_usual("sslkey", ".postgresql/postgresql.key"))
+        .and_then(|tls| tls.connector().map(|_| tls))
+        .or_else(|_| with(get("sslcert"), get("sslkey")))
 }
 
 #[cfg(test)]
@@ -190,7 +216,6 @@ mod tests {
             ("postgres://u:canary@h?passwrod=canary", "no parameter"),
             ("postgres://u:canary@h?schema=a-b", "invalid schema"),
             ("postgres://u:canary@h?sslmode=maybe", "sslmode must be"),
-            ("postgres://u:canary@h?sslmode=allow", "prefer or require"),
             ("postgres://h:7/a@b", "as %40"),
             ("postgres://h?connections=0", "1 to 64"),
             ("postgres://h?migrate=perhaps", "true or false"),

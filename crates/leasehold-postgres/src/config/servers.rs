@@ -9,7 +9,7 @@ use std::path::Path;
 use tokio_postgres::{Config, config::TargetSessionAttrs};
 
 /// The default directory of the server's Unix socket.
-const SOCKETS: &str = "/var/run/postgresql";
+pub(super) const SOCKETS: &str = "/var/run/postgresql";
 const PORT: &str = "5432";
 
 /// A client that goes where libpq would.

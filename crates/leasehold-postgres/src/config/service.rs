@@ -1,13 +1,10 @@
 //! The connection service file of libpq, `pg_service.conf`.
 
-use leasehold_core::{StoreErrorKind, driver::address::refuse};
-use std::{
-    fs::File,
-    io::Read,
-    path::{Path, PathBuf},
+use leasehold_core::{
+    StoreErrorKind,
+    driver::address::{read_file, refuse},
 };
-
-const MAX_BYTES: usize = 1 << 20;
+use std::path::{Path, PathBuf};
 
 /// Reads an environment variable.
 pub(super) type Env<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -40,13 +37,8 @@ pub(super) fn at_home(file: &str, env: Env<'_>) -> Option<PathBuf> {
 }
 
 fn section(path: &Path, name: &str) -> Result<Option<Section>, String> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| format!("cannot be read: {error}"))? > MAX_BYTES {
-        return Err(format!("has more than {MAX_BYTES} bytes"));
-    }
-    let (text, heading) = (String::from_utf8_lossy(&bytes), format!("[{name}]"));
-    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).zip(1..);
+    let (text, heading) = (read_file(path)?, format!("[{name}]"));
+    let mut lines = text.lines().map(str::trim).zip(1..);
     if !lines.any(|(line, _)| line.starts_with(&heading)) {
         return Ok(None);
     }

@@ -9,12 +9,13 @@ use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 
 /// Settings that this crate interprets, and their variables.
-const INTERPRETED: [(&str, &str); 13] = [
+const INTERPRETED: [(&str, &str); 16] = [
     ("host", "PGHOST"),
     ("hostaddr", "PGHOSTADDR"),
     ("port", "PGPORT"),
     ("user", "PGUSER"),
     ("password", "PGPASSWORD"),
+    ("passfile", "PGPASSFILE"),
     ("dbname", "PGDATABASE"),
     ("service", "PGSERVICE"),
     ("target_session_attrs", "PGTARGETSESSIONATTRS"),
@@ -23,6 +24,8 @@ const INTERPRETED: [(&str, &str); 13] = [
     ("sslrootcert", "PGSSLROOTCERT"),
     ("sslcert", "PGSSLCERT"),
     ("sslkey", "PGSSLKEY"),
+    ("sslsni", "PGSSLSNI"),
+    ("sslnegotiation", "PGSSLNEGOTIATION"),
 ];
 /// Settings that are passed to the client unchanged.
 const PASSED_ON: [(&str, &str); 8] = [
@@ -46,6 +49,24 @@ const UNSUPPORTED: [(&str, &str, &[&str]); 7] = [
     ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION", &["TLSv1", "TLSv1.1", "TLSv1.2"]),
 ];
 
+/// Settings of libpq, Prisma, Supabase, Rails, pgx, sqlx and JDBC for their own pools, caches and sessions.
+const HARMLESS: &str = "client_encoding fallback_application_name keepalives_count tcp_user_timeout sslcompression krbsrvname gsslib \
+    gssdelegation max_protocol_version pgbouncer connection_limit pool_timeout socket_timeout statement_cache_size supa workaround \
+    uselibpqcompat pool encoding charset serverVersion timeout checkout_timeout reaping_frequency reconnect prepared_statements \
+    advisory_locks prepared_statement_cache_size pool_size pool_max_conns pool_min_conns pool_max_conn_lifetime \
+    pool_max_conn_idle_time default_query_exec_mode statement_cache_capacity statement-cache-capacity binary_parameters \
+    statement_timeout timezone TimeZone search_path currentSchema prepareThreshold reWriteBatchedInserts stringtype tcpKeepAlive \
+    socketTimeout loginTimeout";
+/// Their names for settings of libpq.
+const ALIASES: [(&str, &str); 6] = [
+    ("ssl-mode", "sslmode"),
+    ("database", "dbname"),
+    ("ApplicationName", "application_name"),
+    ("connectTimeout", "connect_timeout"),
+    ("channelBinding", "channel_binding"),
+    ("targetServerType", "target_session_attrs"),
+];
+
 #[derive(Clone, Copy)]
 enum Source {
     Address,
@@ -66,17 +87,36 @@ pub(super) struct Settings {
 impl Settings {
     /// `body` is the part of the address between `://` and `?`. Refuses the parameters that are left.
     pub(super) fn read(body: &str, mut parameters: Parameters, env: Env<'_>) -> Result<Self, StoreErrorKind> {
-        let supported = || INTERPRETED.into_iter().chain(PASSED_ON);
-        let all = || supported().chain(UNSUPPORTED.map(|(name, variable, _)| (name, variable)));
+        let all = || {
+            INTERPRETED
+                .into_iter()
+                .chain(PASSED_ON)
+                .chain(UNSUPPORTED.map(|(name, variable, _)| (name, variable)))
+        };
         let mut settings = Self::default();
-        for (name, _) in supported() {
+        parameters.ignore(HARMLESS);
+        ALIASES.iter().try_for_each(|(other, name)| parameters.alias(other, name))?;
+        for (name, _) in all() {
             settings.fill(name, parameters.take(name), Source::Address);
         }
+        let accepted = parameters.take("sslaccept").map(|accepted| match &*accepted {
+            "strict" => Ok(true),
+            "accept_invalid_certs" => Ok(false),
+            _ => refuse("sslaccept must be strict or accept_invalid_certs"),
+        });
+        // Prisma's way to say it, beside `sslmode=require`.
+        if accepted.transpose()? == Some(true) {
+            settings.values.insert("sslmode", ("verify-full".into(), Source::Address));
+        }
+        settings.fill("sslmode", parameters.take("ssl"), Source::Address);
         parameters.finish()?;
         settings.read_body(body)?;
         settings.read_variable("service", "PGSERVICE", env);
         if let Some(service) = settings.get("service").map(str::to_owned) {
             for (key, value) in service::find(&service, env)? {
+                if HARMLESS.split_whitespace().any(|name| name == key) {
+                    continue;
+                }
                 let Some((name, _)) = all().find(|(name, _)| *name == key && key != "service") else {
                     return refuse(format!("the service {service:?} sets {key}, which is not supported"));
                 };
@@ -90,8 +130,10 @@ impl Settings {
         settings.fill("sslmode", required.map(|_| "require".into()), Source::Variable("PGREQUIRESSL"));
         for (name, _, harmless) in UNSUPPORTED {
             if settings.get(name).is_some_and(|value| !harmless.contains(&value)) {
-                return settings
-                    .refuse(name, "asks for a check that leasehold cannot make: unset it for this process");
+                return settings.refuse(
+                    name,
+                    "asks for a check that leasehold cannot make: leave it out for this process",
+                );
             }
         }
         Ok(settings)

@@ -112,7 +112,12 @@ async fn a_certificate_that_nobody_checks_may_be_of_any_kind_and_one_that_is_ref
         .await;
         // Whoever names an authority wants it to be asked.
         let unchecked = full.replace("verify-full", "require").replace(&format!("sslrootcert={root}"), "");
-        round(&open(&unchecked).await, "job").await;
+        for version in ["TLSv1.2", "TLSv1.3"] {
+            server.sql(&format!("ALTER SYSTEM SET ssl_max_protocol_version = '{version}'"));
+            server.sql("SELECT pg_reload_conf()");
+            server.until("SHOW ssl_max_protocol_version", version).await;
+            round(&open(&unchecked).await, "job").await;
+        }
     }
 }
 

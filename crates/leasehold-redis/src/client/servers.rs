@@ -237,9 +237,13 @@ impl Way {
 fn address(node: &Host, config: &Config) -> ConnectionAddr {
     let (host, port) = (node.name.clone(), node.port);
     match &config.tls {
-        Some(_) => ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None },
+        Some(_) => ConnectionAddr::TcpTls { host, port, insecure: config.skips_verify, tls_params: None },
         None => ConnectionAddr::Tcp(host, port),
     }
+}
+
+const fn tls_mode(config: &Config) -> TlsMode {
+    if config.skips_verify { TlsMode::Insecure } else { TlsMode::Secure }
 }
 
 fn certificates(config: &Config) -> Option<TlsCertificates> {
@@ -278,7 +282,7 @@ fn cluster(nodes: &[Host], config: &Config) -> Result<ClusterClient, RedisError>
         // See `super::cluster`.
         .retries(0);
     if let Some(certificates) = certificates(config) {
-        builder = builder.tls(TlsMode::Secure).certs(certificates);
+        builder = builder.tls(tls_mode(config)).certs(certificates);
     }
     builder.build()
 }

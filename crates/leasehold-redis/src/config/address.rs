@@ -1,9 +1,9 @@
 //! Parses an address. This uses no URL library, because a list of hosts is not a valid URL by RFC 3986.
 
-use super::{Config, Limits, Target, Wait};
+use super::{Config, Limits, Target, Wait, dialect};
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Login, Parameters, Secret, clean, decode, refuse},
+    driver::address::{Host, Login, Parameters, Secret, decode, normalize, refuse},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,8 @@ const SENTINEL_PORT: u16 = 26379;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password anywhere.
-    let Some((scheme, rest)) = clean(address)?.split_once("://") else {
+    let address = normalize(address)?;
+    let Some((scheme, rest)) = address.split_once("://") else {
         return refuse("this is not the address of a redis store: write redis://HOST:PORT/DB");
     };
     if !Config::SCHEMES.contains(&scheme) {
@@ -26,25 +27,32 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         scheme.split_once('+').unwrap_or((scheme, if scheme == "unix" { scheme } else { "" }));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let mut parameters = Parameters::read("a redis store", query)?;
-    parameters.alias("witness_poll", "session_poll")?;
-    // For addresses that other clients share. Every server speaks RESP2, and the store needs nothing of RESP3.
-    if !matches!(parameters.take("protocol").as_deref(), None | Some("2" | "3" | "resp2" | "resp3")) {
-        return refuse("protocol must be resp2 or resp3");
-    }
+    dialect::translate(&mut parameters)?;
+    let is_encrypted = parameters.flag("ssl")? == Some(true) || matches!(protocol, "rediss" | "valkeys");
+    // As the crate `redis` writes it.
+    let insecure = rest.strip_suffix("#insecure").filter(|_| is_encrypted);
+    let skips_verify =
+        (dialect::skips_verify(&mut parameters, is_encrypted)? || insecure.is_some()) && is_encrypted;
+    let rest = insecure.unwrap_or(rest);
     let sentinel = sentinel(&mut parameters)?;
     if kind != "sentinel" && sentinel != Login::default() {
         return refuse("parameters that begin with sentinel_ need a redis+sentinel:// address");
     }
-    // A socket is a path, and nothing else.
-    let (authority, path) =
-        if kind == "unix" { ("", rest) } else { rest.split_once('/').unwrap_or((rest, "")) };
+    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+    if kind == "unix" && is_encrypted {
+        return refuse("ssl is not for a socket: leave it out");
+    }
+    if kind == "unix" && !login.is_empty() && (path.contains('@') || query.contains('@')) {
+        return refuse("in a password, write / as %2F and @ as %40");
+    }
     let (target, number) = target(kind, hosts, path, sentinel)?;
     let config = Config {
         target,
         database: database(parameters.take("db").as_deref().or(number).unwrap_or("0"))?,
-        login: parameters.login(login)?,
-        tls: parameters.tls(matches!(protocol, "rediss" | "valkeys"), "rediss")?,
+        login: dialect::login(&mut parameters, login)?,
+        tls: parameters.tls(is_encrypted, "rediss")?,
+        skips_verify,
         prefix: prefix(parameters.take("prefix").as_deref().unwrap_or("leasehold:"))?,
         limits: Limits::read(&mut parameters)?,
         wait: wait(&mut parameters)?,
@@ -72,7 +80,7 @@ fn target<'a>(
     login: Login,
 ) -> Result<(Target, Option<&'a str>), StoreErrorKind> {
     if kind == "unix" {
-        let path = decode(path)?;
+        let path = decode(&format!("{hosts}{path}"))?;
         if !path.starts_with('/') {
             return refuse("a socket needs an absolute path: write redis+unix:///run/redis.sock");
         }

@@ -3,8 +3,9 @@
 use super::{Config, Limits};
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Parameters, check_literal, clean, decode, refuse},
+    driver::address::{Host, Parameters, check_literal, decode, normalize, refuse},
 };
+use leasehold_net::TlsClient;
 use std::sync::Arc;
 
 /// The longest chroot, in bytes.
@@ -14,7 +15,10 @@ const PORT: u16 = 2181;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password anywhere.
-    let Some(rest) = clean(address)?.strip_prefix("zookeeper://") else {
+    let address = normalize(address)?;
+    let Some((scheme, rest)) =
+        address.split_once("://").filter(|(scheme, _)| Config::SCHEMES.contains(scheme))
+    else {
         return refuse("this is not the address of a ZooKeeper store: write zookeeper://HOST:PORT/CHROOT");
     };
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -28,8 +32,14 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         chroot: chroot(&decode(path)?)?,
         limits: Limits::read(&mut parameters)?,
         login: parameters.login(login)?.pair()?,
+        sasl: parameters.flag("sasl")?,
+        tls: TlsClient::read(&mut parameters, scheme == "zookeepers", "zookeepers")?,
     };
     parameters.finish()?;
+    if config.sasl == Some(true) && config.login.is_none() {
+        return refuse("sasl needs a user and a password: write USER:PASSWORD@HOST");
+    }
+    config.tls.as_ref().map(TlsClient::config).transpose()?;
     // The client sends USER:PASSWORD, and the server splits it at the first colon.
     if config.login.as_ref().is_some_and(|(user, _)| user.contains(':')) {
         return refuse("a user name must not contain a colon");

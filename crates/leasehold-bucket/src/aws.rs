@@ -1,0 +1,185 @@
+//! The settings that the tools of AWS read. The address comes first, then the variables, then the profile.
+
+mod credentials;
+mod profile;
+mod source;
+
+pub(crate) use credentials::NoCredentials;
+
+use crate::{config::Config, wire::Wire};
+use credentials::{Cached, Explained};
+use http::Uri;
+use leasehold_core::{
+    StoreErrorKind,
+    driver::address::{Secret, refuse, variable, warn_once},
+};
+use leasehold_net::TlsClient;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredentialProvider, Checksum};
+use profile::Profile;
+use source::Source;
+use std::{env, sync::Arc};
+
+/// Where the bucket is, and who we are there.
+pub(crate) struct Aws {
+    pub(crate) builder: AmazonS3Builder,
+    pub(crate) endpoint: Option<String>,
+    pub(crate) tls: TlsClient,
+    /// `None`: one that the client finds by itself.
+    source: Option<Source>,
+    /// Whether only the role of the host is left.
+    is_guess: bool,
+}
+
+impl Aws {
+    pub(crate) fn read(config: &Config) -> Result<Self, StoreErrorKind> {
+        let mut builder = from_variables()?.with_bucket_name(&config.bucket);
+        let given = builder.clone();
+        let get = |key| given.get_config_value(&key);
+        let is_signed = config.is_signed && !get(Key::SkipSignature).is_some_and(|value| is_true(&value));
+        let has_credentials =
+            [Key::AccessKeyId, Key::SecretAccessKey].into_iter().any(|key| get(key).is_some())
+                || [Key::WebIdentityTokenFile, Key::RoleArn].into_iter().all(|key| get(key).is_some());
+        let needs_profile = config.profile.is_some() || (is_signed && !has_credentials);
+        let profile = match Profile::chosen(config.profile.clone()) {
+            Err(_) if !needs_profile => Profile::default(),
+            profile => profile?,
+        };
+        let setting =
+            |name: &str| variable(&format!("AWS_{}", name.to_uppercase())).or_else(|| profile.get(name));
+        let is_on = |name| setting(name).is_some_and(|value| is_true(&value));
+        let source = if needs_profile { Source::of(&profile)? } else { None };
+
+        let region = config.region.clone().or_else(|| get(Key::Region)).or_else(|| profile.get("region"));
+        let region = region.unwrap_or_else(|| "us-east-1".into());
+        if !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
+            return refuse(
+                "the region of AWS_REGION or of the profile is invalid: write one such as eu-central-1",
+            );
+        }
+        let mut endpoint =
+            config.endpoint.clone().or_else(|| get(Key::S3Endpoint)).or_else(|| get(Key::Endpoint));
+        if endpoint.is_none() && !is_on("ignore_configured_endpoint_urls") {
+            endpoint = endpoint_of(&profile, config, source.is_some())?;
+        }
+        let variants = [("use_fips_endpoint", "-fips"), ("use_dualstack_endpoint", ".dualstack")];
+        let variant: String =
+            variants.iter().filter(|(name, _)| is_on(name)).map(|(_, part)| *part).collect();
+        if endpoint.is_none() && !variant.is_empty() {
+            endpoint = Some(format!("https://{}.s3{variant}.{region}.amazonaws.com", config.bucket));
+            builder = builder.with_virtual_hosted_style_request(true);
+        }
+        let uri = endpoint
+            .as_deref()
+            .map(|endpoint| url("the endpoint of AWS_ENDPOINT_URL or of the profile", endpoint))
+            .transpose()?;
+        if let Some(endpoint) = &endpoint {
+            builder = builder.with_config(Key::S3Endpoint, endpoint);
+        }
+        if get(Key::Checksum).is_none()
+            && sends_checksum(uri.as_ref(), setting("request_checksum_calculation").as_deref())
+        {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+        if let Some(metadata) = setting("ec2_metadata_service_endpoint") {
+            url("AWS_EC2_METADATA_SERVICE_ENDPOINT", &metadata)?;
+            builder = builder.with_metadata_endpoint(metadata.trim_end_matches('/'));
+        }
+        let mut tls = config.tls.clone();
+        if tls.files.ca.is_none() && uri.is_none_or(|uri| uri.scheme_str() == Some("https")) {
+            let name = if variable("AWS_CA_BUNDLE").is_some() { "AWS_CA_BUNDLE" } else { "ca_bundle" };
+            tls.files.ca = setting("ca_bundle").map(|path| Secret::in_pem(name, &path)).transpose()?;
+        }
+        tls.config()?;
+        let is_guess = is_signed && !has_credentials && get(Key::ContainerCredentialsRelativeUri).is_none();
+        let is_disabled = is_on("ec2_metadata_disabled");
+        let source = match source {
+            None if is_guess => Source::of_container()?.or_else(|| is_disabled.then_some(Source::Nothing)),
+            source => source,
+        };
+        Ok(Self {
+            builder: builder.with_region(region).with_skip_signature(!is_signed),
+            endpoint,
+            tls,
+            source,
+            is_guess,
+        })
+    }
+
+    /// A provider that has nothing cached.
+    pub(crate) fn credentials(&self, wire: Wire) -> object_store::Result<AwsCredentialProvider> {
+        if let Some(source) = self.source.clone() {
+            return Ok(Arc::new(Cached::new(source, wire)));
+        }
+        let client = self.builder.clone().with_http_connector(wire).build()?;
+        Ok(Arc::new(Explained::new(client.credentials().clone(), self.is_guess)))
+    }
+}
+
+/// As the client's own `from_env`, which keeps empty variables and line ends, and panics on what does not fit into a header.
+fn from_variables() -> Result<AmazonS3Builder, StoreErrorKind> {
+    let mut builder = AmazonS3Builder::new();
+    for name in
+        env::vars_os().filter_map(|(name, _)| name.into_string().ok()).filter(|name| name.starts_with("AWS_"))
+    {
+        let (Ok(key), Some(value)) = (name.to_ascii_lowercase().parse(), variable(&name)) else { continue };
+        if matches!(key, Key::AccessKeyId | Key::Token) && !source::fits_a_header(&value) {
+            return refuse(format!("{name} must be one line of ASCII"));
+        }
+        builder = builder.with_config(key, value);
+    }
+    Ok(builder)
+}
+
+/// Versions up to 0.1.1 read no profile, and went to Amazon with the keys of the environment or the role of the host. So the
+/// endpoint of a profile counts only if somebody has chosen that profile for this store.
+fn endpoint_of(
+    profile: &Profile,
+    config: &Config,
+    has_the_credentials: bool,
+) -> Result<Option<String>, StoreErrorKind> {
+    let Some(endpoint) = profile.get("endpoint_url") else { return Ok(None) };
+    if config.profile.is_some() || (profile.is_named && has_the_credentials) {
+        return Ok(Some(endpoint));
+    }
+    let problem = format!(
+        "the address means a bucket at Amazon, but the AWS profile has an endpoint_url: add profile={} to the address to use it, or \
+         set AWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true",
+        profile.name
+    );
+    if has_the_credentials {
+        return refuse(problem);
+    }
+    warn_once(&problem);
+    Ok(None)
+}
+
+/// Amazon demands one for a bucket with a default retention. Some other services refuse the header.
+fn sends_checksum(endpoint: Option<&Uri>, calculation: Option<&str>) -> bool {
+    calculation.is_some_and(|when| when.eq_ignore_ascii_case("when_supported"))
+        || endpoint
+            .and_then(Uri::host)
+            .is_none_or(|host| host.trim_end_matches(".cn").ends_with(".amazonaws.com"))
+}
+
+fn url(setting: &str, text: &str) -> Result<Uri, StoreErrorKind> {
+    match text.parse::<Uri>() {
+        Ok(uri) if matches!(uri.scheme_str(), Some("http" | "https")) => Ok(uri),
+        _ => refuse(format!("{setting} must be a URL that begins with http:// or https://")),
+    }
+}
+
+fn is_true(value: &str) -> bool {
+    matches!(&*value.to_ascii_lowercase(), "true" | "1" | "on" | "yes" | "y")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn amazon_gets_a_checksum_and_other_services_if_it_is_asked_for() {
+        let sends = |endpoint: &str, when| sends_checksum(endpoint.parse().ok().as_ref(), when);
+        assert!(sends("", None) && sends("https://s3.eu-west-1.amazonaws.com", None));
+        assert!(!sends("http://minio:9000", None) && sends("http://minio:9000", Some("WHEN_SUPPORTED")));
+    }
+}

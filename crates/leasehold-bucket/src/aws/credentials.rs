@@ -1,0 +1,117 @@
+//! Gives the client its credentials, or the reason why there are none.
+
+use super::source::{Source, denied, none, passing};
+use crate::wire::Wire;
+use futures_util::future::BoxFuture;
+use leasehold_core::{
+    BootClock, Clock, Moment,
+    driver::{DriverError, root_cause},
+};
+use object_store::{
+    CredentialProvider, Error, Result,
+    aws::{AwsCredential, AwsCredentialProvider},
+};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+use tokio::sync::Mutex;
+
+/// Credentials with less time left are replaced, as by the client's own providers.
+const MARGIN: Duration = Duration::from_mins(5);
+
+/// Carries the reason through the client. No request was sent.
+#[derive(Debug, thiserror::Error)]
+#[error("no credentials")]
+pub(crate) struct NoCredentials(pub(crate) DriverError);
+
+fn carried(error: DriverError) -> Error {
+    Error::Generic { store: "S3", source: Box::new(NoCredentials(error)) }
+}
+
+/// Asks a source no more often than is needed. Keys without an end are kept until the service refuses them.
+pub(super) struct Cached {
+    source: Source,
+    wire: Wire,
+    /// With the moment at which they came, and the time for which they are used.
+    last: Mutex<Option<(Arc<AwsCredential>, Moment, Duration)>>,
+}
+
+impl Cached {
+    pub(super) fn new(source: Source, wire: Wire) -> Self {
+        Self { source, wire, last: Mutex::default() }
+    }
+}
+
+impl fmt::Debug for Cached {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Cached")
+    }
+}
+
+impl CredentialProvider for Cached {
+    type Credential = AwsCredential;
+
+    fn get_credential<'a: 'c, 'c>(&'a self) -> BoxFuture<'c, Result<Arc<AwsCredential>>> {
+        Box::pin(async {
+            let mut last = self.last.lock().await;
+            if let Some((keys, came, used_for)) = &*last
+                && BootClock.now().since(*came) < *used_for
+            {
+                return Ok(keys.clone());
+            }
+            let (keys, valid) = self.source.fetch(&self.wire).await.map_err(carried)?;
+            let used_for = match self.source {
+                // Other programs write new keys into the file.
+                Source::Keys(_) => Duration::ZERO,
+                _ => valid.unwrap_or(Duration::MAX).saturating_sub(MARGIN),
+            };
+            Ok(last.insert((keys.into(), BootClock.now(), used_for)).0.clone())
+        })
+    }
+}
+
+/// A provider of the client, whose failures are told apart from those of the bucket.
+#[derive(Debug)]
+pub(super) struct Explained {
+    provider: AwsCredentialProvider,
+    /// Whether the host's role is asked for only because nothing else was named, and has never been given.
+    is_guess: AtomicBool,
+}
+
+impl Explained {
+    pub(super) fn new(provider: AwsCredentialProvider, is_guess: bool) -> Self {
+        Self { provider, is_guess: is_guess.into() }
+    }
+
+    fn explain(&self, error: &Error) -> DriverError {
+        let cause = root_cause(error);
+        // Not the body of the answer.
+        let status = cause.split_once("status code: ").and_then(|(_, status)| status.split(':').next());
+        let said =
+            format!("the service that issues the credentials of the role: {}", status.unwrap_or(&cause));
+        match status {
+            Some(status) if status.starts_with('5') || status.starts_with("429") => passing(said),
+            _ if self.is_guess.load(Ordering::Relaxed) => none(),
+            Some(_) => denied(said),
+            None => passing(said),
+        }
+    }
+}
+
+impl CredentialProvider for Explained {
+    type Credential = AwsCredential;
+
+    fn get_credential<'a: 'c, 'c>(&'a self) -> BoxFuture<'c, Result<Arc<AwsCredential>>> {
+        Box::pin(async {
+            let credential =
+                self.provider.get_credential().await.map_err(|error| carried(self.explain(&error)))?;
+            self.is_guess.store(false, Ordering::Relaxed);
+            Ok(credential)
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! A profile of `~/.aws/config` and `~/.aws/credentials`.
+
+use leasehold_core::{
+    StoreErrorKind,
+    driver::address::{read_file, refuse, variable},
+};
+use std::{collections::BTreeMap, env, path::PathBuf};
+
+/// A setting that is indented below another has both names: `s3.endpoint_url`.
+type Section = BTreeMap<String, String>;
+
+#[derive(Default)]
+pub(super) struct Profile {
+    pub(super) name: String,
+    /// Whether the address or a variable has chosen it.
+    pub(super) is_named: bool,
+    settings: Section,
+}
+
+impl Profile {
+    /// That of the address, else that of the variables, else `default`, which need not exist.
+    pub(super) fn chosen(name: Option<String>) -> Result<Self, StoreErrorKind> {
+        let name = name.or_else(|| variable("AWS_PROFILE")).or_else(|| variable("AWS_DEFAULT_PROFILE"));
+        let (is_named, name) = (name.is_some(), name.unwrap_or_else(|| "default".into()));
+        let (config, credentials) =
+            (file("AWS_CONFIG_FILE", "config")?, file("AWS_SHARED_CREDENTIALS_FILE", "credentials")?);
+        let sections = [
+            section(&config, "default").filter(|_| name == "default"),
+            section(&config, &format!("profile {name}")),
+            section(&credentials, &name),
+        ];
+        if name != "default" && sections.iter().all(Option::is_none) {
+            return refuse(format!(
+                "the AWS profile {name:?} (of profile= or AWS_PROFILE) is not defined in ~/.aws/config or ~/.aws/credentials, or in \
+                 the files of AWS_CONFIG_FILE and AWS_SHARED_CREDENTIALS_FILE"
+            ));
+        }
+        let mut settings: Section = sections.into_iter().flatten().flatten().collect();
+        if let Some(services) = settings.get("services") {
+            let Some(mut services) = section(&config, &format!("services {services}")) else {
+                return refuse(format!(
+                    "the services {services:?} of the AWS profile {name:?} are not defined"
+                ));
+            };
+            settings.extend(services.remove("s3.endpoint_url").map(|url| ("endpoint_url".into(), url)));
+        }
+        Ok(Self { name, is_named, settings })
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<String> {
+        let value = self.settings.get(name)?;
+        // In a command, quotes are meant.
+        let value = if name == "credential_process" { value } else { value.trim_matches(['"', '\'']) };
+        Some(value.to_owned()).filter(|value| !value.is_empty())
+    }
+}
+
+/// Empty if it does not exist.
+fn file(setting: &str, usual: &str) -> Result<String, StoreErrorKind> {
+    let path = variable(setting).unwrap_or_else(|| format!("~/.aws/{usual}"));
+    let path = match path.strip_prefix("~/") {
+        Some(rest) => env::home_dir().map(|home| home.join(rest)),
+        None => Some(PathBuf::from(path)),
+    };
+    let Some(path) = path.filter(|path| path.exists()) else { return Ok(String::new()) };
+    read_file(&path)
+        .or_else(|problem| refuse(format!("{} {problem}; name another file in {setting}", path.display())))
+}
+
+fn section(text: &str, heading: &str) -> Option<Section> {
+    let (mut found, mut is_inside) = (None::<Section>, false);
+    // The last setting without a value, and its indentation.
+    let mut parent = None::<(String, usize)>;
+    for line in text.split(['\r', '\n']) {
+        let indentation = line.len() - line.trim_start().len();
+        let line = [" #", " ;", "\t#", "\t;"]
+            .iter()
+            .fold(line, |line, comment| line.split_once(comment).map_or(line, |(kept, _)| kept))
+            .trim();
+        if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            (is_inside, parent) =
+                (name.replace(['"', '\''], "").split_whitespace().eq(heading.split_whitespace()), None);
+            if is_inside {
+                found.get_or_insert_default();
+            }
+        } else if is_inside
+            && !line.starts_with(['#', ';'])
+            && let Some((name, value)) = line.split_once(['=', ':'])
+        {
+            let mut name = name.trim().to_ascii_lowercase();
+            match &parent {
+                Some((outer, depth)) if indentation > *depth => name = format!("{outer}.{name}"),
+                _ => parent = value.is_empty().then(|| (name.clone(), indentation)),
+            }
+            found.get_or_insert_default().insert(name, value.trim().to_owned());
+        }
+    }
+    found
+}

@@ -1,0 +1,187 @@
+//! The sources of credentials that the client lacks.
+
+use super::{profile::Profile, url};
+use crate::wire::Wire;
+use http::{Request, Uri, header::AUTHORIZATION};
+use jiff::Timestamp;
+use leasehold_core::{
+    StoreErrorKind,
+    driver::{
+        DriverError,
+        address::{Host, Secret, refuse, variable},
+        root_cause,
+    },
+};
+use object_store::{aws::AwsCredential, client::HttpService};
+use serde::Deserialize;
+use std::{process::Stdio, time::Duration};
+use tokio::{io::AsyncReadExt, process::Command, task::spawn_blocking, time::timeout};
+
+/// A program may ask a person, or a slow service.
+const PROGRAM_WITHIN: Duration = Duration::from_secs(60);
+const MAX_OUTPUT_BYTES: u64 = 1 << 20;
+/// The agents of ECS and EKS.
+const AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
+
+/// Credentials, and for how long they are valid, if they expire.
+pub(super) type Fetched = (AwsCredential, Option<Duration>);
+
+#[derive(Clone)]
+pub(super) enum Source {
+    /// The keys in the profile of this name.
+    Keys(String),
+    /// The words of a command, and what errors call it. Its arguments may be secrets.
+    Program(Vec<String>, String),
+    /// A URL, and the token for it.
+    Container(Uri, Option<Secret>),
+    /// There is none, and the role of the host may not be asked for.
+    Nothing,
+}
+
+/// What programs print and agents answer.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Issued {
+    access_key_id: String,
+    secret_access_key: String,
+    #[serde(alias = "Token")]
+    session_token: Option<String>,
+    expiration: Option<String>,
+}
+
+impl Source {
+    pub(super) fn of(profile: &Profile) -> Result<Option<Self>, StoreErrorKind> {
+        let name = &profile.name;
+        let logins = ["role_arn", "sso_session", "sso_start_url", "login_session"];
+        if let Some(setting) = logins.iter().find(|setting| profile.get(setting).is_some()) {
+            let words =
+                ["aws", "configure", "export-credentials", &format!("--profile={name}")].map(str::to_owned);
+            let called =
+                format!("`{}` (version 2 of the AWS CLI, for the profile's {setting})", words.join(" "));
+            return Ok(Some(Self::Program(words.into(), called)));
+        }
+        if profile.get("aws_access_key_id").or_else(|| profile.get("aws_secret_access_key")).is_some() {
+            return Ok(Some(Self::Keys(name.clone())));
+        }
+        let Some(command) = profile.get("credential_process") else { return Ok(None) };
+        let called = format!("the credential_process of the AWS profile {name:?}");
+        match shlex::split(&command) {
+            Some(words) if !words.is_empty() => Ok(Some(Self::Program(words, called))),
+            _ => refuse(format!("{called} is not a command: check its quotes")),
+        }
+    }
+
+    pub(super) fn of_container() -> Result<Option<Self>, StoreErrorKind> {
+        const NAME: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+        const FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
+        let Some(uri) = variable(NAME).map(|text| url(NAME, &text)).transpose()? else { return Ok(None) };
+        if let Some(path) = variable(FILE) {
+            return Ok(Some(Self::Container(uri, Some(Secret::in_file(FILE, &path)?))));
+        }
+        let host = Host::parse(uri.host().unwrap_or_default(), 80, NAME)?;
+        if uri.scheme_str() == Some("http") && !host.is_loopback() && !AGENTS.contains(&&*host.name) {
+            return refuse(format!(
+                "{NAME} needs https://, unless it names this host or the agent of ECS or EKS"
+            ));
+        }
+        Ok(Some(Self::Container(uri, variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(Secret::new))))
+    }
+
+    pub(super) async fn fetch(&self, wire: &Wire) -> Result<Fetched, DriverError> {
+        let (issued, called) = match self {
+            Self::Nothing => return Err(none()),
+            Self::Keys(name) => (Some(keys(name)?), "the AWS profile"),
+            Self::Program(words, called) => {
+                (serde_json::from_slice(&run(words, called).await?).ok(), &**called)
+            }
+            Self::Container(uri, token) => (
+                serde_json::from_slice(&ask(uri, token.as_ref(), wire).await?).ok(),
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+            ),
+        };
+        // The parser's error would quote them.
+        issued.and_then(Issued::checked).ok_or_else(|| denied(format!("{called} gave no valid credentials")))
+    }
+}
+
+impl Issued {
+    fn checked(self) -> Option<Fetched> {
+        let end = self.expiration.map(|end| end.parse::<Timestamp>()).transpose().ok()?;
+        let left = end.map(|end| end.duration_since(Timestamp::now()).try_into().unwrap_or_default());
+        let token = self.session_token.filter(|token| !token.is_empty());
+        let is_valid = fits_a_header(&self.access_key_id) && token.as_deref().is_none_or(fits_a_header);
+        is_valid.then_some((
+            AwsCredential { key_id: self.access_key_id, secret_key: self.secret_access_key, token },
+            left,
+        ))
+    }
+}
+
+pub(super) fn fits_a_header(text: &str) -> bool {
+    text.bytes().all(|byte| (b' '..=b'~').contains(&byte))
+}
+
+fn keys(name: &str) -> Result<Issued, StoreErrorKind> {
+    let profile = Profile::chosen(Some(name.to_owned()))?;
+    let get = |setting| {
+        profile.get(setting).map_or_else(|| refuse(format!("the AWS profile {name:?} has no {setting}")), Ok)
+    };
+    Ok(Issued {
+        access_key_id: get("aws_access_key_id")?,
+        secret_access_key: get("aws_secret_access_key")?,
+        session_token: profile.get("aws_session_token"),
+        expiration: None,
+    })
+}
+
+async fn run(words: &[String], called: &str) -> Result<Vec<u8>, DriverError> {
+    let mut command = Command::new(&words[0]);
+    command.args(&words[1..]).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
+    // A program may reap all children of its main thread.
+    let child = spawn_blocking(move || command.spawn()).await.unwrap_or_else(|ended| Err(ended.into()));
+    let mut child = child.map_err(|error| denied(format!("{called} cannot be started: {error}")))?;
+    let mut output = Vec::new();
+    let ended = async {
+        if let Some(stdout) = child.stdout.take() {
+            stdout.take(MAX_OUTPUT_BYTES).read_to_end(&mut output).await?;
+        }
+        child.wait().await
+    };
+    match timeout(PROGRAM_WITHIN, ended).await {
+        Ok(Ok(status)) if !status.success() => Err(denied(format!("{called} has failed ({status})"))),
+        // If the status was taken all the same, the output decides.
+        Ok(_) => Ok(output),
+        Err(_) => Err(passing(format!("{called} did not end within {PROGRAM_WITHIN:?}"))),
+    }
+}
+
+async fn ask(uri: &Uri, token: Option<&Secret>, wire: &Wire) -> Result<Vec<u8>, DriverError> {
+    let said = |what: &str| format!("the credentials service of AWS_CONTAINER_CREDENTIALS_FULL_URI: {what}");
+    let mut request = Request::get(uri);
+    if let Some(token) = token {
+        request = request.header(AUTHORIZATION, &*token.reveal());
+    }
+    let request =
+        request.body(Vec::new().into()).map_err(|_| denied(said("its token must be one line of ASCII")))?;
+    let lost = |error| passing(said(&root_cause(&error)));
+    let answer = wire.call(request).await.map_err(lost)?;
+    match answer.status().as_u16() {
+        200 => Ok(answer.into_body().bytes().await.map_err(lost)?.into()),
+        408 | 429 | 500.. => Err(passing(said(&answer.status().to_string()))),
+        _ => Err(denied(said(&answer.status().to_string()))),
+    }
+}
+
+pub(super) fn none() -> DriverError {
+    let advice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, choose a profile with AWS_PROFILE, or give this host a role";
+    denied(format!("no credentials: {advice}"))
+}
+
+pub(super) fn denied(why: String) -> DriverError {
+    DriverError::refused(StoreErrorKind::Denied).because(why)
+}
+
+/// Callers that wait for a store also wait through this.
+pub(super) fn passing(why: String) -> DriverError {
+    DriverError::refused(StoreErrorKind::Unreachable).because(why)
+}

@@ -1,0 +1,83 @@
+//! The variables of the program `consul`.
+
+use leasehold_core::{
+    StoreErrorKind,
+    driver::address::{Host, Parameters, Secret, refuse, variable, warn_once},
+};
+use leasehold_net::TlsClient;
+
+/// The agent that the variables name, and whether it speaks TLS.
+pub(super) fn agent() -> Result<(Host, bool), StoreErrorKind> {
+    let Some(address) = variable("CONSUL_HTTP_ADDR") else {
+        return refuse("the address names no host: write consul://HOST:PORT, or set CONSUL_HTTP_ADDR");
+    };
+    let (scheme, host) = address.split_once("://").unwrap_or(("http", &address));
+    let is_encrypted = scheme == "https" || is("CONSUL_HTTP_SSL", true);
+    match (scheme, Host::parse(host.trim_end_matches('/'), if is_encrypted { 443 } else { 80 }, "")) {
+        ("http" | "https", Ok(host)) if !host.name.contains(['/', '@']) => Ok((host, is_encrypted)),
+        _ => refuse(
+            "CONSUL_HTTP_ADDR must be HOST:PORT, with http:// or https://; sockets and paths are not supported",
+        ),
+    }
+}
+
+/// Whether the variables are meant for this agent. A token for an encrypted connection is not sent over a plain one.
+pub(super) fn are_for(ours: &Host, is_encrypted: bool) -> bool {
+    if !is_encrypted && is("CONSUL_HTTP_SSL", true) {
+        warn_once(
+            "CONSUL_HTTP_SSL asks for TLS, but the address does not, so the CONSUL_… variables are not used: write consuls://",
+        );
+        return false;
+    }
+    variable("CONSUL_HTTP_ADDR").is_none()
+        || agent().is_ok_and(|(theirs, with_tls)| theirs.is_same(ours) && (is_encrypted || !with_tls))
+}
+
+/// The variables that choose another store. An address with a host has never followed them, and must stay where its leases are.
+pub(super) fn place(parameters: &mut Parameters, has_host: bool) -> Result<(), StoreErrorKind> {
+    let is_set = |name| variable(name).is_some_and(|value| value != "default");
+    if is_set("CONSUL_PARTITION") {
+        let problem = "CONSUL_PARTITION is not supported; leases are in the partition of the agent or the token: unset it for this process";
+        if !has_host {
+            return refuse(problem);
+        }
+        warn_once(problem);
+    }
+    match (is_set("CONSUL_NAMESPACE") && !parameters.has("namespace"), has_host) {
+        (true, true) => warn_once(
+            "CONSUL_NAMESPACE is not used for an address with a host: add namespace= to the address on all replicas, or unset it",
+        ),
+        (true, false) => parameters.or_variable("namespace", "CONSUL_NAMESPACE"),
+        (false, _) => {}
+    }
+    Ok(())
+}
+
+pub(super) fn tls(parameters: &mut Parameters) -> Result<Option<TlsClient>, StoreErrorKind> {
+    let skips =
+        is("CONSUL_HTTP_SSL_VERIFY", false) && !parameters.has("ca") && !parameters.has("skip_verify");
+    parameters.or_variable("ca", "CONSUL_CACERT");
+    parameters.or_variable("cert", "CONSUL_CLIENT_CERT");
+    parameters.or_variable("key", "CONSUL_CLIENT_KEY");
+    parameters.or_variable("server_name", "CONSUL_TLS_SERVER_NAME");
+    Ok(TlsClient::read(parameters, true, "consuls")?.map(|mut tls| {
+        tls.ca_folder = variable("CONSUL_CAPATH").map(Into::into);
+        if skips {
+            tls.verify = leasehold_net::Verify::Nothing;
+        }
+        tls
+    }))
+}
+
+pub(super) fn token() -> Result<Option<Secret>, StoreErrorKind> {
+    match variable("CONSUL_HTTP_TOKEN_FILE") {
+        Some(path) => Secret::in_file("CONSUL_HTTP_TOKEN_FILE", &path).map(Some),
+        None => Ok(variable("CONSUL_HTTP_TOKEN").map(Secret::new)),
+    }
+}
+
+/// As Go reads a boolean.
+fn is(name: &str, wanted: bool) -> bool {
+    let words = if wanted { ["1", "t", "true"] } else { ["0", "f", "false"] };
+    variable(name).is_some_and(|value| words.contains(&&*value.to_ascii_lowercase()))
+}

@@ -1,0 +1,14 @@
+//! TLS and proxies for the drivers of leasehold.
+//!
+//! # Map
+//! * `tls`: the settings of a client; `verifier`: its checks of the server.
+//! * `proxy`: TCP through the proxy that the environment names (feature `http`).
+
+#[cfg(feature = "http")]
+mod proxy;
+mod tls;
+mod verifier;
+
+#[cfg(feature = "http")]
+pub use proxy::{Connector, Proxied, connector};
+pub use tls::{TlsClient, Verify};

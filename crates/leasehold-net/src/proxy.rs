@@ -1,0 +1,129 @@
+//! TCP through the proxy that the environment names.
+
+use crate::TlsClient;
+use futures_util::future::BoxFuture;
+use http::Uri;
+use hyper_rustls::{DefaultServerNameResolver, FixedServerNameResolver, HttpsConnector};
+use hyper_util::{
+    client::{
+        legacy::connect::{HttpConnector, proxy::Tunnel},
+        proxy::matcher::{Intercept, Matcher},
+    },
+    rt::TokioIo,
+};
+use leasehold_core::{
+    StoreErrorKind,
+    driver::{
+        address::{variable, warn_once},
+        root_cause,
+    },
+};
+use std::{
+    error::Error,
+    net::IpAddr,
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+use tokio::{net::TcpStream, time::timeout};
+use tower_service::Service;
+
+/// Connects to `http://` and `https://`.
+pub type Connector = HttpsConnector<Proxied>;
+
+type Connected = Result<TokioIo<TcpStream>, Box<dyn Error + Send + Sync>>;
+
+/// How long a proxy is tried alone. One that cannot reach a server may take minutes to say so.
+const HEAD_START: Duration = Duration::from_millis(750);
+
+/// A connector with the certificates and the proxy variables as they are now.
+///
+/// # Errors
+/// As [`TlsClient::config`].
+pub fn connector(mut tcp: HttpConnector, tls: Option<&TlsClient>) -> Result<Connector, StoreErrorKind> {
+    tcp.enforce_http(false);
+    let get = |name: &str| variable(name).or_else(|| variable(&name.to_lowercase())).unwrap_or_default();
+    // Under CGI, the header `Proxy` of any request sets this variable.
+    let http = if variable("REQUEST_METHOD").is_some() { String::new() } else { get("HTTP_PROXY") };
+    let proxies = Matcher::builder().http(http).https(get("HTTPS_PROXY")).no(get("NO_PROXY")).build();
+    let tcp = Proxied { tcp, proxies: proxies.into() };
+    let tls = tls.cloned().unwrap_or_default();
+    let config = tls.config()?;
+    Ok(match tls.server_name {
+        Some(name) => HttpsConnector::new(tcp, config, false, Arc::new(FixedServerNameResolver::new(name))),
+        None => HttpsConnector::new(tcp, config, false, Arc::new(DefaultServerNameResolver::default())),
+    })
+}
+
+/// Opens a tunnel by `CONNECT` as `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` say, but not to a loopback or link-local address.
+///
+/// If the proxy fails, it connects directly, with a warning. Versions up to 0.1.1 used no proxy, so servers that only a direct
+/// connection reaches may be missing from `NO_PROXY`.
+#[derive(Debug, Clone)]
+pub struct Proxied {
+    tcp: HttpConnector,
+    proxies: Arc<Matcher>,
+}
+
+impl Proxied {
+    async fn connect(mut self, server: Uri) -> Connected {
+        let Some(proxy) = self.proxies.intercept(&server).filter(|_| !is_local(&server)) else {
+            return Ok(self.tcp.call(server).await?);
+        };
+        let name = if server.scheme_str() == Some("https") { "HTTPS_PROXY" } else { "HTTP_PROXY" };
+        let host = server.host().unwrap_or_default();
+        // Not its address, which may have swallowed a part of the password.
+        let problem = |why: &str| format!("the proxy of {name} does not connect to {host} ({why})");
+        let mut tunnel = pin!(tunnel(self.tcp.clone(), proxy, server.clone()));
+        let mut direct = pin!(async { self.tcp.call(server.clone()).await.ok() });
+        let (direct, why) = match timeout(HEAD_START, &mut tunnel).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => (timeout(HEAD_START, direct).await.ok().flatten(), root_cause(&*error)),
+            Err(_) => tokio::select! {
+                opened = tunnel => return opened.map_err(|error| problem(&root_cause(&*error)).into()),
+                Some(stream) = &mut direct => (Some(stream), "no answer".to_owned()),
+            },
+        };
+        let stream = direct.ok_or_else(|| problem(&why))?;
+        warn_once(&format!("{}, so the connection is direct; add the host to NO_PROXY", problem(&why)));
+        Ok(stream)
+    }
+}
+
+async fn tunnel(tcp: HttpConnector, proxy: Intercept, server: Uri) -> Connected {
+    if proxy.uri().scheme_str() != Some("http") {
+        return Err("only http:// proxies are supported".into());
+    }
+    let mut tunnel = Tunnel::new(proxy.uri().clone(), tcp);
+    if let Some(login) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(login.clone());
+    }
+    Ok(tunnel.call(server).await?)
+}
+
+/// To a proxy, these addresses mean its own host. `fd00:ec2::` has the credentials of Amazon's hosts.
+fn is_local(server: &Uri) -> bool {
+    let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
+    match host.parse() {
+        Ok(IpAddr::V4(ip)) => ip.is_loopback() || ip.is_link_local(),
+        Ok(IpAddr::V6(ip)) => {
+            ip.is_loopback() || ip.is_unicast_link_local() || host.starts_with("fd00:ec2::")
+        }
+        Err(_) => host.eq_ignore_ascii_case("localhost"),
+    }
+}
+
+impl Service<Uri> for Proxied {
+    type Response = TokioIo<TcpStream>;
+    type Error = Box<dyn Error + Send + Sync>;
+    type Future = BoxFuture<'static, Connected>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, server: Uri) -> Self::Future {
+        Box::pin(self.clone().connect(server))
+    }
+}

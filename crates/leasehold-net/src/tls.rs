@@ -1,0 +1,136 @@
+//! The settings of a TLS client.
+
+use crate::verifier::{Verifier, key_of};
+use leasehold_core::{
+    Finding, StoreErrorKind,
+    driver::address::{Parameters, Secret, Tls, refuse},
+};
+use rustls::{
+    ClientConfig, RootCertStore,
+    crypto::{CryptoProvider, ring},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+    sign::{CertifiedKey, SingleCertAndKey},
+};
+use std::{path::PathBuf, sync::Arc};
+
+/// How much of the server's certificate is checked.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verify {
+    /// Nothing, so there is no protection against a man in the middle.
+    Nothing,
+    /// That a trusted authority has signed it.
+    Authority,
+    /// Also that it is for the server's name.
+    #[default]
+    Full,
+}
+
+/// The settings of a TLS client. By default, it trusts the system's authorities, and has no certificate.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct TlsClient {
+    /// The authorities and the client certificate.
+    pub files: Tls,
+    /// A folder with the authorities, unless `files` has them.
+    pub ca_folder: Option<PathBuf>,
+    /// What is checked.
+    pub verify: Verify,
+    /// The name in the server's certificate, if it is not that of the host.
+    pub server_name: Option<ServerName<'static>>,
+    /// The protocol to ask for by ALPN.
+    pub protocol: Option<&'static str>,
+}
+
+impl TlsClient {
+    /// Takes `ca`, `cert`, `key`, `server_name` and `skip_verify`. `None` without encryption, for which the address begins with
+    /// `scheme`.
+    ///
+    /// # Errors
+    /// [`StoreErrorKind::Config`] as for [`Parameters::tls`], and for an invalid value.
+    pub fn read(
+        parameters: &mut Parameters,
+        is_encrypted: bool,
+        scheme: &str,
+    ) -> Result<Option<Self>, StoreErrorKind> {
+        let Some(files) = parameters.tls(is_encrypted, scheme)? else { return Ok(None) };
+        let server_name = parameters.take("server_name").map(ServerName::try_from).transpose();
+        let server_name = server_name
+            .or_else(|_| refuse("the server name for TLS must be a host name or an IP address"))?;
+        let verify =
+            if parameters.flag("skip_verify")? == Some(true) { Verify::Nothing } else { Verify::Full };
+        Ok(Some(Self { files, verify, server_name, ..Self::default() }))
+    }
+
+    /// What `doctor` says if nothing is checked. `setting` names what may have asked for that.
+    #[must_use]
+    pub fn finding(&self, setting: &str) -> Option<Finding> {
+        (self.verify == Verify::Nothing).then(|| Finding::unverified_server(setting))
+    }
+
+    /// The configuration with the files as they are now.
+    ///
+    /// # Errors
+    /// [`StoreErrorKind::Config`] if a certificate or the key cannot be used. It quotes neither.
+    pub fn config(&self) -> Result<ClientConfig, StoreErrorKind> {
+        #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
+        let provider = Arc::new(ring::default_provider());
+        let algorithms = provider.signature_verification_algorithms;
+        let verifier = Verifier { algorithms, roots: self.roots()?, verify: self.verify };
+        let builder = ClientConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()
+            .or_else(|error| refuse(format!("cannot set up TLS: {error}")))?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
+        let mut config = match &self.files.client {
+            None => builder.with_no_client_auth(),
+            Some((certificate, key)) => {
+                builder.with_client_cert_resolver(Arc::new(identity(certificate, key, &provider)?))
+            }
+        };
+        config.alpn_protocols.extend(self.protocol.map(Vec::from));
+        Ok(config)
+    }
+
+    fn roots(&self) -> Result<Option<RootCertStore>, StoreErrorKind> {
+        let found = match (&self.files.ca, &self.ca_folder) {
+            _ if self.verify == Verify::Nothing => return Ok(None),
+            (None, None) => return Ok(None),
+            (Some(pem), _) => certificates("the certificate authorities", pem)?,
+            (None, Some(folder)) => rustls_native_certs::load_certs_from_paths(None, Some(folder)).certs,
+        };
+        let mut roots = RootCertStore::empty();
+        match roots.add_parsable_certificates(found) {
+            (0, _) => {
+                refuse("the file or folder of the certificate authorities contains no usable certificate")
+            }
+            _ => Ok(Some(roots)),
+        }
+    }
+}
+
+/// The library's own comparison of certificate and key does not read X.509 version 1, which servers accept.
+fn identity(
+    certificate: &Secret,
+    key: &Secret,
+    provider: &CryptoProvider,
+) -> Result<SingleCertAndKey, StoreErrorKind> {
+    let chain = certificates("the client certificate", certificate)?;
+    let key = PrivateKeyDer::from_pem_slice(key.reveal().as_bytes()).or_else(|_| {
+        refuse("the file of the client's key contains no PEM private key, or an encrypted one")
+    })?;
+    let key = provider.key_provider.load_private_key(key).or_else(|_| {
+        refuse("the client's key must be RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519")
+    })?;
+    if key.public_key().zip(key_of(&chain[0])).is_some_and(|(own, certified)| own != certified) {
+        return refuse("the client certificate and its key do not match");
+    }
+    Ok(CertifiedKey::new(chain, key).into())
+}
+
+fn certificates(what: &str, pem: &Secret) -> Result<Vec<CertificateDer<'static>>, StoreErrorKind> {
+    match CertificateDer::pem_slice_iter(pem.reveal().as_bytes()).collect::<Result<Vec<_>, _>>() {
+        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
+        _ => refuse(format!("the file of {what} contains no PEM certificates")),
+    }
+}

@@ -1,0 +1,121 @@
+//! Checks the server's certificate.
+
+use crate::Verify;
+use rustls::{
+    CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    client::{
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_cert_signed_by_trust_anchor, verify_server_name,
+    },
+    crypto::{self, WebPkiSupportedAlgorithms},
+    pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime},
+    server::ParsedCertificate,
+};
+use std::sync::OnceLock;
+use x509_cert::{
+    Certificate,
+    der::{Decode, Encode},
+};
+
+/// The signature of the handshake is always checked, so the server has the key of its certificate. If nothing else is, the
+/// certificate only carries that key. It may then have X.509 version 1, which the library does not read, but which the commands in
+/// PostgreSQL's manual create.
+#[derive(Debug)]
+pub(crate) struct Verifier {
+    pub(crate) algorithms: WebPkiSupportedAlgorithms,
+    /// `None`: those of the system.
+    pub(crate) roots: Option<RootCertStore>,
+    pub(crate) verify: Verify,
+}
+
+/// Read at the first handshake: that takes long, and a host that speaks only plain HTTP may have none.
+fn system_roots() -> Result<&'static RootCertStore, Error> {
+    static ROOTS: OnceLock<RootCertStore> = OnceLock::new();
+    if let Some(roots) = ROOTS.get() {
+        return Ok(roots);
+    }
+    let mut roots = RootCertStore::empty();
+    match roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs) {
+        (0, _) => Err(CertificateError::UnknownIssuer.into()),
+        _ => Ok(ROOTS.get_or_init(|| roots)),
+    }
+}
+
+/// The public key in a certificate of any version.
+pub(crate) fn key_of(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'static>> {
+    Certificate::from_der(certificate)
+        .ok()?
+        .tbs_certificate
+        .subject_public_key_info
+        .to_der()
+        .ok()
+        .map(Into::into)
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if self.verify != Verify::Nothing {
+            let certificate = ParsedCertificate::try_from(end_entity)?;
+            let roots = match &self.roots {
+                Some(roots) => roots,
+                None => system_roots()?,
+            };
+            verify_server_cert_signed_by_trust_anchor(
+                &certificate,
+                roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
+            if self.verify == Verify::Full {
+                verify_server_name(&certificate, server_name)?;
+            }
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, cert, dss, &self.algorithms).or_else(|error| {
+            let (Verify::Nothing, Ok(certificate)) = (self.verify, Certificate::from_der(cert)) else {
+                return Err(error);
+            };
+            let key = certificate.tbs_certificate.subject_public_key_info.subject_public_key;
+            let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
+            schemes
+                .flat_map(|(_, algorithms)| *algorithms)
+                .find(|algorithm| {
+                    algorithm.verify_signature(key.raw_bytes(), message, dss.signature()).is_ok()
+                })
+                .map(|_| HandshakeSignatureValid::assertion())
+                .ok_or(error)
+        })
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        match key_of(cert).filter(|_| self.verify == Verify::Nothing) {
+            Some(key) => crypto::verify_tls13_signature_with_raw_key(message, &key, dss, &self.algorithms),
+            None => crypto::verify_tls13_signature(message, cert, dss, &self.algorithms),
+        }
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

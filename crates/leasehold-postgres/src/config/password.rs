@@ -1,0 +1,113 @@
+//! The password, and libpq's file of passwords, `.pgpass`.
+
+use super::{
+    servers::SOCKETS,
+    service::{Env, at_home},
+    settings::Settings,
+};
+use leasehold_core::{
+    StoreErrorKind,
+    driver::address::{Secret, read_file, refuse, warn_once},
+};
+use std::{
+    os::unix::fs::MetadataExt,
+    path::{self, Path, PathBuf},
+    sync::Arc,
+};
+use tokio_postgres::{Config, config::Host};
+
+/// Host, port, database and user.
+type Key = [String; 4];
+
+/// A password that may change while the process runs.
+#[derive(Clone)]
+pub(crate) enum Password {
+    Named(Secret),
+    Listed { path: PathBuf, keys: Vec<Key>, first: Secret },
+}
+
+impl Password {
+    /// The one that the file has for the first of the servers that it lists. They are a primary and its standbys, which share their
+    /// passwords.
+    pub(super) fn listed(
+        settings: &Settings,
+        server: &Config,
+        env: Env<'_>,
+    ) -> Result<Option<Self>, StoreErrorKind> {
+        let named = settings.get("passfile").and_then(|path| path::absolute(path).ok());
+        let Some(path) = named.clone().or_else(|| at_home(".pgpass", env)) else { return Ok(None) };
+        let name = format!("the password file {}", path.display());
+        let text = match read_file(&path) {
+            Ok(text) => text,
+            Err(problem) if settings.in_address("passfile").is_some() => {
+                return refuse(format!("{name} {problem}"));
+            }
+            // The server may need no password.
+            Err(problem) => {
+                if named.is_some() {
+                    warn_once(&format!("{name} {problem}"));
+                }
+                return Ok(None);
+            }
+        };
+        let keys = keys(server);
+        let Some(first) = find(&text, &keys).map(Secret::new) else { return Ok(None) };
+        if path.metadata().is_ok_and(|file| file.is_file() && file.mode() & 0o077 != 0) {
+            warn_once(&format!(
+                "{name} is not used, because other users have access to it: run `chmod 600` on it"
+            ));
+            return Ok(None);
+        }
+        Ok(Some(Self::Listed { path, keys, first }))
+    }
+
+    /// Reads its file anew.
+    pub(crate) fn reveal(&self) -> Arc<str> {
+        match self {
+            Self::Named(secret) => secret.reveal(),
+            Self::Listed { path, keys, first } => read_file(path)
+                .ok()
+                .and_then(|text| find(&text, keys))
+                .map_or_else(|| first.reveal(), Into::into),
+        }
+    }
+}
+
+fn keys(server: &Config) -> Vec<Key> {
+    let ports = server.get_ports().iter().cycle().chain(std::iter::repeat(&5432));
+    let key = |(host, port): (&Host, &u16)| {
+        let host = match host {
+            Host::Tcp(name) => name.clone(),
+            Host::Unix(folder) if folder == Path::new(SOCKETS) => "localhost".into(),
+            Host::Unix(folder) => folder.display().to_string(),
+        };
+        let [database, user] =
+            [server.get_dbname(), server.get_user()].map(|name| name.unwrap_or_default().into());
+        [host, port.to_string(), database, user]
+    };
+    server.get_hosts().iter().zip(ports).map(key).collect()
+}
+
+fn find(text: &str, keys: &[Key]) -> Option<String> {
+    let password = |key: &Key, line: &str| {
+        let rest = key.iter().try_fold(line, |line, wanted| {
+            let (value, rest) = field(line);
+            rest.filter(|_| line.starts_with("*:") || value == *wanted)
+        });
+        Some(field(rest?).0)
+    };
+    keys.iter().find_map(|key| text.split(['\r', '\n']).find_map(|line| password(key, line.trim_start())))
+}
+
+/// The text up to the first colon without a backslash, and what follows that colon.
+fn field(line: &str) -> (String, Option<&str>) {
+    let (mut chars, mut value) = (line.chars(), String::new());
+    while let Some(c) = chars.next() {
+        match c {
+            ':' => return (value, Some(chars.as_str())),
+            '\\' => value.push(chars.next().unwrap_or(c)),
+            c => value.push(c),
+        }
+    }
+    (value, None)
+}

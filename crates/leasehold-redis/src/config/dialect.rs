@@ -1,0 +1,73 @@
+//! The parameters and variables of other clients: redis-cli, redis-py, ioredis, go-redis and Lettuce.
+
+use leasehold_core::{
+    StoreErrorKind,
+    driver::address::{Login, Parameters, Secret, refuse, secret_variable},
+};
+
+/// For their own pools, retries and sockets.
+const HARMLESS: &str = "family socket_timeout socket_connect_timeout socket_keepalive retry_on_timeout health_check_interval \
+    max_connections decode_responses encoding client_name clientName connectionName connectTimeout keepAlive lazyConnect \
+    maxRetriesPerRequest enableReadyCheck dial_timeout read_timeout write_timeout max_retries pool pool_size pool_timeout \
+    min_idle_conns max_idle_conns conn_max_idle_time conn_max_lifetime";
+const ALIASES: [(&str, &str); 9] = [
+    ("witness_poll", "session_poll"),
+    ("ssl_ca_certs", "ca"),
+    ("ssl_certfile", "cert"),
+    ("ssl_keyfile", "key"),
+    ("database", "db"),
+    ("virtual_host", "db"),
+    ("user", "username"),
+    ("pass", "password"),
+    ("tls", "ssl"),
+];
+
+/// Drops what means nothing here, and gives the rest our names.
+pub(super) fn translate(parameters: &mut Parameters) -> Result<(), StoreErrorKind> {
+    parameters.ignore(HARMLESS);
+    // Every server speaks RESP2, and the store needs nothing of RESP3.
+    if !matches!(parameters.take("protocol").as_deref(), None | Some("2" | "3" | "resp2" | "resp3")) {
+        return refuse("protocol must be resp2 or resp3");
+    }
+    ALIASES.iter().try_for_each(|(other, name)| parameters.alias(other, name))
+}
+
+/// Whether the server's certificate is not to be checked.
+pub(super) fn skips_verify(parameters: &mut Parameters, is_encrypted: bool) -> Result<bool, StoreErrorKind> {
+    let skips = parameters.flag("skip_verify")?;
+    let checks_name = parameters.flag("ssl_check_hostname")?;
+    let wanted = parameters.take("ssl_cert_reqs").map(|value| value.to_ascii_lowercase());
+    match wanted.as_deref().map(|value| value.trim_start_matches("cert_")) {
+        Some("none") => Ok(true),
+        _ if checks_name == Some(false) => refuse(
+            "ssl_check_hostname cannot be turned off alone: use the name in the certificate, or ssl_cert_reqs=none",
+        ),
+        None => Ok(skips == Some(true)),
+        Some("required" | "optional") if is_encrypted => Ok(false),
+        Some("required" | "optional") => {
+            refuse("ssl_cert_reqs needs an encrypted connection: write rediss://")
+        }
+        Some(_) => refuse("ssl_cert_reqs must be required or none"),
+    }
+}
+
+/// From the text before the `@`, else from the parameters, else from the variable of redis-cli.
+pub(super) fn login(parameters: &mut Parameters, text: &str) -> Result<Login, StoreErrorKind> {
+    let Login { user, password } = parameters.login(text)?;
+    let [named_user, named_password] =
+        ["username", "password"].map(|name| parameters.take(name).filter(|value| !value.is_empty()));
+    let login =
+        Login { user: user.or(named_user), password: password.or_else(|| named_password.map(Secret::new)) };
+    Ok(match ["REDISCLI_AUTH", "VALKEYCLI_AUTH"].into_iter().find_map(secret_variable) {
+        // The variable may be meant for another server. One without a password accepts any, if the user is named.
+        Some(password) if login.password.is_none() => Login {
+            user: login.user.or_else(|| Some("default".into())),
+            password: Some(Secret::new(password)),
+        },
+        // To redis-cli, a single word before the `@` is the password.
+        None if login.password.is_none() && !text.is_empty() && !text.contains(':') => {
+            Login { user: Some("default".into()), password: login.user.map(Secret::new) }
+        }
+        _ => login,
+    })
+}

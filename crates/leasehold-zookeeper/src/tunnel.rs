@@ -1,0 +1,148 @@
+//! What the client cannot do on a connection: TLS, and a login in the right order.
+//!
+//! The client's own TLS brings a second provider of cryptography, with which other users of rustls in the same program panic. It
+//! takes no stream of ours either. So it connects to ports on the loopback address, from which this process forwards.
+
+use leasehold_core::driver::address::Host;
+use leasehold_net::TlsClient;
+use std::{
+    fs, io,
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy},
+    net::{TcpListener, TcpStream},
+    task::{JoinSet, spawn_blocking},
+    time::{sleep, timeout},
+};
+use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerName};
+
+/// The client has given up by then.
+const HANDSHAKE: Duration = Duration::from_secs(60);
+/// After a failure to accept, which comes from a lack of file descriptors.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A port for each member. Dropping it closes them.
+pub(crate) struct Tunnels {
+    pub(crate) entrances: Vec<SocketAddr>,
+    _listeners: JoinSet<()>,
+}
+
+impl Tunnels {
+    pub(crate) async fn open(members: &[Host], tls: Option<&TlsClient>) -> io::Result<Self> {
+        if has_certificate(tls) && fs::metadata(SOCKETS).is_err() {
+            return Err(io::Error::other(format!("a client certificate for ZooKeeper needs {SOCKETS}")));
+        }
+        let (mut entrances, mut listeners) = (Vec::new(), JoinSet::new());
+        for member in members {
+            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+            entrances.push(listener.local_addr()?);
+            let (member, tls) = (member.clone(), tls.cloned());
+            listeners.spawn(async move {
+                loop {
+                    match listener.accept().await {
+                        Ok((client, _)) => drop(tokio::spawn(forward(client, member.clone(), tls.clone()))),
+                        Err(_) => sleep(PAUSE).await,
+                    }
+                }
+            });
+        }
+        Ok(Self { entrances, _listeners: listeners })
+    }
+}
+
+/// Connects with the current certificates.
+pub(crate) async fn connect(member: &Host, tls: &TlsClient) -> io::Result<TlsStream<TcpStream>> {
+    let name = tls
+        .server_name
+        .clone()
+        .map_or_else(|| ServerName::try_from(member.name.clone()), Ok)
+        .map_err(io::Error::other)?;
+    let connector = TlsConnector::from(Arc::new(tls.config().map_err(io::Error::other)?));
+    connector.connect(name, dial(member).await?).await
+}
+
+async fn dial(member: &Host) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect((&*member.name, member.port)).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+fn has_certificate(tls: Option<&TlsClient>) -> bool {
+    tls.is_some_and(|tls| tls.files.client.is_some())
+}
+
+async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>) -> io::Result<()> {
+    let ends = [client.peer_addr()?, client.local_addr()?];
+    // Any process of this host can reach the port, and must not get to use our certificate.
+    if has_certificate(tls.as_ref()) && !spawn_blocking(move || is_ours(ends)).await?? {
+        return Ok(());
+    }
+    client.set_nodelay(true)?;
+    match &tls {
+        Some(tls) => relay(client, timeout(HANDSHAKE, connect(&member, tls)).await??).await,
+        None => relay(client, timeout(HANDSHAKE, dial(&member)).await??).await,
+    }
+}
+
+async fn relay(mut client: TcpStream, member: impl AsyncRead + AsyncWrite) -> io::Result<()> {
+    let (mut answers, mut to_member) = tokio::io::split(member);
+    let (mut requests, mut to_client) = client.split();
+    // The client sends its login right behind the request for a session. A server on Netty, as each one with TLS is, may answer
+    // the login first, which the client cannot read. So the login waits until the first answer has begun.
+    let session = async {
+        let length = requests.read_u32().await?;
+        to_member.write_u32(length).await?;
+        copy(&mut (&mut requests).take(length.into()), &mut to_member).await?;
+        to_client.write_u8(answers.read_u8().await?).await
+    };
+    timeout(HANDSHAKE, session).await??;
+    // A silent member never closes its side.
+    tokio::select! {
+        ended = copy(&mut requests, &mut to_member) => ended.map(drop),
+        ended = copy(&mut answers, &mut to_client) => ended.map(drop),
+    }
+}
+
+const SOCKETS: &str = "/proc/self/net/tcp";
+
+/// Whether this process has the socket with these ends, its own one first.
+fn is_ours(ends: [SocketAddr; 2]) -> io::Result<bool> {
+    let ends = ends.map(|end| match end {
+        SocketAddr::V4(end) => format!("{:08X}:{:04X}", u32::from_ne_bytes(end.ip().octets()), end.port()),
+        SocketAddr::V6(_) => String::new(),
+    });
+    // The kernel may skip a row while other sockets close.
+    for _ in 0..3 {
+        let table = fs::read_to_string(SOCKETS)?;
+        let row = table.lines().find(|row| row.split_whitespace().skip(1).take(2).eq(&ends));
+        if let Some(inode) = row.and_then(|row| row.split_whitespace().nth(9)) {
+            let socket = format!("socket:[{inode}]");
+            let mut open =
+                fs::read_dir("/proc/self/fd")?.flatten().flat_map(|file| fs::read_link(file.path()));
+            return Ok(open.any(|file| file.as_os_str() == &*socket));
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{net, os::fd::OwnedFd, process::Command};
+
+    #[test]
+    fn a_socket_of_another_process_is_not_ours() {
+        let listener = net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let ends = [client.local_addr().unwrap(), client.peer_addr().unwrap()];
+        let accepted = listener.accept().unwrap();
+        assert!(is_ours(ends).unwrap());
+        let mut other = Command::new("cat").stdin(OwnedFd::from(client)).spawn().unwrap();
+        assert!(!is_ours(ends).unwrap());
+        drop(accepted);
+        other.wait().unwrap();
+    }
+}
