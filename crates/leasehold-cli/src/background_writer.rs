@@ -46,10 +46,7 @@ enum Job {
 impl BackgroundWriter {
     /// The one writer to standard error; made at its first use.
     pub fn stderr() -> &'static Self {
-        STDERR.get_or_init(|| {
-            let stderr = rustix::stdio::stderr().as_fd().try_clone_to_owned();
-            Self::start(Target { path: None, file: stderr.ok().map(File::from), is_torn: false })
-        })
+        STDERR.get_or_init(|| Self::start(Target { path: None, file: None, is_torn: false }))
     }
 
     /// Lets standard error catch up, if anything was ever written to it, but not longer than `within`.
@@ -112,7 +109,7 @@ impl BackgroundWriter {
 struct Target {
     /// `None`: standard error, which cannot be opened again.
     path: Option<PathBuf>,
-    /// `None`: a FIFO without a reader.
+    /// `None`: standard error, or a FIFO without a reader.
     file: Option<File>,
     /// Only the beginning of the last line could be written.
     is_torn: bool,
@@ -163,7 +160,11 @@ impl Target {
 
     /// One write(2), so that lines of several processes in one file stay whole.
     fn write_once(&self, line: &[u8]) -> Result<usize, Errno> {
-        let file = self.file.as_ref().ok_or(Errno::PIPE)?;
+        let file = match self.path {
+            // Not a copy of it: the message may be that no descriptor is left.
+            None => rustix::stdio::stderr(),
+            Some(_) => self.file.as_ref().ok_or(Errno::PIPE)?.as_fd(),
+        };
         retry_on_intr(|| write(file, line))
     }
 }

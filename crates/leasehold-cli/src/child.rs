@@ -11,6 +11,7 @@
 //! What this does not reach: a process that leaves the group on purpose (`setsid`, a daemon, an interactive shell's
 //! jobs) and what runs on other hosts.
 
+mod cause;
 mod ending;
 mod group;
 mod guard;
@@ -22,6 +23,7 @@ mod suspend;
 mod terminal;
 mod trust;
 
+pub(crate) use cause::locate;
 pub use ending::Ended;
 pub use guard::Guard;
 pub use order::{Order, Variables};
@@ -71,7 +73,7 @@ pub enum ChildEvent {
 
 /// Why a command was not started.
 #[derive(Debug, thiserror::Error)]
-#[error("{}: {source}", program.display())]
+#[error("{}: {}", program.display(), cause::cause(program, source))]
 pub struct SpawnError {
     program: std::ffi::OsString,
     /// What the system said.

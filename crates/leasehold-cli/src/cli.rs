@@ -20,10 +20,15 @@ pub use verbs::{
 };
 pub use waiting::{Losing, Waiting};
 
-use crate::{exit::Exit, log, say};
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, parser::ValueSource};
+use crate::{escape, exit::Exit, log, say};
+use clap::{
+    ArgMatches, CommandFactory, FromArgMatches, Parser,
+    builder::StyledStr,
+    error::{ContextKind, ContextValue},
+    parser::ValueSource,
+};
 use leasehold::ReplicaId;
-use std::{ffi::OsString, path::PathBuf};
+use std::{error::Error, ffi::OsString, path::PathBuf};
 
 /// Run a command on one of several hosts at a time, under a lease.
 ///
@@ -98,7 +103,7 @@ pub struct Parsed {
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, Exit> {
     command().try_get_matches_from(arguments).and_then(from_matches).map_err(|told| {
         if told.use_stderr() {
-            say::raw(&without_secrets(&told.render().to_string()));
+            say::raw(&without_secrets(&tamed(told)));
             Exit::Usage
         } else {
             say::answer(&told.render().to_string(), Exit::Done)
@@ -124,6 +129,36 @@ fn from_matches(matches: ArgMatches) -> Result<Parsed, clap::Error> {
     let given = |option| is_given(&matches, option);
     let telemetry_in_arguments = given("otlp") || given("metrics");
     Ok(Parsed { cli, store_in_arguments: given("store"), telemetry_in_arguments })
+}
+
+/// The most characters that a complaint quotes of an argument, or of the reason, which may quote it again.
+const QUOTED: usize = 400;
+
+/// Keeps what the user wrote to one short line.
+fn tamed(mut complaint: clap::Error) -> String {
+    let tame = |written: &str| {
+        // Before it is cut, while the end of a password can be seen.
+        let mut shown = escape::line(&crate::config::redacted(written));
+        if let Some((end, _)) = shown.char_indices().nth(QUOTED) {
+            shown.replace_range(end.., "…");
+        }
+        shown
+    };
+    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
+        let Some(ContextValue::String(written)) = complaint.get(kind) else { continue };
+        let shown = tame(written);
+        if shown != *written {
+            // A tip would repeat it.
+            complaint.remove(ContextKind::Suggested);
+            complaint.insert(kind, ContextValue::String(shown));
+        }
+    }
+    let text = complaint.render().to_string();
+    // As clap has rendered it: without escape sequences.
+    match complaint.source().map(|reason| StyledStr::from(reason.to_string()).to_string()) {
+        Some(reason) => text.replacen(&reason, &tame(&reason), 1),
+        None => text,
+    }
 }
 
 /// A complaint quotes what was written, and a store's URL may have been written in the wrong place.

@@ -4,7 +4,10 @@ mod redact;
 
 pub use redact::redacted;
 
-use leasehold::{ReplicaId, store::driver::address::check_literal};
+use leasehold::{
+    ReplicaId,
+    store::driver::address::{check_literal, decode},
+};
 use std::{
     env,
     ffi::OsString,
@@ -29,12 +32,29 @@ pub fn default_store() -> String {
 /// `LEASEHOLD_STORE` names.
 #[must_use]
 pub fn anchored(url: &str) -> String {
-    match (url.strip_prefix("sqlite:"), env::current_dir()) {
-        (Some(path), Ok(here)) if is_relative(path) => {
-            format!("sqlite:{}/{path}", encoded(&here))
+    let Ok(here) = env::current_dir().map(|here| encoded(&here)) else { return url.to_owned() };
+    match (url.strip_prefix("sqlite:"), url.split_once('?')) {
+        (Some(path), _) if is_relative(path) => format!("sqlite:{here}/{path}"),
+        (None, Some((place, query))) => {
+            let pairs = query.split('&').map(|pair| match pair.split_once('=') {
+                Some((name, path)) if names_a_file(name) && path != "system" && is_relative_file(path) => {
+                    format!("{name}={}/{path}", here.replace('@', "%40"))
+                }
+                _ => pair.to_owned(),
+            });
+            format!("{place}?{}", pairs.collect::<Vec<_>>().join("&"))
         }
         _ => url.to_owned(),
     }
+}
+
+fn names_a_file(parameter: &str) -> bool {
+    matches!(parameter, "ca" | "kubeconfig")
+        || ["file", "cert", "certs", "key"].iter().any(|end| parameter.ends_with(end))
+}
+
+fn is_relative_file(path: &str) -> bool {
+    decode(path).is_ok_and(|path| Path::new(&path).is_relative() && Path::new(&path).exists())
 }
 
 /// What the store refuses stays as it is: behind a directory, it would pass for the name of a file.

@@ -2,6 +2,8 @@
 
 mod health;
 
+pub(crate) use health::health_order;
+
 use crate::{
     child::{Child, ChildStatus, Order, Reaper, Terminal},
     events::{Event, Events},
@@ -14,7 +16,7 @@ use crate::{
 };
 use leasehold::{Term, WorkEnd};
 use rustix::process::Signal;
-use std::{ffi::OsString, time::Duration};
+use std::time::Duration;
 
 /// What is to be done under a lease, and how.
 #[derive(Debug, Clone)]
@@ -23,8 +25,8 @@ pub(crate) struct Duty {
     /// The store, for the command's environment.
     pub(crate) url: String,
     pub(crate) grace: Duration,
-    /// The shell command that says whether the command is well.
-    pub(crate) health_cmd: Option<OsString>,
+    /// What says whether the command is well.
+    pub(crate) health_cmd: Option<Order>,
     pub(crate) health_every: Duration,
     /// The longest that the command may take.
     pub(crate) at_most_for: Option<Duration>,
@@ -69,11 +71,15 @@ impl Duty {
     /// The same for a slot of a schedule, which the command finds in its environment.
     pub(crate) fn of_slot(mut self, run: &leasehold::schedule::Run) -> Self {
         self.is_slot = true;
-        self.command = self
-            .command
-            .with("LEASEHOLD_SLOT", run.slot().to_string())
+        self.with("LEASEHOLD_SLOT", run.slot().to_string())
             .with("LEASEHOLD_SLOT_SINCE", run.since().to_string())
-            .with("LEASEHOLD_ATTEMPT", run.attempt().to_string());
+            .with("LEASEHOLD_ATTEMPT", run.attempt().to_string())
+    }
+
+    /// Sets a variable for the command and for its health command.
+    pub(crate) fn with(mut self, name: &'static str, value: String) -> Self {
+        self.health_cmd = self.health_cmd.map(|order| order.with(name, &value));
+        self.command = self.command.with(name, value);
         self
     }
 
@@ -108,6 +114,7 @@ impl Duty {
             Ok(child) => child,
             Err(error) => {
                 span.not_started();
+                self.events.note_end(term.name(), "not-started", None);
                 term.pass_on();
                 say::note(&error);
                 return Done::NotStarted(error.into());
@@ -136,13 +143,14 @@ impl Duty {
             tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
         }
         let has_lapsed = child.has_lapsed(ended.status);
-        term.work_ended(match &why {
+        let end = match &why {
             _ if ended.status.code() == 0 => WorkEnd::Finished,
             Some(_) => WorkEnd::Killed,
             None if has_lapsed => WorkEnd::Killed,
             None => WorkEnd::Failed,
-        });
-        self.events.note_status(term.name(), ended.status);
+        };
+        term.work_ended(end);
+        self.events.note_end(term.name(), end.as_str(), Some(ended.status));
         if let Some(notes) = notes {
             notes.hand_on(term);
         }

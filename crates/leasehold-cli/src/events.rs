@@ -28,7 +28,7 @@ pub struct Events {
     /// Renewals are events only for those who want to see everything.
     renewals: bool,
     /// The status of the command that ended last under each lease: the library knows that a worker ended, not with what.
-    statuses: Arc<Mutex<HashMap<LeaseName, u8>>>,
+    statuses: Arc<Mutex<HashMap<LeaseName, Ending>>>,
 }
 
 /// Why events cannot be written where they were asked for.
@@ -55,6 +55,9 @@ struct Line<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     fence: Option<u64>,
 }
+
+/// The outcome and the exit status of a command.
+type Ending = (&'static str, Option<u8>);
 
 impl Events {
     /// Opens what `--events` names: a path, `-` for standard error, or nothing.
@@ -84,8 +87,14 @@ impl Events {
             return;
         }
         let Some(mut event) = Event::of(&told.what) else { return };
-        if let Event::WorkerEnded { status, .. } = &mut event {
-            *status = self.statuses().remove(&told.lease);
+        if let Event::WorkerEnded { outcome, status } = &mut event
+            && let Some((end, code)) = self.statuses().remove(&told.lease)
+        {
+            *status = code;
+            // To the library, the work is the care of the command, which finishes however the command ends.
+            if *outcome == "finished" {
+                *outcome = end;
+            }
         }
         // A clock beyond the year 9999 is no reason to lose the event.
         let at = Timestamp::try_from(told.at).unwrap_or(Timestamp::MAX);
@@ -94,10 +103,14 @@ impl Events {
 
     /// Notes how the command ended, for the event that will tell it.
     pub fn note_status(&self, lease: &LeaseName, status: ChildStatus) {
-        self.statuses().insert(lease.clone(), status.code());
+        self.note_end(lease, if status.code() == 0 { "finished" } else { "failed" }, Some(status));
     }
 
-    fn statuses(&self) -> MutexGuard<'_, HashMap<LeaseName, u8>> {
+    pub(crate) fn note_end(&self, lease: &LeaseName, outcome: &'static str, status: Option<ChildStatus>) {
+        self.statuses().insert(lease.clone(), (outcome, status.map(ChildStatus::code)));
+    }
+
+    fn statuses(&self) -> MutexGuard<'_, HashMap<LeaseName, Ending>> {
         self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -1,6 +1,7 @@
 //! Exit statuses: the numbers that scripts rely on.
 
 use crate::child::{ChildStatus, SpawnError};
+use rustix::io::Errno;
 use std::io;
 
 /// How the program ends. [`code`](Self::code) is what a shell sees in `$?`.
@@ -78,6 +79,9 @@ impl From<SpawnError> for Exit {
             io::ErrorKind::NotFound => Self::NotFound,
             // The host is short of processes or memory: no fault of the command.
             io::ErrorKind::WouldBlock | io::ErrorKind::OutOfMemory => Self::Internal,
+            _ if matches!(Errno::from_io_error(&error.source), Some(Errno::MFILE | Errno::NFILE)) => {
+                Self::Internal
+            }
             _ => Self::NotExecutable,
         }
     }

@@ -58,6 +58,11 @@ impl child::Guard {
     }
 }
 
+/// Without some to spare, the runtime panics, and the first files that are read seem to be missing.
+fn check_descriptors() -> std::io::Result<()> {
+    (0..4).map(|_| std::io::pipe()).collect::<Result<Vec<_>, _>>().map(drop)
+}
+
 fn program() -> Exit {
     if child::Guard::is_asked_for(std::env::args_os()) {
         return child::Guard::stand();
@@ -82,15 +87,16 @@ fn program() -> Exit {
             observed::Observed::none()
         }
     };
-    log::start(common.log, parsed.cli.verb.holds_leases(), observed.telemetry());
+    log::start_with(common.log, log::Findings::of(&parsed.cli.verb), observed.telemetry());
     if let Some(store) = &mut parsed.cli.common.store {
         // Once for all verbs, and for the command's environment. What is refused here is refused again by whoever opens it.
-        if let Ok(cleaned) = leasehold::store::driver::address::clean(store) {
-            *store = cleaned.to_owned();
+        if let Ok(cleaned) = leasehold::store::driver::address::normalize(store) {
+            *store = cleaned;
         }
     }
     // One thread for everything: see above. Stores that block have threads of their own.
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+    let build = || tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = match check_descriptors().and_then(|()| build()) {
         Ok(runtime) => runtime,
         Err(error) => {
             say::note(format_args!("cannot start the runtime: {error}"));

@@ -1,6 +1,6 @@
 //! The log: what `tracing` reports, on standard error.
 
-use crate::{background_writer::BackgroundWriter, escape};
+use crate::{background_writer::BackgroundWriter, cli::Verb, escape};
 use leasehold::store::Finding;
 use leasehold_otel::Telemetry;
 use std::{
@@ -91,18 +91,47 @@ impl Level {
 /// The way of the program's own sentences into a log of JSON, whatever its level.
 static SENTENCES: OnceLock<Dispatch> = OnceLock::new();
 
+/// Which findings about the store's settings are logged when it is opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Findings {
+    None,
+    Dangers,
+    All,
+}
+
+impl Findings {
+    /// A service says them once in its life. A line of a crontab would send a mail on each run.
+    pub(crate) fn of(verb: &Verb) -> Self {
+        match verb {
+            _ if !verb.holds_leases() => Self::None,
+            Verb::Run(_) | Verb::Slot(_) | Verb::Schedule(_) if !io::stderr().is_terminal() => Self::Dangers,
+            _ => Self::All,
+        }
+    }
+}
+
 /// Starts the log. A second call changes nothing.
 ///
 /// `findings`: whether to tell what in a store's settings endangers leases. Those who hold leases are warned; a question that
 /// is asked once, perhaps by a script each minute, would only repeat it, and `doctor` shows it in its own place.
 pub fn start(wanted: Wanted, findings: bool, telemetry: Option<&Telemetry>) {
+    start_with(wanted, if findings { Findings::All } else { Findings::None }, telemetry);
+}
+
+pub(crate) fn start_with(wanted: Wanted, findings: Findings, telemetry: Option<&Telemetry>) {
     let level = wanted.level;
     // The actor framework reports each of its own life-cycle steps, and the ends of actors that were ended on purpose
     // as errors; what matters of them is reported by the library in its own words.
     let mut filter = Targets::new().with_default(level.filter()).with_target("ractor", LevelFilter::OFF);
     // What it says is in our errors, with what to do.
     filter = filter.with_target("kube_client", LevelFilter::OFF);
-    if !findings && level < Level::Info {
+    if level < Level::Debug {
+        filter = filter.with_target("zookeeper_client", LevelFilter::OFF);
+    }
+    if findings == Findings::Dangers {
+        filter = filter.with_target(Finding::DANGER_LOG_TARGET, level.filter());
+    }
+    if findings != Findings::All && level < Level::Info {
         filter = filter.with_target(Finding::LOG_TARGET, LevelFilter::OFF);
     }
     if telemetry.is_some() && level < Level::Info {

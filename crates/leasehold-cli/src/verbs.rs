@@ -23,7 +23,7 @@ use crate::supervise::Passing;
 use crate::{
     child::{Order, Reaper},
     cli::{Cli, Fence, Holding, Verb},
-    duty::Duty,
+    duty::{Duty, health_order},
     exit::Exit,
     observed::Observed,
     say,
@@ -87,7 +87,7 @@ fn duty(
         command: Order::of_words(command).ok_or(Exit::Usage)?,
         url: session.url.clone(),
         grace: timing.grace(),
-        health_cmd: holding.health_cmd.clone().map(Into::into),
+        health_cmd: holding.health_cmd.as_deref().map(health_order).transpose()?,
         health_every: timing.renew_every(),
         at_most_for: None,
         is_slot: false,

@@ -47,6 +47,14 @@ fn without_password(url: &str) -> Cow<'_, str> {
         Some(colon) if start + colon + 1 < end => {
             format!("{}***{}", &url[..=start + colon], &url[end..]).into()
         }
+        // To Redis, a single word is the password.
+        None if start < end
+            && ["redis", "valkey", "unix"]
+                .iter()
+                .any(|name| url[..start].to_ascii_lowercase().contains(name)) =>
+        {
+            format!("{}***{}", &url[..start], &url[end..]).into()
+        }
         _ => url.into(),
     }
 }
@@ -80,6 +88,7 @@ mod tests {
     fn no_part_of_a_password_is_shown() {
         for (url, shown) in [
             ("redis://:hunter2@host:6379/0", "redis://:***@host:6379/0"),
+            ("redis://hunter2@host", "redis://***@host"),
             ("postgres://u:hunter2@host/db", "postgres://u:***@host/db"),
             ("postgres://u:hun/ter@2@host/db", "postgres://u:***@host/db"),
             ("postgres://u:hun?ter#2@host/db", "postgres://u:***@host/db"),

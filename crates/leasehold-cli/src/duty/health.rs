@@ -4,9 +4,13 @@
 //! tell that it hangs.
 
 use super::Duty;
-use crate::child::{Child, ChildEvent, ChildStatus, Order, SpawnError};
+use crate::{
+    child::{Child, ChildEvent, ChildStatus, Order, SpawnError, locate},
+    exit::Exit,
+    say,
+};
 use leasehold::Term;
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 use tokio::time::{sleep, timeout};
 
 /// Why a lease is given up although it could be renewed.
@@ -23,11 +27,28 @@ pub(crate) enum HealthFailure {
     NotStarted(SpawnError),
 }
 
+const SHELL: &str = "/bin/sh";
+
+/// How the health command is started: by the shell, or directly in an image that has none.
+pub(crate) fn health_order(script: &str) -> Result<Order, Exit> {
+    if Path::new(SHELL).exists() {
+        return Ok(Order::new(SHELL.into(), vec!["-c".into(), script.into()]).apart());
+    }
+    let words = shlex::split(script)
+        .filter(|_| !script.contains(['|', '&', ';', '<', '>', '(', '$', '`', '*', '\n']));
+    let order = words.and_then(|words| Order::of_words(words.into_iter().map(Into::into)));
+    order.filter(|order| locate(order.program()).is_some()).map(Order::apart).ok_or_else(|| {
+        say::note(format_args!(
+            "there is no {SHELL} here, so --health-cmd must be a program that exists, with plain arguments"
+        ));
+        Exit::Usage
+    })
+}
+
 impl Duty {
     /// Runs it as often as the lease is renewed; ends only when it fails.
     pub(super) async fn watch_health(&self, term: &Term) -> HealthFailure {
-        let Some(script) = &self.health_cmd else { return std::future::pending().await };
-        let order = Order::new("/bin/sh".into(), vec!["-c".into(), script.clone()]).apart();
+        let Some(order) = self.health_cmd.clone() else { return std::future::pending().await };
         let order = self.under(term, None, order);
         loop {
             // First a pause: a command that is just starting may be excused.

@@ -34,15 +34,33 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
         return layout::print(common, doctor.role.as_deref());
     }
     let session = Session::open(common).await?;
-    let measured = session.ask_for(doctor.length, measure::measure(&session, doctor.length)).await?;
-    let findings = session.ask(session.store.diagnose()).await?;
-    let ttl = advised(&measured, session.store.capabilities().min_ttl);
-    let text = if doctor.json {
-        in_json(&session, &measured, &findings, ttl)
-    } else {
-        in_words(&session, &measured, &findings, ttl)
+    // Each is tried whatever becomes of the other: the findings may say why nothing can be written.
+    let diagnosed = session.ask(session.store.diagnose()).await;
+    let measured = session.ask_for(doctor.length, measure::measure(&session, doctor.length)).await;
+    let exit = *measured.as_ref().and(diagnosed.as_ref()).err().unwrap_or(&Exit::Done);
+    let failed = |code, what: &str| Finding {
+        severity: Severity::Warning,
+        code,
+        text: format!("{what}, because a request failed. The error is on standard error."),
     };
-    Ok(say::answer(&text, Exit::Done))
+    let mut findings =
+        diagnosed.unwrap_or_else(|_| vec![failed("not-checked", "The server's settings were not checked")]);
+    if measured.is_err() {
+        findings.push(failed("not-measured", "Round trips were not measured, and no ttl is advised"));
+    }
+    findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
+    let measured = measured.as_ref().ok();
+    let ttl = measured.map(|measured| advised(measured, session.store.capabilities().min_ttl));
+    let report = if doctor.json { in_json } else { in_words };
+    Ok(say::answer(&report(&session, measured, &findings, ttl), exit))
+}
+
+/// Whether the store has one, and this user can use it from here.
+fn has_crash_witness(session: &Session, findings: &[Finding]) -> bool {
+    session.store.capabilities().crash_witness
+        && !findings
+            .iter()
+            .any(|finding| matches!(finding.code, "no-channels" | "no-crash-witness" | "pooler"))
 }
 
 async fn migrate(common: Common) -> Result<Exit, Exit> {
@@ -60,14 +78,20 @@ const SHORT_TTL: Duration = Duration::from_secs(1);
 /// Stalls may cost a lease with the advised ttl less often than that.
 const RARELY: Duration = Duration::from_hours(30 * 24);
 
+/// How far beyond the longest stall that was seen the advice goes, at most.
+const LONGEST_STALLS_IN_TTL: u32 = 100;
+
 /// The shortest ttl to use, rounded up to one that people would write.
 fn advised(measured: &Measured, least: Duration) -> Duration {
     let slowest = measured.write.max.max(measured.read.max) + measured.lag.max;
-    let ttl = (slowest * SLOWEST_IN_TTL).max(least).max(LEAST_ADVISED);
+    // From the few stalls of some seconds, the estimate for a month can be hours.
+    let for_stalls =
+        measured.stalls.ttl(Duration::ZERO, RARELY).min(measured.lag.max * LONGEST_STALLS_IN_TTL);
+    let ttl = (slowest * SLOWEST_IN_TTL).max(for_stalls).max(least).max(LEAST_ADVISED);
     let ladder = [1, 2, 5].into_iter().map(|step| LEAST_ADVISED * 2 * step);
     let mut rungs = std::iter::once(LEAST_ADVISED)
         .chain((0..).flat_map(|decade| ladder.clone().map(move |rung| rung * 10u32.pow(decade))).take(12));
-    rungs.find(|rung| *rung >= ttl).unwrap_or(ttl).max(measured.stalls.ttl(Duration::ZERO, RARELY))
+    rungs.find(|rung| *rung >= ttl).unwrap_or(ttl)
 }
 
 /// About how often a lease with a short ttl would be lost to the lag that was measured, if that is to be expected at all.
@@ -75,7 +99,12 @@ fn loses(measured: &Measured) -> Option<Duration> {
     Timing::new(SHORT_TTL).ok().and_then(|short| measured.stalls.loses(&short))
 }
 
-fn in_json(session: &Session, measured: &Measured, findings: &[Finding], ttl: Duration) -> String {
+fn in_json(
+    session: &Session,
+    measured: Option<&Measured>,
+    findings: &[Finding],
+    ttl: Option<Duration>,
+) -> String {
     let capabilities = session.store.capabilities();
     let us = |duration: Duration| u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
     let spread = |s: &Spread| json!({ "p50_us": us(s.p50), "p99_us": us(s.p99), "max_us": us(s.max) });
@@ -89,23 +118,28 @@ fn in_json(session: &Session, measured: &Measured, findings: &[Finding], ttl: Du
         "reach": reach(capabilities.reach),
         "durability": durability(capabilities.durability),
         "failover_may_lose": capabilities.failover_may_lose,
-        "crash_witness": capabilities.crash_witness,
+        "crash_witness": has_crash_witness(session, findings),
         "min_ttl_ms": ms(capabilities.min_ttl),
         "max_ttl_ms": ms(capabilities.max_ttl),
-        "samples": measured.samples,
-        "read": spread(&measured.read),
-        "write": spread(&measured.write),
-        "runtime_lag": spread(&measured.lag),
-        "ttl_of_1s_lost_every_s": loses(measured).map(|every| every.as_secs()),
-        "wall_clock_step_ms": measured.wall_clock_step_ms,
+        "samples": measured.map_or(0, |measured| measured.samples),
+        "read": measured.map(|measured| spread(&measured.read)),
+        "write": measured.map(|measured| spread(&measured.write)),
+        "runtime_lag": measured.map(|measured| spread(&measured.lag)),
+        "ttl_of_1s_lost_every_s": measured.and_then(loses).map(|every| every.as_secs()),
+        "wall_clock_step_ms": measured.map(|measured| measured.wall_clock_step_ms),
         "findings": found,
-        "advised_ttl_ms": ms(ttl),
+        "advised_ttl_ms": ttl.map(ms),
         "tools": tools::tools(capabilities.kind).map(|(what, tool)| json!({ "for": what, "use": tool })).collect::<Vec<_>>(),
     });
     format!("{report}\n")
 }
 
-fn in_words(session: &Session, measured: &Measured, findings: &[Finding], ttl: Duration) -> String {
+fn in_words(
+    session: &Session,
+    measured: Option<&Measured>,
+    findings: &[Finding],
+    ttl: Option<Duration>,
+) -> String {
     let capabilities = session.store.capabilities();
     let mut text = String::new();
     let mut line = |words: String| text.push_str(&(words + "\n"));
@@ -118,8 +152,31 @@ fn in_words(session: &Session, measured: &Measured, findings: &[Finding], ttl: D
     ));
     line(format!(
         "crashes      {}",
-        if capabilities.crash_witness { "end a lease at once with --crash-witness" } else { "cost the ttl" }
+        if has_crash_witness(session, findings) {
+            "end a lease at once with --crash-witness"
+        } else {
+            "cost the ttl"
+        }
     ));
+    if let Some(measured) = measured {
+        measurements(measured, &mut line);
+    }
+    for finding in findings {
+        line(format!("{:<11}  {}: {}", severity(finding.severity), finding.code, finding.text));
+    }
+    if findings.is_empty() {
+        line("findings     none".to_owned());
+    }
+    if let Some(ttl) = ttl {
+        line(format!("advice       a ttl of {} or more", humantime::format_duration(ttl)));
+    }
+    for (what, tool) in tools::tools(capabilities.kind) {
+        line(format!("use          for {what}: {tool}"));
+    }
+    text
+}
+
+fn measurements(measured: &Measured, mut line: impl FnMut(String)) {
     for (what, spread) in
         [("read", &measured.read), ("write", &measured.write), ("runtime lag", &measured.lag)]
     {
@@ -137,17 +194,6 @@ fn in_words(session: &Session, measured: &Measured, findings: &[Finding], ttl: D
         0 => "wall clock   steady".to_owned(),
         step => format!("wall clock   stepped by {step} ms; leases are not affected, log times are"),
     });
-    for finding in findings {
-        line(format!("{:<11}  {}: {}", severity(finding.severity), finding.code, finding.text));
-    }
-    if findings.is_empty() {
-        line("findings     none".to_owned());
-    }
-    line(format!("advice       a ttl of {} or more", humantime::format_duration(ttl)));
-    for (what, tool) in tools::tools(capabilities.kind) {
-        line(format!("use          for {what}: {tool}"));
-    }
-    text
 }
 
 const fn severity(severity: Severity) -> &'static str {
@@ -189,7 +235,10 @@ mod tests {
                 Spread { p50: max, p99: max, max }
             };
             let (read, write, lag) = (spread(0), spread(write_ms), spread(lag_ms));
-            let stalls = leasehold::store::Stalls::default();
+            let mut stalls = leasehold::store::Stalls::default();
+            if lag_ms > 50 {
+                (1..150).for_each(|nth| stalls.add(Duration::from_millis(20), lag.max / nth));
+            }
             let measured = Measured { samples: 1, read, write, lag, stalls, wall_clock_step_ms: 0 };
             super::advised(&measured, Duration::from_millis(50)).as_millis()
         };
@@ -198,6 +247,7 @@ mod tests {
         assert_eq!(advised(20, 20), 2_000);
         assert_eq!(advised(100, 0), 5_000);
         assert_eq!(advised(200, 0), 10_000);
+        assert_eq!(advised(139, 99), 10_000);
         assert_eq!(advised(1_000, 0), 50_000);
     }
 }

@@ -154,6 +154,12 @@ impl Errand<'_> {
                 return Ok(report);
             }
             if self.last.is_none() && asked.elapsed() >= ASK_AGAIN_AFTER {
+                if asked == begun {
+                    say::to_a_person(format_args!(
+                        "lease {}: {} has not answered yet; only an election of leasehold can hand over",
+                        self.request.lease, self.claim.replica
+                    ));
+                }
                 asked = Instant::now();
                 self.ask().await?;
             }

@@ -52,7 +52,7 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let work = move |place: Option<u32>, term| async move {
         begun.store(true, Ordering::Relaxed);
         if let Some(place) = place {
-            duty.command = duty.command.with("LEASEHOLD_PLACE", place.to_string());
+            duty = duty.with("LEASEHOLD_PLACE", place.to_string());
         }
         Ok::<_, Infallible>(duty.perform(&term, &mut passed_on).await)
     };

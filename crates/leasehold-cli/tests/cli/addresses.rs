@@ -19,6 +19,10 @@ fn no_spelling_from_an_env_file_makes_a_second_store() {
         ("\u{feff}sqlite:FILE", 75, ""),
         (" \"sqlite:FILE\"\r\n", 75, ""),
         ("'sqlite:FILE'", 75, ""),
+        ("SQLite3:FILE?mode=rwc&pool=5&timeout=5000", 75, ""),
+        ("jdbc:sqlite:FILE", 75, ""),
+        ("sqlite+aiosqlite:///FILE", 75, ""),
+        ("sqlite:FILE?mode=memory", 64, "mode"),
         ("sqlite:FILE # the store", 64, "comment"),
         ("sqlite:FILE\r?busy_timeout=1s", 64, "line break"),
         ("sqlite:FILE\"", 64, "quote"),
@@ -50,9 +54,9 @@ fn no_spelling_from_an_env_file_makes_a_second_store() {
 fn the_password_of_a_connection_string_is_not_printed() {
     let store = Store::new();
     for address in [
-        "user=app password=hunter2 host=::1",
+        "user=app password=hunter2 host=::1 port=none",
         "User=app;Password=hunter2;Server=db:1",
-        "password = hunter2 host=::1",
+        "password = hunter2 host=::1 port=none",
     ] {
         for args in [
             &["status"][..],

@@ -45,7 +45,8 @@ fn a_server_that_forgets_is_told_by_those_who_hold_leases_and_by_doctor_once() {
     let (code, out, err) = output(&mut host.run(&["doctor"]));
     assert!(code == 0 && out.contains("many hosts"), "{out}");
     assert_eq!((out.matches("no-persistence").count(), &*err), (1, ""), "{out}");
-    let (code, out, err) = output(&mut host.run(&["run", "job", "--", "sh", "-c", "echo $LEASEHOLD_FENCE"]));
+    let (code, out, err) =
+        output(&mut host.run(&["run", "job", "--log=info", "--", "sh", "-c", "echo $LEASEHOLD_FENCE"]));
     assert!(code == 0 && err.contains("no-persistence"), "{code} {out} {err}");
     let fence = out.trim();
     // Of the hosts that run the same job by cron, one runs it, and none sends a mail.

@@ -1,0 +1,56 @@
+//! Why a command was not started, where the system's own words mislead.
+
+use rustix::io::Errno;
+use std::{
+    env,
+    ffi::OsStr,
+    fs::File,
+    io::{self, Read},
+    path::PathBuf,
+};
+
+/// The file of a program, which is looked up in `PATH` unless it has a slash.
+pub(crate) fn locate(program: &OsStr) -> Option<PathBuf> {
+    if program.as_encoded_bytes().contains(&b'/') {
+        return Some(PathBuf::from(program)).filter(|path| path.exists());
+    }
+    let path = env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
+    env::split_paths(&path).map(|folder| folder.join(program)).find(|path| path.is_file())
+}
+
+pub(super) fn cause(program: &OsStr, error: &io::Error) -> String {
+    let advice = match (Errno::from_io_error(error), locate(program)) {
+        (Some(Errno::NOENT), Some(file)) => {
+            let mut head = Vec::new();
+            File::open(file).and_then(|file| file.take(256).read_to_end(&mut head)).ok();
+            return missing(&String::from_utf8_lossy(&head));
+        }
+        (Some(Errno::NOENT), None) if program.to_string_lossy().contains([' ', '|', ';', '=']) => {
+            "the command is not read by a shell: write `-- sh -c '…'`, or give each word as an argument of its own"
+        }
+        (Some(Errno::ACCESS), Some(file)) if file.is_dir() => "it is a directory",
+        (Some(Errno::ACCESS), Some(_)) => {
+            "run `chmod +x` on it, and check that its file system is not mounted with noexec"
+        }
+        (Some(Errno::NOEXEC), _) => "it is for another processor, or a script that does not begin with #!",
+        (Some(Errno::MFILE), _) => "raise `ulimit -n`",
+        (Some(Errno::AGAIN), _) => {
+            "the limit of processes is reached: raise `ulimit -u`, or that of the container"
+        }
+        _ => return error.to_string(),
+    };
+    format!("{error}; {advice}")
+}
+
+/// What is missing for a file that exists, and begins so.
+fn missing(head: &str) -> String {
+    match head.strip_prefix("#!").and_then(|rest| rest.split('\n').next()) {
+        Some(line) if line.ends_with('\r') => {
+            "the script has Windows line ends (CRLF): save it with LF".into()
+        }
+        Some(line) => {
+            format!("its interpreter {} does not exist", line.split_whitespace().next().unwrap_or_default())
+        }
+        None => "its dynamic loader does not exist: it was built for another C library or processor".into(),
+    }
+}
