@@ -24,7 +24,14 @@ const SERVERS: &[Package] = &[
     Package::debian(
         "zookeeper",
         Some("bookworm"),
-        &["libzookeeper-java", "libdropwizard-metrics-java", "libslf4j-java", "libsnappy-java"],
+        &[
+            "libzookeeper-java",
+            "libdropwizard-metrics-java",
+            "libjctools-java",
+            "libnetty-java",
+            "libslf4j-java",
+            "libsnappy-java",
+        ],
         "usr/share/java",
         &["zookeeper.jar"],
     ),

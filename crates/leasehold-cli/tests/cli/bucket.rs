@@ -42,7 +42,8 @@ fn keys_come_from_the_environment_and_are_in_no_output() {
     let run = |id: &str, secret: &str, address: &str| {
         let mut command: Command = anywhere::on(address, &["run", "job", "--", "true"]);
         command.env("AWS_ACCESS_KEY_ID", id).env("AWS_SECRET_ACCESS_KEY", secret).env("RUST_LOG", "trace");
-        let (code, out, err) = output(&mut command);
+        // As in an image without certificate authorities.
+        let (code, out, err) = output(command.env("SSL_CERT_FILE", "/dev/null").env_remove("SSL_CERT_DIR"));
         assert!(!out.contains(secret) && !err.contains(secret), "{out}{err}");
         (code, err)
     };

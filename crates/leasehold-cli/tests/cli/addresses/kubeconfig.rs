@@ -2,14 +2,7 @@
 
 use crate::launch::{Running, leasehold, output};
 use leasehold_testkit::kubernetes::KubernetesServer;
-use std::{
-    fs,
-    io::{BufRead, BufReader, Write, copy},
-    net::{TcpListener, TcpStream},
-    process::Command,
-    sync::mpsc,
-    thread,
-};
+use std::{fs, process::Command};
 use tempfile::TempDir;
 
 struct Cluster {
@@ -74,23 +67,9 @@ fn in_a_pod_a_kubeconfig_comes_before_the_service_account() {
 
 #[test]
 fn a_proxy_gets_its_password_and_no_output_does() {
-    let (cluster, proxy) = (Cluster::start(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let (server, login) = (cluster.server.addr(), format!("me:hunter2@{}", proxy.local_addr().unwrap()));
-    let (tell, requests) = mpsc::channel();
-    thread::spawn(move || {
-        for mut client in proxy.incoming().flatten() {
-            let head =
-                BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-            _ = tell.send(head.collect::<String>());
-            let Ok(server) = TcpStream::connect(server) else { return };
-            _ = client.write_all(b"HTTP/1.1 200 OK\r\n\r\n");
-            for (mut from, mut to) in
-                [(client.try_clone().unwrap(), server.try_clone().unwrap()), (server, client)]
-            {
-                thread::spawn(move || copy(&mut from, &mut to));
-            }
-        }
-    });
+    let cluster = Cluster::start();
+    let (proxy, requests) = crate::web::proxy(cluster.server.addr());
+    let login = format!("me:hunter2@{proxy}");
     let run = |setting: &str| {
         let mut command = cluster.run(&cluster.kubeconfig("config", "", setting), "true");
         let (code, _, said) = output(command.env("HTTPS_PROXY", format!("http://{login}")));

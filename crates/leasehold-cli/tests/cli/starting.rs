@@ -1,0 +1,105 @@
+//! Each failure to start names its cause.
+
+use crate::launch::{JOB, Store, in_shell, output};
+use std::process::Command;
+
+#[test]
+fn a_command_that_cannot_start_is_explained() {
+    let store = Store::new();
+    // By another process: a file that this one has open for writing cannot be executed.
+    let script = r"printf '#!/bin/sh\r\n' >dos; echo '#!/no/python -u' >lost; chmod +x dos lost; touch plain";
+    assert_eq!(output(Command::new("sh").args(["-ec", script]).current_dir(store.path(""))).0, 0);
+    for (command, status, cause) in [
+        ("./dos", 127, "CRLF"),
+        ("./lost", 127, "interpreter /no/python does not exist"),
+        ("./plain", 126, "chmod +x"),
+        ("/", 126, "a directory"),
+        ("echo a && echo b", 127, "sh -c"),
+    ] {
+        let (code, _, said) =
+            output(store.leasehold(["run", JOB, "--events=-", "--", command]).current_dir(store.path("")));
+        assert!(
+            code == status && said.contains(cause) && said.contains("not-started"),
+            "{command}: {code} {said}"
+        );
+    }
+}
+
+#[test]
+fn a_lack_of_file_descriptors_is_named_wherever_it_strikes() {
+    let fails = |limit: &u32| {
+        let store = Store::new();
+        let (code, _, said) = output(&mut in_shell(
+            &format!("ulimit -n {limit}; exec \"$0\" \"$@\""),
+            &store.run(&["--try"], "true"),
+        ));
+        assert!(
+            code == 0 || (matches!(code, 69 | 70) && said.contains("Too many open files")),
+            "{limit}: {code} {said}"
+        );
+        code != 0
+    };
+    assert!((3..60).contains(&(8..80).take_while(fails).count()));
+}
+
+#[test]
+fn a_complaint_quotes_an_argument_in_one_short_line() {
+    let (store, long) = (Store::new(), "x".repeat(5_000));
+    for text in ["a\nFAKE", "a\x1b[31m\nFAKE", &long] {
+        let option = format!("--{text}");
+        for args in [
+            &["run", text][..],
+            &["run", JOB, "--ttl", text],
+            &["run", JOB, &option],
+            &[text],
+            &["--log", text],
+        ] {
+            let (code, _, said) = output(store.leasehold(args).args(["--", "true"]));
+            assert!(code == 64 && said.len() < 2_000 && !said.contains("\nFAKE"), "{said:.2000}");
+        }
+    }
+}
+
+#[test]
+fn the_health_command_knows_the_place() {
+    let store = Store::new();
+    let options = ["--limit=1", "--ttl=9s", "--health-cmd=echo place $LEASEHOLD_PLACE >&2; false"];
+    let (code, _, said) = output(&mut store.run(&options, "exec sleep 100"));
+    assert!(code == 76 && said.contains("place 0"), "{said}");
+}
+
+#[test]
+#[ignore = "needs namespaces"]
+fn without_a_shell_a_plain_health_command_runs_and_another_is_refused_before_the_start() {
+    leasehold_testkit::needs::namespaces(&["--mount"]);
+    let store = Store::new();
+    for (check, status, cause) in [
+        ("./sleep never", 76, "ended with status 1"),
+        ("./sleep 0 && x", 64, "no /bin/sh"),
+        ("missing", 64, "no /bin/sh"),
+    ] {
+        let mut unshare = Command::new("unshare");
+        if !rustix::process::geteuid().is_root() {
+            unshare.arg("--map-root-user");
+        }
+        unshare.args([
+            "--mount",
+            "sh",
+            "-ec",
+            "cp /bin/sleep .; mount -t tmpfs none /bin/; exec \"$0\" \"$@\"",
+        ]);
+        unshare.args([
+            env!("CARGO_BIN_EXE_leasehold"),
+            "run",
+            JOB,
+            "--ttl=9s",
+            "--health-cmd",
+            check,
+            "--",
+            "./sleep",
+            "100",
+        ]);
+        let (code, _, said) = output(unshare.env("LEASEHOLD_STORE", store.url()).current_dir(store.path("")));
+        assert!(code == status && said.contains(cause), "{check}: {code} {said}");
+    }
+}
