@@ -112,7 +112,8 @@ impl Failure {
     }
 
     pub(crate) fn silence(waited: Duration) -> Self {
-        let said = "the agent does not answer; it is overloaded, cannot reach a server, or the servers are electing a leader";
+        let said = "the agent does not answer; it is overloaded, cannot reach a server, or the servers are electing a leader; \
+                    for a slow server, use a longer ttl or response_timeout";
         Self { reason: Reason::Silence(waited), said: said.to_owned() }
     }
 

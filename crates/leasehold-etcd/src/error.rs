@@ -37,7 +37,8 @@ const ADVICE: [(&str, &str); 4] = [
     ),
     (
         "the member does not answer",
-        "it is overloaded, cannot reach the other members, or the cluster has no leader",
+        "it is overloaded, cannot reach the other members, or the cluster has no leader; \
+         for a slow server, use a longer ttl or response_timeout",
     ),
 ];
 

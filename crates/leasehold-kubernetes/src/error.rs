@@ -26,7 +26,8 @@ pub(crate) fn failure(error: &Error) -> DriverError {
     let (failure, said) = match error {
         Error::Api(status) => return refused(status),
         Error::Service(error) if let Some(TimedOut(patience)) = error.downcast_ref() => {
-            return DriverError::unknown(StoreErrorKind::TimedOut(*patience));
+            return DriverError::unknown(StoreErrorKind::TimedOut(*patience))
+                .because("for a slow server, use a longer ttl or response_timeout");
         }
         Error::Service(error) if error.is::<NoCredentials>() => {
             (DriverError::refused(StoreErrorKind::Denied), error.to_string())

@@ -45,7 +45,8 @@ impl From<Fault> for DriverError {
     fn from(fault: Fault) -> Self {
         match fault {
             Fault::Known(error) => error,
-            Fault::Silence(waited) => Self::unknown(StoreErrorKind::TimedOut(waited)),
+            Fault::Silence(waited) => Self::unknown(StoreErrorKind::TimedOut(waited))
+                .because("for a slow server, use a longer ttl or response_timeout"),
             Fault::Postgres(error) => {
                 let db = error.as_db_error();
                 let kind = db.map_or_else(|| kind_of_client(&error), kind_of);

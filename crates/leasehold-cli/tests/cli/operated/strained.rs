@@ -37,29 +37,42 @@ fn every_server_may_be_slow_crowded_or_late_and_lose_holders_and_credentials() {
     on_all(&[credentials::a_refused_replica_says_so_and_leads_again_with_new_ones]);
 }
 
-/// A tenth of the ttl.
-const DELAY: Duration = Duration::from_secs(3);
+/// The full run has delays of a tenth of the ttl, and thirty callers on each server. It needs an idle machine.
+fn is_full() -> bool {
+    std::env::var_os("LEASEHOLD_TEST_FULL").is_some()
+}
+
+fn delay(quick_ms: u64) -> Duration {
+    Duration::from_millis(if is_full() { 3_000 } else { quick_ms })
+}
 
 fn callers_that_start_together_all_succeed(site: &Site) {
-    let start = |n| Running::start(site.run(site.addr, &format!("run job-{n} --try --ttl=30s"), "true"));
-    for mut caller in (0..30).map(start).collect::<Vec<_>>() {
-        assert_eq!(caller.code(), 0, "{}: {}", site.kind, caller.stderr());
-    }
+    // Only etcd's logins are costly.
+    let callers = if is_full() || site.kind == "etcd" { 30 } else { 4 };
+    let start = |n| site.run(site.addr, &format!("run job-{n} --try --ttl=30s"), "true");
+    thread::scope(|scope| {
+        for mut caller in (0..callers).map(start) {
+            scope.spawn(move || {
+                let (code, _, err) = output(&mut caller);
+                assert_eq!(code, 0, "{}: {err}", site.kind);
+            });
+        }
+    });
 }
 
 fn a_slow_store_opens_grants_and_releases(site: &Site) {
     let relay = Relay::to(site.addr);
-    relay.delay(DELAY);
+    relay.delay(delay(1_200));
     let (code, _, err) = output(&mut site.run(relay.addr, "run job-0 --try --ttl=30s", "sleep 10"));
     assert!(code == 0 && !err.contains("did not confirm the release"), "{code} {err}");
 }
 
 fn a_store_that_becomes_slow_keeps_a_lease(site: &Site) {
     let relay = Relay::to(site.addr);
-    let script = "echo up; sleep 20; echo up; sleep 20; echo up";
+    let script = "echo up; sleep 15; echo up; sleep 15; echo up";
     let mut holder = Running::start(site.run(relay.addr, "run job-1 --ttl=30s", script));
     holder.expect_line("up");
-    relay.delay(DELAY);
+    relay.delay(delay(2_200));
     holder.expect_line("up");
     holder.expect_line("up");
     assert_eq!(holder.code(), 0, "{}", holder.stderr());
@@ -68,7 +81,7 @@ fn a_store_that_becomes_slow_keeps_a_lease(site: &Site) {
 fn a_dead_holder_does_not_block_a_lone_caller(site: &Site) {
     let mut holder = Running::start(site.run(site.addr, "run dead --ttl=10s", "echo up; exec sleep 100"));
     holder.expect_line("up");
-    let try_once = || output(&mut site.run(site.addr, "run dead --try", "true"));
+    let try_once = || output(&mut site.run(site.addr, "run dead --try --ttl=30s", "true"));
     assert_eq!(try_once().0, 75);
     holder.signal(Signal::KILL);
     holder.wait();
@@ -99,7 +112,7 @@ fn a_store_that_throttles_is_asked_again(site: &Site) {
     for status in ["429 Too Many Requests", "503 Service Unavailable"].iter().filter(|_| site.is_plain_http) {
         let relay = Relay::to(site.addr);
         relay.turn_away(2, &format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"));
-        let (code, _, err) = output(&mut site.run(relay.addr, "run throttled --try", "true"));
+        let (code, _, err) = output(&mut site.run(relay.addr, "run throttled --try --ttl=30s", "true"));
         assert_eq!(code, 0, "{status}: {err}");
     }
 }

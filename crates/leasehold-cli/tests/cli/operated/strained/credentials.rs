@@ -52,7 +52,7 @@ pub fn a_refused_replica_says_so_and_leads_again_with_new_ones(site: &Site) {
     if site.kind == "s3" {
         relay.turn_away(5, "HTTP/1.0 400 Bad Request\r\n\r\n<Error><Code>ExpiredToken</Code></Error>");
     }
-    relay.close_connections();
+    relay.forget();
     answers("/healthz", "503", "cannot campaign for service: denied");
     set_secret(RIGHT);
     answers("/leader", "200", "leads service");

@@ -18,7 +18,7 @@ pub struct Relay {
 struct State {
     delay: Duration,
     turned_away: (usize, String),
-    clients: Vec<std::sync::Weak<TcpStream>>,
+    generation: u32,
 }
 
 impl Relay {
@@ -29,7 +29,7 @@ impl Relay {
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let state = state.clone();
-                thread::spawn(move || serve(&client.into(), server, &state));
+                thread::spawn(move || serve(&client, server, &state));
             }
         });
         relay
@@ -45,22 +45,20 @@ impl Relay {
         self.state.lock().unwrap().turned_away = (connections, answer.to_owned());
     }
 
-    pub fn close_connections(&self) {
-        for client in self.state.lock().unwrap().clients.drain(..).filter_map(|client| client.upgrade()) {
-            client.shutdown(Shutdown::Both).ok();
-        }
+    /// No answer gets through the connections that are open now.
+    pub fn forget(&self) {
+        self.state.lock().unwrap().generation += 1;
     }
 }
 
-fn serve(client: &Arc<TcpStream>, server: SocketAddr, state: &Mutex<State>) -> io::Result<()> {
+fn serve(mut client: &TcpStream, server: SocketAddr, state: &Mutex<State>) -> io::Result<()> {
     let (left, answer) = {
         let mut state = state.lock().unwrap();
-        state.clients.push(Arc::downgrade(client));
         let now = state.turned_away.clone();
         state.turned_away.0 = now.0.saturating_sub(1);
         now
     };
-    let mut client = &**client;
+    let generation = state.lock().unwrap().generation;
     if left > 0 {
         client.peek(&mut [0])?;
         client.write_all(answer.as_bytes())?;
@@ -83,7 +81,9 @@ fn serve(client: &Arc<TcpStream>, server: SocketAddr, state: &Mutex<State>) -> i
         });
         for (due, bytes) in on_the_way {
             thread::sleep(due.since(BootClock.now()));
-            client.write_all(&bytes).ok();
+            if state.lock().unwrap().generation == generation {
+                client.write_all(&bytes).ok();
+            }
         }
         client.shutdown(Shutdown::Both)
     })
