@@ -156,6 +156,12 @@ impl RedisDriver {
     }
 
     async fn swap_all(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        // Every acquire and release: without the lists and joined futures of a batch.
+        if let [swap] = swaps
+            && Kind::of(swap) == Kind::Other
+        {
+            return vec![self.swap(swap).await];
+        }
         // Splits changes into runs that one script can carry out: renewals of leases with the same ttl, and expiring
         // entries of one group.
         let alike = swaps.chunk_by(|a, b| match (Kind::of(a), Kind::of(b)) {
