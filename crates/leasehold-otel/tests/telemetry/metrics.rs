@@ -91,8 +91,8 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     let _schedule = schedule.run(|_| async { Ok::<_, leasehold::BoxError>(()) }).await.unwrap();
     let _shards = node.shards("feeds", 1).weight(0).lead(|_, _| async {}).await.unwrap();
     let service = leasehold::extension::Instruments::of(&node);
-    service.record(&leasehold::Measurement::Call { lease: &lease, outcome: "ok", took: TTL });
-    service.record(&leasehold::Measurement::Gap { lease: &lease, cause: "lagged" });
+    service.record(&leasehold::observe::Measurement::Call { lease: &lease, outcome: "ok", took: TTL });
+    service.record(&leasehold::observe::Measurement::Gap { lease: &lease, cause: "lagged" });
     // The released metrics, each with its type and labels. The list may only grow.
     for released in include_str!("metrics.txt").lines() {
         until(page, released, |text| has_metric(text, released)).await;
