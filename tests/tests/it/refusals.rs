@@ -62,8 +62,8 @@ fn has_begun(what: &What) -> bool {
 
 /// On each kind of server.
 fn begins_nothing_at(server: &str) {
-    begins_nothing(&format!("redis://{server}"), server);
-    begins_nothing(&format!("postgres://me@{server}/leases?sslmode=disable"), server);
+    begins_nothing(&format!("redis://{server}?timeout=1s&response_timeout=1s"), server);
+    begins_nothing(&format!("postgres://me@{server}/leases?sslmode=disable&connect_timeout=2"), server);
 }
 
 #[test]
