@@ -14,7 +14,10 @@ use tokio::runtime::Runtime;
 /// renewed on new ones.
 fn a_leader_outlives_its_certificates(url: &str, files: &Certificates, restart: impl FnOnce()) {
     let elect = ["elect", "service", "--ttl=15s", "--log=debug", "--", "sh", "-c", "echo up; exec sleep 100"];
-    let leader = Running::start(on(url, &elect));
+    let mut leader = on(url, &elect);
+    // The `redis` crate parses the system's authorities for each attempt to connect, which starves a debug build on a busy machine.
+    leader.env("SSL_CERT_FILE", &files.ca).env_remove("SSL_CERT_DIR");
+    let leader = Running::start(leader);
     leader.expect_line("up");
     let fence = status(url, "service")["fence"].clone();
     files.replace();
