@@ -231,13 +231,25 @@ impl<D: Driver> Shared<D> {
     /// The findings of the driver, and leases whose entries cannot be read, which the driver does not notice.
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
         let mut findings = self.driver.diagnose().await?;
-        // If listing fails, the driver's findings explain why.
-        let listed = self.list("").await.unwrap_or_default();
+        let listed = match self.list("").await {
+            Err(error) if *error.kind() == StoreErrorKind::Denied => {
+                vec![Err(error.into_store_error(Verb::Diagnose, self.driver.address(), None))]
+            }
+            // If listing fails otherwise, the driver's findings explain why.
+            listed => listed.unwrap_or_default(),
+        };
         // The driver reports data of an earlier layout.
         let is_ours = |error: &StoreError| !matches!(error.kind(), StoreErrorKind::NotLaidOut(_));
         let is_newer = |error: &StoreError| matches!(error.kind(), StoreErrorKind::NewerFormat { .. });
-        let (newer, damaged): (Vec<_>, Vec<_>) =
+        let (newer, others): (Vec<_>, Vec<_>) =
             listed.into_iter().filter_map(Result::err).filter(is_ours).partition(is_newer);
+        // Whoever removes a sound lease on our advice lets in a second holder.
+        let (damaged, unread): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|error| matches!(error.kind(), StoreErrorKind::Corrupt { .. }));
+        if let [first, ..] = &unread[..] {
+            let text = format!("Not all leases were checked for damage: {first}.");
+            findings.push(Finding { severity: Severity::Info, code: "unread-leases", text });
+        }
         if let [first, ..] = &newer[..] {
             let text = format!("Leases of a later version: {}. The first: {first}.", newer.len());
             findings.push(Finding { severity: Severity::Warning, code: "newer-leases", text });

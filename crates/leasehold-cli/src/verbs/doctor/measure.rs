@@ -63,8 +63,8 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
         lags.push(late);
     }
     let passed = clock.now().since(begun);
-    session.store.withdraw(&candidacy).await?;
     let wall = jiff::Timestamp::now().duration_since(wall_begun).as_millis();
+    session.store.withdraw(&candidacy).await?;
     let step = i64::try_from(wall - passed.as_millis() as i128).unwrap_or(i64::MAX);
     Ok(Measured {
         samples: reads.len(),

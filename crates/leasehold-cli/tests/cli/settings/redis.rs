@@ -60,6 +60,9 @@ async fn the_settings_of_other_clients_work() {
             false
         );
     }
+    cli("ACL SETUSER app -@all +@read +ping");
+    let report = home.finds(&format!("unix://app@{socket}"), &auth, 69, &["unread-leases"]);
+    assert!(!report.to_string().contains("damaged-leases"), "{report}");
     cli("CONFIG SET maxmemory-policy allkeys-lru");
     assert!(home.run(&address, "", &["run", MARK, "--", "true"]).2.contains("may evict leases"));
     cli("ACL SETUSER default nopass");
