@@ -73,7 +73,7 @@ pub enum ChildEvent {
 
 /// Why a command was not started.
 #[derive(Debug, thiserror::Error)]
-#[error("{}: {}", program.display(), cause::cause(program, source))]
+#[error("{}: {}", cause::shown(program), cause::cause(program, source))]
 pub struct SpawnError {
     program: std::ffi::OsString,
     /// What the system said.

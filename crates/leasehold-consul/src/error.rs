@@ -48,12 +48,13 @@ const REFUSALS: [(&str, Refusal, &str); 10] = [
     (
         "Permission denied",
         Refusal::Denied,
-        "the token of the address needs `key_prefix \"PREFIX/\" { policy = \"write\" }`, with the prefix of the address",
+        "no token was given, or it lacks `key_prefix \"PREFIX/\" { policy = \"write\" }`, with the prefix of the \
+         address; CONSUL_HTTP_TOKEN is not used if CONSUL_HTTP_ADDR names another agent",
     ),
     (
         "ACL not found",
         Refusal::Denied,
-        "the token does not exist, or was deleted; put another one in the address",
+        "the token does not exist, or was deleted; it comes from the address, else from CONSUL_HTTP_TOKEN_FILE or CONSUL_HTTP_TOKEN",
     ),
     (
         "No cluster leader",

@@ -28,7 +28,8 @@ enum Reason {
 const ADVICE: [(&str, &str); 4] = [
     (
         "user name is empty",
-        "the server requires a user and a password; put them in the address, or in ETCDCTL_USER",
+        "the server requires a user and a password; put them in the address, or in ETCDCTL_USER, which is not \
+         used if ETCDCTL_ENDPOINTS names other members than the address",
     ),
     ("permission denied", "the user needs permission to read and write all keys below the prefix"),
     (

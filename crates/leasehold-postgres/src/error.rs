@@ -134,7 +134,9 @@ fn advice(code: &SqlState) -> Option<&'static str> {
             "raise max_connections, or the limit of the role or the database; or lower connections= in the address, or \
              use a pooler"
         }
-        SqlState::INVALID_PASSWORD => "check the user and the password",
+        SqlState::INVALID_PASSWORD => {
+            "check the user and the password, which comes from the address, else from the service file, PGPASSWORD or ~/.pgpass"
+        }
         SqlState::INVALID_AUTHORIZATION_SPECIFICATION => {
             "check the user, its LOGIN privilege, and pg_hba.conf, which may require sslmode=require"
         }

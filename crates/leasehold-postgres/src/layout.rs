@@ -119,6 +119,13 @@ enum Found {
 impl Found {
     fn check(self, schema: &Schema) -> Result<(), StoreErrorKind> {
         match self {
+            Self::Empty if schema.as_str() == "public" => {
+                let why = format!(
+                    "schema=public names a store of its own, which shares no lease with an address without it. If it is meant for \
+                     another program, as in Prisma, leave it out. Otherwise, {NOT_LAID_OUT}"
+                );
+                Err(StoreErrorKind::NotLaidOut(why.into()))
+            }
             Self::Nothing | Self::Empty | Self::Marks => Err(StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into())),
             Self::Earlier => Err(not_migrated(format_args!("schema {schema}"))),
             Self::Version(found) => match found.cmp(&LAYOUT_VERSION) {

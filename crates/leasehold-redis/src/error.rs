@@ -70,7 +70,7 @@ fn words(error: &RedisError) -> String {
     match error.kind() {
         // The client does not pass on the server's text.
         ErrorKind::AuthenticationFailed => {
-            return "the user or the password is wrong, or the server expects none".to_owned();
+            return "the user or the password is wrong, or the server expects none; without one in the address, REDISCLI_AUTH is used".to_owned();
         }
         ErrorKind::MasterNameNotFoundBySentinel => {
             return format!("{said}: the name is wrong, or its primary is being replaced");

@@ -6,7 +6,7 @@ use std::{
     ffi::OsStr,
     fs::File,
     io::{self, Read},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 /// The file of a program, which is looked up in `PATH` unless it has a slash.
@@ -18,6 +18,15 @@ pub(crate) fn locate(program: &OsStr) -> Option<PathBuf> {
     env::split_paths(&path).map(|folder| folder.join(program)).find(|path| path.is_file())
 }
 
+/// Without the value of a leading `NAME=VALUE`, which may be a secret.
+pub(super) fn shown(program: &OsStr) -> String {
+    let program = program.to_string_lossy();
+    match program.split_once('=') {
+        Some((name, _)) if !name.contains('/') => format!("{name}=…"),
+        _ => program.into_owned(),
+    }
+}
+
 pub(super) fn cause(program: &OsStr, error: &io::Error) -> String {
     let advice = match (Errno::from_io_error(error), locate(program)) {
         (Some(Errno::NOENT), Some(file)) => {
@@ -27,6 +36,9 @@ pub(super) fn cause(program: &OsStr, error: &io::Error) -> String {
         }
         (Some(Errno::NOENT), None) if program.to_string_lossy().contains([' ', '|', ';', '=']) => {
             "the command is not read by a shell: write `-- sh -c '…'`, or give each word as an argument of its own"
+        }
+        (Some(Errno::NOENT), None) if Path::new(program).is_file() => {
+            "it is in this directory, which is not in PATH: write ./ before it"
         }
         (Some(Errno::ACCESS), Some(file)) if file.is_dir() => "it is a directory",
         (Some(Errno::ACCESS), Some(_)) => {

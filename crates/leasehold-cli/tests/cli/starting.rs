@@ -13,6 +13,8 @@ fn a_command_that_cannot_start_is_explained() {
         ("./dos", 127, "CRLF"),
         ("./lost", 127, "interpreter /no/python does not exist"),
         ("./plain", 126, "chmod +x"),
+        ("lost", 127, "write ./"),
+        ("TOKEN=hunter2", 127, "TOKEN=…: "),
         ("/", 126, "a directory"),
         ("echo a && echo b", 127, "sh -c"),
     ] {

@@ -60,7 +60,7 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
             false => TlsClient::read(&mut parameters, is_encrypted, "consuls")?,
         },
         token: match parameters.secret("token")?.or(token) {
-            None if uses_variables => environment::token()?,
+            None if uses_variables => environment::token(),
             token => token,
         },
         basic_auth: secret_variable("CONSUL_HTTP_AUTH").filter(|_| uses_variables).map(Secret::new),

@@ -69,10 +69,15 @@ pub(super) fn tls(parameters: &mut Parameters) -> Result<Option<TlsClient>, Stor
     }))
 }
 
-pub(super) fn token() -> Result<Option<Secret>, StoreErrorKind> {
-    match variable("CONSUL_HTTP_TOKEN_FILE") {
-        Some(path) => Secret::in_file("CONSUL_HTTP_TOKEN_FILE", &path).map(Some),
-        None => Ok(variable("CONSUL_HTTP_TOKEN").map(Secret::new)),
+/// A file that cannot be read is only worth a warning: the agent may need no token.
+pub(super) fn token() -> Option<Secret> {
+    const FILE: &str = "CONSUL_HTTP_TOKEN_FILE";
+    let read = |path: String| {
+        Secret::in_file(FILE, &path).inspect_err(|problem| warn_once(&problem.to_string())).ok()
+    };
+    match (variable(FILE).and_then(read), variable("CONSUL_HTTP_TOKEN")) {
+        (Some(file), _) if !file.reveal().is_empty() => Some(file),
+        (file, given) => given.map(Secret::new).or(file),
     }
 }
 

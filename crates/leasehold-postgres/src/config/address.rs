@@ -98,7 +98,13 @@ fn tls(settings: &Settings, env: Env<'_>) -> Result<Tls, StoreErrorKind> {
     let is_direct = match settings.get("sslnegotiation") {
         None | Some("postgres") => false,
         // It leaves no way back to plain text.
-        Some("direct") => !matches!(trust, Trust::Disable | Trust::Prefer),
+        Some("direct") if matches!(trust, Trust::Disable | Trust::Prefer) => {
+            address::warn_once(
+                "sslnegotiation=direct or PGSSLNEGOTIATION is not used without sslmode=require or a stronger one",
+            );
+            false
+        }
+        Some("direct") => true,
         Some(_) => return settings.refuse("sslnegotiation", "must be postgres or direct"),
     };
     let sends_name = settings.get("sslsni") != Some("0");

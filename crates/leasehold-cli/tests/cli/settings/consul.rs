@@ -27,6 +27,14 @@ async fn the_settings_of_consul_work() {
     }
     home.says(&address, "CONSUL_TLS_SERVER_NAME=other", 69, "another host name");
     home.reaches(&address, "CONSUL_TLS_SERVER_NAME=other CONSUL_HTTP_ADDR=elsewhere:1");
+    for file in ["/dev/null", "~/none"] {
+        home.says(
+            "consul://",
+            &format!("{unchecked} CONSUL_HTTP_TOKEN_FILE={file}"),
+            0,
+            "CONSUL_HTTP_TOKEN_FILE",
+        );
+    }
     // Only Consul Enterprise has namespaces, so the refusal shows that one was asked for.
     home.says("consul://", &format!("{unchecked} CONSUL_NAMESPACE=team"), 64, "use a prefix");
     home.says(&address, "CONSUL_NAMESPACE=team", 0, "CONSUL_NAMESPACE");

@@ -4,8 +4,15 @@ use leasehold_testkit::postgres::{Flavour, PgBouncer, PoolMode, Postgres};
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn the_settings_of_psql_and_of_frameworks_work() {
-    let server =
-        Postgres::new().flavour(Flavour::Postgres18).fsync().tls().password(SECRET).start().await.unwrap();
+    let server = Postgres::new()
+        .flavour(Flavour::Postgres18)
+        .config("scram_iterations", "1")
+        .fsync()
+        .tls()
+        .password(SECRET)
+        .start()
+        .await
+        .unwrap();
     let (home, port) = (Home::of(server.dir()), server.addr().port());
     let place = format!("localhost:{port}/postgres");
     let bare = format!("postgres://postgres@{place}");
@@ -83,4 +90,5 @@ async fn behind_a_pooler_a_crontab_line_sends_no_mail() {
     home.says(&address, "", 64, "allows no transactions");
     assert_eq!(home.run(&server.url(), "", &["doctor", "--migrate"]).0, 0);
     home.sends_no_mail(&address, "");
+    home.says(&format!("{}?schema=public", server.url()), "", 69, "leave it out");
 }

@@ -31,7 +31,7 @@ pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
     if has_stray_password(cleaned) {
         return refuse(
             "the address has a password= that is no parameter of a URL: write SCHEME://USER:PASSWORD@HOST, then one ?, and \
-             & between parameters",
+             & between parameters; in libpq's host=… password=…, put a value with blanks in single quotes",
         );
     }
     // With anything in front, an address never worked.
