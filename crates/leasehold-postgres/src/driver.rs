@@ -115,13 +115,15 @@ impl PostgresDriver {
         }
         self.swept.store(now.as_nanos(), Ordering::Relaxed);
         let pool = self.pool.clone();
-        self.pool.server.runtime.spawn(async move {
-            let going: Vec<_> = Collection::ALL.into_iter().filter(|one| !one.is_permanent()).collect();
-            let going: Vec<&str> = going.into_iter().map(Collection::as_str).collect();
-            if let Err(error) = pool.ask(pool.quick(), &pool.server.statements.sweep, &[&going]).await {
-                tracing::debug!(error = %error.kind(), "expired entries were not removed");
-            }
-        });
+        self.pool.server.runtime.spawn(async move { sweep(&pool).await });
+    }
+}
+
+async fn sweep(pool: &Arc<Pool>) {
+    let going: Vec<_> = Collection::ALL.into_iter().filter(|one| !one.is_permanent()).collect();
+    let going: Vec<&str> = going.into_iter().map(Collection::as_str).collect();
+    if let Err(error) = pool.ask(pool.quick(), &pool.server.statements.sweep, &[&going]).await {
+        tracing::debug!(error = %error.kind(), "expired entries were not removed");
     }
 }
 
@@ -188,6 +190,10 @@ impl Driver for PostgresDriver {
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
         let statements = &self.pool.server.statements;
+        // Only `prune` lists all gates. Otherwise only writers remove expired entries.
+        if selection == Selection::Prefix("") && collection == Collection::Gate {
+            sweep(&self.pool).await;
+        }
         let (statement, name) = match selection {
             Selection::Group(group) => (&statements.list_group, group),
             Selection::Prefix(prefix) => (&statements.list_prefix, prefix),

@@ -182,6 +182,10 @@ impl<'c> Entries<'c> {
             }
             (Write::Delete, _) => {
                 self.conn.prepare_cached(DELETE)?.execute(place(key))?;
+                if key.collection == Collection::Lease {
+                    // The trigger's row tells watchers of a removal by hand. A pruned lease was vacant already.
+                    self.conn.prepare_cached(DELETE)?.execute(("removed", &*key.group, ""))?;
+                }
                 0
             }
             (Write::Put(value), present) => {

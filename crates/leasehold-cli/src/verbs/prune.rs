@@ -16,6 +16,7 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
     // Each request has the time limit of the store. The whole has none.
     let (mut steps, progress) = (session.store.prune_pages(&options), Progress::new());
     let (mut examined, mut removed, mut exit) = (0, 0, Exit::Done);
+    let (mut marks, mut in_use) = (0, 0);
     while let Some(step) = progress.next(&mut steps, &format!("{examined} examined, {removed} removed")).await
     {
         let step = step.map_err(|error| store_failed(&error)).inspect_err(|_| {
@@ -24,6 +25,7 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
             }
         })?;
         (examined, removed) = (examined + step.examined, removed + step.leases.len());
+        (marks, in_use) = (marks + step.marks, in_use + step.in_use);
         step.unreadable.iter().for_each(|error| exit = store_failed(error));
         // Without a reader, as in `prune | head`, the work is still finished.
         if let Err(failed @ Unwritten::Failed(_)) =
@@ -31,6 +33,14 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
         {
             return Err(failed.exit());
         }
+    }
+    if marks > 0 {
+        say::to_a_person(format_args!("fence marks removed: {marks}"));
+    }
+    if in_use > 0 {
+        say::note(format_args!(
+            "vacant leases kept for a candidate, a schedule or a running group: {in_use}"
+        ));
     }
     Ok(exit)
 }

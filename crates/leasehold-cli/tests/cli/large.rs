@@ -69,6 +69,9 @@ const PATIENT: &str = "response_timeout=20s";
 async fn on_sqlite() {
     let file = Store::new();
     Site::at(file.url()).await.suite(MANY).await;
+    let left =
+        file.lock().query_row("SELECT count(*) FROM entry WHERE name LIKE 'order-0%'", (), |row| row.get(0));
+    assert_eq!(left, Ok(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,7 +91,11 @@ async fn on_postgresql() {
     server.sql("CREATE ROLE app LOGIN");
     server.sql(&output(&mut on(&server.url(), &["doctor", "--print-sql", "--role", "app"])).1);
     let place = server.url().split_once('@').unwrap().1.to_owned();
-    Site::at(format!("postgres://app@{place}?{PATIENT}")).await.suite(MANY).await;
+    let site = Site::at(format!("postgres://app@{place}?{PATIENT}")).await;
+    server.sql("INSERT INTO leasehold.entry (collection, name, item, value, stamp, expires_at) VALUES ('message', 'a', 'b', '', 1, now())");
+    site.ok("prune --unused-for=1h");
+    assert_eq!(server.sql("SELECT count(*) FROM leasehold.entry").trim(), "0");
+    site.suite(MANY).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -33,7 +33,7 @@ pub struct PruneOptions {
     pub unused_for: Option<Duration>,
     /// Only names that begin with this text. The caller promises that those which are removed are **never used again**, so their
     /// notes and fence marks go too, on every store. Their tokens are then refused as never issued. If such a name is used
-    /// again, its tokens may repeat, and old ones may be accepted. Names with candidates or with a schedule are kept.
+    /// again, its tokens may repeat, and old ones may be accepted. Names with candidates, a schedule or a running group are kept.
     pub retired: Option<LeaseName>,
 }
 
@@ -45,6 +45,10 @@ pub struct Pruned {
     pub examined: usize,
     /// The leases that were removed.
     pub leases: Vec<LeaseName>,
+    /// How many fence marks were removed.
+    pub marks: usize,
+    /// How many vacant leases stay although their names were said to be retired.
+    pub in_use: usize,
     /// Entries that stay because they are damaged, or of another version.
     pub unreadable: Vec<StoreError>,
 }

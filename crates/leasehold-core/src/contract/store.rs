@@ -154,7 +154,7 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
                 return Err(StoreError::new(kind, Verb::Prune, self.address()));
             };
             let leases = self.prune(unused_for).await?;
-            Ok(Pruned { examined: leases.len(), leases, unreadable: Vec::new() })
+            Ok(Pruned { examined: leases.len(), leases, ..Pruned::default() })
         }))
     }
 

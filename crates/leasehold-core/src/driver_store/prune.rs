@@ -99,7 +99,9 @@ impl<D: Driver> Pruning<'_, D> {
                 removals.push(Swap::delete(key, seen.condition()));
             }
         }
+        let vacant = removals.len();
         self.spare_names_in_use(&mut removals).await?;
+        step.in_use = vacant - removals.len();
         let driver = &self.shared.driver;
         for removals in removals.chunks(TOGETHER) {
             let mut removals = removals.to_vec();
@@ -148,7 +150,7 @@ impl<D: Driver> Pruning<'_, D> {
         Ok(())
     }
 
-    /// A name with a candidate or a schedule will be used again, whatever the caller has promised.
+    /// A name with a candidate, a schedule or a running group will be used again, whatever the caller has promised.
     async fn spare_names_in_use(&mut self, removals: &mut Vec<Swap>) -> Result<(), DriverError> {
         let Some(prefix) = self.retired.filter(|_| !removals.is_empty()) else { return Ok(()) };
         let names = |listed: Listed| listed.into_iter().map(|(key, _)| key.group).collect::<HashSet<_>>();
@@ -157,12 +159,21 @@ impl<D: Driver> Pruning<'_, D> {
         }
         let mut is_complete = true;
         if self.wanted.is_none() {
-            let groups: Vec<_> = removals.iter().map(|swap| &*swap.key.group).collect();
+            let shared: HashSet<_> =
+                removals.iter().filter_map(|swap| shared_roster(&swap.key.group)).collect();
+            let groups: Vec<_> = removals
+                .iter()
+                .map(|swap| &*swap.key.group)
+                .chain(shared.iter().map(String::as_str))
+                .collect();
             let (listed, is_all) = self.shared.at_least(Collection::Candidate, &groups).await?;
             (self.wanted, is_complete) = (Some(names(listed)), is_all);
         }
         removals.retain(|swap| {
-            !self.wanted.iter().chain(&self.scheduled).any(|names| names.contains(&swap.key.group))
+            let is_used =
+                |name: &str| self.wanted.iter().chain(&self.scheduled).any(|names| names.contains(name));
+            !is_used(&swap.key.group)
+                && !shared_roster(&swap.key.group).is_some_and(|roster| is_used(&roster))
         });
         self.wanted.take_if(|_| !is_complete);
         Ok(())
@@ -176,6 +187,7 @@ impl<D: Driver> Pruning<'_, D> {
                 Ok(Swapped::Done(_) | Swapped::Unconfirmed(..)) if key.collection == Collection::Lease => {
                     step.leases.extend(LeaseName::new(key.group));
                 }
+                Ok(Swapped::Done(_)) if key.collection == Collection::FenceMark => step.marks += 1,
                 // What was written in the meantime stays.
                 Ok(_) => {}
                 Err(error) => done = Err(error),
@@ -202,5 +214,17 @@ impl<D: Driver> Pruning<'_, D> {
         }
         let Some(prefix) = self.retired else { return Ok(()) };
         self.shared.driver.purge(prefix, self.then).await
+    }
+}
+
+/// The roster of the group or semaphore that a lease is a part of. Without its marker, a running group would admit replicas with
+/// another count. Partitions are no such parts, because single ones are retired while their group runs.
+fn shared_roster(lease: &str) -> Option<String> {
+    let (parent, last) = lease.rsplit_once('/')?;
+    match parent.rsplit_once('/') {
+        _ if last == "layout" => Some(format!("{parent}/members")),
+        Some((group, "layout" | "shard")) => Some(format!("{group}/members")),
+        Some((semaphore, "place")) => Some(format!("{semaphore}/waiters")),
+        _ => None,
     }
 }

@@ -1,6 +1,7 @@
 //! Whole replicas in virtual time, under a seeded series of joins, exits, kills, cuts and outages.
 //!
-//! `LEASEHOLD_SHARDS_SIMULATION=100,400,1` sets the numbers of replicas, shards and seeds.
+//! `LEASEHOLD_SHARDS_SIMULATION=100,4096,1` sets the numbers of replicas, shards and seeds. That size takes about 20 minutes
+//! of processor time in a debug build.
 
 use super::fleet::{DOWN, Fleet, SETTLED};
 use crate::actors::stage::{MS, SECOND};
