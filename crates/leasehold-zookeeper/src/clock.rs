@@ -53,7 +53,7 @@ impl Clock {
         let mut told = self.told.lock().await;
         if let Some(told) = *told
             && BootClock.now().since(told.at) < RECKONED
-            && told.term >= term(zxid)
+            && told.covers(zxid)
         {
             return Ok(told);
         }
@@ -87,6 +87,11 @@ impl Clock {
 }
 
 impl Told {
+    /// Whether it is from the leader of this change, or a later one.
+    pub(crate) const fn covers(&self, zxid: i64) -> bool {
+        self.term >= term(zxid)
+    }
+
     /// Whether a node's expiry would be over if the clocks of all leaders agreed.
     pub(crate) fn is_overdue(&self, stat: &Stat, ttl: Duration) -> bool {
         since_1970(stat) + ttl <= self.time + BootClock.now().since(self.at)

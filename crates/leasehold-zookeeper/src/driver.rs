@@ -67,13 +67,15 @@ impl ZooKeeperDriver {
             self.read_nodes(&client, keys, attachments),
             self.clock.told(&self.link, &client, 0)
         );
-        let (results, _) = read.map_err(|error| failure(&error))?;
+        let (results, mut told) = read.map_err(|error| failure(&error))?;
         let latest = results.iter().filter_map(|result| match result {
             MultiReadResult::Data { stat, .. } => Some(stat.mzxid),
             _ => None,
         });
         let latest = latest.max().unwrap_or_default();
-        let told = self.clock.told(&self.link, &client, latest).await.map_err(|error| failure(&error))?;
+        if !told.covers(latest) {
+            told = self.clock.told(&self.link, &client, latest).await.map_err(|error| failure(&error))?;
+        }
         let mut results = results.into_iter();
         let read = keys.iter().map(|key| {
             let (value, time) = (data(results.next()), data(results.next()));
