@@ -14,21 +14,22 @@ const SILENCE: Duration = Duration::from_millis(500);
 /// Between two questions. An end in order takes less, and asks none.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Lets the node end in order, for as long as its store answers.
-pub(crate) async fn close(node: &Node, name: &LeaseName) {
+/// Lets the node end in order, for as long as its store answers. A store that was slow to open gets more time.
+pub(crate) async fn close(node: &Node, name: &LeaseName, opened_in: Duration) {
+    let extra = if opened_in > WITHIN { node.store().time_limit() } else { Duration::ZERO };
     tokio::select! {
         biased;
-        _ = node.shutdown(WITHIN) => {}
-        () = silence(node.store(), name) => {}
+        _ = node.shutdown(WITHIN + extra) => {}
+        () = silence(node.store(), name, SILENCE + extra / 3) => {}
     }
 }
 
 /// Ends when the store has answered nothing for a while.
-async fn silence(store: &SharedStore, name: &LeaseName) {
+async fn silence(store: &SharedStore, name: &LeaseName, patience: Duration) {
     let mut heard = Instant::now();
     loop {
         sleep(PAUSE).await;
-        let enough = heard + SILENCE;
+        let enough = heard + patience;
         match timeout_at(enough, store.inspect(name)).await {
             Ok(Ok(_)) => heard = Instant::now(),
             // It is there, and says that it will not.
@@ -56,7 +57,7 @@ mod tests {
         }
         let (store, name): (SharedStore, _) = (store, LeaseName::new("job").unwrap());
         let begun = Instant::now();
-        let ended = tokio::time::timeout(Duration::from_secs(60), silence(&store, &name)).await;
+        let ended = tokio::time::timeout(Duration::from_secs(60), silence(&store, &name, SILENCE)).await;
         ended.ok().map(|()| begun.elapsed())
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// Waiting for a lease.
 #[derive(Debug, clap::Args)]
 pub struct Waiting {
-    /// How long to wait for the lease [default: no limit].
+    /// How long to wait for the lease [default: no limit]. With it, `run` also waits for a store that is not up yet.
     #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
     pub wait: Option<Duration>,
 

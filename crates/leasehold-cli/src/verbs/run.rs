@@ -37,7 +37,9 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let (reaper, mut signals) = reaper_and_signals()?;
     let mut passed_on = Signals::listen().map_err(|_| Exit::Internal)?;
     let patience_with_store = Some(waiting.wait.unwrap_or_default());
+    let begun = tokio::time::Instant::now();
     let session = Session::wait_for(common, patience_with_store, &mut signals).await?;
+    let opened_in = begun.elapsed();
     // A name that is too long for its places is refused by the semaphore.
     let first = limit.and_then(|_| LeaseName::new(format!("{}/place/0", holding.name)).ok());
     let first = first.unwrap_or_else(|| holding.name.clone());
@@ -80,7 +82,7 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     };
     let held = until_asked_to_end(held, &mut signals, &working, patience(&session, &first, &working)).await;
     // Gives back what a broken-off campaign may have got. What it cannot do in time, expires.
-    closing::close(&node, &holding.name).await;
+    closing::close(&node, &holding.name, opened_in).await;
     reaper.settle().await;
     let exit = match held {
         Ok(Err(HoldError::NotAcquired {

@@ -29,6 +29,7 @@ fn every_server_may_be_slow_crowded_or_late_and_lose_holders_and_credentials() {
     sites.iter().for_each(callers_that_start_together_all_succeed);
     on_all(&[
         a_slow_store_opens_grants_and_releases,
+        a_grant_that_is_on_its_way_at_a_signal_is_released,
         a_store_that_becomes_slow_keeps_a_lease,
         a_dead_holder_does_not_block_a_lone_caller,
         a_store_that_comes_up_late_is_waited_for,
@@ -63,8 +64,29 @@ fn callers_that_start_together_all_succeed(site: &Site) {
 fn a_slow_store_opens_grants_and_releases(site: &Site) {
     let relay = Relay::to(site.addr);
     relay.delay(delay(1_200));
-    let (code, _, err) = output(&mut site.run(relay.addr, "run job-0 --try --ttl=30s", "sleep 10"));
+    let (code, _, err) = output(&mut site.run(
+        relay.addr,
+        "run job-0 --try --ttl=30s",
+        if is_full() { "sleep 40" } else { "sleep 10" },
+    ));
     assert!(code == 0 && !err.contains("did not confirm the release"), "{code} {err}");
+}
+
+fn a_grant_that_is_on_its_way_at_a_signal_is_released(site: &Site) {
+    if !is_full() {
+        return;
+    }
+    let relay = Relay::to(site.addr);
+    relay.delay(delay(0));
+    let mut caller = Running::start(site.run(relay.addr, "run ended --ttl=60s", "exec sleep 100"));
+    let is_held = || output(&mut site.program(site.addr, "status ended --json")).1.contains("\"held\"");
+    assert!((0..90).any(|_| {
+        thread::sleep(Duration::from_secs(1));
+        is_held()
+    }));
+    caller.signal(Signal::TERM);
+    let err = caller.stderr();
+    assert!(!is_held(), "{err}");
 }
 
 fn a_store_that_becomes_slow_keeps_a_lease(site: &Site) {

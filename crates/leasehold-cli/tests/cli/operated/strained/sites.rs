@@ -51,6 +51,12 @@ impl Site {
 
     /// The program with a script, by way of an address.
     pub fn run(&self, way: SocketAddr, words: &str, script: &str) -> Command {
+        let mut command = self.program(way, words);
+        command.args(["--", "sh", "-c", script]);
+        command
+    }
+
+    pub fn program(&self, way: SocketAddr, words: &str) -> Command {
         let fill = |text: &str| {
             text.replace("ADDR", &way.to_string()).replace("DIR", self.dir.path().to_str().unwrap())
         };
@@ -58,7 +64,7 @@ impl Site {
         fs::write(&config, fill(&self.config)).unwrap();
         let mut command = on(&fill(&self.url).replace("CONFIG", config.to_str().unwrap()), &[]);
         command.env("AWS_ACCESS_KEY_ID", S3::KEY_ID).env("AWS_SECRET_ACCESS_KEY", S3::SECRET);
-        command.args(words.split(' ')).args(["--", "sh", "-c", script]);
+        command.args(words.split(' '));
         command
     }
 }
