@@ -55,16 +55,6 @@ pub enum Measurement<'a> {
         /// The replica.
         replica: &'a ReplicaId,
     },
-    /// The store keeps a replica from campaigning, or no longer does. A failure that may pass is reported after three seconds.
-    #[non_exhaustive]
-    Obstructed {
-        /// The lease.
-        lease: &'a LeaseName,
-        /// The replica.
-        replica: &'a ReplicaId,
-        /// The cause; `None` when it is over. An election that has given up never reports that.
-        by: Option<&'a Obstacle>,
-    },
     /// A timer of a runtime fired late. A busy runtime delays renewals in the same way.
     RuntimeLag {
         /// `workers` for the runtime of the workers, or `renewals` if renewals have their own runtime.
@@ -136,6 +126,16 @@ pub enum Measurement<'a> {
         group: &'a LeaseName,
         /// The replica.
         replica: &'a ReplicaId,
+    },
+    /// The store keeps a replica from campaigning, or no longer does. A failure that may pass is reported after three seconds.
+    #[non_exhaustive]
+    Obstructed {
+        /// The lease.
+        lease: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
+        /// The cause; `None` when it is over. An election that has given up never reports that.
+        by: Option<&'a Obstacle>,
     },
 }
 
