@@ -66,14 +66,15 @@ async fn a_watch_that_is_refused_costs_the_others_nothing() {
     let mut watch = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
     let before = listeners(&server);
     for _ in 0..3 {
-        for denied in [Scope::Names(vec![lease("other")]), Scope::All] {
-            let error = store.watch(denied).await.unwrap_err();
-            assert_eq!(*error.kind(), StoreErrorKind::Denied, "{error}");
-        }
+        let error = store.watch(Scope::Names(vec![lease("other")])).await.unwrap_err();
+        assert_eq!(*error.kind(), StoreErrorKind::Denied, "{error}");
+        // Its pattern is refused too, so it polls.
+        let mut all = store.watch(Scope::All).await.unwrap();
         let mut again = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
         let granted = win(&other, "job").await;
         until(&mut watch, |record| record.claim() == Some(&granted.claim)).await;
         until(&mut again, |record| record.claim() == Some(&granted.claim)).await;
+        until(&mut all, |record| record.claim() == Some(&granted.claim)).await;
         release(&other, &granted.claim).await;
     }
     assert_eq!(listeners(&server), before, "still the same connection");
