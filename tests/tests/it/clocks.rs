@@ -76,8 +76,7 @@ fn the_successor_comes_at_the_expiry(site: &Site, mut a: Replica, mut b: Replica
     assert_eq!(dead.fence(), first);
     let second = b.acquired();
     assert_eq!(second.after, ("expired".into(), Some(first)));
-    let glance = site.wait_until("B holds it", |glance| glance.fence() == second.fence);
-    assert!(glance.granted_by() >= dead.expires_from(), "{glance:?} before the end of {dead:?}");
+    assert!(second.at >= dead.expires_from(), "I3: granted at {}, before the end of {dead:?}", second.at);
 }
 
 /// How far the wall clock of a replica moved against the boot clock, in milliseconds.
@@ -107,11 +106,10 @@ fn trust_ends_a_margin_before_the_store_may_grant_it_to_another(site: &Site) {
         a.order(Order::Block(3 * TTL.as_millis() as u64));
         let second = b.acquired();
         assert_eq!(second.after, ("expired".into(), Some(first)));
-        let glance = site.wait_until("B holds it", |glance| glance.fence() == second.fence);
         let trusted = a.wait("the end of trust", |said| matches!(said.what, What::TrustedUntil { .. }));
         let What::TrustedUntil { last } = trusted.what else { unreachable!() };
         assert!(last > 0, "A never trusted its lease");
-        assert!(last + margin <= glance.granted_by(), "A trusted at {last}, B was granted: {glance:?}");
+        assert!(last + margin <= second.at, "I4: A trusted at {last}, B was granted at {}", second.at);
         b.order(Order::Finish);
         b.wait("the release", |said| said.what == What::Released);
     }

@@ -44,8 +44,7 @@ fn without_a_session_a_crash_costs_the_ttl_and_no_less(site: &Site) {
     assert_eq!(dead.fence(), first, "the dead hold on until their ttl");
     let second = b.acquired();
     assert_eq!(second.after, ("expired".into(), Some(first)));
-    let glance = site.wait_until("B holds it", |glance| glance.fence() == second.fence);
-    assert!(glance.granted_by() >= dead.expires_from(), "granted before the expiry: {glance:?}, {dead:?}");
+    assert!(second.at >= dead.expires_from(), "I3: granted at {}, before the end of {dead:?}", second.at);
 }
 
 /// Case B76: the work may take an hour; its lease is short, and renewed while it lives.
