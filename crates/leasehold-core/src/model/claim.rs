@@ -4,15 +4,15 @@
 #[deprecated = "names of release 883b39d"]
 pub use self::AcquireRequest as Bid;
 use crate::{Fence, LeaseName, ReplicaId, TraceContext, model::nonce};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use std::{fmt, time::Duration};
 
 /// A random 128-bit number that distinguishes one acquisition from every other, even if names are reused.
 ///
 /// The same attempt id always gets the same answer: if the reply to an acquire was lost, asking again with the
 /// same id settles it. It is the only secret of a claim: `Debug` and `Display` show 8 hex digits.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize)]
+#[serde(try_from = "String")]
 pub struct AttemptId([u8; 16]);
 
 /// The text is not an attempt id.
@@ -44,7 +44,7 @@ impl AttemptId {
     /// All 32 lower-case hex digits, for stores that keep text.
     #[must_use]
     pub fn to_hex(&self) -> String {
-        nonce::to_hex(u128::from_be_bytes(self.0))
+        nonce::hex(u128::from_be_bytes(self.0), &mut [0; 32]).to_owned()
     }
 
     /// Parses the output of [`AttemptId::to_hex`]; `None` for anything else.
@@ -64,6 +64,12 @@ impl TryFrom<String> for AttemptId {
 impl From<AttemptId> for String {
     fn from(id: AttemptId) -> Self {
         id.to_hex()
+    }
+}
+
+impl Serialize for AttemptId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(nonce::hex(u128::from_be_bytes(self.0), &mut [0; 32]))
     }
 }
 

@@ -10,16 +10,23 @@ pub(crate) fn random() -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-/// All 32 lower-case hex digits.
-pub(crate) fn to_hex(nonce: u128) -> String {
+/// Writes all 32 lower-case hex digits into `buffer`.
+pub(crate) fn hex(nonce: u128, buffer: &mut [u8; 32]) -> &str {
     // Without `format!`, which takes several times as long: a short hold needs seven of these.
-    let digits = nonce
-        .to_be_bytes()
-        .map(|byte| [byte >> 4, byte & 15].map(|half| b"0123456789abcdef"[usize::from(half)]));
-    String::from_utf8(digits.as_flattened().to_vec()).unwrap_or_default()
+    for (pair, byte) in buffer.chunks_exact_mut(2).zip(nonce.to_be_bytes()) {
+        pair[0] = b"0123456789abcdef"[usize::from(byte >> 4)];
+        pair[1] = b"0123456789abcdef"[usize::from(byte & 15)];
+    }
+    std::str::from_utf8(buffer).unwrap_or_default()
 }
 
-/// Parses the output of [`to_hex`]; `None` for anything else.
+/// Parses the output of [`hex`]; `None` for anything else.
 pub(crate) fn from_hex(text: &str) -> Option<u128> {
-    u128::from_str_radix(text, 16).ok().filter(|nonce| to_hex(*nonce) == text)
+    let digit = |byte: &u8| match byte {
+        b'0'..=b'9' => Some(byte - b'0'),
+        b'a'..=b'f' => Some(byte - b'a' + 10),
+        _ => None,
+    };
+    let digits: &[u8; 32] = text.as_bytes().try_into().ok()?;
+    digits.iter().try_fold(0, |nonce, byte| Some(nonce << 4 | u128::from(digit(byte)?)))
 }

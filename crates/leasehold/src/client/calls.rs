@@ -25,7 +25,8 @@ impl Calls {
         tell: impl FnMut() + Send + 'static,
     ) -> AbortHandle {
         self.under_way += 1;
-        let ended = OnDrop(tell);
+        // Boxed, or the task would have room for it twice, and each step of the spawn would copy that.
+        let (ended, call) = (OnDrop(tell), Box::pin(call));
         self.tasks.spawn(async move {
             let _ended = ended;
             call.await;

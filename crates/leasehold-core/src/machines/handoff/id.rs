@@ -34,7 +34,7 @@ impl HandoffId {
 /// All 32 lower-case hex digits.
 impl fmt::Display for HandoffId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&nonce::to_hex(self.0))
+        f.write_str(nonce::hex(self.0, &mut [0; 32]))
     }
 }
 
