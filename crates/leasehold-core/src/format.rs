@@ -84,8 +84,12 @@ impl Format {
                 Read { stored: serde_json::from_str(text)?, understood: serde_json::to_value(&record)? };
             Ok((record, Self((read.stored != read.understood).then(|| Arc::new(read)))))
         };
-        read()
-            .or_else(|error: serde_json::Error| check(text.as_bytes()).and_then(|()| Err(error.to_string())))
+        read().map_err(|error| problem(text, &error))
+    }
+
+    /// Parses a record that is not written back, so its unknown fields need not be found.
+    pub(crate) fn read_only<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+        serde_json::from_str(text).map_err(|error| problem(text, &error))
     }
 
     /// The text of a record, with the unknown fields of those parts that it still has.
@@ -96,6 +100,10 @@ impl Format {
         restore(&mut next, &read.understood, &read.stored);
         next.to_string()
     }
+}
+
+fn problem(text: &str, error: &serde_json::Error) -> String {
+    check(text.as_bytes()).err().unwrap_or_else(|| error.to_string())
 }
 
 /// Adds to `next` what `stored` has and `understood` lacks.

@@ -81,7 +81,7 @@ async fn on_redis() {
     let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/semantics/redis.md"));
     let rights = page.lines().find(|line| line.starts_with("ACL SETUSER")).unwrap();
     server.cli(&rights.split(' ').collect::<Vec<_>>());
-    Site::at(format!("redis://lh:PASSWORD@{}?{PATIENT}", server.addr())).await.suite(FEW).await;
+    Site::at(format!("redis://lh:PASSWORD@{}?{PATIENT}", server.addr())).await.suite(MANY).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

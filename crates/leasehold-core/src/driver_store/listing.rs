@@ -3,7 +3,8 @@
 use super::Shared;
 use crate::{
     LeaseName, LeaseRecord, StoreError, Verb,
-    driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection},
+    driver::{Collection, Driver, DriverError, Found, Key, Listed, Liveness, Selection},
+    lease::Lease,
 };
 use futures_util::TryStreamExt;
 
@@ -55,7 +56,12 @@ impl<D: Driver> Shared<D> {
         found: Found,
         verb: Verb,
     ) -> Result<LeaseRecord, StoreError> {
-        let seen = found.and_then(|entry| self.read(key, entry.as_ref()));
-        seen.map(|seen| self.shown(name, &seen)).map_err(|error| self.error(error, verb, Some(name)))
+        let shown = found.and_then(|entry| {
+            let Some(entry) = entry else { return Ok(Lease::default().shown(name, Liveness::Expired, None)) };
+            let lease = Lease::read_only(&entry.value)
+                .map_err(|problem| DriverError::corrupt(self.driver.name(key), problem))?;
+            Ok(lease.shown(name, entry.liveness, self.driver.time()))
+        });
+        shown.map_err(|error| self.error(error, verb, Some(name)))
     }
 }

@@ -17,9 +17,15 @@ impl Lease {
     /// What is wrong with it, in a few words.
     pub fn from_text(text: &str) -> Result<Self, String> {
         let (lease, format) = Format::read::<Self>(text)?;
-        if lease.fence.is_none() {
-            return Err("it has no fence token".to_owned());
-        }
-        Ok(Self { format, ..lease })
+        Self { format, ..lease }.checked()
+    }
+
+    /// Like [`from_text`](Self::from_text), for a lease that is only shown.
+    pub(crate) fn read_only(text: &str) -> Result<Self, String> {
+        Format::read_only::<Self>(text)?.checked()
+    }
+
+    fn checked(self) -> Result<Self, String> {
+        if self.fence.is_some() { Ok(self) } else { Err("it has no fence token".to_owned()) }
     }
 }

@@ -7,7 +7,7 @@ use leasehold_testkit::redis::{Cluster, Flavour, Redis, Sentinels};
 use tokio::io::AsyncWriteExt;
 
 /// As `docs/semantics/redis.md` gives it.
-pub(crate) const ACL: &str = "resetkeys ~leasehold:* resetchannels &leasehold:* -@all +eval +evalsha +get +set +setrange \
+pub(crate) const ACL: &str = "resetkeys ~leasehold:* resetchannels &leasehold:* -@all +eval +evalsha +get +mget +exists +set +setrange \
                    +del +sadd +srem +sunion +sscan +scan +hget +hset +hdel +hgetall +hrandfield +pttl +pexpire +publish +subscribe +unsubscribe \
                    +psubscribe +punsubscribe +pubsub|numsub +time +ping +wait +select +client|setname";
 
