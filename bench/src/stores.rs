@@ -7,7 +7,8 @@ use crate::{
 };
 use leasehold::{Node, SharedStore};
 use leasehold_testkit::{
-    consul::Consul, etcd::Etcd, faults::Proxy, postgres::Postgres, redis::Redis, s3::S3, zookeeper::ZooKeeper,
+    consul::Consul, etcd::Etcd, faults::Proxy, kube_apiserver::KubeApiServer, postgres::Postgres,
+    redis::Redis, s3::S3, zookeeper::ZooKeeper,
 };
 use std::{any::Any, net::SocketAddr, time::Duration};
 
@@ -19,17 +20,18 @@ const ROUNDS: usize = 20;
 const SLOW_ROUNDS: usize = 5;
 const COUNTED: Duration = Duration::from_secs(60);
 
-/// A kind of store, and what keeps it.
+/// A kind of store, and its server.
 struct Kind {
     name: &'static str,
     url: String,
+    /// The address of the server, if a proxy can count its requests.
     server: Option<SocketAddr>,
-    _kept: Box<dyn Any>,
+    kept: Box<dyn Any>,
 }
 
 impl Kind {
     fn on(name: &'static str, url: String, server: SocketAddr, kept: impl Any) -> Self {
-        Self { name, url, server: Some(server), _kept: Box::new(kept) }
+        Self { name, url, server: Some(server), kept: Box::new(kept) }
     }
 }
 
@@ -42,20 +44,17 @@ async fn all() -> anyhow::Result<Vec<Kind>> {
     let zookeeper = ZooKeeper::new().start().await?;
     let consul = Consul::new().start().await?;
     let bucket = S3::start().await?;
-    let mut kinds = vec![
-        Kind { name: "SQLite", url: file, server: None, _kept: Box::new(dir) },
+    let kubernetes = KubeApiServer::start().await?;
+    Ok(vec![
+        Kind { name: "SQLite", url: file, server: None, kept: Box::new(dir) },
         Kind::on("Redis", redis.url(), redis.addr(), redis),
         Kind::on("PostgreSQL", format!("{}?migrate=yes", postgres.url()), postgres.addr(), postgres),
         Kind::on("etcd", etcd.url(), etcd.addr(), etcd),
         Kind::on("ZooKeeper", zookeeper.url(), zookeeper.addr(), zookeeper),
         Kind::on("Consul", consul.url(), consul.addr(), consul),
+        Kind { name: "Kubernetes", url: kubernetes.url(), server: None, kept: Box::new(kubernetes) },
         Kind::on("S3", bucket.address(), bucket.addr(), bucket),
-    ];
-    if let Ok(cluster) = std::env::var("LEASEHOLD_TEST_KUBECONFIG") {
-        let url = format!("kubernetes:default?kubeconfig={cluster}");
-        kinds.push(Kind { name: "Kubernetes", url, server: None, _kept: Box::new(()) });
-    }
-    Ok(kinds)
+    ])
 }
 
 #[tokio::main]
@@ -87,9 +86,18 @@ pub(crate) async fn run(wanted: Option<&str>) -> anyhow::Result<()> {
 
 /// What one process that leads and one that waits send to a server in a minute.
 async fn requests(kind: &Kind) -> anyhow::Result<Option<u64>> {
-    let Some(server) = kind.server else { return Ok(None) };
-    let proxy = Proxy::start(server).await?;
-    let url = kind.url.replace(&server.to_string(), &proxy.addr().to_string());
+    let (url, count): (_, Box<dyn Fn() -> u64>) =
+        match (kind.server, kind.kept.downcast_ref::<KubeApiServer>()) {
+            (Some(server), _) => {
+                let proxy = Proxy::start(server).await?;
+                (
+                    kind.url.replace(&server.to_string(), &proxy.addr().to_string()),
+                    Box::new(move || proxy.commands()),
+                )
+            }
+            (None, Some(kubernetes)) => (kind.url.clone(), Box::new(|| kubernetes.asked().values().sum())),
+            (None, None) => return Ok(None),
+        };
     let mut elections = Vec::new();
     for _ in 0..2 {
         let store: SharedStore = leasehold::connect(&url).await?;
@@ -97,9 +105,9 @@ async fn requests(kind: &Kind) -> anyhow::Result<Option<u64>> {
         elections.push(node.election("idle").ttl(TTL).lead(|_| std::future::pending::<()>()).await?);
     }
     tokio::time::sleep(TTL).await;
-    let before = proxy.commands();
+    let before = count();
     tokio::time::sleep(COUNTED).await;
-    let sent = proxy.commands() - before;
+    let sent = count() - before;
     for election in elections {
         let _ = election.stop(Duration::from_secs(1)).await;
     }

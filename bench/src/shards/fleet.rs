@@ -25,6 +25,7 @@ const SETTLE: Duration = Duration::from_secs(2);
 pub(crate) async fn member(url: &str, count: &str) -> anyhow::Result<()> {
     let node = Node::connect(url).await?;
     let group = node.shards("bench", count.parse()?).settle(SETTLE).crash_witness(true);
+    let group = group.warm_up(|_| async { println!("{}", BootClock.now().as_nanos()) });
     let joined = group.lead(|shard, term| async move {
         println!("{shard} {}", BootClock.now().as_nanos());
         term.quiescing().await;
@@ -49,12 +50,13 @@ struct Terms {
     last: HashMap<u64, (Moment, Option<u32>)>,
     /// When workers began since the last rest.
     begun: Vec<Moment>,
+    first_warm_up: Option<Moment>,
 }
 
 /// What happened until a group came to rest.
 pub(super) struct Rest {
     pub(super) moves: usize,
-    /// From the first new worker to the last.
+    /// From the first warm-up, or else the first new worker, to the last worker.
     pub(super) took: Duration,
     pub(super) loads: Vec<usize>,
 }
@@ -76,13 +78,16 @@ impl Fleet {
             ensure!(lines.next_line().await?.as_deref() == Some("joined"), "a replica did not join");
             let (terms, id) = (self.terms.clone(), member.id());
             tokio::spawn(async move {
-                while let Ok(Some(line)) = lines.next_line().await
-                    && let [shard, at] = line.split(' ').flat_map(str::parse).collect::<Vec<u64>>()[..]
-                {
-                    terms.send_modify(|Terms { last, begun }| {
-                        let term = (Moment::from_nanos(at), id);
-                        last.entry(shard).and_modify(|last| *last = term.max(*last)).or_insert(term);
-                        begun.push(term.0);
+                while let Ok(Some(line)) = lines.next_line().await {
+                    let numbers: Vec<u64> = line.split(' ').flat_map(str::parse).collect();
+                    terms.send_modify(|Terms { last, begun, first_warm_up }| match numbers[..] {
+                        [shard, at] => {
+                            let term = (Moment::from_nanos(at), id);
+                            last.entry(shard).and_modify(|last| *last = term.max(*last)).or_insert(term);
+                            begun.push(term.0);
+                        }
+                        [at] => _ = first_warm_up.get_or_insert(Moment::from_nanos(at)),
+                        _ => {}
                     });
                 }
             });
@@ -128,9 +133,12 @@ impl Fleet {
         self.until(|loads| loads[loads.len() - 1] - loads[0] <= 1).await?;
         let mut terms = self.terms.subscribe();
         while timeout(SETTLE * 9 / 8, terms.changed()).await.is_ok() {}
-        let mut begun = Vec::new();
-        self.terms.send_modify(|terms| begun = std::mem::take(&mut terms.begun));
-        let (first, last) = begun.iter().min().zip(begun.iter().max()).context("nothing moved")?;
+        let (mut begun, mut warm_up) = (Vec::new(), None);
+        self.terms.send_modify(|terms| {
+            (begun, warm_up) = (std::mem::take(&mut terms.begun), terms.first_warm_up.take());
+        });
+        let (first, last) =
+            begun.iter().chain(&warm_up).min().zip(begun.iter().max()).context("nothing moved")?;
         Ok(Rest { moves: begun.len(), took: last.since(*first), loads: self.until(|_| true).await? })
     }
 
