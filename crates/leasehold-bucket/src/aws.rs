@@ -4,8 +4,6 @@ mod credentials;
 mod profile;
 mod source;
 
-pub(crate) use credentials::NoCredentials;
-
 use crate::{config::Config, wire::Wire};
 use credentials::{Cached, Explained};
 use http::Uri;

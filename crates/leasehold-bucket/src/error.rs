@@ -1,6 +1,5 @@
 //! Why a request failed, and whether it may have been carried out.
 
-use crate::aws::NoCredentials;
 use http::{Response, StatusCode};
 use leasehold_core::{
     StoreErrorKind,
@@ -14,6 +13,11 @@ use std::{error::Error as StdError, iter::successors};
 
 const NO_RIGHT: &str = "the store's user needs permission to read, write and delete the objects below the prefix, and \
                         to list the bucket";
+
+/// Carries the reason through the client. No request was sent.
+#[derive(Debug, thiserror::Error)]
+#[error("no credentials")]
+pub(crate) struct NoCredentials(pub(crate) DriverError);
 
 /// The error code for a bucket in another region.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

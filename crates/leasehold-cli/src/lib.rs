@@ -33,7 +33,7 @@ pub mod veil;
 mod verbs;
 
 use exit::Exit;
-use std::process::ExitCode;
+use std::{io::IsTerminal, process::ExitCode};
 
 /// The program.
 ///
@@ -63,6 +63,16 @@ fn check_descriptors() -> std::io::Result<()> {
     (0..4).map(|_| std::io::pipe()).collect::<Result<Vec<_>, _>>().map(drop)
 }
 
+/// A service says them once in its life. A line of a crontab would send a mail on each run.
+fn findings(verb: &cli::Verb) -> log::Findings {
+    use cli::Verb::{Run, Schedule, Slot};
+    match verb {
+        _ if !verb.holds_leases() => log::Findings::None,
+        Run(_) | Slot(_) | Schedule(_) if !std::io::stderr().is_terminal() => log::Findings::Dangers,
+        _ => log::Findings::All,
+    }
+}
+
 fn program() -> Exit {
     if child::Guard::is_asked_for(std::env::args_os()) {
         return child::Guard::stand();
@@ -87,7 +97,7 @@ fn program() -> Exit {
             observed::Observed::none()
         }
     };
-    log::start_with(common.log, log::Findings::of(&parsed.cli.verb), observed.telemetry());
+    log::start_with(common.log, findings(&parsed.cli.verb), observed.telemetry());
     if let Some(store) = &mut parsed.cli.common.store {
         // Once for all verbs, and for the command's environment. What is refused here is refused again by whoever opens it.
         if let Ok(cleaned) = leasehold::store::driver::address::normalize(store) {

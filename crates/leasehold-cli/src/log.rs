@@ -1,6 +1,6 @@
 //! The log: what `tracing` reports, on standard error.
 
-use crate::{background_writer::BackgroundWriter, cli::Verb, escape};
+use crate::{background_writer::BackgroundWriter, escape};
 use leasehold::store::Finding;
 use leasehold_otel::Telemetry;
 use std::{
@@ -97,17 +97,6 @@ pub(crate) enum Findings {
     None,
     Dangers,
     All,
-}
-
-impl Findings {
-    /// A service says them once in its life. A line of a crontab would send a mail on each run.
-    pub(crate) fn of(verb: &Verb) -> Self {
-        match verb {
-            _ if !verb.holds_leases() => Self::None,
-            Verb::Run(_) | Verb::Slot(_) | Verb::Schedule(_) if !io::stderr().is_terminal() => Self::Dangers,
-            _ => Self::All,
-        }
-    }
 }
 
 /// Starts the log. A second call changes nothing.

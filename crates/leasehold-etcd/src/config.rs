@@ -2,6 +2,7 @@
 
 mod address;
 mod environment;
+mod members;
 mod route;
 
 use leasehold_core::{

@@ -1,7 +1,7 @@
 //! Gives the client its credentials, or the reason why there are none.
 
 use super::source::{Source, denied, none, passing};
-use crate::wire::Wire;
+use crate::{error::NoCredentials, wire::Wire};
 use futures_util::future::BoxFuture;
 use leasehold_core::{
     BootClock, Clock, Moment,
@@ -23,11 +23,6 @@ use tokio::sync::Mutex;
 
 /// Credentials with less time left are replaced, as by the client's own providers.
 const MARGIN: Duration = Duration::from_mins(5);
-
-/// Carries the reason through the client. No request was sent.
-#[derive(Debug, thiserror::Error)]
-#[error("no credentials")]
-pub(crate) struct NoCredentials(pub(crate) DriverError);
 
 fn carried(error: DriverError) -> Error {
     Error::Generic { store: "S3", source: Box::new(NoCredentials(error)) }

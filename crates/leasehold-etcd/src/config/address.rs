@@ -1,17 +1,15 @@
 //! Parses an address. This uses no URL library, because a list of hosts is not a valid URL by RFC 3986.
 
-use super::{Config, Limits, environment};
+use super::{Config, Limits, environment, members::members};
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Parameters, normalize, refuse},
+    driver::address::{Parameters, normalize, refuse},
 };
 use leasehold_net::TlsClient;
 use std::sync::Arc;
 
 /// The longest prefix of keys, in bytes.
 const MAX_PREFIX: usize = 100;
-/// The default port of a server.
-const PORT: u16 = 2379;
 
 pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     // Errors never show anything after the scheme, because a malformed address may contain a password anywhere.
@@ -43,29 +41,6 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     };
     parameters.finish()?;
     Ok(config)
-}
-
-/// A list of hosts or of URLs, as `--endpoints` takes it, and whether the URLs ask for TLS.
-pub(super) fn members(list: &str) -> Result<(Vec<Host>, Option<bool>), StoreErrorKind> {
-    let (mut members, mut with_tls) = (Vec::new(), None);
-    for text in list.split(',').map(str::trim) {
-        let (scheme, host) = text.split_once("://").unwrap_or(("", text));
-        match scheme {
-            "" => {}
-            "http" | "https" if *with_tls.get_or_insert(scheme == "https") == (scheme == "https") => {}
-            _ => return refuse("the members must all have http://, or all https://, or no scheme"),
-        }
-        members.push(member(host.strip_suffix('/').unwrap_or(host))?);
-    }
-    Ok((members, with_tls))
-}
-
-fn member(text: &str) -> Result<Host, StoreErrorKind> {
-    let member = Host::parse(text, PORT, "etcd://HOST:PORT")?;
-    if member.name.contains('/') {
-        return refuse("only parameters may follow the hosts: write etcd://HOST:PORT?prefix=PREFIX");
-    }
-    Ok(member)
 }
 
 fn prefix(text: &str) -> Result<Arc<str>, StoreErrorKind> {

@@ -1,6 +1,6 @@
 //! The variables of `etcdctl`.
 
-use super::address::members;
+use super::members::members;
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Login, Parameters, Secret, refuse, secret_variable, variable},
