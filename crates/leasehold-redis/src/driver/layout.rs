@@ -15,14 +15,23 @@ pub(super) const MIGRATED: &str = "2 migrated";
 impl RedisDriver {
     /// Refuses another layout, and records this one at the first use of a prefix. Returns whether the store was migrated.
     pub(super) async fn check_layout(&self) -> Result<bool, DriverError> {
-        match timeout(self.client.config().limits.connect(1), self.layout()).await {
-            Ok(Ok(None)) => {}
-            Ok(Ok(Some(layout))) => return Ok(layout == MIGRATED),
-            Ok(Err(error)) if matches!(error.kind(), StoreErrorKind::NewerSchema { .. }) => {
-                return Err(error);
+        let limit = self.client.config().limits.connect(1);
+        let layout = timeout(limit, self.layout()).await;
+        match layout.unwrap_or_else(|_| Err(StoreErrorKind::TimedOut(limit).into())) {
+            Ok(None) => {}
+            Ok(Some(layout)) => return Ok(layout == MIGRATED),
+            Err(error) => {
+                return match error.kind() {
+                    StoreErrorKind::NewerSchema { .. } => Err(error),
+                    // While the server of this key is down, the leases on the other servers of a Cluster must be usable.
+                    _ if self.client.is_to_a_cluster() => Ok(false),
+                    // A server that is loading its data tells the time, but not yet its layout.
+                    StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_) => {
+                        Err(error.with_unknown(false))
+                    }
+                    _ => Ok(false),
+                };
             }
-            // While the server of this key is down, the leases on the other servers of a Cluster must be usable.
-            _ => return Ok(false),
         }
         if let Some(refusal) = self.look_for_layout_1().await {
             return Err(refusal.into());

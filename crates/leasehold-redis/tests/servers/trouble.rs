@@ -221,3 +221,23 @@ async fn callers_who_lost_their_server_do_not_storm_it() {
     let came = came.lines().find_map(|line| line.trim().strip_prefix("total_connections_received:")).unwrap();
     assert!(came.parse::<u32>().unwrap() < 10, "{came} connections for 200 callers");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_loads_its_data_is_not_opened_before_its_layout_is_known() {
+    let slow =
+        Redis::new().config("key-load-delay", "1000").config("loading-process-events-interval-bytes", "1024");
+    let server = std::sync::Arc::new(slow.start().await.unwrap());
+    server.cli(&["DEBUG", "POPULATE", "100000"]);
+    server.cli(&["SET", "leasehold:layout", "3"]);
+    let loading = server.clone();
+    let loading = std::thread::spawn(move || drop(loading.try_cli(&["DEBUG", "RELOAD"])));
+    let is_loading = || server.cli(&["INFO", "persistence"]).text().contains("\nloading:1");
+    eventually("it loads", async || is_loading()).await;
+    let error = RedisStore::open(&server.url()).await.unwrap_err();
+    assert_eq!(*error.kind(), StoreErrorKind::Unreachable, "{error}");
+    server.cli(&["CONFIG", "SET", "key-load-delay", "0"]);
+    loading.join().unwrap();
+    eventually("it has loaded", async || !is_loading()).await;
+    let error = RedisStore::open(&server.url()).await.unwrap_err();
+    assert!(matches!(error.kind(), StoreErrorKind::NewerSchema { .. }), "{error}");
+}
