@@ -16,6 +16,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const OPEN_WITHIN: Duration = Duration::from_secs(120);
 /// The first and the longest pause between two attempts to reach a store that is not there yet.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(3));
+/// The pauses of a caller that does not wait: one throttled request or dropped connection must not cost its run.
+const SHORT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
 /// Who takes a connection and then says nothing for so long may be a database that wakes up.
 const WAKES: Duration = Duration::from_secs(1);
 
@@ -142,6 +144,7 @@ pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
 async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
     let begun = Instant::now();
     let (mut was_said, mut pauses) = (false, backoff(PAUSES.0, PAUSES.1));
+    let mut short_pauses = SHORT_PAUSES.into_iter();
     loop {
         let tried = Instant::now();
         let failure = match timeout(OPEN_WITHIN, leasehold::connect(url)).await {
@@ -161,6 +164,12 @@ async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Ex
         });
         let wakes = !is_file && tried.elapsed() >= WAKES && begun.elapsed() < ANSWER_WITHIN;
         if !may_come || !(wakes || at_most.is_none_or(|at_most| begun.elapsed() < at_most)) {
+            if let Some(pause) =
+                short_pauses.next().filter(|_| may_come && !is_file && tried.elapsed() < WAKES)
+            {
+                sleep(pause).await;
+                continue;
+            }
             return Err(match failure {
                 Some(error) => store_failed(&error),
                 None => {

@@ -131,10 +131,13 @@ fn a_store_that_comes_up_late_is_waited_for(site: &Site) {
 }
 
 fn a_store_that_throttles_is_asked_again(site: &Site) {
-    for status in ["429 Too Many Requests", "503 Service Unavailable"].iter().filter(|_| site.is_plain_http) {
+    let statuses = ["429 Too Many Requests", "503 Service Unavailable"].iter().filter(|_| site.is_plain_http);
+    let answers =
+        statuses.map(|status| format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"));
+    for answer in answers.chain([String::new()]) {
         let relay = Relay::to(site.addr);
-        relay.turn_away(2, &format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"));
+        relay.turn_away(2, &answer);
         let (code, _, err) = output(&mut site.run(relay.addr, "run throttled --try --ttl=30s", "true"));
-        assert_eq!(code, 0, "{status}: {err}");
+        assert_eq!(code, 0, "{answer:?}: {err}");
     }
 }
