@@ -74,11 +74,22 @@ impl Failure {
         self.kind() == StoreErrorKind::Denied
     }
 
+    /// Whether waiting does not help, as with a certificate that is not trusted.
+    pub(crate) fn is_lasting(&self) -> bool {
+        !self.is_silence() && self.kind() != StoreErrorKind::Unreachable
+    }
+
+    /// etcd refuses such a request before it proposes it, but with the code `Unknown`.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.says("etcdserver: too many requests")
+    }
+
     /// Whether the request certainly changed nothing.
     pub(crate) fn is_certain(&self) -> bool {
         match self.reason {
             Reason::Unsent => true,
             Reason::Silence(_) => false,
+            Reason::Status(_) if self.is_throttled() => true,
             Reason::Status(code) => matches!(
                 code,
                 Code::InvalidArgument
@@ -168,4 +179,13 @@ impl From<Failure> for DriverError {
         };
         Self::unknown(kind).with_unknown(!failure.is_certain()).because(said)
     }
+}
+
+#[test]
+fn a_throttled_request_has_changed_nothing_whatever_its_code() {
+    for code in [Code::Unknown, Code::ResourceExhausted] {
+        let failure = Failure::from(Status::new(code, "etcdserver: too many requests"));
+        assert!(failure.is_throttled() && !DriverError::from(failure).is_unknown(), "{code}");
+    }
+    assert!(!Failure::from(Status::unknown("etcdserver: request timed out")).is_certain());
 }

@@ -107,7 +107,7 @@ impl Link {
                 self.token.accepted();
                 return answer;
             };
-            if failure.says("too many requests") && failure.is_certain() && throttled < THROTTLED {
+            if failure.is_throttled() && throttled < THROTTLED {
                 throttled += 1;
                 let pauses =
                     pauses.get_or_insert_with(|| backoff(Duration::from_millis(100), Duration::from_secs(2)));
@@ -219,7 +219,7 @@ impl Link {
             }
             Ok(Connection { channel, number })
         });
-        let connecting = first_ok(self.limits().renewal_patience(), attempts.collect());
+        let connecting = first_ok(self.limits().renewal_patience(), attempts.collect(), Failure::is_lasting);
         // Before the await: if the caller stops waiting, the next caller begins with the next member.
         latest.count += 1;
         match connecting.await {

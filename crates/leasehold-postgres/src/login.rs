@@ -10,6 +10,7 @@ use tokio::{net::lookup_host, time::timeout};
 use tokio_postgres::{
     Client, Config, Connection, Socket,
     config::{Host, LoadBalanceHosts},
+    error::SqlState,
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
 
@@ -35,7 +36,8 @@ pub(crate) async fn log_in(
         Ok(made) => made.map_err(Fault::from),
         Err(_) => Err(Fault::Silence(patience)),
     };
-    let login = first_ok(HEAD_START.min(patience / 4), ways.map(log_in).collect()).await;
+    let is_refusal = |fault: &Fault| fault.code().is_some_and(|code| *code != SqlState::CANNOT_CONNECT_NOW);
+    let login = first_ok(HEAD_START.min(patience / 4), ways.map(log_in).collect(), is_refusal).await;
     login.unwrap_or_else(|| Err(StoreErrorKind::Unreachable.into()))
 }
 

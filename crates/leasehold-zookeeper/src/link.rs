@@ -141,7 +141,9 @@ impl Link {
         let first = present.map_or_else(|| AttemptId::random().as_bytes()[0].into(), |member| member + 1);
         let attempt = || async {
             let attempts = (first..first + count).map(|member| self.connect(member % count)).collect();
-            first_ok(limits.renewal_patience(), attempts).await.unwrap_or(Err(Error::NoHosts))
+            first_ok(limits.renewal_patience(), attempts, |error| *error == Error::AuthFailed)
+                .await
+                .unwrap_or(Err(Error::NoHosts))
         };
         let (client, member) = match limits.open(3, attempt).await {
             Some(Ok(connected)) => connected,

@@ -3,7 +3,7 @@
 use crate::common::{eventually, note_sessions, open, prepared, round, server, with};
 use leasehold_core::StoreErrorKind;
 use leasehold_postgres::{Config, PostgresStore, migrate};
-use leasehold_testkit::postgres::Postgres;
+use leasehold_testkit::postgres::{PgBouncer, PoolMode, Postgres};
 use std::process::Command;
 
 #[tokio::test]
@@ -16,6 +16,20 @@ async fn a_wrong_password_is_denied_and_shown_nowhere() {
     assert!(told.contains("28P01") && !told.contains("canary"), "{told}");
     let error = PostgresStore::open(&server.url().replace(":right@", "@")).await.unwrap_err();
     assert!(!matches!(error.kind(), StoreErrorKind::Unreachable), "{error}");
+}
+
+#[tokio::test]
+async fn a_dead_host_does_not_hide_what_a_live_one_says() {
+    let (guarded, server) = (server(Postgres::new().password("right")).await, server(Postgres::new()).await);
+    let pooler = PgBouncer::new(PoolMode::Transaction).in_front_of(&server).await.unwrap();
+    let with_dead_host = |url: String| {
+        let (hosts, database) = url.rsplit_once('/').unwrap();
+        format!("{hosts},127.0.0.1:{}/{database}", leasehold_testkit::server::free_port().unwrap())
+    };
+    let wrong = with_dead_host(guarded.url().replace(":right@", ":wrong@"));
+    assert_eq!(*PostgresStore::open(&wrong).await.unwrap_err().kind(), StoreErrorKind::Denied);
+    // A pooler refuses the settings of the first login.
+    round(&open(&with_dead_host(pooler.url())).await, "job").await;
 }
 
 #[tokio::test]

@@ -38,17 +38,18 @@ pub(super) async fn hedged<T, E, F: Future<Output = Result<T, E>>>(
 }
 
 /// Tries servers in order: the next one starts when one has failed, or has had its head start. Returns the first success, or else
-/// the last failure; `None` if there are no servers.
+/// the first failure that `is_refusal`, because a server that runs knows the cause, or else the last; `None` if there are no servers.
 pub async fn first_ok<T, E>(
     head_start: Duration,
     attempts: Vec<impl Future<Output = Result<T, E>>>,
+    is_refusal: fn(&E) -> bool,
 ) -> Option<Result<T, E>> {
     let (mut attempts, mut trying, mut failure) = (attempts.into_iter(), FuturesUnordered::new(), None);
     loop {
         trying.extend(attempts.next());
         match timeout(head_start, trying.next()).await {
             Ok(Some(Ok(answer))) => return Some(Ok(answer)),
-            Ok(Some(Err(error))) => failure = Some(error),
+            Ok(Some(Err(error))) => failure = failure.filter(is_refusal).or(Some(error)),
             Ok(None) => return failure.map(Err),
             Err(_) => {}
         }
