@@ -35,23 +35,30 @@ pub(super) struct Ahead {
 }
 
 #[derive(Debug)]
+struct Entry {
+    candidacy: Candidacy,
+    /// How often it was passed.
+    passed: usize,
+    /// Until when nobody waits for it. Not for ever, or a waiter that was slow once would starve.
+    ignored: Option<Moment>,
+}
+
+#[derive(Debug)]
 pub(super) struct Roster {
     /// The ids of this queue's waiters begin like this one.
     pub(super) id: AttemptId,
-    /// Each with the number of times that it was passed.
-    entries: VecDeque<(Candidacy, usize)>,
+    entries: VecDeque<Entry>,
     listed: HashSet<AttemptId>,
-    /// Waiters that were served or passed, and until when their entries are ignored. Not for ever, or a waiter that was
-    /// slow once would starve.
-    ignored: HashMap<[u8; WAITER_BYTES], Moment>,
+    /// Waiters that were served, and until when a reading may still show them.
+    served: HashMap<[u8; WAITER_BYTES], Moment>,
     /// Whether another node has shown interest in the lease.
     pub(super) is_contended: bool,
 }
 
 impl Roster {
     pub(super) fn new() -> Self {
-        let (entries, listed, ignored) = Default::default();
-        Self { id: AttemptId::random(), entries, listed, ignored, is_contended: false }
+        let (entries, listed, served) = Default::default();
+        Self { id: AttemptId::random(), entries, listed, served, is_contended: false }
     }
 
     fn is_ours(&self, id: AttemptId) -> bool {
@@ -64,60 +71,63 @@ impl Roster {
 
     /// `waits` tells this queue's waiters from those whose withdrawal is under way.
     pub(super) fn read(&mut self, now: Moment, mut entries: Vec<Candidacy>, waits: &HashSet<AttemptId>) {
-        self.ignored.retain(|_, until| now < *until);
+        self.served.retain(|_, until| now < *until);
         self.is_contended = entries.iter().any(|entry| !self.is_ours(entry.id));
         entries.retain(|entry| match self.is_ours(entry.id) {
             true => waits.contains(&entry.id),
-            false => !self.ignored.contains_key(&waiter_of(entry.id)),
+            false => !self.served.contains_key(&waiter_of(entry.id)),
         });
         self.listed = entries.iter().map(|entry| entry.id).filter(|id| self.is_ours(*id)).collect();
-        let passed: HashMap<_, _> =
-            self.entries.drain(..).map(|(entry, passed)| (entry.id, passed)).collect();
-        for entry in entries {
-            let passed = passed.get(&entry.id).copied().unwrap_or(0);
-            self.entries.push_back((entry, passed));
+        let known = self.entries.drain(..).filter(|entry| entry.ignored.is_none_or(|until| now < until));
+        let known: HashMap<_, _> =
+            known.map(|entry| (entry.candidacy.id, (entry.passed, entry.ignored))).collect();
+        for candidacy in entries {
+            let (passed, ignored) = known.get(&candidacy.id).copied().unwrap_or_default();
+            self.entries.push_back(Entry { candidacy, passed, ignored });
         }
     }
 
     /// Who is before this node's next waiter, if `asking` of its waiters already have their turn. Counts at least to `enough`.
     ///
     /// The node's entries are interchangeable, because a store may list those of one request in any order.
+    /// Ignored nodes count if a waiter is behind them: it may not ignore them, and must not be passed while it waits for them.
     pub(super) fn ahead(&self, priority: i32, mut asking: usize, enough: usize) -> Ahead {
-        let (mut waiters, mut nodes) = (0, Vec::new());
-        for (entry, _) in self.entries.iter().take_while(|(entry, _)| entry.priority >= priority) {
-            if self.is_ours(entry.id) {
+        let (mut ahead, mut nodes) = (Ahead { waiters: 0, nodes: 0 }, Vec::new());
+        for entry in self.entries.iter().take_while(|entry| entry.candidacy.priority >= priority) {
+            let id = entry.candidacy.id;
+            if self.is_ours(id) {
                 let Some(fewer) = asking.checked_sub(1) else { break };
                 asking = fewer;
                 continue;
             }
-            waiters += 1;
-            if nodes.len() < MAX_NODES && !nodes.contains(&queue_of(entry.id)) {
-                nodes.push(queue_of(entry.id));
+            if nodes.len() < MAX_NODES && !nodes.contains(&queue_of(id)) {
+                nodes.push(queue_of(id));
             }
-            if nodes.len() == MAX_NODES && waiters >= enough {
-                break;
+            if entry.ignored.is_none() {
+                ahead = Ahead { waiters: ahead.waiters + 1, nodes: nodes.len() as u32 };
+                if nodes.len() == MAX_NODES && ahead.waiters >= enough {
+                    break;
+                }
             }
         }
-        Ahead { waiters, nodes: nodes.len() as u32 }
+        ahead
     }
 
     /// An attempt was granted. Its waiter is ignored until `until`, and so are those that have now been passed `passes` times.
     pub(super) fn served(&mut self, attempt: AttemptId, passes: usize, until: Moment) {
         if !self.is_ours(attempt) {
             self.is_contended = true;
-            self.ignored.insert(waiter_of(attempt), until);
+            self.served.insert(waiter_of(attempt), until);
         }
         let Some(at) = self.position(|entry| waiter_of(entry.id) == waiter_of(attempt)) else { return };
         let first = self.position(|entry| queue_of(entry.id) == queue_of(attempt) || self.is_ours(entry.id));
         // A winner from behind this node's own waiter did not keep the order, so it says nothing about the others.
-        let before = first.filter(|first| queue_of(self.entries[*first].0.id) == queue_of(attempt));
+        let before = first.filter(|first| queue_of(self.entries[*first].candidacy.id) == queue_of(attempt));
         self.entries.remove(at);
-        for at in (0..before.unwrap_or(0)).rev() {
-            let (entry, passed) = &mut self.entries[at];
-            *passed += 1;
-            if *passed >= passes {
-                self.ignored.insert(waiter_of(entry.id), until);
-                self.entries.remove(at);
+        for entry in self.entries.range_mut(..before.unwrap_or(0)) {
+            entry.passed += 1;
+            if entry.passed >= passes {
+                entry.ignored.get_or_insert(until);
             }
         }
     }
@@ -138,6 +148,6 @@ impl Roster {
     }
 
     fn position(&self, wanted: impl Fn(&Candidacy) -> bool) -> Option<usize> {
-        self.entries.iter().position(|(entry, _)| wanted(entry))
+        self.entries.iter().position(|entry| wanted(&entry.candidacy))
     }
 }

@@ -160,6 +160,45 @@ async fn a_cancelled_waiter_costs_ten_milliseconds_and_a_crashed_one_a_hundred()
 }
 
 #[tokio::test(start_paused = true)]
+async fn nodes_that_wait_for_dead_waiters_at_different_times_do_not_pass_each_other() {
+    for (dead, apart) in [(2, 330), (4, 770), (6, 1_450)] {
+        let (stage, journal) = (Stage::new(), Journal::default());
+        for _ in 0..dead {
+            let (name, replica) = (name_of("l"), "dead".try_into().unwrap());
+            let dead = Candidacy { name, replica, id: AttemptId::random(), priority: 0 };
+            stage.memory.announce(&dead, 60 * SECOND).await.unwrap();
+        }
+        let (end, mut loops) = (Instant::now() + 20 * SECOND, Vec::new());
+        for (at, node) in nodes(&stage, 3).await.into_iter().enumerate() {
+            for who in [2 * at, 2 * at + 1] {
+                let (journal, node) = (journal.clone(), node.clone());
+                loops.push(tokio::spawn(async move {
+                    while Instant::now() < end {
+                        journal.call(&node, 1, who, 30 * MS).await.unwrap();
+                    }
+                }));
+            }
+            sleep(apart * MS).await;
+        }
+        let all_wait = journal.order().len();
+        join(loops).await;
+        let order = &journal.order()[all_wait..];
+        assert!(order.len() > 200, "{dead} dead: {} turns", order.len());
+        let is_fair = |turns: &[usize]| (0..6).all(|who| turns.contains(&who));
+        assert!(order.windows(8).all(is_fair), "{dead} dead: {order:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_of_zero_asks_once() {
+    let node = Stage::new().node("a").await;
+    let inner = async |_| Ok::<_, ()>(node.lease("l").wait(Duration::ZERO).hold(async |_| ()).await);
+    let refused = node.lease("l").wait(Duration::ZERO).hold_scoped(inner).await.unwrap().output.unwrap();
+    assert!(matches!(refused, Err(HoldError::NotAcquired { defeat: Defeat::Busy(_), .. })), "{refused:?}");
+    node.semaphore("s", 2).wait(Duration::ZERO).hold(async |_, _| ()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn neither_dead_waiters_nor_a_silent_roster_use_up_a_short_wait() {
     let stage = Stage::new();
     let dead = Candidacy {
