@@ -6,8 +6,9 @@ use super::{
     transaction::{Lent, READ_COMMITTED, finish},
 };
 use leasehold_postgres_locks::{Key, TransactionLock};
-use sqlx::{AssertSqlSafe, Executor, PgConnection, Row};
+use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, PgConnection, PgPool, Row};
 use std::time::Duration;
+use tokio::{runtime::Handle, time::timeout};
 use tokio_postgres::error::SqlState;
 
 impl Database {
@@ -26,7 +27,8 @@ impl Database {
     /// Like [`exclusive`](Self::exclusive), for a shared lock or another wait. The transaction is always `READ COMMITTED`, so `work`
     /// sees all that earlier holders committed.
     ///
-    /// sqlx cannot cancel a statement, so [`TransactionLock::interrupt`] does not apply: that of a dropped future runs to its end.
+    /// sqlx cannot cancel a statement, so [`TransactionLock::interrupt`] does not apply: one of `work` runs to its end.
+    /// The wait of a dropped future is cancelled, through one more connection.
     ///
     /// # Errors
     /// [`TransactionError`]. After `Unknown`, check before you repeat the work.
@@ -36,7 +38,7 @@ impl Database {
     {
         let mut lent = Lent::from(&self.pool).await.map_err(TransactionError::Postgres)?;
         let mut tx = lent.begin(READ_COMMITTED).await.map_err(TransactionError::Postgres)?;
-        let worked = match take(&mut tx, lock).await {
+        let worked = match take(&self.pool, &mut tx, lock).await {
             Ok(()) => work(&mut tx).await.map_err(TransactionError::Work),
             Err(error) => Err(error),
         };
@@ -46,15 +48,47 @@ impl Database {
     }
 }
 
-async fn take<E>(tx: &mut PgConnection, lock: &TransactionLock) -> Result<(), TransactionError<E>> {
+async fn take<E>(
+    pool: &PgPool,
+    tx: &mut PgConnection,
+    lock: &TransactionLock,
+) -> Result<(), TransactionError<E>> {
     let tried = tx.fetch_one(AssertSqlSafe(lock.try_sql())).await;
     if tried.and_then(|row| row.try_get(0)).map_err(TransactionError::Postgres)? {
         return Ok(());
     }
     let busy = |waited| TransactionError::Busy { key: lock.key().clone(), waited };
     let (sql, wait) = lock.wait_sql().ok_or_else(|| busy(Duration::ZERO))?;
-    tx.execute(AssertSqlSafe(sql)).await.map(drop).map_err(|error| match code(&error) {
+    let cancel = tx.fetch_one(CANCEL).await.and_then(|row| row.try_get(0));
+    let mut waiting = Waiting { pool, cancel: Some(cancel.map_err(TransactionError::Postgres)?) };
+    let waited = tx.execute(AssertSqlSafe(sql)).await;
+    waiting.cancel = None;
+    waited.map(drop).map_err(|error| match code(&error) {
         Some(SqlState::LOCK_NOT_AVAILABLE) => busy(wait),
         _ => TransactionError::Postgres(error),
     })
+}
+
+/// Returns the statement that cancels what this transaction runs. It spares later ones of the session, which a pooler may lend on.
+const CANCEL: &str = "SELECT format('SELECT pg_cancel_backend(pid) FROM pg_stat_activity \
+    WHERE pid = %s AND extract(epoch FROM xact_start) = %L', pg_backend_pid(), extract(epoch FROM now()))";
+const CANCEL_WITHIN: Duration = Duration::from_secs(10);
+
+/// Cancels a wait that is dropped. Otherwise a few callers that have given up would fill the pool until the lock is free.
+struct Waiting<'a> {
+    pool: &'a PgPool,
+    cancel: Option<String>,
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        let (Some(cancel), Ok(runtime)) = (self.cancel.take(), Handle::try_current()) else { return };
+        let options = self.pool.connect_options();
+        runtime.spawn(timeout(CANCEL_WITHIN, async move {
+            // Not from the pool, which may be full of such waits.
+            let mut connection = options.connect().await?;
+            connection.execute(AssertSqlSafe(cancel)).await?;
+            connection.close().await
+        }));
+    }
 }

@@ -151,19 +151,20 @@ async fn a_lock_excludes_the_other_client_and_its_work_sees_what_that_committed(
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn a_cancelled_wait_keeps_its_room_in_the_pool_until_the_server_has_ended_it() {
+async fn a_cancelled_wait_ends_at_the_server_and_frees_its_room_in_the_pool() {
     let server = ready().await;
     let (db, mut other) = (database(&server.url()), client(&server.url()).await);
     let held = other.transaction().await.unwrap();
     TransactionLock::exclusive("run").lock(&held).await.unwrap();
-    tokio::select! {
-        _ = db.exclusive("run", bill) => panic!("it is locked"),
-        () = server.until(BLOCKED, "1") => {}
-    }
+    let patient = TransactionLock::exclusive("run").within(Duration::from_secs(3_600));
     for _ in 0..3 {
-        assert!(tokio::time::timeout(Duration::from_millis(200), db.exclusive("run", bill)).await.is_err());
+        tokio::select! {
+            _ = db.locked(&patient, bill) => panic!("it is locked"),
+            () = server.until(BLOCKED, "1") => {}
+        }
+        within(db.exclusive("other", async |tx| tx.execute("SELECT 1").await)).await.unwrap();
+        server.until(BLOCKED, "0").await;
     }
-    assert_eq!(server.sql(BLOCKED), "1");
     held.commit().await.unwrap();
     db.exclusive("run", bill).await.unwrap();
     assert_eq!(server.sql(INVOICES), "1");
