@@ -186,6 +186,10 @@ impl Subscription for RedisSubscription {
         }
     }
 
+    fn polls_leases(&self) -> bool {
+        self.polls_all
+    }
+
     async fn check(&mut self) -> Result<(), DriverError> {
         if self.polls_all && self.events.is_empty() {
             self.events.push_back(Event::Missed);

@@ -71,4 +71,9 @@ pub trait Subscription: Send + 'static {
     fn check(&mut self) -> impl Future<Output = Result<(), DriverError>> + Send {
         std::future::ready(Ok(()))
     }
+
+    /// Whether [`Topic::Leases`] is only polled at present. Single leases then keep their own topics.
+    fn polls_leases(&self) -> bool {
+        false
+    }
 }

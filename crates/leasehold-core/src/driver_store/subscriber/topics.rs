@@ -61,7 +61,13 @@ impl Topics {
         if self.is_settled {
             return Ok(false);
         }
-        let updated = self.try_to_update(subscription, watches, inboxes).await;
+        let polled = subscription.polls_leases();
+        let mut updated = self.try_to_update(subscription, watches, inboxes).await;
+        if updated.is_ok() && subscription.polls_leases() && !polled {
+            // The topics of single leases were given up for one that the store has refused.
+            self.is_refused = true;
+            updated = self.try_to_update(subscription, watches, inboxes).await;
+        }
         self.is_settled = updated.is_ok();
         let was_refused = std::mem::replace(&mut self.is_refused, updated.is_err());
         updated.map(|()| was_refused)
@@ -78,7 +84,8 @@ impl Topics {
             wanted.insert(Topic::Leases);
         }
         let others = Difference::between(&self.others, &wanted);
-        let leases = self.leases(watches);
+        let is_covered = watches.watches_all() && !subscription.polls_leases();
+        let leases = self.leases(watches, is_covered);
         let both = Difference {
             add: others.add.iter().chain(&leases.add).cloned().collect(),
             remove: others.remove.iter().chain(&leases.remove).cloned().collect(),
@@ -87,14 +94,14 @@ impl Topics {
         others.apply(&mut self.others);
         leases.apply(&mut self.leases);
         // While every lease is covered, single leases are not tracked.
-        self.changed = (!watches.watches_all()).then(BTreeSet::new);
+        self.changed = (!is_covered).then(BTreeSet::new);
         Ok(())
     }
 
     /// A process may watch a hundred thousand leases, so only those that changed are compared, if they are known.
-    fn leases(&mut self, watches: &mut Watches) -> Difference {
+    fn leases(&mut self, watches: &mut Watches, is_covered: bool) -> Difference {
         let changed = watches.take_changed();
-        if watches.watches_all() {
+        if is_covered {
             return Difference::between(&self.leases, &BTreeSet::new());
         }
         let Some(known) = &mut self.changed else {

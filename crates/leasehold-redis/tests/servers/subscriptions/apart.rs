@@ -70,6 +70,8 @@ async fn a_watch_that_is_refused_costs_the_others_nothing() {
         assert_eq!(*error.kind(), StoreErrorKind::Denied, "{error}");
         // Its pattern is refused too, so it polls.
         let mut all = store.watch(Scope::All).await.unwrap();
+        let heard = server.cli(&["PUBLISH", "leasehold:{job}:lease", ""]);
+        assert_eq!(heard.number(), Some(1), "the other watch still has its channel");
         let mut again = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
         let granted = win(&other, "job").await;
         until(&mut watch, |record| record.claim() == Some(&granted.claim)).await;
