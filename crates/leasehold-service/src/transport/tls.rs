@@ -16,7 +16,7 @@ use tokio_rustls::{
     rustls::{
         ClientConfig, RootCertStore, ServerConfig,
         client::{Resumption, WebPkiServerVerifier, danger::ServerCertVerifier},
-        crypto::ring,
+        crypto::{CryptoProvider, ring},
         pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
         server::{ParsedCertificate, WebPkiClientVerifier},
         version::TLS13,
@@ -60,11 +60,16 @@ struct Files {
     key: PathBuf,
 }
 
+fn provider() -> Arc<CryptoProvider> {
+    #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
+    Arc::new(ring::default_provider())
+}
+
 impl Tls {
     /// A listener that nobody would trust must not become the leader.
     pub(super) fn check_own_certificate(&self) -> Result<(), NetworkError> {
         let chain = certificates(&self.files.cert)?;
-        let (roots, provider) = (self.files.roots()?, Arc::new(ring::default_provider()));
+        let (roots, provider) = (self.files.roots()?, provider());
         let as_server = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(unusable(&self.files.ca))?;
@@ -130,7 +135,7 @@ impl Files {
         // The parser's errors may quote the file.
         let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?)
             .map_err(|_| unusable(&self.key)("it has no unencrypted private key in PEM"))?;
-        let provider = Arc::new(ring::default_provider());
+        let provider = provider();
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
             .build()
             .map_err(unusable(&self.ca))?;
