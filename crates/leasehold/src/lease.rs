@@ -64,7 +64,7 @@ impl Lease {
         Self::any_of(node, Ok(name.into()), options, Wait::Forever)
     }
 
-    /// Waits at most this long for the lease. Default: no limit.
+    /// Waits at most this long for the lease. Default: no limit. Zero is [`try_once`](Self::try_once).
     pub const fn wait(mut self, at_most: Duration) -> Self {
         self.wait = Wait::For(at_most);
         self
@@ -171,8 +171,8 @@ impl Lease {
         let settings = Settings { is_quiet: matches!(runs, Runs::Scoped(_)), ..self.options.settings(ctx)? };
         let (patience, wait) = match self.wait {
             Wait::Forever => (Patience::Forever, Some(Duration::MAX)),
+            Wait::Not | Wait::For(Duration::ZERO) => (Patience::Try, None),
             Wait::For(at_most) => (Patience::Until(ctx.now().after(at_most)), Some(at_most)),
-            Wait::Not => (Patience::Try, None),
         };
         let options = CampaignOptions {
             pacer: None,

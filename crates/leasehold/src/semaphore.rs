@@ -46,7 +46,7 @@ impl Semaphore {
 
     lease_option_setters!();
 
-    /// Waits at most this long for a place. Default: no limit.
+    /// Waits at most this long for a place. Default: no limit. Zero is [`try_once`](Self::try_once).
     pub const fn wait(mut self, at_most: Duration) -> Self {
         self.wait = Wait::For(at_most);
         self

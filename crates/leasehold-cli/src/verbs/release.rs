@@ -33,6 +33,9 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
                         "; it is reserved for replica {successor}, to which it was handed over, for at most {left}"
                     )
                 }
+                _ if Box::pin(super::status::named::is_group(&name, &session)).await => {
+                    format!("; this is a group, whose leases are {name}/shard/INDEX or {name}/partition/NAME")
+                }
                 _ => String::new(),
             };
             say::out(&format!("lease {name}: no replica holds it{kept}\n")).ok();

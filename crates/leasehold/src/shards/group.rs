@@ -210,7 +210,7 @@ impl Group {
             News::Moved(moved) => {
                 candidate.moved(moved.is_ok(), now);
                 if let Err(why) = moved {
-                    tracing::warn!(lease = %name, why, "a shard was not moved; if this repeats, check the warm-up, and that each member has its own replica id");
+                    tracing::warn!(lease = %name, why, "a shard was not moved; if this repeats, check the warm-up, and that all members have the same partitions and different replica ids");
                 }
                 self.moving.remove(name);
                 self.begin_moves(now);

@@ -105,7 +105,7 @@ impl Presence {
                     }
                     let has_twin = roster.iter().any(|entry| self.is_twin(entry));
                     if !std::mem::replace(&mut had_twin, has_twin) && has_twin {
-                        warn!(roster = %name, replica = %self.own.replica, "another process has this replica id; both count as one member, and moves may fail");
+                        warn!(roster = %name, replica = %self.own.replica, "another process has this replica id, or this node has joined the group twice; both count as one member, and moves may fail");
                     }
                     let _ = group.cast(GroupMsg::Roster(roster));
                 }
