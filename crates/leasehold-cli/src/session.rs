@@ -18,6 +18,8 @@ const OPEN_WITHIN: Duration = Duration::from_secs(120);
 const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(3));
 /// The pauses of a caller that does not wait: one throttled request or dropped connection must not cost its run.
 const SHORT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
+/// How long a server that has just come up may refuse valid credentials. Consul does, while it replays its log.
+const LEARNS_USERS: Duration = Duration::from_secs(10);
 /// Who takes a connection and then says nothing for so long may be a database that wakes up.
 const WAKES: Duration = Duration::from_secs(1);
 
@@ -88,6 +90,14 @@ impl Session {
         self.ask_for(Duration::ZERO, question).await
     }
 
+    /// As [`ask`](Self::ask), for a watch or an inbox, which also has to log in and to subscribe.
+    pub(crate) async fn subscribe<T>(
+        &self,
+        opening: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, Exit> {
+        self.ask_for(self.store.time_limit() * 2, opening).await
+    }
+
     /// As [`ask`](Self::ask), for questions that take some time by themselves.
     pub(crate) async fn ask_for<T>(
         &self,
@@ -144,7 +154,7 @@ pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
 async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
     let begun = Instant::now();
     let (mut was_said, mut pauses) = (false, backoff(PAUSES.0, PAUSES.1));
-    let mut short_pauses = SHORT_PAUSES.into_iter();
+    let (mut short_pauses, mut was_down) = (SHORT_PAUSES.into_iter(), None::<Instant>);
     loop {
         let tried = Instant::now();
         let failure = match timeout(OPEN_WITHIN, leasehold::connect(url)).await {
@@ -162,6 +172,9 @@ async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Ex
             | StoreErrorKind::NotWriting(_) => !is_file,
             _ => false,
         });
+        was_down = (may_come && !is_file).then(Instant::now).or(was_down);
+        let is_denied = failure.as_ref().is_some_and(|error| *error.kind() == StoreErrorKind::Denied);
+        let may_come = may_come || is_denied && was_down.is_some_and(|down| down.elapsed() < LEARNS_USERS);
         let wakes = !is_file && tried.elapsed() >= WAKES && begun.elapsed() < ANSWER_WITHIN;
         if !may_come || !(wakes || at_most.is_none_or(|at_most| begun.elapsed() < at_most)) {
             if let Some(pause) =

@@ -38,13 +38,18 @@ pub(crate) fn failure(error: &Error) -> DriverError {
             "cannot get the credentials that the kubeconfig names; `kubectl get lease` shows the reason"
                 .into(),
         ),
+        // Not `Config`, which would end an election: the files may be in the middle of being replaced.
+        Error::InferKubeconfig(_) | Error::RustlsTls(_) => (
+            DriverError::refused(StoreErrorKind::Denied),
+            format!("a certificate or key of the kubeconfig cannot be used{}", causes("", error)),
+        ),
         Error::SerdeError(error) => (
             DriverError::unknown(StoreErrorKind::Other),
             format!("the answer is not from a Kubernetes API server: {error}"),
         ),
         error => {
             // Only the last cause has the details.
-            let said = causes("", error);
+            let said = causes("", error).trim_start_matches(": ").to_owned();
             let kind = match untrusted(&said) {
                 // Where the certificates for all clients of the cluster are configured.
                 Some(StoreErrorKind::Untrusted(why)) => {

@@ -89,7 +89,10 @@ async fn output(mut command: Command) -> Result<Vec<u8>, String> {
 }
 
 fn run(command: &mut Command, is_abandoned: impl Fn() -> bool) -> Result<Vec<u8>, String> {
-    let mut child = command.spawn().map_err(|error| format!("cannot be started: {}", error.kind()))?;
+    let mut child = command.spawn().map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => "cannot be started: it is not installed, or not on PATH".to_owned(),
+        kind => format!("cannot be started: {kind}"),
+    })?;
     let stdout = child.stdout.take();
     let reader = thread::spawn(move || {
         let mut output = Vec::new();

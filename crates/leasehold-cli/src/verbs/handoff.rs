@@ -90,7 +90,7 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
     };
     // An inbox of our own: one that a running replica reads would lose half of the messages to it.
     let me = config::default_replica();
-    let inbox = session.ask(session.store.inbox(&me)).await?;
+    let inbox = session.subscribe(session.store.inbox(&me)).await?;
     let request = Request {
         id: start.id,
         lease: handoff.name.clone(),

@@ -31,7 +31,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     let (_reaper, mut signals) = reaper_and_signals()?;
     let session = Session::open(common).await?;
     let scope = if list.names.is_empty() { Scope::All } else { Scope::Names(list.names.clone()) };
-    let mut events = session.ask(session.store.watch(scope)).await?;
+    let mut events = session.subscribe(session.store.watch(scope)).await?;
     let mut steps = Steps::open(&session).await;
     let mut stories = BTreeMap::new();
     let mut expiries = BTreeMap::new();

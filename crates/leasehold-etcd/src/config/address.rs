@@ -91,6 +91,7 @@ mod tests {
             ("etcd://h:canary", "1 to 65535"),
             ("etcd://u@h", "needs a password"),
             ("etcd://h/canary", "only parameters may follow"),
+            ("etcd://h:7/canary/", "only parameters may follow"),
             ("etcd://h?prefix=", "1 to 100"),
             ("etcd://h?passwrod=canary", "no parameter"),
             ("etcd://u:12?canary@h", "as %3F"),

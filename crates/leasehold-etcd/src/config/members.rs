@@ -24,9 +24,8 @@ pub(super) fn members(list: &str) -> Result<(Vec<Host>, Option<bool>), StoreErro
 }
 
 fn member(text: &str) -> Result<Host, StoreErrorKind> {
-    let member = Host::parse(text, PORT, "etcd://HOST:PORT")?;
-    if member.name.contains('/') {
+    if text.contains('/') {
         return refuse("only parameters may follow the hosts: write etcd://HOST:PORT?prefix=PREFIX");
     }
-    Ok(member)
+    Host::parse(text, PORT, "etcd://HOST:PORT")
 }

@@ -97,5 +97,9 @@ pub(crate) async fn ask_within<T, F>(
 where
     F: Future<Output = Result<T, StoreError>>,
 {
-    bounded(within.max(store.time_limit()), call).await.unwrap_or_else(|fault| Err(fault.error(verb, store)))
+    // A subscription may have to log in, subscribe and read. If that is cut off, it begins again, and never ends on a slow server.
+    let operations = if matches!(verb, Verb::Watch | Verb::Inbox) { 3 } else { 1 };
+    bounded(within.max(store.time_limit() * operations), call)
+        .await
+        .unwrap_or_else(|fault| Err(fault.error(verb, store)))
 }

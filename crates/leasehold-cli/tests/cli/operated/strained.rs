@@ -66,10 +66,11 @@ fn a_slow_store_opens_grants_and_releases(site: &Site) {
     relay.delay(delay(1_200));
     let (code, _, err) = output(&mut site.run(
         relay.addr,
-        "run job-0 --try --ttl=30s",
+        "run job-0 --try --ttl=30s --log=debug",
         if is_full() { "sleep 40" } else { "sleep 10" },
     ));
     assert!(code == 0 && !err.contains("did not confirm the release"), "{code} {err}");
+    assert!(!err.contains("the watch of the held leases failed"), "{err}");
 }
 
 fn a_grant_that_is_on_its_way_at_a_signal_is_released(site: &Site) {
@@ -125,7 +126,9 @@ fn a_store_that_comes_up_late_is_waited_for(site: &Site) {
         let waiting =
             Running::start(crate::launch::in_shell(&script, &site.run(relay.addr, words, "echo ran")));
         eventually("it waits", || std::fs::read_to_string(&said).unwrap().contains("retrying"));
-        relay.turn_away(0, "");
+        let replays =
+            "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 13\r\n\r\nACL not found";
+        relay.turn_away(usize::from(site.kind == "consul"), replays);
         waiting.expect_line("ran");
     }
 }

@@ -23,6 +23,14 @@ async fn the_settings_of_kubectl_work() {
     );
     home.write("large", home.read("config").replace(server.certificates().ca.to_str().unwrap(), "huge"));
     home.says("kubernetes:", "KUBECONFIG=~/large", 64, "more than 4 MiB");
+    let keys = "client-key-data: '?', client-certificate-data: '?', token:";
+    home.write("damaged", home.read("config").replace("token:", keys));
+    home.says(
+        "kubernetes:",
+        "KUBECONFIG=~/damaged",
+        69,
+        "a certificate or key of the kubeconfig cannot be used",
+    );
 
     server.allow(&["get", "list", "watch"]).await.unwrap();
     home.finds("kubernetes:", variables, 69, &["not-measured", "missing-rights"]);
