@@ -3,7 +3,7 @@
 use leasehold_core::{LeaseName, ReplicaId, campaign::Obstacle, schedule::Slot};
 use std::{
     fmt,
-    panic::{AssertUnwindSafe, catch_unwind},
+    panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe, catch_unwind},
     sync::Arc,
     time::Duration,
 };
@@ -138,6 +138,10 @@ pub enum Measurement<'a> {
         by: Option<&'a Obstacle>,
     },
 }
+
+// Released with these traits. The cause of a store's error lacks them, but can only be read.
+impl UnwindSafe for Measurement<'_> {}
+impl RefUnwindSafe for Measurement<'_> {}
 
 pub(crate) type Meter = dyn Fn(&Measurement<'_>) + Send + Sync;
 
