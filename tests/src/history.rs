@@ -86,9 +86,9 @@ impl History {
         }
     }
 
-    /// The request that made trust last until then was sent no earlier.
+    /// The request that made trust last until then was sent no earlier. `until` is 0 if the term was lost before its worker began.
     const fn sent(&self, until: u64) -> u64 {
-        until + self.margin - self.ttl
+        (until + self.margin).saturating_sub(self.ttl)
     }
 
     /// Trust ends a margin before the claim, as counted from the sending: the store's expiry is no earlier.

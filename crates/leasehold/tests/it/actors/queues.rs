@@ -195,7 +195,7 @@ async fn a_wait_of_zero_asks_once() {
     let inner = async |_| Ok::<_, ()>(node.lease("l").wait(Duration::ZERO).hold(async |_| ()).await);
     let refused = node.lease("l").wait(Duration::ZERO).hold_scoped(inner).await.unwrap().output.unwrap();
     assert!(matches!(refused, Err(HoldError::NotAcquired { defeat: Defeat::Busy(_), .. })), "{refused:?}");
-    node.semaphore("s", 2).wait(Duration::ZERO).hold(async |_, _| ()).await.unwrap();
+    assert!(node.semaphore("s", 2).wait(Duration::ZERO).hold(async |_, _| ()).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
