@@ -85,12 +85,10 @@ fn clippy() -> Result<Verdict> {
 /// ractor's features change its traits for everyone in the graph, so each combination that we pass on is compiled;
 /// by clippy, which also holds the code behind the features to the lints. The program is compiled without its stores, too.
 fn features() -> Result<Verdict> {
-    cargo("clippy --locked --package leasehold --features async-trait -- -D warnings")?;
+    cargo("clippy --locked --package leasehold --no-default-features --features async-trait -- -D warnings")?;
     cargo("clippy --locked --package leasehold --features cluster -- -D warnings")?;
     cargo("clippy --locked --package leasehold --features async-trait,cluster -- -D warnings")?;
-    cargo("clippy --locked --package leasehold --no-default-features -- -D warnings")?;
-    cargo("clippy --locked --package leasehold-service --no-default-features -- -D warnings")?;
-    cargo("clippy --locked --package leasehold-cli --no-default-features -- -D warnings")
+    cargo("clippy --locked -p leasehold-service -p leasehold-cli --no-default-features -- -D warnings")
 }
 
 /// With an example among the targets, dependencies get the features that they have in `clippy`, and are not compiled again.

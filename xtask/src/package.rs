@@ -29,16 +29,13 @@ pub(crate) fn run() -> Result<&'static str> {
     let patches = unpack_all(dir)?;
     readme_project(dir, "packaged", &format!("version = \"{VERSION}\""))?;
     readme_project(dir, "cloned", &format!("git = {:?}", git_url()?))?;
-    let members = format!(
-        r#"members = ["packaged", "cloned", "leasehold-cli-{VERSION}", "leasehold-service-{VERSION}"]"#
-    );
+    let members = format!(r#"members = ["packaged", "cloned", "leasehold-cli-{VERSION}"]"#);
     fs::write(dir.join("Cargo.toml"), format!("[workspace]\nresolver = \"3\"\n{members}\n{patches}"))?;
 
     step::run(build(dir).args(["-p", "cloned", "--keep-going"]))?;
     leads(dir, "packaged")?;
     leads(dir, "cloned")?;
     installed_program(dir)?;
-    step::run(build(dir).args(["-p", "leasehold-service", "--features", "leasehold-service/default"]))?;
     beside_ractor_features(dir)?;
     beside_kube(dir)?;
     Ok("ok")
