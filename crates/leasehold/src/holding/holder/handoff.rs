@@ -15,6 +15,13 @@ use leasehold_core::{
 impl HeldTerm {
     pub(super) fn hand_off(&mut self, mut ask: Ask, asker: Asker) {
         let id = asker.id;
+        // A request is repeated while its answer is late. It must not begin again after its sender was told that it has failed.
+        if let Some((_, end)) = self.observers.answered.iter().find(|(answered, _)| *answered == id) {
+            return asker.progress.call(end.clone());
+        }
+        if self.observers.askers.iter().any(|known| known.id == id) {
+            return;
+        }
         if self.observers.handoff.is_none() && self.end.phase() == Phase::Working {
             let (by, reason) = (ask.by.clone(), ask.reason.clone());
             self.asked = Some(Asked { by, reason, cause: LostCause::Released });

@@ -1,7 +1,12 @@
 //! The observers of a term. No decision depends on them.
 
 use super::{TermNews, followers::Followers};
-use crate::{context::Context, handoff::Asker, observe::standing::StandingFeed, support::reply::Callback};
+use crate::{
+    context::Context,
+    handoff::{Asker, Progress},
+    observe::standing::StandingFeed,
+    support::reply::Callback,
+};
 use leasehold_core::{
     Claim, Moment,
     handoff::{Ask, Ending, HandoffId, Otherwise, To},
@@ -18,14 +23,16 @@ pub(super) struct Observers {
     pub(super) handoff: Option<Box<HandoffObservers>>,
     /// The requesters that wait for the end of the handoff.
     pub(super) askers: Vec<Asker>,
+    /// The requests of the last handoff that has ended, with their answer.
+    pub(super) answered: Vec<(HandoffId, Progress)>,
     /// The processes that follow every handoff.
     pub(super) followers: Followers,
 }
 
 impl Observers {
     pub(super) fn new(owner: Callback<TermNews>, standings: StandingFeed) -> Self {
-        let followers = Followers::default();
-        Self { owner, standings, knows_grant: false, handoff: None, askers: Vec::new(), followers }
+        let (askers, answered, followers) = Default::default();
+        Self { owner, standings, knows_grant: false, handoff: None, askers, answered, followers }
     }
 }
 

@@ -74,7 +74,11 @@ impl HeldTerm {
         handoff.ending = Some(ending.clone());
         let (id, quiet) = (handoff.id, handoff.quiet);
         let progress = Progress::Ended(Handover { id, ending: ending.clone(), took, gap });
-        self.observers.askers.drain(..).for_each(|asker| asker.progress.call(progress.clone()));
+        self.observers.answered.clear();
+        for asker in self.observers.askers.drain(..) {
+            asker.progress.call(progress.clone());
+            self.observers.answered.push((asker.id, progress.clone()));
+        }
         if !quiet {
             self.observers.followers.notify(&progress);
             let step = Step::Ended(ending.clone());

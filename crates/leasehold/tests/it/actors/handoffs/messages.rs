@@ -11,10 +11,14 @@ use tokio::time::{sleep, timeout};
 
 /// Asks a replica by message, as somebody on another machine does, and reads what comes of it.
 async fn asked_by_message(stage: &Stage, replica: &str) -> Vec<News> {
+    asked_as(stage, replica, HandoffId::random()).await
+}
+
+async fn asked_as(stage: &Stage, replica: &str, id: HandoffId) -> Vec<News> {
     let cli = "cli".try_into().unwrap();
     let mut inbox = stage.memory.inbox(&cli).await.unwrap();
     let request = Request {
-        id: HandoffId::random(),
+        id,
         lease: name_of("l"),
         to: To::Anyone,
         within: 10 * SECOND,
@@ -32,6 +36,21 @@ async fn asked_by_message(stage: &Stage, replica: &str) -> Vec<News> {
             return all;
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_copy_of_a_request_that_has_failed_gets_the_same_answer() {
+    let stage = Stage::new();
+    let (_players, [first, second]) = two(&stage).await;
+    let (fence, id) = (leads(&first).await, HandoffId::random());
+    second.decline("not now");
+    let end = asked_as(&stage, "a", id).await.pop().unwrap();
+    assert_eq!(end.outcome(), Some(Outcome::Aborted));
+    second.accept();
+    sleep(SECOND).await;
+    assert_eq!(asked_as(&stage, "a", id).await, [end]);
+    assert_eq!(leads(&first).await, fence);
+    assert_eq!(asked_by_message(&stage, "a").await.pop().unwrap().outcome(), Some(Outcome::Done));
 }
 
 #[tokio::test(start_paused = true)]
