@@ -1,5 +1,5 @@
 #!/bin/sh
-# Three hosts have the same crontab. Each slot of each job is run by one of them, and when a host dies the others go on.
+# Three hosts have the same crontab. No slot of a job is run twice, and when a host dies the others go on.
 #
 #     cargo build --release -p leasehold-cli && PATH="$PWD/target/release:$PATH" examples/crontab.sh
 #
@@ -10,14 +10,16 @@ dir=$(mktemp -d)
 export LEASEHOLD_STORE="${LEASEHOLD_STORE:-sqlite:$dir/leases.db}"
 ran="$dir/ran"
 export ran
+: > "$ran"
 
 # One line a job, as in a crontab; but kept running, by systemd or whatever else keeps services running.
+# Without `at-most-once`, another host would repeat the slot that a dying one had not recorded as done.
 heartbeat() {
-  exec leasehold cron heartbeat --schedule '* * * * * *' --tz UTC --ttl 2s --replica "$1" -- \
+  exec leasehold cron heartbeat --schedule '* * * * * *' --tz UTC --ttl 2s --promise at-most-once --replica "$1" -- \
     sh -c 'echo "$LEASEHOLD_SLOT heartbeat on $LEASEHOLD_REPLICA" | tee -a "$ran"'
 }
 report() {
-  exec leasehold cron report --schedule '*/2 * * * * *' --tz UTC --ttl 2s --replica "$1" -- \
+  exec leasehold cron report --schedule '*/2 * * * * *' --tz UTC --ttl 2s --promise at-most-once --replica "$1" -- \
     sh -c 'echo "$LEASEHOLD_SLOT report    on $LEASEHOLD_REPLICA" | tee -a "$ran"'
 }
 
@@ -34,7 +36,7 @@ end() {
 }
 trap end EXIT
 
-runs() { wc -l < "$ran" 2>/dev/null || echo 0; }
+runs() { wc -l < "$ran"; }
 until [ "$(runs)" -ge 6 ]; do sleep 0.1; done
 set -- $hosts
 echo "host one is killed"
