@@ -198,7 +198,12 @@ async fn fill(path: &Path) {
 async fn freeze(path: &Path) {
     drop(open(path).await);
     let dir = path.parent().unwrap();
-    let frozen = std::process::Command::new("mount").args(["-o", "remount,ro"]).arg(dir).status().unwrap();
+    // Otherwise it repeats the owner of the mount, whose id a user namespace does not know.
+    let frozen = std::process::Command::new("mount")
+        .args(["--options-mode", "ignore", "-o", "remount,ro"])
+        .arg(dir)
+        .status()
+        .unwrap();
     assert!(frozen.success());
     say(&opened(path).await);
     std::fs::remove_file(path).expect_err("it is frozen");
