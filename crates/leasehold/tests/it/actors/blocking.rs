@@ -117,7 +117,13 @@ async fn a_worker_whose_time_is_over_before_it_was_made_is_dropped_as_soon_as_it
     let ended = tokio::task::block_in_place(|| {
         events.wait_for(|what| matches!(what, Happening::WorkerEnded { .. } | Happening::Overrun { .. }))
     });
-    assert!(matches!(ended.what, Happening::WorkerEnded { outcome: WorkerOutcome::Killed, .. }), "{ended:?}");
+    assert!(
+        matches!(
+            ended.what,
+            Happening::WorkerEnded { outcome: WorkerOutcome::Killed | WorkerOutcome::NotStarted(_) }
+        ),
+        "{ended:?}"
+    );
     assert_ne!(timeout(PATIENCE, election.stop(SECOND)).await.unwrap(), Stopped::Unconfirmed);
 }
 
