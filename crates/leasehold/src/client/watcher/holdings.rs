@@ -35,6 +35,8 @@ impl Holdings {
         me: &ActorRef<WatcherMsg>,
     ) {
         let Claim { name, fence, attempt, .. } = claim;
+        // So that it is read again, even if an earlier term still has it: news of this claim may have come before it.
+        self.names.remove(&name);
         self.names.insert(name.clone());
         let earlier = self.held.insert(name, Holding { fence, attempt, holder });
         if let Some(earlier) = earlier {

@@ -64,10 +64,12 @@ impl Audience {
         }
         let mut changes = Changes::default();
         for (id, names, since) in changed {
+            // A name that went and came back is new too: its reader has ignored what was reported meanwhile.
+            let have_changed = since.is_some();
             let since = since.unwrap_or_else(|| [self.names_of(id), names.to_vec()].concat());
             for name in since {
                 if names.contains(&name) {
-                    if self.come(&name, id) {
+                    if self.come(&name, id) || have_changed {
                         changes.came.push(name);
                     }
                 } else if self.leave(&name, id) {

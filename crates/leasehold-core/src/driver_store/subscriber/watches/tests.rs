@@ -63,6 +63,10 @@ fn names_that_come_and_go_are_followed_and_read_once() {
     assert!(watches.follow());
     assert_eq!(unread(&mut watches), ["three", "two"]);
     assert!(watches.names().eq([&name("three"), &name("two")]));
+    names.remove(&name("three"));
+    names.insert(name("three"));
+    assert!(watches.follow());
+    assert_eq!(unread(&mut watches), ["three"], "it was gone for a moment");
     names.remove(&name("two"));
     assert!(watches.follow());
     assert_eq!(watches.names().count(), 2, "it is watched by its name, too");
