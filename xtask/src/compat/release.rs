@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::step;
 
-pub(super) const COMMIT: &str = "ec707a9a671453dd845192484dacaaf03a5b937c";
+pub(super) const COMMIT: &str = "e909b4d04900357f5f28a83cb00fe1cb5b6c9e4e";
 
 pub(super) fn is_in_history() -> bool {
     stdout(step::at_root("git").args(["cat-file", "-e", COMMIT])).is_ok()
