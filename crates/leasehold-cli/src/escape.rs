@@ -15,6 +15,10 @@ pub(crate) fn lines(text: &str) -> String {
 }
 
 fn except(text: &str, kept: &[char]) -> String {
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~') || byte.is_ascii() && kept.contains(&byte.into()))
+    {
+        return text.to_owned();
+    }
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

@@ -69,11 +69,12 @@ struct Waiting {
 pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
     let mut report = Report::new(list.json);
-    if list.names.is_empty() {
-        all::read(&session, &mut report).await?;
+    let read = if list.names.is_empty() {
+        all::read(&session, &mut report).await
     } else {
-        named::read(&list.names, &session, &mut report).await?;
-    }
+        named::read(&list.names, &session, &mut report).await
+    };
+    read.and(report.flush().await)?;
     Ok(report.finish())
 }
 

@@ -58,3 +58,11 @@ fn no_other_user_can_read_a_note() {
     let run = store.run(&[], "stat -c %a $LEASEHOLD_NOTE_IN ${LEASEHOLD_NOTE_OUT%/*}");
     assert_eq!(output(&mut in_shell("umask 0; exec \"$0\" \"$@\"", &run)).1, "600\n700\n");
 }
+
+#[test]
+fn an_address_in_place_of_a_name_is_refused_without_its_password() {
+    let (code, stdout, stderr) =
+        output(&mut Store::new().leasehold(&["status", "postgres://app:hunter2@db/app"]));
+    assert!(code == 64 && stderr.contains("--store"), "{code} {stderr}");
+    assert!(!(stdout + &stderr).contains("hunter2"));
+}

@@ -87,7 +87,7 @@ impl Listing<'_> {
             self.read_rosters(page.iter().map(|record| record.name.clone()).collect()).await?;
             let rows: Vec<_> =
                 page.iter().map(|record| Row::of(record, self.rosters.of(&record.name))).collect();
-            self.report.print(&rows)?;
+            self.report.print(rows).await?;
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use super::{Report, Row, groups::Group, schedules, semaphores};
 use crate::{
+    config,
     exit::Exit,
     say,
     session::{Session, store_failed},
@@ -45,6 +46,7 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
         if let Some(record) =
             report.readable(record).filter(|record| !is_composite || record.counter.is_some())
         {
+            refuse_an_address(&record)?;
             warn_of_unknown_shard(&record, session).await;
             rows.push(Row::of(&record, &candidates));
         }
@@ -59,12 +61,22 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
         let row = report.readable(ledger).flatten().map(|ledger| schedules::Row::of(name, &ledger));
         report.schedules.extend(row);
     }
-    report.print(&rows)
+    report.print(rows).await
 }
 
 /// Whether there is a group of this name, as far as the store tells.
 pub(crate) async fn is_group(name: &LeaseName, session: &Session) -> bool {
     matches!(group(name.as_str(), session).await, Ok(Some(_)))
+}
+
+/// It is a valid name, but its line would show a password.
+fn refuse_an_address(record: &LeaseRecord) -> Result<(), Exit> {
+    let (name, shown) = (record.name.as_str(), config::redacted(record.name.as_str()));
+    if record.counter.is_none() && name.contains("://") && shown != name {
+        say::note(format_args!("there is no lease {shown}; if this is the store, write --store before it"));
+        return Err(Exit::Usage);
+    }
+    Ok(())
 }
 
 async fn warn_of_unknown_shard(record: &LeaseRecord, session: &Session) {

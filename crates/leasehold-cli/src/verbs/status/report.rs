@@ -7,6 +7,8 @@ use crate::{
     session::store_failed,
 };
 use leasehold::store::StoreError;
+use std::io::IsTerminal;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 pub(super) struct Report {
     pub(super) is_json: bool,
@@ -14,13 +16,15 @@ pub(super) struct Report {
     pub(super) semaphores: Vec<semaphores::Row>,
     pub(super) schedules: Vec<schedules::Row>,
     table: table::Leases,
+    /// A page that is being written. It has the table meanwhile.
+    printing: Option<JoinHandle<(table::Leases, Result<(), Unwritten>)>>,
     exit: Exit,
 }
 
 impl Report {
     pub(super) fn new(is_json: bool) -> Self {
         let (groups, semaphores, schedules, table) = Default::default();
-        Self { is_json, groups, semaphores, schedules, table, exit: Exit::Done }
+        Self { is_json, groups, semaphores, schedules, table, printing: None, exit: Exit::Done }
     }
 
     /// One damaged record hides no other, but a script must not take the list for whole.
@@ -28,16 +32,30 @@ impl Report {
         read.inspect_err(|error| self.exit = store_failed(error)).ok()
     }
 
+    /// Writes on another thread, so that the next page is read meanwhile, and a slow reader does not stall the connection.
+    pub(super) async fn print(&mut self, leases: Vec<Row>) -> Result<(), Exit> {
+        self.flush().await?;
+        let (is_json, mut table) = (self.is_json, std::mem::take(&mut self.table));
+        self.printing = Some(spawn_blocking(move || {
+            let written = say::out(&if is_json { json(&leases) } else { table.more(&leases) });
+            (table, written)
+        }));
+        // There, the line of progress must not come between two rows.
+        if std::io::stdout().is_terminal() { self.flush().await } else { Ok(()) }
+    }
+
     /// The error is the end of the program, also if the reader has merely seen enough.
-    pub(super) fn print(&mut self, leases: &[Row]) -> Result<(), Exit> {
-        let text = if self.is_json { json(leases) } else { self.table.more(leases) };
-        say::out(&text).map_err(
+    pub(super) async fn flush(&mut self) -> Result<(), Exit> {
+        let Some(printing) = self.printing.take() else { return Ok(()) };
+        let (table, written) = printing.await.map_err(|_| Exit::Internal)?;
+        self.table = table;
+        written.map_err(
             |unwritten| if unwritten == Unwritten::ReaderGone { self.exit } else { unwritten.exit() },
         )
     }
 
     pub(super) fn finish(self) -> Exit {
-        let Self { is_json, groups, semaphores, schedules, table, exit } = self;
+        let Self { is_json, groups, semaphores, schedules, table, exit, .. } = self;
         if is_json {
             return say::answer(&(json(&schedules) + &json(&groups) + &json(&semaphores)), exit);
         }
