@@ -188,9 +188,16 @@ impl RedisDriver {
         let asked = BootClock.now();
         let mut names: Vec<_> = keys.iter().map(|key| self.client.names().key(key)).collect();
         let old: Vec<_> = keys.iter().map(|key| self.client.names().in_layout_1(key)).collect();
-        names.extend(old.iter().filter_map(|old| self.declared(old.as_ref())));
+        let is_declared = !self.client.is_to_a_cluster() && old.iter().all(Option::is_some);
+        let arguments = if is_declared {
+            names.extend(old.into_iter().flatten());
+            Vec::new()
+        } else {
+            names.extend(old.iter().filter_map(|old| self.declared(old.as_ref())));
+            old
+        };
         let mut request = GET.call(&names);
-        for old in old {
+        for old in arguments {
             request.arg(old.unwrap_or_default());
         }
         let answer = self.client.ask(request).await;
@@ -310,7 +317,7 @@ impl Driver for RedisDriver {
         groups: &[&str],
     ) -> Result<Option<Listed>, DriverError> {
         let keys: Vec<_> = groups.iter().map(|group| Key::new(collection, group, "")).collect();
-        self.hashes(&keys).await.map(Some)
+        if self.are_missing(&keys).await { Ok(Some(Vec::new())) } else { self.hashes(&keys).await.map(Some) }
     }
 
     async fn subscribe(&self) -> Result<RedisSubscription, DriverError> {

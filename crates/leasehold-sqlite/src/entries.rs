@@ -88,7 +88,7 @@ impl<'c> Entries<'c> {
         Ok(select.query_row(place(key), |row| row.get(0)).optional()?)
     }
 
-    /// The entries of a collection, in the order of their creation.
+    /// The entries of a collection, by group, and within a group in the order of their creation.
     pub(crate) fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, Fault> {
         let (Selection::Prefix(first) | Selection::Group(first)) = selection;
         Ok(self.page(collection, selection, first, usize::MAX)?.0)
@@ -111,8 +111,8 @@ impl<'c> Entries<'c> {
             if !selection.covers(&name) {
                 break;
             }
-            let mut key = Key::new(collection, &name, &row.get::<_, Arc<str>>(2).unwrap_or_default());
-            if matches!(name, Cow::Owned(_)) || LeaseName::new(&*name).is_err() {
+            let mut key = Key { collection, group: (*name).into(), item: row.get(2).unwrap_or_default() };
+            if matches!(name, Cow::Owned(_)) || LeaseName::new(key.group.clone()).is_err() {
                 // An invalid name is shown in quoted form.
                 key.group = format!("{name:?}").into();
                 let problem = "leasehold does not write such names";
@@ -129,7 +129,9 @@ impl<'c> Entries<'c> {
                 Err(kind) => listed.push((0, key, Err(kind.into()))),
             }
         }
-        listed.sort_by_key(|(created, ..)| *created);
+        for group in listed.chunk_by_mut(|(_, a, _), (_, b, _)| a.group == b.group) {
+            group.sort_by_key(|(created, ..)| *created);
+        }
         Ok((listed.into_iter().map(|(_, key, entry)| (key, entry)).collect(), next))
     }
 

@@ -39,6 +39,15 @@ impl RedisDriver {
         keys.into_iter().zip(found).filter_map(|(key, found)| Some((key, found.transpose()?))).collect()
     }
 
+    /// Most leases of a large store have no candidates. `false` also if the user or the server cannot ask for all at once.
+    pub(super) async fn are_missing(&self, groups: &[Key]) -> bool {
+        if groups.len() <= 1 || self.client.is_sharded() {
+            return false;
+        }
+        let names: Vec<_> = groups.iter().map(|group| self.client.names().key(group)).collect();
+        matches!(self.query(redis::cmd("EXISTS").arg(names)).await, Ok(0_u64))
+    }
+
     pub(super) async fn hashes(&self, groups: &[Key]) -> Result<Listed, DriverError> {
         loop {
             let portion = self.portion();
