@@ -32,7 +32,8 @@ const TROUBLES: [(&[&str], &str); 10] = [
     ),
     (
         &["fatal alert: UnknownCA", "fatal alert: BadCertificate", "fatal alert: Certificate"],
-        "the server does not accept the client certificate; renew it, or use one that is signed by an authority the server trusts",
+        "the server does not accept the client certificate, or got none; name one that has not expired, and is signed by an \
+         authority the server trusts",
     ),
     (
         &["does not support TLS", "tls handshake eof", "InvalidContentType"],

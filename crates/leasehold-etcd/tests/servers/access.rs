@@ -19,6 +19,11 @@ async fn a_user_needs_rights_below_the_prefix_and_nowhere_else() {
     assert_eq!(*refused(&elsewhere).await.kind(), StoreErrorKind::Denied);
     let anonymous = format!("etcd://{}", server.addr());
     assert_eq!(*refused(&anonymous).await.kind(), StoreErrorKind::Denied);
+    let dead = format!("127.0.0.1:{}", leasehold_testkit::server::free_port().unwrap());
+    for hosts in [format!("{dead},{}", server.addr()), format!("{},{dead}", server.addr())] {
+        let wrong = format!("etcd://{}:wrong@{hosts}", EtcdServer::USER);
+        assert_eq!(*refused(&wrong).await.kind(), StoreErrorKind::Denied, "a dead member hides nothing");
+    }
 
     // Rights that end while the store is open are told as what they are, and come back.
     let store = open(&server.url()).await;

@@ -50,6 +50,24 @@ async fn a_member_that_is_down_or_stands_still_costs_no_lease_and_no_watch() {
 }
 
 #[tokio::test]
+async fn a_watch_shows_what_it_missed_although_the_history_was_compacted() {
+    let server = Etcd::new().start().await.unwrap();
+    let proxy = leasehold_testkit::Proxy::start(server.addr()).await.unwrap();
+    let (store, far) = (open(&server.url()).await, by_way_of(&server, proxy.addr()).await);
+    let first = win(&store, "feed").await.claim;
+    let mut watch = far.watch(Scope::All).await.unwrap();
+    until(&mut watch, |seen| seen.claim() == Some(&first)).await;
+    proxy.refuse();
+    proxy.reset();
+    release(&store, &first).await;
+    let second = win(&store, "feed").await.claim;
+    round(&store, "other").await;
+    server.ctl(&["compact", &crate::common::revision(&server).to_string()]);
+    proxy.heal();
+    until(&mut watch, |seen| seen.claim() == Some(&second)).await;
+}
+
+#[tokio::test]
 async fn without_most_of_the_members_nothing_is_granted_and_doctor_says_why() {
     let mut cluster = EtcdCluster::start().await.unwrap();
     let store = open(&(cluster.url() + "?response_timeout=1s")).await;

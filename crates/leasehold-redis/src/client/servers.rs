@@ -5,8 +5,7 @@ use crate::{
     config::{Config, Target},
     error::{not_connected, silence},
 };
-use futures_util::future::select_ok;
-use leasehold_core::driver::{DriverError, address::Host};
+use leasehold_core::driver::{DriverError, address::Host, link::first_ok};
 use redis::{
     AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, ConnectionInfo, ErrorKind,
     FromRedisValue, IntoConnectionInfo, RedisConnectionInfo, RedisError, TlsCertificates, TlsMode, Value,
@@ -129,9 +128,11 @@ impl Servers {
             Way::Fixed(client) => Ok(Client::clone(client)),
             Way::Sentinels(sentinels, name) => {
                 let ask_all = || async {
-                    let each: Vec<_> =
-                        sentinels.iter().map(|sentinel| Box::pin(self.named_by(sentinel, name))).collect();
-                    Ok(select_ok(each).await?.0)
+                    let each = sentinels.iter().map(|sentinel| self.named_by(sentinel, name)).collect();
+                    let named = first_ok(Duration::ZERO, each, |error| !error.is_io_error()).await;
+                    named.unwrap_or_else(|| {
+                        Err((ErrorKind::EmptySentinelList, "the address names no sentinel").into())
+                    })
                 };
                 self.within(4, ask_all).await
             }

@@ -174,3 +174,25 @@ async fn a_silent_sentinel_holds_up_nobody() {
     release(&store, &granted.claim).await;
     win(&store, "next").await;
 }
+
+#[tokio::test]
+async fn a_sentinel_that_hangs_up_does_not_hide_what_a_live_one_says() {
+    // Like a sentinel with a password, it refuses the login.
+    let guarded = leasehold_testkit::redis::Redis::new().password("right").start().await.unwrap();
+    let late = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!(
+        "redis+sentinel://{},{}/main?sentinel_password=wrong",
+        guarded.addr(),
+        late.local_addr().unwrap()
+    );
+    let hang_up = async {
+        let connection = late.accept().await.unwrap();
+        eventually("the other has refused", async || {
+            guarded.cli(&["INFO", "errorstats"]).text().contains("WRONGPASS")
+        })
+        .await;
+        drop(connection);
+    };
+    let (opened, ()) = tokio::join!(leasehold_redis::RedisStore::open(&url), hang_up);
+    assert_eq!(*opened.unwrap_err().kind(), StoreErrorKind::Denied);
+}

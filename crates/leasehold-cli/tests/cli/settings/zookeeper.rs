@@ -45,6 +45,8 @@ async fn a_server_that_requires_tls_and_sasl_works() {
     home.reaches(&address, "");
     home.says(&address.replace("~/secret", "~/names"), "", 69, "SASL");
     home.says(&format!("zookeepers://{host}?{TLS}"), "", 69, "SASL");
+    let dead = leasehold_testkit::server::free_port().unwrap();
+    home.says(&format!("zookeepers://{host},localhost:{dead}?{TLS}"), "", 69, "SASL");
     home.says(&format!("zk://{host}"), "", 69, "zookeepers://");
     home.says(&address.replace("client.key", "server.key"), "", 64, "do not match");
     home.finds(

@@ -47,6 +47,7 @@ pub async fn first_ok<T, E>(
     let (mut attempts, mut trying, mut failure) = (attempts.into_iter(), FuturesUnordered::new(), None);
     loop {
         trying.extend(attempts.next());
+        let head_start = if attempts.len() == 0 { Duration::MAX } else { head_start };
         match timeout(head_start, trying.next()).await {
             Ok(Some(Ok(answer))) => return Some(Ok(answer)),
             Ok(Some(Err(error))) => failure = failure.filter(is_refusal).or(Some(error)),
