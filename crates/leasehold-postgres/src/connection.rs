@@ -4,6 +4,7 @@ use crate::{
     error::{Fault, said},
     statements::{COUNT, Statement},
 };
+use futures_util::future::join;
 use leasehold_core::driver::{link::Limits, or_doubt};
 use std::{
     future::poll_fn,
@@ -155,26 +156,24 @@ impl Connection {
         values: Values<'_>,
         patience: Option<Duration>,
     ) -> Result<Vec<Row>, Fault> {
-        let doubt = || self.doubt();
-        let Some(prepared) = statement.place.filter(|_| self.is_direct).map(|place| &self.prepared[place])
-        else {
+        let unprepared = async || {
             let typed: Vec<_> = values.iter().copied().zip(statement.types.iter().cloned()).collect();
-            return or_doubt(patience, self.bounded(self.client.query_typed(&statement.sql, &typed)), doubt)
-                .await;
+            self.client.query_typed(&statement.sql, &typed).await
         };
-        let prepared = match prepared.get() {
-            Some(prepared) => prepared,
-            None => {
-                let made = or_doubt(
-                    patience,
-                    self.bounded(self.client.prepare_typed(&statement.sql, &statement.types)),
-                    doubt,
-                )
-                .await?;
-                prepared.get_or_init(|| made)
+        let answer = async {
+            let Some(place) = statement.place.filter(|_| self.is_direct) else { return unprepared().await };
+            if let Some(prepared) = self.prepared[place].get() {
+                return self.client.query(prepared, values).await;
             }
+            // Both in one round trip. A process that runs one job uses most statements only once.
+            let preparing = self.client.prepare_typed(&statement.sql, &statement.types);
+            let (prepared, rows) = Box::pin(join(preparing, unprepared())).await;
+            if let Ok(prepared) = prepared {
+                self.prepared[place].get_or_init(|| prepared);
+            }
+            rows
         };
-        or_doubt(patience, self.bounded(self.client.query(prepared, values)), doubt).await
+        or_doubt(patience, self.bounded(answer), || self.doubt()).await
     }
 }
 

@@ -6,7 +6,7 @@
 
 use crate::{
     connection::{Backend, Connection, Values},
-    error::Fault,
+    error::{Fault, LOCK_TIMEOUT},
     server::Server,
     statements::{Effect, Statement},
 };
@@ -25,7 +25,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_postgres::Row;
 
 /// The first and the longest pause between attempts to connect.
@@ -78,14 +78,20 @@ impl Pool {
     }
 
     /// For requests that may wait for a lock: the least busy connection.
-    pub(crate) fn blocking(&self) -> &Slot {
+    pub(crate) async fn blocking(&self) -> Result<&Slot, DriverError> {
         let quick = self.quick();
         // A process that only campaigns needs no second connection, because it has no renewals to delay. Hundreds of
         // hosts may do so in the same second.
         if !self.renews.load(Ordering::Relaxed) && quick.unanswered() < FEW {
-            return quick;
+            return Ok(quick);
         }
-        self.slots.iter().skip(1).min_by_key(|slot| slot.unanswered()).unwrap_or(&self.slots[0])
+        let slot = self.slots.iter().skip(1).min_by_key(|slot| slot.unanswered()).unwrap_or(quick);
+        match timeout(LOCK_TIMEOUT, slot.connection(&self.server)).await {
+            Ok(Err(error)) => Err(error.with_unknown(false)),
+            // A login to a slow server takes many round trips: longer than this request could delay a renewal.
+            Err(_) if quick.unanswered() < FEW => Ok(quick),
+            Ok(Ok(_)) | Err(_) => Ok(slot),
+        }
     }
 
     /// Runs one statement. If the connection ends, the statement is sent once more, unless that could carry it out

@@ -145,3 +145,14 @@ async fn a_server_without_encryption_is_refused_where_it_was_asked_for() {
         assert!(error.to_string().contains("TLS"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_release_does_not_wait_for_a_slow_login() {
+    let server = server(Postgres::new()).await;
+    let store = open(&server.url()).await;
+    let claim = crate::common::win(&store, "job").await.claim;
+    leasehold_testkit::steps::keep(&store, &claim).await;
+    server.sql("ALTER SYSTEM SET pre_auth_delay = 60");
+    server.sql("SELECT pg_reload_conf()");
+    crate::common::release(&store, &claim).await;
+}
