@@ -1,11 +1,14 @@
 //! What every verb that uses the store begins with.
 
+mod retries;
+
 use crate::signals::Signals;
 use crate::{cli::Common, config, events::Events, exit::Exit, observed::Observed, say};
 use leasehold::{
     Node, ReplicaId, SharedStore, StartError,
-    store::{StoreError, StoreErrorKind, driver::link::backoff},
+    store::{StoreError, StoreErrorKind, Verb},
 };
+use retries::Retries;
 use std::{future::Future, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -14,14 +17,6 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// The longest that opening a store may take. Each of its steps has a shorter limit.
 const OPEN_WITHIN: Duration = Duration::from_secs(120);
-/// The first and the longest pause between two attempts to reach a store that is not there yet.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(3));
-/// The pauses of a caller that does not wait: one throttled request or dropped connection must not cost its run.
-const SHORT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
-/// How long a server that has just come up may refuse valid credentials. Consul does, while it replays its log.
-const LEARNS_USERS: Duration = Duration::from_secs(10);
-/// Who takes a connection and then says nothing for so long may be a database that wakes up.
-const WAKES: Duration = Duration::from_secs(1);
 
 /// An open store, and who we are at it.
 #[derive(Debug)]
@@ -95,7 +90,16 @@ impl Session {
         &self,
         opening: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, Exit> {
-        self.ask_for(self.store.time_limit() * 2, opening).await
+        self.ask_within(self.opening_limit(), opening).await
+    }
+
+    /// The longest that a watch or an inbox may take to open.
+    pub(crate) fn opening_limit(&self) -> Duration {
+        self.answer_limit() + self.store.time_limit() * 2
+    }
+
+    fn answer_limit(&self) -> Duration {
+        ANSWER_WITHIN.max(self.store.time_limit())
     }
 
     /// As [`ask`](Self::ask), for questions that take some time by themselves.
@@ -104,8 +108,15 @@ impl Session {
         length: Duration,
         question: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, Exit> {
-        let within = ANSWER_WITHIN.max(self.store.time_limit());
-        match timeout(length + within, question).await {
+        self.ask_within(length + self.answer_limit(), question).await
+    }
+
+    async fn ask_within<T>(
+        &self,
+        within: Duration,
+        question: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, Exit> {
+        match timeout(within, question).await {
             Ok(answer) => answer.map_err(|error| store_failed(&error)),
             Err(_) => {
                 say::note(format_args!("{} did not answer within {within:?}", self.store.address()));
@@ -152,51 +163,23 @@ pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
 
 /// Opens a store, and tries again for as long as that can help.
 async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
-    let begun = Instant::now();
-    let (mut was_said, mut pauses) = (false, backoff(PAUSES.0, PAUSES.1));
-    let (mut short_pauses, mut was_down) = (SHORT_PAUSES.into_iter(), None::<Instant>);
+    let (mut retries, mut was_said) = (Retries::new(at_most, url.starts_with("sqlite:")), false);
     loop {
         let tried = Instant::now();
-        let failure = match timeout(OPEN_WITHIN, leasehold::connect(url)).await {
+        let error = match timeout(OPEN_WITHIN, leasehold::connect(url)).await {
             Ok(Ok(store)) => return Ok(store),
-            Ok(Err(error)) => Some(error),
-            Err(_) => None,
-        };
-        let is_file = url.starts_with("sqlite:");
-        let may_come = failure.as_ref().is_none_or(|error| match error.kind() {
-            StoreErrorKind::Locked(_) => true,
-            // A file is there or not; a server may start, be promoted, or find its peers.
-            StoreErrorKind::Unreachable
-            | StoreErrorKind::TimedOut(_)
-            | StoreErrorKind::ReadOnly
-            | StoreErrorKind::NotWriting(_) => !is_file,
-            _ => false,
-        });
-        was_down = (may_come && !is_file).then(Instant::now).or(was_down);
-        let is_denied = failure.as_ref().is_some_and(|error| *error.kind() == StoreErrorKind::Denied);
-        let may_come = may_come || is_denied && was_down.is_some_and(|down| down.elapsed() < LEARNS_USERS);
-        let wakes = !is_file && tried.elapsed() >= WAKES && begun.elapsed() < ANSWER_WITHIN;
-        if !may_come || !(wakes || at_most.is_none_or(|at_most| begun.elapsed() < at_most)) {
-            if let Some(pause) =
-                short_pauses.next().filter(|_| may_come && !is_file && tried.elapsed() < WAKES)
-            {
-                sleep(pause).await;
-                continue;
+            Ok(Err(error)) => error,
+            Err(_) => {
+                StoreError::new(StoreErrorKind::TimedOut(OPEN_WITHIN), Verb::Connect, &*config::redacted(url))
             }
-            return Err(match failure {
-                Some(error) => store_failed(&error),
-                None => {
-                    say::note(format_args!("{} did not open within {OPEN_WITHIN:?}", config::redacted(url)));
-                    Exit::Unreachable
-                }
-            });
-        }
-        if let Some(error) = failure.filter(|_| !wakes && !was_said) {
-            was_said = true;
+        };
+        let Some(retry) = retries.after(error.kind(), tried.elapsed()) else {
+            return Err(store_failed(&error));
+        };
+        if retry.is_waiting && !std::mem::replace(&mut was_said, true) {
             say::note(format_args!("{error}; retrying until the store answers"));
         }
-        let left = at_most.and_then(|at_most| at_most.checked_sub(begun.elapsed()));
-        sleep(pauses.next_delay().min(left.unwrap_or(Duration::MAX))).await;
+        sleep(retry.pause).await;
     }
 }
 

@@ -40,13 +40,16 @@ impl Steps {
     pub(super) async fn open(session: &Session) -> Self {
         // Of our own: one that a running replica reads would lose half of the messages to it.
         let me = config::default_replica();
-        let inbox = match timeout(SENDING, session.store.inbox(&me)).await {
+        let inbox = match timeout(session.opening_limit(), session.store.inbox(&me)).await {
             Ok(Ok(inbox)) => Some(inbox),
             Ok(Err(error)) => {
                 say::note(format_args!("the steps of handoffs cannot be shown: {error}"));
                 None
             }
-            Err(_) => None,
+            Err(_) => {
+                say::note("the steps of handoffs cannot be shown: the store did not open an inbox in time");
+                None
+            }
         };
         Self { store: session.store.clone(), me, inbox, asked: BTreeMap::new() }
     }
@@ -67,7 +70,9 @@ impl Steps {
         let (store, to) = (self.store.clone(), claim.replica.clone());
         let message = follow::encode(&record.name, &self.me);
         // It may be lost: then this term's steps are not told, and the record still is.
-        tokio::spawn(async move { drop(timeout(SENDING, store.send(&to, &message)).await) });
+        tokio::spawn(async move {
+            drop(timeout(SENDING.max(store.time_limit()), store.send(&to, &message)).await)
+        });
     }
 
     /// The next step of any of them.

@@ -1,0 +1,92 @@
+//! Decides whether a store that did not open is tried again, and when.
+
+use super::ANSWER_WITHIN;
+use leasehold::store::{StoreErrorKind, backoff::Backoff, driver::link::backoff};
+use std::{array, time::Duration};
+use tokio::time::Instant;
+
+/// The first and the longest pause between two attempts to reach a store that is not there yet.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(3));
+/// The pauses of a caller that does not wait: one throttled request or dropped connection must not cost its run.
+const SHORT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
+/// How long a server that has just come up may refuse valid credentials. Consul does, while it replays its log.
+const LEARNS_USERS: Duration = Duration::from_secs(10);
+/// Who takes a connection and then says nothing for so long may be a database that wakes up.
+const WAKES: Duration = Duration::from_secs(1);
+
+pub(super) struct Retries {
+    begun: Instant,
+    /// How long the caller waits. `None`: as long as it takes.
+    at_most: Option<Duration>,
+    is_file: bool,
+    pauses: Backoff,
+    short_pauses: array::IntoIter<Duration, 2>,
+    was_down: Option<Instant>,
+}
+
+pub(super) struct Retry {
+    pub(super) pause: Duration,
+    /// Whether the caller begins to wait, and should say why.
+    pub(super) is_waiting: bool,
+}
+
+impl Retries {
+    pub(super) fn new(at_most: Option<Duration>, is_file: bool) -> Self {
+        let (pauses, short_pauses) = (backoff(PAUSES.0, PAUSES.1), SHORT_PAUSES.into_iter());
+        Self { begun: Instant::now(), at_most, is_file, pauses, short_pauses, was_down: None }
+    }
+
+    /// `None` if it is not tried again after an attempt that failed like this, and took so long.
+    pub(super) fn after(&mut self, failure: &StoreErrorKind, took: Duration) -> Option<Retry> {
+        if !self.may_pass(failure) {
+            return None;
+        }
+        let left = self.at_most.map_or(Some(Duration::MAX), |all| all.checked_sub(self.begun.elapsed()));
+        let left = left.filter(|left| !left.is_zero());
+        let wakes = !self.is_file && took >= WAKES && self.begun.elapsed() < ANSWER_WITHIN;
+        if wakes || left.is_some() {
+            let pause = self.pauses.next_delay().min(left.unwrap_or(Duration::MAX));
+            return Some(Retry { pause, is_waiting: !wakes });
+        }
+        let pause = self.short_pauses.next().filter(|_| !self.is_file && took < WAKES)?;
+        Some(Retry { pause, is_waiting: false })
+    }
+
+    fn may_pass(&mut self, failure: &StoreErrorKind) -> bool {
+        use StoreErrorKind::{Denied, Locked, NotWriting, ReadOnly, TimedOut, Unreachable};
+        match failure {
+            // A file is there or not; a server may start, be promoted, or find its peers.
+            _ if self.is_file => matches!(failure, Locked(_)),
+            Locked(_) | Unreachable | TimedOut(_) | ReadOnly | NotWriting(_) => {
+                self.was_down = Some(Instant::now());
+                true
+            }
+            Denied => self.was_down.is_some_and(|down| down.elapsed() < LEARNS_USERS),
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use StoreErrorKind::{Denied, Unreachable};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refusal_is_repeated_only_soon_after_an_outage() {
+        let mut retries = Retries::new(None, false);
+        assert!(retries.after(&Denied, Duration::ZERO).is_none());
+        assert!(retries.after(&Unreachable, Duration::ZERO).unwrap().is_waiting);
+        assert!(retries.after(&Denied, Duration::ZERO).is_some());
+        tokio::time::sleep(LEARNS_USERS).await;
+        assert!(retries.after(&Denied, Duration::ZERO).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_without_time_tries_a_server_three_times_and_a_file_once() {
+        for (is_file, expected) in [(false, 2), (true, 0)] {
+            let mut retries = Retries::new(Some(Duration::ZERO), is_file);
+            assert_eq!(std::iter::from_fn(|| retries.after(&Unreachable, Duration::ZERO)).count(), expected);
+        }
+    }
+}
