@@ -267,9 +267,9 @@ pub struct Handoff {
     /// The replica that takes over [default: the first candidate that is ready].
     #[arg(long, value_name = "REPLICA", value_parser = |id: &str| ReplicaId::new(id))]
     pub to: Option<ReplicaId>,
-    /// The time limit for finding a successor and for the work to finish.
-    #[arg(long, value_name = "DUR", default_value = "30s", value_parser = duration::span, allow_hyphen_values = true)]
-    pub within: Duration,
+    /// The time limit for finding a successor and for the work to finish [default: 30s, and more on a slow store].
+    #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
+    pub within: Option<Duration>,
     /// The reason, which the leader's events show. At most 500 bytes are sent.
     #[arg(long, value_name = "TEXT", default_value = "asked by an operator")]
     pub reason: String,

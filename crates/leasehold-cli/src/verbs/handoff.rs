@@ -36,6 +36,10 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// What a leader may take longer than it means to.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The default of `--within`.
+const WITHIN: Duration = Duration::from_secs(30);
+/// How many reads a message and its answer may last, on the store that needs the most requests for them.
+const READS_OF_AN_EXCHANGE: u32 = 25;
 
 pub(super) async fn handoff(handoff: Handoff, common: Common) -> Result<Exit, Exit> {
     let start = Start { id: HandoffId::random(), at: Instant::now() };
@@ -75,7 +79,9 @@ impl Start {
 
 async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Report, Exit> {
     let session = Session::open(common).await?;
+    let asked = Instant::now();
     let record = session.ask(session.store.inspect(&handoff.name)).await?;
+    let exchange = asked.elapsed() * READS_OF_AN_EXCHANGE;
     let Some(claim) = record.claim().cloned() else {
         let name = &handoff.name;
         let why = if Box::pin(super::status::named::is_group(name, &session)).await {
@@ -95,11 +101,13 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
         id: start.id,
         lease: handoff.name.clone(),
         to: handoff.to.clone().map_or(To::Anyone, To::Replica),
-        within: handoff.within,
+        // Half of it is for finding a successor.
+        within: handoff.within.unwrap_or(WITHIN.max(exchange * 2)),
         reason: handoff.reason.as_str().into(),
         trace: observed::here(),
     };
-    let mut errand = Errand { session: &session, start, me, claim, request, json: handoff.json, last: None };
+    let mut errand =
+        Errand { session: &session, start, me, claim, request, exchange, json: handoff.json, last: None };
     errand.ask().await?;
     let report = errand.follow(inbox).await?;
     session.finish();
@@ -114,6 +122,8 @@ struct Errand<'a> {
     /// The claim of whoever was asked.
     claim: Claim,
     request: Request,
+    /// How long a message and its answer may take.
+    exchange: Duration,
     json: bool,
     last: Option<News>,
 }
@@ -127,7 +137,7 @@ impl Errand<'_> {
     /// Tells the news until the last of them, or until the record says it all.
     async fn follow(&mut self, mut inbox: Inbox) -> Result<Report, Exit> {
         let begun = Instant::now();
-        let end = begun + Plan::default().longest(self.request.within) + PATIENCE;
+        let end = begun + Plan::default().longest(self.request.within) + PATIENCE.max(self.exchange * 2);
         let mut asked = begun;
         loop {
             match timeout_at((Instant::now() + POLL_EVERY).min(end), inbox.next()).await {
@@ -153,7 +163,7 @@ impl Errand<'_> {
             if let Some(report) = self.decided(&record, Instant::now() >= end) {
                 return Ok(report);
             }
-            if self.last.is_none() && asked.elapsed() >= ASK_AGAIN_AFTER {
+            if self.last.is_none() && asked.elapsed() >= ASK_AGAIN_AFTER.max(self.exchange) {
                 if asked == begun {
                     say::to_a_person(format_args!(
                         "lease {}: {} has not answered yet; only an election of leasehold can hand over",

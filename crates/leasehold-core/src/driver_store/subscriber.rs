@@ -34,7 +34,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, interval};
 use topics::Topics;
 use watches::Watches;
 
@@ -85,7 +85,6 @@ impl<D: Driver> Subscriber<D> {
     async fn run(mut self, mut requests: Requests) {
         let (watcher_left, reader_left) = (self.watches.left(), self.inboxes.left());
         let mut checks = interval(CHECK_EVERY);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut batch = Vec::new();
         loop {
             let (retry, expiry) = (self.retry.due(), self.expiring.keys().next().copied());
@@ -97,7 +96,11 @@ impl<D: Driver> Subscriber<D> {
                 event = next(&mut self.subscription) => self.notified(event).await,
                 () = until(retry) => drop(self.settle().await),
                 () = until(expiry) => self.expired().await,
-                _ = checks.tick(), if is_subscribed => self.check().await,
+                _ = checks.tick(), if is_subscribed => {
+                    self.check().await;
+                    // On a slow server the next check would be due at once, and keep events waiting.
+                    checks.reset();
+                }
             }
         }
     }

@@ -49,6 +49,8 @@ pub(crate) struct Scope {
     pub(crate) progress: Progress,
     // When the renewer last checked in, in nanoseconds on the clock.
     supervised: AtomicU64,
+    // How long the grant or the last successful renewal took.
+    latency: Mutex<Duration>,
     outranked: OnceLock<Callback<Stale>>,
     pub(crate) interceptor: OnceLock<mpsc::UnboundedSender<Intercepted>>,
     pub(crate) on_dequeue: OnceLock<OnDequeue>,
@@ -107,10 +109,19 @@ impl Scope {
             belongings: Belongings::new(app),
             progress: Progress::new(clock),
             supervised: AtomicU64::new(now),
+            latency: Mutex::default(),
             outranked: OnceLock::new(),
             interceptor: OnceLock::new(),
             on_dequeue: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn latency(&self) -> Duration {
+        *lock(&self.latency)
+    }
+
+    pub(crate) fn set_latency(&self, took: Duration) {
+        *lock(&self.latency) = took;
     }
 
     pub(crate) fn ask_to_quiesce(&self, within: Duration) {

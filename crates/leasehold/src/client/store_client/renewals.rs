@@ -285,6 +285,9 @@ impl Keep {
             sent.since(before)
         });
         let (took, ttl, claim) = (now.since(sent), self.timing.ttl(), self.scope.grant.claim());
+        if gap.is_some() {
+            self.scope.set_latency(took);
+        }
         // A third of the ttl is the usual renewal interval.
         if !is_renewed || took > ttl / 3 {
             traces.renewed(claim, answer, took, &self.scope.acquired_in);

@@ -8,9 +8,10 @@ use crate::{
 };
 use leasehold_core::{
     Candidacy, LeaseRecord, LostCause, ReplicaId, StoreError, TraceContext,
-    handoff::{Ask, HandoffId, HandoffMessage, Plan, Refusal, wire},
+    handoff::{Ask, HandoffId, HandoffMessage, Otherwise, Plan, Refusal, wire},
     term_end::{Event, Phase},
 };
+use std::time::Duration;
 
 impl HeldTerm {
     pub(super) fn hand_off(&mut self, mut ask: Ask, asker: Asker) {
@@ -38,6 +39,12 @@ impl HeldTerm {
             }
         }
         self.observers.askers.push(asker);
+        if self.end.phase() == Phase::Working && self.end.handoff().is_none() {
+            // A process that is about to exit has no time for longer steps.
+            let leaves = ask.otherwise == Otherwise::Leave;
+            let latency = if leaves { Duration::ZERO } else { self.scope.latency() };
+            self.end = self.settings.term_end(self.claim(), latency);
+        }
         self.step(Event::HandOff { id, ask });
     }
 

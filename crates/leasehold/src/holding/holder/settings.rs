@@ -2,8 +2,11 @@
 
 use super::TermNews;
 use crate::{context::Context, observe::standing::StandingFeed, support::reply::Callback, term::Scope};
-use leasehold_core::{Moment, Timing, handoff::Plan};
+use leasehold_core::{Claim, Moment, Timing, handoff::Plan, term_end::TermEnd};
 use std::{sync::Arc, time::Duration};
+
+/// A message is written, announced, listed, read and removed, and may wait for one other request.
+const REQUESTS_OF_A_MESSAGE: u32 = 6;
 
 /// The settings for every term of a lease or election.
 #[derive(Debug, Clone)]
@@ -23,11 +26,17 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// The state machine of a term whose worker runs, if a renewal takes `latency`.
+    pub(super) fn term_end(&self, claim: &Claim, latency: Duration) -> TermEnd {
+        TermEnd::new(claim.replica.clone(), claim.name.clone(), claim.fence, self.plan(latency))
+    }
+
     /// The time limits for the steps that end a term.
-    pub(super) fn plan(&self) -> Plan {
+    fn plan(&self, latency: Duration) -> Plan {
         let Plan { answer, window, .. } = Plan::default();
+        let delivery = latency * REQUESTS_OF_A_MESSAGE;
         Plan {
-            answer: answer.max(self.noticed_within),
+            answer: answer.max(self.noticed_within).max(delivery * 2),
             // The worker gets all the time that is left after choosing a successor.
             quiesce: Duration::MAX,
             join: self.join_within,
@@ -41,14 +50,14 @@ impl Settings {
             // The store client itself repeats a release for this long.
             retry: self.release_within,
             // At most a ttl, so that a lost successor costs no more than a crash.
-            window: window.max(self.noticed_within).min(self.timing.ttl()),
+            window: window.max(self.noticed_within).max(delivery).min(self.timing.ttl()),
             ..Plan::default()
         }
     }
 
     /// The longest wait for a successor that does not take over.
     pub(crate) fn taking_over(&self) -> Duration {
-        let plan = self.plan();
+        let plan = self.plan(Duration::ZERO);
         plan.window + plan.answer
     }
 }

@@ -58,13 +58,13 @@ impl HeldTerm {
     /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`HolderMsg::Wake`].
     pub(crate) fn new(me: Callback<HolderMsg>, alarm: Alarm, args: HolderArgs) -> Self {
         let HolderArgs { ctx, settings, scope, standings, owner, sent, remaining } = args;
-        let claim = scope.grant.claim();
-        let end = TermEnd::new(claim.replica.clone(), claim.name.clone(), claim.fence, settings.plan());
+        let (end, begun) = (settings.term_end(scope.grant.claim(), Duration::ZERO), ctx.now());
+        scope.set_latency(begun.since(sent));
         let holder = me.clone();
         scope.belongings.on_panic(move |message| holder.call(HolderMsg::TaskPanicked { message }));
         Self {
             me,
-            begun: ctx.now(),
+            begun,
             granted: (sent, remaining),
             ctx,
             settings,

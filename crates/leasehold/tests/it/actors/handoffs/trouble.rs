@@ -108,3 +108,23 @@ async fn a_leader_whose_successor_died_leads_again_after_the_window() {
     }
     drop(second);
 }
+
+/// With fixed limits, the first candidate would count as silent, and its reservation would end before its request arrives.
+#[tokio::test(start_paused = true)]
+async fn on_a_slow_store_the_first_candidate_still_takes_over() {
+    let stage = Stage::new();
+    let (mut players, mut elections) = (Vec::new(), Vec::new());
+    for id in ["a", "b", "c"] {
+        let player = player(&stage, id).await;
+        let election = player.node.election("l").ttl(30 * SECOND).lead(super::player::obliging);
+        elections.push(election.await.unwrap());
+        players.push(player);
+        sleep(SECOND).await;
+    }
+    for verb in [Verb::Renew, Verb::Send, Verb::Acquire] {
+        players[..2].iter().for_each(|player| player.faults.always(verb, Fault::Slow(3 * SECOND)));
+    }
+    sleep(20 * SECOND).await;
+    let handover = elections[0].hand_off(To::Anyone, 120 * SECOND, "testing").await.unwrap();
+    assert!(matches!(&handover.ending, Ending::Done { to, .. } if to.as_str() == "b"), "{handover:?}");
+}
