@@ -19,6 +19,16 @@ pub(crate) async fn make(
     stored: Option<&Stored>,
     version: &str,
 ) -> Result<Option<Stat>, Error> {
+    link.ask(|| commit(link, client, swap, stored, version)).await
+}
+
+async fn commit(
+    link: &Link,
+    client: &Client,
+    swap: &Swap,
+    stored: Option<&Stored>,
+    version: &str,
+) -> Result<Option<Stat>, Error> {
     let key = &swap.key;
     let (value, time, attachment) = (nodes::value(key), nodes::time(key), nodes::attachment(key));
     let options = link.options(CreateMode::Persistent);
@@ -63,7 +73,7 @@ pub(crate) async fn make(
         Attachment::Delete if has_attachment => writer.add_delete(&attachment, None)?,
         Attachment::Keep | Attachment::Delete => {}
     }
-    let results = link.within(writer.commit()).await?;
+    let results = writer.commit().await?;
     Ok(results.into_iter().rev().find_map(|result| match result {
         MultiWriteResult::SetData { stat } => Some(stat),
         _ => None,
@@ -72,9 +82,9 @@ pub(crate) async fn make(
 
 /// Creates the parent nodes of an entry. ZooKeeper removes them when they are empty.
 pub(crate) async fn make_room(link: &Link, client: &Client, swap: &Swap) -> Result<(), Error> {
-    let options = link.options(CreateMode::Container);
+    let options = &link.options(CreateMode::Container);
     let value = nodes::value(&swap.key);
-    let make = |folder| link.within(client.mkdir(folder, &options));
+    let make = |folder| link.ask(move || client.mkdir(folder, options));
     tokio::try_join!(make(nodes::parent(&value)), make("/time"), make("/attachment"))?;
     Ok(())
 }

@@ -116,7 +116,7 @@ impl Told {
 async fn begun(link: &Link, client: &Client, now: i64) -> Result<Option<Duration>, Error> {
     loop {
         let (synced, stat) =
-            tokio::join!(link.within(client.sync(TERM)), link.within(client.check_stat(TERM)));
+            tokio::join!(link.ask(|| client.sync(TERM)), link.ask(|| client.check_stat(TERM)));
         synced?;
         let stat = match stat? {
             Some(stat) if term(stat.mzxid) >= now => stat,
@@ -132,11 +132,12 @@ async fn begun(link: &Link, client: &Client, now: i64) -> Result<Option<Duration
 
 async fn write(link: &Link, client: &Client, path: &str, version: Option<i32>) -> Result<Stat, Error> {
     loop {
-        match link.within(client.set_data(path, b"", version)).await {
+        match link.ask(|| client.set_data(path, b"", version)).await {
             Err(Error::NoNode) => {}
             answer => return answer,
         }
-        match link.within(client.create(path, b"", &link.options(CreateMode::Persistent))).await {
+        let options = link.options(CreateMode::Persistent);
+        match link.ask(|| client.create(path, b"", &options)).await {
             Err(Error::NodeExists) => {}
             answer => return answer.map(|(stat, _)| stat),
         }

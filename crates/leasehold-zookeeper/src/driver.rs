@@ -64,7 +64,7 @@ impl ZooKeeperDriver {
         let client = self.link.client().await?;
         // The time is requested beside the read, which saves a round trip.
         let read = tokio::try_join!(
-            self.read_nodes(&client, keys, attachments),
+            self.link.ask(|| Self::read_nodes(&client, keys, attachments)),
             self.clock.told(&self.link, &client, 0)
         );
         let (results, mut told) = read.map_err(|error| failure(&error))?;
@@ -88,7 +88,6 @@ impl ZooKeeperDriver {
     }
 
     async fn read_nodes(
-        &self,
         client: &Client,
         keys: &[&Key],
         attachments: bool,
@@ -103,7 +102,7 @@ impl ZooKeeperDriver {
         }
         // The member may be behind the others. It answers after it has caught up to the time of this request.
         let (synced, read) = (client.sync("/"), reader.commit());
-        self.link.within(async { synced.await.and(read.await) }).await
+        synced.await.and(read.await)
     }
 
     async fn swap(&self, swap: &Swap, read: Read) -> Result<Swapped, DriverError> {
@@ -219,8 +218,11 @@ impl Driver for ZooKeeperDriver {
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
         let client = self.link.client().await?;
         let path = nodes::attachment(key);
-        let (synced, read) = (client.sync("/"), client.get_data(&path));
-        match self.link.within(async { synced.await.and(read.await) }).await {
+        let read = || {
+            let (synced, read) = (client.sync("/"), client.get_data(&path));
+            async { synced.await.and(read.await) }
+        };
+        match self.link.ask(read).await {
             Ok((bytes, _)) => Ok(Some(bytes.into())),
             Err(Error::NoNode) => Ok(None),
             Err(error) => Err(failure(&error).with_unknown(false)),

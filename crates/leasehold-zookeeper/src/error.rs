@@ -15,7 +15,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
     let refused = DriverError::refused;
     let (failure, said) = match error {
         Error::AuthFailed => {
-            let why = "the server requires a login by SASL: put a user and a password of its JAAS file in the address; \
+            let why = "the server requires a login by SASL: the address needs a user of its JAAS file, and the right password; \
                        DIGEST-MD5 is supported, and Kerberos is not";
             (refused(StoreErrorKind::Denied), why.to_owned())
         }

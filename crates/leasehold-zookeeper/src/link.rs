@@ -10,10 +10,10 @@ use crate::{
     tunnel::Tunnels,
 };
 use leasehold_core::{
-    AttemptId, StoreErrorKind,
+    AttemptId, BootClock, Clock, StoreErrorKind,
     driver::{
         DriverError,
-        link::{Limits, first_ok},
+        link::{Limits, backoff, first_ok},
         or_doubt,
     },
 };
@@ -26,12 +26,14 @@ use std::{
 };
 use tokio::{
     sync::{Mutex, OnceCell, watch},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SaslOptions, SessionState};
 
 /// How long the ensemble keeps a session without hearing from it. The client gives up a connection after 2/5 of it.
 const SESSION: Duration = Duration::from_secs(40);
+/// The first and the longest pause before a throttled request is repeated.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 pub(crate) struct Link {
     me: Weak<Self>,
@@ -200,10 +202,11 @@ impl Link {
     /// Creates the chroot, if its parent exists.
     async fn settle(&self, client: &Client) -> Result<(), DriverError> {
         let chroot = &*self.config.chroot;
-        if self.within(client.check_stat(chroot)).await.map_err(|error| failure(&error))?.is_some() {
+        if self.ask(|| client.check_stat(chroot)).await.map_err(|error| failure(&error))?.is_some() {
             return Ok(());
         }
-        match self.within(client.create(chroot, b"", &self.options(CreateMode::Persistent))).await {
+        let options = self.options(CreateMode::Persistent);
+        match self.ask(|| client.create(chroot, b"", &options)).await {
             Ok(_) | Err(Error::NodeExists) => Ok(()),
             Err(Error::NoNode) => {
                 let (parent, _) = chroot.rsplit_once('/').unwrap_or_default();
@@ -229,8 +232,8 @@ impl Link {
                 }
                 Ok(_) => {
                     return unsent(
-                        "a member answers, but opened no session in time; it requires another user or password for SASL, is \
-                         overloaded, or has reached maxClientCnxns",
+                        "a member answers, but opened no session in time; it has lost its leader, requires another user or \
+                         password for SASL, is overloaded, or has reached maxClientCnxns",
                     );
                 }
                 Err(error) => said = error.to_string(),
@@ -244,11 +247,24 @@ impl Link {
         mode.with_acls(if self.config.login.is_some() { Acls::creator_all() } else { Acls::anyone_all() })
     }
 
+    /// Sends a request, and again if the server has throttled it, which it does before it carries anything out.
+    pub(crate) async fn ask<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let (asked, mut pauses) = (BootClock.now(), None);
+        loop {
+            match self.within(request()).await {
+                Err(Error::Throttled) if BootClock.now().since(asked) < self.limits().request() => {
+                    sleep(pauses.get_or_insert_with(|| backoff(PAUSES.0, PAUSES.1)).next_delay()).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+
     /// Waits for an answer, within the time limit of a member.
-    pub(crate) async fn within<T, E: From<Error>>(
-        &self,
-        answer: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, E> {
+    async fn within<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let (limits, answers, mut session) =
             (self.limits(), self.answers.load(Relaxed), self.session.subscribe());
         self.is_quiet.store(false, Relaxed);
@@ -258,12 +274,12 @@ impl Link {
             answer = timeout(limits.request(), answer) => {
                 let Ok(answer) = answer else {
                     self.doubt(answers);
-                    return Err(Error::Timeout.into());
+                    return Err(Error::Timeout);
                 };
                 self.answers.fetch_add(1, Relaxed);
                 answer
             }
-            _ = session.changed() => Err(Error::ConnectionLoss.into()),
+            _ = session.changed() => Err(Error::ConnectionLoss),
         }
     }
 }

@@ -48,8 +48,7 @@ impl ZooKeeperSubscription {
         let (link, client) = (&self.link, &client);
         let begun = topics.into_iter().filter_map(|topic| Some((watched(&topic)?, topic)));
         let begun = begun.map(|(path, topic)| async move {
-            let watch = client.watch(&path, AddWatchMode::PersistentRecursive);
-            let watcher = link.within(watch).await;
+            let watcher = link.ask(|| client.watch(&path, AddWatchMode::PersistentRecursive)).await;
             watcher.map(|watcher| (topic, watcher)).map_err(|error| failure(&error).with_unknown(false))
         });
         let begun: Vec<_> = begun.collect();
@@ -121,7 +120,7 @@ impl Subscription for ZooKeeperSubscription {
         self.mend().await?;
         if self.link.is_quiet() {
             let link = self.link.clone();
-            self.tasks.spawn(async move { drop(link.within(client.check_stat("/")).await) });
+            self.tasks.spawn(async move { drop(link.ask(|| client.check_stat("/")).await) });
             while self.tasks.try_join_next().is_some() {}
         }
         Ok(())

@@ -37,8 +37,11 @@ impl ZooKeeperDriver {
 
     async fn children(&self, path: &str) -> Result<Vec<String>, DriverError> {
         let client = self.link.client().await?;
-        let (synced, listed) = (client.sync("/"), client.list_children(path));
-        match self.link.within(async { synced.await.and(listed.await) }).await {
+        let list = || {
+            let (synced, listed) = (client.sync("/"), client.list_children(path));
+            async { synced.await.and(listed.await) }
+        };
+        match self.link.ask(list).await {
             Err(Error::NoNode) => Ok(Vec::new()),
             listed => listed.map_err(|error| failure(&error).with_unknown(false)),
         }
@@ -96,15 +99,15 @@ impl ZooKeeperDriver {
             return Ok(());
         }
         let client = self.link.client().await?;
-        let removing = async {
+        let remove = || async {
             let mut writer = client.new_multi_writer();
             writer.add_delete(&nodes::value(gate), Some(stored.node.version))?;
             if let Some(time) = &stored.time {
                 writer.add_delete(&nodes::time(gate), Some(time.version))?;
             }
-            self.link.within(writer.commit()).await.map_err(Error::from)
+            writer.commit().await.map_err(Error::from)
         };
-        match removing.await {
+        match self.link.ask(remove).await {
             Err(error) if !change::is_race(&error) => Err(failure(&error)),
             _ => Ok(()),
         }

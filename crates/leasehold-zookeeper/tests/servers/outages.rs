@@ -68,3 +68,17 @@ async fn a_member_that_is_down_or_stands_still_costs_no_lease_and_no_watch() {
         keep(&store, &claim).await;
     }
 }
+
+#[tokio::test]
+async fn a_server_that_throttles_is_asked_again() {
+    let settings =
+        ["request_throttle_max_requests=1", "throttled_op_wait_time=2", "4lw.commands.whitelist=*"];
+    let server = settings.into_iter().fold(ZooKeeper::new(), ZooKeeper::setting).start().await.unwrap();
+    let url = server.url() + "?response_timeout=20s";
+    eventually("a request was throttled", async || {
+        let job = async |nth| crate::common::round(&open(&url).await, &format!("job-{nth}")).await;
+        futures_util::future::join_all((0..10).map(job)).await;
+        server.ask("mntr").lines().any(|line| line.starts_with("zk_throttled_ops") && !line.ends_with("\t0"))
+    })
+    .await;
+}
