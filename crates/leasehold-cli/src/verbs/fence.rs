@@ -11,7 +11,7 @@ use crate::{
     signals::Signals,
     supervise::{Passing, Supervised, supervise},
 };
-use leasehold::store::{Admit, GateGuard};
+use leasehold::store::{Admit, BootClock, Clock, GateGuard};
 use std::{future::pending, io::IsTerminal, pin::pin, time::Duration};
 use tokio::time::timeout;
 
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 const GRACE: Duration = Duration::from_secs(2);
 /// The same once others may be let through soon.
 const LAST_GRACE: Duration = Duration::from_secs(1);
-/// How long a store may take to open a gate at the end.
+/// How long a store may take to open a gate at the end. A slow one, whose gates last longer, gets more.
 const OPEN_WITHIN: Duration = Duration::from_secs(3);
 const REMOVED: &str = "the store has lost the gate (by an eviction, a failover or a deletion)";
 
@@ -107,7 +107,8 @@ async fn behind_gate(
     };
     let exit = run(order, reaper, signals, &guard, check).await;
     // The next one waits for it, and this program ends. A store that does not answer opens it by time.
-    if timeout(OPEN_WITHIN, guard.open_checked()).await == Ok(false) && matches!(exit, Exit::Child(_)) {
+    let within = OPEN_WITHIN.max(guard.trusted_until().since(BootClock.now()) / 3);
+    if timeout(within, guard.open_checked()).await == Ok(false) && matches!(exit, Exit::Child(_)) {
         say::note(format_args!(
             "{REMOVED}, so another command may have written to resource {} beside this one",
             check.resource

@@ -22,8 +22,11 @@ use tokio::{
 
 /// How long a gate stays closed after its process has ended.
 const SHUT_FOR: Duration = Duration::from_secs(10);
-/// How long the holder of a gate trusts it after a successful request was sent. The rest of the time is for ending its work.
-const TRUSTED_FOR: Duration = Duration::from_secs(8);
+/// On a slow server, a gate with one holder stays closed for this many of its writes, but at most for [`LONGEST`].
+const WRITES: u32 = 10;
+const LONGEST: Duration = Duration::from_secs(60);
+/// The last part of a gate's time, in which its holder no longer trusts it, and ends its work.
+const MARGIN: Duration = Duration::from_secs(2);
 /// The shortest pause between two attempts to close a gate.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// On stores that report changes late, requests are expensive. There, a gate is polled this often per `wake_up`.
@@ -102,14 +105,20 @@ struct Holder<D> {
 
 impl<D: Driver> Holder<D> {
     async fn run(self, wanted: oneshot::Sender<Closed<GateGuard>>) {
-        let (mut gate, sent) = match self.enter(|| wanted.is_closed()).await {
+        let (mut gate, mut sent) = match self.enter(|| wanted.is_closed()).await {
             Ok(Ok(entered)) => entered,
             Ok(Err(barred)) => return drop(wanted.send(Ok(Err(barred)))),
             Err(error) => return drop(wanted.send(Err(error))),
         };
+        let mut ttl = SHUT_FOR;
+        let (needed, again) = (self.needed_ttl(sent), BootClock.now());
+        // Too little trust may be left for the first extension.
+        if needed > ttl && matches!(self.extend(&mut gate, needed).await, Ok(true)) {
+            (sent, ttl) = (again, needed);
+        }
         let (held, mut dropped) = oneshot::channel::<()>();
         let (_opening, opened) = oneshot::channel();
-        let trusted_until = Arc::new(AtomicU64::new(sent.after(TRUSTED_FOR).as_nanos()));
+        let trusted_until = Arc::new(AtomicU64::new(sent.after(ttl - MARGIN).as_nanos()));
         let (removed, highest) = (watch::Sender::new(false), watch::Sender::new(self.fence));
         let mut guard =
             GateGuard::opening(held, opened, trusted_until.clone()).with_removed(removed.subscribe());
@@ -118,21 +127,35 @@ impl<D: Driver> Holder<D> {
         }
         // If the caller has stopped waiting, this drops the guard, and the gate is opened below.
         drop(wanted.send(Ok(Ok(guard))));
+        let mut pause = ttl / 5;
         loop {
             tokio::select! {
                 _ = &mut dropped => if self.leave(gate).await { return } else { break },
-                () = sleep(SHUT_FOR / 5) => {}
+                () = sleep(pause) => {}
             }
-            let sent = BootClock.now();
-            match tokio::join!(self.extend(&mut gate), self.follow_mark(&highest)).0 {
-                Ok(true) => trusted_until.store(sent.after(TRUSTED_FOR).as_nanos(), Ordering::Relaxed),
+            let (sent, before) = (BootClock.now(), ttl);
+            match tokio::join!(self.extend(&mut gate, ttl), self.follow_mark(&highest)).0 {
+                Ok(true) => {
+                    trusted_until.store(sent.after(ttl - MARGIN).as_nanos(), Ordering::Relaxed);
+                    // Never less: an extension whose answer is lost must not shorten what is trusted.
+                    ttl = ttl.max(self.needed_ttl(sent));
+                }
                 Ok(false) => break,
                 Err(_) => {}
             }
+            pause = if ttl > before { Duration::ZERO } else { ttl / 5 };
         }
         let now = BootClock.now().as_nanos();
         // After the end of trust, it has merely expired.
         removed.send_modify(|removed| *removed = now < trusted_until.fetch_min(now, Ordering::Relaxed));
+    }
+
+    /// The ttl for a store that has just answered a write that was sent then. Holders that share a gate must all use the same.
+    fn needed_ttl(&self, sent: Moment) -> Duration {
+        if self.mode == Mode::Shared || self.shared.driver.limits().is_none() {
+            return SHUT_FOR;
+        }
+        (BootClock.now().since(sent) * WRITES).clamp(SHUT_FOR, LONGEST)
     }
 
     fn holds(&self, gate: &Gate) -> bool {
@@ -191,10 +214,10 @@ impl<D: Driver> Holder<D> {
     }
 
     /// Gives the gate its whole ttl again. Returns whether this is still a holder.
-    async fn extend(&self, gate: &mut Gate) -> Result<bool, DriverError> {
+    async fn extend(&self, gate: &mut Gate, ttl: Duration) -> Result<bool, DriverError> {
         // After a conflict, another holder has written, or the answer to an earlier extension was lost.
         while self.holds(gate) {
-            match self.shared.swap(Swap::extend(self.key.clone(), gate.version.clone(), SHUT_FOR)).await? {
+            match self.shared.swap(Swap::extend(self.key.clone(), gate.version.clone(), ttl)).await? {
                 Swapped::Done(version) | Swapped::Unconfirmed(version, _) => {
                     gate.version = version;
                     return Ok(true);
