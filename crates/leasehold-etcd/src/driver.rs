@@ -13,7 +13,7 @@ use crate::{
 };
 use futures_util::{StreamExt, stream};
 use leasehold_core::{
-    Capabilities, Durability, Finding, Reach, StoreErrorKind,
+    BootClock, Capabilities, Clock, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, Connect, Driver, DriverError, Entry, Found, Key, Listed, Liveness,
         PAGE, Pages, Selection, Swap, Swapped, Version, Write, link::Limits, pages_by_cursor,
@@ -99,8 +99,10 @@ impl EtcdDriver {
             return Ok(Swapped::Conflict(entry));
         }
         let version = stored::write(text, swap.ttl);
+        let mut lives = swap.ttl;
         loop {
-            let (lease, is_new) = match swap.ttl {
+            let asked = BootClock.now();
+            let (lease, is_new) = match lives {
                 Some(ttl) => self.leases.lend(key, ttl).await.map_err(unread)?,
                 None => (0, false),
             };
@@ -111,7 +113,12 @@ impl EtcdDriver {
                 self.leases.forget(key);
                 continue;
             }
-            return Ok(match (self.transacted(key, answer?).await?, swap.ttl) {
+            // A short one, as for a reservation, has ended before a slow server got the write.
+            if lives == swap.ttl && answer.as_ref().is_err_and(Failure::is_of_the_lease) {
+                lives = lives.map(|ttl| ttl + BootClock.now().since(asked));
+                continue;
+            }
+            return Ok(match (self.transacted(key, answer?).await?, lives) {
                 (Ok(()), Some(ttl)) if is_new => {
                     self.leases.remember(key, lease, ttl);
                     Swapped::Done(version)

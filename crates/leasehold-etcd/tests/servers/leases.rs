@@ -92,3 +92,17 @@ async fn the_end_of_a_claim_that_nobody_renews_is_told() {
     let next = within(watch.next()).await;
     assert!(matches!(next, Some(WatchEvent::State(seen)) if seen.state == LeaseState::Vacant));
 }
+
+#[tokio::test]
+async fn a_reservation_that_is_shorter_than_a_round_trip_is_made() {
+    use leasehold_testkit::{Proxy, faults::Direction};
+    let server = Etcd::new().start().await.unwrap();
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let store = open(&format!("etcd://{}?response_timeout=30s", proxy.addr())).await;
+    let request = leasehold_core::AcquireRequest { ttl: Duration::from_secs(60), ..request("feed", "a") };
+    let claim = crate::common::won(store.acquire(&request).await).claim;
+    proxy.delay(Direction::Down, Duration::from_secs(3));
+    let successor = Some((crate::common::replica("b"), Duration::from_secs(2)));
+    let options = leasehold_core::ReleaseOptions { successor, ..Default::default() };
+    assert_eq!(store.release(&claim, &options).await, leasehold_core::Release::Released);
+}
