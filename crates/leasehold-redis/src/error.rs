@@ -40,6 +40,11 @@ pub(crate) fn silence(waited: std::time::Duration, by_tls: bool) -> DriverError 
 /// Such a server takes the TLS handshake for an incomplete request, and waits for the rest.
 const WITHOUT_TLS: &str = "if the server does not use TLS there, write redis instead of rediss";
 
+/// Whether a server has refused the credentials.
+pub(crate) fn is_denial(error: &RedisError) -> bool {
+    kind(error) == StoreErrorKind::Denied
+}
+
 /// Whether the server of a connection is gone, silent, no longer in charge, or wants a new login.
 pub(crate) fn is_lost(error: &RedisError) -> bool {
     match code(error) {
@@ -67,10 +72,14 @@ fn words(error: &RedisError) -> String {
     if let Some(end) = said.find(", with args beginning with") {
         said.truncate(end);
     }
+    if said.contains("UnsupportedCertVersion") {
+        return "for Redis, this applies to the client's certificate too".to_owned();
+    }
     match error.kind() {
         // The client does not pass on the server's text.
         ErrorKind::AuthenticationFailed => {
-            return "the user or the password is wrong, or the server expects none; without one in the address, REDISCLI_AUTH is used".to_owned();
+            return "the user or the password is wrong, or the server expects none; without one in the address, REDISCLI_AUTH is used, \
+                    and sentinels get sentinel_password".to_owned();
         }
         ErrorKind::MasterNameNotFoundBySentinel => {
             return format!("{said}: the name is wrong, or its primary is being replaced");
@@ -86,7 +95,7 @@ fn words(error: &RedisError) -> String {
 
 /// Texts or codes of servers, and what to do.
 const ADVICE: [(&str, &str); 6] = [
-    ("NOAUTH", "the server requires a password; put it in the address"),
+    ("NOAUTH", "the server requires a password; put it in the address, for sentinels as sentinel_password"),
     (
         "DENIED",
         "the server is in protected mode, and accepts only clients on its own host; set a password on the server, or \

@@ -3,7 +3,7 @@
 use super::connection::Connection;
 use crate::{
     config::{Config, Target},
-    error::{not_connected, silence},
+    error::{is_denial, not_connected, silence},
 };
 use leasehold_core::driver::{DriverError, address::Host, link::first_ok};
 use redis::{
@@ -129,7 +129,7 @@ impl Servers {
             Way::Sentinels(sentinels, name) => {
                 let ask_all = || async {
                     let each = sentinels.iter().map(|sentinel| self.named_by(sentinel, name)).collect();
-                    let named = first_ok(Duration::ZERO, each, |error| !error.is_io_error()).await;
+                    let named = first_ok(Duration::ZERO, each, is_denial).await;
                     named.unwrap_or_else(|| {
                         Err((ErrorKind::EmptySentinelList, "the address names no sentinel").into())
                     })

@@ -16,6 +16,8 @@ pub const LOGIN: Duration = Duration::from_secs(60);
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// Credentials that were not refused for this long had been good.
 const LASTED: Duration = Duration::from_secs(10);
+/// A caller waits no longer for a pause between two loads. Its time would run out, and hide the cause.
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
 /// A cache of credentials. One load serves all callers, and goes on when they stop waiting.
 pub struct Credentials<T, E>(Arc<Mutex<State<T, E>>>);
@@ -24,6 +26,8 @@ type Loading<T, E> = Shared<BoxFuture<'static, Result<Arc<T>, E>>>;
 
 struct State<T, E> {
     current: Option<Arc<T>>,
+    /// The result of the last load, even if the server has refused it since.
+    last: Option<Result<Arc<T>, E>>,
     loaded: Instant,
     lifetime: Duration,
     loading: Option<Loading<T, E>>,
@@ -35,8 +39,15 @@ struct State<T, E> {
 impl<T, E> Default for Credentials<T, E> {
     fn default() -> Self {
         let (now, pauses) = (Instant::now(), backoff(PAUSES.0, PAUSES.1));
-        let state =
-            State { current: None, loaded: now, lifetime: Duration::ZERO, loading: None, next: now, pauses };
+        let state = State {
+            current: None,
+            last: None,
+            loaded: now,
+            lifetime: Duration::ZERO,
+            loading: None,
+            next: now,
+            pauses,
+        };
         Self(Arc::new(state.into()))
     }
 }
@@ -47,6 +58,7 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
     }
 
     /// The current credentials. `load` gets new ones and their lifetime; after half of that, it runs in the background.
+    /// During a long pause between two loads, the result of the last one is repeated.
     ///
     /// # Errors
     /// That of `load`, if there are no valid credentials.
@@ -62,11 +74,12 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
                 return Ok(valid);
             }
             let next = state.next;
-            let loading = state.loading.get_or_insert_with(|| self.start(next, load()));
-            match valid {
-                Some(valid) => return Ok(valid),
-                None => loading.clone(),
+            let loading = state.loading.get_or_insert_with(|| self.start(next, load())).clone();
+            let last = state.last.clone().filter(|_| next > Instant::now() + LONGEST_WAIT);
+            if let Some(at_once) = valid.map(Ok).or(last) {
+                return at_once;
             }
+            loading
         };
         loading.await
     }
@@ -88,6 +101,7 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
                     }
                     (state.current, state.loaded, state.lifetime) = (Some(value.clone()), now, *lifetime);
                 }
+                state.last = Some(loaded.as_ref().map(|(value, _)| value.clone()).map_err(E::clone));
                 (state.loading, state.next) = (None, now + state.pauses.next_delay());
             }
             loaded.map(|(value, _)| value)

@@ -89,11 +89,29 @@ async fn credentials_are_loaded_once_ahead_of_their_expiry_and_after_a_refusal()
 }
 
 #[tokio::test(start_paused = true)]
-async fn credentials_that_are_always_refused_are_loaded_less_and_less_often() {
-    let (credentials, begun) = (Credentials::<(), ()>::default(), Instant::now());
-    for _ in 0..30 {
-        credentials.get(async || Ok(((), Duration::MAX))).await.unwrap();
+async fn credentials_that_are_always_refused_are_loaded_less_and_less_often_and_hold_up_nobody() {
+    let (credentials, begun, loads) = (Credentials::<(), ()>::default(), Instant::now(), Cell::new(0));
+    let load = || {
+        loads.set(loads.get() + 1);
+        async { Ok(((), Duration::MAX)) }
+    };
+    while begun.elapsed() < 55 * S {
+        timeout(S + S / 10, credentials.get(load)).await.unwrap().unwrap();
         credentials.refused(|()| true);
+        sleep(S / 100).await;
     }
-    assert!(begun.elapsed() > 55 * S);
+    assert!((10..30).contains(&loads.get()), "{loads:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_server_delays_the_refusal_of_another_only_for_a_while() {
+    for (silence, expected) in [(2 * S, Ok(())), (99 * S, Err("denied"))] {
+        let answer = async |(after, answer)| {
+            sleep(after).await;
+            answer
+        };
+        let attempts = [(silence, Ok(())), (Duration::ZERO, Err("denied"))].map(answer).into();
+        let first = timeout(4 * S, super::first_ok(Duration::ZERO, attempts, |_| true)).await;
+        assert_eq!(first, Ok(Some(expected)));
+    }
 }
