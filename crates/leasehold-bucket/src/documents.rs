@@ -65,6 +65,7 @@ impl BucketDocuments {
     ) -> Result<Self, DriverError> {
         let mut capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
         (capabilities.min_ttl, capabilities.wake_up) = (config.min_ttl(), config.poll);
+        capabilities.server = config.endpoint.clone().filter(|endpoint| !endpoint.contains('@'));
         let bucket = Arc::new(Bucket::new(store, once, config, wire));
         let documents = Self { bucket, config: config.clone(), capabilities, proven: OnceCell::new() };
         match documents.prove().await {

@@ -229,6 +229,9 @@ impl Connect for KubernetesDocuments {
         let link = Arc::new(Link::new(config, access));
         diagnose::namespace(&link).await?;
         let mut capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
+        let url = &link.access().cluster_url;
+        let host = url.authority().and_then(|authority| authority.as_str().rsplit('@').next());
+        capabilities.server = url.scheme_str().zip(host).map(|(scheme, host)| format!("{scheme}://{host}"));
         capabilities.min_ttl = MIN_TTL;
         capabilities.max_note = MAX_NOTE;
         capabilities.wake_up = Duration::from_millis(20);

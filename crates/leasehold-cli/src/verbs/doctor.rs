@@ -35,7 +35,7 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     }
     let session = Session::open(common).await?;
     // Each is tried whatever becomes of the other: the findings may say why nothing can be written.
-    let diagnosed = session.ask(session.store.diagnose()).await;
+    let diagnosed = session.ask_for(session.store.time_limit(), session.store.diagnose()).await;
     let measured = session.ask_for(doctor.length, measure::measure(&session, doctor.length)).await;
     let exit = *measured.as_ref().and(diagnosed.as_ref()).err().unwrap_or(&Exit::Done);
     let failed = |code, what: &str| Finding {
@@ -115,6 +115,7 @@ fn in_json(
     let report = json!({
         "store": session.store.address(),
         "kind": capabilities.kind,
+        "server": capabilities.server,
         "reach": reach(capabilities.reach),
         "durability": durability(capabilities.durability),
         "failover_may_lose": capabilities.failover_may_lose,
@@ -144,6 +145,9 @@ fn in_words(
     let mut text = String::new();
     let mut line = |words: String| text.push_str(&(words + "\n"));
     line(format!("store        {} ({})", session.store.address(), capabilities.kind));
+    if let Some(server) = &capabilities.server {
+        line(format!("server       {server}"));
+    }
     line(format!("shared by    {}", reach(capabilities.reach)));
     line(format!("survives     {}", durability(capabilities.durability)));
     line(format!(
@@ -168,7 +172,9 @@ fn in_words(
         line("findings     none".to_owned());
     }
     if let Some(ttl) = ttl {
-        line(format!("advice       a ttl of {} or more", humantime::format_duration(ttl)));
+        let is_remote = capabilities.reach == Reach::Network;
+        let failover = if is_remote { ", and longer than a failover of the store takes" } else { "" };
+        line(format!("advice       a ttl of {} or more{failover}", humantime::format_duration(ttl)));
     }
     for (what, tool) in tools::tools(capabilities.kind) {
         line(format!("use          for {what}: {tool}"));

@@ -25,6 +25,8 @@ pub struct Capabilities {
     /// How soon a waiting candidate usually learns of a release. Waiting candidates ask one after the other, this far
     /// apart.
     pub wake_up: Duration,
+    /// The URL of its server, without secrets, if the store's address does not show it.
+    pub server: Option<String>,
 }
 
 /// Which processes can share a store.
@@ -69,6 +71,7 @@ impl Capabilities {
             crash_witness: false,
             max_note: crate::note::MAX_NOTE_BYTES,
             wake_up: Duration::from_millis(10),
+            server: None,
         }
     }
 }
