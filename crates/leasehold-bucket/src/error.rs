@@ -102,7 +102,13 @@ pub(crate) fn failure(error: &Error) -> DriverError {
     // Never the whole answer, because the answer to a wrong signature repeats everything that was signed.
     let said = match element(&text, "Message") {
         Some(message) => format!("{code}: {}", message.trim_end_matches('.')),
-        None if code.is_empty() => "the service answered with an error".to_owned(),
+        None if status.starts_with("400") && status.contains("HTTPS") => {
+            "the service accepts only encrypted connections; write https:// in the endpoint".to_owned()
+        }
+        None if code.is_empty() => match status.get(..3) {
+            Some(status) => format!("the service answered with the status {status}"),
+            None => "the service answered with an error".to_owned(),
+        },
         None => code.to_owned(),
     };
     let refused = |kind, said| DriverError::refused(kind).because(said);

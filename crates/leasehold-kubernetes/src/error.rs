@@ -38,6 +38,10 @@ pub(crate) fn failure(error: &Error) -> DriverError {
             "cannot get the credentials that the kubeconfig names; `kubectl get lease` shows the reason"
                 .into(),
         ),
+        Error::RustlsTls(_) if causes("", error).contains("UnsupportedCertVersion") => (
+            DriverError::refused(StoreErrorKind::Denied),
+            "the kubeconfig's client certificate has X.509 version 1; sign it again with `-extfile FILE`, for version 3".into(),
+        ),
         // Not `Config`, which would end an election: the files may be in the middle of being replaced.
         Error::InferKubeconfig(_) | Error::RustlsTls(_) => (
             DriverError::refused(StoreErrorKind::Denied),
@@ -59,7 +63,8 @@ pub(crate) fn failure(error: &Error) -> DriverError {
             };
             // Without a connection, nothing was sent.
             let is_unknown = !said.contains("(Connect)");
-            (DriverError::unknown(kind).with_unknown(is_unknown), unreachable(said))
+            let to_proxy = if said.contains("tunnel error") { "the proxy: " } else { "" };
+            (DriverError::unknown(kind).with_unknown(is_unknown), format!("{to_proxy}{}", unreachable(said)))
         }
     };
     failure.because(said)

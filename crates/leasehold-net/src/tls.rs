@@ -53,12 +53,20 @@ impl TlsClient {
         is_encrypted: bool,
         scheme: &str,
     ) -> Result<Option<Self>, StoreErrorKind> {
-        let Some(files) = parameters.tls(is_encrypted, scheme)? else { return Ok(None) };
-        let server_name = parameters.take("server_name").map(ServerName::try_from).transpose();
+        let files = parameters.tls(is_encrypted, scheme)?;
+        let (server_name, skips) = (parameters.take("server_name"), parameters.flag("skip_verify")?);
+        let Some(files) = files else {
+            return match (server_name, skips) {
+                (None, None) => Ok(None),
+                _ => refuse(format!(
+                    "server_name and skip_verify need an encrypted connection: write {scheme}://"
+                )),
+            };
+        };
+        let server_name = server_name.map(ServerName::try_from).transpose();
         let server_name = server_name
             .or_else(|_| refuse("the server name for TLS must be a host name or an IP address"))?;
-        let verify =
-            if parameters.flag("skip_verify")? == Some(true) { Verify::Nothing } else { Verify::Full };
+        let verify = if skips == Some(true) { Verify::Nothing } else { Verify::Full };
         Ok(Some(Self { files, verify, server_name, ..Self::default() }))
     }
 

@@ -36,6 +36,12 @@ const TROUBLES: [(&[&str], &str); 6] = [
 /// The problem with a server's certificate, if the TLS client's message is about one.
 #[must_use]
 pub fn untrusted(said: &str) -> Option<StoreErrorKind> {
+    // It has answered in plain text. One that only hangs up may be restarting.
+    if ["does not support TLS", "InvalidContentType"].iter().any(|word| said.contains(word)) {
+        let why =
+            "it has none, because it does not support TLS; enable it there, or use an address without TLS";
+        return Some(StoreErrorKind::Untrusted(why.into()));
+    }
     if !said.contains("invalid peer certificate") {
         return None;
     }

@@ -41,8 +41,8 @@ const TROUBLES: [(&[&str], &str); 10] = [
     ),
     (
         &["reset by peer", "roken pipe", "connection closed", "bytes remaining on stream"],
-        "the server closed the connection; it is restarting, accepts only encrypted connections, or is not the kind of \
-         server that the address says",
+        "the server closed the connection; it is restarting, accepts only encrypted connections, wants a client \
+         certificate, or is not the kind of server that the address says",
     ),
 ];
 

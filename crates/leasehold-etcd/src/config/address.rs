@@ -89,6 +89,7 @@ mod tests {
             ("etcd://u:canary@", "names no host"),
             ("etcd://h:0", "1 to 65535"),
             ("etcd://h:canary", "1 to 65535"),
+            ("etcd://https://u:canary@h", "before https://"),
             ("etcd://u@h", "needs a password"),
             ("etcd://h/canary", "only parameters may follow"),
             ("etcd://h:7/canary/", "only parameters may follow"),

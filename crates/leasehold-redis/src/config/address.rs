@@ -206,6 +206,7 @@ mod tests {
             ("redis://u:12?canary@h", "as %3F"),
             ("redis://h?wait=0", "has no effect"),
             ("redis://h?ca=/x", "rediss://"),
+            ("rediss://h?ssl_cert_reqs=none&skip_verify=false", "remove one"),
             ("redis://h?sentinel_user=x", "redis+sentinel"),
             ("redis+sentinel://a", "name of the primary"),
             ("redis+cluster://a/1", "only database 0"),

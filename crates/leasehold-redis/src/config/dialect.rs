@@ -38,6 +38,9 @@ pub(super) fn skips_verify(parameters: &mut Parameters, is_encrypted: bool) -> R
     let checks_name = parameters.flag("ssl_check_hostname")?;
     let wanted = parameters.take("ssl_cert_reqs").map(|value| value.to_ascii_lowercase());
     match wanted.as_deref().map(|value| value.trim_start_matches("cert_")) {
+        Some("none") if skips == Some(false) => {
+            refuse("ssl_cert_reqs=none contradicts skip_verify=false: remove one")
+        }
         Some("none") => Ok(true),
         _ if checks_name == Some(false) => refuse(
             "ssl_check_hostname cannot be turned off alone: use the name in the certificate, or ssl_cert_reqs=none",

@@ -30,6 +30,9 @@ fn each_trouble_with_postgresql_has_its_own_sentence() {
         (&format!("{url}x"), "the database does not exist"),
         (&format!("{url}?sslmode=require"), "does not support TLS"),
     ]);
+    let address = format!("{url}?sslmode=require");
+    let (code, _, err) = output(&mut super::servers::on(&address, &["elect", "job", "--", "true"]));
+    assert_eq!(code, 69, "it is not waited for: {err}");
     host.server.sql("ALTER DATABASE postgres SET default_transaction_read_only = on");
     are_told(&[(&url, "use the address of the primary")]);
 }

@@ -144,6 +144,10 @@ impl Parameters {
     /// # Errors
     /// [`StoreErrorKind::Config`] as for any [secret](Self::secret).
     pub fn login(&mut self, text: &str) -> Result<Login, StoreErrorKind> {
+        // It would be taken for a user, and the password would be sent without the encryption that was asked for.
+        if text.to_ascii_lowercase().starts_with("https://") {
+            return refuse("the user and the password must stand before https://");
+        }
         let (user, password) = text.split_once(':').unwrap_or((text, ""));
         let user = Some(decode(user)?).filter(|user| !user.is_empty());
         let password = Some(decode(password)?).filter(|password| !password.is_empty()).map(Secret::new);
