@@ -3,13 +3,18 @@
 mod retries;
 
 use crate::signals::Signals;
-use crate::{cli::Common, config, events::Events, exit::Exit, observed::Observed, say};
+use crate::{cli::Common, closing, config, events::Events, exit::Exit, observed::Observed, say};
 use leasehold::{
-    Node, ReplicaId, SharedStore, StartError,
+    Node, ReplicaId, SharedStore, StartError, Stopped,
+    observe::Measurement,
     store::{StoreError, StoreErrorKind, Verb},
 };
 use retries::Retries;
-use std::{future::Future, time::Duration};
+use std::{
+    future::Future,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The longest that a store may take to answer a question that no lease depends on.
@@ -17,6 +22,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// The longest that opening a store may take. Each of its steps has a shorter limit.
 const OPEN_WITHIN: Duration = Duration::from_secs(120);
+/// A renewal that is on its way, the record of a slot, a release, and the withdrawal of a candidate.
+const REQUESTS_AT_THE_END: u32 = 6;
 
 /// An open store, and who we are at it.
 #[derive(Debug)]
@@ -26,6 +33,8 @@ pub(crate) struct Session {
     pub(crate) replica: ReplicaId,
     pub(crate) store: SharedStore,
     pub(crate) events: Events,
+    /// How long the store took for its last answer about a lease.
+    latency: Arc<Mutex<Duration>>,
 }
 
 impl Session {
@@ -56,16 +65,23 @@ impl Session {
             Exit::Usage
         })?;
         let store = connect(&url, at_most).await?;
-        Ok(Self { url, replica, store, events })
+        Ok(Self { url, replica, store, events, latency: Arc::default() })
     }
 
     /// A node on the store, whose events are written.
     pub(crate) async fn node(&self, observed: &Observed) -> Result<Node, Exit> {
-        let events = self.events.clone();
+        let (events, latency) = (self.events.clone(), self.latency.clone());
         let started = observed
             .observe(Node::builder(self.store.clone()))
             .replica(self.replica.clone())
             .observe(move |event| events.observe(event))
+            .measure(move |measurement| {
+                if let Measurement::Acquire { outcome: "granted" | "held", took, .. }
+                | Measurement::Renewal { outcome: "renewed", took, .. } = measurement
+                {
+                    *latency.lock().unwrap_or_else(PoisonError::into_inner) = *took;
+                }
+            })
             .start()
             .await;
         started.map_err(|error| {
@@ -75,6 +91,15 @@ impl Session {
                 _ => Exit::Internal,
             }
         })
+    }
+
+    /// Ends a node whose work needs at most `work` to end. A slow store gets more time for the releases.
+    pub(crate) async fn shut_down(&self, node: &Node, work: Duration) {
+        let latency = *self.latency.lock().unwrap_or_else(PoisonError::into_inner);
+        let extra = (latency * REQUESTS_AT_THE_END).min(self.store.time_limit());
+        if node.shutdown(work + closing::WITHIN + extra).await >= Stopped::Unconfirmed {
+            say::note("the store did not confirm the end in time, so a lease may stay held until it expires");
+        }
     }
 
     /// Bounds a question to the store. What fails has been said.

@@ -7,7 +7,6 @@ use super::{
 };
 use crate::{
     cli::{Common, Cron, Draining},
-    closing,
     exit::Exit,
     observed::Observed,
     say,
@@ -45,7 +44,7 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     let exit = until_asked_to_end(&mut signals, &mut ends, &command).await;
     drain(&cron.draining, [&schedule], &mut signals).await;
     // Ends the schedule like every member of the node.
-    let _ = node.shutdown(grace + REAPING + closing::WITHIN).await;
+    session.shut_down(&node, grace + REAPING).await;
     drop(schedule);
     reaper.settle().await;
     session.finish();

@@ -12,7 +12,6 @@ use super::{
 use crate::{
     child::Reaper,
     cli::{Common, Crontab},
-    closing,
     exit::Exit,
     observed::Observed,
     say,
@@ -53,7 +52,7 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
     }
     let schedules = host.running.values().map(|(_, schedule)| schedule).chain(&host.retired);
     cron::drain(&crontab.draining, schedules, &mut signals).await;
-    let _ = host.node.shutdown(host.grace + REAPING + closing::WITHIN).await;
+    host.session.shut_down(&host.node, host.grace + REAPING).await;
     host.reaper.settle().await;
     host.session.finish();
     started.map(|()| Exit::Done)

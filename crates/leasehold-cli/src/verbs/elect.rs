@@ -107,7 +107,7 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
             }
         }
     };
-    let was_lost = step_out(&mut election, &node, grace).await;
+    let was_lost = step_out(&mut election, &session, &node, grace).await;
     reaper.settle().await;
     let exit = match verdict {
         Verdict::Hopeless(exit) => exit,
@@ -207,10 +207,10 @@ async fn held_by_another(name: &LeaseName, session: &Session, node: &Node) {
 }
 
 /// Gives the lease up in good order. Whether it was lost before that was done.
-async fn step_out(election: &mut Election, node: &Node, grace: Duration) -> bool {
+async fn step_out(election: &mut Election, session: &Session, node: &Node, grace: Duration) -> bool {
     let term = election.leading();
     // Ends the election like every member of the node; its standings stay readable.
-    let _ = node.shutdown(grace + REAPING + closing::WITHIN).await;
+    session.shut_down(node, grace + REAPING).await;
     let lost = async {
         while let Some(stood) = election.standings().next().await {
             // The stream begins with the first term.

@@ -191,7 +191,7 @@ impl Errand<'_> {
             ),
             _ if !over => return None,
             Verdict::Kept if self.last.is_none() => {
-                "; it did not answer: it may run an older version of leasehold, be paused, or be disconnected"
+                "; it did not answer: it may be another client or an older version of leasehold, be paused, or be disconnected"
                     .into()
             }
             Verdict::Kept => "; it sent no further messages".into(),

@@ -8,7 +8,6 @@ use super::{
 };
 use crate::{
     cli::{Common, Holding, Losing, Slot},
-    closing,
     exit::Exit,
     observed::Observed,
     say,
@@ -70,7 +69,7 @@ pub(super) async fn perform<T>(
     let node = session.node(observed).await?;
     let words = slot.command.to_vec();
     let duty = duty(slot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
-    let within = duty.grace + REAPING + closing::WITHIN;
+    let within = duty.grace + REAPING;
     let (command, mut ends) = SlotCommand::new(duty, slot.at_most_for);
 
     let mut exits = Vec::new();
@@ -86,7 +85,7 @@ pub(super) async fn perform<T>(
             let _ = running.await;
         }
     };
-    let _ = tokio::join!(node.shutdown(within), ending);
+    tokio::join!(session.shut_down(&node, within), ending);
     reaper.settle().await;
     while let Ok(ended) = ends.try_recv() {
         if let Ended::With(exit) = ended {

@@ -3,7 +3,6 @@
 use super::{REAPING, Verdict, lead};
 use crate::{
     cli::{Common, Elect},
-    closing,
     exit::Exit,
     observed::Observed,
     say,
@@ -61,7 +60,7 @@ pub(super) async fn elect(
         _ = signals.next_end_beside(|| false) => Exit::Done,
         exit = running => exit,
     };
-    let _ = node.shutdown(ending + closing::WITHIN).await;
+    session.shut_down(&node, ending).await;
     reaper.settle().await;
     session.finish();
     Ok(exit)

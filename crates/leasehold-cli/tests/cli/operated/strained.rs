@@ -31,6 +31,8 @@ fn every_server_may_be_slow_crowded_or_late_and_lose_holders_and_credentials() {
         a_slow_store_opens_grants_and_releases,
         a_grant_that_is_on_its_way_at_a_signal_is_released,
         a_store_that_becomes_slow_keeps_a_lease,
+        a_slow_store_keeps_a_gate,
+        a_slow_store_hands_over_and_is_released_at_a_signal,
         a_dead_holder_does_not_block_a_lone_caller,
         a_store_that_comes_up_late_is_waited_for,
         a_store_that_throttles_is_asked_again,
@@ -99,6 +101,41 @@ fn a_store_that_becomes_slow_keeps_a_lease(site: &Site) {
     holder.expect_line("up");
     holder.expect_line("up");
     assert_eq!(holder.code(), 0, "{}", holder.stderr());
+}
+
+fn a_slow_store_keeps_a_gate(site: &Site) {
+    if !is_full() && site.kind != "consul" {
+        return;
+    }
+    let (_, fence, _) = output(&mut site.run(site.addr, "run gated --ttl=30s", "echo $LEASEHOLD_FENCE"));
+    let relay = Relay::to(site.addr);
+    relay.delay(delay(3_000));
+    let words = format!("fence check disk {} --lease gated", fence.trim());
+    let (code, _, err) = output(&mut site.run(relay.addr, &words, "sleep 12"));
+    assert_eq!(code, 0, "{err}");
+}
+
+fn a_slow_store_hands_over_and_is_released_at_a_signal(site: &Site) {
+    if !is_full() {
+        return;
+    }
+    let relay = Relay::to(site.addr);
+    let status = || output(&mut site.program(site.addr, "status feed --json")).1;
+    let [_a, _b, mut c] = ["a", "b", "c"].map(|id| {
+        let words = format!("elect feed --ttl=30s --replica={id}");
+        let replica = Running::start(site.run(relay.addr, &words, "exec sleep 900"));
+        eventually("it campaigns", || status().contains(&format!("\"replica\":\"{id}\"")));
+        replica
+    });
+    relay.delay(delay(0));
+    // Longer than one renewal, from which the leader learns how slow the store is.
+    thread::sleep(Duration::from_secs(20));
+    let handed = site.program(relay.addr, "handoff feed --to=c").output().unwrap();
+    assert!(handed.status.success(), "{handed:?}");
+    c.signal(Signal::TERM);
+    assert_eq!(c.code(), 0);
+    let lease: serde_json::Value = serde_json::from_str(&status()).unwrap();
+    assert!(lease["state"] != "held" || lease["replica"] != "c", "{lease}");
 }
 
 fn a_dead_holder_does_not_block_a_lone_caller(site: &Site) {

@@ -13,6 +13,11 @@ use leasehold_core::{
 };
 use std::time::Duration;
 
+/// A renewal that takes less may only have met a busy host.
+const SLOW: Duration = Duration::from_secs(1);
+/// At least: the roster is read, and two messages are written and removed.
+const REQUESTS_OF_A_SEARCH: u32 = 5;
+
 impl HeldTerm {
     pub(super) fn hand_off(&mut self, mut ask: Ask, asker: Asker) {
         let id = asker.id;
@@ -44,6 +49,9 @@ impl HeldTerm {
             let leaves = ask.otherwise == Otherwise::Leave;
             let latency = if leaves { Duration::ZERO } else { self.scope.latency() };
             self.end = self.settings.term_end(self.claim(), latency);
+            // The search for a successor could not succeed, and would take the time of the release.
+            let latency = self.scope.latency();
+            self.skips_search = leaves && latency >= SLOW && latency * REQUESTS_OF_A_SEARCH > ask.within / 2;
         }
         self.step(Event::HandOff { id, ask });
     }

@@ -42,6 +42,8 @@ pub(crate) struct HeldTerm {
     pub(super) end: TermEnd,
     pub(crate) alarm: Alarm,
     is_watched: bool,
+    /// Whether the handoff in progress asks no candidate.
+    pub(super) skips_search: bool,
     /// Set while the renewer runs.
     renewer: Option<Callback<Order>>,
     pub(super) worker: HeldWorker,
@@ -72,6 +74,7 @@ impl HeldTerm {
             end,
             alarm,
             is_watched: false,
+            skips_search: false,
             renewer: None,
             worker: HeldWorker::default(),
             asked: None,
@@ -174,6 +177,7 @@ impl HeldTerm {
             Action::Overrun { waited } => self.overrun(waited),
             Action::StopRenewer => self.stop_renewer(),
             Action::Release { successor } => return self.release(successor),
+            Action::ReadCandidates if self.skips_search => return Some(Event::Candidates(Some(Vec::new()))),
             Action::ReadCandidates => self.read_candidates(),
             Action::ReadRecord => self.read_record(),
             Action::Send { to, message } => self.send(to, &message),

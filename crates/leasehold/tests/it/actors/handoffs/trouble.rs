@@ -128,3 +128,14 @@ async fn on_a_slow_store_the_first_candidate_still_takes_over() {
     let handover = elections[0].hand_off(To::Anyone, 120 * SECOND, "testing").await.unwrap();
     assert!(matches!(&handover.ending, Ending::Done { to, .. } if to.as_str() == "b"), "{handover:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn on_a_slow_store_a_leader_that_must_leave_uses_its_time_for_the_release() {
+    let stage = Stage::new();
+    let ([a, _b], [_first, _second]) = two(&stage).await;
+    for verb in [Verb::Renew, Verb::Send, Verb::Release] {
+        a.faults.always(verb, Fault::Slow(3 * SECOND / 2));
+    }
+    sleep(10 * SECOND).await;
+    assert_eq!(a.node.shutdown(2 * SECOND).await, leasehold::Stopped::Clean);
+}
