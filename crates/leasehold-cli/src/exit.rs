@@ -108,7 +108,7 @@ Exit status:
 /// The part of `--help` on exit statuses of `elect`.
 pub(crate) const OF_ELECT: &str = "\
 Exit status:
-    0  ended by a signal; the command has ended and the lease was released
+    0  ended by a signal; the command has ended, and the lease was released unless a warning says otherwise
    64  wrong usage; nothing was started
    69  the store cannot be used as configured; leasehold waits for one that is not reachable yet
    70  internal error
