@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-const SAMPLES: usize = 5;
+const SAMPLES: usize = 15;
 /// The lease that leasehold writes. The others are copies of it.
 const FIRST: &str = "order-1";
 
@@ -101,15 +101,21 @@ impl Bench<'_> {
         drop(node.lease(FIRST).hold(|_| async {}).await?);
         let _ = node.shutdown(Duration::from_secs(5)).await;
         copy()?;
-        let theirs = sampled(own.1, count)?;
+        let mut library = Command::new(std::env::current_exe()?);
+        let mut commands = vec![(own.1, count), (library.args(["list", url]), count)];
+        let mut verbs = self.program.map(|program| [Command::new(program), Command::new(program)]);
+        if let Some([all, one]) = &mut verbs {
+            commands.push((all.args(["--store", url, "status"]), count));
+            commands.push((one.args(["--store", url, "status", FIRST]), 1));
+        }
+        let medians = in_turns(&mut commands)?;
         let mut row = |what, ours: Duration, more: &str| {
+            let theirs = medians[0];
             let beside = format!("{}: {} ({:.1} times)", own.0, ms(theirs), ours.div_duration_f64(theirs));
             self.table.row(format!("{count} names on {store}: {what}"), ms(ours) + more, beside, SAMPLES);
         };
-        row("the library", sampled(Command::new(std::env::current_exe()?).args(["list", url]), count)?, "");
-        let Some(program) = self.program else { return Ok(()) };
-        let all = sampled(Command::new(program).args(["--store", url, "status"]), count)?;
-        let one = sampled(Command::new(program).args(["--store", url, "status", FIRST]), 1)?;
+        row("the library", medians[1], "");
+        let (Some(program), &[.., all, one]) = (self.program, &medians[..]) else { return Ok(()) };
         let pruned = timed(Command::new(program).args(["--store", url, "prune", "--retired=order-"]), count)?;
         row("`status`; `status NAME`; one `prune`", all, &format!("; {}; {}", ms(one), ms(pruned)));
         Ok(())
@@ -141,8 +147,15 @@ pub(crate) async fn list(url: &str) -> anyhow::Result<()> {
     Ok(out.flush()?)
 }
 
-fn sampled(command: &mut Command, names: usize) -> anyhow::Result<Duration> {
-    Ok(median(&mut (0..SAMPLES).map(|_| timed(command, names)).collect::<Result<Vec<_>, _>>()?))
+/// The median time of each command. They take turns, so that a busy moment of the machine slows all alike.
+fn in_turns(commands: &mut [(&mut Command, usize)]) -> anyhow::Result<Vec<Duration>> {
+    let mut times = vec![Vec::new(); commands.len()];
+    for _ in 0..SAMPLES {
+        for ((command, names), times) in commands.iter_mut().zip(&mut times) {
+            times.push(timed(command, *names)?);
+        }
+    }
+    Ok(times.iter_mut().map(|times| median(times)).collect())
 }
 
 /// Runs a command that must print this many names.
