@@ -102,7 +102,7 @@ async fn on_postgresql() {
 #[ignore = "needs etcd"]
 async fn on_etcd() {
     let server = Etcd::new().password("secret").start().await.unwrap();
-    Site::at(patient(&server.url())).await.suite(FEW).await;
+    Site::at(patient(&server.url())).await.suite(MANY).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,7 +116,8 @@ async fn on_zookeeper() {
 #[ignore = "needs Consul"]
 async fn on_consul() {
     let server = Consul::new().in_memory().token("secret").start().await.unwrap();
-    Site::at(patient(&server.url())).await.suite(FEW).await;
+    // It is read whole up to two pages.
+    Site::at(patient(&server.url())).await.suite(2 * MANY).await;
 }
 
 #[cfg(feature = "kubernetes")]
