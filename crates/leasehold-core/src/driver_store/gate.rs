@@ -27,6 +27,7 @@ const WRITES: u32 = 10;
 const LONGEST: Duration = Duration::from_secs(60);
 /// The last part of a gate's time, in which its holder no longer trusts it, and ends its work.
 const MARGIN: Duration = Duration::from_secs(2);
+const EXTEND_EVERY: Duration = Duration::from_secs(2);
 /// The shortest pause between two attempts to close a gate.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// On stores that report changes late, requests are expensive. There, a gate is polled this often per `wake_up`.
@@ -111,10 +112,14 @@ impl<D: Driver> Holder<D> {
             Err(error) => return drop(wanted.send(Err(error))),
         };
         let mut ttl = SHUT_FOR;
-        let (needed, again) = (self.needed_ttl(sent), BootClock.now());
+        let (mut needed, again) = (self.needed_ttl(sent), BootClock.now());
         // Too little trust may be left for the first extension.
-        if needed > ttl && matches!(self.extend(&mut gate, needed).await, Ok(true)) {
-            (sent, ttl) = (again, needed);
+        if needed > ttl {
+            match self.extend(&mut gate, ttl, needed).await {
+                Ok(true) => (sent, ttl) = (again, needed),
+                Ok(false) => return drop(wanted.send(Err(StoreErrorKind::TimedOut(SHUT_FOR).into()))),
+                Err(_) => {}
+            }
         }
         let (held, mut dropped) = oneshot::channel::<()>();
         let (_opening, opened) = oneshot::channel();
@@ -127,23 +132,24 @@ impl<D: Driver> Holder<D> {
         }
         // If the caller has stopped waiting, this drops the guard, and the gate is opened below.
         drop(wanted.send(Ok(Ok(guard))));
-        let mut pause = ttl / 5;
+        let mut pause = EXTEND_EVERY;
         loop {
             tokio::select! {
                 _ = &mut dropped => if self.leave(gate).await { return } else { break },
                 () = sleep(pause) => {}
             }
-            let (sent, before) = (BootClock.now(), ttl);
-            match tokio::join!(self.extend(&mut gate, ttl), self.follow_mark(&highest)).0 {
+            let sent = BootClock.now();
+            pause = EXTEND_EVERY;
+            match tokio::join!(self.extend(&mut gate, ttl, needed), self.follow_mark(&highest)).0 {
                 Ok(true) => {
-                    trusted_until.store(sent.after(ttl - MARGIN).as_nanos(), Ordering::Relaxed);
+                    trusted_until.store(sent.after(needed - MARGIN).as_nanos(), Ordering::Relaxed);
                     // Never less: an extension whose answer is lost must not shorten what is trusted.
-                    ttl = ttl.max(self.needed_ttl(sent));
+                    (ttl, needed) = (needed, needed.max(self.needed_ttl(sent)));
+                    pause = if needed > ttl { Duration::ZERO } else { pause };
                 }
                 Ok(false) => break,
                 Err(_) => {}
             }
-            pause = if ttl > before { Duration::ZERO } else { ttl / 5 };
         }
         let now = BootClock.now().as_nanos();
         // After the end of trust, it has merely expired.
@@ -213,11 +219,16 @@ impl<D: Driver> Holder<D> {
         Err(StoreErrorKind::Closed.into())
     }
 
-    /// Gives the gate its whole ttl again. Returns whether this is still a holder.
-    async fn extend(&self, gate: &mut Gate, ttl: Duration) -> Result<bool, DriverError> {
+    /// Gives the gate a whole `ttl`, which was `before` so far. Returns whether this is still a holder.
+    async fn extend(&self, gate: &mut Gate, before: Duration, ttl: Duration) -> Result<bool, DriverError> {
         // After a conflict, another holder has written, or the answer to an earlier extension was lost.
         while self.holds(gate) {
-            match self.shared.swap(Swap::extend(self.key.clone(), gate.version.clone(), ttl)).await? {
+            let swap = match ttl == before {
+                true => Swap::extend(self.key.clone(), gate.version.clone(), ttl),
+                // A new version, so that an extension with the shorter ttl fails if it arrives late.
+                false => Swap::put(self.key.clone(), gate.unchanged(), gate.value.clone(), Some(ttl)),
+            };
+            match self.shared.swap(swap).await? {
                 Swapped::Done(version) | Swapped::Unconfirmed(version, _) => {
                     gate.version = version;
                     return Ok(true);
