@@ -115,7 +115,9 @@ impl EtcdDriver {
             }
             // A short one, as for a reservation, has ended before a slow server got the write.
             if lives == swap.ttl && answer.as_ref().is_err_and(Failure::is_of_the_lease) {
-                lives = lives.map(|ttl| ttl + BootClock.now().since(asked));
+                // Bounded, because this host may have been suspended in between.
+                let took = BootClock.now().since(asked).min(self.link.limits().request());
+                lives = lives.map(|ttl| ttl + took);
                 continue;
             }
             return Ok(match (self.transacted(key, answer?).await?, lives) {
