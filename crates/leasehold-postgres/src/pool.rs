@@ -25,7 +25,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_postgres::Row;
 
 /// The first and the longest pause between attempts to connect.
@@ -44,6 +44,8 @@ pub(crate) struct Pool {
     slots: Box<[Slot]>,
     /// Whether there are leases to renew.
     renews: AtomicBool,
+    /// Held by the one statement that may wait for a lock on the connection of the renewals.
+    guest: tokio::sync::Mutex<()>,
 }
 
 /// A slot for one connection.
@@ -69,7 +71,7 @@ pub(crate) struct Answer {
 impl Pool {
     pub(crate) fn new(server: Arc<Server>) -> Self {
         let slots = (0..server.config.connections).map(|_| Slot::new()).collect();
-        Self { slots, server, renews: AtomicBool::new(false) }
+        Self { slots, server, renews: AtomicBool::new(false), guest: tokio::sync::Mutex::default() }
     }
 
     /// For requests that wait for no lock.
@@ -78,20 +80,37 @@ impl Pool {
     }
 
     /// For requests that may wait for a lock: the least busy connection.
-    pub(crate) async fn blocking(&self) -> Result<&Slot, DriverError> {
+    fn blocking(&self) -> &Slot {
         let quick = self.quick();
         // A process that only campaigns needs no second connection, because it has no renewals to delay. Hundreds of
         // hosts may do so in the same second.
         if !self.renews.load(Ordering::Relaxed) && quick.unanswered() < FEW {
-            return Ok(quick);
+            return quick;
         }
-        let slot = self.slots.iter().skip(1).min_by_key(|slot| slot.unanswered()).unwrap_or(quick);
-        match timeout(LOCK_TIMEOUT, slot.connection(&self.server)).await {
-            Ok(Err(error)) => Err(error.with_unknown(false)),
-            // A login to a slow server takes many round trips: longer than this request could delay a renewal.
-            Err(_) if quick.unanswered() < FEW => Ok(quick),
-            Ok(Ok(_)) | Err(_) => Ok(slot),
-        }
+        self.slots.iter().skip(1).min_by_key(|slot| slot.unanswered()).unwrap_or(quick)
+    }
+
+    /// Runs a statement that may wait for a lock.
+    pub(crate) async fn ask_blocking(
+        &self,
+        statement: &Statement,
+        values: Values<'_>,
+    ) -> Result<Answer, DriverError> {
+        let slot = self.blocking();
+        // A login to a slow server takes many round trips: longer than one such statement could delay a renewal.
+        let turn = async {
+            sleep(LOCK_TIMEOUT).await;
+            self.guest.lock().await
+        };
+        let (slot, _turn) = tokio::select! {
+            biased;
+            connected = slot.connection(&self.server) => {
+                connected.map_err(|error| error.with_unknown(false))?;
+                (slot, None)
+            }
+            turn = turn, if !std::ptr::eq(slot, self.quick()) => (self.quick(), Some(turn)),
+        };
+        self.ask(slot, statement, values).await
     }
 
     /// Runs one statement. If the connection ends, the statement is sent once more, unless that could carry it out

@@ -166,7 +166,8 @@ impl Server {
         let tls = if self.config.tls.files.is_in_files() { &self.config.tls.connector()? } else { &self.tls };
         // TLS, SCRAM and the check for a primary each take round trips.
         let limit = self.limits.connect(4);
-        self.limits.open(4, || log_in(&client, tls, limit)).await.unwrap_or(Err(Fault::Silence(limit)))
+        // Longer than each host has, so that a silent one does not hide the refusal of another.
+        self.limits.open(5, || log_in(&client, tls, limit)).await.unwrap_or(Err(Fault::Silence(limit)))
     }
 
     /// Opens a connection for notifications.

@@ -70,7 +70,7 @@ impl PostgresDriver {
             last[1],
         ];
         for _ in 0..TRIES {
-            let answer = self.pool.ask(self.pool.blocking().await?, statement, &values).await?;
+            let answer = self.pool.ask_blocking(statement, &values).await?;
             let (done, is_heard) = match answer.rows.first() {
                 Some(row) => (Some(Swapped::Done(version(row, 0)?)), row.try_get(1).map_err(Fault::from)?),
                 None => (self.unwritten(swap, stamp, answer.earlier).await?, true),
@@ -124,10 +124,8 @@ impl PostgresDriver {
         // A task of its own: if the caller stops waiting, the change was still made, and must be announced.
         let notifying = self.pool.server.runtime.spawn(async move {
             let name = channel::name(pool.server.config.schema(), channel);
-            let told = async {
-                pool.ask(pool.blocking().await?, &pool.server.statements.notify, &[&name, &text]).await
-            };
-            if let Err(error) = told.await {
+            let told = pool.ask_blocking(&pool.server.statements.notify, &[&name, &text]).await;
+            if let Err(error) = told {
                 tracing::debug!(error = %error.kind(), "could not notify other replicas of a change");
             }
         });

@@ -92,7 +92,7 @@ impl Link {
             Ok(client)
         };
         // A caller that waits for another's attempt to connect waits only as long as for its own.
-        match timeout(self.limits().connect(4), Box::pin(opening)).await {
+        match timeout(self.limits().connect(5), Box::pin(opening)).await {
             Ok(client) => client,
             Err(_) => Err(self.why_nobody_answers().await),
         }
@@ -147,7 +147,8 @@ impl Link {
                 .await
                 .unwrap_or(Err(Error::NoHosts))
         };
-        let (client, member) = match limits.open(3, attempt).await {
+        // Longer than each member has, so that a silent one does not hide the refusal of another.
+        let (client, member) = match limits.open(4, attempt).await {
             Some(Ok(connected)) => connected,
             Some(Err(Error::AuthFailed)) => return Err(failure(&Error::AuthFailed)),
             _ => return Err(self.why_nobody_answers().await),

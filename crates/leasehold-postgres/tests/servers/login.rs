@@ -28,6 +28,10 @@ async fn a_dead_host_does_not_hide_what_a_live_one_says() {
     };
     let wrong = with_dead_host(guarded.url().replace(":right@", ":wrong@"));
     assert_eq!(*PostgresStore::open(&wrong).await.unwrap_err().kind(), StoreErrorKind::Denied);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let wrong = guarded.url().replace(":right@", &format!(":wrong@{},", silent.local_addr().unwrap()));
+    let error = PostgresStore::open(&wrong).await.unwrap_err();
+    assert_eq!(*error.kind(), StoreErrorKind::Denied, "nor does a silent one");
     // A pooler refuses the settings of the first login.
     round(&open(&with_dead_host(pooler.url())).await, "job").await;
 }

@@ -27,7 +27,7 @@ type Loading<T, E> = Shared<BoxFuture<'static, Result<Arc<T>, E>>>;
 struct State<T, E> {
     current: Option<Arc<T>>,
     /// The result of the last load, even if the server has refused it since.
-    last: Option<Result<Arc<T>, E>>,
+    last: Option<Arc<T>>,
     loaded: Instant,
     lifetime: Duration,
     loading: Option<Loading<T, E>>,
@@ -58,7 +58,7 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
     }
 
     /// The current credentials. `load` gets new ones and their lifetime; after half of that, it runs in the background.
-    /// During a long pause between two loads, the result of the last one is repeated.
+    /// During a long pause between two loads, refused credentials are used again.
     ///
     /// # Errors
     /// That of `load`, if there are no valid credentials.
@@ -76,8 +76,8 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
             let next = state.next;
             let loading = state.loading.get_or_insert_with(|| self.start(next, load())).clone();
             let last = state.last.clone().filter(|_| next > Instant::now() + LONGEST_WAIT);
-            if let Some(at_once) = valid.map(Ok).or(last) {
-                return at_once;
+            if let Some(at_once) = valid.or(last) {
+                return Ok(at_once);
             }
             loading
         };
@@ -101,7 +101,7 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
                     }
                     (state.current, state.loaded, state.lifetime) = (Some(value.clone()), now, *lifetime);
                 }
-                state.last = Some(loaded.as_ref().map(|(value, _)| value.clone()).map_err(E::clone));
+                state.last = loaded.as_ref().ok().map(|(value, _)| value.clone());
                 (state.loading, state.next) = (None, now + state.pauses.next_delay());
             }
             loaded.map(|(value, _)| value)

@@ -2,10 +2,7 @@
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use std::{pin::pin, time::Duration};
-use tokio::time::{Instant, sleep, timeout};
-
-/// How much longer than a server that refuses the others may take.
-const AFTER_A_REFUSAL: Duration = Duration::from_secs(3);
+use tokio::time::{sleep, timeout};
 
 /// Starts an attempt, and more after doubling pauses. Ends with any success, or with the failure of the first attempt. At the
 /// limit, it returns the failure of a later one, if there is any.
@@ -48,21 +45,14 @@ pub async fn first_ok<T, E>(
     is_refusal: fn(&E) -> bool,
 ) -> Option<Result<T, E>> {
     let (mut attempts, mut trying, mut failure) = (attempts.into_iter(), FuturesUnordered::new(), None);
-    let begun = Instant::now();
     loop {
         trying.extend(attempts.next());
-        let is_last = attempts.len() == 0;
-        let patience = match &failure {
-            _ if !is_last => head_start,
-            // Otherwise the caller's time would run out, and hide the refusal.
-            Some(failure) if is_refusal(failure) => AFTER_A_REFUSAL + begun.elapsed(),
-            _ => Duration::MAX,
-        };
+        let patience = if attempts.len() == 0 { Duration::MAX } else { head_start };
         match timeout(patience, trying.next()).await {
             Ok(Some(Ok(answer))) => return Some(Ok(answer)),
             Ok(Some(Err(error))) => failure = failure.filter(is_refusal).or(Some(error)),
-            Err(_) if !is_last => {}
-            Ok(None) | Err(_) => return failure.map(Err),
+            Ok(None) => return failure.map(Err),
+            Err(_) => {}
         }
     }
 }

@@ -102,16 +102,3 @@ async fn credentials_that_are_always_refused_are_loaded_less_and_less_often_and_
     }
     assert!((10..30).contains(&loads.get()), "{loads:?}");
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_silent_server_delays_the_refusal_of_another_only_for_a_while() {
-    for (silence, expected) in [(2 * S, Ok(())), (99 * S, Err("denied"))] {
-        let answer = async |(after, answer)| {
-            sleep(after).await;
-            answer
-        };
-        let attempts = [(silence, Ok(())), (Duration::ZERO, Err("denied"))].map(answer).into();
-        let first = timeout(4 * S, super::first_ok(Duration::ZERO, attempts, |_| true)).await;
-        assert_eq!(first, Ok(Some(expected)));
-    }
-}
