@@ -224,7 +224,7 @@ impl Plain {
             }
         };
         options.settings(node.context())?;
-        retried(|| names.establish(&node)).await?;
+        retried(|| names.establish(&node, options.ttl)).await?;
 
         // A live scope, because one of fixed names would read each lease in each ttl, on each replica (G15).
         let (store, watched) = (node.store(), NameSet::default());
@@ -242,6 +242,7 @@ impl Plain {
         view.membership.read(roster, me, now);
         view.set_leases(leases, now);
         records.iter().flatten().for_each(|record| view.observe(record, now));
+        let ttl = options.ttl;
         let elect = {
             let (node, names) = (node.clone(), names.clone());
             let pacer = Pacer::new(node.context().store_client.clone());
@@ -253,7 +254,7 @@ impl Plain {
         };
         let begin_at = if is_idle { now + GATHERING } else { now };
         let report = watch::Sender::new(Report::default());
-        let settings = Settings { node, names, elect, weight, move_within, begin_at, watched, report };
+        let settings = Settings { node, names, elect, weight, move_within, ttl, begin_at, watched, report };
         Ok(GroupArgs { settings, view, presence, watch, partitions })
     }
 }

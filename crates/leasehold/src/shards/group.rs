@@ -52,6 +52,8 @@ pub(super) struct Settings {
     pub(super) elect: Box<Elect>,
     pub(super) weight: u16,
     pub(super) move_within: Duration,
+    /// Of the shards.
+    pub(super) ttl: Duration,
     /// Nothing is claimed before this, so that replicas that start together see each other first.
     pub(super) begin_at: Instant,
     pub(super) watched: NameSet,
@@ -101,7 +103,7 @@ impl Actor for GroupActor {
         let mut sources = JoinSet::new();
         sources.spawn(presence.run(announced, me.clone()));
         sources.spawn(sources::follow_leases(watch, Scope::Live(settings.watched.clone()), me.clone()));
-        sources.spawn(sources::keep_layout(settings.node.clone(), settings.names.clone()));
+        sources.spawn(sources::keep_layout(settings.node.clone(), settings.names.clone(), settings.ttl));
         if let Some(partitions) = partitions {
             sources.spawn(sources::follow_partitions(partitions, settings.names.clone(), me.clone()));
         }

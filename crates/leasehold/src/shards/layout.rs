@@ -13,6 +13,9 @@ use leasehold_core::{LeaseName, NameError, SharedStore, Verb};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 
+/// The shortest and the longest ttl of the leases that create a group. Others wait so long for a creator that has crashed.
+const CREATION_TTL: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(60));
+
 /// The name and the number of shards of a group. It maps keys to shards, also in processes that lead none.
 ///
 /// ```
@@ -134,13 +137,13 @@ impl Names {
         Ok(is_created)
     }
 
-    /// Checks the layout, and stores it if the group is new.
-    pub(super) async fn establish(&self, node: &Node) -> Result<(), ShardsError> {
+    /// Checks the layout, and stores it if the group is new. `ttl` is that of the shards, which a store's time limits follow.
+    pub(super) async fn establish(&self, node: &Node, ttl: Duration) -> Result<(), ShardsError> {
         if self.check(node.store()).await? {
             return Ok(());
         }
         let limits = node.store().capabilities();
-        let ttl = Duration::from_secs(10).clamp(limits.min_ttl, limits.max_ttl);
+        let ttl = ttl.clamp(CREATION_TTL.0, CREATION_TTL.1).clamp(limits.min_ttl, limits.max_ttl);
         let marker = node.lease(&self.marker).ttl(ttl).wait(ttl * 3);
         let (names, store) = (self.clone(), node.store().clone());
         let create = async move {

@@ -148,13 +148,13 @@ pub(super) async fn follow_leases(mut watch: Watch, scope: Scope, group: ActorRe
 }
 
 /// Stores the layout again if the store has lost its data.
-pub(super) async fn keep_layout(node: Node, names: Names) {
+pub(super) async fn keep_layout(node: Node, names: Names, ttl: Duration) {
     let store = node.store();
     loop {
         sleep(CHECK_LAYOUT_EVERY).await;
         let marker = ask(store, Verb::Inspect, || store.inspect(&names.marker)).await;
         if marker.is_ok_and(|marker| marker.counter.is_none())
-            && let Err(error) = names.establish(&node).await
+            && let Err(error) = names.establish(&node, ttl).await
         {
             error!(group = %names.group, %error, "the store has lost the layout of the group");
         }

@@ -32,6 +32,7 @@ fn every_server_may_be_slow_crowded_or_late_and_lose_holders_and_credentials() {
         a_grant_that_is_on_its_way_at_a_signal_is_released,
         a_store_that_becomes_slow_keeps_a_lease,
         a_slow_store_keeps_a_gate,
+        a_slow_store_creates_a_group,
         a_slow_store_hands_over_and_is_released_at_a_signal,
         a_dead_holder_does_not_block_a_lone_caller,
         a_store_that_comes_up_late_is_waited_for,
@@ -113,6 +114,17 @@ fn a_slow_store_keeps_a_gate(site: &Site) {
     let words = format!("fence check disk {} --lease gated", fence.trim());
     let (code, _, err) = output(&mut site.run(relay.addr, &words, "sleep 12"));
     assert_eq!(code, 0, "{err}");
+}
+
+fn a_slow_store_creates_a_group(site: &Site) {
+    if !is_full() {
+        return;
+    }
+    let relay = Relay::to(site.addr);
+    relay.delay(delay(0));
+    let script = "echo led; kill $PPID; exec sleep 100";
+    let (code, out, err) = output(&mut site.run(relay.addr, "elect group --shards=1 --ttl=30s", script));
+    assert!(code == 0 && out.contains("led"), "{code} {err}");
 }
 
 fn a_slow_store_hands_over_and_is_released_at_a_signal(site: &Site) {
