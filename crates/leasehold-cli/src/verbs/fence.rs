@@ -159,7 +159,7 @@ async fn run(
     }
     let cause = match gate.is_removed() {
         true => REMOVED,
-        false => "the store could not be reached, or this process was paused",
+        false => "the store could not be reached in time, or this process was paused",
     };
     say::note(format_args!(
         "{cause}, so a command with a higher token may now write to resource {}; this command was stopped",

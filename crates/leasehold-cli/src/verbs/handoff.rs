@@ -101,8 +101,8 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
         id: start.id,
         lease: handoff.name.clone(),
         to: handoff.to.clone().map_or(To::Anyone, To::Replica),
-        // Half of it is for finding a successor.
-        within: handoff.within.unwrap_or(WITHIN.max(exchange * 2)),
+        // Half of it is for finding a successor, and the first candidate may be dead.
+        within: handoff.within.unwrap_or(WITHIN.max(exchange * 3)),
         reason: handoff.reason.as_str().into(),
         trace: observed::here(),
     };

@@ -1,7 +1,7 @@
 //! Explains why a server cannot be reached.
 
 /// Messages of the system, the TLS library and clients of servers, and the advice for each. The first match counts.
-const TROUBLES: [(&[&str], &str); 10] = [
+const TROUBLES: [(&[&str], &str); 11] = [
     (
         &["failed to lookup address"],
         "the host name cannot be resolved; check the name, and the DNS settings of this host",
@@ -35,9 +35,10 @@ const TROUBLES: [(&[&str], &str); 10] = [
         "the server does not accept the client certificate, or got none; name one that has not expired, and is signed by an \
          authority the server trusts",
     ),
+    (&["does not support TLS", "InvalidContentType"], "it answered in plain text"),
     (
-        &["does not support TLS", "tls handshake eof", "InvalidContentType"],
-        "the server does not support TLS; enable it there, or use an address without TLS",
+        &["tls handshake eof"],
+        "the server hung up in the handshake: it is restarting, or does not support TLS, and needs an address without it",
     ),
     (
         &["reset by peer", "roken pipe", "connection closed", "bytes remaining on stream"],

@@ -143,8 +143,12 @@ impl<D: Driver> Holder<D> {
             match tokio::join!(self.extend(&mut gate, ttl, needed), self.follow_mark(&highest)).0 {
                 Ok(true) => {
                     trusted_until.store(sent.after(needed - MARGIN).as_nanos(), Ordering::Relaxed);
-                    // Never less: an extension whose answer is lost must not shorten what is trusted.
-                    (ttl, needed) = (needed, needed.max(self.needed_ttl(sent)));
+                    ttl = needed;
+                    // A write that ends after the trust would only keep the gate closed behind a holder that has given up.
+                    if BootClock.now().since(sent) * 2 < ttl - MARGIN {
+                        // Never less: an extension whose answer is lost must not shorten what is trusted.
+                        needed = ttl.max(self.needed_ttl(sent));
+                    }
                     pause = if needed > ttl { Duration::ZERO } else { pause };
                 }
                 Ok(false) => break,

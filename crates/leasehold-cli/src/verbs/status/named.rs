@@ -72,7 +72,7 @@ pub(crate) async fn is_group(name: &LeaseName, session: &Session) -> bool {
 /// It is a valid name, but its line would show a password.
 fn refuse_an_address(record: &LeaseRecord) -> Result<(), Exit> {
     let (name, shown) = (record.name.as_str(), config::redacted(record.name.as_str()));
-    if record.counter.is_none() && name.contains("://") && shown != name {
+    if record.counter.is_none() && shown != name {
         say::note(format_args!("there is no lease {shown}; if this is the store, write --store before it"));
         return Err(Exit::Usage);
     }

@@ -146,7 +146,9 @@ impl Parameters {
     pub fn login(&mut self, text: &str) -> Result<Login, StoreErrorKind> {
         // It would be taken for a user, and the password would be sent without the encryption that was asked for.
         if text.to_ascii_lowercase().starts_with("https://") {
-            return refuse("the user and the password must stand before https://");
+            return refuse(
+                "the user and the password must stand before https://; or leave it out, and use the store's scheme for TLS",
+            );
         }
         let (user, password) = text.split_once(':').unwrap_or((text, ""));
         let user = Some(decode(user)?).filter(|user| !user.is_empty());
