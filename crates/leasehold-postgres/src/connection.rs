@@ -166,12 +166,13 @@ impl Connection {
                 return self.client.query(prepared, values).await;
             }
             // Both in one round trip. A process that runs one job uses most statements only once.
-            let preparing = self.client.prepare_typed(&statement.sql, &statement.types);
-            let (prepared, rows) = Box::pin(join(preparing, unprepared())).await;
-            if let Ok(prepared) = prepared {
-                self.prepared[place].get_or_init(|| prepared);
-            }
-            rows
+            let preparing = async {
+                // Kept at once, because the caller may not wait for the rows.
+                if let Ok(prepared) = self.client.prepare_typed(&statement.sql, &statement.types).await {
+                    self.prepared[place].get_or_init(|| prepared);
+                }
+            };
+            Box::pin(join(preparing, unprepared())).await.1
         };
         or_doubt(patience, self.bounded(answer), || self.doubt()).await
     }

@@ -102,7 +102,7 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
         lease: handoff.name.clone(),
         to: handoff.to.clone().map_or(To::Anyone, To::Replica),
         // Half of it is for finding a successor, and the first candidate may be dead.
-        within: handoff.within.unwrap_or(WITHIN.max(exchange * 3)),
+        within: handoff.within.unwrap_or_else(|| WITHIN.max(exchange * 3)),
         reason: handoff.reason.as_str().into(),
         trace: observed::here(),
     };

@@ -71,7 +71,7 @@ impl Steps {
         let message = follow::encode(&record.name, &self.me);
         // It may be lost: then this term's steps are not told, and the record still is.
         tokio::spawn(async move {
-            drop(timeout(SENDING.max(store.time_limit()), store.send(&to, &message)).await)
+            drop(timeout(SENDING.max(store.time_limit()), store.send(&to, &message)).await);
         });
     }
 
