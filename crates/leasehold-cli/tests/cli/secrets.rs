@@ -63,7 +63,7 @@ fn no_other_user_can_read_a_note() {
 fn an_address_in_place_of_a_name_is_refused_without_its_password() {
     assert_eq!(output(&mut Store::new().leasehold(["status", "host=db password=hunter2"])).0, 64);
     let (code, stdout, stderr) =
-        output(&mut Store::new().leasehold(&["status", "postgres://app:hunter2@db/app"]));
+        output(&mut Store::new().leasehold(["status", "postgres://app:hunter2@db/app"]));
     assert!(code == 64 && stderr.contains("--store"), "{code} {stderr}");
     assert!(!(stdout + &stderr).contains("hunter2"));
 }
