@@ -67,3 +67,12 @@ fn an_address_in_place_of_a_name_is_refused_without_its_password() {
     assert!(code == 64 && stderr.contains("--store"), "{code} {stderr}");
     assert!(!(stdout + &stderr).contains("hunter2"));
 }
+
+#[test]
+fn a_name_that_only_looks_secret_has_a_status() {
+    let store = Store::new();
+    for name in ["report?key=eu", "https://api/x?token=1", "redis-cache?key=1"] {
+        let (code, stdout, stderr) = output(&mut store.leasehold(["status", name]));
+        assert!(code == 0 && stdout.contains(name), "{name}: {code} {stderr}");
+    }
+}

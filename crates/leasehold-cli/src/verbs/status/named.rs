@@ -10,7 +10,7 @@ use crate::{
 use leasehold::{
     LeaseName, Semaphore,
     shards::MAX_SHARDS,
-    store::{LeaseRecord, StoreError, StoreErrorKind},
+    store::{LeaseRecord, StoreError, StoreErrorKind, driver::address::normalize},
 };
 use std::fmt::Display;
 
@@ -18,6 +18,8 @@ use std::fmt::Display;
 const OF_GROUPS: [&str; 3] = ["layout/named", "shard/0", "layout"];
 /// Callers take the lowest free places, so a semaphore in use has one of the first few.
 const FIRST_PLACES: u32 = 4;
+/// The beginnings of the schemes of those stores whose addresses can have a secret.
+const WITH_SECRETS: [&str; 7] = ["redis", "valkey", "unix", "postgres", "etcd", "zookeeper", "consul"];
 
 type Read = Vec<Result<LeaseRecord, StoreError>>;
 
@@ -72,11 +74,18 @@ pub(crate) async fn is_group(name: &LeaseName, session: &Session) -> bool {
 /// It is a valid name, but its line would show a password.
 fn refuse_an_address(record: &LeaseRecord) -> Result<(), Exit> {
     let (name, shown) = (record.name.as_str(), config::redacted(record.name.as_str()));
-    if record.counter.is_none() && shown != name {
+    if record.counter.is_none() && shown != name && is_address(name) {
         say::note(format_args!("there is no lease {shown}; if this is the store, write --store before it"));
         return Err(Exit::Usage);
     }
     Ok(())
+}
+
+/// Other names only look as if they had a secret, such as `report?key=eu`.
+fn is_address(name: &str) -> bool {
+    let url = normalize(name).unwrap_or_default();
+    url.split_once("://")
+        .is_some_and(|(scheme, _)| WITH_SECRETS.iter().any(|begins| scheme.starts_with(begins)))
 }
 
 async fn warn_of_unknown_shard(record: &LeaseRecord, session: &Session) {
