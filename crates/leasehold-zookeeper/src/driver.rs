@@ -218,11 +218,7 @@ impl Driver for ZooKeeperDriver {
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
         let client = self.link.client().await?;
         let path = nodes::attachment(key);
-        let read = || {
-            let (synced, read) = (client.sync("/"), client.get_data(&path));
-            async { synced.await.and(read.await) }
-        };
-        match self.link.ask(read).await {
+        match self.link.ask_synced(&client, || client.get_data(&path)).await {
             Ok((bytes, _)) => Ok(Some(bytes.into())),
             Err(Error::NoNode) => Ok(None),
             Err(error) => Err(failure(&error).with_unknown(false)),

@@ -264,6 +264,22 @@ impl Link {
         }
     }
 
+    /// Like [`ask`](Self::ask), for a read that a member answers only after it has caught up with the others.
+    pub(crate) async fn ask_synced<T, F>(
+        &self,
+        client: &Client,
+        mut read: impl FnMut() -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        self.ask(|| {
+            let (synced, read) = (client.sync("/"), read());
+            async { synced.await.and(read.await) }
+        })
+        .await
+    }
+
     /// Waits for an answer, within the time limit of a member.
     async fn within<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let (limits, answers, mut session) =

@@ -37,11 +37,7 @@ impl ZooKeeperDriver {
 
     async fn children(&self, path: &str) -> Result<Vec<String>, DriverError> {
         let client = self.link.client().await?;
-        let list = || {
-            let (synced, listed) = (client.sync("/"), client.list_children(path));
-            async { synced.await.and(listed.await) }
-        };
-        match self.link.ask(list).await {
+        match self.link.ask_synced(&client, || client.list_children(path)).await {
             Err(Error::NoNode) => Ok(Vec::new()),
             listed => listed.map_err(|error| failure(&error).with_unknown(false)),
         }
