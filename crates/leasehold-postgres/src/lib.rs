@@ -41,6 +41,8 @@ mod diagnose;
 mod driver;
 mod entry;
 mod error;
+#[doc(hidden)]
+pub mod extension;
 mod layout;
 mod login;
 mod pool;

@@ -18,9 +18,17 @@ pub enum CallError {
     /// The request may have been handled, or may still be.
     #[error("outcome unknown: {0}")]
     Unknown(Reason),
+    /// Only for entities: the turn failed, and has changed nothing.
+    #[error("{0}")]
+    Failed(Reason),
 }
 
 impl CallError {
+    /// A call that is known to have had no effect.
+    pub(crate) const fn without_effect(reason: Reason) -> Self {
+        if matches!(reason, Reason::Turn(_)) { Self::Failed(reason) } else { Self::NotDelivered(reason) }
+    }
+
     /// Whether the request may have been handled. Otherwise it has had no effect.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
@@ -31,7 +39,7 @@ impl CallError {
     #[must_use]
     pub const fn reason(&self) -> &Reason {
         match self {
-            Self::NotDelivered(reason) | Self::Unknown(reason) => reason,
+            Self::NotDelivered(reason) | Self::Unknown(reason) | Self::Failed(reason) => reason,
         }
     }
 }
@@ -106,6 +114,9 @@ pub enum Reason {
         /// That of the leader's.
         leader: String,
     },
+    /// The turn of an entity returned an error, panicked, or exceeded a limit; or its state cannot be read or stored.
+    #[error("the turn failed: {0}")]
+    Turn(String),
 }
 
 impl Reason {
@@ -128,6 +139,7 @@ impl Reason {
             Self::LeaderLost => "leader-lost",
             Self::NoReply => "no-reply",
             Self::Protocol { .. } => "protocol",
+            Self::Turn(_) => "turn",
         }
     }
 
@@ -142,6 +154,7 @@ impl Reason {
                 | Self::Version { .. }
                 | Self::Protocol { .. }
                 | Self::Layout(_)
+                | Self::Turn(_)
         )
     }
 }

@@ -13,6 +13,8 @@
 
 mod budget;
 mod error;
+#[doc(hidden)]
+pub mod extension;
 mod health;
 mod limits;
 mod method;

@@ -9,12 +9,13 @@ use crate::{
 use futures_util::future::BoxFuture;
 use leasehold::{
     Election, ElectionBuilder, LeaseName, Node, RosterEntry, Term, Worker,
-    extension::{self, Health},
+    extension::{self, Health, Unfit},
     presence::Address,
     ractor::Actor,
     shards::{Layout, Shards, ShardsBuilder},
 };
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
+use tokio::sync::watch;
 
 /// How long the store keeps the address of a process that has crashed.
 const ADDRESS_TTL: Duration = Duration::from_secs(30);
@@ -104,7 +105,7 @@ impl Network {
             + 'static,
     {
         let make = move |shard, term, events| served(make(shard, term, events));
-        self.lead_shards(shards, Adapter::of_actor::<A>(), make).await
+        self.lead_shards(shards, Adapter::of_actor::<A>(), None, make).await
     }
 
     /// Like [`serve_actor`](Self::serve_actor), for a [`Service`]. It is sent its note before the first call, and `Quiesce` after
@@ -134,7 +135,7 @@ impl Network {
         S: Service,
         F: Fn(K, Term, Publisher<S::Protocol>) -> (S, S::Arguments) + Send + Sync + 'static,
     {
-        self.lead_shards(shards, Adapter::of_service::<S>(), make).await
+        self.lead_shards(shards, Adapter::of_service::<S>(), None, make).await
     }
 
     /// A proxy for the actor that holds the lease `name`, now or later. It watches the lease, so make it once, and clone it.
@@ -172,13 +173,19 @@ impl Network {
             .await?)
     }
 
-    async fn lead_shards<K: Clone + Send + Sync + 'static, P: Protocol, W: Worker>(
+    /// `unfit` has a further cause for this replica to lead only if no other can.
+    pub(crate) async fn lead_shards<K: Clone + Send + Sync + 'static, P: Protocol, W: Worker>(
         &self,
         shards: ShardsBuilder<K>,
         adapter: Adapter,
+        unfit: Option<watch::Receiver<Option<Unfit>>>,
         make: impl Fn(K, Term, Publisher<P>) -> (W, W::Arguments) + Send + Sync + 'static,
     ) -> Result<Shards<K>, NetworkError> {
-        let (server, health) = self.server(shards.node())?;
+        let (server, mut health) = self.server(shards.node())?;
+        if let Some((both, follow)) = unfit.map(|unfit| health.and(unfit)) {
+            tokio::spawn(follow);
+            health = both;
+        }
         // `lead_actor` refuses an invalid name.
         let group = LeaseName::new(shards.group()).ok().map(|name| (name, shards.count()));
         let offer = server.offer::<P>(adapter, self.limits.checked()?, group);
@@ -189,7 +196,7 @@ impl Network {
     }
 
     /// The server for an election on `node`.
-    fn server(&self, node: &Node) -> Result<(Arc<Server>, Health), NetworkError> {
+    pub(crate) fn server(&self, node: &Node) -> Result<(Arc<Server>, Health), NetworkError> {
         let why = "this network cannot serve, because it does not listen: call `listen` on its builder";
         let listener = self.client.local.clone().zip(self.health.clone());
         let (server, health) = listener.ok_or_else(|| NetworkError::Config(why.into()))?;

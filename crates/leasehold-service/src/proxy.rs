@@ -23,6 +23,7 @@ pub use subscription::{Credit, Event, Subscription};
 use crate::{
     CallError::{self, NotDelivered, Unknown},
     Protocol, Reason, Reply, TARGET,
+    extension::Header,
     limits::Limits,
     method::Descriptor,
     wire::{self, Envelope, Metadata},
@@ -47,6 +48,13 @@ pub struct Proxy<P> {
     is_idempotent: bool,
     metadata: Option<Arc<Metadata>>,
     protocol: PhantomData<fn(P)>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Form<'a> {
+    Call,
+    Cast,
+    Keyed(&'a Header<'a>),
 }
 
 /// Outlasts a takeover at the default ttl.
@@ -102,7 +110,7 @@ impl<P: Protocol> Proxy<P> {
         &self,
         request: impl FnOnce(Reply<T>) -> P::Request,
     ) -> Result<T, CallError> {
-        self.send(request(Reply::none()), false, wire::decode).await
+        self.send(request(Reply::none()), Form::Call, wire::decode).await
     }
 
     /// Like [`ask`](Self::ask), for a [`Service`](crate::Service), whose calls all have one type of reply.
@@ -110,7 +118,7 @@ impl<P: Protocol> Proxy<P> {
     /// # Errors
     /// [`CallError`] says whether the request may have been handled.
     pub async fn call(&self, request: P::Request) -> Result<P::Reply, CallError> {
-        self.send(request, false, wire::decode).await
+        self.send(request, Form::Call, wire::decode).await
     }
 
     /// Like [`ask`](Self::ask), but returns as soon as the leader has queued the request for its actor. It is lost if the actor
@@ -119,7 +127,7 @@ impl<P: Protocol> Proxy<P> {
     /// # Errors
     /// [`CallError`] says whether the request may have been handled.
     pub async fn cast(&self, request: P::Request) -> Result<(), CallError> {
-        self.send(request, true, |_| Ok(())).await
+        self.send(request, Form::Cast, |_| Ok(())).await
     }
 
     /// Subscribes to the events of this and all later leaders. Every event that is published after this has returned is
@@ -132,10 +140,10 @@ impl<P: Protocol> Proxy<P> {
         relay.unwrap_or_else(|_| Err(self.hub.target.obstacle())).map(Subscription::new)
     }
 
-    async fn send<T>(
+    pub(crate) async fn send<T>(
         &self,
         request: P::Request,
-        is_cast: bool,
+        form: Form<'_>,
         read: fn(&[u8]) -> Result<T, Reason>,
     ) -> Result<T, CallError> {
         let (target, began) = (&*self.hub.target, Instant::now());
@@ -151,12 +159,13 @@ impl<P: Protocol> Proxy<P> {
         let mut report =
             Report { leases: &target.leases, span: &span, method: method.name, began, result: None };
         let trace = target.leases.client.instruments.context_of(&span);
+        let is_cast = matches!(form, Form::Cast);
         let envelope = Envelope { is_cast, wait: Duration::ZERO, trace, metadata: self.metadata.clone() };
         let sent = async {
             let request = request.map_err(NotDelivered)?;
             let _place = target.pending.try_acquire().map_err(|_| NotDelivered(Reason::Overloaded))?;
             let _bytes = target.budget.reserve(request.len()).map_err(NotDelivered)?;
-            read(&self.deliver(request, envelope, began + self.timeout, &span).await?).map_err(Unknown)
+            read(&self.deliver(request, form, envelope, began + self.timeout, &span).await?).map_err(Unknown)
         };
         // Boxed, so that the handlers of callers stay small.
         let result = Box::pin(sent.instrument(span.clone())).await;
@@ -167,12 +176,21 @@ impl<P: Protocol> Proxy<P> {
     async fn deliver(
         &self,
         request: Bytes,
+        form: Form<'_>,
         mut envelope: Envelope,
         deadline: Instant,
         span: &Span,
     ) -> Result<Bytes, CallError> {
         let mut unknown = 0;
+        let repeats = if self.is_idempotent || matches!(form, Form::Keyed(_)) { REPEATS } else { 0 };
         let reason = loop {
+            let payload = Payload::new(match form {
+                Form::Keyed(header) => {
+                    let header = header(unknown > 0).map_err(NotDelivered)?;
+                    [&request[..], b"\n", &header].concat().into()
+                }
+                Form::Call | Form::Cast => request.clone(),
+            });
             let route = match timeout_at(deadline, self.hub.target.route_for_call()).await {
                 Ok(Ok(route)) if Instant::now() < deadline => route,
                 Ok(Err(reason)) => break reason,
@@ -183,7 +201,6 @@ impl<P: Protocol> Proxy<P> {
                 span.record("server.address", address.host().map(|host| host.trim_matches(['[', ']'])));
                 span.record("server.port", address.port_u16().map(i64::from));
             }
-            let payload = Payload::new(request.clone());
             let error = tokio::select! {
                 biased;
                 answer = route.link.call(&envelope, &payload) => match answer {
@@ -198,11 +215,11 @@ impl<P: Protocol> Proxy<P> {
             if reason.is_transient() && !matches!(reason, Reason::Timeout | Reason::NoReply) {
                 self.hub.target.failed(&route, reason.clone());
             }
-            if !reason.is_transient() || unknown > REPEATS * u32::from(self.is_idempotent) {
+            if !reason.is_transient() || unknown > repeats {
                 break reason.clone();
             }
         };
-        Err(if unknown > 0 { Unknown(reason) } else { NotDelivered(reason) })
+        Err(if unknown > 0 { Unknown(reason) } else { CallError::without_effect(reason) })
     }
 }
 
@@ -222,7 +239,11 @@ impl Drop for Report<'_> {
             Some(Ok(())) => ("ok", None),
             Some(Err(error)) => {
                 crate::record_error(span, error);
-                let outcome = if matches!(error, NotDelivered(_)) { "not-delivered" } else { "unknown" };
+                let outcome = match error {
+                    NotDelivered(_) => "not-delivered",
+                    Unknown(_) => "unknown",
+                    CallError::Failed(_) => "failed",
+                };
                 (outcome, Some(error.reason().kind()))
             }
             None => {

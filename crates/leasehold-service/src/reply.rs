@@ -55,20 +55,16 @@ impl<T> Reply<T> {
     where
         T: Serialize,
     {
-        let Some(mut port) = self.port else { return };
-        let Some(answer) = port.answer.take().filter(|answer| !answer.is_closed()) else { return };
-        let Call { term, replies, .. } = &*port.call;
-        let trusted = term.grant.check().map_err(|_| Reason::LeaderLost);
-        let json = trusted.and_then(|_| wire::encode(&value, term.max_bytes)).map_err(Unknown);
-        let charged = |json: Bytes| Answer { charge: replies.as_ref().map(|of| of.charge(json.len())), json };
-        let _ = answer.send(json.map(charged));
+        if let Some(port) = self.port {
+            port.answer(|limit| wire::encode(&value, limit));
+        }
     }
 
     /// Whether nobody waits for the answer: the request is a [cast](Self::is_cast), or the call was
     /// [abandoned](Self::is_abandoned). If you keep replies, as for long polls, drop the closed ones.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.port.as_ref().and_then(|port| port.answer.as_ref()).is_none_or(oneshot::Sender::is_closed)
+        self.port.as_ref().is_none_or(Port::is_closed)
     }
 
     /// Whether the request is a cast. Its sender wants the work done, but no answer.
@@ -108,7 +104,7 @@ impl<T> Reply<T> {
     #[must_use = "dropping a reply ends the call"]
     pub fn long_poll(mut self) -> Self {
         if let Some(port) = &mut self.port {
-            port.is_long_poll = true;
+            port.is_pristine = true;
             lock(&port.call.permits).awaited = None;
         }
         self
@@ -168,18 +164,39 @@ pub(crate) struct Answer {
 
 pub(crate) struct Port {
     answer: Option<oneshot::Sender<Result<Answer, CallError>>>,
-    call: Arc<Call>,
-    is_long_poll: bool,
+    pub(crate) call: Arc<Call>,
+    /// Whether the call is known to have had no effect so far.
+    pub(crate) is_pristine: bool,
 }
 
 impl Port {
     pub(crate) fn new(call: Arc<Call>) -> (Self, oneshot::Receiver<Result<Answer, CallError>>) {
         let (answer, answered) = oneshot::channel();
-        (Self { answer: call.deadline.map(|_| answer), call, is_long_poll: false }, answered)
+        (Self { answer: call.deadline.map(|_| answer), call, is_pristine: false }, answered)
     }
 
     pub(crate) fn is_cast(&self) -> bool {
         self.call.deadline.is_none()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.answer.as_ref().is_none_or(oneshot::Sender::is_closed)
+    }
+
+    /// `encode` is given the largest size of a message.
+    pub(crate) fn answer(mut self, encode: impl FnOnce(usize) -> Result<Bytes, Reason>) {
+        let Some(answer) = self.answer.take().filter(|answer| !answer.is_closed()) else { return };
+        let Call { term, replies, .. } = &*self.call;
+        let trusted = term.grant.check().map_err(|_| Reason::LeaderLost);
+        let json = trusted.and_then(|_| encode(term.max_bytes)).map_err(Unknown);
+        let charged = |json: Bytes| Answer { charge: replies.as_ref().map(|of| of.charge(json.len())), json };
+        let _ = answer.send(json.map(charged));
+    }
+
+    pub(crate) fn refuse(mut self, reason: Reason) {
+        if let Some(answer) = self.answer.take() {
+            let _ = answer.send(Err(CallError::without_effect(reason)));
+        }
     }
 }
 
@@ -189,7 +206,7 @@ impl Drop for Port {
         let term = &self.call.term;
         let is_lost = term.grant.check().is_err();
         let error = match is_lost {
-            _ if self.is_long_poll && (is_lost || term.is_closed.load(Relaxed)) => {
+            _ if self.is_pristine && (is_lost || term.is_closed.load(Relaxed)) => {
                 NotDelivered(Reason::NotReady)
             }
             true => Unknown(Reason::LeaderLost),

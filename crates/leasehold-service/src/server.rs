@@ -9,7 +9,7 @@ pub(crate) mod listener;
 mod publisher;
 
 pub(crate) use actor::{Adapter, Served};
-pub use publisher::Publisher;
+pub use publisher::{Outlet, Publisher};
 
 use crate::{
     Peer, Protocol, Reason, Transport,

@@ -153,7 +153,7 @@ struct Failure<R> {
 }
 
 pub(crate) fn to_status(error: &CallError) -> Status {
-    let refused = matches!(error, CallError::NotDelivered(_));
+    let refused = !error.is_unknown();
     let details = serde_json::to_vec(&Failure { refused, reason: error.reason() }).unwrap_or_default();
     // Not `Unavailable`, which a service mesh may retry.
     let code = if refused { Code::FailedPrecondition } else { Code::Unknown };
@@ -165,7 +165,7 @@ pub(crate) fn from_status(status: &Status) -> Option<CallError> {
     // A later release may know more reasons.
     let reason =
         serde_json::from_value(reason).unwrap_or_else(|_| Reason::Unreachable(status.message().into()));
-    Some(if refused { CallError::NotDelivered(reason) } else { CallError::Unknown(reason) })
+    Some(if refused { CallError::without_effect(reason) } else { CallError::Unknown(reason) })
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Reason> {
@@ -176,7 +176,8 @@ pub(crate) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Rea
     Ok(json.into_boxed_slice().into())
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Reason> {
+/// Reads JSON. Its error quotes no value.
+pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Reason> {
     serde_json::from_slice(json).map_err(|error| {
         // Most messages of serde quote a value, which may be a secret.
         let text = error.to_string();

@@ -93,6 +93,13 @@ impl Config {
         Ok(config)
     }
 
+    /// The file, for `leasehold-entity`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     fn literal(path: &str) -> Result<Self, StoreErrorKind> {
         if path.contains("://") {
             return refuse("this is the address of another kind of store: write sqlite:PATH");

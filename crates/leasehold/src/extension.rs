@@ -1,8 +1,10 @@
-//! What `leasehold-service` needs of a node and of a term. Not for other users.
+//! What `leasehold-service` and `leasehold-entity` need of a node and of a term. Not for other users.
 
+mod entities;
 mod plain;
 
 pub use crate::election::{Health, Unfit};
+pub use entities::{Handler, HandlerActor, Input};
 pub use plain::{Notices, Plain};
 
 use crate::{

@@ -49,6 +49,8 @@ pub struct Subscription<T> {
     next: u64,
     reading: Option<BoxFuture<'static, (u64, Vec<Item>)>>,
     has_warned: bool,
+    /// For an entity: what its events begin with. Those of other keys are skipped.
+    pub(crate) key: Option<Vec<u8>>,
     value: PhantomData<fn() -> T>,
 }
 
@@ -60,6 +62,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             next,
             reading: None,
             has_warned: false,
+            key: None,
             value: PhantomData,
         }
     }
@@ -120,8 +123,17 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
 
     fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Item> {
         loop {
-            if let Some(item) = self.taken.next() {
-                return Poll::Ready(item);
+            for item in self.taken.by_ref() {
+                match (item, &self.key) {
+                    (Ok((_, _, json)), Some(_)) if json.is_empty() => {
+                        return Poll::Ready(Err(Gap::LeaderLost));
+                    }
+                    (Ok((fence, sequence, json)), Some(key)) if json.starts_with(key) => {
+                        return Poll::Ready(Ok((fence, sequence, json.slice(key.len()..))));
+                    }
+                    (Ok(_), Some(_)) => {}
+                    (item, _) => return Poll::Ready(item),
+                }
             }
             let from = self.next;
             let reading = self.reading.get_or_insert_with(|| {

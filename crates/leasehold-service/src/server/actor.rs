@@ -2,11 +2,12 @@
 
 use crate::{
     Reason, Reply, Service, ServiceMessage,
+    extension::KeyedCall,
     reply::{self, Port},
 };
 use leasehold::{
     Notice, Worker,
-    extension::{Notices, Plain},
+    extension::{HandlerActor, Input, Notices, Plain},
     ractor::{Actor, ActorCell},
 };
 use std::{
@@ -63,6 +64,12 @@ impl Adapter {
             message.downcast_ref().and_then(A::Msg::as_request).is_some_and(reply::is_withdrawn)
         };
         Self { is_withdrawn, ..Self::of_worker::<Served<A>>(decode) }
+    }
+
+    pub(crate) fn of_handler() -> Self {
+        Self::of_worker::<HandlerActor>(|body, port| {
+            Ok(Box::new(Input::Request(Box::new(KeyedCall::new(body, port)?))))
+        })
     }
 
     fn of_worker<W: Worker>(decode: fn(&[u8], Port) -> Result<Message, Reason>) -> Self {

@@ -27,7 +27,10 @@ use leasehold::{
 };
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::{
@@ -38,6 +41,8 @@ use tracing::{Span, field::Empty};
 
 pub(crate) struct Admission {
     pub(super) events: Ring<Bytes>,
+    /// Events of entities that wait for their commit.
+    pub(super) promised: AtomicUsize,
     pub(super) line: Arc<Line>,
     /// For the requests of this term.
     requests: Arc<Budget>,
@@ -58,6 +63,7 @@ impl Admission {
         let intercepted = extension::intercept(term, line.clone());
         let admission = Arc::new(Self {
             events: Ring::new(offer.limits.event_bytes),
+            promised: AtomicUsize::new(0),
             line,
             requests: offer.requests.share(),
             predecessor: term.predecessor().ended().map(|ended| (ended.replica.clone(), ended.fence)),
@@ -286,8 +292,12 @@ impl Control {
 
 impl Drop for Control {
     fn drop(&mut self) {
-        let Admission { line, events, .. } = &*self.admission;
+        let Admission { line, events, promised, .. } = &*self.admission;
         line.end();
+        if promised.load(Relaxed) > 0 {
+            // Their turns may have been committed. An empty event is a gap for the subscribers of all keys.
+            events.push([(Bytes::new(), 0)]);
+        }
         events.close();
         if line.term.is_overdue.load(Relaxed) && (!line.is_drained() || line.term.has_cut_calls.load(Relaxed))
         {

@@ -1,8 +1,13 @@
 //! How an actor publishes.
 
 use super::admission::Admission;
-use crate::{Protocol, PublishError, wire};
-use std::{fmt, marker::PhantomData, sync::Arc};
+use crate::{Protocol, PublishError, extension::key_prefix, wire};
+use bytes::Bytes;
+use std::{
+    fmt,
+    marker::PhantomData,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 /// Publishes the events of one term to all [subscribers](crate::Proxy::subscribe). Clones share the same sequence.
 pub struct Publisher<P> {
@@ -29,6 +34,42 @@ impl<P: Protocol> Publisher<P> {
         } else {
             Err(PublishError::TermOver)
         }
+    }
+}
+
+/// What an entity's shard has of its served term.
+#[derive(Clone)]
+pub struct Outlet(Arc<Admission>);
+
+impl Outlet {
+    pub(crate) fn new<P>(publisher: Publisher<P>) -> Self {
+        Self(publisher.admission)
+    }
+
+    /// Whether the term takes no more calls. A handoff that is called off opens it again.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.0.line.term.is_closed.load(Relaxed)
+    }
+
+    /// Announces events. If the term ends before they are [settled](Self::settle), subscribers get a gap.
+    pub fn promise(&self) {
+        self.0.promised.fetch_add(1, Relaxed);
+    }
+
+    /// Publishes what was promised; nothing, if the turn is known to have had no effect.
+    pub fn settle(&self, key: &str, events: &[Bytes]) {
+        let prefix = key_prefix(key);
+        let keyed = |json: &Bytes| (Bytes::from([&prefix[..], json].concat()), prefix.len() + json.len());
+        if self.0.events.push(events.iter().map(keyed)) {
+            self.0.promised.fetch_sub(1, Relaxed);
+        }
+    }
+}
+
+impl fmt::Debug for Outlet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Outlet({})", self.0.grant().name())
     }
 }
 

@@ -57,6 +57,26 @@ impl Health {
         Self(Arc::new(Checks { own, reach: Box::new(reach), handoffs: Semaphore::new(AT_ONCE) }))
     }
 
+    /// The same, but also unfit while `other` says so. The future keeps it up to date, and ends when it is no longer used.
+    pub fn and(
+        &self,
+        mut other: watch::Receiver<Option<Unfit>>,
+    ) -> (Self, impl Future<Output = ()> + Send + use<>) {
+        let (first, mut own) = (self.clone(), self.0.own.clone());
+        let (sender, both) = watch::channel(own.borrow().clone().or_else(|| other.borrow().clone()));
+        let follow = async move {
+            loop {
+                tokio::select! {
+                    Ok(()) = own.changed() => {}
+                    Ok(()) = other.changed() => {}
+                    () = sender.closed() => return,
+                }
+                sender.send_replace(own.borrow().clone().or_else(|| other.borrow().clone()));
+            }
+        };
+        (Self::new(both, move |replica| first.reach(replica)), follow)
+    }
+
     /// Why this replica declines handoffs, if it does.
     pub(super) fn refusal(&self) -> Option<Arc<str>> {
         self.0.own.borrow().as_ref().filter(|unfit| unfit.is_certain).map(|unfit| unfit.why.clone())

@@ -89,7 +89,7 @@ pub enum Measurement<'a> {
     Call {
         /// The lease, or the group of shards.
         lease: &'a LeaseName,
-        /// `ok`, `not-delivered` or `unknown`. A call that its caller drops is `unknown`.
+        /// `ok`, `not-delivered` or `unknown`; for entities also `failed`. A call that its caller drops is `unknown`.
         outcome: &'static str,
         /// The whole time, including the wait for a leader.
         took: Duration,
@@ -101,7 +101,7 @@ pub enum Measurement<'a> {
         lease: &'a LeaseName,
         /// The name of the request's variant, if the request is an enum.
         method: Option<&'static str>,
-        /// `ok`, `not-delivered` or `unknown`.
+        /// `ok`, `not-delivered` or `unknown`; for entities also `failed`.
         outcome: &'static str,
         /// Why it failed, such as `overloaded` or `no-leader`; `cancelled` if its caller dropped it.
         error: Option<&'static str>,
@@ -168,6 +168,48 @@ pub enum Measurement<'a> {
         replica: &'a ReplicaId,
         /// The cause; `None` when it is over. An election that has given up never reports that.
         by: Option<&'a Obstacle>,
+    },
+    /// A turn of an entity has ended. Its commit follows.
+    #[non_exhaustive]
+    EntityTurn {
+        /// The group of shards.
+        group: &'a LeaseName,
+        /// `call` or `alarm`.
+        trigger: &'static str,
+        /// `changed`, `read`, `failed`, or `repeated` for a call that was answered from its receipt.
+        outcome: &'static str,
+        /// The time of the handler, and of reading and writing its state as JSON.
+        took: Duration,
+    },
+    /// A batch of turns was sent to the database of the entities.
+    #[non_exhaustive]
+    EntityCommit {
+        /// The turns in it.
+        turns: usize,
+        /// `ok` or `error`. After an error, the batch is sent again or divided.
+        outcome: &'static str,
+        /// From sending it to the answer.
+        took: Duration,
+    },
+    /// How the cache of a kind of entity has changed since the last report. The changes add up to its size.
+    #[non_exhaustive]
+    EntityCache {
+        /// The group of shards.
+        group: &'a LeaseName,
+        /// The change of the number of entities.
+        entities: i64,
+        /// The change of their size, in bytes of keys and JSON.
+        bytes: i64,
+        /// How many entities were read from the database.
+        loads: u64,
+    },
+    /// The turn of an entity's alarm begins.
+    #[non_exhaustive]
+    EntityAlarm {
+        /// The group of shards.
+        group: &'a LeaseName,
+        /// How long ago it was due, by the database's clock.
+        late: Duration,
     },
 }
 

@@ -1,0 +1,93 @@
+//! A connection for `leasehold-entity`, with the logins, time limits and reconnection of a store. Not for other users.
+
+use crate::{
+    Config,
+    error::Fault,
+    pool::Pool,
+    server::Server,
+    statements::{Effect, Statement},
+};
+use leasehold_core::{StoreError, Verb, driver::DriverError};
+use std::{fmt, sync::Arc};
+use tokio_postgres::{
+    Row,
+    error::DbError,
+    types::{ToSql, Type},
+};
+
+/// One connection. It is opened when it is needed, and again after it has ended.
+pub struct Session(Pool);
+
+/// A statement that is its own transaction.
+pub struct Query(Statement);
+
+/// Why a statement returned no rows.
+#[derive(Debug)]
+pub struct Failure {
+    pub error: StoreError,
+    /// Whether the statement may have been carried out, or may still be.
+    pub is_unknown: bool,
+    /// What the server said.
+    pub refusal: Option<Box<DbError>>,
+}
+
+impl Query {
+    /// `place` is below 10, and differs from that of the session's other queries. Without one, the query is not prepared.
+    #[must_use]
+    pub fn new(sql: String, types: &[Type], place: Option<usize>) -> Self {
+        Self(Statement { sql, types: types.to_vec(), place, effect: Effect::Once })
+    }
+}
+
+impl Session {
+    pub fn new(config: &Config) -> Result<Self, StoreError> {
+        let server =
+            Server::new(config).map_err(|kind| StoreError::new(kind, Verb::Connect, config.address()))?;
+        Ok(Self(Pool::new(Arc::new(server))))
+    }
+
+    /// Without user and password.
+    #[must_use]
+    pub fn address(&self) -> Arc<str> {
+        self.0.server.config.address()
+    }
+
+    /// Whether the address has `migrate=true`.
+    #[must_use]
+    pub fn migrates(&self) -> bool {
+        self.0.server.config.migrates
+    }
+
+    /// Sends a query once.
+    pub async fn query(&self, query: &Query, values: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, Failure> {
+        let failure = |error: DriverError, refusal| Failure {
+            is_unknown: error.is_unknown(),
+            error: error.into_store_error(Verb::Connect, &self.address(), None),
+            refusal,
+        };
+        let connected = self.0.quick().connection(&self.0.server).await;
+        let connection = connected.map_err(|error| failure(error.with_unknown(false), None))?;
+        connection.query(&query.0, values).await.map_err(|fault| {
+            if fault.ends_connection() {
+                connection.doubt();
+            }
+            let refusal = match &fault {
+                Fault::Postgres(error) => error.as_db_error().cloned().map(Box::new),
+                _ => None,
+            };
+            failure(fault.into(), refusal)
+        })
+    }
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Session({})", self.address())
+    }
+}
+
+impl fmt::Debug for Query {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Query({})", self.0.sql)
+    }
+}

@@ -1,0 +1,94 @@
+//! The actor and the measurements of `leasehold-entity`. With the actor here, that crate needs none of ractor's features.
+
+use super::Instruments;
+use crate::{BoxError, Notice, Worker, observe::Measurement};
+use leasehold_core::{BoxFuture, LeaseName};
+use ractor::{Actor, ActorRef};
+use std::{any::Any, fmt, sync::Arc, time::Duration};
+
+/// The code of a [`HandlerActor`].
+pub trait Handler: Send + Sync + 'static {
+    fn start(self: Arc<Self>, actor: ActorRef<Input>) -> BoxFuture<'static, Result<(), BoxError>>;
+
+    fn handle(self: Arc<Self>, request: Box<dyn Any + Send>);
+
+    fn stop(self: Arc<Self>) -> BoxFuture<'static, ()>;
+}
+
+/// The message of a [`HandlerActor`].
+#[derive(Debug)]
+pub enum Input {
+    Request(Box<dyn Any + Send>),
+    /// Ends the term as failed.
+    Fail(BoxError),
+}
+
+#[cfg(feature = "cluster")]
+impl ractor::Message for Input {}
+
+/// A worker that takes no notices. Whoever intercepts its `Quiesce` must stop it.
+pub struct HandlerActor(pub Arc<dyn Handler>);
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for HandlerActor {
+    type Msg = Input;
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, me: ActorRef<Input>, (): ()) -> Result<(), BoxError> {
+        self.0.clone().start(me).await
+    }
+
+    async fn handle(&self, _: ActorRef<Input>, input: Input, (): &mut ()) -> Result<(), BoxError> {
+        match input {
+            Input::Request(request) => self.0.clone().handle(request),
+            Input::Fail(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    async fn post_stop(&self, _: ActorRef<Input>, (): &mut ()) -> Result<(), BoxError> {
+        self.0.clone().stop().await;
+        Ok(())
+    }
+}
+
+impl Worker for HandlerActor {
+    fn notice(_: Notice) -> Input {
+        unreachable!("notices are dropped by `wanted_notice`")
+    }
+
+    fn wanted_notice(_: Notice) -> Option<Input> {
+        None
+    }
+}
+
+impl fmt::Debug for HandlerActor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HandlerActor")
+    }
+}
+
+impl Instruments {
+    pub fn entity_turn(
+        &self,
+        group: &LeaseName,
+        trigger: &'static str,
+        outcome: &'static str,
+        took: Duration,
+    ) {
+        self.record(&Measurement::EntityTurn { group, trigger, outcome, took });
+    }
+
+    pub fn entity_commit(&self, turns: usize, outcome: &'static str, took: Duration) {
+        self.record(&Measurement::EntityCommit { turns, outcome, took });
+    }
+
+    pub fn entity_cache(&self, group: &LeaseName, entities: i64, bytes: i64, loads: u64) {
+        self.record(&Measurement::EntityCache { group, entities, bytes, loads });
+    }
+
+    pub fn entity_alarm(&self, group: &LeaseName, late: Duration) {
+        self.record(&Measurement::EntityAlarm { group, late });
+    }
+}
