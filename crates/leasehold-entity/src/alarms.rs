@@ -1,0 +1,71 @@
+//! Finds the due alarms of this process's shards, and queues a turn for each. That turn checks the alarm again.
+
+use crate::{database::AlarmSearch, host::Kind, lock};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until, timeout_at},
+};
+
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// How many alarms one request finds. If it finds that many, the next follows as soon as there is room.
+const PAGE: usize = 256;
+/// How many alarms of one kind are handled at once.
+const MAX_RUNNING: usize = 1024;
+
+/// An alarm that is not searched for, because its turn is queued, running or uncommitted.
+pub(crate) struct RunningAlarm {
+    pub(crate) key: Arc<str>,
+    all: watch::Sender<HashSet<Arc<str>>>,
+}
+
+impl Drop for RunningAlarm {
+    fn drop(&mut self) {
+        self.all.send_modify(|all| _ = all.remove(&self.key));
+    }
+}
+
+pub(crate) async fn poll(kind: Weak<Kind>) {
+    let (all, mut running) = watch::channel(HashSet::new());
+    while let Some(kind) = kind.upgrade() {
+        let next = Instant::now() + POLL_EVERY;
+        let has_room = |running: &HashSet<_>| running.len() + PAGE <= MAX_RUNNING;
+        while timeout_at(next, running.wait_for(has_room)).await.is_ok_and(|room| room.is_ok()) {
+            if queue_due(&kind, &all).await < PAGE {
+                break;
+            }
+        }
+        drop(kind);
+        sleep_until(next).await;
+    }
+}
+
+/// Returns how many it has queued.
+async fn queue_due(kind: &Kind, all: &watch::Sender<HashSet<Arc<str>>>) -> usize {
+    let led: Vec<_> =
+        lock(&kind.shards).iter().filter_map(|(index, shard)| Some((*index, shard.upgrade()?))).collect();
+    let open: HashMap<_, _> = led.into_iter().filter(|(_, shard)| shard.refusal().is_none()).collect();
+    if open.is_empty() {
+        return 0;
+    }
+    let search = AlarmSearch {
+        kind: kind.name.clone(),
+        count: kind.layout.count(),
+        shards: open.keys().copied().map(i64::from).collect(),
+        except: all.borrow().iter().map(ToString::to_string).collect(),
+        limit: PAGE as u32,
+    };
+    // The sweep of receipts has the same connection, and reports its failures.
+    let due = kind.storage.0.database.due(search).await.unwrap_or_default();
+    let queue = |(key, slot): (String, u32)| {
+        let (shard, key) = (open.get(&(slot % kind.layout.count()))?, Arc::<str>::from(key));
+        all.send_modify(|all| _ = all.insert(key.clone()));
+        shard.queue_alarm(RunningAlarm { key, all: all.clone() });
+        Some(())
+    };
+    due.into_iter().filter_map(queue).count()
+}

@@ -1,0 +1,66 @@
+//! The states of idle entities, for all shards of one kind in this process.
+//!
+//! Each entry belongs to one term, so a shard that comes back reads its entities again. The entries of ended terms are never
+//! used, and so are the first to go.
+
+use crate::database::State;
+use hashlink::LinkedHashMap;
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// The number of a term in this process, and a key.
+pub(crate) type CacheKey = (u64, Arc<str>);
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CacheLimits {
+    pub(crate) entities: usize,
+    pub(crate) bytes: usize,
+    pub(crate) idle: Duration,
+}
+
+pub(crate) struct Cache {
+    limits: CacheLimits,
+    /// The least recently used first. `None` for a key that has no row.
+    entries: LinkedHashMap<CacheKey, (Option<State>, Instant)>,
+    bytes: usize,
+}
+
+impl Cache {
+    pub(crate) fn new(limits: CacheLimits) -> Self {
+        Self { limits, entries: LinkedHashMap::new(), bytes: 0 }
+    }
+
+    pub(crate) fn take(&mut self, key: &CacheKey) -> Option<Option<State>> {
+        let (state, _) = self.entries.remove(key)?;
+        self.bytes -= size(key, state.as_ref());
+        Some(state)
+    }
+
+    /// The key must not be in the cache.
+    pub(crate) fn put(&mut self, key: CacheKey, state: Option<State>) {
+        self.bytes += size(&key, state.as_ref());
+        self.entries.insert(key, (state, Instant::now()));
+        while self.entries.len() > self.limits.entities || self.bytes > self.limits.bytes {
+            self.evict();
+        }
+    }
+
+    /// Forgets the entities that have been idle for too long. Returns the number and the size of the others.
+    pub(crate) fn expire(&mut self) -> (usize, usize) {
+        let now = Instant::now();
+        while self.entries.front().is_some_and(|(_, (_, used))| now - *used >= self.limits.idle) {
+            self.evict();
+        }
+        (self.entries.len(), self.bytes)
+    }
+
+    fn evict(&mut self) {
+        if let Some((key, (state, _))) = self.entries.pop_front() {
+            self.bytes -= size(&key, state.as_ref());
+        }
+    }
+}
+
+fn size((_, key): &CacheKey, state: Option<&State>) -> usize {
+    key.len() + state.map_or(0, |state| state.json.len())
+}

@@ -1,0 +1,174 @@
+//! What a database does for entities and checkpoints. Each method is one transaction, and is tried once.
+//!
+//! Each shard and each checkpoint has an *owner row*: the fence token and the process of the term that has claimed it, and the
+//! sequence number of that term's last commit. A [`Part`] is written only if the row is as its term has left it.
+
+#[cfg(feature = "postgres")]
+pub(crate) mod postgres;
+#[cfg(feature = "sqlite")]
+pub(crate) mod sqlite;
+
+use crate::StorageError;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use leasehold::{LeaseName, shards::Layout, store::AttemptId};
+use std::{
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
+
+/// The version of the tables.
+const LAYOUT: i64 = 1;
+/// The kind of the rows of checkpoints. Their owner rows are made by their first claim.
+pub(crate) const CHECKPOINT: &str = "checkpoint";
+/// A key's *slot* is its shard in a group of this many. So its shard in any group is its slot modulo the count.
+pub(crate) const SLOTS: u32 = 4096;
+/// Tells this process from another with the same fence token, which a store of leases issues if it has lost its data.
+pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
+
+pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, Fault>>;
+
+pub(crate) trait Database: Send + Sync {
+    /// Without user and password.
+    fn address(&self) -> &str;
+
+    /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of the kind's group.
+    fn assign<'a>(
+        &'a self,
+        kind: &'a str,
+        to: &'a Layout,
+        replacing: Option<&'a str>,
+    ) -> Answer<'a, (String, i64)>;
+
+    /// Writes each part whose owner row allows it. Returns the indexes and owner rows of the others.
+    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>>;
+
+    /// Returns one value for each read.
+    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Found>>>;
+
+    /// The keys and slots of due alarms, the oldest first.
+    fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>>;
+
+    /// Deletes up to `limit` expired receipts, and returns their number.
+    fn sweep(&self, limit: u32) -> Answer<'_, u32>;
+}
+
+pub(crate) struct Fault {
+    pub(crate) kind: FaultKind,
+    pub(crate) why: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FaultKind {
+    /// Nothing was changed, and the same request may succeed later.
+    Unavailable,
+    /// The request may have been carried out, or may still be.
+    Unknown,
+    /// Nothing was changed, because of a value in the request.
+    Rejected,
+    /// Nothing was changed, because another transaction has locked the row of a key.
+    #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite locks no rows"))]
+    Locked,
+}
+
+impl From<Fault> for StorageError {
+    fn from(fault: Fault) -> Self {
+        Self::Database(fault.why)
+    }
+}
+
+/// What one term sends in one batch.
+pub(crate) struct Part {
+    pub(crate) kind: Arc<str>,
+    pub(crate) lease: LeaseName,
+    pub(crate) fence: i64,
+    /// The sequence number that the owner row must have. `None` for a claim, which needs a row with a lower fence token, or with
+    /// the same token and process and a lower number.
+    pub(crate) previous: Option<i64>,
+    /// The number that the row gets. If it is `previous`, the part writes nothing.
+    pub(crate) sequence: i64,
+    /// Each key is in each list at most once. `None` deletes.
+    pub(crate) states: Vec<(Arc<str>, Option<State>)>,
+    pub(crate) alarms: Vec<(Arc<str>, Option<Alarm>)>,
+    pub(crate) receipts: Vec<(Arc<str>, Receipt)>,
+}
+
+impl Part {
+    pub(crate) fn writes(&self) -> bool {
+        self.previous != Some(self.sequence)
+    }
+}
+
+pub(crate) struct OwnerRow {
+    pub(crate) fence: i64,
+    pub(crate) process: String,
+    pub(crate) sequence: i64,
+}
+
+#[derive(Clone)]
+pub(crate) struct State {
+    pub(crate) version: i64,
+    pub(crate) json: Bytes,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Alarm {
+    pub(crate) slot: u32,
+    pub(crate) delay: Duration,
+    pub(crate) failures: i64,
+}
+
+#[derive(Clone)]
+pub(crate) struct Receipt {
+    pub(crate) id: Arc<str>,
+    pub(crate) reply: Bytes,
+    pub(crate) keep: Duration,
+}
+
+#[derive(Clone)]
+pub(crate) struct Read {
+    pub(crate) kind: Arc<str>,
+    pub(crate) key: Arc<str>,
+    pub(crate) of: Table,
+}
+
+#[derive(Clone)]
+pub(crate) enum Table {
+    State,
+    Receipt(Arc<str>),
+    /// Only if it is due.
+    Alarm,
+}
+
+pub(crate) enum Found {
+    State(State),
+    Reply(Bytes),
+    Alarm { late: Duration, failures: i64 },
+}
+
+pub(crate) struct AlarmSearch {
+    pub(crate) kind: Arc<str>,
+    pub(crate) count: u32,
+    pub(crate) shards: Vec<i64>,
+    /// The keys whose alarms are being handled.
+    pub(crate) except: Vec<String>,
+    pub(crate) limit: u32,
+}
+
+fn leases(layout: &Layout) -> Vec<String> {
+    (0..layout.count()).map(|shard| layout.lease(shard).to_string()).collect()
+}
+
+fn millis(duration: Duration) -> i64 {
+    // Rounded up, so that no alarm is early.
+    duration.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(i64::MAX)
+}
+
+fn check_layout(address: &str, found: i64) -> Result<(), StorageError> {
+    if found == LAYOUT {
+        return Ok(());
+    }
+    Err(StorageError::Config(format!(
+        "the tables of entities in {address} have layout {found}, but this program supports only {LAYOUT}: upgrade this program"
+    )))
+}

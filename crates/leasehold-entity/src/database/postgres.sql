@@ -1,0 +1,215 @@
+-- The tables of leasehold's entities and checkpoints, layout 1. This is one statement, and it may be repeated.
+--
+-- A role that does not own the schema needs:
+--   GRANT USAGE ON SCHEMA @schema@ TO app;
+--   GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA @schema@ TO app;
+DO $install$
+BEGIN
+PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
+PERFORM pg_advisory_xact_lock(hashtextextended('leasehold entities', 0));
+IF EXISTS (SELECT FROM pg_tables WHERE schemaname = '@name@' AND tablename = 'layout') THEN
+  RETURN;
+END IF;
+IF current_setting('server_encoding') NOT IN ('UTF8', 'SQL_ASCII') THEN
+  RAISE 'entities need a database with the encoding UTF8, so that any text can be stored';
+END IF;
+IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '@name@') THEN
+  CREATE SCHEMA @schema@;
+END IF;
+
+CREATE TABLE @schema@.layout (version bigint NOT NULL);
+INSERT INTO @schema@.layout VALUES (1);
+
+-- The states, and the checkpoints under the kind 'checkpoint'. Query them, but do not change them: owners keep them in memory.
+-- `jsonb` would refuse a NUL in a string.
+CREATE TABLE @schema@.state (
+  kind    text COLLATE "C",
+  key     text COLLATE "C",
+  version bigint NOT NULL,
+  state   json NOT NULL,
+  PRIMARY KEY (kind, key)
+) WITH (fillfactor = 80);
+
+CREATE TABLE @schema@.alarm (
+  kind     text COLLATE "C",
+  key      text COLLATE "C",
+  slot     bigint NOT NULL, -- the key's shard in a group of 4,096
+  due_at   timestamptz NOT NULL,
+  failures bigint NOT NULL,
+  PRIMARY KEY (kind, key)
+);
+CREATE INDEX ON @schema@.alarm (kind, due_at);
+
+-- The replies to calls, for their repetitions.
+CREATE TABLE @schema@.receipt (
+  call_id    text COLLATE "C",
+  kind       text COLLATE "C",
+  key        text COLLATE "C",
+  reply      text NOT NULL,
+  expires_at timestamptz NOT NULL,
+  PRIMARY KEY (call_id, kind, key)
+);
+CREATE INDEX ON @schema@.receipt (expires_at);
+
+-- The group of shards that serves each kind.
+CREATE TABLE @schema@.assignment (
+  kind       text COLLATE "C" PRIMARY KEY,
+  group_name text COLLATE "C" NOT NULL,
+  shards     bigint NOT NULL
+);
+
+-- The term that has claimed each shard or checkpoint, and the number of its last commit.
+CREATE TABLE @schema@.owner (
+  kind     text COLLATE "C",
+  lease    text COLLATE "C",
+  fence    bigint NOT NULL DEFAULT 0,
+  process  text COLLATE "C" NOT NULL DEFAULT '',
+  sequence bigint NOT NULL DEFAULT 0,
+  PRIMARY KEY (kind, lease)
+) WITH (fillfactor = 10);
+
+CREATE FUNCTION @schema@.assign(of_kind text, to_group text, leases text[], replacing text)
+RETURNS SETOF @schema@.assignment LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  INSERT INTO @schema@.assignment AS a VALUES (of_kind, to_group, cardinality(leases))
+    ON CONFLICT (kind) DO UPDATE SET group_name = excluded.group_name, shards = excluded.shards
+    WHERE a.group_name = replacing;
+  IF FOUND THEN
+    -- This waits for running commits of the former group, and refuses all later ones.
+    DELETE FROM @schema@.owner WHERE kind = of_kind;
+    INSERT INTO @schema@.owner (kind, lease) SELECT of_kind, unnest(leases);
+  END IF;
+  RETURN QUERY SELECT * FROM @schema@.assignment WHERE kind = of_kind;
+END $$;
+
+-- Commits a batch: one part for each term. States, alarms and receipts name their part by its position.
+-- Returns the owner rows of the parts that it has not written.
+CREATE FUNCTION @schema@.commit_batch(
+  sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
+  s_part bigint[], s_key text[], s_version bigint[], s_state text[],
+  a_part bigint[], a_key text[], a_slot bigint[], a_millis bigint[], a_failures bigint[],
+  r_part bigint[], r_key text[], r_id text[], r_reply text[], r_millis bigint[])
+RETURNS TABLE (at_position bigint, its_fence bigint, its_process text, its_sequence bigint)
+LANGUAGE plpgsql @settings@ SET lock_timeout = '5s' AS $$
+DECLARE
+  written bigint[] := '{}';
+  moment timestamptz := clock_timestamp();
+  ignored text;
+BEGIN
+  IF pg_is_in_recovery() THEN
+    RAISE read_only_sql_transaction USING MESSAGE = 'this server is a standby, and may lag';
+  END IF;
+  IF previous_numbers <> numbers THEN
+    IF current_setting('synchronous_commit') = 'off' THEN
+      ignored := set_config('synchronous_commit', 'on', true);
+    END IF;
+    IF 'checkpoint' = ANY (kinds) THEN
+      INSERT INTO @schema@.owner (kind, lease)
+        SELECT p.kind, p.lease FROM unnest(kinds, leases, previous_numbers) p(kind, lease, previous)
+        WHERE p.kind = 'checkpoint' AND p.previous IS NULL ON CONFLICT DO NOTHING;
+    END IF;
+    -- The row lock orders a claim and a commit of the former owner: that commit is either refused, or seen by all later reads.
+    WITH accepted AS (
+      UPDATE @schema@.owner o SET fence = p.fence, process = sender, sequence = p.sequence
+      FROM unnest(kinds, leases, fences, previous_numbers, numbers) WITH ORDINALITY p(kind, lease, fence, previous, sequence, n)
+      WHERE o.kind = p.kind AND o.lease = p.lease AND p.sequence IS DISTINCT FROM p.previous AND CASE
+        WHEN p.previous IS NULL THEN o.fence < p.fence OR o.fence = p.fence AND o.process = sender AND o.sequence < p.sequence
+        ELSE o.fence = p.fence AND o.process = sender AND o.sequence = p.previous END
+      RETURNING p.n)
+    SELECT ARRAY(SELECT n FROM accepted) INTO written;
+
+    LOCK @schema@.state, @schema@.alarm, @schema@.receipt IN ROW EXCLUSIVE MODE;
+    -- A row that somebody else has locked must not hold up all other keys.
+    ignored := set_config('lock_timeout', '50ms', true);
+    BEGIN
+      IF cardinality(s_part) > 0 THEN
+        INSERT INTO @schema@.state
+          SELECT kinds[s.part], s.key, s.version, s.state::json
+          FROM unnest(s_part, s_key, s_version, s_state) s(part, key, version, state)
+          WHERE s.part = ANY (written) AND s.state IS NOT NULL
+          ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, state = excluded.state;
+      END IF;
+      IF array_position(s_version, NULL) IS NOT NULL THEN
+        DELETE FROM @schema@.state t USING unnest(s_part, s_key, s_version) s(part, key, version)
+          WHERE s.part = ANY (written) AND s.version IS NULL AND t.kind = kinds[s.part] AND t.key = s.key;
+      END IF;
+      IF cardinality(a_part) > 0 THEN
+        INSERT INTO @schema@.alarm
+          SELECT kinds[a.part], a.key, a.slot, moment + a.millis * interval '1 ms', a.failures
+          FROM unnest(a_part, a_key, a_slot, a_millis, a_failures) a(part, key, slot, millis, failures)
+          WHERE a.part = ANY (written) AND a.millis IS NOT NULL
+          ON CONFLICT (kind, key) DO UPDATE SET due_at = excluded.due_at, failures = excluded.failures;
+        DELETE FROM @schema@.alarm t USING unnest(a_part, a_key, a_millis) a(part, key, millis)
+          WHERE a.part = ANY (written) AND a.millis IS NULL AND t.kind = kinds[a.part] AND t.key = a.key;
+      END IF;
+      IF cardinality(r_part) > 0 THEN
+        INSERT INTO @schema@.receipt
+          SELECT r.id, kinds[r.part], r.key, r.reply, moment + r.millis * interval '1 ms'
+          FROM unnest(r_part, r_key, r_id, r_reply, r_millis) r(part, key, id, reply, millis)
+          WHERE r.part = ANY (written);
+      END IF;
+    EXCEPTION WHEN lock_not_available THEN
+      RAISE SQLSTATE 'LH001' USING MESSAGE = 'another transaction has locked its row';
+    END;
+    IF cardinality(written) = cardinality(kinds) THEN
+      RETURN;
+    END IF;
+    ignored := set_config('lock_timeout', '5s', true);
+    -- An earlier attempt may not have reached the standbys. This commit waits for them, and they get that one first.
+    UPDATE @schema@.owner o SET sequence = o.sequence
+      FROM unnest(kinds, leases, previous_numbers, numbers) WITH ORDINALITY p(kind, lease, previous, sequence, n)
+      WHERE p.n <> ALL (written) AND p.sequence IS DISTINCT FROM p.previous
+        AND o.kind = p.kind AND o.lease = p.lease AND o.process = sender AND o.sequence = p.sequence;
+  END IF;
+  RETURN QUERY SELECT p.n, o.fence, o.process, o.sequence
+    FROM unnest(kinds, leases) WITH ORDINALITY p(kind, lease, n)
+    LEFT JOIN @schema@.owner o ON o.kind = p.kind AND o.lease = p.lease
+    WHERE p.n <> ALL (written);
+END $$;
+
+-- Reads states ('s'), receipts ('r') and due alarms ('a'). Each row has the position of what was asked for.
+CREATE FUNCTION @schema@.read_batch(tables text[], kinds text[], keys text[], ids text[])
+RETURNS TABLE (at_position bigint, its_number bigint, its_json text, late_millis bigint)
+LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  IF pg_is_in_recovery() THEN
+    RAISE read_only_sql_transaction USING MESSAGE = 'this server is a standby, and may lag';
+  END IF;
+  IF 's' = ANY (tables) THEN
+    RETURN QUERY SELECT w.n, t.version, t.state::text, 0::bigint
+      FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n)
+      JOIN @schema@.state t ON t.kind = w.kind AND t.key = w.key WHERE w.source = 's';
+  END IF;
+  IF 'r' = ANY (tables) THEN
+    RETURN QUERY SELECT w.n, 0::bigint, t.reply, 0::bigint
+      FROM unnest(tables, kinds, keys, ids) WITH ORDINALITY w(source, kind, key, id, n)
+      JOIN @schema@.receipt t ON t.call_id = w.id AND t.kind = w.kind AND t.key = w.key WHERE w.source = 'r';
+  END IF;
+  IF 'a' = ANY (tables) THEN
+    -- `OFFSET 0` keeps the planner from searching all due alarms for each key.
+    RETURN QUERY SELECT w.n, t.failures, ''::text, (extract(epoch FROM now() - t.due_at) * 1000)::bigint
+      FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n),
+      LATERAL (SELECT * FROM @schema@.alarm a WHERE a.kind = w.kind AND a.key = w.key OFFSET 0) t
+      WHERE w.source = 'a' AND t.due_at <= now();
+  END IF;
+END $$;
+
+CREATE FUNCTION @schema@.due_alarms(of_kind text, shard_count bigint, shards bigint[], except_keys text[], most bigint)
+RETURNS TABLE (its_key text, its_slot bigint) LANGUAGE plpgsql @settings@ SET enable_sort = off AS $$
+BEGIN
+  RETURN QUERY SELECT key, slot FROM @schema@.alarm
+    WHERE kind = of_kind AND due_at <= now() AND slot % shard_count = ANY (shards) AND key NOT IN (SELECT unnest(except_keys))
+    ORDER BY due_at LIMIT most;
+END $$;
+
+CREATE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ SET enable_sort = off AS $$
+DECLARE
+  deleted bigint;
+BEGIN
+  DELETE FROM @schema@.receipt WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM @schema@.receipt WHERE expires_at < now() ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED));
+  GET DIAGNOSTICS deleted = ROW_COUNT;
+  RETURN deleted;
+END $$;
+
+END $install$;

@@ -1,0 +1,274 @@
+//! Entities in a SQLite file, or in memory.
+//!
+//! Requests run on tokio's blocking threads, for which a paused clock waits.
+
+use super::{
+    AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Found, OwnerRow, PROCESS, Part, Read, State,
+    Table, check_layout, leases, millis,
+};
+use crate::{StorageError, lock};
+use bytes::Bytes;
+use leasehold::{
+    shards::Layout,
+    store::{SystemWallClock, TestWallClock, WallClock},
+};
+use leasehold_sqlite::{Config, SqliteStore};
+use rusqlite::{
+    Connection, ErrorCode, OpenFlags, OptionalExtension, Params, Row, TransactionBehavior, params,
+};
+use std::{
+    collections::HashSet,
+    path::Path,
+    sync::{Arc, Mutex},
+    time::{Duration, SystemTime},
+};
+
+/// How often a request tries to get the lock of the file, with a pause of 1 ms. SQLite's own pauses grow to 100 ms, and a
+/// process that commits without a break would then shut out the others.
+const TRIES: i32 = 4000;
+
+type Shared = Arc<Mutex<Connection>>;
+
+pub(crate) struct Sqlite {
+    address: String,
+    writer: Shared,
+    reader: Shared,
+    clock: Box<dyn WallClock>,
+}
+
+impl Sqlite {
+    /// Its clock follows tokio's, so that tests need not wait for alarms.
+    pub(crate) async fn in_memory() -> Result<Self, StorageError> {
+        let connection = Connection::open_in_memory().map_err(|error| fault("memory:", &error))?;
+        let (writer, clock) =
+            (Arc::new(Mutex::new(connection)), TestWallClock::starting_at(SystemWallClock.time()));
+        Self { address: "memory:".into(), reader: writer.clone(), writer, clock: Box::new(clock) }
+            .install()
+            .await
+    }
+
+    pub(crate) async fn open(url: &str) -> Result<Self, StorageError> {
+        let config = Config::parse(url).map_err(|error| StorageError::Config(error.to_string()))?;
+        let path = config.path().to_owned();
+        let address = format!("sqlite:{}", path.display());
+        // A store of leases refuses a file that has only other tables. So it makes the file, which can then have both.
+        if !path.metadata().is_ok_and(|file| file.len() > 0) {
+            SqliteStore::open(url).await.map_err(|error| StorageError::Database(error.to_string()))?;
+        }
+        let (writer, reader) = blocking(&address, move || Ok((connect(&path)?, connect(&path)?))).await?;
+        Self { address, writer, reader, clock: Box::new(SystemWallClock) }.install().await
+    }
+
+    async fn install(self) -> Result<Self, StorageError> {
+        let version = self.transaction(true, |db, _| {
+            if !db.table_exists(None, "leasehold_entity_layout")? {
+                db.execute_batch(include_str!("sqlite.sql"))?;
+            }
+            Ok(first(db, "SELECT version FROM leasehold_entity_layout", (), |row| row.get(0))?.unwrap_or(0))
+        });
+        check_layout(&self.address, version.await?).map(|()| self)
+    }
+
+    /// `work` is given the time.
+    fn transaction<T: Send + 'static>(
+        &self,
+        writes: bool,
+        work: impl FnOnce(&Connection, i64) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Answer<'_, T> {
+        let (connection, behavior) = match writes {
+            true => (self.writer.clone(), TransactionBehavior::Immediate),
+            false => (self.reader.clone(), TransactionBehavior::Deferred),
+        };
+        let now = millis(self.clock.time().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
+        Box::pin(blocking(&self.address, move || {
+            let mut connection = lock(&connection);
+            let transaction = connection.transaction_with_behavior(behavior)?;
+            let value = work(&transaction, now)?;
+            transaction.commit().map(|()| value)
+        }))
+    }
+}
+
+fn connect(path: &Path) -> rusqlite::Result<Shared> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    #[allow(unused_mut, reason = "it depends on the version of rusqlite")]
+    let mut connection = Connection::open_with_flags(path, flags)?;
+    connection.busy_handler(Some(|tries| {
+        std::thread::sleep(Duration::from_millis(1));
+        tries < TRIES
+    }))?;
+    // fullfsync: on macOS, an ordinary fsync does not reach the disk.
+    connection
+        .execute_batch("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;")?;
+    Ok(Arc::new(Mutex::new(connection)))
+}
+
+async fn blocking<T: Send + 'static>(
+    address: &str,
+    work: impl FnOnce() -> rusqlite::Result<T> + Send + 'static,
+) -> Result<T, Fault> {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result.map_err(|error| fault(address, &error)),
+        Err(error) => Err(Fault { kind: FaultKind::Unknown, why: format!("{address}: {error}") }),
+    }
+}
+
+fn fault(address: &str, error: &rusqlite::Error) -> Fault {
+    let kind = match error.sqlite_error_code() {
+        Some(ErrorCode::ConstraintViolation | ErrorCode::TooBig) => FaultKind::Rejected,
+        Some(ErrorCode::DatabaseBusy | ErrorCode::ReadOnly | ErrorCode::CannotOpen) => FaultKind::Unavailable,
+        _ => FaultKind::Unknown,
+    };
+    Fault { kind, why: format!("{address} says: {error}") }
+}
+
+impl Database for Sqlite {
+    fn address(&self) -> &str {
+        &self.address
+    }
+
+    fn assign<'a>(
+        &'a self,
+        kind: &'a str,
+        to: &'a Layout,
+        replacing: Option<&'a str>,
+    ) -> Answer<'a, (String, i64)> {
+        let (kind, to, replacing) = (kind.to_owned(), to.clone(), replacing.map(str::to_owned));
+        self.transaction(true, move |db, _| {
+            let assign = "INSERT INTO leasehold_entity_assignment VALUES (?1, ?2, ?3)
+                ON CONFLICT DO UPDATE SET group_name = ?2, shards = ?3 WHERE group_name = ?4";
+            if execute(db, assign, params![kind, to.name().as_str(), to.count(), replacing])? > 0 {
+                execute(db, "DELETE FROM leasehold_entity_owner WHERE kind = ?", [&kind])?;
+                for lease in leases(&to) {
+                    execute(db, ADD_OWNER, [&kind, &lease])?;
+                }
+            }
+            let group = "SELECT group_name, shards FROM leasehold_entity_assignment WHERE kind = ?";
+            db.query_row(group, [&kind], |row| Ok((row.get(0)?, row.get(1)?)))
+        })
+    }
+
+    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
+        self.transaction(parts.iter().any(Part::writes), move |db, now| {
+            let mut unwritten = Vec::new();
+            for (index, part) in parts.iter().enumerate() {
+                if part.writes() && advance_owner(db, part)? {
+                    write(db, part, now)?;
+                    continue;
+                }
+                let owner = "SELECT fence, process, sequence FROM leasehold_entity_owner WHERE kind = ? AND lease = ?";
+                let read = |row: &Row<'_>| Ok(OwnerRow { fence: row.get(0)?, process: row.get(1)?, sequence: row.get(2)? });
+                unwritten.push((index, first(db, owner, [&*part.kind, part.lease.as_str()], read)?));
+            }
+            Ok(unwritten)
+        })
+    }
+
+    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Found>>> {
+        self.transaction(false, move |db, now| reads.iter().map(|wanted| read(db, wanted, now)).collect())
+    }
+
+    fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
+        self.transaction(false, move |db, now| {
+            let AlarmSearch { kind, count, shards, except, limit } = search;
+            let (shards, except): (HashSet<_>, HashSet<_>) =
+                (shards.into_iter().collect(), except.into_iter().collect());
+            let sql =
+                "SELECT key, slot FROM leasehold_entity_alarm WHERE kind = ? AND due_at <= ? ORDER BY due_at";
+            let mut due = db.prepare_cached(sql)?;
+            let rows = due.query_map(params![&*kind, now], |row| Ok((row.get(0)?, row.get(1)?)))?;
+            let is_wanted = |(key, slot): &(String, u32)| {
+                shards.contains(&i64::from(slot % count)) && !except.contains(key)
+            };
+            rows.filter(|row| row.as_ref().map_or(true, is_wanted)).take(limit as usize).collect()
+        })
+    }
+
+    fn sweep(&self, limit: u32) -> Answer<'_, u32> {
+        let sweep = "DELETE FROM leasehold_entity_receipt
+            WHERE rowid IN (SELECT rowid FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT ?)";
+        self.transaction(true, move |db, now| Ok(execute(db, sweep, params![now, limit])? as u32))
+    }
+}
+
+const ADD_OWNER: &str = "INSERT OR IGNORE INTO leasehold_entity_owner (kind, lease) VALUES (?, ?)";
+
+/// Returns whether the owner row has allowed the part.
+fn advance_owner(db: &Connection, part: &Part) -> rusqlite::Result<bool> {
+    let Part { kind, lease, fence, previous, sequence, .. } = part;
+    if previous.is_none() && &**kind == CHECKPOINT {
+        execute(db, ADD_OWNER, [CHECKPOINT, lease.as_str()])?;
+    }
+    let advance = "UPDATE leasehold_entity_owner SET fence = ?3, process = ?4, sequence = ?6 WHERE kind = ?1 AND lease = ?2 AND CASE
+        WHEN ?5 IS NULL THEN fence < ?3 OR fence = ?3 AND process = ?4 AND sequence < ?6
+        ELSE fence = ?3 AND process = ?4 AND sequence = ?5 END";
+    Ok(execute(db, advance, params![&**kind, lease.as_str(), fence, *PROCESS, previous, sequence])? > 0)
+}
+
+fn write(db: &Connection, part: &Part, now: i64) -> rusqlite::Result<()> {
+    let kind = &*part.kind;
+    for (key, state) in &part.states {
+        let put = "INSERT INTO leasehold_entity_state VALUES (?1, ?2, ?3, CAST(?4 AS TEXT))
+            ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, state = excluded.state";
+        match state {
+            Some(state) => execute(db, put, params![kind, &**key, state.version, &*state.json])?,
+            None => {
+                execute(db, "DELETE FROM leasehold_entity_state WHERE kind = ? AND key = ?", [kind, key])?
+            }
+        };
+    }
+    for (key, alarm) in &part.alarms {
+        let put = "INSERT OR REPLACE INTO leasehold_entity_alarm VALUES (?, ?, ?, ?, ?)";
+        match alarm {
+            Some(set) => {
+                execute(db, put, params![kind, &**key, set.slot, now + millis(set.delay), set.failures])?
+            }
+            None => {
+                execute(db, "DELETE FROM leasehold_entity_alarm WHERE kind = ? AND key = ?", [kind, key])?
+            }
+        };
+    }
+    for (key, receipt) in &part.receipts {
+        let put = "INSERT INTO leasehold_entity_receipt VALUES (?, ?, ?, CAST(? AS TEXT), ?)";
+        execute(db, put, params![&*receipt.id, kind, &**key, &*receipt.reply, now + millis(receipt.keep)])?;
+    }
+    Ok(())
+}
+
+fn read(db: &Connection, Read { kind, key, of }: &Read, now: i64) -> rusqlite::Result<Option<Found>> {
+    // As bytes, so that a damaged text fails only its own key.
+    let json = |row: &Row<'_>| row.get::<_, Vec<u8>>(0).map(Bytes::from);
+    match of {
+        Table::State => {
+            let sql =
+                "SELECT CAST(state AS BLOB), version FROM leasehold_entity_state WHERE kind = ? AND key = ?";
+            first(db, sql, [&**kind, key], |row| {
+                Ok(Found::State(State { version: row.get(1)?, json: json(row)? }))
+            })
+        }
+        Table::Receipt(id) => {
+            let sql = "SELECT CAST(reply AS BLOB) FROM leasehold_entity_receipt WHERE call_id = ? AND kind = ? AND key = ?";
+            first(db, sql, [&**id, kind, key], |row| json(row).map(Found::Reply))
+        }
+        Table::Alarm => {
+            let sql = "SELECT ?3 - due_at, failures FROM leasehold_entity_alarm WHERE kind = ?1 AND key = ?2 AND +due_at <= ?3";
+            first(db, sql, params![&**kind, &**key, now], |row| {
+                let late = Duration::from_millis(row.get::<_, i64>(0)?.unsigned_abs());
+                Ok(Found::Alarm { late, failures: row.get(1)? })
+            })
+        }
+    }
+}
+
+fn execute(db: &Connection, sql: &str, values: impl Params) -> rusqlite::Result<usize> {
+    db.prepare_cached(sql)?.execute(values)
+}
+
+fn first<T>(
+    db: &Connection,
+    sql: &str,
+    values: impl Params,
+    read: impl FnOnce(&Row<'_>) -> rusqlite::Result<T>,
+) -> rusqlite::Result<Option<T>> {
+    db.prepare_cached(sql)?.query_row(values, read).optional()
+}

@@ -1,0 +1,57 @@
+//! The errors of this crate. Those of calls are [`CallError`](leasehold_service::CallError)s.
+
+use leasehold::{Lost, shards::ShardsError, store::Stale};
+use leasehold_service::NetworkError;
+
+/// A database cannot be used, or a checkpoint was not loaded or saved.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum StorageError {
+    /// An address or a setting cannot work, or the tables are missing or have a later layout.
+    #[error("{0}")]
+    Config(String),
+    /// The database cannot be reached, or has failed.
+    #[error("{0}")]
+    Database(String),
+    /// A value is too large, cannot be written as JSON and read again, or was rejected by the database. It was not saved.
+    #[error("{0}")]
+    Invalid(String),
+    /// The stored value has another version, or does not fit the type. It was not changed.
+    #[error("{0}")]
+    Unreadable(String),
+    /// The term is over.
+    #[error(transparent)]
+    Lost(#[from] Lost),
+    /// Another term has claimed the rows. This one has been ended.
+    #[error(transparent)]
+    Stale(#[from] Stale),
+    /// The claim on the rows is void: the term has claimed them again, or the database has lost commits.
+    #[error("{0}")]
+    Unclaimed(String),
+}
+
+impl StorageError {
+    /// Whether a value that was being saved may have been stored all the same.
+    #[must_use]
+    pub const fn is_unknown(&self) -> bool {
+        !matches!(self, Self::Config(_) | Self::Invalid(_) | Self::Unreadable(_))
+    }
+}
+
+/// A kind of entity is not served.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ServeError {
+    /// A setting cannot work, the database has failed, or the kind belongs to another group.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The network cannot serve, or the group was not joined.
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+}
+
+impl From<ShardsError> for ServeError {
+    fn from(error: ShardsError) -> Self {
+        Self::Network(error.into())
+    }
+}

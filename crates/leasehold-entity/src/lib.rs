@@ -1,0 +1,97 @@
+//! An actor for each key, whose state is a row in your PostgreSQL or SQLite database.
+//!
+//! A reply means that the change is committed, a repeated call takes effect once, and a former owner can neither write nor
+//! answer. `docs/guide/entities.md` has the guarantees and the limits.
+//!
+//! ```
+//! use leasehold::{BoxError, Node};
+//! use leasehold_entity::{Entities, Entity, Storage, Turn};
+//! use leasehold_service::{Network, Reply, Transport, call, protocol};
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Serialize, Deserialize)]
+//! enum Msg { Add(u64, Reply<u64>) }
+//! protocol!(Msg, name = "counter");
+//!
+//! #[derive(Default, Serialize, Deserialize)]
+//! struct Counter { count: u64 }
+//!
+//! impl Entity for Counter {
+//!     const KIND: &str = "counter";
+//!     type Protocol = Msg;
+//!     type Shared = ();
+//!
+//!     async fn handle(&mut self, Msg::Add(n, reply): Msg, _: &mut Turn<Self>) -> Result<(), BoxError> {
+//!         self.count += n;
+//!         reply.send(self.count);
+//!         Ok(())
+//!     }
+//! }
+//!
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), BoxError> {
+//! let node = Node::connect("memory:").await?;
+//! let network = Network::builder(&node, Transport::in_process()).start().await?;
+//! let storage = Storage::connect("memory:").await?;
+//! let _shards = storage.host::<Counter>(()).serve(&network, node.shards("counters", 16)).await?;
+//!
+//! let counters = Entities::<Msg>::new(&network, "counters", 16)?;
+//! assert_eq!(call!(counters.key("ada"), Msg::Add, 5)?, 5);
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Map
+//! * [`Entity`] and [`Turn`]: what you implement, and what its handlers are given.
+//! * [`Storage`]: the database. [`Host`] serves one kind of entity from it.
+//! * [`Entities`] and [`EntityRef`]: the side of the callers.
+//! * [`Checkpoint`]: a stored value for any elected worker or shard.
+//!
+//! The features `sqlite`, which is on by default, and `postgres` add the databases. A program that only calls needs neither.
+
+// Without a database, nothing reads a batch.
+#![cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code))]
+
+mod alarms;
+mod cache;
+mod checkpoint;
+mod committer;
+mod database;
+mod entity;
+mod error;
+mod health;
+mod host;
+mod proxy;
+mod shard;
+mod storage;
+mod turn;
+
+pub use checkpoint::Checkpoint;
+pub use entity::{Entity, Turn};
+pub use error::{ServeError, StorageError};
+pub use host::Host;
+pub use proxy::{Entities, EntityRef};
+pub use storage::Storage;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// Of all spans and log messages.
+const TARGET: &str = "leasehold::entity";
+
+/// The largest state, checkpoint or reply, in bytes of JSON.
+const MAX_JSON_BYTES: usize = 256 << 10;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // No code of users runs under these locks.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Checks a kind, a key or a call id. PostgreSQL cannot store a NUL in a text.
+fn check_name(what: &str, name: &str) -> Result<(), String> {
+    const MAX_BYTES: usize = 200;
+    match name.len() {
+        1..=MAX_BYTES if name.contains('\0') => Err(format!("the {what} contains a NUL")),
+        1..=MAX_BYTES => Ok(()),
+        bytes => Err(format!("the {what} has {bytes} bytes, but must have 1 to {MAX_BYTES}")),
+    }
+}

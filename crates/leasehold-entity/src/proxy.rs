@@ -1,0 +1,191 @@
+//! The caller's side.
+
+use crate::{check_name, database::SLOTS};
+use leasehold::store::AttemptId;
+use leasehold_service::{
+    CallError, Network, NetworkError, Protocol, Proxy, Reason, Reply, Sharded, Subscription, extension,
+};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
+use std::{
+    fmt,
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+/// Well within the time for which a receipt is kept.
+const LONGEST_TIMEOUT: Duration = Duration::from_mins(2);
+
+/// What accompanies a request. Replicas of different releases exchange it, so only add to it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Header {
+    pub(crate) key: Arc<str>,
+    pub(crate) id: Arc<str>,
+    pub(crate) attempt: Attempt,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Attempt {
+    /// The id is the proxy's, and no earlier attempt can have had an effect.
+    First,
+    /// The id is the proxy's, and the outcome of an earlier attempt is unknown.
+    Repeated,
+    /// The id is the user's, so any process may have sent it before.
+    Once,
+}
+
+/// Calls the entities of one group, on whichever replicas they run. `P` is their [protocol](crate::Entity::Protocol).
+///
+/// It watches the leases of the group, so make it once, and clone it. It needs no database.
+pub struct Entities<P>(Sharded<P>);
+
+impl<P: Protocol> Entities<P> {
+    /// A proxy for the group `name`, which has `count` shards.
+    ///
+    /// # Errors
+    /// [`NetworkError`] for an invalid name, a count that is no power of two up to 4,096, or a limit that is out of range.
+    pub fn new(network: &Network, name: impl AsRef<str>, count: u32) -> Result<Self, NetworkError> {
+        check_count(count).map_err(NetworkError::Config)?;
+        network.sharded(name, count).map(Self)
+    }
+
+    /// The entity with this key. This is cheap. Keys are compared byte by byte. One has 1 to 200 bytes and no NUL; calls to
+    /// any other are refused.
+    #[must_use]
+    pub fn key(&self, key: impl AsRef<str>) -> EntityRef<P> {
+        let key = key.as_ref();
+        EntityRef { proxy: self.0.key(key), key: key.into(), id: None }
+    }
+}
+
+pub(crate) fn check_count(count: u32) -> Result<(), String> {
+    if count.is_power_of_two() && count <= SLOTS {
+        return Ok(());
+    }
+    Err(format!("entities cannot have {count} shards: choose a power of two up to {SLOTS}, such as 64"))
+}
+
+/// Calls one entity. Created by [`Entities::key`].
+pub struct EntityRef<P> {
+    proxy: Proxy<P>,
+    key: Arc<str>,
+    id: Option<Arc<str>>,
+}
+
+impl<P: Protocol> EntityRef<P> {
+    /// A clone whose calls have this id, such as the idempotency key of an HTTP request. Once a call to this entity with the id
+    /// is committed, all others with it get the same reply, and have no effect, whatever their request. That holds for
+    /// [24 hours](crate::Host::keep_receipts), and for all processes. An id has 1 to 200 bytes, and no NUL.
+    #[must_use]
+    pub fn once(&self, id: impl AsRef<str>) -> Self {
+        Self { id: Some(id.as_ref().into()), ..self.clone() }
+    }
+
+    /// A clone with another time limit for each call, which includes the wait for a leader. Default: 30 s. More than 2 minutes
+    /// count as 2 minutes.
+    #[must_use]
+    pub fn timeout(&self, timeout: Duration) -> Self {
+        Self { proxy: self.proxy.timeout(timeout.min(LONGEST_TIMEOUT)), ..self.clone() }
+    }
+
+    /// Like [`Proxy::metadata`].
+    #[must_use]
+    pub fn metadata(&self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        Self { proxy: self.proxy.metadata(key, value), ..self.clone() }
+    }
+
+    /// Sends the request that `request` builds around a [`Reply`], and waits for the answer, which means that the turn is
+    /// committed. [`call!`](leasehold_service::call) is short for this.
+    ///
+    /// If the owner is lost, the call is repeated at the next one, up to three times, and takes effect at most once. If you drop
+    /// the future, the outcome is unknown.
+    ///
+    /// # Errors
+    /// [`CallError::NotDelivered`] and [`CallError::Failed`] if this call has had no effect. After [`CallError::Unknown`], only
+    /// a call with [`once`](Self::once) is safe to send again.
+    pub async fn ask<T: DeserializeOwned>(
+        &self,
+        request: impl FnOnce(Reply<T>) -> P::Request,
+    ) -> Result<T, CallError> {
+        self.send(request(Reply::none())).await
+    }
+
+    /// Like [`ask`](Self::ask), for a request without a [`Reply`]. It also waits for the commit.
+    ///
+    /// # Errors
+    /// Like [`ask`](Self::ask).
+    pub async fn tell(&self, request: P::Request) -> Result<(), CallError> {
+        self.send::<IgnoredAny>(request).await.map(drop)
+    }
+
+    /// Subscribes to the [events](crate::Turn::publish) of this entity, like [`Proxy::subscribe`]. The process receives those of
+    /// the whole shard, so their sequence numbers skip, and a [`Gap`](leasehold_service::Gap) may concern only other keys.
+    ///
+    /// # Errors
+    /// If the key is invalid, if no leader is reached within the timeout, or if the leader refuses this caller.
+    pub async fn subscribe(&self) -> Result<Subscription<P::Event>, Reason> {
+        check_name("key", &self.key).map_err(Reason::Malformed)?;
+        extension::subscribe(&self.proxy, &self.key).await
+    }
+
+    async fn send<T: DeserializeOwned>(&self, request: P::Request) -> Result<T, CallError> {
+        let id = self.id.clone().unwrap_or_else(new_call_id);
+        let header = |is_repeated| {
+            let attempt = match self.id {
+                Some(_) => Attempt::Once,
+                None if is_repeated => Attempt::Repeated,
+                None => Attempt::First,
+            };
+            let header = Header { key: self.key.clone(), id: id.clone(), attempt }.checked()?;
+            serde_json::to_vec(&header).map_err(|error| Reason::Malformed(error.to_string()))
+        };
+        extension::call(&self.proxy, request, &header).await
+    }
+}
+
+impl Header {
+    pub(crate) fn checked(self) -> Result<Self, Reason> {
+        check_name("key", &self.key)
+            .and_then(|()| check_name("call id", &self.id))
+            .map_err(Reason::Malformed)?;
+        Ok(self)
+    }
+}
+
+/// The ids of a process ascend, so their receipts fill the index from one place.
+fn new_call_id() -> Arc<str> {
+    static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    format!("{:.16}-{:012x}", *PROCESS, NEXT.fetch_add(1, Relaxed)).into()
+}
+
+impl<P> Clone for Entities<P> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<P> Clone for EntityRef<P> {
+    fn clone(&self) -> Self {
+        Self { proxy: self.proxy.clone(), key: self.key.clone(), id: self.id.clone() }
+    }
+}
+
+impl<P> fmt::Debug for Entities<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Entities").field(&self.0).finish()
+    }
+}
+
+/// Without the key, which may be a secret.
+impl<P> fmt::Debug for EntityRef<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("EntityRef").field(&self.proxy).finish()
+    }
+}

@@ -1,0 +1,179 @@
+//! Runs the user's code for one turn: from the JSON of a state to the JSON of the next. Only this file knows its types.
+
+use crate::{
+    Entity, MAX_JSON_BYTES, Turn,
+    committer::{Lineage, Owner},
+    database::State,
+};
+use bytes::Bytes;
+use futures_util::{FutureExt, future::BoxFuture};
+use leasehold::store::causes;
+use leasehold_service::{
+    Reason,
+    extension::{KeyedCall, decode},
+};
+use serde::{Serialize, de::DeserializeOwned};
+use std::{any::Any, error::Error, fmt::Display, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+
+const MAX_EVENT_BYTES: usize = 1 << 20;
+/// Each event is sent with its key.
+const EVENT_OVERHEAD: usize = 256;
+/// An error travels in a header of HTTP/2.
+const MAX_ERROR_BYTES: usize = 500;
+
+/// What a handler has asked for.
+#[derive(Default)]
+pub(crate) struct Effects {
+    /// `Some(None)` cancels it.
+    pub(crate) alarm: Option<Option<Duration>>,
+    pub(crate) deletes: bool,
+    events: Vec<Bytes>,
+    event_bytes: usize,
+    failure: Option<String>,
+}
+
+impl Effects {
+    pub(crate) fn publish(&mut self, json: serde_json::Result<Vec<u8>>) {
+        self.event_bytes += EVENT_OVERHEAD + json.as_ref().map_or(0, Vec::len);
+        match json {
+            _ if self.event_bytes > MAX_EVENT_BYTES => {
+                self.failure = Some(format!("its events exceed {MAX_EVENT_BYTES} bytes"));
+            }
+            Ok(json) => self.events.push(json.into()),
+            Err(error) => self.failure = Some(format!("an event cannot be written as JSON: {error}")),
+        }
+    }
+}
+
+/// The result of a turn that has succeeded.
+#[derive(Default)]
+pub(crate) struct Outcome {
+    /// `None` if it is unchanged; `Some(None)` if it is deleted.
+    pub(crate) state: Option<Option<State>>,
+    pub(crate) alarm: Option<Option<Duration>>,
+    pub(crate) events: Vec<Bytes>,
+    pub(crate) reply: Bytes,
+}
+
+impl Outcome {
+    pub(crate) const fn has_effect(&self) -> bool {
+        self.state.is_some() || self.alarm.is_some() || !self.events.is_empty()
+    }
+}
+
+pub(crate) struct Input<'a> {
+    pub(crate) owner: &'a Arc<Owner>,
+    pub(crate) lineage: &'a Arc<Lineage>,
+    pub(crate) stored: Option<State>,
+    /// `None` for an alarm.
+    pub(crate) call: Option<&'a KeyedCall>,
+}
+
+pub(crate) trait Runner: Send + Sync {
+    fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Reason>>;
+}
+
+pub(crate) struct RunnerOf<E: Entity>(pub(crate) Arc<E::Shared>);
+
+impl<E: Entity> Runner for RunnerOf<E> {
+    fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Reason>> {
+        let caught = AssertUnwindSafe(run::<E>(&self.0, input)).catch_unwind();
+        caught.map(|ran| ran.unwrap_or_else(|panic| Err(panicked(&*panic)))).boxed()
+    }
+}
+
+async fn run<E: Entity>(shared: &Arc<E::Shared>, input: Input<'_>) -> Result<Outcome, Reason> {
+    let Input { owner, lineage, stored, call } = input;
+    let (request, reply) = call.map(KeyedCall::request::<E::Protocol>).transpose()?.unzip();
+    let mut entity: E = stored.as_ref().map_or_else(|| Ok(E::default()), read).map_err(failed)?;
+    // Not the stored JSON: it may be that of an older version, and each hash map has an order of its own.
+    let before = serde_json::to_vec(&entity).ok();
+
+    let (shared, owner, lineage) = (shared.clone(), owner.clone(), lineage.clone());
+    let mut turn = Turn::<E> { shared, owner, lineage, effects: Effects::default() };
+    let handled = match request {
+        Some(request) => entity.handle(request, &mut turn).await,
+        None => entity.alarm(&mut turn).await,
+    };
+    handled.map_err(|error| failed(with_causes(&*error)))?;
+    let Effects { alarm, deletes, events, failure, .. } = turn.effects;
+    failure.map_or(Ok(()), |why| Err(failed(why)))?;
+
+    let reply = match reply.flatten().map(|reply| reply.take()) {
+        None => Bytes::from_static(b"null"),
+        Some(Ok(json)) => check_size("reply", json.len()).map(|()| json).map_err(failed)?,
+        Some(Err(Reason::NoReply)) => return Err(failed("the handler returned without sending its reply")),
+        Some(Err(Reason::LeaderLost)) => return Err(Reason::NotReady),
+        Some(Err(reason)) => return Err(failed(format_args!("its reply cannot be sent: {reason}"))),
+    };
+    let state = if deletes {
+        Some(None)
+    } else {
+        let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
+        let json = encode("state", &entity, before.as_deref()).map_err(failed)?;
+        json.map(|json| Some(State { version, json }))
+    };
+    Ok(Outcome { state, alarm, events, reply })
+}
+
+fn read<E: Entity>(State { version, json }: &State) -> Result<E, String> {
+    let newest = E::READS_UP_TO.max(E::VERSION);
+    let read = match u32::try_from(*version) {
+        Ok(old) if old < E::VERSION => {
+            let json = str::from_utf8(json).map_err(|error| error.to_string());
+            json.and_then(|json| E::upgrade(old, json).map_err(|error| with_causes(&*error)))
+        }
+        Ok(known) if known <= newest => parse(json),
+        _ => Err(format!("this program reads versions up to {newest}")),
+    };
+    read.map_err(|why| format!("the stored state, of version {version}, cannot be read: {why}"))
+}
+
+/// Its error quotes no value.
+pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
+    decode(json).map_err(|reason| match reason {
+        Reason::Malformed(why) => why,
+        other => other.to_string(),
+    })
+}
+
+/// The JSON of a value that is to be stored, or `None` if that is `unchanged`.
+pub(crate) fn encode<T: Serialize + DeserializeOwned>(
+    what: &str,
+    value: &T,
+    unchanged: Option<&[u8]>,
+) -> Result<Option<Bytes>, String> {
+    let json =
+        serde_json::to_vec(value).map_err(|why| format!("the {what} cannot be written as JSON: {why}"))?;
+    if unchanged == Some(&json) {
+        return Ok(None);
+    }
+    check_size(what, json.len())?;
+    // A NaN, for example, is written as `null`.
+    parse::<T>(&json).map_err(|why| format!("the {what} could not be read again: {why}"))?;
+    Ok(Some(json.into_boxed_slice().into()))
+}
+
+fn check_size(what: &str, bytes: usize) -> Result<(), String> {
+    if bytes > MAX_JSON_BYTES {
+        return Err(format!("the {what} has {bytes} bytes as JSON, but may have {MAX_JSON_BYTES}"));
+    }
+    Ok(())
+}
+
+pub(crate) fn failed(why: impl Display) -> Reason {
+    let mut why = why.to_string();
+    why.truncate(why.floor_char_boundary(MAX_ERROR_BYTES));
+    Reason::Turn(why)
+}
+
+fn with_causes(error: &(dyn Error + 'static)) -> String {
+    let text = error.to_string();
+    let causes = error.source().map(|source| causes(&text, source));
+    text + &causes.unwrap_or_default()
+}
+
+fn panicked(panic: &(dyn Any + Send)) -> Reason {
+    let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref().map(String::as_str));
+    failed(format_args!("the handler panicked: {}", text.unwrap_or("without a message")))
+}
