@@ -3,7 +3,7 @@
 use crate::{
     Storage, StorageError,
     committer::{Lineage, Owner, Writes},
-    database::{CHECKPOINT, Found, Read, State, Table},
+    database::{CHECKPOINT, Found, State, Table},
     turn::{encode, parse},
 };
 use leasehold::Term;
@@ -44,8 +44,8 @@ impl Storage {
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
         let owner = Owner::new(self, CHECKPOINT.into(), term.clone(), None);
         owner.claim().await?;
-        let read = Read { kind: owner.kind.clone(), key: term.name().as_str().into(), of: Table::State };
-        let saved = match self.read(vec![read]).await.pop().flatten() {
+        let saved = match owner.read(&term.name().as_str().into(), vec![Table::State]).await?.pop().flatten()
+        {
             Some(Found::State(state)) => Some(state),
             _ => None,
         };

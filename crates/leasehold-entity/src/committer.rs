@@ -5,7 +5,9 @@
 
 use crate::{
     Storage, StorageError, TARGET,
-    database::{Alarm, Database, Fault, FaultKind, OwnerRow, PROCESS, Part, Receipt, State},
+    database::{
+        Alarm, Database, Fault, FaultKind, Found, OwnerRow, PROCESS, Part, Read, Receipt, State, Table,
+    },
     health::{Connection, Health},
     storage::retry_pauses,
 };
@@ -47,9 +49,11 @@ pub(crate) struct Owner {
     pub(crate) storage: Storage,
     pub(crate) kind: Arc<str>,
     pub(crate) term: Term,
+    /// Unique and ascending in this process.
+    pub(crate) number: u64,
     /// Set for a shard.
     served: Option<(Outlet, Instruments)>,
-    /// The sequence numbers of its last part that wrote, which is 0 before the claim, and of its next.
+    /// The sequence numbers of its last part that wrote, and of the one that is being sent. 0 if there is none.
     last: AtomicI64,
     next: AtomicI64,
     /// Why it can commit no more.
@@ -96,9 +100,10 @@ impl Owner {
         term: Term,
         served: Option<(Outlet, Instruments)>,
     ) -> Arc<Self> {
-        let (last, next) = (AtomicI64::new(0), AtomicI64::new(new_sequence()));
+        let (last, next) = (AtomicI64::new(0), AtomicI64::new(0));
         let (end, is_retired) = (OnceLock::new(), AtomicBool::new(false));
-        Arc::new(Self { storage: storage.clone(), kind, term, served, last, next, end, is_retired })
+        let number = new_sequence().unsigned_abs();
+        Arc::new(Self { storage: storage.clone(), kind, term, number, served, last, next, end, is_retired })
     }
 
     /// Must succeed before the first read. A write of a former owner is then either seen by that read, or refused.
@@ -165,7 +170,10 @@ impl Owner {
         }
         let previous = Some(self.last.load(SeqCst)).filter(|last| *last > 0);
         let only_reads = states.is_empty() && alarms.is_empty() && receipts.is_empty();
-        let sequence = previous.filter(|_| only_reads).unwrap_or_else(|| self.next.load(SeqCst));
+        let sequence = previous.filter(|_| only_reads).unwrap_or_else(|| {
+            let _ = self.next.compare_exchange(0, new_sequence(), SeqCst, SeqCst);
+            self.next.load(SeqCst)
+        });
         let (kind, lease, fence) =
             (self.kind.clone(), self.term.name().clone(), self.term.fence().get().cast_signed());
         Part { kind, lease, fence, previous, sequence, states, alarms, receipts }
@@ -184,7 +192,7 @@ impl Owner {
         let is_own = row.fence == part.fence && row.process == *PROCESS;
         if is_own && row.sequence == part.sequence {
             Ok(())
-        } else if is_own && row.sequence > part.sequence {
+        } else if is_own && row.sequence > part.previous.unwrap_or(part.sequence) {
             Err(StorageError::Unclaimed(format!(
                 "this term of {lease} has claimed its rows again; use the later claim"
             )))
@@ -194,10 +202,40 @@ impl Owner {
             self.term.outranked(stale);
             Err(stale.into())
         } else {
-            let why = "the database has lost commits that it had confirmed, as after a restore or a failover to a lagging server";
-            tracing::error!(target: TARGET, %lease, "{why}");
-            Err(StorageError::Unclaimed(why.into()))
+            Err(self.lost_commits())
         }
+    }
+
+    fn lost_commits(&self) -> StorageError {
+        let why = "the database has lost commits that it had confirmed, as after a restore or a failover to a lagging server";
+        tracing::error!(target: TARGET, lease = %self.term.name(), "{why}");
+        StorageError::Unclaimed(why.into())
+    }
+
+    /// Reads rows of one key. While the database fails, this waits. An error ends the owner.
+    pub(crate) async fn read(
+        self: &Arc<Self>,
+        key: &Arc<str>,
+        tables: Vec<Table>,
+    ) -> Result<Vec<Option<Found>>, StorageError> {
+        // Reads have a connection of their own. After a failover, it may still lead to the former server.
+        let committed = (self.term.fence().get().cast_signed(), self.last.load(SeqCst));
+        let rows = tables
+            .into_iter()
+            .map(|of| (key.clone(), of))
+            .chain([(self.term.name().as_str().into(), Table::Owner)]);
+        let mut found = self
+            .storage
+            .read(rows.map(|(key, of)| Read { kind: self.kind.clone(), key, of }).collect())
+            .await;
+        match found.pop().flatten() {
+            Some(Found::Owner { fence, sequence }) if (fence, sequence) >= committed => return Ok(found),
+            // The group may have been replaced, and then the commit says so.
+            None => self.confirm(&Lineage::new(key.clone())).await?,
+            Some(_) => {}
+        }
+        self.storage.0.database.reconnect_reads();
+        Err(self.end.get_or_init(|| self.lost_commits()).clone())
     }
 }
 
@@ -267,6 +305,17 @@ struct Batch {
     is_in_doubt: bool,
 }
 
+impl Batch {
+    fn split_off_later_owners(&mut self) -> Option<Self> {
+        let is_successor = |pair: &[Change]| {
+            let (a, b) = (&pair[0].owner, &pair[1].owner);
+            !Arc::ptr_eq(a, b) && a.term.name() == b.term.name() && a.kind == b.kind
+        };
+        let at = self.changes.windows(2).position(is_successor)?;
+        Some(Self { changes: self.changes.split_off(at + 1), is_in_doubt: false })
+    }
+}
+
 struct Batcher {
     database: Arc<dyn Database>,
     health: Arc<Health>,
@@ -278,6 +327,10 @@ impl Batcher {
     async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Change>) {
         while let Some(first) = queue.recv().await {
             let mut batches = vec![self.collect(first, &mut queue)];
+            // One statement cannot change an owner row twice, so a later owner of the same lease goes after the earlier one.
+            while let Some(later) = batches[0].split_off_later_owners() {
+                batches.insert(0, later);
+            }
             while let Some(mut batch) = batches.pop() {
                 if let Err(fault) = self.commit(&mut batch).await {
                     batches.extend(self.isolate(batch, &fault).into_iter().flatten());
@@ -311,14 +364,9 @@ impl Batcher {
                 break;
             }
         }
-        // The address tells two owners of one lease apart. The order of the leases keeps processes from a deadlock.
-        fn order(change: &Change) -> (&str, &str, *const Owner, &str) {
-            (
-                change.owner.term.name().as_str(),
-                &change.owner.kind,
-                Arc::as_ptr(&change.owner),
-                &change.lineage.key,
-            )
+        // The order of the leases keeps processes from a deadlock.
+        fn order(change: &Change) -> (&str, &str, u64, &str) {
+            (change.owner.term.name().as_str(), &change.owner.kind, change.owner.number, &change.lineage.key)
         }
         changes.sort_by(|a, b| order(a).cmp(&order(b)));
         Batch { changes, is_in_doubt: false }
@@ -384,7 +432,7 @@ impl Batcher {
         }
         for (owner, part) in owners.iter().zip(&*parts).filter(|(_, part)| part.writes()) {
             owner.last.store(part.sequence, SeqCst);
-            owner.next.store(new_sequence(), SeqCst);
+            owner.next.store(0, SeqCst);
         }
         for change in changes.drain(..) {
             let result = change.owner.end.get().cloned().map_or(Ok(()), Err);

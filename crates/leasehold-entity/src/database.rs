@@ -46,6 +46,9 @@ pub(crate) trait Database: Send + Sync {
     /// Returns one value for each read.
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Found>>>;
 
+    /// The next read is to use a new connection.
+    fn reconnect_reads(&self) {}
+
     /// The keys and slots of due alarms, the oldest first.
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>>;
 
@@ -138,12 +141,15 @@ pub(crate) enum Table {
     Receipt(Arc<str>),
     /// Only if it is due.
     Alarm,
+    /// Its key is a lease.
+    Owner,
 }
 
 pub(crate) enum Found {
     State(State),
     Reply(Bytes),
     Alarm { late: Duration, failures: i64 },
+    Owner { fence: i64, sequence: i64 },
 }
 
 pub(crate) struct AlarmSearch {

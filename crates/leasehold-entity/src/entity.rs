@@ -9,7 +9,7 @@ use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt, sync::Arc, time::Duration};
 
-/// The state of one key, and its handlers. A key without a row starts as `Default`.
+/// The state of one key, and its handlers. A key gets its row with its first change, and until then begins each turn as `Default`.
 ///
 /// A *turn* is one run of [`handle`](Self::handle) or [`alarm`](Self::alarm). The turns of a key run one after the other. Each
 /// begins with the state as it is read from its JSON, so a field that serde skips is not kept.

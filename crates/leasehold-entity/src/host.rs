@@ -96,7 +96,7 @@ impl<E: Entity> Host<E> {
 
     /// Takes this kind over from the group `former`, to change the number of shards. No row is moved. The former group can
     /// commit nothing from then on, and its callers fail until they use the new name and count. Once that has happened, this
-    /// setting does nothing.
+    /// setting does nothing. Replicas of the former group stay out of service until they are restarted.
     pub fn replacing(mut self, former: impl Into<String>) -> Self {
         self.settings.replacing = Some(former.into());
         self

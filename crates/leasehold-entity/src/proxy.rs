@@ -189,3 +189,13 @@ impl<P> fmt::Debug for EntityRef<P> {
         f.debug_tuple("EntityRef").field(&self.proxy).finish()
     }
 }
+
+#[test]
+fn the_header_keeps_its_format() {
+    for (attempt, name) in
+        [(Attempt::First, "first"), (Attempt::Repeated, "repeated"), (Attempt::Once, "once")]
+    {
+        let header = serde_json::to_string(&Header { key: "a\n".into(), id: "7".into(), attempt }).unwrap();
+        assert_eq!(header, format!(r#"{{"key":"a\n","id":"7","attempt":"{name}"}}"#));
+    }
+}

@@ -58,6 +58,13 @@ impl Session {
         self.0.server.config.migrates
     }
 
+    /// The next query opens a new connection.
+    pub fn reconnect(&self) {
+        if let Some(Ok(connection)) = self.0.quick().connection(&self.0.server).peek() {
+            connection.doubt();
+        }
+    }
+
     /// Sends a query once.
     pub async fn query(&self, query: &Query, values: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, Failure> {
         let failure = |error: DriverError, refusal| Failure {

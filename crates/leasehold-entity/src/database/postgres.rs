@@ -176,18 +176,21 @@ impl Postgres {
                 Table::State => ("s", ""),
                 Table::Receipt(id) => ("r", &**id),
                 Table::Alarm => ("a", ""),
+                Table::Owner => ("o", ""),
             })
             .unzip();
         let (kinds, keys): (Vec<_>, Vec<_>) = reads.iter().map(|read| (&*read.kind, &*read.key)).unzip();
         let mut found: Vec<_> = reads.iter().map(|_| None).collect();
         for row in self.query(&self.reads, &self.read, &[&tables, &kinds, &keys, &ids]).await? {
-            let (at, number) = (index(&row, reads.len())?, get(&row, 1)?);
+            let (at, first, second) = (index(&row, reads.len())?, get(&row, 1)?, get::<i64>(&row, 3)?);
             let json = Bytes::copy_from_slice(get::<&str>(&row, 2)?.as_bytes());
-            let late = Duration::from_millis(get::<i64>(&row, 3)?.unsigned_abs());
             found[at] = Some(match reads[at].of {
-                Table::State => Found::State(State { version: number, json }),
+                Table::State => Found::State(State { version: first, json }),
                 Table::Receipt(_) => Found::Reply(json),
-                Table::Alarm => Found::Alarm { late, failures: number },
+                Table::Alarm => {
+                    Found::Alarm { failures: first, late: Duration::from_millis(second.unsigned_abs()) }
+                }
+                Table::Owner => Found::Owner { fence: first, sequence: second },
             });
         }
         Ok(found)
@@ -219,6 +222,10 @@ impl Database for Postgres {
 
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Found>>> {
         self.read_rows(reads).boxed()
+    }
+
+    fn reconnect_reads(&self) {
+        self.reads.reconnect();
     }
 
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {

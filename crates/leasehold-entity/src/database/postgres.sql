@@ -75,7 +75,8 @@ BEGIN
     ON CONFLICT (kind) DO UPDATE SET group_name = excluded.group_name, shards = excluded.shards
     WHERE a.group_name = replacing;
   IF FOUND THEN
-    -- This waits for running commits of the former group, and refuses all later ones.
+    -- This waits for running commits of the former group, and refuses all later ones. Commits lock in the same order.
+    PERFORM FROM @schema@.owner WHERE kind = of_kind ORDER BY lease FOR UPDATE;
     DELETE FROM @schema@.owner WHERE kind = of_kind;
     INSERT INTO @schema@.owner (kind, lease) SELECT of_kind, unnest(leases);
   END IF;
@@ -149,7 +150,16 @@ BEGIN
           WHERE r.part = ANY (written);
       END IF;
     EXCEPTION WHEN lock_not_available THEN
-      RAISE SQLSTATE 'LH001' USING MESSAGE = 'another transaction has locked its row';
+      -- It may also have been the lock for extending a table.
+      BEGIN
+        PERFORM FROM unnest(s_part, s_key) s(part, key)
+          JOIN @schema@.state t ON t.kind = kinds[s.part] AND t.key = s.key FOR UPDATE OF t NOWAIT;
+        PERFORM FROM unnest(a_part, a_key) a(part, key)
+          JOIN @schema@.alarm t ON t.kind = kinds[a.part] AND t.key = a.key FOR UPDATE OF t NOWAIT;
+      EXCEPTION WHEN lock_not_available THEN
+        RAISE SQLSTATE 'LH001' USING MESSAGE = 'another transaction has locked its row';
+      END;
+      RAISE;
     END;
     IF cardinality(written) = cardinality(kinds) THEN
       RETURN;
@@ -167,14 +177,17 @@ BEGIN
     WHERE p.n <> ALL (written);
 END $$;
 
--- Reads states ('s'), receipts ('r') and due alarms ('a'). Each row has the position of what was asked for.
+-- Reads states ('s'), receipts ('r'), due alarms ('a') and owner rows ('o'). Each row has the position of what was asked for.
 CREATE FUNCTION @schema@.read_batch(tables text[], kinds text[], keys text[], ids text[])
-RETURNS TABLE (at_position bigint, its_number bigint, its_json text, late_millis bigint)
+RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint)
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
   IF pg_is_in_recovery() THEN
     RAISE read_only_sql_transaction USING MESSAGE = 'this server is a standby, and may lag';
   END IF;
+  RETURN QUERY SELECT w.n, t.fence, ''::text, t.sequence
+    FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n)
+    JOIN @schema@.owner t ON t.kind = w.kind AND t.lease = w.key WHERE w.source = 'o';
   IF 's' = ANY (tables) THEN
     RETURN QUERY SELECT w.n, t.version, t.state::text, 0::bigint
       FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n)

@@ -52,7 +52,8 @@ impl Sqlite {
         let path = config.path().to_owned();
         let address = format!("sqlite:{}", path.display());
         // A store of leases refuses a file that has only other tables. So it makes the file, which can then have both.
-        if !path.metadata().is_ok_and(|file| file.len() > 0) {
+        let file = path.clone();
+        if blocking(&address, move || is_empty(&file)).await? {
             SqliteStore::open(url).await.map_err(|error| StorageError::Database(error.to_string()))?;
         }
         let (writer, reader) = blocking(&address, move || Ok((connect(&path)?, connect(&path)?))).await?;
@@ -61,7 +62,8 @@ impl Sqlite {
 
     async fn install(self) -> Result<Self, StorageError> {
         let version = self.transaction(true, |db, _| {
-            if !db.table_exists(None, "leasehold_entity_layout")? {
+            let find = "SELECT 1 FROM sqlite_schema WHERE name = 'leasehold_entity_layout'";
+            if first(db, find, (), |_| Ok(()))?.is_none() {
                 db.execute_batch(include_str!("sqlite.sql"))?;
             }
             Ok(first(db, "SELECT version FROM leasehold_entity_layout", (), |row| row.get(0))?.unwrap_or(0))
@@ -87,6 +89,14 @@ impl Sqlite {
             transaction.commit().map(|()| value)
         }))
     }
+}
+
+/// Another process may be creating it.
+fn is_empty(path: &Path) -> rusqlite::Result<bool> {
+    if !path.metadata().is_ok_and(|file| file.len() > 0) {
+        return Ok(true);
+    }
+    lock(&*connect(path)?).query_row("SELECT count(*) = 0 FROM sqlite_schema", (), |row| row.get(0))
 }
 
 fn connect(path: &Path) -> rusqlite::Result<Shared> {
@@ -187,7 +197,17 @@ impl Database for Sqlite {
     fn sweep(&self, limit: u32) -> Answer<'_, u32> {
         let sweep = "DELETE FROM leasehold_entity_receipt
             WHERE rowid IN (SELECT rowid FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT ?)";
-        self.transaction(true, move |db, now| Ok(execute(db, sweep, params![now, limit])? as u32))
+        let any = "SELECT 1 FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT 1";
+        Box::pin(async move {
+            // A process that is paused while it writes holds up all others, so an idle one must not write.
+            match self.transaction(false, |db, now| first(db, any, [now], |_| Ok(()))).await? {
+                Some(()) => {
+                    self.transaction(true, move |db, now| Ok(execute(db, sweep, params![now, limit])? as u32))
+                        .await
+                }
+                None => Ok(0),
+            }
+        })
     }
 }
 
@@ -249,6 +269,12 @@ fn read(db: &Connection, Read { kind, key, of }: &Read, now: i64) -> rusqlite::R
         Table::Receipt(id) => {
             let sql = "SELECT CAST(reply AS BLOB) FROM leasehold_entity_receipt WHERE call_id = ? AND kind = ? AND key = ?";
             first(db, sql, [&**id, kind, key], |row| json(row).map(Found::Reply))
+        }
+        Table::Owner => {
+            let sql = "SELECT fence, sequence FROM leasehold_entity_owner WHERE kind = ? AND lease = ?";
+            first(db, sql, [&**kind, key], |row| {
+                Ok(Found::Owner { fence: row.get(0)?, sequence: row.get(1)? })
+            })
         }
         Table::Alarm => {
             let sql = "SELECT ?3 - due_at, failures FROM leasehold_entity_alarm WHERE kind = ?1 AND key = ?2 AND +due_at <= ?3";

@@ -1,0 +1,13 @@
+//! Entities and checkpoints through their public API.
+
+#![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
+
+mod alarms;
+mod calls;
+mod cart;
+mod checkpoints;
+mod cluster;
+mod failures;
+mod storage;
+mod telemetry;
+mod versions;

@@ -1,0 +1,126 @@
+//! Addresses, the installation of the tables, and poolers.
+
+use crate::{
+    cart::{Cart, Msg},
+    cluster::{Cluster, Database, MINUTE, SECOND, add, group, items, network, on_both},
+};
+use futures_util::future::join_all;
+use leasehold_entity::{Entities, Host, Storage};
+use leasehold_testkit::{
+    postgres::{PgBouncer, PoolMode, Postgres},
+    steps::eventually,
+};
+use std::time::Duration;
+
+on_both!(
+    several_processes_install_at_once_and_the_leases_can_share_the_database,
+    the_tables_of_a_later_release_are_refused,
+);
+
+async fn refusal(url: &str) -> String {
+    Storage::connect(url).await.unwrap_err().to_string()
+}
+
+async fn several_processes_install_at_once_and_the_leases_can_share_the_database(cluster: Cluster) {
+    let url = cluster.url();
+    let url = &format!("{url}{}", if url.starts_with("sqlite") { "?busy_timeout=30s" } else { "" });
+    for installed in join_all((0..4).map(|_| Storage::install(url))).await {
+        installed.unwrap();
+    }
+    assert_eq!(cluster.sql("SELECT version FROM @layout"), "1");
+    leasehold::migrate(url).await.unwrap();
+    let node = leasehold::Node::connect(url).await.unwrap();
+    let a =
+        cluster.serve(node, &Storage::connect(&format!(" \"{url}\"\n")).await.unwrap(), |host| host).await;
+    assert_eq!(add(&a.carts.key("ada"), "tea").await, Ok(1));
+}
+
+async fn the_tables_of_a_later_release_are_refused(cluster: Cluster) {
+    cluster.storage().await;
+    cluster.sql("UPDATE @layout SET version = 2");
+    let error = Storage::install(&cluster.url()).await.unwrap_err().to_string();
+    assert!(error.contains("layout 2") && error.contains("upgrade this program"), "{error}");
+}
+
+#[tokio::test]
+async fn an_address_that_cannot_work_is_refused_without_its_password() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(
+        dir.path().join("text"),
+        "This is no database, but it is long enough for a header.".repeat(9),
+    )
+    .unwrap();
+    for (url, cause) in [
+        ("redis://app:secret@db".into(), "postgres://…, sqlite:PATH or memory:"),
+        ("app:secret@db".into(), "postgres://…"),
+        ("postgres://app:secret@db/shop?shema=x".into(), "shema"),
+        ("sqlite:".into(), "path"),
+        (format!("sqlite:{}/text", dir.path().display()), "not a database"),
+    ] {
+        let error = refusal(&url).await;
+        assert!(error.contains(cause) && !error.contains("secret"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_setting_that_cannot_work_is_refused_and_assigns_nothing() {
+    let cluster = Cluster::sqlite();
+    let (node, storage) = (cluster.node("a").await, cluster.storage().await);
+    let network = network(&node).await;
+    let carts = Entities::<Msg>::new(&network, "carts", 2).unwrap();
+    let host = || storage.host::<Cart>((cluster.probe.clone(), carts.clone()));
+    let cases: [(Host<Cart>, _, _); 4] = [
+        (host(), 12, "power of two"),
+        (host().turn_timeout(Duration::ZERO), 2, "turn_timeout"),
+        (host().keep_receipts(SECOND), 2, "from 5 minutes"),
+        (host().replacing("carts"), 2, "cannot replace itself"),
+    ];
+    for (host, count, cause) in cases {
+        let error = host.serve(&network, group(&node, "carts", count)).await.unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+    assert_eq!(cluster.sql("SELECT count(*) FROM @assignment"), "0");
+}
+
+#[tokio::test]
+async fn the_printed_sql_and_its_rights_serve_a_role_behind_a_pooler() {
+    let server =
+        Postgres::new().config("default_transaction_isolation", "serializable").start().await.unwrap();
+    let bouncer = PgBouncer::new(PoolMode::Transaction).config("default_pool_size", "2");
+    let bouncer = bouncer.in_front_of(&server).await.unwrap();
+    let url = bouncer.url();
+    let missing = refusal(&url).await;
+    assert!(missing.contains("Storage::install") && missing.contains("leasehold_entity"), "{missing}");
+
+    let sql = Storage::postgres_sql("leasehold").unwrap();
+    let rights: String = sql.lines().filter_map(|line| line.strip_prefix("--   ")).collect();
+    server.sql(&format!("{sql} {sql} CREATE ROLE app LOGIN; {rights} ALTER ROLE postgres SET role = app"));
+    // The sessions that the pooler has opened have the former role.
+    server.sql("SET role = none; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'postgres' AND pid <> pg_backend_pid()");
+    assert_eq!(server.sql("SELECT current_user"), "app");
+    let cluster = Cluster::new(Database::Postgres(Box::new(server)));
+    let storage =
+        leasehold_testkit::steps::poll("it connects", async || Storage::install(&url).await.ok()).await;
+    let a = cluster.serve(cluster.node("a").await, &storage, |host| host.max_cached(0)).await;
+    let carts: Vec<_> = (0..50).map(|n| a.carts.key(n.to_string()).timeout(MINUTE)).collect();
+    for result in join_all(carts.iter().map(async |cart| add(&cart.once("order"), "tea").await)).await {
+        assert_eq!(result, Ok(1));
+    }
+    carts[0].tell(Msg::SetAlarm(Duration::ZERO, Vec::new())).await.unwrap();
+    eventually("the alarm has run", async || items(&carts[0]).await == ["tea", "alarm"]).await;
+}
+
+#[tokio::test]
+async fn commits_are_forced_even_if_the_server_does_not_force_them() {
+    let server = Postgres::new().config("synchronous_commit", "off").start().await.unwrap();
+    let cluster = Cluster::new(Database::Postgres(Box::new(server)));
+    let a = cluster.replica("a").await;
+    // A deferred trigger runs when the transaction commits.
+    cluster.sql(
+        "CREATE TABLE public.seen (setting text); CREATE FUNCTION public.note() RETURNS trigger LANGUAGE plpgsql AS
+         $$ BEGIN INSERT INTO public.seen VALUES (current_setting('synchronous_commit')); RETURN NULL; END $$;
+         CREATE CONSTRAINT TRIGGER note AFTER INSERT ON @state INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.note()",
+    );
+    add(&a.carts.key("ada"), "tea").await.unwrap();
+    assert_eq!(cluster.sql("SELECT setting FROM seen"), "on");
+}
