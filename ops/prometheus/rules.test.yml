@@ -277,3 +277,33 @@ tests:
               summary: "Group failing has vacant shards"
               description: "For most of the last two minutes, some shards of failing had no worker."
               runbook_url: docs/runbook.md#leaseholdshardsvacant
+
+  - name: commits that all fail and alarms that fall behind are noticed, and a rejected change is not
+    interval: 15s
+    input_series:
+      - { series: 'leasehold_entity_commit_duration_seconds_count{job="shop",instance="a",outcome="ok"}', values: "0+100x8 800x40" }
+      - { series: 'leasehold_entity_commit_duration_seconds_count{job="shop",instance="a",outcome="error"}', values: "0x8 0+30x40" }
+      - { series: 'leasehold_entity_commit_duration_seconds_count{job="shop",instance="b",outcome="ok"}', values: "0+100x48" }
+      - { series: 'leasehold_entity_commit_duration_seconds_count{job="shop",instance="b",outcome="error"}', values: "0+1x48" }
+      - { series: 'leasehold_entity_alarm_delay_seconds_sum{job="shop",lease="carts"}', values: "0+900x48" }
+      - { series: 'leasehold_entity_alarm_delay_seconds_count{job="shop",lease="carts"}', values: "0+10x48" }
+      - { series: 'leasehold_entity_alarm_delay_seconds_sum{job="shop",lease="orders"}', values: "0+5x48" }
+      - { series: 'leasehold_entity_alarm_delay_seconds_count{job="shop",lease="orders"}', values: "0+10x48" }
+    alert_rule_test:
+      - { alertname: LeaseholdEntityCommitsFail, eval_time: 3m, exp_alerts: [] }
+      - alertname: LeaseholdEntityCommitsFail
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: shop, instance: a }
+            exp_annotations:
+              summary: "a cannot commit its entities"
+              description: "For two minutes, every commit of a has failed, so its calls wait."
+              runbook_url: docs/runbook.md#leaseholdentitycommitsfail
+      - alertname: LeaseholdEntityAlarmsLate
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: carts }
+            exp_annotations:
+              summary: "The alarms of carts are late"
+              description: "The alarms of the entities in carts run more than a minute late on average."
+              runbook_url: docs/runbook.md#leaseholdentityalarmslate

@@ -156,3 +156,27 @@ groups:
           summary: "Group {{ $labels.lease }} has vacant shards"
           description: "For most of the last two minutes, some shards of {{ $labels.lease }} had no worker."
           runbook_url: docs/runbook.md#leaseholdshardsvacant
+
+      - alert: LeaseholdEntityCommitsFail
+        expr: |
+          sum by (job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="error"}[1m])) > 0
+          unless sum by (job, instance) (rate(leasehold_entity_commit_duration_seconds_count{outcome="ok"}[1m])) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot commit its entities"
+          description: "For two minutes, every commit of {{ $labels.instance }} has failed, so its calls wait."
+          runbook_url: docs/runbook.md#leaseholdentitycommitsfail
+
+      - alert: LeaseholdEntityAlarmsLate
+        expr: |
+          sum by (job, lease) (rate(leasehold_entity_alarm_delay_seconds_sum[5m]))
+          / sum by (job, lease) (rate(leasehold_entity_alarm_delay_seconds_count[5m])) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The alarms of {{ $labels.lease }} are late"
+          description: "The alarms of the entities in {{ $labels.lease }} run more than a minute late on average."
+          runbook_url: docs/runbook.md#leaseholdentityalarmslate

@@ -37,6 +37,13 @@ pub(crate) struct Catalogue {
     pub(crate) call_queue_duration: Histogram<f64>,
     pub(crate) calls_refused: Counter<u64>,
     pub(crate) subscription_gaps: Counter<u64>,
+    pub(crate) entity_turn_duration: Histogram<f64>,
+    pub(crate) entity_commit_duration: Histogram<f64>,
+    pub(crate) entity_commit_turns: Histogram<u64>,
+    pub(crate) entities_cached: UpDownCounter<i64>,
+    pub(crate) entity_cache_size: UpDownCounter<i64>,
+    pub(crate) entity_loads: Counter<u64>,
+    pub(crate) entity_alarm_delay: Histogram<f64>,
     pub(crate) slot_runs: Counter<u64>,
     pub(crate) schedules: Schedules,
     pub(crate) groups: Groups,
@@ -50,6 +57,8 @@ impl Catalogue {
             histogram.with_boundaries(SECONDS.to_vec()).build()
         };
         let count = |name, unit, what| meter.u64_counter(name).with_unit(unit).with_description(what).build();
+        let level =
+            |name, unit, what| meter.i64_up_down_counter(name).with_unit(unit).with_description(what).build();
         Self {
             renewal_duration: seconds(
                 "leasehold.renewal.duration",
@@ -84,11 +93,7 @@ impl Catalogue {
             ),
             runtime_lag: seconds("leasehold.runtime.lag", "How late timers fire."),
             call_duration: seconds("leasehold.call.duration", "Calls to an elected actor, at the caller."),
-            calls_waiting: meter
-                .i64_up_down_counter("leasehold.calls.waiting")
-                .with_unit("{call}")
-                .with_description("Calls that wait in a leader's line.")
-                .build(),
+            calls_waiting: level("leasehold.calls.waiting", "{call}", "Calls that wait in a leader's line."),
             call_queue_duration: seconds(
                 "leasehold.call.queue.duration",
                 "The time that admitted calls spent in a leader's line.",
@@ -102,6 +107,35 @@ impl Catalogue {
                 "leasehold.subscription.gaps",
                 "{gap}",
                 "Possible losses of events that subscribers were told of.",
+            ),
+            entity_turn_duration: seconds(
+                "leasehold.entity.turn.duration",
+                "The turns of entities, without their commit.",
+            ),
+            entity_commit_duration: seconds(
+                "leasehold.entity.commit.duration",
+                "From sending a batch of turns to its answer.",
+            ),
+            entity_commit_turns: meter
+                .u64_histogram("leasehold.entity.commit.turns")
+                .with_unit("{turn}")
+                .with_description("The turns in a batch.")
+                .with_boundaries(vec![1.0, 4.0, 16.0, 64.0, 256.0, 1024.0])
+                .build(),
+            entities_cached: level("leasehold.entity.cached", "{entity}", "Idle entities in memory."),
+            entity_cache_size: level(
+                "leasehold.entity.cache.size",
+                "By",
+                "The keys and JSON of idle entities.",
+            ),
+            entity_loads: count(
+                "leasehold.entity.loads",
+                "{entity}",
+                "Entities that were read from the database.",
+            ),
+            entity_alarm_delay: seconds(
+                "leasehold.entity.alarm.delay",
+                "From the time of an alarm to its turn.",
             ),
             schedules: observe_schedules(meter),
             groups: observe_groups(meter),

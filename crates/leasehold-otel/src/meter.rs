@@ -138,6 +138,27 @@ impl Meter {
             Measurement::CallAdmission { lease, refusal: Some(reason), .. } => {
                 to.calls_refused.add(1, &[self.label(lease), KeyValue::new("error.type", *reason)]);
             }
+            Measurement::EntityTurn { group, trigger, outcome, took, .. } => {
+                let labels = [
+                    self.label(group),
+                    KeyValue::new("trigger", *trigger),
+                    KeyValue::new("outcome", *outcome),
+                ];
+                to.entity_turn_duration.record(took.as_secs_f64(), &labels);
+            }
+            Measurement::EntityCommit { turns, outcome, took, .. } => {
+                to.entity_commit_duration.record(took.as_secs_f64(), &[KeyValue::new("outcome", *outcome)]);
+                to.entity_commit_turns.record(*turns as u64, &[]);
+            }
+            Measurement::EntityCache { group, entities, bytes, loads, .. } => {
+                let labels = [self.label(group)];
+                to.entities_cached.add(*entities, &labels);
+                to.entity_cache_size.add(*bytes, &labels);
+                to.entity_loads.add(*loads, &labels);
+            }
+            Measurement::EntityAlarm { group, late, .. } => {
+                to.entity_alarm_delay.record(late.as_secs_f64(), &[self.label(group)]);
+            }
             Measurement::Gap { lease, cause } => {
                 to.subscription_gaps.add(1, &[self.label(lease), KeyValue::new("cause", *cause)]);
             }

@@ -50,7 +50,7 @@ fn the_dashboard_names_no_data_source_of_its_own_and_its_panels_do_not_overlap()
     }
 }
 
-/// The example has no service, so the measurements of one are recorded here, for as long as the test runs.
+/// The example has no service and no entities, so their measurements are recorded here, for as long as the test runs.
 async fn calls() -> Telemetry {
     let telemetry = Telemetry::builder("calls").prometheus(([127, 0, 0, 1], 0).into()).start().unwrap();
     let node = telemetry.observe(Node::builder(Arc::new(MemoryStore::default()))).start().await.unwrap();
@@ -62,6 +62,10 @@ async fn calls() -> Telemetry {
             service.call_admission(&lease, None, took);
             service.call_admission(&lease, Some("overloaded"), took);
             service.call_ended(&lease, None, "not-delivered", Some("overloaded"), took);
+            service.entity_turn(&lease, "call", "changed", took);
+            service.entity_commit(1, "ok", took);
+            service.entity_cache(&lease, 1, 100, 1);
+            service.entity_alarm(&lease, took);
             tokio::time::sleep(took).await;
         }
     });
