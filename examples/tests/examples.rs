@@ -131,6 +131,31 @@ async fn each_shard_continues_at_its_next_event_on_another_replica() {
 }
 
 #[tokio::test]
+async fn each_shard_resumes_from_its_checkpoint_after_a_crash() {
+    let dir = tempdir().unwrap();
+    let mut first = start("sharded_fanout", &[STORE], &dir);
+    let has_all = |output: String, events| {
+        (0..4).all(|shard| numbers(&output, &format!("shard {shard},")).len() >= events)
+    };
+    eventually("each shard has delivered two events", async || has_all(first.printed().0, 2)).await;
+    first.kill();
+    first.exit(PATIENCE).await;
+    let second = start("sharded_fanout", &[STORE], &dir);
+    eventually("each shard has resumed", async || has_all(second.printed().0, 1)).await;
+    for shard in (0..4).map(|shard| format!("shard {shard},")) {
+        let (last, next) =
+            (*numbers(&first.printed().0, &shard).last().unwrap(), numbers(&second.printed().0, &shard)[0]);
+        assert!((last..=last + 1).contains(&next), "{shard} went from {last} to {next}");
+    }
+}
+
+#[tokio::test]
+async fn the_balances_of_the_bank_hold_when_replicas_stop() {
+    let output = finish(start("bank", &[], &tempdir().unwrap())).await;
+    assert!(output.contains("the bank has 4000") && values(&output, "add up to").len() == 4, "{output}");
+}
+
+#[tokio::test]
 #[ignore = "needs Redis"]
 async fn a_shared_cache_is_written_behind_its_mark_and_by_the_next_replica_after_a_crash() {
     const MARK: &str = "{prices}:fence:shared-cache";

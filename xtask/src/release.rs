@@ -25,6 +25,11 @@ fn features() -> Result<Verdict> {
     cargo("clippy --locked --package leasehold --features async-trait,cluster -- -D warnings")?;
     // Apart, or one would hide a feature that the other lacks.
     cargo("clippy --locked --package leasehold-service --no-default-features -- -D warnings")?;
+    for features in ["", " --features sqlite", " --features postgres"] {
+        cargo(&format!(
+            "clippy --locked --package leasehold-entity --no-default-features{features} -- -D warnings"
+        ))?;
+    }
     cargo("clippy --locked --package leasehold-cli --no-default-features -- -D warnings")
 }
 

@@ -402,9 +402,10 @@ impl Batcher {
             .chunk_by(Change::has_same_owner)
             .map(|of_owner| (of_owner[0].owner.clone(), of_owner[0].owner.part(of_owner)))
             .unzip();
+        let turns = changes.len() - parts.iter().filter(|part| part.previous.is_none()).count();
         let span = tracing::info_span!(
             target: TARGET, parent: None, "entity.commit",
-            turns = changes.len() as i64, shards = parts.len() as i64,
+            turns = turns as i64, shards = parts.len() as i64,
             otel.kind = "client", otel.status_code = Empty, otel.status_description = Empty,
         );
         let (parts, sent): (Arc<[Part]>, _) = (parts.into(), Instant::now());
@@ -416,11 +417,7 @@ impl Batcher {
             span.record("otel.status_code", "ERROR").record("otel.status_description", &fault.why);
         }
         if let Some((_, instruments)) = owners.iter().find_map(|owner| owner.served.as_ref()) {
-            instruments.entity_commit(
-                changes.len(),
-                if fault.is_some() { "error" } else { "ok" },
-                sent.elapsed(),
-            );
+            instruments.entity_commit(turns, if fault.is_some() { "error" } else { "ok" }, sent.elapsed());
         }
         let outage = fault.filter(|fault| matches!(fault.kind, FaultKind::Unavailable | FaultKind::Unknown));
         self.health.record(Connection::Commits, sent, outage);

@@ -18,8 +18,8 @@ pub(crate) enum Connection {
     Background,
 }
 
-#[derive(Clone, Copy)]
 struct Outage {
+    why: String,
     began: Instant,
     failed_last: Instant,
 }
@@ -31,6 +31,11 @@ pub(crate) struct Health {
 }
 
 impl Health {
+    /// The latest error of a connection that still fails.
+    pub(crate) fn failure(&self) -> Option<String> {
+        lock(&self.outages).iter().flatten().next().map(|outage| outage.why.clone())
+    }
+
     /// Records how a request that was sent at `sent` has ended.
     pub(crate) fn record(&self, on: Connection, sent: Instant, fault: Option<&Fault>) {
         let mut outages = lock(&self.outages);
@@ -53,8 +58,8 @@ impl Health {
         if !was_failing {
             tracing::warn!(target: TARGET, error = why, "the database of the entities has failed; calls wait for it");
         }
-        let began = outages[on as usize].map_or(sent, |outage| outage.began);
-        outages[on as usize] = Some(Outage { began, failed_last: now });
+        let began = outages[on as usize].as_ref().map_or(sent, |outage| outage.began);
+        outages[on as usize] = Some(Outage { why: why.clone(), began, failed_last: now });
         if now - began >= UNFIT_AFTER && self.unfit.borrow().is_none() {
             tracing::warn!(target: TARGET, error = why, "the database still fails; this replica leads only if no other can");
             let why = format!("it cannot use the database of the entities ({why})").into();

@@ -162,9 +162,12 @@ fn check_size(what: &str, bytes: usize) -> Result<(), String> {
 }
 
 pub(crate) fn failed(why: impl Display) -> Reason {
-    let mut why = why.to_string();
+    Reason::Turn(shortened(why.to_string()))
+}
+
+pub(crate) fn shortened(mut why: String) -> String {
     why.truncate(why.floor_char_boundary(MAX_ERROR_BYTES));
-    Reason::Turn(why)
+    why
 }
 
 fn with_causes(error: &(dyn Error + 'static)) -> String {

@@ -148,7 +148,9 @@ impl Meter {
             }
             Measurement::EntityCommit { turns, outcome, took, .. } => {
                 to.entity_commit_duration.record(took.as_secs_f64(), &[KeyValue::new("outcome", *outcome)]);
-                to.entity_commit_turns.record(*turns as u64, &[]);
+                if *turns > 0 {
+                    to.entity_commit_turns.record(*turns as u64, &[]);
+                }
             }
             Measurement::EntityCache { group, entities, bytes, loads, .. } => {
                 let labels = [self.label(group)];

@@ -117,6 +117,9 @@ pub enum Reason {
     /// The turn of an entity returned an error, panicked, or exceeded a limit; or its state cannot be read or stored.
     #[error("the turn failed: {0}")]
     Turn(String),
+    /// The leader of an entity has waited in vain for its database.
+    #[error("the leader cannot use its database: {0}")]
+    Database(String),
 }
 
 impl Reason {
@@ -140,6 +143,7 @@ impl Reason {
             Self::NoReply => "no-reply",
             Self::Protocol { .. } => "protocol",
             Self::Turn(_) => "turn",
+            Self::Database(_) => "database",
         }
     }
 
@@ -155,6 +159,7 @@ impl Reason {
                 | Self::Protocol { .. }
                 | Self::Layout(_)
                 | Self::Turn(_)
+                | Self::Database(_)
         )
     }
 }

@@ -63,10 +63,10 @@ async fn extended_this_version_and_the_last_release_call_each_other() {
 }
 
 #[test]
-fn carts_keep_their_items_when_they_stop_and_when_they_move() {
+fn carts_keep_their_items_when_they_move_and_until_they_expire() {
     let mut carts = Process::spawn(&mut Command::new(env!("CARGO_BIN_EXE_carts"))).unwrap();
     assert!(carts.blocking_exit(PATIENCE).success(), "{}", carts.report());
     let text = carts.stdout().text();
-    assert_eq!(text.matches(r#"has ["tea", "milk", "sugar"]"#).count(), 4, "{text}");
-    assert_eq!(text.matches(" starts").count(), text.matches(" stops").count(), "{text}");
+    assert_eq!(text.matches(r#"has ["tea", "milk", "sugar"]"#).count(), 3, "{text}");
+    assert!(text.contains("cart-1 has expired with 2 items\ncart-1 has [\"sugar\"]"), "{text}");
 }

@@ -8,7 +8,7 @@ use crate::{
     database::{Alarm, Found, Receipt, State, Table},
     host::KEEP_RECEIPT,
     proxy::Attempt,
-    turn::{Input, Outcome, failed},
+    turn::{Input, Outcome, failed, shortened},
 };
 use bytes::Bytes;
 use leasehold_service::{Reason, extension::KeyedCall};
@@ -256,7 +256,9 @@ impl KeyTask {
 
     /// Why a call that has not begun is not to begin.
     fn refusal(&self, call: &Call) -> Option<Reason> {
-        let is_late = || call.is_late(self.took[0].min(self.took[1])).then_some(Reason::Overloaded);
+        let failure = || self.shard.kind.storage.0.health.failure();
+        let cause = || failure().map_or(Reason::Overloaded, |why| Reason::Database(shortened(why)));
+        let is_late = || call.is_late(self.took[0].min(self.took[1])).then(cause);
         self.shard.refusal().or_else(|| self.lineage.rejection.get().map(failed)).or_else(is_late)
     }
 

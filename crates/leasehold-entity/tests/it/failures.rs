@@ -223,7 +223,7 @@ async fn a_state_from_a_server_that_lacks_the_latest_commit_is_not_used() {
         "CREATE SCHEMA former; CREATE TABLE former.owner AS TABLE @owner; CREATE TABLE former.state AS TABLE @state;
          ALTER FUNCTION @read_batch RENAME TO read_current;
          CREATE FUNCTION @read_batch(tables text[], kinds text[], keys text[], ids text[])
-         RETURNS TABLE (n bigint, first bigint, json text, second bigint) LANGUAGE sql AS $$
+         RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint) LANGUAGE sql AS $$
            SELECT * FROM @read_current(tables, kinds, keys, ids) WHERE pg_backend_pid() <> {reader}
            UNION ALL SELECT array_position(keys, lease), fence, '', sequence FROM former.owner
              WHERE lease = ANY (keys) AND pg_backend_pid() = {reader}
@@ -232,4 +232,20 @@ async fn a_state_from_a_server_that_lacks_the_latest_commit_is_not_used() {
     ));
     assert_eq!((add(&ada, "milk").await, add(&ada, "sugar").await), (Ok(2), Ok(3)));
     cluster.until(&format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {reader}"), "0").await;
+}
+
+#[tokio::test]
+async fn a_call_that_waits_for_the_database_in_vain_is_told_why() {
+    let cluster = Cluster::postgres().await;
+    let a = cluster.replica("a").await;
+    claimed(&cluster).await;
+    cluster.sql("ALTER TABLE @state RENAME TO gone");
+    let ada = a.carts.key("ada");
+    eventually("a call names the cause", async || {
+        let result = add(&ada.timeout(SECOND), "tea").await;
+        matches!(result, Err(CallError::NotDelivered(Reason::Database(why))) if why.contains("does not exist"))
+    })
+    .await;
+    cluster.sql("ALTER TABLE @gone RENAME TO state");
+    assert_eq!(add(&ada, "milk").await, Ok(1));
 }

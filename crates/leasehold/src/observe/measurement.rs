@@ -184,7 +184,7 @@ pub enum Measurement<'a> {
     /// A batch of turns was sent to the database of the entities.
     #[non_exhaustive]
     EntityCommit {
-        /// The turns in it.
+        /// The turns in it; 0 if it only claims shards.
         turns: usize,
         /// `ok` or `error`. After an error, the batch is sent again or divided.
         outcome: &'static str,
