@@ -47,7 +47,8 @@ impl Storage {
     /// * `postgres://…`, with the feature `postgres`. The tables must be [installed](Self::install), unless the address has
     ///   `migrate=true`. They are in the schema `leasehold_entity`, or with `schema=NAME` in `NAME_entity`.
     /// * `sqlite:PATH`, for the processes of one host. The file and the tables, whose names begin with `leasehold_entity_`, are
-    ///   created if they are missing. The file may have other tables. It is switched to a write-ahead log.
+    ///   created if they are missing. The file may have other tables, and is switched to a write-ahead log. A new file also
+    ///   gets the tables of a store, so that it can keep the leases too.
     /// * `memory:`, for tests: a new database that only clones share. Its alarms follow tokio's clock, which may be paused.
     ///
     /// # Errors
