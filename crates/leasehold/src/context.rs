@@ -4,7 +4,6 @@ use crate::{
     client::{
         handle::StoreHandle, messenger::MessengerMsg, store_client::StoreClientMsg, watcher::WatcherMsg,
     },
-    extension::ShutdownHooks,
     observe::{
         event::Events,
         measurement::Meters,
@@ -87,6 +86,22 @@ impl Context {
     /// The time from now until `at`; zero if it has passed.
     pub(crate) fn until(&self, at: Moment) -> Duration {
         at.since(self.now())
+    }
+}
+
+/// Lets other crates finish their work at the end of a shutdown.
+#[derive(Debug, Default)]
+pub(crate) struct ShutdownHooks(watch::Sender<bool>);
+
+impl ShutdownHooks {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<bool> {
+        self.0.subscribe()
+    }
+
+    /// Notifies the subscribers, and waits until each has dropped its receiver.
+    pub(crate) async fn run(&self) {
+        self.0.send_replace(true);
+        self.0.closed().await;
     }
 }
 

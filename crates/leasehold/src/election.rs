@@ -9,7 +9,6 @@ mod builder;
 mod candidate;
 mod flapping;
 mod handle;
-mod health;
 mod leader;
 mod leading;
 mod pacer;
@@ -21,7 +20,6 @@ pub use builder::{ElectError, ElectionBuilder};
 pub(crate) use candidate::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win};
 pub(crate) use handle::shut;
 pub use handle::{Election, Position};
-pub use health::{Health, Unfit};
 pub use leader::Leader;
 pub(crate) use pacer::Pacer;
 pub(crate) use succession::WarmUp;
@@ -30,6 +28,7 @@ use crate::{
     client::messenger::MessengerMsg,
     context::Context,
     handoff::Asker,
+    health::Health,
     holding::holder::{HolderMsg, Settings, TermNews},
     observe::{event::Happening, measurement::Measurement, standing::StandingFeed},
     stopped::Worst,

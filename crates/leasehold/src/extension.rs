@@ -2,40 +2,23 @@
 
 mod plain;
 
-pub use crate::election::{Health, Unfit};
+pub use crate::{
+    health::{Health, Unfit},
+    term::{Gate, Intercepted},
+};
 pub use plain::{Notices, Plain};
 
 use crate::{
-    ElectionBuilder, Node, Notice, Term,
+    ElectionBuilder, Node, Term,
     observe::{Measurement, measurement::Meters, telemetry::Traces},
 };
 use leasehold_core::{LeaseName, TraceContext};
-use ractor::ActorCell;
 use std::{
-    any::Any,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 use tokio::sync::{mpsc, watch};
 use tracing::Span;
-
-/// What happens to the actor of a term.
-#[derive(Debug)]
-pub enum Intercepted {
-    /// The actor has started, and `Inherited`, if there is a note, is in its mailbox.
-    Started(ActorCell),
-    /// A `Quiesce` or `Resume`, which the receiver must pass on.
-    Notice(Notice),
-}
-
-/// Sees each message of a term's actor.
-pub trait Gate: Send + Sync {
-    /// The message has left the mailbox. Returns whether the actor is to handle it.
-    fn enter(&self, message: &dyn Any) -> bool;
-
-    /// The message was skipped, or handled without an error.
-    fn leave(&self);
-}
 
 /// Stands between a term and its actor. Call it once, in the closure that makes the actor.
 #[must_use]
@@ -67,17 +50,7 @@ pub fn quiesce_span(term: &Term) -> Span {
 /// Turns `true` when a shutdown has ended all terms. The shutdown then waits until the receiver is dropped.
 #[must_use]
 pub fn shutdown_hook(node: &Node) -> watch::Receiver<bool> {
-    node.context().shutdown_hooks.0.subscribe()
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct ShutdownHooks(watch::Sender<bool>);
-
-impl ShutdownHooks {
-    pub(crate) async fn run(&self) {
-        self.0.send_replace(true);
-        self.0.closed().await;
-    }
+    node.context().shutdown_hooks.subscribe()
 }
 
 /// The meters and the propagator of a node. They do not keep it alive.

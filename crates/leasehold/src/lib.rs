@@ -51,6 +51,7 @@ pub mod extension;
 mod fenced;
 mod finished;
 pub mod handoff;
+mod health;
 mod holding;
 mod lease;
 mod lease_options;

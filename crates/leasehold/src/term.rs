@@ -1,9 +1,11 @@
 //! A term: what a worker receives, and what it can rely on.
 
 mod belongings;
+mod interception;
 mod progress;
 mod scope;
 
+pub use interception::{Gate, Intercepted};
 pub(crate) use scope::{Scope, Warmed};
 
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};

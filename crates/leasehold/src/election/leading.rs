@@ -68,4 +68,12 @@ impl Electing {
         }
         self.rested.set(&self.args.ctx, self.args.ctx.now().after(rest));
     }
+
+    fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>) {
+        if let Some(health) = self.args.health.clone() {
+            let me = me.clone();
+            let hand_off = move |ask, asker| drop(me.cast(ElectionMsg::HandOff { ask, asker }));
+            self.health_check.get_or_insert_default().spawn(health.step_aside(hand_off));
+        }
+    }
 }

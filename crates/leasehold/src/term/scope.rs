@@ -1,10 +1,7 @@
 //! The state that the worker and the holder of a term share.
 
-use super::{belongings::Belongings, progress::Progress};
-use crate::{
-    extension::{Gate, Intercepted},
-    support::reply::Callback,
-};
+use super::{Gate, Intercepted, belongings::Belongings, progress::Progress};
+use crate::support::reply::Callback;
 use leasehold_core::{Clock, GrantWriter, Moment, Note, Predecessor, Stale, TraceContext, WorkEnd};
 use ractor::RpcReplyPort;
 use std::{

@@ -1,7 +1,10 @@
 //! Delivers notices to a worker actor, and makes the actor known once it can take messages.
 
 use super::{Notice, Worker};
-use crate::{extension::Intercepted, observe::telemetry, term::Scope};
+use crate::{
+    observe::telemetry,
+    term::{Intercepted, Scope},
+};
 use leasehold_core::Grant;
 use ractor::{ActorCell, ActorRef, ActorStatus, Message};
 use std::{

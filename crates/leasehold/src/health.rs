@@ -3,7 +3,6 @@
 //! An unfit replica lets the others acquire the lease first, and hands it over if one of them can be reached and is ready.
 //! It never gives the lease up to nobody, so leadership cannot flap between unfit replicas.
 
-use super::{Electing, ElectionMsg};
 use crate::{
     handoff::{Asker, Progress},
     support::{reply::Callback, seed},
@@ -13,7 +12,6 @@ use leasehold_core::{
     backoff::Backoff,
     handoff::{Ask, HandoffId, Otherwise, To},
 };
-use ractor::ActorRef;
 use std::{fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::{Semaphore, mpsc, watch},
@@ -21,11 +19,11 @@ use tokio::{
 };
 
 /// The time for the handoff of an unfit leader.
-const WITHIN: Duration = Duration::from_secs(30);
+const HANDOFF_TIMEOUT: Duration = Duration::from_secs(30);
 /// The first and the longest pause after a handoff that found no successor.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// How many leases an unfit replica hands over at once. An inbox holds 256 messages.
-const AT_ONCE: usize = 32;
+const MAX_HANDOFFS: usize = 32;
 
 /// Why a replica cannot be called.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,11 +52,11 @@ impl Health {
         own: watch::Receiver<Option<Unfit>>,
         reach: impl Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync + 'static,
     ) -> Self {
-        Self(Arc::new(Checks { own, reach: Box::new(reach), handoffs: Semaphore::new(AT_ONCE) }))
+        Self(Arc::new(Checks { own, reach: Box::new(reach), handoffs: Semaphore::new(MAX_HANDOFFS) }))
     }
 
     /// Why this replica declines handoffs, if it does.
-    pub(super) fn refusal(&self) -> Option<Arc<str>> {
+    pub(crate) fn refusal(&self) -> Option<Arc<str>> {
         self.0.own.borrow().as_ref().filter(|unfit| unfit.is_certain).map(|unfit| unfit.why.clone())
     }
 
@@ -79,7 +77,7 @@ impl Health {
     }
 
     /// Asks for a handoff again and again while this replica is unfit.
-    async fn step_aside(self, election: ActorRef<ElectionMsg>) {
+    pub(crate) async fn step_aside(self, hand_off: impl Fn(Box<Ask>, Asker)) {
         let (mut own, mut pause) = (self.0.own.clone(), Backoff::new(RETRY.0, RETRY.1, seed::fresh()));
         while own.wait_for(Option::is_some).await.is_ok() {
             // The leader that has just reached this replica may end a doubt, and others may be about to find the same fault.
@@ -88,7 +86,7 @@ impl Health {
             let Some(unfit) = own.borrow().clone() else { continue };
             let ask = Box::new(Ask {
                 to: To::Anyone,
-                within: WITHIN,
+                within: HANDOFF_TIMEOUT,
                 otherwise: Otherwise::LeadOn,
                 stay: Duration::ZERO,
                 by: "its health check".into(),
@@ -100,7 +98,7 @@ impl Health {
                 id: HandoffId::random(),
                 progress: Callback::new(move |step| drop(sender.send(step))),
             };
-            let _ = election.cast(ElectionMsg::HandOff { ask, asker });
+            hand_off(ask, asker);
             while let Some(Progress::Step { .. }) = steps.recv().await {}
             drop(turn);
             sleep(pause.next_delay()).await;
@@ -111,14 +109,5 @@ impl Health {
 impl fmt::Debug for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Health({:?})", *self.0.own.borrow())
-    }
-}
-
-impl Electing {
-    /// A term has begun.
-    pub(super) fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>) {
-        if let Some(health) = self.args.health.clone() {
-            self.health_check.get_or_insert_default().spawn(health.step_aside(me.clone()));
-        }
     }
 }
