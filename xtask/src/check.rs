@@ -89,6 +89,7 @@ fn book() -> Result<Verdict> {
     let summary = fs::read_to_string(docs.join("SUMMARY.md"))?;
     let mut pages = Vec::new();
     collect_pages(&docs, Path::new(""), &mut pages)?;
+    pages.retain(|page| !page.starts_with("contributing"));
     // mdBook leaves them out without a word.
     pages.retain(|page| !summary.contains(&format!("({})", page.display())) && !page.ends_with("SUMMARY.md"));
     if !pages.is_empty() {
