@@ -1,23 +1,79 @@
 //! The rows, and the page they make.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{
+    fmt::{self, Write as _},
+    time::Duration,
+};
+
+/// What one cell shows. A higher rate is better; of all others, less is better.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Figure {
+    /// Operations a second.
+    Rate(f64),
+    Time(Duration),
+    Count(f64),
+    Bytes(f64),
+    Percent(f64),
+}
+
+impl Figure {
+    /// How many times better this figure is than another of its kind.
+    fn advantage_over(self, other: Self) -> Option<f64> {
+        let ratio = match (self, other) {
+            (Self::Rate(ours), Self::Rate(theirs)) => ours / theirs,
+            (Self::Time(ours), Self::Time(theirs)) => theirs.div_duration_f64(ours),
+            (Self::Count(ours), Self::Count(theirs))
+            | (Self::Bytes(ours), Self::Bytes(theirs))
+            | (Self::Percent(ours), Self::Percent(theirs)) => theirs / ours,
+            _ => return None,
+        };
+        ratio.is_normal().then_some(ratio)
+    }
+}
+
+impl fmt::Display for Figure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Rate(rate) => write!(f, "{rate:.0}/s"),
+            Self::Time(time) => match time.as_secs_f64() {
+                seconds if seconds >= 1.0 => write!(f, "{seconds:.1} s"),
+                seconds if seconds >= 1e-3 => write!(f, "{:.1} ms", seconds * 1e3),
+                seconds if seconds >= 1e-6 => write!(f, "{:.1} µs", seconds * 1e6),
+                _ => write!(f, "{} ns", time.as_nanos()),
+            },
+            Self::Count(count) if count >= 100.0 || count.fract() == 0.0 => write!(f, "{count:.0}"),
+            Self::Count(count) => write!(f, "{count:.1}"),
+            Self::Bytes(bytes) if bytes >= 1e6 => write!(f, "{:.1} MB", bytes / 1e6),
+            Self::Bytes(bytes) => write!(f, "{:.1} KB", bytes / 1e3),
+            Self::Percent(percent) => write!(f, "{percent:.1} %"),
+        }
+    }
+}
 
 /// The measurements of one run.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
-    rows: Vec<Row>,
-}
-
-#[derive(Debug)]
-struct Row {
-    what: String,
-    ours: String,
-    beside: String,
-    samples: usize,
+    /// What was measured, our figure, the yardstick, its figure, and the ratio.
+    rows: Vec<[String; 5]>,
 }
 
 impl Table {
-    /// Adds a row, and says on stderr that it is done: a run takes a few minutes.
+    /// Adds a figure that has no yardstick.
+    pub(crate) fn figure(&mut self, what: impl Into<String>, ours: Figure) {
+        self.push([what.into(), ours.to_string(), String::new(), String::new(), String::new()]);
+    }
+
+    /// Adds a figure beside that of a yardstick from the same run. The chart shows the rows whose `what` is `**bold**`.
+    pub(crate) fn compare(&mut self, what: impl Into<String>, ours: Figure, yardstick: &str, theirs: Figure) {
+        let ratio = match ours.advantage_over(theirs) {
+            Some(ratio) if ratio >= 10.0 => format!("{ratio:.0}×"),
+            Some(ratio) => format!("{ratio:.2}×"),
+            None => String::new(),
+        };
+        self.push([what.into(), ours.to_string(), yardstick.to_owned(), theirs.to_string(), ratio]);
+    }
+
+    /// Adds a row of text.
     pub(crate) fn row(
         &mut self,
         what: impl Into<String>,
@@ -25,16 +81,21 @@ impl Table {
         beside: impl Into<String>,
         samples: usize,
     ) {
-        let row = Row { what: what.into(), ours: ours.into(), beside: beside.into(), samples };
-        eprintln!("{}: {} ({})", row.what, row.ours, row.beside);
+        eprintln!("samples: {samples}");
+        self.push([what.into(), ours.into(), beside.into(), String::new(), String::new()]);
+    }
+
+    /// Also prints the row on stderr, since a run takes minutes.
+    fn push(&mut self, row: [String; 5]) {
+        eprintln!("{}", row.join("  ").trim_end());
         self.rows.push(row);
     }
 
     pub(crate) fn markdown(&self) -> String {
         let mut table =
-            String::from("| what | leasehold | beside it, in the same run | samples |\n|---|---|---|---|\n");
-        for Row { what, ours, beside, samples } in &self.rows {
-            let _ = writeln!(table, "| {what} | {ours} | {beside} | {samples} |");
+            String::from("| what | leasehold | yardstick | its figure | ratio |\n|---|--:|---|--:|--:|\n");
+        for row in &self.rows {
+            let _ = writeln!(table, "| {} |", row.join(" | "));
         }
         table
     }
