@@ -3,17 +3,16 @@
 //! ```text
 //! Campaigning ── won ──► Leading ── term over ──► Resting ── rested ──► Campaigning
 //! ```
+//!
+//! This file has the actor and that cycle. `handoffs` has its answers to requests for a handoff, and its own reasons for one.
 
-mod asking;
 mod builder;
 mod candidate;
 mod flapping;
 mod handle;
+mod handoffs;
 mod leader;
-mod leading;
 mod pacer;
-mod preferring;
-mod resting;
 mod succession;
 
 pub use builder::{ElectError, ElectionBuilder};
@@ -29,21 +28,25 @@ use crate::{
     context::Context,
     handoff::Asker,
     health::Health,
-    holding::holder::{HolderMsg, Settings, TermNews},
-    observe::{event::Happening, measurement::Measurement, standing::StandingFeed},
-    stopped::Worst,
+    holding::holder::{HolderArgs, HolderMsg, LeaseHolder, Settings, TermNews, TermReport},
+    observe::{
+        event::{Happening, WorkerOutcome},
+        measurement::Measurement,
+        standing::StandingFeed,
+    },
+    stopped::{Stopped, Worst},
     support::{alarm::Alarm, ended::ended, reply::Callback, seed},
     worker::WorkerFactory,
 };
 use candidate::given_up;
-use flapping::Changes;
+use flapping::{Changes, Flapping};
+use handoffs::PreferenceCheck;
 use leader::Following;
 use leasehold_core::{
-    Candidacy, Message, TraceContext,
+    Candidacy, EndReason, Fence, LeaseRecord, Message, TraceContext,
     backoff::Backoff,
-    handoff::{Ask, Otherwise, Preference, To},
+    handoff::{Ask, Ending, Otherwise, Preference, To},
 };
-use preferring::PreferenceCheck;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
 use succession::{Succession, SuccessionMsg};
@@ -69,7 +72,7 @@ pub(crate) enum ElectionMsg {
     /// Check whether another candidate is preferred.
     ReadRoster,
     /// The candidates in order of rank; `None` if they could not be read.
-    Line(Option<Vec<Candidacy>>),
+    Roster(Option<Vec<Candidacy>>),
     /// End the present term, and then the election.
     Stop(Box<Stop>),
 }
@@ -128,7 +131,7 @@ pub(crate) struct Electing {
     stepped_down: bool,
     // Grows while terms end quickly, so that a worker that fails on every replica does not cause a hot loop.
     rest: Backoff,
-    rested: Alarm,
+    rest_alarm: Alarm,
 }
 
 enum Phase {
@@ -155,7 +158,7 @@ impl Actor for ElectionActor {
     ) -> Result<Electing, ActorProcessingErr> {
         // A random seed, so that two replicas do not rest in step. Process ids are equal in containers.
         let rest = Backoff::new(SHORTEST_REST, LONGEST_REST, seed::fresh());
-        let rested = alarm(&me, || ElectionMsg::Begin);
+        let rest_alarm = alarm(&me, || ElectionMsg::Begin);
         let succession = Box::new(Succession::new(&args, me));
         Ok(Electing {
             args,
@@ -170,7 +173,7 @@ impl Actor for ElectionActor {
             stopping: false,
             stepped_down: false,
             rest,
-            rested,
+            rest_alarm,
         })
     }
 
@@ -199,18 +202,18 @@ impl Actor for ElectionActor {
             }
             ElectionMsg::Campaign(msg) => {
                 // This comes first, because the following request belongs to the handoff.
-                if s.observed(&msg) {
-                    s.invited(&me).await?;
+                if s.observe(&msg) {
+                    s.accept_invitation(&me).await?;
                 }
-                s.campaigned(&me, *msg).await?;
+                s.on_campaign_msg(&me, *msg).await?;
             }
             ElectionMsg::Term(TermNews::Started(fence)) => {
-                s.succession.started(fence);
-                s.stay();
+                s.succession.on_started(fence);
+                s.apply_stay();
             }
-            ElectionMsg::Term(TermNews::NotStarted(why)) => s.succession.not_started(why),
+            ElectionMsg::Term(TermNews::NotStarted(why)) => s.succession.on_not_started(why),
             ElectionMsg::Term(TermNews::Ending(fence)) => {
-                s.leads(None, Some(fence));
+                s.publish_leader(None, Some(fence));
                 if matches!(s.phase, Phase::Leading(_)) {
                     s.args.position.send_if_modified(|position| {
                         let ending = Position::Ending(fence);
@@ -221,25 +224,25 @@ impl Actor for ElectionActor {
                     });
                 }
             }
-            ElectionMsg::Term(TermNews::Ended(report)) => s.term_ended(&me, Some(report)),
+            ElectionMsg::Term(TermNews::Ended(report)) => s.on_term_ended(&me, Some(report)),
             ElectionMsg::ReadRoster => s.read_roster(&me),
-            ElectionMsg::Line(line) => s.line(line),
+            ElectionMsg::Roster(roster) => s.on_roster(roster),
             ElectionMsg::Message(message) => {
-                if s.message(*message) {
-                    s.invited(&me).await?;
+                if s.on_message(*message) {
+                    s.accept_invitation(&me).await?;
                 }
             }
             ElectionMsg::Succession(msg) => {
                 if s.succession.on(msg) {
-                    s.invited(&me).await?;
+                    s.accept_invitation(&me).await?;
                 }
             }
-            ElectionMsg::HandOff { ask, asker } => s.put(*ask, asker),
+            ElectionMsg::HandOff { ask, asker } => s.on_local_request(*ask, asker),
             ElectionMsg::HolderEnded(ended) => {
                 // A holder reports before it ends. If it did not, it was killed or panicked, and its worker was killed too
                 // but not joined. The lease expires, and this replica must not campaign before that.
                 if matches!(&s.phase, Phase::Leading(holder) if holder.get_id() == ended) {
-                    s.term_ended(&me, None);
+                    s.on_term_ended(&me, None);
                 }
             }
             ElectionMsg::Stop(stop) => s.stop(&me, *stop),
@@ -264,7 +267,7 @@ impl Actor for ElectionActor {
     async fn post_stop(&self, _: ActorRef<ElectionMsg>, s: &mut Electing) -> Result<(), ActorProcessingErr> {
         // Drops the candidate now, because ractor may keep the state alive for longer.
         s.phase = Phase::Resting;
-        s.ended();
+        s.publish_stopped();
         let (lease, ctx) = (&s.args.options.name, &s.args.ctx);
         ctx.meters.record(&Measurement::Left { lease, replica: &ctx.replica });
         Ok(())
@@ -290,7 +293,8 @@ impl Electing {
         }
     }
 
-    fn ended(&self) {
+    /// A failure stays visible.
+    fn publish_stopped(&self) {
         self.args.position.send_if_modified(|position| {
             let over = matches!(position, Position::Failed(_) | Position::Stopped);
             if !over {
@@ -318,16 +322,16 @@ impl Electing {
 
     /// Passes a campaign's observations to the succession. Returns whether the lease is probably reserved for this
     /// replica.
-    fn observed(&mut self, msg: &CampaignMsg) -> bool {
+    fn observe(&mut self, msg: &CampaignMsg) -> bool {
         let (CampaignMsg::Observed(record) | CampaignMsg::Inspected(Ok(record))) = msg else { return false };
-        self.saw_leader(record);
+        self.publish_leader_of(record);
         if let Some(claim) = record.claim() {
-            self.changed(claim.fence, record.predecessor.end_reason());
+            self.record_change(claim.fence, record.predecessor.end_reason());
         }
-        self.succession.observed(record.clone())
+        self.succession.on_record(record.clone())
     }
 
-    async fn campaigned(
+    async fn on_campaign_msg(
         &mut self,
         me: &ActorRef<ElectionMsg>,
         msg: CampaignMsg,
@@ -352,10 +356,10 @@ impl Electing {
     }
 
     /// The lease is probably reserved for this replica.
-    async fn invited(&mut self, me: &ActorRef<ElectionMsg>) -> Result<(), ActorProcessingErr> {
-        let trace = self.succession.assume();
+    async fn accept_invitation(&mut self, me: &ActorRef<ElectionMsg>) -> Result<(), ActorProcessingErr> {
+        let trace = self.succession.takeover_trace();
         match &self.phase {
-            Phase::Campaigning(_) => self.campaigned(me, CampaignMsg::Invited(trace)).await?,
+            Phase::Campaigning(_) => self.on_campaign_msg(me, CampaignMsg::Invited(trace)).await?,
             // A new campaign begins with a request.
             Phase::Resting if !self.stopping => {
                 self.args.options.trace = trace;
@@ -365,6 +369,123 @@ impl Electing {
         }
         Ok(())
     }
+
+    async fn lead(&mut self, me: &ActorRef<ElectionMsg>, win: Win) -> Result<(), ActorProcessingErr> {
+        let fence = win.scope.grant.fence();
+        self.record_change(fence, win.scope.predecessor.end_reason());
+        if let Some(warmed) = self.succession.take_warmed() {
+            win.scope.give_warmed(warmed);
+        }
+        let assumed_in = self.succession.on_acquired(fence);
+        if !assumed_in.is_none() {
+            let _ = win.scope.assumed_in.set(assumed_in);
+        }
+        let owner = me.clone();
+        let args = HolderArgs {
+            ctx: self.args.ctx.clone(),
+            settings: self.args.settings.clone(),
+            scope: win.scope,
+            standings: self.args.standings.clone(),
+            sent: win.sent,
+            remaining: win.remaining,
+            owner: Callback::new(move |news| drop(owner.cast(ElectionMsg::Term(news)))),
+        };
+        let holder = LeaseHolder { factory: self.args.factory.clone(), health: self.args.health.clone() };
+        let (holder, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
+        self.phase = Phase::Leading(holder);
+        self.start_preference_checks(me);
+        self.start_health_checks(me);
+        self.replay_follow_requests();
+        // Assumed until the term's report arrives, because the holder may be killed before it can report.
+        self.args.last_end.add(Stopped::Unconfirmed);
+        self.publish_leader(Some(Leader { replica: self.args.ctx.replica.clone(), fence }), Some(fence));
+        self.args.position.send_replace(Position::Leading(fence));
+        Ok(())
+    }
+
+    fn on_term_ended(&mut self, me: &ActorRef<ElectionMsg>, report: Option<Box<TermReport>>) {
+        if !matches!(self.phase, Phase::Leading(_)) {
+            return;
+        }
+        self.phase = Phase::Resting;
+        (self.preference_check, self.health_check) = (None, None);
+        self.succession.on_not_started("its term ended first".into());
+        self.args.last_end.forget();
+        self.args.last_end.add(report.as_deref().map_or(Stopped::Unconfirmed, TermReport::stopped));
+        if self.stopping {
+            return me.stop(None);
+        }
+        let report = report.as_deref();
+        let outcome = report.map(|r| r.worker.clone());
+        self.args.position.send_replace(Position::Resting { last: outcome });
+        let rest = self.rest_after(report);
+        // After a shorter rest, the next campaign learns of the leader soon enough.
+        if rest > SHORTEST_REST {
+            self.following = Some(Following::begin(&self.args.ctx, &self.args.options.name, me));
+        }
+        self.rest_alarm.set(&self.args.ctx, self.args.ctx.now().after(rest));
+    }
+
+    /// How long to rest after a term before the next campaign.
+    fn rest_after(&mut self, report: Option<&TermReport>) -> Duration {
+        let ttl = self.args.settings.timing.ttl();
+        // At most [`SHORTEST_REST`], however long the lease is.
+        let spread = (ttl / 10).min(SHORTEST_REST);
+        let stepped_down = std::mem::take(&mut self.stepped_down);
+        let Some(report) = report else { return ttl };
+        if report.lasted > ttl.max(Duration::from_secs(10)) {
+            self.rest.reset();
+        }
+        match &report.worker {
+            // The successor leads. Campaign again at once, because the lease may be handed back.
+            _ if matches!(report.handed, Some(Ending::Done { .. })) => Duration::ZERO,
+            // The handoff failed after the worker had ended. Campaign again at once, because there may be no
+            // other candidate.
+            _ if report.handed.is_some() && !stepped_down => self.rest.jitter(spread),
+            // Give the others time to lead.
+            _ if stepped_down => ttl,
+            // The lease was lost. Campaign again at once, with some jitter, even if the worker noticed the
+            // loss first and gave up.
+            _ if !report.cause.is_voluntary() => self.rest.jitter(spread),
+            // The worker ended by itself: it had nothing to do, or failed. The growing pause prevents a hot
+            // loop.
+            WorkerOutcome::Finished | WorkerOutcome::Failed(_) | WorkerOutcome::NotStarted(_) => {
+                self.rest.next_delay()
+            }
+            WorkerOutcome::Killed => self.rest.jitter(spread),
+        }
+    }
+
+    /// A term has begun on some replica.
+    fn record_change(&mut self, fence: Fence, before: EndReason) {
+        // A group hands its shards over by plan, several times in a rolling restart.
+        let is_planned = self.args.options.pacer.is_some() && before == EndReason::HandedOff;
+        if !is_planned && let Some(flapping) = self.changes.record(self.args.ctx.now(), fence, before) {
+            let Flapping { changes, within, cause } = flapping;
+            let what = Happening::Flapping { changes, within, cause };
+            self.args.ctx.events.emit(&self.args.options.name, Some(fence), what);
+        }
+    }
+
+    /// A record of the lease was read. Outdated records are ignored.
+    fn publish_leader_of(&self, record: &LeaseRecord) {
+        let claim = record.claim();
+        let leader = claim.map(|claim| Leader { replica: claim.replica.clone(), fence: claim.fence });
+        let seen = leader.as_ref().map(|leader| leader.fence).or(record.counter);
+        self.publish_leader(leader, seen);
+    }
+
+    /// Publishes the leader, unless a later term than `as_of` is known.
+    fn publish_leader(&self, leader: Option<Leader>, as_of: Option<Fence>) {
+        self.args.leader.send_if_modified(|known| {
+            let is_older = known.as_ref().is_some_and(|known| as_of < Some(known.fence));
+            let is_news = !is_older && *known != leader;
+            if is_news {
+                *known = leader;
+            }
+            is_news
+        });
+    }
 }
 
 impl Drop for Electing {
@@ -372,7 +493,7 @@ impl Drop for Electing {
         let (name, id) = (self.args.options.name.clone(), self.id);
         let _ = self.args.ctx.messenger.cast(MessengerMsg::Unsubscribe { name, id });
         // Also runs if the actor was killed, so that `position` never stays at `Leading`.
-        self.ended();
+        self.publish_stopped();
     }
 }
 

@@ -1,12 +1,10 @@
 //! Detects leadership that changes too often.
 
-use super::Electing;
-use crate::observe::event::Happening;
 use leasehold_core::{EndReason, Fence, Moment};
 use std::{collections::VecDeque, time::Duration};
 
 /// More changes than this within [`WINDOW`] count as flapping, as in the alert of the same name.
-const TOO_MANY: usize = 4;
+const MAX_CHANGES: usize = 4;
 const WINDOW: Duration = Duration::from_mins(10);
 
 /// The recent changes of leadership that a candidate has observed, including its own terms.
@@ -28,7 +26,7 @@ pub(super) struct Flapping {
 impl Changes {
     /// Records an observed term, and how the previous one ended. Reports flapping once, and then starts
     /// counting again.
-    pub(super) fn saw(&mut self, now: Moment, fence: Fence, before: EndReason) -> Option<Flapping> {
+    pub(super) fn record(&mut self, now: Moment, fence: Fence, before: EndReason) -> Option<Flapping> {
         let known = self.last.is_some_and(|last| fence <= last);
         // The first observed term is not a change.
         if known || self.last.replace(fence).is_none() {
@@ -38,27 +36,14 @@ impl Changes {
             self.seen.pop_front();
         }
         self.seen.push_back((now, before));
-        if self.seen.len() <= TOO_MANY {
+        if self.seen.len() <= MAX_CHANGES {
             return None;
         }
         let seen = std::mem::take(&mut self.seen);
-        let count = |fate: EndReason| seen.iter().filter(|(_, other)| *other == fate).count();
+        let count = |reason: EndReason| seen.iter().filter(|(_, other)| *other == reason).count();
         let (first, _) = seen.front()?;
-        let (_, cause) = *seen.iter().max_by_key(|(_, fate)| count(*fate))?;
+        let (_, cause) = *seen.iter().max_by_key(|(_, reason)| count(*reason))?;
         Some(Flapping { changes: seen.len(), within: now.since(*first), cause })
-    }
-}
-
-impl Electing {
-    /// A term has begun on some replica.
-    pub(super) fn changed(&mut self, fence: Fence, before: EndReason) {
-        // A group hands its shards over by plan, several times in a rolling restart.
-        let is_planned = self.args.options.pacer.is_some() && before == EndReason::HandedOff;
-        if !is_planned && let Some(flapping) = self.changes.saw(self.args.ctx.now(), fence, before) {
-            let Flapping { changes, within, cause } = flapping;
-            let what = Happening::Flapping { changes, within, cause };
-            self.args.ctx.events.emit(&self.args.options.name, Some(fence), what);
-        }
     }
 }
 
@@ -66,19 +51,19 @@ impl Electing {
 mod tests {
     use super::*;
 
-    /// What a candidate says that sees terms with these fences, one a minute unless told otherwise.
+    /// What a candidate reports after it has seen these terms, at intervals of `every`.
     fn findings(terms: &[(u64, EndReason)], every: Duration) -> Vec<Flapping> {
         let mut changes = Changes::default();
         let mut now = Moment::ORIGIN;
-        let see = |(fence, fate): &(u64, EndReason)| {
+        let see = |(fence, reason): &(u64, EndReason)| {
             now = now.after(every);
-            changes.saw(now, Fence::new(*fence).ok()?, *fate)
+            changes.record(now, Fence::new(*fence).ok()?, *reason)
         };
         terms.iter().filter_map(see).collect()
     }
 
     #[test]
-    fn flapping_is_told_once_with_its_commonest_cause() {
+    fn flapping_is_reported_once_with_its_commonest_cause() {
         let terms: Vec<_> = (1..=7)
             .map(|fence| (fence, if fence == 3 { EndReason::Released } else { EndReason::Expired }))
             .collect();

@@ -1,6 +1,6 @@
 //! The leader, as a candidate or an observer sees it.
 
-use super::{CampaignMsg, Electing, ElectionMsg};
+use super::{CampaignMsg, ElectionMsg};
 use crate::{
     client::watcher::WatcherMsg,
     context::Context,
@@ -46,27 +46,6 @@ impl Node {
             drop(following);
         });
         Ok(leaders)
-    }
-}
-
-impl Electing {
-    /// A record of the lease was read. Outdated records are ignored.
-    pub(super) fn saw_leader(&self, record: &LeaseRecord) {
-        let claim = record.claim();
-        let leader = claim.map(|claim| Leader { replica: claim.replica.clone(), fence: claim.fence });
-        let seen = leader.as_ref().map(|leader| leader.fence).or(record.counter);
-        self.leads(leader, seen);
-    }
-
-    pub(super) fn leads(&self, leader: Option<Leader>, as_of: Option<Fence>) {
-        self.args.leader.send_if_modified(|known| {
-            let is_older = known.as_ref().is_some_and(|known| as_of < Some(known.fence));
-            let is_news = !is_older && *known != leader;
-            if is_news {
-                *known = leader;
-            }
-            is_news
-        });
     }
 }
 

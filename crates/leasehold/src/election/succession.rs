@@ -118,7 +118,7 @@ impl Succession {
         self.step(event)
     }
 
-    pub(super) fn message(&mut self, from: ReplicaId, message: HandoffMessage) -> AskAtOnce {
+    pub(super) fn on_message(&mut self, from: ReplicaId, message: HandoffMessage) -> AskAtOnce {
         if matches!(message.kind, MessageKind::Propose { .. })
             && self.machine.handoff() != Some(message.handoff)
         {
@@ -130,7 +130,7 @@ impl Succession {
         self.step(Event::Message { from, message })
     }
 
-    pub(super) fn observed(&mut self, record: LeaseRecord) -> AskAtOnce {
+    pub(super) fn on_record(&mut self, record: LeaseRecord) -> AskAtOnce {
         self.step(Event::Observed(record))
     }
 
@@ -140,7 +140,7 @@ impl Succession {
     }
 
     /// A term begins under this fence. Returns the trace of the takeover.
-    pub(super) fn acquired(&mut self, fence: Fence) -> TraceContext {
+    pub(super) fn on_acquired(&mut self, fence: Fence) -> TraceContext {
         if self.has_start {
             let todo = self.machine.acquired(self.ctx.now(), fence);
             self.perform(todo);
@@ -156,13 +156,13 @@ impl Succession {
     }
 
     /// This replica's worker has started under this fence.
-    pub(super) fn started(&mut self, fence: Fence) {
+    pub(super) fn on_started(&mut self, fence: Fence) {
         self.step(Event::Granted(fence));
         (self.is_starting, self.assuming, self.trace) = (false, None, TraceContext::NONE);
     }
 
     /// The term is over. If its worker had not started, the old leader is told why.
-    pub(super) fn not_started(&mut self, why: Arc<str>) {
+    pub(super) fn on_not_started(&mut self, why: Arc<str>) {
         if !std::mem::take(&mut self.is_starting) {
             return;
         }
@@ -176,7 +176,7 @@ impl Succession {
     }
 
     /// The trace for the request that takes over the lease.
-    pub(super) fn assume(&mut self) -> TraceContext {
+    pub(super) fn takeover_trace(&mut self) -> TraceContext {
         if self.trace == TraceContext::NONE {
             return TraceContext::NONE;
         }
@@ -201,12 +201,12 @@ impl Succession {
                             continue;
                         }
                         self.emit(handoff, Step::WarmingUp);
-                        if !self.warm(handoff, within) {
+                        if !self.start_warm_up(handoff, within) {
                             more.extend(self.machine.step(self.ctx.now(), Event::WarmedUp(handoff)));
                         }
                     }
                     Action::StandDown { handoff } => {
-                        self.cool();
+                        self.cancel_warm_up();
                         self.trace = TraceContext::NONE;
                         self.assuming = None;
                         self.emit(handoff, Step::StoodDown);
@@ -223,8 +223,8 @@ impl Succession {
     }
 
     /// Starts the warm-up. Returns false if there is none.
-    fn warm(&mut self, handoff: HandoffId, within: Duration) -> bool {
-        self.cool();
+    fn start_warm_up(&mut self, handoff: HandoffId, within: Duration) -> bool {
+        self.cancel_warm_up();
         let Some(WarmUp(warm_up)) = self.warm_up.clone() else { return false };
         let me = self.me.clone();
         let span = self.ctx.traces.warm_up(&self.name, handoff, &self.trace);
@@ -245,7 +245,7 @@ impl Succession {
         true
     }
 
-    fn cool(&mut self) {
+    fn cancel_warm_up(&mut self) {
         self.warmed = None;
         if let Some(warming) = self.warming.take() {
             warming.abort();
@@ -281,6 +281,6 @@ impl Succession {
 
 impl Drop for Succession {
     fn drop(&mut self) {
-        self.cool();
+        self.cancel_warm_up();
     }
 }

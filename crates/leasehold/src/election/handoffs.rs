@@ -1,0 +1,216 @@
+//! How an election comes to hand over: by a request from its own process or by message, for a candidate of higher priority, or
+//! because this replica cannot be called.
+
+use super::{Electing, ElectionMsg, Phase, alarm};
+use crate::{
+    client::messenger::MessengerMsg,
+    handoff::{Asker, Handover, Progress},
+    holding::holder::HolderMsg,
+    observe::telemetry,
+    support::{
+        alarm::Alarm,
+        reply::{Callback, Reply},
+    },
+};
+use leasehold_core::{
+    Candidacy, Message, ReplicaId, TraceContext,
+    handoff::{
+        Ask, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, To, follow,
+        preference::Preferring,
+        request::{self, News, Request},
+        wire::{self, Unreadable},
+    },
+};
+use ractor::ActorRef;
+use std::time::Duration;
+
+/// How many requests to follow a term are kept until it begins.
+const MAX_EARLY_FOLLOWERS: usize = 16;
+/// How long a handoff to a preferred candidate may take. It is not urgent.
+const PREFERRED_HANDOFF_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The search for a preferred candidate, during one term.
+pub(super) struct PreferenceCheck {
+    preferring: Preferring,
+    every: Duration,
+    alarm: Alarm,
+}
+
+impl Electing {
+    /// A handoff was requested within this process.
+    pub(super) fn on_local_request(&mut self, ask: Ask, asker: Asker) {
+        let stay =
+            if ask.otherwise == Otherwise::LeadOn { self.stay_after_handoff() } else { Duration::ZERO };
+        self.hand_off(Ask { stay, ..ask }, asker);
+    }
+
+    pub(super) fn hand_off(&mut self, ask: Ask, asker: Asker) {
+        let Phase::Leading(holder) = &self.phase else {
+            return asker.progress.call(Progress::Refused(Refusal::Over));
+        };
+        self.stepped_down |= ask.otherwise == Otherwise::Leave;
+        let _ = holder.cast(HolderMsg::HandOff { ask: Box::new(ask), asker });
+    }
+
+    /// Handles a message. Returns whether to ask for the lease at once.
+    pub(super) fn on_message(&mut self, message: Message) -> bool {
+        let asked = match &*message.kind {
+            request::ASK => {
+                request::decode(&message).map(|request| self.on_remote_request(&message, request))
+            }
+            follow::FOLLOW => follow::decode(&message).map(|()| self.on_follow_request(&message)),
+            _ => return self.decode_handoff_message(message),
+        };
+        if let Err(why) = asked {
+            telemetry::message_unreadable(&message, &why);
+        }
+        false
+    }
+
+    fn decode_handoff_message(&mut self, message: Message) -> bool {
+        match wire::decode(&message) {
+            Ok(read) => self.on_handoff_message(message.from, read),
+            Err(Unreadable::NotOurs) => {
+                telemetry::message_ignored(&message.kind, &message.from);
+                false
+            }
+            Err(why) => {
+                telemetry::message_unreadable(&message, &why);
+                false
+            }
+        }
+    }
+
+    fn on_handoff_message(&mut self, from: ReplicaId, message: HandoffMessage) -> bool {
+        match message.kind {
+            MessageKind::Propose { .. } | MessageKind::Yours | MessageKind::Abort => match self.phase {
+                // A leader cannot take over: the message is late, or not meant for this term.
+                Phase::Leading(_) => false,
+                Phase::Campaigning(_) | Phase::Resting => self.succession.on_message(from, message),
+            },
+            _ => {
+                if let Phase::Leading(holder) = &self.phase {
+                    let _ = holder.cast(HolderMsg::Message { from, message: Box::new(message) });
+                }
+                false
+            }
+        }
+    }
+
+    /// A handoff was requested by message. Its steps are reported by message too.
+    fn on_remote_request(&mut self, message: &Message, request: Request) {
+        let Request { id, lease: _, to, within, reason, trace } = request;
+        let (by, reply) = (message.from.as_str().into(), self.reply_to(message));
+        let asker = Asker { id, progress: Callback::new(move |progress| reply(news(Some(id), progress))) };
+        let (otherwise, stay) = (Otherwise::LeadOn, self.stay_after_handoff());
+        self.hand_off(Ask { to, within, otherwise, stay, by, reason, trace }, asker);
+    }
+
+    /// Another process wants to follow the handoffs of this term. It may know of the term before this actor does.
+    fn on_follow_request(&mut self, message: &Message) {
+        if !matches!(self.phase, Phase::Leading(_)) && self.early_followers.len() < MAX_EARLY_FOLLOWERS {
+            self.early_followers.push(message.clone());
+        } else if let Phase::Leading(holder) = &self.phase {
+            let reply = self.reply_to(message);
+            let progress = Callback::new(move |progress| reply(news(None, progress)));
+            let asker = Asker { id: HandoffId::random(), progress };
+            let who = message.from.clone();
+            let _ = holder.cast(HolderMsg::Followed { who, asker });
+        }
+    }
+
+    /// Passes on the requests to follow that came before the term began.
+    pub(super) fn replay_follow_requests(&mut self) {
+        for message in std::mem::take(&mut self.early_followers) {
+            self.on_follow_request(&message);
+        }
+    }
+
+    /// Returns a function that replies to the sender of a message.
+    fn reply_to(&self, message: &Message) -> impl Fn(News) + Send + Sync + 'static {
+        let (ctx, to) = (self.args.ctx.clone(), message.from.clone());
+        let (lease, trace) = (message.lease.clone(), message.trace.clone());
+        move |news| {
+            let message = request::encode_news(&news, &lease, &ctx.replica, &trace);
+            let _ = ctx.messenger.cast(MessengerMsg::Send { to: to.clone(), message });
+        }
+    }
+
+    pub(super) fn start_preference_checks(&mut self, me: &ActorRef<ElectionMsg>) {
+        let now = self.args.ctx.now();
+        self.preference_check = self.args.preference.map(|preference| {
+            let (every, mut alarm) = (preference.read_every(), alarm(me, || ElectionMsg::ReadRoster));
+            let preferring = Preferring::begin(preference, self.args.options.priority, now);
+            alarm.set(&self.args.ctx, now.after(every));
+            PreferenceCheck { preferring, every, alarm }
+        });
+        self.apply_stay();
+    }
+
+    /// If an operator has moved leadership here, it stays for a while.
+    pub(super) fn apply_stay(&mut self) {
+        let at_least = self.succession.take_stay();
+        if let Some(preference_check) = &mut self.preference_check {
+            preference_check.preferring.stay(self.args.ctx.now(), at_least);
+        }
+    }
+
+    pub(super) fn read_roster(&self, me: &ActorRef<ElectionMsg>) {
+        if self.preference_check.is_some() {
+            let (me, name) = (me.clone(), self.args.options.name.clone());
+            let done = Reply::new(move |roster| drop(me.cast(ElectionMsg::Roster(roster))));
+            let _ = self.args.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
+        }
+    }
+
+    pub(super) fn on_roster(&mut self, roster: Option<Vec<Candidacy>>) {
+        let Some(preference_check) = &mut self.preference_check else { return };
+        preference_check.alarm.set(&self.args.ctx, self.args.ctx.now().after(preference_check.every));
+        let Some(roster) = roster else { return };
+        let preferred = preference_check.preferring.preferred(self.args.ctx.now(), &roster);
+        if let Some(preferred) = preferred.filter(|_| matches!(self.phase, Phase::Leading(_))) {
+            let ask = Ask {
+                reason: format!("{preferred} has a higher priority").into(),
+                to: To::Replica(preferred),
+                within: PREFERRED_HANDOFF_TIMEOUT,
+                otherwise: Otherwise::LeadOn,
+                // The successor is the preferred candidate, so it needs no protection from preference.
+                stay: Duration::ZERO,
+                by: "the order of priorities".into(),
+                trace: TraceContext::NONE,
+            };
+            self.hand_off(ask, Asker::nobody());
+        }
+    }
+
+    /// How long leadership stays after a requested handoff.
+    fn stay_after_handoff(&self) -> Duration {
+        self.args.preference.unwrap_or_default().stay
+    }
+
+    pub(super) fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>) {
+        if let Some(health) = self.args.health.clone() {
+            let me = me.clone();
+            let hand_off = move |ask, asker| drop(me.cast(ElectionMsg::HandOff { ask, asker }));
+            self.health_check.get_or_insert_default().spawn(health.step_aside(hand_off));
+        }
+    }
+}
+
+/// Converts progress to a message. A requester gets the id of its own request, even if it joined an existing handoff.
+fn news(asked: Option<HandoffId>, progress: Progress) -> News {
+    match progress {
+        Progress::Refused(why) => request::refusal(asked.unwrap_or_else(HandoffId::random), &why.to_string()),
+        Progress::Step { id, step, elapsed } => News::of(asked.unwrap_or(id), &step, elapsed, None),
+        Progress::Ended(handover) => {
+            let is_unconfirmed = handover.is_start_unconfirmed();
+            let Handover { id, ending, took, gap } = handover;
+            let mut news = News::of(asked.unwrap_or(id), &Step::Ended(ending), took, gap);
+            // Only then does `done` have a reason. Programs of earlier releases know no other last step.
+            if is_unconfirmed {
+                news.why = Some("its worker was still starting when the time was over".into());
+            }
+            news
+        }
+    }
+}
