@@ -155,7 +155,7 @@ impl Tenure {
         let mut todo = Vec::new();
         let until = timing.trusted_until(sent, remaining);
         if now < until {
-            tenure.renewed(until, remaining, &mut todo);
+            tenure.on_renewed(until, remaining, &mut todo);
         } else {
             tenure.trusted_until = until;
         }
@@ -234,18 +234,20 @@ impl Tenure {
                             self.next_attempt = self.next_attempt.max(sent.after(self.timing.renew_every()));
                             self.retry.reset();
                             self.trouble = None;
-                            self.renewed(until, remaining, todo);
+                            self.on_renewed(until, remaining, todo);
                         }
                     }
                     Answer::NotHolder(answer) => self.end(LostCause::NotHolder(answer), todo),
-                    Answer::Failed(error) if current => self.failed(now, JeopardyCause::Store(error), todo),
+                    Answer::Failed(error) if current => {
+                        self.on_failure(now, JeopardyCause::Store(error), todo);
+                    }
                     Answer::Failed(_) => {}
                 }
             }
         }
     }
 
-    fn renewed(&mut self, until: Moment, remaining: Duration, todo: &mut Vec<Action>) {
+    fn on_renewed(&mut self, until: Moment, remaining: Duration, todo: &mut Vec<Action>) {
         let asked = self.timing.ttl();
         if remaining > asked {
             todo.push(Action::Anomaly(Anomaly { asked, remaining }));
@@ -257,7 +259,7 @@ impl Tenure {
         todo.push(Action::Announce(Standing::Held { until: self.trusted_until }));
     }
 
-    fn failed(&mut self, now: Moment, cause: JeopardyCause, todo: &mut Vec<Action>) {
+    fn on_failure(&mut self, now: Moment, cause: JeopardyCause, todo: &mut Vec<Action>) {
         // At most a third of the remaining trust, so that more attempts fit. The minimum prevents a hot loop.
         let floor = (self.timing.renew_every() / 16).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
         let left = self.trusted_until.since(now);
@@ -286,7 +288,7 @@ impl Tenure {
             self.in_flight = None;
             let waited = attempt.give_up_at.since(attempt.sent);
             let silence = StoreError::new(StoreErrorKind::TimedOut(waited), Verb::Renew, "its store");
-            self.failed(now, JeopardyCause::Store(silence), todo);
+            self.on_failure(now, JeopardyCause::Store(silence), todo);
         }
         let is_due = now >= self.next_attempt;
         if self.in_flight.is_none() && (is_due || self.recheck) {
@@ -294,7 +296,7 @@ impl Tenure {
             if self.max_silence.is_some_and(|max| now.since(self.last_heartbeat) > max) {
                 // No request at all: any renewal would extend the lease of a stuck worker.
                 if is_due {
-                    self.failed(now, JeopardyCause::NoHeartbeat, todo);
+                    self.on_failure(now, JeopardyCause::NoHeartbeat, todo);
                 }
             } else {
                 // A third of the remaining trust, so that more attempts fit; all of it if a third would be too short.

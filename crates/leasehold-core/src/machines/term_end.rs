@@ -16,21 +16,21 @@
 //! handoff only adds the search for a successor before that, and the wait for its takeover after it.
 //!
 //! [`Action::Release`] never comes before [`Event::WorkerJoined`] (I6). Renewals continue until then.
+//!
+//! This file has the steps of every end, and `term_end/handoff.rs` those that a handoff adds.
 
-mod choosing;
 mod event;
-mod passing;
+mod handoff;
 mod state;
-mod worker;
 
 pub use event::{Action, Event};
 pub use state::Phase;
 
 use crate::{
-    Fence, LeaseName, Moment, ReplicaId,
-    handoff::{Ending, HandoffId, HandoffMessage, MessageKind, Plan, Step},
+    Fence, LeaseName, Moment, Release, ReplicaId,
+    handoff::{Ending, HandoffId, HandoffMessage, MessageKind, Plan, Step, Vacated},
 };
-use state::{Handoff, Start, State};
+use state::{Committing, Handoff, Start, State};
 use std::time::Duration;
 
 /// The end of one term. See the [module](self).
@@ -49,7 +49,7 @@ struct Term {
 }
 
 /// One step of the machine, which collects its actions.
-struct Turn<'a> {
+struct Transition<'a> {
     term: &'a Term,
     now: Moment,
     todo: Vec<Action>,
@@ -87,50 +87,251 @@ impl TermEnd {
     /// Handles one event and returns what to do next. Once the term is over, it only refuses handoffs.
     pub fn step(&mut self, now: Moment, event: Event) -> Vec<Action> {
         let state = std::mem::replace(&mut self.state, State::Over);
-        let mut turn = Turn { term: &self.term, now, todo: Vec::new() };
+        let mut transition = Transition { term: &self.term, now, todo: Vec::new() };
         let state = match event {
             Event::Wake => state,
-            Event::Leave { within } => turn.leave(state, within),
-            Event::HandOff { id, ask } => turn.hand_off(state, id, ask),
-            Event::Candidates(line) => turn.candidates(state, line),
-            Event::Message { from, message } => turn.message(state, &from, &message),
-            Event::WorkerStarted => turn.worker_started(state),
-            Event::Resumed => turn.resumed(state),
-            Event::WorkerEnded => turn.worker_ended(state),
-            Event::WorkerJoined => turn.worker_joined(state),
-            Event::Lost => turn.lost(state, true),
-            Event::RenewerEnded => turn.renewer_ended(state),
-            Event::Released(answer) => turn.released(state, &answer),
-            Event::Observed(holder) => turn.observed(state, holder),
+            Event::Leave { within } => transition.leave(state, within),
+            Event::HandOff { id, ask } => transition.hand_off(state, id, ask),
+            Event::Candidates(line) => transition.on_candidates(state, line),
+            Event::Message { from, message } => transition.on_message(state, &from, &message),
+            Event::WorkerStarted => transition.on_worker_started(state),
+            Event::Resumed => transition.on_resumed(state),
+            Event::WorkerEnded => transition.on_worker_ended(state),
+            Event::WorkerJoined => transition.on_worker_joined(state),
+            Event::Lost => transition.on_lost(state, true),
+            Event::RenewerEnded => transition.on_renewer_ended(state),
+            Event::Released(answer) => transition.on_released(state, &answer),
+            Event::Observed(holder) => transition.on_observed(state, holder),
         };
-        self.state = turn.settle(state);
-        turn.todo
+        self.state = transition.handle_deadlines(state);
+        transition.todo
     }
 }
 
-impl Turn<'_> {
+impl Transition<'_> {
     /// Handles what is due at this time. Each iteration moves to another state or to a later deadline.
-    fn settle(&mut self, mut state: State) -> State {
+    fn handle_deadlines(&mut self, mut state: State) -> State {
         while let Some(due) = state.due() {
             if self.now < due {
                 self.todo.push(Action::WakeAt(due));
                 break;
             }
             state = match state {
-                State::Choosing(choosing) => self.choosing_is_due(choosing),
+                State::Choosing(choosing) => self.on_choosing_deadline(choosing),
                 // The worker neither finished nor resumed in time. Without this, the lease would be held forever without
                 // work.
                 State::Quiescing { handoff, .. } => self.kill(handoff),
                 State::Resuming { handoff, .. } => self.kill(Some(handoff)),
-                State::Reporting { handoff, .. } => self.joined(true, handoff),
-                State::Joining { since, renewing, handoff, .. } => self.overrun(since, renewing, handoff),
-                State::Releasing(waiting) => self.unsettled(waiting),
-                State::Committing(committing) => self.commit_is_due(committing),
-                State::Assuming(assuming) => self.assuming_is_due(assuming),
+                State::Reporting { handoff, .. } => self.stop_renewer_and_release(true, handoff),
+                State::Joining { since, renewing, handoff, .. } => {
+                    self.on_join_timeout(since, renewing, handoff)
+                }
+                State::Releasing(waiting) => self.on_release_timeout(waiting),
+                State::Committing(committing) => self.on_commit_deadline(committing),
+                State::Assuming(assuming) => self.on_takeover_deadline(assuming),
                 state @ (State::Leading | State::StoppingRenewer { .. } | State::Over) => state,
             };
         }
         state
+    }
+
+    fn leave(&mut self, mut state: State, within: Duration) -> State {
+        let end = self.now.after(within);
+        if let Some(handoff) = state.handoff_mut() {
+            handoff.must_end_by(end);
+        }
+        match state {
+            State::Leading => self.quiesce(end, None),
+            // There is no time to ask more candidates.
+            State::Choosing(choosing) => {
+                let mut handoff = choosing.handoff;
+                self.dismiss_successor(&mut handoff);
+                self.quiesce(end, Some(handoff))
+            }
+            State::Resuming { until, handoff } => self.quiesce(end.min(until), Some(handoff)),
+            // Asked again: the shorter time counts.
+            State::Quiescing { until, handoff } => State::Quiescing { until: end.min(until), handoff },
+            State::Assuming(assuming) => self.await_start(assuming),
+            ending => ending,
+        }
+    }
+
+    /// Asks the worker to finish. If no time is left, it is killed next.
+    fn quiesce(&mut self, until: Moment, handoff: Option<Box<Handoff>>) -> State {
+        self.todo.push(Action::Quiesce { within: until.since(self.now) });
+        if handoff.is_some() {
+            self.report(Step::Quiescing);
+        }
+        State::Quiescing { until, handoff }
+    }
+
+    /// Repeats the requests that were made before the worker could receive them.
+    fn on_worker_started(&mut self, state: State) -> State {
+        match &state {
+            State::Quiescing { until, .. } => {
+                self.todo.push(Action::Quiesce { within: until.since(self.now) });
+            }
+            State::Joining { .. } => self.todo.push(Action::KillWorker),
+            _ => {}
+        }
+        state
+    }
+
+    fn on_worker_ended(&mut self, state: State) -> State {
+        match self.stop_working(state) {
+            // Tasks that the worker started are killed and joined too.
+            Ok(handoff) => self.kill(handoff),
+            Err(State::Reporting { handoff, .. }) => self.stop_renewer_and_release(true, handoff),
+            Err(state) => state,
+        }
+    }
+
+    fn on_worker_joined(&mut self, state: State) -> State {
+        match self.stop_working(state) {
+            Ok(handoff) => State::Reporting { until: self.now.after(self.term.plan.join), handoff },
+            Err(State::Joining { renewing, handoff, .. }) => self.stop_renewer_and_release(renewing, handoff),
+            Err(state) => state,
+        }
+    }
+
+    /// The claim is lost, so the worker must end, whether or not the renewer still runs.
+    fn on_lost(&mut self, state: State, renewer_runs: bool) -> State {
+        let patience = self.now.after(self.term.plan.join_after_loss);
+        match self.stop_working(state) {
+            Ok(handoff) => {
+                self.fail_handoff(handoff);
+                self.todo.push(Action::KillWorker);
+                let until = Some(patience);
+                State::Joining { since: self.now, until, renewing: renewer_runs, handoff: None }
+            }
+            Err(State::Joining { since, until, renewing, handoff }) => {
+                self.fail_handoff(handoff);
+                let until = until.map(|until| until.min(patience));
+                State::Joining { since, until, renewing: renewing && renewer_runs, handoff: None }
+            }
+            Err(State::Reporting { handoff, until }) => {
+                self.fail_handoff(handoff);
+                if renewer_runs {
+                    State::Reporting { until, handoff: None }
+                } else {
+                    self.stop_renewer_and_release(false, None)
+                }
+            }
+            // The worker has ended. The release is conditional on the claim, so the store's answer decides.
+            Err(state) => state,
+        }
+    }
+
+    fn on_renewer_ended(&mut self, state: State) -> State {
+        match state {
+            State::StoppingRenewer { handoff } => self.release(handoff),
+            state => self.on_lost(state, false),
+        }
+    }
+
+    /// If the worker runs, returns the handoff in progress, which asks no more candidates. Otherwise returns the state.
+    fn stop_working(&mut self, state: State) -> Result<Option<Box<Handoff>>, State> {
+        match state {
+            State::Leading => Ok(None),
+            State::Choosing(choosing) => {
+                let mut handoff = choosing.handoff;
+                // A candidate may still become ready. It learns the outcome from the record.
+                self.dismiss_successor(&mut handoff);
+                Ok(Some(handoff))
+            }
+            State::Quiescing { handoff, .. } => Ok(handoff),
+            State::Resuming { handoff, .. } => Ok(Some(handoff)),
+            state => Err(state),
+        }
+    }
+
+    fn kill(&mut self, handoff: Option<Box<Handoff>>) -> State {
+        self.todo.push(Action::KillWorker);
+        let until = Some(self.now.after(self.term.plan.join));
+        State::Joining { since: self.now, until, renewing: true, handoff }
+    }
+
+    /// The worker blocks its thread. Nothing is released before it has ended (I6), however long that takes.
+    fn on_join_timeout(&mut self, since: Moment, renewing: bool, handoff: Option<Box<Handoff>>) -> State {
+        if let Some(mut handoff) = handoff {
+            self.dismiss_successor(&mut handoff);
+            self.end_handoff(&handoff, Ending::Released(Vacated::Overrun));
+        }
+        self.todo.push(Action::Overrun { waited: self.now.since(since) });
+        State::Joining { since, until: None, renewing, handoff: None }
+    }
+
+    /// The only path to a release (I6).
+    fn stop_renewer_and_release(&mut self, renewing: bool, handoff: Option<Box<Handoff>>) -> State {
+        if handoff.is_some() {
+            self.report(Step::Joined);
+        }
+        if renewing {
+            self.todo.push(Action::StopRenewer);
+            State::StoppingRenewer { handoff }
+        } else {
+            self.release(handoff)
+        }
+    }
+
+    /// Also called after a loss: if the claim still exists in the store, it is no longer needed.
+    fn release(&mut self, handoff: Option<Box<Handoff>>) -> State {
+        let until = self.now.after(self.term.plan.commit);
+        let Some(mut handoff) = handoff else {
+            self.todo.push(Action::Release { successor: None });
+            return State::Releasing(None);
+        };
+        if let Some(successor) = handoff.successor.take() {
+            let committing = Committing {
+                handoff: *handoff,
+                successor,
+                until,
+                retry_at: None,
+                is_unknown: false,
+                taken: None,
+            };
+            self.commit(committing)
+        } else {
+            self.todo.push(Action::Release { successor: None });
+            State::Releasing(Some((until, handoff)))
+        }
+    }
+
+    fn on_released(&mut self, state: State, answer: &Release) -> State {
+        match state {
+            State::Releasing(waiting) => {
+                if let Some((_, handoff)) = waiting {
+                    let why = match answer {
+                        Release::Released => {
+                            self.report(Step::Released(None));
+                            Vacated::ToAnyone
+                        }
+                        Release::NotHolder(_) => Vacated::Lost,
+                        Release::Refused(_) | Release::Unknown(_) => Vacated::Unsettled,
+                    };
+                    self.end_handoff(&handoff, Ending::Released(why));
+                }
+                self.end_term()
+            }
+            State::Committing(committing) => self.on_commit_answer(committing, answer),
+            state => state,
+        }
+    }
+
+    /// The store has not answered in time. This ends the handoff; the term ends with the answer.
+    fn on_release_timeout(&mut self, waiting: Option<(Moment, Box<Handoff>)>) -> State {
+        if let Some((_, handoff)) = waiting {
+            self.end_handoff(&handoff, Ending::Released(Vacated::Unsettled));
+        }
+        State::Releasing(None)
+    }
+
+    /// The claim was lost during a handoff.
+    fn fail_handoff(&mut self, handoff: Option<Box<Handoff>>) {
+        if let Some(mut handoff) = handoff {
+            self.dismiss_successor(&mut handoff);
+            self.end_handoff(&handoff, Ending::Released(Vacated::Lost));
+        }
     }
 
     /// Reports a step to observers. No decision depends on it.
@@ -152,7 +353,7 @@ impl Turn<'_> {
     }
 
     /// Tells the chosen or asked candidate that it will not take over.
-    fn abandon(&mut self, handoff: &mut Handoff) {
+    fn dismiss_successor(&mut self, handoff: &mut Handoff) {
         if let Some(successor) = handoff.successor.take() {
             self.send(handoff, &successor, Duration::ZERO, MessageKind::Abort);
         }
@@ -162,7 +363,7 @@ impl Turn<'_> {
         self.todo.push(Action::EndHandoff { id: handoff.id, ending });
     }
 
-    fn over(&mut self) -> State {
+    fn end_term(&mut self) -> State {
         self.todo.push(Action::End);
         State::Over
     }

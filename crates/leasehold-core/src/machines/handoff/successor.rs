@@ -98,8 +98,8 @@ impl Successor {
                     self.decline(now, why, &mut todo);
                 }
             }
-            Event::Observed(record) => self.observed(&record, &mut todo),
-            Event::Granted(fence) => self.granted(now, fence, &mut todo),
+            Event::Observed(record) => self.on_record(&record, &mut todo),
+            Event::Granted(fence) => self.on_granted(now, fence, &mut todo),
         }
         self.settle(now, &mut todo);
         todo
@@ -165,7 +165,7 @@ impl Successor {
             (MessageKind::Propose { .. }, Some(engaged)) if engaged.ready => {
                 self.reply(now, MessageKind::Ready, todo);
             }
-            (MessageKind::Propose { stay }, None) => self.proposed(now, from, message, *stay, todo),
+            (MessageKind::Propose { stay }, None) => self.on_proposal(now, from, message, *stay, todo),
             (MessageKind::Yours, Some(_)) => todo.push(Action::Acquire),
             // Either we were asked before a restart, or our wait has ended. The record shows whether the lease is reserved
             // for us.
@@ -180,7 +180,7 @@ impl Successor {
         }
     }
 
-    fn proposed(
+    fn on_proposal(
         &mut self,
         now: Moment,
         from: ReplicaId,
@@ -219,7 +219,7 @@ impl Successor {
         }
     }
 
-    fn observed(&mut self, record: &LeaseRecord, todo: &mut Vec<Action>) {
+    fn on_record(&mut self, record: &LeaseRecord, todo: &mut Vec<Action>) {
         if record.name != self.lease {
             return;
         }
@@ -237,7 +237,7 @@ impl Successor {
         }
     }
 
-    fn granted(&mut self, now: Moment, fence: Fence, todo: &mut Vec<Action>) {
+    fn on_granted(&mut self, now: Moment, fence: Fence, todo: &mut Vec<Action>) {
         self.highest = self.highest.max(Some(fence));
         if self.engaged.as_ref().is_some_and(|engaged| fence > engaged.fence) {
             self.reply(now, MessageKind::Assumed { fence }, todo);
