@@ -39,7 +39,7 @@ pub struct Fenced<R> {
 /// The resource's actor has ended.
 #[derive(Debug, thiserror::Error)]
 #[error("the resource's actor has ended, because its node was stopped or a write panicked")]
-struct Ended;
+struct ActorGone;
 
 type Write<R> = Box<dyn FnOnce(Result<&mut R, FencedError>) + Send>;
 
@@ -54,7 +54,7 @@ impl<R: Send + 'static> ractor::Message for FencedMsg<R> {}
 
 struct FencedActor<R>(PhantomData<fn() -> R>);
 
-struct Guarded<R> {
+struct FencedState<R> {
     ctx: Context,
     mark: Mark,
     resource: R,
@@ -66,32 +66,32 @@ struct Guarded<R> {
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl<R: Send + 'static> Actor for FencedActor<R> {
     type Msg = FencedMsg<R>;
-    type State = Guarded<R>;
-    type Arguments = Guarded<R>;
+    type State = FencedState<R>;
+    type Arguments = FencedState<R>;
 
     async fn pre_start(
         &self,
         _: ActorRef<FencedMsg<R>>,
-        guarded: Guarded<R>,
-    ) -> Result<Guarded<R>, ActorProcessingErr> {
-        Ok(guarded)
+        state: FencedState<R>,
+    ) -> Result<FencedState<R>, ActorProcessingErr> {
+        Ok(state)
     }
 
     async fn handle(
         &self,
         _: ActorRef<FencedMsg<R>>,
         FencedMsg { fence, write }: FencedMsg<R>,
-        guarded: &mut Guarded<R>,
+        state: &mut FencedState<R>,
     ) -> Result<(), ActorProcessingErr> {
-        match guarded.admit(fence).await {
-            Ok(()) => write(Ok(&mut guarded.resource)),
+        match state.admit(fence).await {
+            Ok(()) => write(Ok(&mut state.resource)),
             Err(refusal) => write(Err(refusal)),
         }
         Ok(())
     }
 }
 
-impl<R> Guarded<R> {
+impl<R> FencedState<R> {
     async fn admit(&mut self, presented: Fence) -> Result<(), FencedError> {
         if let Err(refusal) = compare(self.highest, presented) {
             if let FencedError::Stale(stale) = refusal {
@@ -142,8 +142,8 @@ impl<R: Send + 'static> Fenced<R> {
         let (fence, _) = self.mark.present(&writer)?;
         let (answer, answered) = oneshot::channel();
         let write: Write<R> = Box::new(move |resource| drop(answer.send(resource.map(write))));
-        self.actor.cast(FencedMsg { fence, write }).map_err(|_| FencedError::failed(Ended))?;
-        answered.await.map_err(|_| FencedError::unknown(Ended))?
+        self.actor.cast(FencedMsg { fence, write }).map_err(|_| FencedError::failed(ActorGone))?;
+        answered.await.map_err(|_| FencedError::unknown(ActorGone))?
     }
 }
 
@@ -158,7 +158,7 @@ impl Node {
         lease: impl AsRef<str>,
         resource: R,
     ) -> Result<Fenced<R>, StartError> {
-        self.guard(Mark::new(name, lease)?, resource, false).await
+        self.spawn_fenced(Mark::new(name, lease)?, resource, false).await
     }
 
     /// Like [`fenced`](Self::fenced), but the node's store keeps the mark, so that it outlives this process. For a resource that the next
@@ -175,18 +175,23 @@ impl Node {
         lease: impl AsRef<str>,
         resource: R,
     ) -> Result<Fenced<R>, StartError> {
-        self.guard(Mark::new(name, lease)?, resource, true).await
+        self.spawn_fenced(Mark::new(name, lease)?, resource, true).await
     }
 
-    async fn guard<R: Send + 'static>(
+    async fn spawn_fenced<R: Send + 'static>(
         &self,
         mark: Mark,
         resource: R,
         is_durable: bool,
     ) -> Result<Fenced<R>, StartError> {
-        let guarded =
-            Guarded { ctx: self.context().clone(), mark: mark.clone(), resource, highest: None, is_durable };
-        let actor = self.spawn(FencedActor(PhantomData), guarded).await?;
+        let state = FencedState {
+            ctx: self.context().clone(),
+            mark: mark.clone(),
+            resource,
+            highest: None,
+            is_durable,
+        };
+        let actor = self.spawn(FencedActor(PhantomData), state).await?;
         Ok(Fenced { actor, mark })
     }
 }

@@ -30,10 +30,10 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// Use [`Node::shutdown`] to wait for that.
 #[derive(Clone)]
 pub struct Node {
-    seat: Arc<Seat>,
+    inner: Arc<Inner>,
 }
 
-struct Seat {
+struct Inner {
     ctx: Context,
     root: ActorRef<RootMsg>,
     members: Members,
@@ -42,11 +42,11 @@ struct Seat {
 
 /// A reference that does not keep the node alive.
 #[derive(Clone)]
-pub(crate) struct WeakNode(Weak<Seat>);
+pub(crate) struct WeakNode(Weak<Inner>);
 
 impl WeakNode {
     pub(crate) fn upgrade(&self) -> Option<Node> {
-        self.0.upgrade().map(|seat| Node { seat })
+        self.0.upgrade().map(|inner| Node { inner })
     }
 }
 
@@ -68,32 +68,32 @@ impl Node {
     /// The id of this replica.
     #[must_use]
     pub fn replica(&self) -> &ReplicaId {
-        &self.seat.ctx.replica
+        &self.inner.ctx.replica
     }
 
     /// The store of this node, to inspect leases and for tools.
     #[must_use]
     pub fn store(&self) -> &SharedStore {
-        self.seat.ctx.store.shared()
+        self.inner.ctx.store.shared()
     }
 
     /// The store with time limits, for the other crates of leasehold.
     #[doc(hidden)]
     #[must_use]
     pub fn store_handle(&self) -> &StoreHandle {
-        &self.seat.ctx.store
+        &self.inner.ctx.store
     }
 
     pub(crate) fn downgrade(&self) -> WeakNode {
-        WeakNode(Arc::downgrade(&self.seat))
+        WeakNode(Arc::downgrade(&self.inner))
     }
 
     pub(crate) fn queues(&self) -> &Queues {
-        &self.seat.queues
+        &self.inner.queues
     }
 
     pub(crate) fn context(&self) -> &Context {
-        &self.seat.ctx
+        &self.inner.ctx
     }
 
     /// Starts an actor below the root, on the workers' runtime, because it runs the user's code. A shutdown does not stop it early, because leases and
@@ -102,7 +102,7 @@ impl Node {
     where
         A: Actor,
     {
-        self.launch(&self.seat.ctx.app, actor, args, |_, place| drop(place)).await
+        self.launch(&self.inner.ctx.app, actor, args, |_, place| drop(place)).await
     }
 
     /// Starts an actor that a shutdown must stop and join. A shutdown that begins meanwhile waits for the start and then
@@ -116,7 +116,7 @@ impl Node {
     where
         A: Actor,
     {
-        self.launch(&self.seat.ctx.own, actor, args, |actor: &ActorRef<A::Msg>, place| {
+        self.launch(&self.inner.ctx.own, actor, args, |actor: &ActorRef<A::Msg>, place| {
             let (cell, actor) = (actor.get_cell(), actor.clone());
             place.fill(Member { cell, stop: Arc::new(move |within| stop(&actor, within)) });
         })
@@ -128,18 +128,18 @@ impl Node {
         runtime: &Handle,
         actor: A,
         args: A::Arguments,
-        seat: impl FnOnce(&ActorRef<A::Msg>, Place) + Send + 'static,
+        register: impl FnOnce(&ActorRef<A::Msg>, Place) + Send + 'static,
     ) -> Result<ActorRef<A::Msg>, StartError>
     where
         A: Actor,
     {
-        let Some(place) = self.seat.members.place() else { return Err(StartError::Stopped) };
-        let root = self.seat.root.get_cell();
+        let Some(place) = self.inner.members.place() else { return Err(StartError::Stopped) };
+        let root = self.inner.root.get_cell();
         let (sender, receiver) = oneshot::channel();
         runtime.spawn(async move {
             let spawned = Actor::spawn_linked(None, actor, args, root).await;
             if let Ok((actor, _)) = &spawned {
-                seat(actor, place);
+                register(actor, place);
             }
             let _ = sender.send(spawned.map(|(actor, _)| Unclaimed::new(actor)));
         });
@@ -162,7 +162,7 @@ impl Node {
     /// blocks its thread may still run. Leases that were not released expire within their ttl. The future resolves at
     /// once if the node has already ended. It does not keep the node alive.
     pub fn stopped(&self) -> impl Future<Output = ()> + Send + use<> {
-        let root = self.seat.root.get_cell();
+        let root = self.inner.root.get_cell();
         async move {
             let _ = root.wait(None).await;
         }
@@ -170,12 +170,12 @@ impl Node {
 
     /// Resolves when the node has ended or one of its elections has failed. Returns the cause, unless that is a shutdown.
     pub(crate) async fn failure(&self) -> Option<String> {
-        let mut failures = self.seat.ctx.failures.subscribe();
+        let mut failures = self.inner.ctx.failures.subscribe();
         let failed = async { Some(failures.wait_for(|all| !all.is_empty()).await.ok()?.first()?.1.clone()) };
         tokio::select! {
             why = failed => why,
             () = self.stopped() => {
-                let is_unasked = self.seat.members.close();
+                let is_unasked = self.inner.members.close();
                 is_unasked.then(|| "the node has ended, because one of its actors or its supervisor did".to_owned())
             }
         }
@@ -200,7 +200,7 @@ impl Node {
     ///
     /// If you drop the future, the shutdown continues in the background.
     pub async fn shutdown(&self, within: Duration) -> Stopped {
-        let stopping = self.seat.ctx.own.spawn(stop::stop(self.seat.parts(), within));
+        let stopping = self.inner.ctx.own.spawn(stop::stop(self.inner.parts(), within));
         // A panic would be a bug in leasehold. The root is then killed when it is dropped, and nothing is confirmed.
         stopping.await.unwrap_or(Stopped::Killed)
     }
@@ -228,7 +228,7 @@ impl<M: ractor::Message> Drop for Unclaimed<M> {
     }
 }
 
-impl Seat {
+impl Inner {
     fn parts(&self) -> stop::Parts {
         let first = self.members.close();
         stop::Parts { ctx: self.ctx.clone(), root: self.root.clone(), members: self.members.clone(), first }
@@ -236,13 +236,13 @@ impl Seat {
 }
 
 /// How long a dropped node may take to shut down.
-const DROPPED_WITHIN: Duration = Duration::from_secs(5);
+const DROP_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Drop for Seat {
+impl Drop for Inner {
     fn drop(&mut self) {
         if self.root.get_status() < ractor::ActorStatus::Stopping {
             let parts = self.parts();
-            drop(self.ctx.own.spawn(stop::stop(parts, DROPPED_WITHIN)));
+            drop(self.ctx.own.spawn(stop::stop(parts, DROP_SHUTDOWN_TIMEOUT)));
         }
     }
 }

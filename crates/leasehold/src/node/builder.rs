@@ -1,7 +1,7 @@
 //! Setting up a node.
 
 use super::{
-    Node, Seat, Unclaimed,
+    Inner, Node, Unclaimed,
     members::Members,
     root::{Root, RootArgs},
 };
@@ -172,10 +172,10 @@ impl NodeBuilder {
                 None => Actor::spawn(None, Root, args).await?,
             };
             let unclaimed = Unclaimed::new(root.clone());
-            let staff = root.call(super::root::RootMsg::Staff, None).await?;
-            Ok::<_, ractor::ActorProcessingErr>((unclaimed, staff.unwrap()))
+            let actors = root.call(super::root::RootMsg::GetStoreActors, None).await?;
+            Ok::<_, ractor::ActorProcessingErr>((unclaimed, actors.unwrap()))
         });
-        let Ok(Ok((root, staff))) = started.await else { return Err(StartError::NoRuntime) };
+        let Ok(Ok((root, actors))) = started.await else { return Err(StartError::NoRuntime) };
         let root = root.claim();
         let ctx = Context::new(Shared {
             store,
@@ -195,11 +195,11 @@ impl NodeBuilder {
             failures: tokio::sync::watch::Sender::default(),
             root: root.get_cell(),
             stop_holds: tokio::sync::watch::Sender::default(),
-            store_client: staff.store_client,
-            watcher: staff.watcher,
-            messenger: staff.messenger,
+            store_client: actors.store_client,
+            watcher: actors.watcher,
+            messenger: actors.messenger,
         });
-        Ok(Node { seat: Arc::new(Seat { ctx, root, members, queues: Queues::default() }) })
+        Ok(Node { inner: Arc::new(Inner { ctx, root, members, queues: Queues::default() }) })
     }
 }
 

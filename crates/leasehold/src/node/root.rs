@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// The three actors that talk to the store.
 #[derive(Debug, Clone)]
-pub(crate) struct Staff {
+pub(crate) struct StoreActors {
     pub(crate) store_client: ActorRef<StoreClientMsg>,
     pub(crate) watcher: ActorRef<WatcherMsg>,
     pub(crate) messenger: ActorRef<MessengerMsg>,
@@ -26,7 +26,7 @@ pub(crate) struct Staff {
 
 pub(crate) enum RootMsg {
     /// Returns the three actors; sent once, when the node starts.
-    Staff(RpcReplyPort<Staff>),
+    GetStoreActors(RpcReplyPort<StoreActors>),
 }
 
 #[cfg(feature = "cluster")]
@@ -46,30 +46,34 @@ pub(crate) struct RootArgs {
 
 pub(crate) struct Root;
 
-pub(crate) struct Tree {
+pub(crate) struct RootState {
     args: RootArgs,
-    staff: Option<Staff>,
+    actors: Option<StoreActors>,
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for Root {
     type Msg = RootMsg;
-    type State = Tree;
+    type State = RootState;
     type Arguments = RootArgs;
 
-    async fn pre_start(&self, _: ActorRef<RootMsg>, args: RootArgs) -> Result<Tree, ActorProcessingErr> {
-        Ok(Tree { args, staff: None })
+    async fn pre_start(&self, _: ActorRef<RootMsg>, args: RootArgs) -> Result<RootState, ActorProcessingErr> {
+        Ok(RootState { args, actors: None })
     }
 
-    async fn post_start(&self, me: ActorRef<RootMsg>, tree: &mut Tree) -> Result<(), ActorProcessingErr> {
-        let RootArgs { store, floors, clock, events, meters, traces, replica, .. } = &tree.args;
+    async fn post_start(
+        &self,
+        me: ActorRef<RootMsg>,
+        state: &mut RootState,
+    ) -> Result<(), ActorProcessingErr> {
+        let RootArgs { store, floors, clock, events, meters, traces, replica, .. } = &state.args;
         let (watcher, _) = Actor::spawn_linked(None, Watcher, store.clone(), me.get_cell()).await?;
         let store_client = StoreClientArgs {
             store: store.clone(),
             clock: clock.clone(),
             events: events.clone(),
             meters: meters.clone(),
-            is_metered: tree.args.is_metered,
+            is_metered: state.args.is_metered,
             traces: traces.clone(),
             floors: floors.clone(),
             watcher: watcher.clone(),
@@ -77,18 +81,18 @@ impl Actor for Root {
         let (store_client, _) = Actor::spawn_linked(None, StoreClient, store_client, me.get_cell()).await?;
         let args = MessengerArgs { store: store.clone(), replica: replica.clone() };
         let (messenger, _) = Actor::spawn_linked(None, Messenger, args, me.get_cell()).await?;
-        tree.staff = Some(Staff { store_client, watcher, messenger });
+        state.actors = Some(StoreActors { store_client, watcher, messenger });
         Ok(())
     }
 
     async fn handle(
         &self,
         _: ActorRef<RootMsg>,
-        RootMsg::Staff(port): RootMsg,
-        tree: &mut Tree,
+        RootMsg::GetStoreActors(port): RootMsg,
+        state: &mut RootState,
     ) -> Result<(), ActorProcessingErr> {
-        if let Some(staff) = tree.staff.clone() {
-            let _ = port.send(staff);
+        if let Some(actors) = state.actors.clone() {
+            let _ = port.send(actors);
         }
         Ok(())
     }
@@ -97,14 +101,14 @@ impl Actor for Root {
         &self,
         me: ActorRef<RootMsg>,
         event: SupervisionEvent,
-        tree: &mut Tree,
+        state: &mut RootState,
     ) -> Result<(), ActorProcessingErr> {
         let Some(ended) = ended(event) else { return Ok(()) };
-        tree.args.members.ended(ended);
+        state.args.members.ended(ended);
         // Elections and holders may end at any time. But without any one of these three actors, no lease can be
         // renewed or released. So the whole node ends now, which kills every worker.
-        let staff = tree.staff.as_ref();
-        if staff.is_some_and(|s| {
+        let actors = state.actors.as_ref();
+        if actors.is_some_and(|s| {
             [s.store_client.get_id(), s.watcher.get_id(), s.messenger.get_id()].contains(&ended)
         }) {
             me.stop(Some("one of its actors ended".into()));

@@ -23,7 +23,7 @@ pub(super) struct Parts {
 }
 
 /// The longest part of a shutdown's time that is reserved for joining and releasing.
-const RESERVE: Duration = Duration::from_secs(2);
+const MAX_RELEASE_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn stop(parts: Parts, within: Duration) -> Stopped {
     let end = Instant::now() + within.min(leasehold_core::timing::MAX_TTL);
@@ -32,9 +32,9 @@ pub(super) async fn stop(parts: Parts, within: Duration) -> Stopped {
         // shutdown forgets nothing.
         parts.ctx.worst_end.forget();
     }
-    let quiesce = within - (within / 4).min(RESERVE);
-    let in_order = timeout_at(end, in_order(&parts, quiesce)).await.is_ok();
-    if in_order && !last_calls(&parts, end).await {
+    let quiesce = within - (within / 4).min(MAX_RELEASE_TIME);
+    let in_order = timeout_at(end, stop_in_order(&parts, quiesce)).await.is_ok();
+    if in_order && !finish_requests(&parts, end).await {
         parts.ctx.worst_end.add(Stopped::Unconfirmed);
     }
     let _ = timeout_at(end, parts.ctx.shutdown_hooks.run()).await;
@@ -55,7 +55,7 @@ pub(super) async fn stop(parts: Parts, within: Duration) -> Stopped {
     outcome
 }
 
-async fn in_order(parts: &Parts, quiesce: Duration) {
+async fn stop_in_order(parts: &Parts, quiesce: Duration) {
     parts.ctx.stop_holds.send_replace(Some(quiesce));
     loop {
         // Repeated until no actor is left and none is being started.
@@ -73,21 +73,21 @@ async fn in_order(parts: &Parts, quiesce: Duration) {
     parts.ctx.stop_holds.closed().await;
     // No actor needs messages or watches any more.
     let Shared { messenger, watcher, .. } = &*parts.ctx;
-    answer_to(|done| messenger.cast(MessengerMsg::Close { done }).is_ok()).await;
-    answer_to(|done| watcher.cast(WatcherMsg::Close { done }).is_ok()).await;
+    request(|done| messenger.cast(MessengerMsg::Close { done }).is_ok()).await;
+    request(|done| watcher.cast(WatcherMsg::Close { done }).is_ok()).await;
 }
 
 /// Lets the store client finish its requests until `end`. It is worth repeating a release that the store has not accepted yet,
 /// because other replicas would have to wait for the ttl. Returns whether the store has confirmed every release.
-async fn last_calls(parts: &Parts, end: Instant) -> bool {
+async fn finish_requests(parts: &Parts, end: Instant) -> bool {
     let store_client = &parts.ctx.store_client;
-    let closed = timeout_at(end, answer_to(|done| store_client.cast(StoreClientMsg::Close { done }).is_ok()));
+    let closed = timeout_at(end, request(|done| store_client.cast(StoreClientMsg::Close { done }).is_ok()));
     // If the store client has ended, the whole tree has ended with it, which the caller detects.
     closed.await.is_ok_and(|settled| settled != Some(false))
 }
 
 /// Sends a request and waits for the answer. `None` if the actor has ended, because it has nothing left to close.
-async fn answer_to<T: Send + 'static>(ask: impl FnOnce(Reply<T>) -> bool) -> Option<T> {
+async fn request<T: Send + 'static>(ask: impl FnOnce(Reply<T>) -> bool) -> Option<T> {
     let (answer, answered) = oneshot::channel();
     let asked = ask(Reply::new(move |value| drop(answer.send(value))));
     if asked { answered.await.ok() } else { None }

@@ -50,7 +50,7 @@ impl Startup {
     }
 
     /// The actor was made, and gets the notices that have waited for that.
-    pub(super) fn made<W: Worker>(&self, scope: &Scope, actor: &ActorRef<W::Msg>) {
+    pub(super) fn on_created<W: Worker>(&self, scope: &Scope, actor: &ActorRef<W::Msg>) {
         loop {
             // `Worker::notice` must not run under a lock that the renewer takes. Later notices queue up meanwhile.
             let mut early = self.early.lock().unwrap_or_else(PoisonError::into_inner);

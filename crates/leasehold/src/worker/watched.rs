@@ -34,7 +34,7 @@ impl<W> Watched<W> {
     }
 
     /// Runs a step of the start in the trace of the takeover. ractor would not tell its panic from its error.
-    async fn starting<T>(
+    async fn run_start_step<T>(
         &self,
         name: &str,
         step: impl Future<Output = Result<T, ActorProcessingErr>>,
@@ -73,14 +73,15 @@ impl<W: Worker> Actor for Watched<W> {
         make: Self::Arguments,
     ) -> Result<W::State, ActorProcessingErr> {
         self.scope.begin();
-        let (worker, args) = self.starting("the closure that makes the worker", async { Ok(make()) }).await?;
+        let (worker, args) =
+            self.run_start_step("the closure that makes the worker", async { Ok(make()) }).await?;
         let worker = self.worker.get_or_init(|| worker);
-        self.startup.made::<W>(&self.scope, &me);
-        self.starting("`pre_start`", worker.pre_start(me, args)).await
+        self.startup.on_created::<W>(&self.scope, &me);
+        self.run_start_step("`pre_start`", worker.pre_start(me, args)).await
     }
 
     async fn post_start(&self, me: ActorRef<W::Msg>, state: &mut W::State) -> Result<(), ActorProcessingErr> {
-        self.starting("`post_start`", self.worker().post_start(me.clone(), state)).await?;
+        self.run_start_step("`post_start`", self.worker().post_start(me.clone(), state)).await?;
         self.scope.is_starting.store(false, Ordering::Relaxed);
         self.startup.step(&self.scope, me.get_cell());
         Ok(())

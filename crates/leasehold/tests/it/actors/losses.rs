@@ -1,6 +1,6 @@
 //! Losses: noticed at the next renewal, told in order, and never taken back.
 
-use super::stage::{Grave, Log, MS, SECOND, Stage, TTL, assert_at, leads, name_of, rests, until};
+use super::stage::{DropLog, Log, MS, SECOND, Stage, TTL, assert_at, leads, name_of, rests, until};
 use leasehold::{
     HoldError, MemoryStore, Node, Stopped,
     observe::{Happening, Standing},
@@ -22,11 +22,11 @@ async fn an_ended_claim_is_lost_at_the_next_renewal_and_told_before_anything_new
         stage.faults.always(Verb::Watch, Fault::Deaf);
         let (a, log) = stage.told("a").await;
         let rival = stage.sound("b").await;
-        let grave = Grave::default();
+        let drops = DropLog::default();
         let election = a.election("l").lead({
-            let grave = grave.clone();
+            let drops = drops.clone();
             move |term| {
-                let dropped = grave.digger(&term);
+                let dropped = drops.probe(&term);
                 async move {
                     let _dropped = dropped;
                     pending::<()>().await;
@@ -43,7 +43,7 @@ async fn an_ended_claim_is_lost_at_the_next_renewal_and_told_before_anything_new
             let held = rival.lease("l").try_once().hold(|_| sleep(SECOND)).await.unwrap();
             assert_eq!(held.release, Some(Release::Released));
         }
-        until("a lost it", || !grave.is_empty()).await;
+        until("a lost it", || !drops.is_empty()).await;
         assert_at(Instant::now(), begun + TTL / 3);
         until("a leads again", || election.leading().is_some_and(|fence| fence > first)).await;
         let told: Vec<_> = log.names();

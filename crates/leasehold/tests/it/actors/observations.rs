@@ -1,6 +1,6 @@
 //! What a holder hears of its own lease: it is asked about at once, and only the store's answer ends a term.
 
-use super::stage::{Grave, MS, SECOND, Stage, TTL, assert_at, leads, name_of, until};
+use super::stage::{DropLog, MS, SECOND, Stage, TTL, assert_at, leads, name_of, until};
 use leasehold::{
     Fence, HoldError,
     observe::Happening,
@@ -18,14 +18,14 @@ const HOUR: Duration = Duration::from_secs(3600);
 async fn a_forced_release_is_noticed_at_once() {
     let stage = Stage::new();
     let (node, log) = stage.told("a").await;
-    let grave = Grave::default();
-    let election = node.election("l").ttl(HOUR).lead(grave.work()).await.unwrap();
+    let drops = DropLog::default();
+    let election = node.election("l").ttl(HOUR).lead(drops.work()).await.unwrap();
     leads(&election).await;
     sleep(SECOND).await;
     let forced = Instant::now();
     stage.force("l").await;
-    until("the work was dropped", || !grave.is_empty()).await;
-    assert_at(grave.only().0, forced);
+    until("the work was dropped", || !drops.is_empty()).await;
+    assert_at(drops.only().0, forced);
     assert_at(
         log.first(|what| matches!(what, Happening::Lost { cause: LostCause::NotHolder(_) })).unwrap(),
         forced,
@@ -39,16 +39,16 @@ async fn a_forced_release_is_noticed_at_once() {
 async fn a_holder_whose_session_was_missed_learns_at_once_that_another_took_over() {
     let stage = Stage::new();
     let (node, rival) = (stage.node("a").await, stage.sound("b").await);
-    let grave = Grave::default();
-    let election = node.election("l").ttl(HOUR).crash_witness(true).lead(grave.work()).await.unwrap();
+    let drops = DropLog::default();
+    let election = node.election("l").ttl(HOUR).crash_witness(true).lead(drops.work()).await.unwrap();
     leads(&election).await;
     let next = rival.election("l").ttl(HOUR).lead(|_| pending::<()>()).await.unwrap();
     sleep(SECOND).await;
     let missed = Instant::now();
     assert_eq!(stage.memory.crash(node.replica()), [name_of("l")]);
     assert_eq!(leads(&next).await.get(), 2);
-    until("the work was dropped", || !grave.is_empty()).await;
-    assert_at(grave.only().0, missed);
+    until("the work was dropped", || !drops.is_empty()).await;
+    assert_at(drops.only().0, missed);
     assert_eq!(stage.holder("l").await.as_deref(), Some("b"));
 }
 
@@ -85,7 +85,7 @@ async fn one_subscription_watches_all_leases_that_are_held() {
 async fn a_lease_that_is_granted_again_in_the_same_process_is_noticed_by_its_older_holder() {
     let stage = Stage::new();
     let node = stage.node("a").await;
-    let (old, new) = (Grave::default(), Grave::default());
+    let (old, new) = (DropLog::default(), DropLog::default());
     let first = node.election("l").ttl(HOUR).lead(old.work()).await.unwrap();
     leads(&first).await;
     let second = node.election("l").ttl(HOUR).lead(new.work()).await.unwrap();
@@ -111,14 +111,14 @@ async fn without_a_watch_the_next_renewal_tells() {
         let stage = Stage::new();
         stage.faults.always(Verb::Watch, way.clone());
         let node = stage.node("a").await;
-        let grave = Grave::default();
+        let drops = DropLog::default();
         let begun = Instant::now();
-        let election = node.election("l").lead(grave.work()).await.unwrap();
+        let election = node.election("l").lead(drops.work()).await.unwrap();
         assert_eq!(leads(&election).await, Fence::FIRST);
         sleep(SECOND).await;
         stage.force("l").await;
-        until("the work was dropped", || !grave.is_empty()).await;
-        assert_at(grave.only().0, begun + TTL / 3);
+        until("the work was dropped", || !drops.is_empty()).await;
+        assert_at(drops.only().0, begun + TTL / 3);
     }
 }
 
@@ -128,11 +128,11 @@ async fn a_watch_that_is_restored_tells_what_was_missed() {
     let stage = Stage::new();
     stage.faults.next(Verb::Watch, vec![Fault::Error(StoreErrorKind::Unreachable); 3]);
     let node = stage.node("a").await;
-    let grave = Grave::default();
-    let election = node.election("l").ttl(HOUR).lead(grave.work()).await.unwrap();
+    let drops = DropLog::default();
+    let election = node.election("l").ttl(HOUR).lead(drops.work()).await.unwrap();
     leads(&election).await;
     stage.force("l").await;
-    timeout(SECOND * 10, until("the work was dropped", || !grave.is_empty()))
+    timeout(SECOND * 10, until("the work was dropped", || !drops.is_empty()))
         .await
         .expect("long before a renewal");
     assert_eq!(stage.faults.count(Verb::Watch), 4);

@@ -1,6 +1,6 @@
 //! Renewals that are refused, hang, panic, come late, or never succeed again.
 
-use super::stage::{Grave, MS, SECOND, Stage, TRUST, TTL, assert_at, until};
+use super::stage::{DropLog, MS, SECOND, Stage, TRUST, TTL, assert_at, until};
 use leasehold::{
     HoldError,
     observe::Standing,
@@ -29,13 +29,13 @@ async fn a_store_that_is_dead_for_ever_costs_the_work_at_exactly_the_end_of_trus
     for way in ways {
         let stage = Stage::new();
         let (node, log) = stage.told("a").await;
-        let grave = Grave::default();
+        let drops = DropLog::default();
         let begun = Instant::now();
         let holding = tokio::spawn({
-            let (node, grave) = (node.clone(), grave.clone());
+            let (node, drops) = (node.clone(), drops.clone());
             async move {
                 let work = move |term: leasehold::Term| async move {
-                    let _dropped = grave.digger(&term);
+                    let _dropped = drops.probe(&term);
                     pending::<()>().await;
                 };
                 node.lease("l").hold(work).await
@@ -48,7 +48,7 @@ async fn a_store_that_is_dead_for_ever_costs_the_work_at_exactly_the_end_of_trus
             matches!(&lost, HoldError::Lost(lost) if lost.cause == LostCause::Expired),
             "{way:?}: {lost}"
         );
-        let (at, trusted) = grave.only();
+        let (at, trusted) = drops.only();
         assert_at(at, begun + TRUST);
         assert!(!trusted, "{way:?}: whoever asked then was told");
         assert!(stage.faults.count(Verb::Renew) >= 2, "{way:?}: one attempt leaves room for another");
@@ -63,13 +63,13 @@ async fn renewals_whose_answers_are_lost_extend_no_trust() {
     for way in [Fault::LoseReply, Fault::HangAfter] {
         let stage = Stage::new();
         let (a, b) = (stage.node("a").await, stage.sound("b").await);
-        let grave = Grave::default();
+        let drops = DropLog::default();
         let begun = Instant::now();
         let holding = tokio::spawn({
-            let grave = grave.clone();
+            let drops = drops.clone();
             async move {
                 let work = move |term: leasehold::Term| async move {
-                    let _dropped = grave.digger(&term);
+                    let _dropped = drops.probe(&term);
                     pending::<()>().await;
                 };
                 a.lease("l").hold(work).await
@@ -78,7 +78,7 @@ async fn renewals_whose_answers_are_lost_extend_no_trust() {
         sleep(SECOND).await;
         stage.faults.always(Verb::Renew, way);
         assert!(matches!(holding.await.unwrap(), Err(HoldError::Lost(_))));
-        assert_at(grave.only().0, begun + TRUST);
+        assert_at(drops.only().0, begun + TRUST);
         // The store works otherwise: what nobody uses any more is released at once, not left to expire.
         let next =
             timeout(MS, b.lease("l").hold(|term| async move { ok(term.predecessor().end_reason()) })).await;
@@ -141,11 +141,11 @@ async fn a_slow_success_is_worth_only_what_is_left_of_it() {
         .faults
         .next(Verb::Renew, [Fault::Late(2 * SECOND), Fault::Hang, Fault::Hang, Fault::Hang, Fault::Hang]);
     let begun = Instant::now();
-    let grave = Grave::default();
+    let drops = DropLog::default();
     let work = {
-        let grave = grave.clone();
+        let drops = drops.clone();
         move |term: leasehold::Term| async move {
-            let _dropped = grave.digger(&term);
+            let _dropped = drops.probe(&term);
             sleep(TTL / 3 + 2 * SECOND + 2 * MS).await;
             // Sent at a third, answered two seconds later.
             let left = term.remaining();
@@ -156,7 +156,7 @@ async fn a_slow_success_is_worth_only_what_is_left_of_it() {
     };
     let lost = node.lease("l").hold(work).await.unwrap_err();
     assert!(matches!(lost, HoldError::Lost(_)), "{lost}");
-    assert_at(grave.only().0, begun + TTL / 3 + TRUST);
+    assert_at(drops.only().0, begun + TTL / 3 + TRUST);
 }
 
 /// B12: a grant that comes later than it is worth is undone, and is no grant.

@@ -1,7 +1,7 @@
 //! Runtimes that are blocked, separate or gone, and clocks that jump.
 
 use super::{
-    stage::{Grave, MS, SECOND, Stage, TTL, until},
+    stage::{DropLog, MS, SECOND, Stage, TTL, until},
     threads::{Gate, OtherRuntime, frozen},
 };
 use leasehold::{
@@ -90,10 +90,10 @@ async fn with_separate_renewals_a_busy_worker_keeps_its_lease() {
 /// I5: the end of the runtime that renews is the end of the work.
 #[tokio::test]
 async fn the_end_of_the_renewing_runtime_ends_the_work() {
-    let (renewals, grave) = (OtherRuntime::new(1), Grave::default());
+    let (renewals, drops) = (OtherRuntime::new(1), DropLog::default());
     let node = Node::builder(Arc::new(MemoryStore::default())).renew_on(renewals.clone());
     let node = node.start().await.unwrap();
-    let ((begin, mut begun), work) = (mpsc::unbounded_channel(), grave.work());
+    let ((begin, mut begun), work) = (mpsc::unbounded_channel(), drops.work());
     let holding = tokio::spawn(node.lease("l").ttl(steps::TTL).hold(move |term| {
         let task = work(term.clone());
         term.spawn(async move { drop(task.await) });
@@ -102,7 +102,7 @@ async fn the_end_of_the_renewing_runtime_ends_the_work() {
     }));
     let term = within(begun.recv()).await.unwrap();
     drop(renewals);
-    eventually("the work and its task are dropped", async || grave.count() == 2).await;
+    eventually("the work and its task are dropped", async || drops.count() == 2).await;
     eventually("the term is over", async || term.check().is_err()).await;
     assert_eq!(term.check().unwrap_err().cause, LostCause::RenewerEnded);
     let ended = within(holding).await.unwrap();
@@ -138,12 +138,12 @@ async fn the_first_check_after_a_jump_of_the_clock_is_false() {
     let clock = ManualClock::starting_at(Moment::ORIGIN.after(SECOND));
     let stage = Stage::new();
     let node = Node::builder(stage.store.clone()).clock(Arc::new(clock.clone())).start().await.unwrap();
-    let grave = Grave::default();
+    let drops = DropLog::default();
     let shown = Arc::new(Mutex::new(None));
     let election = node.election("l").ttl(6 * 60 * TTL).lead({
-        let (grave, shown) = (grave.clone(), shown.clone());
+        let (drops, shown) = (drops.clone(), shown.clone());
         move |term| {
-            let (gone, shown) = (grave.digger(&term), shown.clone());
+            let (gone, shown) = (drops.probe(&term), shown.clone());
             async move {
                 *shown.lock().unwrap() = Some(term);
                 let _gone = gone;
@@ -159,9 +159,9 @@ async fn the_first_check_after_a_jump_of_the_clock_is_false() {
     // Suspended for five ttls.
     clock.advance(5 * 6 * 60 * TTL);
     assert_eq!(term.check().unwrap_err().cause, LostCause::Expired);
-    assert!(grave.is_empty(), "nobody has noticed yet");
+    assert!(drops.is_empty(), "nobody has noticed yet");
     let resumed = tokio::time::Instant::now();
-    until("it was dropped", || grave.count() == 1).await;
+    until("it was dropped", || drops.count() == 1).await;
     assert!(resumed.elapsed() <= SECOND + 5 * MS, "{:?}", resumed.elapsed());
     assert!(election.leading().is_none_or(|fence| fence > term.fence()));
 }

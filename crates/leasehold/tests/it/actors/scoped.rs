@@ -1,6 +1,6 @@
 //! Work in its caller's task.
 
-use super::stage::{Grave, MS, SECOND, Stage, TRUST, TTL, assert_at};
+use super::stage::{DropLog, MS, SECOND, Stage, TRUST, TTL, assert_at};
 use futures_util::FutureExt;
 use leasehold::{HoldError, Node, Stopped, Term, WorkEnd, store::LostCause};
 use leasehold_testkit::{Fault, steps};
@@ -13,8 +13,8 @@ async fn last_work(node: &Node) -> WorkEnd {
     asked.await.unwrap().output.unwrap()
 }
 
-async fn endless(grave: &Grave, term: Term) -> Result<(), ()> {
-    let _digger = grave.digger(&term);
+async fn endless(drops: &DropLog, term: Term) -> Result<(), ()> {
+    let _probe = drops.probe(&term);
     pending().await
 }
 
@@ -36,14 +36,14 @@ async fn it_borrows_is_renewed_and_keeps_its_error() {
 
 #[tokio::test(start_paused = true)]
 async fn it_is_dropped_at_the_end_of_trust() {
-    let (stage, grave, begun) = (Stage::new(), Grave::default(), Instant::now());
+    let (stage, drops, begun) = (Stage::new(), DropLog::default(), Instant::now());
     let held = stage.node("a").await.lease("l").hold_scoped(|term| {
         stage.faults.everything(&Fault::Hang);
-        endless(&grave, term)
+        endless(&drops, term)
     });
     assert!(matches!(held.await, Err(HoldError::Lost(lost)) if lost.cause == LostCause::Expired));
-    assert_at(grave.only().0, begun + TRUST);
-    assert!(!grave.only().1, "I4");
+    assert_at(drops.only().0, begun + TRUST);
+    assert!(!drops.only().1, "I4");
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,14 +61,14 @@ async fn a_call_that_is_dropped_at_any_moment_leaves_the_lease_free() {
 
 #[tokio::test(start_paused = true)]
 async fn the_lease_is_not_released_under_work_that_is_not_polled() {
-    let (stage, grave) = (Stage::new(), Grave::default());
+    let (stage, drops) = (Stage::new(), DropLog::default());
     let node = stage.node("a").await;
-    let mut held = Box::pin(node.lease("l").hold_scoped(|term| endless(&grave, term)));
+    let mut held = Box::pin(node.lease("l").hold_scoped(|term| endless(&drops, term)));
     assert!(timeout(MS, &mut held).await.is_err());
     assert_eq!(node.shutdown(SECOND).await, Stopped::Killed);
-    assert!(grave.is_empty() && stage.holder("l").await.is_some(), "I6");
+    assert!(drops.is_empty() && stage.holder("l").await.is_some(), "I6");
     assert!(matches!(held.await, Err(HoldError::Stopped { .. })));
-    assert!(!grave.only().1, "I5");
+    assert!(!drops.only().1, "I5");
 }
 
 #[tokio::test(start_paused = true)]
@@ -86,13 +86,13 @@ async fn a_shutdown_asks_the_work_to_stop_and_sends_its_waiters_away() {
 
 #[tokio::test(start_paused = true)]
 async fn a_panic_reaches_the_caller_after_its_tasks_and_the_release() {
-    let (node, grave) = (Stage::new().node("a").await, Grave::default());
+    let (node, drops) = (Stage::new().node("a").await, DropLog::default());
     let held = node.lease("l").hold_scoped(async |term| -> Result<(), ()> {
-        term.spawn(grave.work()(term.clone()).map(drop));
+        term.spawn(drops.work()(term.clone()).map(drop));
         panic!("broken")
     });
     assert_eq!(AssertUnwindSafe(held).catch_unwind().await.unwrap_err().downcast_ref(), Some(&"broken"));
-    assert_eq!((grave.count(), last_work(&node).await), (1, WorkEnd::Failed));
+    assert_eq!((drops.count(), last_work(&node).await), (1, WorkEnd::Failed));
 }
 
 struct Fails;
@@ -114,10 +114,10 @@ impl Actor for Fails {
 
 #[tokio::test(start_paused = true)]
 async fn the_failure_of_its_actor_ends_the_work() {
-    let grave = Grave::default();
+    let drops = DropLog::default();
     let held = Stage::new().node("a").await.lease("l").hold_scoped(|term| {
         term.spawn_actor(Fails, ()).unwrap();
-        endless(&grave, term)
+        endless(&drops, term)
     });
     let failed = timeout(SECOND, held).await.unwrap().unwrap_err();
     assert!(failed.to_string().ends_with("an actor of the term failed: broken"), "{failed}");

@@ -149,26 +149,26 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 /// The future of work that has no end.
 pub(crate) type Endless = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>>;
 
-/// Notes when it was dropped, and whether its term could still be trusted then.
+/// Records when work was dropped, and whether its term could still be trusted then.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Grave(Arc<Mutex<Vec<(Instant, bool)>>>);
+pub(crate) struct DropLog(Arc<Mutex<Vec<(Instant, bool)>>>);
 
-impl Grave {
-    /// Something to be kept in the work.
-    pub(crate) fn digger(&self, term: &Term) -> Digger {
-        Digger(self.clone(), term.clone())
+impl DropLog {
+    /// A value for the work to own. Its drop is recorded.
+    pub(crate) fn probe(&self, term: &Term) -> DropProbe {
+        DropProbe(self.clone(), term.clone())
     }
 
-    /// Something to be kept in work that is not shown its term.
+    /// The same, for work that has no access to its term.
     pub(crate) fn mark(self) -> Mark {
         Mark(self)
     }
 
-    /// Work without an end, for each term, that leaves a mark when it is dropped.
+    /// Work that never ends. Its drop is recorded in each term.
     pub(crate) fn work(&self) -> impl Fn(Term) -> Endless + Send + Sync + 'static {
-        let grave = self.clone();
+        let drops = self.clone();
         move |_| {
-            let gone = grave.clone().mark();
+            let gone = drops.clone().mark();
             Box::pin(async move {
                 let _gone = gone;
                 pending().await
@@ -191,15 +191,15 @@ impl Grave {
     }
 }
 
-pub(crate) struct Digger(Grave, Term);
+pub(crate) struct DropProbe(DropLog, Term);
 
-impl Drop for Digger {
+impl Drop for DropProbe {
     fn drop(&mut self) {
         self.0.0.lock().unwrap().push((Instant::now(), self.1.check().is_ok()));
     }
 }
 
-pub(crate) struct Mark(Grave);
+pub(crate) struct Mark(DropLog);
 
 impl Drop for Mark {
     fn drop(&mut self) {

@@ -1,6 +1,6 @@
 //! The tree: whatever ends a link of it ends the work, and nothing is released that was not joined.
 
-use super::stage::{Grave, MS, SECOND, Stage, TTL, leads, rests, until};
+use super::stage::{DropLog, MS, SECOND, Stage, TTL, leads, rests, until};
 use leasehold::{
     Node, Notice, Position, Stopped, Term, Worker,
     observe::{Happening, Standing},
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// A worker that shows where it hangs in the tree.
 struct Leaf {
     shown: Arc<Mutex<Option<ActorCell>>>,
-    grave: Grave,
+    drops: DropLog,
 }
 
 enum LeafMsg {
@@ -51,7 +51,7 @@ impl Actor for Leaf {
         match msg {
             LeafMsg::Work => {
                 *self.shown.lock().unwrap() = Some(me.get_cell());
-                let _dropped = self.grave.digger(term);
+                let _dropped = self.drops.probe(term);
                 pending::<()>().await;
             }
             LeafMsg::Told => {}
@@ -82,10 +82,10 @@ async fn the_end_of_any_link_above_the_work_ends_the_work_at_once() {
             let stage = Stage::new();
             let (a, log) = stage.told("a").await;
             let b = stage.sound("b").await;
-            let (shown, grave) = (Arc::new(Mutex::new(None)), Grave::default());
+            let (shown, drops) = (Arc::new(Mutex::new(None)), DropLog::default());
             let make = {
-                let (shown, grave) = (shown.clone(), grave.clone());
-                move |term| (Leaf { shown: shown.clone(), grave: grave.clone() }, term)
+                let (shown, drops) = (shown.clone(), drops.clone());
+                move |term| (Leaf { shown: shown.clone(), drops: drops.clone() }, term)
             };
             let mut election = a.election("l").lead_actor(make).await.unwrap();
             let first = leads(&election).await;
@@ -104,12 +104,12 @@ async fn the_end_of_any_link_above_the_work_ends_the_work_at_once() {
             if links == 0 && !kill {
                 // An actor finishes the message in hand before it stops: this one never does.
                 sleep(SECOND).await;
-                assert!(grave.is_empty());
+                assert!(drops.is_empty());
                 continue;
             }
             target.wait(None).await.unwrap();
             leaf.wait(None).await.unwrap();
-            let (at, trusted) = grave.only();
+            let (at, trusted) = drops.only();
             assert!(at - begun <= MS, "{name}: the work outlived it by {:?}", at - begun);
             // A worker that is killed by somebody else is still covered at that moment; by its own tree, never.
             assert!(!trusted || links <= 1 || !kill || links == 0, "{name}");
@@ -178,9 +178,9 @@ async fn a_panicking_renewer_ends_its_worker_and_not_the_election() {
     let breaks = Arc::new(AtomicBool::new(false));
     let clock = Brittle(TokioClock::new(), breaks.clone());
     let node = Node::builder(stage.store.clone()).clock(Arc::new(clock)).start().await.unwrap();
-    let (shown, grave) = (Arc::new(Mutex::new(None)), Grave::default());
+    let (shown, drops) = (Arc::new(Mutex::new(None)), DropLog::default());
     let election = node.election("l").lead({
-        let (shown, work) = (shown.clone(), grave.work());
+        let (shown, work) = (shown.clone(), drops.work());
         move |term: Term| {
             *shown.lock().unwrap() = Some(term.clone());
             work(term)
@@ -195,7 +195,7 @@ async fn a_panicking_renewer_ends_its_worker_and_not_the_election() {
     term.outranked(Stale { presented: first, highest: first });
     rests(&election).await;
     assert!(!breaks.load(Ordering::SeqCst), "it did panic");
-    assert_eq!(grave.count(), 1);
+    assert_eq!(drops.count(), 1);
     assert!(leads(&election).await > first);
 }
 
@@ -205,10 +205,10 @@ async fn a_shutdown_out_of_time_kills_the_work_and_releases_nothing() {
     let stage = Stage::new();
     let (a, log) = stage.told("a").await;
     let b = stage.sound("b").await;
-    let (shown, grave) = (Arc::new(Mutex::new(None)), Grave::default());
+    let (shown, drops) = (Arc::new(Mutex::new(None)), DropLog::default());
     let make = {
-        let (shown, grave) = (shown.clone(), grave.clone());
-        move |term| (Leaf { shown: shown.clone(), grave: grave.clone() }, term)
+        let (shown, drops) = (shown.clone(), drops.clone());
+        move |term| (Leaf { shown: shown.clone(), drops: drops.clone() }, term)
     };
     let election = a.election("l").lead_actor(make).await.unwrap();
     leads(&election).await;
@@ -217,7 +217,7 @@ async fn a_shutdown_out_of_time_kills_the_work_and_releases_nothing() {
     assert_eq!(a.shutdown(std::time::Duration::ZERO).await, Stopped::Killed);
     let leaf = shown.lock().unwrap().clone().unwrap();
     assert_eq!(leaf.get_status(), ActorStatus::Stopped);
-    assert!(!grave.is_empty());
+    assert!(!drops.is_empty());
     assert_eq!(log.count("released"), 0);
     let fate = b
         .lease("l")
@@ -235,12 +235,12 @@ async fn a_shutdown_out_of_time_kills_the_work_and_releases_nothing() {
 async fn a_kill_reaches_a_worker_that_is_starting_and_the_tasks_of_a_term() {
     let stage = Stage::new();
     let node = stage.node("a").await;
-    let (shown, leaf) = (Arc::new(Mutex::new(None)), Grave::default());
+    let (shown, leaf) = (Arc::new(Mutex::new(None)), DropLog::default());
     let make = {
         let (shown, leaf) = (shown.clone(), leaf.clone());
-        move |term| (Leaf { shown: shown.clone(), grave: leaf.clone() }, term)
+        move |term| (Leaf { shown: shown.clone(), drops: leaf.clone() }, term)
     };
-    let (starting, tasks) = (Grave::default(), Grave::default());
+    let (starting, tasks) = (DropLog::default(), DropLog::default());
     let _leaves = node.election("leaf").lead_actor(make).await.unwrap();
     let _hangs = node.election("starting").lead_actor({
         let starting = starting.clone();
@@ -250,7 +250,7 @@ async fn a_kill_reaches_a_worker_that_is_starting_and_the_tasks_of_a_term() {
     let _spawns = node.election("tasks").lead({
         let tasks = tasks.clone();
         move |term| {
-            let gone = tasks.digger(&term);
+            let gone = tasks.probe(&term);
             term.spawn(async move {
                 let _gone = gone;
                 pending::<()>().await;
@@ -268,7 +268,7 @@ async fn a_kill_reaches_a_worker_that_is_starting_and_the_tasks_of_a_term() {
     assert_eq!((leaf.count(), starting.count(), tasks.count()), (1, 1, 1));
 }
 
-struct HangsInStart(Grave);
+struct HangsInStart(DropLog);
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for HangsInStart {
@@ -277,7 +277,7 @@ impl Actor for HangsInStart {
     type Arguments = Term;
 
     async fn pre_start(&self, _: ActorRef<LeafMsg>, term: Term) -> Result<(), ActorProcessingErr> {
-        let _dropped = self.0.digger(&term);
+        let _dropped = self.0.probe(&term);
         pending().await
     }
 }
@@ -293,13 +293,13 @@ impl Worker for HangsInStart {
 async fn a_dropped_node_ends_the_work_of_its_last_election() {
     let stage = Stage::new();
     let (a, log) = stage.told("a").await;
-    let grave = Grave::default();
-    let election = a.election("l").lead(grave.work());
+    let drops = DropLog::default();
+    let election = a.election("l").lead(drops.work());
     let election = election.await.unwrap();
     leads(&election).await;
     drop((a, election));
     sleep(10 * SECOND).await;
-    assert_eq!(grave.count(), 1);
+    assert_eq!(drops.count(), 1);
     assert_eq!(
         log.names(),
         ["campaigning", "acquired", "quiescing", "worker-ended", "released"],

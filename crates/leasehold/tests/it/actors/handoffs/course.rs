@@ -1,6 +1,6 @@
 //! The protocol's ordinary course: one leader after the other.
 
-use super::super::stage::{Grave, MS, SECOND, Stage, leads, name_of, until};
+use super::super::stage::{DropLog, MS, SECOND, Stage, leads, name_of, until};
 use super::player::{player, to};
 use leasehold::{
     BoxError, Predecessor, Stopped, Term,
@@ -71,16 +71,16 @@ async fn leadership_passes_with_its_note_in_no_time_and_each_side_tells_its_step
 async fn a_successor_warms_up_before_the_leader_lets_go() {
     let stage = Stage::new();
     let a = player(&stage, "a").await;
-    let grave = Grave::default();
-    let first = a.node.election("l").lead(grave.work()).await.unwrap();
+    let drops = DropLog::default();
+    let first = a.node.election("l").lead(drops.work()).await.unwrap();
     leads(&first).await;
     let b = player(&stage, "b").await;
     let tries = Arc::new(AtomicUsize::new(0));
-    let (trying, working) = (tries.clone(), grave.clone());
+    let (trying, working) = (tries.clone(), drops.clone());
     let warm_up = move || {
-        let (nth, grave) = (trying.fetch_add(1, Ordering::SeqCst), working.clone());
+        let (nth, drops) = (trying.fetch_add(1, Ordering::SeqCst), working.clone());
         async move {
-            assert!(grave.is_empty(), "the leader's worker works on");
+            assert!(drops.is_empty(), "the leader's worker works on");
             match nth {
                 0 => Err("no connection".into()),
                 1 => panic!("planned: a warm-up that panics"),
@@ -99,7 +99,7 @@ async fn a_successor_warms_up_before_the_leader_lets_go() {
         let handover = first.hand_off(To::Anyone, 4 * SECOND, "testing").await.unwrap();
         assert_eq!(handover.ending, Ending::Aborted(Kept::NobodyReady), "try {nth}");
         assert!(begun.elapsed() <= 4 * SECOND, "try {nth}: {:?}", begun.elapsed());
-        assert!(grave.is_empty());
+        assert!(drops.is_empty());
     }
     let handover = first.hand_off(To::Anyone, 10 * SECOND, "testing").await.unwrap();
     assert!(matches!(handover.ending, Ending::Done { .. }), "{handover:?}");

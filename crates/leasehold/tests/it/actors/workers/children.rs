@@ -1,6 +1,6 @@
 //! Actors whose failure is a message to the worker.
 
-use crate::actors::stage::{Grave, Mark, SECOND, Stage, leads};
+use crate::actors::stage::{DropLog, Mark, SECOND, Stage, leads};
 use leasehold::{
     BoxError, HoldError, Notice, Term, Worker,
     observe::{Happening, WorkerOutcome},
@@ -57,14 +57,14 @@ async fn outlives_its_children(term: Term) -> Result<(), BoxError> {
         (Fate::Stops, WorkerOutcome::Finished),
         (Fate::Hangs, WorkerOutcome::Killed),
     ] {
-        let (sender, grave) = (sender.clone(), Grave::default());
-        let child = term.spawn_child(Child(fate), grave.clone().mark(), move |end| drop(sender.send(end)))?;
+        let (sender, drops) = (sender.clone(), DropLog::default());
+        let child = term.spawn_child(Child(fate), drops.clone().mark(), move |end| drop(sender.send(end)))?;
         if matches!(fate, Fate::Hangs) {
             tokio::time::sleep(SECOND).await;
             child.kill();
         }
         assert_eq!(ends.recv().await, Some(expected), "{fate:?}");
-        assert_eq!(grave.count(), 1, "{fate:?}: its state is gone by then");
+        assert_eq!(drops.count(), 1, "{fate:?}: its state is gone by then");
         term.check()?;
     }
     Ok(())
@@ -103,7 +103,7 @@ impl Actor for Parent {
             ParentMsg::Ended(3) => self.1.send(3)?,
             ParentMsg::Ended(count) => {
                 let on_end = move |_| drop(me.cast(ParentMsg::Ended(count + 1)));
-                self.0.spawn_child(Child(Fate::Fails), Grave::default().mark(), on_end)?;
+                self.0.spawn_child(Child(Fate::Fails), DropLog::default().mark(), on_end)?;
             }
             ParentMsg::Lease => {}
         }
@@ -130,10 +130,10 @@ async fn an_actor_restarts_a_failed_child_within_one_term() {
 
 #[tokio::test(start_paused = true)]
 async fn children_end_before_the_release_and_are_not_reported_then() {
-    let (stage, grave) = (Stage::new(), Grave::default());
+    let (stage, drops) = (Stage::new(), DropLog::default());
     let (ended, mut at_release) = mpsc::unbounded_channel();
     let (told, mut reports) = mpsc::unbounded_channel();
-    let counted = grave.clone();
+    let counted = drops.clone();
     let node =
         leasehold::Node::builder(stage.store.clone()).clock(stage.clock.clone()).observe(move |event| {
             if matches!(event.what, Happening::WorkerEnded { .. }) {
@@ -143,7 +143,7 @@ async fn children_end_before_the_release_and_are_not_reported_then() {
     let work = move |term: Term| async move {
         for fate in [Fate::Hangs, Fate::HangsInStart].repeat(50) {
             let told = told.clone();
-            term.spawn_child(Child(fate), grave.clone().mark(), move |end| drop(told.send(end))).unwrap();
+            term.spawn_child(Child(fate), drops.clone().mark(), move |end| drop(told.send(end))).unwrap();
         }
         tokio::time::sleep(SECOND).await;
         ok(term)
@@ -151,14 +151,14 @@ async fn children_end_before_the_release_and_are_not_reported_then() {
     let term = node.start().await.unwrap().lease("l").hold(work).await.unwrap().output;
     assert_eq!(at_release.recv().await, Some(100), "I6");
     assert_eq!(reports.recv().await, None);
-    assert!(term.spawn_child(Child(Fate::Stops), Grave::default().mark(), drop).is_err());
+    assert!(term.spawn_child(Child(Fate::Stops), DropLog::default().mark(), drop).is_err());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_panic_in_on_end_ends_the_term() {
     let node = Stage::new().node("a").await;
     let held = node.lease("l").hold(|term| async move {
-        term.spawn_child(Child(Fate::Stops), Grave::default().mark(), |_| panic!("planned")).unwrap();
+        term.spawn_child(Child(Fate::Stops), DropLog::default().mark(), |_| panic!("planned")).unwrap();
         pending::<()>().await;
     });
     let error = held.await.unwrap_err();
