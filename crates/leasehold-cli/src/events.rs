@@ -46,7 +46,7 @@ struct Line<'a> {
     at: String,
     #[serde(flatten)]
     event: &'a Event,
-    /// `successor`, under its name in release 883b39d.
+    /// `successor`, under its name in version 0.0.1.
     #[serde(skip_serializing_if = "Option::is_none")]
     heir: Option<&'a str>,
     lease: String,

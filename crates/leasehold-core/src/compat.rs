@@ -1,4 +1,4 @@
-//! The names of release 883b39d. `docs/upgrading.md` lists their replacements.
+//! The names of version 0.0.1. `docs/upgrading.md` lists their replacements.
 //!
 //! Enums and traits are re-exported, which cannot warn: an alias would not allow `use Fate::*`, or an `impl`.
 

@@ -31,7 +31,7 @@ pub mod schedule;
 mod time;
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use compat::*;
 pub use contract::{
     bounds, capabilities, error, gate, listing, message, outcome, record, roster, store, watch,

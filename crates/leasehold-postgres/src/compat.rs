@@ -1,4 +1,4 @@
-//! The names of release 883b39d, on top of `leasehold-postgres-locks` and `leasehold-fence`. `docs/upgrading.md` lists
+//! The names of version 0.0.1, on top of `leasehold-postgres-locks` and `leasehold-fence`. `docs/upgrading.md` lists
 //! their replacements.
 
 #![allow(deprecated, reason = "these are the deprecated names")]

@@ -52,7 +52,7 @@ mod subscription;
 mod swap;
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use compat::*;
 pub use config::{Config, Schema};
 pub use driver::{PostgresDriver, PostgresStore};

@@ -38,7 +38,7 @@ mod session;
 mod subscription;
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use compat::*;
 pub use config::Config;
 pub use driver::{RedisDriver, migrate};

@@ -1,4 +1,4 @@
-//! The names of release 883b39d. `docs/upgrading.md` lists their replacements.
+//! The names of version 0.0.1. `docs/upgrading.md` lists their replacements.
 //!
 //! What has only moved is re-exported, which cannot warn: an alias would be ambiguous beside `use leasehold::store::*`.
 

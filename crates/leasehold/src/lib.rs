@@ -75,7 +75,7 @@ mod worker;
 #[doc(hidden)]
 pub use client::handle::{StoreHandle, Subscription};
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use compat::*;
 pub use connect::{connect, connect_on};
 pub use election::{ElectError, Election, ElectionBuilder, Leader, Position};

@@ -37,7 +37,7 @@ use crate::{
 use futures_util::{future::join_all, stream};
 use std::{fmt, pin::Pin, sync::Arc, time::Duration};
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use {crate::GateGuard, FenceChecks as FenceGate, Messages as Mail, ReleaseOptions as Parting};
 
 /// A boxed future, so that the traits can be used as `Arc<dyn Store>`.

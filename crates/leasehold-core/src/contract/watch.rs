@@ -1,7 +1,7 @@
 //! Subscriptions to leases. A watch delivers states, not changes, so a missed event only costs time.
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::WatchEvent as Sighting;
 use crate::{LeaseName, LeaseRecord, NameSet, StoreError, notify_on_drop::NotifyOnDrop};
 use std::{

@@ -14,7 +14,7 @@
 //! first candidate in the roster asks at once and the others follow one step apart, so N waiters make O(1) requests per vacancy.
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::Config as Wish;
 use crate::{
     Acquire, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, Retry, StoreError, StoreErrorKind,

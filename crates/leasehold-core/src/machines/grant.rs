@@ -1,7 +1,7 @@
 //! Grants and permits: what a holder knows about its own claim.
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::GrantWriter as Keeper;
 use crate::{
     Claim, Clock, Fence, LeaseName, Moment, ReplicaId,

@@ -1,7 +1,7 @@
 //! Acquire requests, and the claims that they become.
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::AcquireRequest as Bid;
 use crate::{Fence, LeaseName, ReplicaId, TraceContext, model::nonce};
 use serde::{Deserialize, Serialize, Serializer};

@@ -1,7 +1,7 @@
 //! How the previous term ended.
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::EndReason as Fate;
 use crate::{Fence, ReplicaId, TraceContext};
 use serde::{Deserialize, Serialize};

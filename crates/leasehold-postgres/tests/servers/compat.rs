@@ -1,4 +1,4 @@
-//! The names of release 883b39d, on a server.
+//! The names of version 0.0.1, on a server.
 #![allow(deprecated, reason = "they are what is tested")]
 
 use leasehold_core::Fence;

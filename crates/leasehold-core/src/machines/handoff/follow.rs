@@ -5,7 +5,7 @@
 //! depends on them.
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::{decode as open, encode as seal};
 use super::wire::{MAX_BODY_BYTES, OLDEST_READER, Unreadable, VERSION, readable};
 use crate::{LeaseName, Message, ReplicaId, TraceContext};

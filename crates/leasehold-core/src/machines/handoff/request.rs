@@ -5,7 +5,7 @@
 //! the store can send one. It can do no more than `release --force`, only more gently.
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::{decode as open, decode_news as open_news, encode as seal, encode_news as seal_news};
 use super::{
     Ending, HandoffId, Step, To,

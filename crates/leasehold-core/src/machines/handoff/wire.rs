@@ -13,7 +13,7 @@
 //! not know them skip that field, and what remains is true.
 
 #[doc(hidden)]
-#[deprecated = "names of release 883b39d"]
+#[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::{decode as open, encode as seal};
 use super::{HandoffId, HandoffMessage, MessageKind};
 use crate::{Fence, Message, ReplicaId};
