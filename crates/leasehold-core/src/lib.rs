@@ -1,18 +1,17 @@
-//! The types, rules and pure state machines of leasehold.
+//! The types and rules of leasehold, and the interface of its stores.
 //!
-//! This crate contains no actors, and no network access. Store crates implement [`driver::Driver`]; the crate `leasehold` runs the
-//! state machines in supervised actors.
+//! This crate is for authors of stores and of tools. It contains no actors, and no network access. An application needs only
+//! the crate `leasehold`, which re-exports the types that its own API uses.
 //!
 //! # Map
-//! * Types: [`LeaseName`], [`ReplicaId`], [`Fence`], [`AcquireRequest`] and [`Claim`], [`Note`], [`Predecessor`], [`TraceContext`].
-//! * Time: [`Clock`] and [`Moment`]; [`Timing`], the checked durations of a lease; [`Stalls`] of a runtime, which help to choose a ttl.
-//! * State machines: [`campaign`] (acquiring a lease), [`tenure`] (holding it), [`term_end`] (ending a term), [`handoff`] (to a successor),
-//!   [`backoff`]. What a holder knows: [`Grant`], [`Permit`], [`Standing`], [`Lost`].
-//! * [`schedule`]: the slots of a schedule, and which of them have run.
-//! * Stores: [`lease`] (the state of a lease, and its changes), [`driver`] (what each kind of store implements), and [`DriverStore`]
-//!   (everything else). [`MemoryStore`] keeps leases in this process.
-//! * The contract of a store: [`store`] (rules and traits), [`outcome`] (its answers), [`StoreError`], [`LeaseRecord`],
-//!   [`Watch`], [`Capabilities`].
+//! * To write a store, implement [`driver::Driver`]. [`DriverStore`] adds everything else, with the rules in [`lease`].
+//!   [`MemoryStore`] keeps leases in this process.
+//! * To use a store directly, see [`store`] (its rules and traits), [`outcome`] (its answers), [`StoreError`], [`LeaseRecord`],
+//!   [`Watch`] and [`Capabilities`].
+//! * Values: [`LeaseName`], [`ReplicaId`], [`Fence`], [`AcquireRequest`] and [`Claim`], [`Note`], [`Predecessor`], [`TraceContext`].
+//! * What a holder knows: [`Grant`], [`Permit`], [`Standing`], [`Lost`]. Why a lease was not acquired: [`Defeat`].
+//! * Time: [`Clock`] and [`Moment`]; [`Timing`], the checked durations of a lease; [`Stalls`] of a runtime; [`backoff`].
+//! * [`fenced`]: what resources compare. [`handoff`]: how a handoff goes. [`schedule`]: slots, and which of them have run.
 
 #[doc(hidden)]
 mod compat;
@@ -22,6 +21,7 @@ pub mod driver_store;
 pub mod fenced;
 #[doc(hidden)]
 pub mod format;
+pub mod handoff;
 pub mod lease;
 mod machines;
 pub mod memory;
@@ -36,7 +36,12 @@ pub use compat::*;
 pub use contract::{
     bounds, capabilities, error, gate, listing, message, outcome, record, roster, store, watch,
 };
-pub use machines::{campaign, grant, handoff, standing, tenure, term_end};
+// The state machines were released, so their paths stay. On a re-export, `deprecated` causes no warning. It makes
+// cargo-semver-checks go on comparing these items, which it would otherwise report as removed.
+#[doc(hidden)]
+#[deprecated = "internal to leasehold"]
+pub use machines::{campaign, tenure, term_end};
+pub use machines::{grant, standing};
 pub use model::{claim, fence, name, name_set, note, predecessor, trace};
 pub use time::{backoff, clock, stalls, timing};
 
@@ -51,6 +56,7 @@ pub use fence::{Fence, FenceRangeError};
 pub use fenced::{FencedError, Mark, Writer};
 pub use gate::GateGuard;
 pub use grant::{Grant, GrantWriter, Permit, PermitError};
+pub use machines::campaign::{Defeat, Obstacle};
 pub use memory::MemoryStore;
 pub use message::{Inbox, Message};
 pub use name::{LeaseName, NameError, ReplicaId, ResourceName};

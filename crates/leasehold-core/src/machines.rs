@@ -2,7 +2,7 @@
 
 pub mod campaign;
 pub mod grant;
-pub mod handoff;
+pub(crate) mod handoff;
 pub mod standing;
 pub mod tenure;
 pub mod term_end;

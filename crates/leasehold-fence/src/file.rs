@@ -3,7 +3,7 @@
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let dir = tempfile::tempdir()?;
-//! use leasehold_core::{Fence, FencedError, Mark};
+//! use leasehold_fence::{Fence, FencedError, Mark};
 //! use leasehold_fence::file::Fenced;
 //!
 //! let mark = Mark::new("ledger", "invoice-run")?;

@@ -6,7 +6,7 @@
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use axum::{Extension, Router, routing::put};
-//! use leasehold_core::{Fence, Mark};
+//! use leasehold_fence::{Fence, Mark};
 //! use leasehold_fence::http::FenceLayer;
 //!
 //! async fn set_price(Extension(fence): Extension<Fence>) { /* with the fence in the row, if there are several replicas */ }

@@ -9,7 +9,7 @@
 //! # let dir = tempfile::tempdir()?;
 //! # async fn pay(_key: &str, _invoice: &str) -> std::io::Result<()> { Ok(()) }
 //! # let term = leasehold_core::Fence::new(7)?;
-//! use leasehold_core::Mark;
+//! use leasehold_fence::Mark;
 //! use leasehold_fence::{file, idempotent::Journal};
 //!
 //! let mark = Mark::new("payments", "invoice-run")?;

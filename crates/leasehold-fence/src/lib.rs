@@ -53,4 +53,7 @@ pub mod sqlite;
 #[cfg(feature = "sqlx")]
 pub mod sqlx;
 
-pub use leasehold_core::{Fence, FencedError, Mark, Writer};
+pub use leasehold_core::{
+    Fence, FencedError, LeaseName, Lost, Mark, Stale, Writer,
+    schedule::{Committed, SlotId},
+};

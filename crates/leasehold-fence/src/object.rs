@@ -3,7 +3,7 @@
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use leasehold_core::{Fence, FencedError, Mark};
+//! use leasehold_fence::{Fence, FencedError, Mark};
 //! use leasehold_fence::object::Fenced;
 //! use std::sync::Arc;
 //!

@@ -3,8 +3,7 @@
 //! Each seed draws a world (how many replicas, how long the lease, how bad the weather), lives through a time of
 //! faults, heals, and must then come to rest. Messages are late, lost and doubled; processes are paused, with their
 //! clocks running on, and crash; clocks differ in rate. What is driven is the code that ships:
-//! [`Campaign`](leasehold_core::campaign::Campaign), [`Tenure`](leasehold_core::tenure::Tenure) and
-//! [`Lease`](leasehold_core::lease::Lease).
+//! the state machines of `leasehold-core`, and [`Lease`](leasehold_core::lease::Lease).
 //!
 //! The history of each run is checked by [`crate::history`]: I1 to I7, I9 and overlaps at any time, I10 after the healing.
 //!

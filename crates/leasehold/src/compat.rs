@@ -13,14 +13,11 @@ pub use crate::{
     worker::Pulse,
 };
 pub use ::leasehold_core::{
-    self, Acquire, Admit, AttemptId, Bid, BootClock, BoxFuture, Candidacy, Claim, Clock, Durability,
-    EncodeError, Ended, Envelope, Fate, FenceGate, FenceRangeError, Finding, Force, GateGuard, Grant,
-    Granted, Held, Inbox, JeopardyCause, Keeper, LeaseRecord, LeaseState, LeaseStore, LostCause, Mail,
-    ManualClock, Moment, NameError, NotHolder, Note, NoteFault, NoteTooLarge, Parting, PermitError, Reach,
-    Release, Renew, Renewal, ResourceName, Retry, Roster, Scope, Severity, Sighting, Stale, Stalls, Standing,
-    Store, StoreError, StoreErrorKind, Timing, TimingError, TokioClock, TraceContext, Traits, UnreadableNote,
-    Verb, Watch, WatchFeed,
-    campaign::{Defeat, Obstacle},
+    self, Acquire, Admit, AttemptId, Bid, BootClock, BoxFuture, Candidacy, Claim, Clock, Durability, Ended,
+    Envelope, Fate, FenceGate, FenceRangeError, Finding, Force, GateGuard, Granted, Inbox, JeopardyCause,
+    Keeper, LeaseRecord, LeaseState, LeaseStore, Mail, ManualClock, Moment, NotHolder, NoteFault, Parting,
+    Reach, Renew, Renewal, ResourceName, Retry, Roster, Scope, Severity, Sighting, Stalls, Standing, Store,
+    Timing, Traits, Verb, Watch, WatchFeed,
 };
 
 #[doc(hidden)]

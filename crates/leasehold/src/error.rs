@@ -1,9 +1,7 @@
 //! The errors of this crate.
 
 use crate::finished::Finished;
-use leasehold_core::{
-    LeaseName, Lost, LostCause, NameError, StoreError, TimingError, campaign::Defeat, causes,
-};
+use leasehold_core::{Defeat, LeaseName, Lost, LostCause, NameError, StoreError, TimingError, causes};
 use std::{error::Error, sync::Arc, time::Duration};
 
 /// A setting was refused. Nothing was sent to the store.
@@ -51,6 +49,21 @@ pub enum ConfigError {
 }
 
 /// A lease was not acquired, or its work did not finish. [`is_unknown`](Self::is_unknown) tells whether the work may have run.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// use leasehold::{Defeat, HoldError, Node};
+///
+/// let node = Node::connect("memory:").await?;
+/// match node.lease("report").try_once().hold(|_term| async { println!("writing the report") }).await {
+///     Ok(_) => println!("done"),
+///     Err(HoldError::NotAcquired { defeat: Defeat::Busy(held), .. }) => println!("{} writes it", held.by),
+///     Err(error) => return Err(error.into()),
+/// }
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum HoldError {

@@ -26,18 +26,22 @@
 //! ```
 //!
 //! # Map
-//! * [`Node`]: one replica on one store. [`connect`] opens a store by its address.
-//! * [`Lease`]: holds a lease once, while a future runs. [`ElectionBuilder`] and [`Election`]: campaign for a lease
-//!   until stopped.
-//! * [`Semaphore`]: a limited number of holders at once.
-//! * [`Term`]: what the worker is given. [`Worker`] and [`Notice`]: an actor as the worker.
-//! * [`Fenced`]: a resource that checks fence tokens.
-//! * [`schedule`]: jobs that run once in each slot of a timetable, on one of the replicas.
-//! * [`shards`]: work that is spread over the replicas.
-//! * [`handoff`]: planned changes of leader. [`shutdown`]: an orderly end on a signal.
-//! * [`observe`]: events and measurements, for logs, metrics and traces.
-//! * `session_lock` (feature `postgres`): work under the lock of a PostgreSQL session.
-//! * [`store`]: the interface of stores, for authors of stores and of tools.
+//! Start with a [`Node`]: one replica on one store. [`connect`] lists the addresses of stores.
+//!
+//! | to | use |
+//! |---|---|
+//! | run a future once, under a lease | [`Lease`]; if it is not acquired, [`HoldError`] has a [`Defeat`] that says why |
+//! | let a limited number of holders run at once | [`Semaphore`] |
+//! | keep one leader, which runs a future or an actor | [`ElectionBuilder`], [`Election`], [`Worker`], [`Notice`] |
+//! | check, in your work, that the lease is still held | [`Term`], [`Permit`], [`Lost`] |
+//! | refuse the writes of former holders | [`Fence`], [`Fenced`], and the crate `leasehold-fence` |
+//! | spread work over the replicas | [`shards`] |
+//! | run a job once in each slot of a timetable | [`schedule`] |
+//! | change the leader by plan, or stop on a signal | [`handoff`], [`shutdown`] |
+//! | follow events and measurements | [`observe`], and the crate `leasehold-otel` |
+//! | work under the lock of a PostgreSQL session | `session_lock`, with the feature `postgres` |
+//! | test without a server | [`MemoryStore`], [`TokioClock`] |
+//! | write a store or a tool | [`store`] |
 
 mod client;
 #[doc(hidden)]
@@ -85,8 +89,10 @@ pub use finished::Finished;
 pub use lease::Lease;
 pub use leasehold_core as store;
 pub use leasehold_core::{
-    Fence, FencedError, LeaseName, Lost, Mark, MemoryStore, Permit, Predecessor, ReplicaId, SharedStore,
-    WorkEnd, Writer,
+    Defeat, EncodeError, EndReason, Fence, FencedError, Grant, Held, LeaseName, Lost, LostCause, Mark,
+    MemoryStore, NameError, Note, NoteTooLarge, Obstacle, Permit, PermitError, Predecessor, Release,
+    ReplicaId, SharedStore, Stale, StoreError, StoreErrorKind, TestWallClock, TimingError, TokioClock,
+    TraceContext, UnreadableNote, WorkEnd, Writer,
 };
 pub use migrate::migrate;
 pub use node::{Node, NodeBuilder};

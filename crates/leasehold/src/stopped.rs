@@ -10,7 +10,7 @@ pub enum Stopped {
     /// Every worker had finished, and the store confirmed every release.
     Clean,
     /// The store confirmed every release, but a worker did not finish in its time and was dropped. The next term is
-    /// [told so](leasehold_core::Predecessor::work). Or a service stopped in time, but left calls unanswered.
+    /// [told so](crate::Predecessor::work). Or a service stopped in time, but left calls unanswered.
     Interrupted,
     /// The store did not confirm every release in time. Leases that it did not release expire within their ttl. After
     /// the stop of an election, its node keeps repeating the release until then.

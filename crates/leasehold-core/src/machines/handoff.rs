@@ -1,21 +1,6 @@
-//! Handoff: how a leader ends its term in favour of a successor.
+//! The protocol of a [handoff](crate::handoff).
 //!
-//! ```text
-//! leader                           store                         successor
-//!    │ ── Propose ───────────────────────────────────────────────► │ warms up
-//!    │ ◄────────────────────────────────────────── Ready │ Decline │
-//!    │ worker quiesces; renewals continue                          │
-//!    │ worker joined, never skipped (I6)                           │
-//!    │ release(successor, window, note)─►│  the commit point       │
-//!    │ ── Yours ─────────────────────────│───────────────────────► │
-//!    │                                   │ ◄────────────── acquire │
-//!    │ ◄─────────────────────────────────│─────────────── Starting │ if the worker's start is slow
-//!    │ ◄─────────────────────────────────│─── Assumed │ NotStarted │
-//! ```
-//!
-//! Two pure state machines, [`TermEnd`](crate::term_end::TermEnd) and [`Successor`], exchange [`HandoffMessage`]s. Messages only
-//! speed things up: the record in the store decides who holds the lease. A lost, late, duplicate or forged message costs time,
-//! but never safety.
+//! Two pure state machines, [`TermEnd`](crate::term_end::TermEnd) and [`Successor`], exchange [`HandoffMessage`]s.
 //!
 //! # Map
 //! * [`Ask`] and [`Plan`]: the request for a handoff, and how long each step may take.

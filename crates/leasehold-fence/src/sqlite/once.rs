@@ -17,7 +17,7 @@ use std::time::Duration;
 /// rusqlite blocks its thread. In async code, use a blocking task:
 ///
 /// ```
-/// # use leasehold_core::schedule::{Committed, SlotId};
+/// # use leasehold_fence::{Committed, SlotId};
 /// use leasehold_fence::sqlite::exactly_once;
 ///
 /// async fn job(id: SlotId) -> Result<Committed, Box<dyn std::error::Error + Send + Sync>> {

@@ -63,7 +63,7 @@ impl NodeBuilder {
     }
 
     /// The clock that measures how long a lease can be trusted. Default: the boot clock of the operating system. Tests
-    /// under tokio's paused clock use [`TokioClock`](leasehold_core::TokioClock). The runtime's lag is measured only
+    /// under tokio's paused clock use [`TokioClock`](crate::TokioClock). The runtime's lag is measured only
     /// with the default clock.
     pub fn clock(mut self, clock: Arc<dyn Clock>) -> Self {
         self.clock = Some(clock);
@@ -71,7 +71,7 @@ impl NodeBuilder {
     }
 
     /// The time of day for schedules. Default: that of the operating system. Tests set a
-    /// [`TestWallClock`](leasehold_core::TestWallClock).
+    /// [`TestWallClock`](crate::TestWallClock).
     pub fn wall_clock(mut self, clock: Arc<dyn WallClock>) -> Self {
         self.wall_clock = clock;
         self

@@ -3,7 +3,7 @@
 use crate::{Fence, ReplicaId};
 use std::fmt;
 
-/// How a handoff ended. Every handoff ends after at most [`Plan::longest`](super::Plan::longest).
+/// How a handoff ended. Each of its steps has a time limit, so every handoff ends.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Ending {
     /// The successor leads.

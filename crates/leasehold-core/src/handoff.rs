@@ -1,0 +1,23 @@
+//! Handoff: how a leader ends its term in favour of a successor.
+//!
+//! ```text
+//! leader                           store                         successor
+//!    │ ── Propose ───────────────────────────────────────────────► │ warms up
+//!    │ ◄────────────────────────────────────────── Ready │ Decline │
+//!    │ worker quiesces; renewals continue                          │
+//!    │ worker joined, never skipped (I6)                           │
+//!    │ release(successor, window, note)─►│  the commit point       │
+//!    │ ── Yours ─────────────────────────│───────────────────────► │
+//!    │                                   │ ◄────────────── acquire │
+//!    │ ◄─────────────────────────────────│─────────────── Starting │ if the worker's start is slow
+//!    │ ◄─────────────────────────────────│─── Assumed │ NotStarted │
+//! ```
+//!
+//! Messages only speed things up: the record in the store decides who holds the lease. A lost, late, duplicate or forged
+//! message costs time, but never safety.
+
+// Released paths of the state machines and their messages; see `lib.rs`.
+#[doc(hidden)]
+#[deprecated = "internal to leasehold"]
+pub use crate::machines::handoff::*;
+pub use crate::machines::handoff::{Ending, HandoffId, Kept, Preference, Refusal, Step, To, Vacated};
