@@ -11,29 +11,29 @@ use std::{path::Path, time::Duration};
 /// The password of the servers. No replica may print it.
 pub(crate) const CANARY: &str = "kanarienvogel";
 
-/// A kind of store that several processes can share. `memory:` is none: each process would have its own.
+/// A kind of store that several processes can share. That excludes `memory:`, where each process has its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Backend {
-    /// A file of this host.
+    /// A file on this host.
     Sqlite,
     /// A Redis server.
     Redis,
-    /// A PostgreSQL server, as the system has it.
+    /// A PostgreSQL server with default settings.
     Postgres,
-    /// An etcd server. It keeps no lease shorter than 2 s, and sees no crash.
+    /// An etcd server. Its shortest ttl is 2 s, and it has no crash witness.
     Etcd,
-    /// A ZooKeeper server. It sees no crash.
+    /// A ZooKeeper server. It has no crash witness.
     ZooKeeper,
-    /// A Consul server. It sees no crash, and judges no time.
+    /// A Consul server. It has no crash witness, and its clients decide when a lease has expired.
     Consul,
-    /// A bucket, on a server that speaks S3. It sees no crash, and tells nobody of changes.
+    /// A bucket on an S3 server. It has no crash witness, and sends no notifications.
     Bucket,
-    /// Leases as a Kubernetes cluster keeps them. It sees no crash.
+    /// `Lease` objects in a Kubernetes cluster. It has no crash witness.
     Kubernetes,
 }
 
 impl Backend {
-    /// The address of a fresh store, and what keeps it. What it needs on disk goes below `dir`.
+    /// Starts a fresh store with its files below `dir`. Returns its address and its server.
     pub(crate) async fn start(self, dir: &Path) -> Result<(String, Server), StartError> {
         Ok(match self {
             Self::Sqlite => (format!("sqlite:{}", dir.join("leases.db").display()), Server::None),
@@ -67,15 +67,15 @@ impl Backend {
     }
 }
 
-/// A store on a server that is as described. Its schema is made by whoever comes first.
+/// A store on a server with these settings. The first client creates the schema.
 pub(crate) async fn on(postgres: Postgres) -> Result<(String, Server), StartError> {
     let server = postgres.start().await?;
-    // The server trusts its host, and is told the password all the same.
+    // The server trusts local clients. The password is there to check that it is never printed.
     let url = server.url().replace("//postgres@", &format!("//postgres:{CANARY}@"));
     Ok((format!("{url}?migrate=yes"), Server::Postgres(server)))
 }
 
-/// Adds timeouts that a sound request meets on any machine.
+/// Adds timeouts that are long enough for any machine.
 #[must_use]
 pub fn with_long_timeouts(address: &str) -> String {
     let timeouts = match address.split(':').next() {

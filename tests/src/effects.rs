@@ -1,4 +1,4 @@
-//! What the jobs of schedules did: a SQLite file of the test's own, which no fault touches.
+//! Records what the jobs of schedules did, in a separate SQLite file that no fault affects.
 
 use leasehold::schedule::{Committed, Slot, SlotId};
 use leasehold_fence::sqlite::exactly_once;
@@ -14,9 +14,9 @@ use std::{
 pub enum Promised {
     /// A slot is run once or not at all.
     AtMostOnce,
-    /// A slot is run until it was done.
+    /// A slot is repeated until a run succeeds.
     AtLeastOnce,
-    /// A slot has its effect once.
+    /// A slot takes effect once.
     ExactlyOnce,
 }
 
@@ -40,10 +40,10 @@ impl Promised {
 pub struct Effects(PathBuf);
 
 impl Effects {
-    /// A new file below `dir`.
+    /// Creates the file below `dir`.
     ///
     /// # Panics
-    /// If it cannot be made.
+    /// If the file cannot be created.
     #[must_use]
     pub fn create(dir: &Path) -> Self {
         let effects = Self(dir.join("effects.db"));
@@ -53,13 +53,13 @@ impl Effects {
         effects
     }
 
-    /// One that there is.
+    /// Opens an existing file.
     #[must_use]
     pub const fn at(path: PathBuf) -> Self {
         Self(path)
     }
 
-    /// Where it is.
+    /// The path of the file.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.0
@@ -72,7 +72,7 @@ impl Effects {
         file
     }
 
-    /// Notes a step of a run: it is there when this returns, whatever becomes of the process.
+    /// Records a step of a run. Once this returns, the record survives a kill of the process.
     ///
     /// # Panics
     /// If the file cannot be written.
@@ -81,7 +81,7 @@ impl Effects {
         self.open().execute(insert, (id.schedule.as_str(), id.slot.unix(), step)).expect("room for a line");
     }
 
-    /// Has the effect of a slot in the transaction that marks it.
+    /// Writes the effect of a slot in the transaction that marks the slot as done.
     ///
     /// # Panics
     /// If the file cannot be written.
@@ -93,7 +93,7 @@ impl Effects {
         exactly_once(&mut self.open(), id, effect).expect("room for a line")
     }
 
-    /// How often each slot of a schedule came to this step.
+    /// How often each slot of a schedule reached this step.
     ///
     /// # Panics
     /// If the file cannot be read.

@@ -1,4 +1,4 @@
-//! Asking a leader to hand over, from outside: by message, through the store, as `leasehold handoff` does.
+//! Requests a handoff from outside, by a message through the store, as `leasehold handoff` does.
 
 use leasehold::{
     ReplicaId, SharedStore,
@@ -12,7 +12,7 @@ use leasehold_testkit::steps::within;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// A handoff that was asked for, and what is told of it.
+/// A requested handoff, and the leader's messages about it.
 #[derive(Debug)]
 pub struct Errand {
     id: HandoffId,

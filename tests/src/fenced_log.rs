@@ -1,7 +1,7 @@
-//! The protected resource: a log that takes lines under a fence, and refuses a fence lower than one it took.
+//! The protected resource: a log that accepts lines with a fence, and refuses a fence below the highest accepted one.
 //!
-//! One line a request and one a reply: `WRITE fence text` → `ok` | `stale presented highest`. It is served by the
-//! test itself, so that its journal and the test read one clock.
+//! Each request and each reply is one line: `WRITE fence text` → `ok` | `stale presented highest`. The test itself serves
+//! it, so the journal and the test use the same clock.
 
 use leasehold::store::{BootClock, Clock};
 use leasehold_testkit::steps::{PATIENCE, blocking_poll_within};
@@ -12,7 +12,7 @@ use std::{
     thread,
 };
 
-/// A write that was asked for.
+/// A requested write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// When it was decided, in nanoseconds of the host's boot clock.
@@ -30,7 +30,7 @@ pub struct Entry {
 pub enum Verdict {
     /// Written.
     Taken,
-    /// Not written: a higher fence was taken before.
+    /// Not written, because a higher fence was accepted before.
     Stale {
         /// That fence.
         highest: u64,
@@ -46,13 +46,13 @@ pub struct FencedLog {
 
 #[derive(Debug, Default)]
 struct Gate {
-    // Compared, raised and journaled in one step: the journal's order is the order of the decisions.
+    // Held while a write is decided and journaled, so that the journal is in the order of the decisions.
     highest: Mutex<u64>,
     journal: Mutex<Vec<Entry>>,
 }
 
 impl FencedLog {
-    /// Opens an empty log at a free port.
+    /// Opens an empty log on a free port.
     ///
     /// # Panics
     /// If this host has no port left.
@@ -72,7 +72,7 @@ impl FencedLog {
         Self { address, gate }
     }
 
-    /// Where it is.
+    /// The address of the log.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
@@ -90,14 +90,14 @@ impl FencedLog {
         self.gate.journal().len()
     }
 
-    /// The lines that were taken, with their fences.
+    /// The accepted lines, with their fences.
     #[must_use]
     pub fn lines(&self) -> Vec<(u64, String)> {
         let taken = |entry: &Entry| entry.verdict == Verdict::Taken;
         self.journal().into_iter().filter(taken).map(|entry| (entry.fence, entry.text)).collect()
     }
 
-    /// Waits for an entry that `fits`, among all so far too.
+    /// Waits for an entry that `fits`. Earlier entries count too.
     ///
     /// # Panics
     /// If none comes in time.
@@ -105,7 +105,7 @@ impl FencedLog {
         self.wait_behind(0, what, fits)
     }
 
-    /// Waits for an entry that `fits`, behind so many others.
+    /// Waits for an entry that `fits`, and ignores the first `others` entries.
     ///
     /// # Panics
     /// If none comes in time.

@@ -1,18 +1,18 @@
-//! What replicas, log and test did, as one history for the checkers of the testkit.
+//! Combines the events of replicas, log and test into one history for the checkers of the testkit.
 
 use crate::{FencedLog, Replica, Said, Verdict, What};
 use leasehold::store::{BootClock, Clock, Timing};
 use leasehold_testkit::history::{Event, Step, What as Happened};
 use std::{collections::HashMap, time::Duration};
 
-/// A history in the making. All stamps are of one clock, and where one is not exact, it errs to the side on which no
-/// sound run is accused: claims are held no longer, and granted no earlier, than the store would say.
+/// A history that is being built. All timestamps come from one clock. An inexact one errs so that a correct run passes: a
+/// claim is never held longer, or granted earlier, than in the store.
 #[derive(Debug, Clone)]
 pub struct History {
     ttl: u64,
     margin: u64,
     events: Vec<Event>,
-    // Who had which fence.
+    // The replica that held each fence.
     holders: HashMap<u64, String>,
 }
 
@@ -20,7 +20,7 @@ impl History {
     /// A history of one lease with this ttl.
     ///
     /// # Panics
-    /// If no lease can have it.
+    /// If the ttl is invalid.
     #[must_use]
     pub fn new(ttl: Duration) -> Self {
         let margin = Timing::new(ttl).expect("a good ttl").margin();
@@ -28,21 +28,21 @@ impl History {
         Self { ttl: nanos(ttl), margin: nanos(margin), events: Vec::new(), holders: HashMap::new() }
     }
 
-    /// Now, on the clock of all stamps.
+    /// The present time on the clock of all timestamps.
     #[must_use]
     pub fn now() -> u64 {
         BootClock.now().as_nanos()
     }
 
-    /// Adds what the test itself did or knows.
+    /// Adds an event that the test itself caused or knows of.
     pub fn mark(&mut self, at: u64, replica: &str, fence: u64, what: Happened) {
         self.events.push(Event { at, lease: "lease".into(), replica: replica.into(), fence, what });
     }
 
-    /// Adds everything that a replica said.
+    /// Adds everything that a replica reported.
     pub fn add_replica(&mut self, replica: &Replica) {
         let id = replica.id().to_owned();
-        // Told and not yet begun; and ended, but perhaps not released.
+        // When the latest term was reported as acquired, and when its worker ended.
         let (mut acquired, mut ended) = (0, 0);
         for Said { at, fence, what, .. } in replica.said() {
             let fence = fence.unwrap_or(0);
@@ -53,7 +53,7 @@ impl History {
                     self.holders.insert(fence, id.clone());
                 }
                 What::Began { trusted_until, .. } => {
-                    // A renewal may have come before the worker's first word; the grant was asked for before its answer.
+                    // A renewal may precede the worker's first report, and the grant was requested before it was reported.
                     let sent = self.sent(trusted_until).min(acquired);
                     self.mark(acquired, &id, fence, self.held(trusted_until, Step::Grant));
                     self.mark(acquired, &id, fence, Happened::Granted { sent, inherited: None });
@@ -68,7 +68,7 @@ impl History {
                 What::Trusted { from, to } => self.mark(to, &id, fence, Happened::Worked { from }),
                 What::Ended => self.mark(at, &id, fence, Happened::WorkerEnded),
                 What::Lost { .. } => self.mark(at, &id, fence, Happened::Lost),
-                // The release is asked for after this, and answered before the next.
+                // The release is sent after this event, and answered before the next one.
                 What::WorkerEnded { .. } => ended = at,
                 What::Released => {
                     self.mark(ended, &id, fence, Happened::Releasing { note: false });
@@ -79,17 +79,19 @@ impl History {
         }
     }
 
-    /// The request that made trust last until then was sent no earlier. `until` is 0 if the term was lost before its worker began.
+    /// The earliest instant at which the request that extended trust to `until` can have been sent. `until` is 0 if the
+    /// term was lost before its worker began.
     const fn sent(&self, until: u64) -> u64 {
         (until + self.margin).saturating_sub(self.ttl)
     }
 
-    /// Trust ends a margin before the claim, as counted from the sending: the store's expiry is no earlier.
+    /// Trust ends one margin before the ttl, counted from the sending. So the claim expires in the store no earlier than
+    /// this.
     const fn held(&self, trusted_until: u64, by: Step) -> Happened {
         Happened::Held { until: trusted_until + self.margin, by }
     }
 
-    /// Adds the log's decisions, in its own order. After the replicas, which tell who had which fence.
+    /// Adds the log's decisions, in their order. Add the replicas first, because they show who held each fence.
     pub fn add_log(&mut self, log: &FencedLog) {
         for (seq, entry) in log.journal().into_iter().enumerate() {
             let holder = self.holders.get(&entry.fence).cloned().unwrap_or_else(|| "nobody".into());
@@ -99,10 +101,10 @@ impl History {
         }
     }
 
-    /// All of it, ordered by time.
+    /// All events, ordered by time.
     #[must_use]
     pub fn events(mut self) -> Vec<Event> {
-        // Stable: what has one stamp stays in the order in which it was added.
+        // The sort is stable, so events with the same timestamp keep the order in which they were added.
         self.events.sort_by_key(|event| event.at);
         self.events
     }

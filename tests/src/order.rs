@@ -1,4 +1,4 @@
-//! What a replica can be told, one line each.
+//! The orders that a replica accepts, one per line.
 
 use std::{fmt, str::FromStr};
 
@@ -7,13 +7,13 @@ use std::{fmt, str::FromStr};
 pub enum Order {
     /// To the worker: check the lease, then write a line to the log.
     Write(String),
-    /// To the worker: write a line under a fence of the past, as code does that has cached one.
+    /// To the worker: write a line with an old fence, like code that has cached one.
     WriteUnder(u64, String),
-    /// To the worker: check the lease, block with the write in hand until told to [go](Self::Go), then write it.
+    /// To the worker: check the lease, block until [`Go`](Self::Go), then write.
     InHand(String),
-    /// To the thread that has a write in hand, or stands still at a step.
+    /// To the thread that blocks before a write or at a step: continue.
     Go,
-    /// To the process: stand still at the next such step of a handoff, as it is told, until told to [go](Self::Go).
+    /// To the process: block when it next reports this step of a handoff, until [`Go`](Self::Go).
     HaltAt(String),
     /// To the worker: return.
     Finish,
@@ -21,9 +21,9 @@ pub enum Order {
     Panic,
     /// To the process: shut the node down, and end.
     Leave,
-    /// To the process: drop the future that holds, or the handle of the election.
+    /// To the process: drop the future that holds the lease, or the handle of the election.
     Abandon,
-    /// To the process: drop the runtime, and live on without.
+    /// To the process: drop the runtime, and keep running.
     DropRuntime,
 }
 

@@ -1,4 +1,4 @@
-//! A running replica: started, ordered about, listened to, paused, killed.
+//! A running replica, which a test can command, observe, pause and kill.
 
 mod casting;
 
@@ -21,8 +21,8 @@ pub const TTL: Duration = Duration::from_secs(1200);
 
 /// A process that runs the program `replica`. It is killed when this is dropped.
 ///
-/// Waiting goes forward only: what was passed over is not found again, so the calls of a test state an order. A call
-/// that waits in vain panics with everything that the replica said.
+/// Each wait continues where the previous one ended, so the order of a test's calls asserts the order of the events. A wait
+/// that times out panics with the replica's whole output.
 #[derive(Debug)]
 pub struct Replica {
     id: String,
@@ -33,17 +33,17 @@ pub struct Replica {
 /// A term that began.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acquired {
-    /// When it was told, in nanoseconds of the host's boot clock.
+    /// When it was reported, in nanoseconds of the host's boot clock.
     pub at: u64,
     /// Its fence.
     pub fence: u64,
-    /// How the term before ended: the word for it, and its fence.
+    /// How the previous term ended, and its fence.
     pub after: (String, Option<u64>),
 }
 
 impl Acquired {
-    /// Whether the term before, under this fence, ended in order: released to anyone, or handed over, which depends on
-    /// whether the candidate was in the roster by then.
+    /// Whether the previous term had this fence, and was released or handed over. Which of the two depends on whether the
+    /// candidate was in the roster by then.
     pub fn follows_in_order(&self, fence: u64) -> bool {
         matches!(self.after.0.as_str(), "released" | "handed-off") && self.after.1 == Some(fence)
     }
@@ -62,7 +62,7 @@ impl Replica {
         &self.id
     }
 
-    /// Gives an order. A paused replica finds it when it wakes.
+    /// Sends an order. A paused replica reads it when it resumes.
     ///
     /// # Panics
     /// If the process is gone.
@@ -71,15 +71,15 @@ impl Replica {
         given.unwrap_or_else(|error| panic!("{order} cannot be given ({error}): {}", self.story()));
     }
 
-    /// Waits for the next thing it says that `fits`.
+    /// Waits for the next event that `fits`.
     ///
     /// # Panics
-    /// If nothing does before time is up, or before the process ends.
+    /// If none comes before the timeout, or before the process ends.
     pub fn wait(&mut self, what: &str, fits: impl Fn(&Said) -> bool) -> Said {
         find(&mut self.unread, fits).unwrap_or_else(|| panic!("never: {what}; {}", self.story()))
     }
 
-    /// Waits until it says, or has said at any time, what `fits`. For things that come in no fixed order.
+    /// Waits for an event that `fits`, and accepts earlier ones too. For events without a fixed order.
     ///
     /// # Panics
     /// As [`Replica::wait`].
@@ -92,9 +92,9 @@ impl Replica {
         self.wait("ready", |said| said.what == What::Ready);
     }
 
-    /// Waits until its campaign is a waiter's: it has asked, and was told that somebody else holds the lease.
+    /// Waits until it has asked for the lease, and found it held by another replica.
     ///
-    /// There is no event for that; what is told is that the campaign began, and a request follows at once.
+    /// There is no event for that. This waits for the beginning of the campaign, which a request follows at once.
     pub fn campaigning(&mut self) {
         self.wait("campaigning", |said| said.what == What::Campaigning);
     }
@@ -110,7 +110,7 @@ impl Replica {
         }
     }
 
-    /// Waits until it tells the loss of this term, and why.
+    /// Waits until it reports the loss of this term, and returns the cause.
     pub fn lost(&mut self, fence: u64) -> String {
         let lost = |said: &Said| said.fence == Some(fence) && matches!(said.what, What::Lost { .. });
         match self.wait(&format!("the loss of {fence}"), lost).what {
@@ -127,56 +127,56 @@ impl Replica {
         }
     }
 
-    /// Has its worker check the lease and then block before a write, until [`Order::Go`].
+    /// Makes its worker check the lease and then block before a write, until [`Order::Go`].
     pub fn block_before_writing(&mut self, text: &str) {
         self.order(Order::InHand(text.into()));
         self.wait("the blocked write", |said| matches!(said.what, What::InHand { .. }));
     }
 
-    /// Has its worker write to the log, and waits until that is accepted.
+    /// Makes its worker write to the log, and waits until that is accepted.
     pub fn write(&mut self, text: &str) {
         self.order(Order::Write(text.into()));
         self.wrote(text);
     }
 
-    /// Waits until a write with this text was taken by the log.
+    /// Waits until the log has accepted a write with this text.
     pub fn wrote(&mut self, text: &str) {
         let wrote = What::Wrote { text: text.into() };
         self.wait(&format!("{text:?} written"), |said| said.what == wrote);
     }
 
-    /// Has it stand still at the next such step of a handoff, from now on.
+    /// Makes it halt when it next reaches this step of a handoff.
     ///
     /// # Panics
-    /// If it does not take the order.
+    /// If it does not confirm the order.
     pub fn halt_at(&mut self, step: &str) {
         self.order(Order::HaltAt(step.into()));
         let will = What::WillHalt { step: step.into() };
         self.wait(&format!("its word that it will halt at {step:?}"), |said| said.what == will);
     }
 
-    /// Waits until it stands still at that step.
+    /// Waits until it has halted at that step.
     ///
     /// # Panics
-    /// If it does not come to it.
+    /// If it does not reach the step.
     pub fn halted(&mut self, step: &str) {
         let halted = What::Halted { step: step.into() };
         self.wait(&format!("its halt at {step:?}"), |said| said.what == halted);
     }
 
-    /// Everything it said so far.
+    /// All its events so far.
     #[must_use]
     pub fn said(&self) -> Vec<Said> {
         self.process.stdout().all().iter().map(|line| parse(line)).collect()
     }
 
-    /// How often it said what `fits` so far.
+    /// How many of its events so far match `fits`.
     #[must_use]
     pub fn count(&self, fits: impl Fn(&What) -> bool) -> usize {
         self.said().iter().filter(|said| fits(&said.what)).count()
     }
 
-    /// Whether a worker of it has begun a term that it has not ended, as far as it has said.
+    /// Whether its events show a worker that has begun and not ended.
     #[must_use]
     pub fn leads(&self) -> bool {
         self.count(|what| matches!(what, What::Began { .. })) > self.count(|what| *what == What::Ended)

@@ -1,4 +1,4 @@
-//! What a replica says, one JSON line each.
+//! The events that a replica prints, one JSON line each.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct Said {
     /// When, in nanoseconds of the host's boot clock.
     pub at: u64,
-    /// The wall clock of that process, in milliseconds since 1970, where the library told it.
+    /// The wall clock of that process, in milliseconds since 1970, if the library reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wall_ms: Option<i64>,
     /// The fence of the term, where there is one.
@@ -18,7 +18,7 @@ pub struct Said {
     pub what: What,
 }
 
-/// What happened. Up to `Overrun` it is what the library told its observer; the rest is of the program.
+/// What happened. The variants up to `Overrun` are events of the library; the others come from the program.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[allow(
@@ -55,7 +55,7 @@ pub enum What {
         outcome: String,
     },
     Released,
-    /// A handoff went a step on, at this replica.
+    /// A handoff has reached a step at this replica.
     Handoff {
         step: String,
         to: Option<String>,
@@ -70,15 +70,15 @@ pub enum What {
     Ready,
     /// From now on it declines to take over.
     Declines,
-    /// The election's stream of standings told that the lease is held and trusted until then.
+    /// The election's standings reported that the lease is held, and trusted until then.
     StoodHeld {
         until: u64,
     },
-    /// The election's stream of standings told a loss.
+    /// The election's standings reported a loss.
     StoodLost {
         cause: String,
     },
-    /// A worker began its term, which was trusted until then, with the note of the term before.
+    /// A worker began its term, with the end of trust and the previous term's note.
     Began {
         trusted_until: u64,
         note: Option<String>,
@@ -94,7 +94,7 @@ pub enum What {
     InHand {
         text: String,
     },
-    /// The log took a write.
+    /// The log accepted a write.
     Wrote {
         text: String,
     },
@@ -113,28 +113,28 @@ pub enum What {
     LogGone {
         error: String,
     },
-    /// It will stand still at this step.
+    /// It will halt at this step.
     WillHalt {
         step: String,
     },
-    /// It stands still at this step.
+    /// It has halted at this step.
     Halted {
         step: String,
     },
-    /// The last instant at which the lease was found to be trusted, by a thread that looked every millisecond.
+    /// The last instant at which a thread that checked every millisecond found the lease trusted.
     TrustedUntil {
         last: u64,
     },
-    /// The held work returned; with the store's answer to the release.
+    /// The work of a hold returned. Contains the store's answer to the release.
     Finished {
         lost: Option<String>,
         release: Option<String>,
     },
-    /// The lease was not held, or not to the end of the work.
+    /// The lease was not acquired, or was lost before the work ended.
     NotHeld {
         error: String,
     },
-    /// The owner of the holding was dropped.
+    /// The future of the hold, or the handle of the election, was dropped.
     Abandoned,
     /// The runtime was dropped.
     RuntimeDropped,

@@ -1,4 +1,4 @@
-//! Small libraries in front of the C library, by which a test changes what one process is told by its system.
+//! Small preloaded libraries, by which a test changes the results of one process's calls to the C library.
 
 use std::{
     fs,
@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-/// A compiled library, and the file by which it is steered while the process runs.
+/// A compiled library, and the file that controls it while the process runs.
 #[derive(Debug)]
 struct Shim {
     library: PathBuf,
@@ -32,7 +32,7 @@ impl Shim {
         Self { library, switch, variable }
     }
 
-    /// In place and whole, for the process has the file mapped. It counts from the next time that the library looks.
+    /// Overwrites the file in place, because the process has it mapped. The value applies from the library's next read.
     fn set(&self, value: &[u8]) {
         let switch = fs::OpenOptions::new().write(true).open(&self.switch).expect("the switch");
         switch.write_all_at(value, 0).expect("a writable test directory");
@@ -43,22 +43,21 @@ impl Shim {
     }
 }
 
-/// A wall clock that can be stepped: a shift is added to all that the process reads of the wall clock, and of no other
-/// clock.
+/// A wall clock that can be stepped. An offset is added to each reading of the wall clock, and of no other clock.
 #[derive(Debug)]
 pub struct WallClock(Shim);
 
 impl WallClock {
-    /// A wall clock that is right as yet. Its files go below `dir`, under this name.
+    /// A wall clock without an offset. Its files go below `dir`, under this name.
     ///
     /// # Panics
-    /// If its library cannot be compiled: the C compiler that builds SQLite builds this too.
+    /// If its library cannot be compiled. It uses the C compiler that builds SQLite.
     #[must_use]
     pub fn new(dir: &Path, name: &str) -> Self {
         Self(Shim::new(dir, name, "wall_clock.c", "WALL_CLOCK_SHIFT", &0_i64.to_ne_bytes()))
     }
 
-    /// Steps the clock to so many seconds before (or, negative, behind) the right time.
+    /// Sets the clock this many seconds ahead of the real time, or behind it if negative.
     pub fn step_to(&self, seconds: f64) {
         let micros = (seconds * 1e6) as i64;
         self.0.set(&micros.to_ne_bytes());
@@ -69,21 +68,21 @@ impl WallClock {
     }
 }
 
-/// A disk that can be full: while it is, whatever would make a file grow or change fails with ENOSPC.
+/// A disk that can be made full. While it is, calls that would grow or change a file fail with ENOSPC.
 #[derive(Debug)]
 pub struct FullDisk(Shim);
 
 impl FullDisk {
-    /// A disk that has room as yet. Its files go below `dir`, under this name.
+    /// A disk that is not full yet. Its files go below `dir`, under this name.
     ///
     /// # Panics
-    /// If its library cannot be compiled: the C compiler that builds SQLite builds this too.
+    /// If its library cannot be compiled. It uses the C compiler that builds SQLite.
     #[must_use]
     pub fn new(dir: &Path, name: &str) -> Self {
         Self(Shim::new(dir, name, "full_disk.c", "FULL_DISK", &[0]))
     }
 
-    /// From now on the disk is full, or has room again.
+    /// Makes the disk full, or gives it room again.
     pub fn set(&self, full: bool) {
         self.0.set(&[u8::from(full)]);
     }

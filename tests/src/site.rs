@@ -1,4 +1,4 @@
-//! One test's own store, and the replicas that meet there.
+//! The store of one test, and the replicas that share it.
 
 mod server;
 mod store;
@@ -17,10 +17,10 @@ use std::{
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-/// A directory of its own, so that a test may do with it as it likes.
+/// The store has its own directory, so that a test can remove it or change its permissions.
 const STORE_DIR: &str = "store";
 
-/// One test's own store, and the directory in which everything of the test lives. Removed with it.
+/// The store of one test, and the directory with all its files, which is removed on drop.
 pub struct Site {
     // Dropped in this order: the store before the runtime that it needs, the directory last.
     store: OnceCell<SharedStore>,
@@ -36,13 +36,13 @@ impl Site {
     /// A fresh store, for the program `replica` at `program`.
     ///
     /// # Panics
-    /// If there is no room for it.
+    /// If the store cannot be created.
     #[must_use]
     pub fn new(backend: Backend, program: &'static str) -> Self {
         Self::with(program, async |dir| backend.start(dir).await)
     }
 
-    /// A store on a fresh server that is as described.
+    /// A store on a fresh server with these settings.
     ///
     /// # Panics
     /// If the server cannot be started.
@@ -51,10 +51,10 @@ impl Site {
         Self::with(program, async |_| backend::on(postgres).await)
     }
 
-    /// The store at an address, whose servers are the test's own.
+    /// The store at an address whose servers the test has started itself.
     ///
     /// # Panics
-    /// If there is no room for the test's directory.
+    /// If the test's directory cannot be created.
     #[must_use]
     pub fn at(address: String, program: &'static str) -> Self {
         Self::with(program, async |_| Ok((address, Server::None)))
@@ -83,12 +83,12 @@ impl Site {
         }
     }
 
-    /// A replica to be started here.
+    /// A builder for a replica on this store.
     pub fn replica(&self, id: &str) -> Casting {
         Casting::new(self.program, &self.address, &self.lease(), id)
     }
 
-    /// The name of the lease that the replicas want.
+    /// The name of the lease that the replicas campaign for.
     #[must_use]
     pub fn lease(&self) -> String {
         format!("duty-{}", self.case.get())
@@ -105,7 +105,7 @@ impl Site {
         &self.address
     }
 
-    /// What keeps the store.
+    /// The server of the store.
     pub fn server(&self) -> Ref<'_, Server> {
         self.server.borrow()
     }
@@ -145,7 +145,7 @@ impl Site {
     pub fn wipe(&self) {
         match &*self.server() {
             Server::None => {
-                // A rename takes all files at once.
+                // A rename removes all files atomically.
                 let trash = TempDir::new_in(self.dir()).expect("a directory");
                 std::fs::rename(self.store_dir(), trash.path().join(STORE_DIR))
                     .expect("the store's directory");
@@ -173,10 +173,10 @@ impl Site {
         pause();
     }
 
-    /// Asks `leader` by message to hand over, to whoever is ready or to the replica with the id `to`.
+    /// Asks `leader` by message to hand over, to the replica `to` or else to any that is ready.
     ///
     /// # Panics
-    /// If the store does not take the message.
+    /// If the store does not accept the message.
     pub fn hand_over(&self, leader: &Replica, to: Option<&str>, within: Duration) -> Errand {
         self.runtime.block_on(Errand::send(self.store(), &self.lease(), leader.id(), to, within))
     }
@@ -199,7 +199,7 @@ impl Site {
         FullDisk::new(self.dir(), name)
     }
 
-    /// Where the store's files are, if it has any.
+    /// The directory of the store's files, if it has any.
     #[must_use]
     pub fn store_dir(&self) -> PathBuf {
         self.dir().join(STORE_DIR)

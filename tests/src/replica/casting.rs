@@ -1,4 +1,4 @@
-//! The part that a replica is to play.
+//! The options of a replica.
 
 use super::Replica;
 use crate::{Effects, FencedLog, FullDisk, TTL, WallClock, with_long_timeouts};
@@ -14,7 +14,7 @@ use std::{
 /// The uid of `nobody`, who owns nothing.
 const NOBODY: u32 = 65_534;
 
-/// A replica that is about to be started: what it is after, and how.
+/// A builder for a replica process.
 #[derive(Debug)]
 #[must_use = "nothing is started before `elect`, `hold` or `hold_once` is called"]
 pub struct Casting {
@@ -84,17 +84,17 @@ impl Casting {
         self.with("--within", humantime::format_duration(within))
     }
 
-    /// The process's end ends the claim.
+    /// Enables the crash witness, so that the claim ends with the process.
     pub fn crash_witness(self) -> Self {
         self.flag("--crash-witness")
     }
 
-    /// Writes go there.
+    /// Sends the worker's writes to this log.
     pub fn writing_to(self, log: &FencedLog) -> Self {
         self.with("--log", log.address())
     }
 
-    /// The worker writes this often, without being told.
+    /// The worker writes at this interval, without an order.
     pub fn writing_every(self, every: Duration) -> Self {
         self.with("--every", humantime::format_duration(every))
     }
@@ -115,7 +115,7 @@ impl Casting {
         self
     }
 
-    /// One thread runs everything: renewals stand still while the worker blocks it.
+    /// Runs everything on one thread, so that a blocking worker also blocks the renewals.
     pub fn on_one_thread(self) -> Self {
         self.flag("--one-thread")
     }
@@ -130,29 +130,29 @@ impl Casting {
         self.flag("--abort-on-overrun")
     }
 
-    /// A thread asks the lease every millisecond whether it is trusted, and tells when it was so for the last time.
+    /// A thread checks the lease every millisecond, and reports the last instant at which it was trusted.
     pub fn sampled(self) -> Self {
         self.flag("--sample")
     }
 
-    /// Under a wall clock that can be stepped.
+    /// Runs it under a wall clock that can be stepped.
     pub fn under(self, clock: &WallClock) -> Self {
         self.set(clock.environment())
     }
 
-    /// On a disk that can be full.
+    /// Runs it on a disk that can be made full.
     pub fn on(self, disk: &FullDisk) -> Self {
         self.set(disk.environment())
     }
 
-    /// As somebody without special rights, for whom permissions count: if the test is root's, as `nobody`, from a copy
-    /// of the program below `dir`.
+    /// Runs it as a user to whom permissions apply. If the test runs as root, that is `nobody`, with a copy of the program
+    /// below `dir`.
     ///
     /// # Panics
     /// If the program cannot be copied.
     pub fn unprivileged(mut self, dir: &Path) -> Self {
         if rustix::process::geteuid().is_root() {
-            // Where the program was built may be closed to others.
+            // Other users may have no access to the build directory.
             let copy = dir.join("replica");
             fs::copy(&self.program, &copy).expect("room for a copy of the program");
             fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).expect("the test's own directory");

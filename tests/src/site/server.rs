@@ -1,4 +1,4 @@
-//! What keeps a test's store.
+//! The server of a test's store.
 
 use leasehold_testkit::{
     consul::ConsulServer,
@@ -12,14 +12,14 @@ use leasehold_testkit::{
 };
 use std::{net::SocketAddr, time::Duration};
 
-/// As long as a server takes to restart.
+/// About as long as a server takes to restart.
 const STANDSTILL: Duration = Duration::from_millis(500);
 
-/// What keeps a store. Whoever asks one for what it has not or cannot fails the test.
+/// The server of a store. A method panics if this kind of server does not support it.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "they are called what they are")]
 pub enum Server {
-    /// Nobody, or somebody else.
+    /// The store has no server, or the test manages it itself.
     None,
     Redis(RedisServer),
     Postgres(PostgresServer),
@@ -31,7 +31,7 @@ pub enum Server {
 }
 
 impl Server {
-    /// Whether there is one.
+    /// Whether there is a server.
     #[must_use]
     pub const fn is_some(&self) -> bool {
         !matches!(self, Self::None)
@@ -72,12 +72,12 @@ impl Server {
         self.process().addr()
     }
 
-    /// Freezes it: connections stay up, and nobody answers.
+    /// Pauses the server. Its connections stay open, but it does not answer.
     fn pause(&self) {
         self.process().pause();
     }
 
-    /// Lets it run on.
+    /// Resumes the server.
     fn resume(&self) {
         self.process().resume();
     }
@@ -90,7 +90,7 @@ impl Server {
             Self::Etcd(server) => server.restart().await,
             Self::ZooKeeper(server) => server.restart().await,
             Self::Consul(server) => server.restart().await,
-            // Such services have several servers: to a client, the restart of one is a short standstill.
+            // These services run several servers, so a client sees the restart of one as a short pause.
             Self::Bucket(_) | Self::Kubernetes(_) => {
                 self.pause();
                 tokio::time::sleep(STANDSTILL).await;
@@ -101,17 +101,17 @@ impl Server {
         }
     }
 
-    /// Has a Redis or PostgreSQL server end the connections by which it tells of changes, and by which it sees the end of a process.
+    /// Makes a Redis or PostgreSQL server close the connections for notifications and for crash witnesses.
     pub fn end_subscriptions(&self) {
         match self {
             Self::Redis(server) => drop(server.cli(&["CLIENT", "KILL", "TYPE", "pubsub"])),
-            // Any of them may be one.
+            // Any connection may be one of those.
             Self::Postgres(server) => drop(server.terminate_clients()),
             other => panic!("a store on a Redis or PostgreSQL server, not {other:?}"),
         }
     }
 
-    /// How many connections there are to it; 0 if it does not tell.
+    /// The number of its connections, or 0 if it does not report them.
     pub(crate) fn connections(&self) -> usize {
         match self {
             Self::Redis(server) => server.cli(&["CLIENT", "LIST"]).text().matches("name=leasehold").count(),

@@ -1,4 +1,4 @@
-//! The store as the test itself reads it, and what an operator does there.
+//! Reads the store from the test itself, and acts on it as an operator would.
 
 use super::Site;
 use crate::{History, Replica, with_long_timeouts};
@@ -23,7 +23,7 @@ impl Site {
         })
     }
 
-    /// Whether the store sees the end of a holder's process.
+    /// Whether the store has a crash witness.
     ///
     /// # Panics
     /// If it cannot be opened.
@@ -41,7 +41,7 @@ impl Site {
         self.store().capabilities().min_ttl
     }
 
-    /// How many connections there are to the server of the store, the test's own included; 0 if it does not tell.
+    /// The number of connections to the store's server, including the test's own, or 0 if it does not report them.
     ///
     /// # Panics
     /// If it does not answer.

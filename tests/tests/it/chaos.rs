@@ -1,4 +1,5 @@
-//! Three candidates, a minute of trouble by dice, and every invariant over what was logged. `cargo xtask chaos` plays longer.
+//! Three candidates run through a minute of random faults, and every invariant is checked in their logs. `cargo xtask
+//! chaos` runs longer.
 
 mod arena;
 mod trouble;

@@ -1,4 +1,4 @@
-//! Wall clocks that jump or disagree move nothing, and local trust ends before the store's (cases B08, B09).
+//! Wall clocks that jump or disagree affect no lease, and local trust ends before the store's ttl (cases B08, B09).
 #![cfg(target_os = "linux")] // The wall clock is stepped through the dynamic loader.
 
 use leasehold_tests::{Replica, Site, What};

@@ -1,10 +1,10 @@
-//! What can happen to a store that is a file: no rights, no room, out of reach, removed under a holder.
+//! Faults of a store that is a file: missing rights, a full disk, an unreachable path, and removal while a lease is held.
 
 use crate::sqlite;
 use leasehold_tests::{Order, Replica, What};
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
-/// It says what is wrong, with what, and what to do; and it ends with a failure.
+/// Asserts that the replica fails with a message that names the problem, the file and the remedy.
 fn fails_saying(replica: &mut Replica, problem: &str) {
     let status = replica.exit();
     let failed = replica.heard("a reason", |said| matches!(said.what, What::Failed { .. }));
@@ -26,7 +26,7 @@ fn a_directory_that_may_not_be_written_is_named_with_the_reason() {
     set_mode(&site.store_dir(), 0o555);
     let mut replica = site.replica("a").unprivileged(site.dir()).elect();
     fails_saying(&mut replica, "denied access; check the credentials and permissions");
-    // Nothing was left there.
+    // No file was created.
     assert_eq!(fs::read_dir(site.store_dir()).unwrap().count(), 0);
 }
 
@@ -60,7 +60,7 @@ fn a_disk_that_is_full_at_the_start_is_named_with_the_reason() {
     disk.set(true);
     let mut replica = site.replica("a").on(&disk).elect();
     fails_saying(&mut replica, "full; free some space");
-    // And what it left behind hinders nobody.
+    // What the failed attempt left behind does not hinder the next replica.
     disk.set(false);
     let mut replica = site.replica("a").on(&disk).elect();
     assert_eq!(replica.acquired().fence, 1);

@@ -1,4 +1,4 @@
-//! A claim that is ended from outside, and how soon its holder knows (B24, B30; I6).
+//! A claim is ended from outside, and its holder notices that soon (B24, B30; I6).
 
 use leasehold_tests::{FencedLog, Site, What};
 use std::time::Duration;

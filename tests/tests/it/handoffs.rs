@@ -1,8 +1,7 @@
-//! Leadership that is handed over between real processes, and everything that can go wrong with it (cases B71, B92, B95; I1
-//! to I8).
+//! Handoffs between real processes, and their failures (cases B71, B92, B95; I1 to I8).
 //!
-//! A replica can be told to stand still at any step of a handoff. So what is done to it, to the other one, or to their
-//! store is done at exactly that step, and not a little before or after.
+//! A replica can be ordered to halt at any step of a handoff. So a fault of either replica, or of their store, happens at
+//! exactly that step.
 
 mod asks;
 mod faults;

@@ -1,4 +1,4 @@
-//! The library as a service uses it: what a user writes, and what he may rely on.
+//! The library as a service uses it, and the guarantees that it can rely on.
 
 mod belongings;
 pub(crate) mod healing;

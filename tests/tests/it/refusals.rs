@@ -1,4 +1,4 @@
-//! Stores that fail whoever asks, as real processes meet them: an error is not a lease (case B14).
+//! Real processes on stores that fail every request: an error never counts as a lease (case B14).
 
 use leasehold_testkit::{redis::Redis, steps::blocking_eventually};
 use leasehold_tests::{Site, What};
@@ -43,7 +43,7 @@ fn half(mut connection: TcpStream) {
     }
 }
 
-/// Nothing is begun, and the process says what failed, and where, and ends with a failure.
+/// Asserts that no work begins, and that the process fails with a message that names the cause and the store.
 fn begins_nothing(address: &str, place: &str) {
     let site = Site::at(address.to_owned(), crate::REPLICA);
     let mut replica = site.replica("a").with_default_timeouts().hold_once();
@@ -59,7 +59,7 @@ fn has_begun(what: &What) -> bool {
     matches!(what, What::Began { .. } | What::Acquired { .. })
 }
 
-/// On each kind of server.
+/// The same for each kind of server.
 fn begins_nothing_at(server: &str) {
     begins_nothing(&format!("redis://{server}?timeout=1s&response_timeout=1s"), server);
     begins_nothing(&format!("postgres://me@{server}/leases?sslmode=disable&connect_timeout=2"), server);
@@ -111,7 +111,7 @@ fn the_file_is_something_else() {
     assert!(std::fs::read_to_string(&file).unwrap().starts_with("this is no database"), "left as it was");
 }
 
-/// The lease is free, and every request for it fails: those who want it go on asking, and nobody works.
+/// The lease is free, but every request for it fails. The candidates keep asking, and none works.
 #[test]
 fn a_lease_that_the_store_cannot_grant_is_nobodys() {
     let site = crate::redis();

@@ -1,10 +1,11 @@
-//! A store that cannot be told that the lease is let go: whoever is next leads as soon as it can be, not after the ttl
-//! (case B40; rule 3, I6, I7).
+//! A release cannot reach the store. The next replica leads as soon as the store is back, and not only after the ttl (case
+//! B40; rule 3, I6, I7).
 
 use leasehold_tests::{Order, Site, What};
 use std::fs;
 
-/// Holds, and lets go while the store is `cut`. The holder hears of it, with `answer`; the next one leads once it is `healed`.
+/// Holds the lease, and releases it while the store is `cut`. The holder reports `answer`, and the next replica leads once
+/// the store is `healed`.
 fn is_followed_before_its_ttl(site: &Site, cut: impl Fn(), answer: &str, heal: impl Fn()) {
     // The hold repeats its release for as long as the server's timeout before it returns.
     let a = site.replica("a").ttl(leasehold_testkit::steps::TTL);
@@ -25,7 +26,7 @@ fn is_followed_before_its_ttl(site: &Site, cut: impl Fn(), answer: &str, heal: i
     assert_eq!(second.after, ("released".into(), Some(first)));
     a.wait("the late release", |said| said.what == What::Released && said.fence == Some(first));
     assert_eq!(a.count(renewals), renewed, "what is let go is not renewed");
-    // And the late one has harmed nobody.
+    // The late release has not affected the next holder.
     assert_eq!(site.fence(), second.fence);
     assert!(a.is_alive());
     a.order(Order::Leave);
@@ -41,7 +42,7 @@ fn a_file_that_is_away_is_told_when_it_is_back() {
     is_followed_before_its_ttl(&site, cut, "unknown", heal);
 }
 
-/// B40 as it was reported: the server takes no writes, because its replicas are gone.
+/// B40 as it was reported: the server refuses writes, because its replicas are gone.
 #[test]
 fn a_redis_server_that_took_no_writes_is_told_when_it_does() {
     let site = crate::redis();

@@ -28,7 +28,7 @@ fn fails_in_its_jobs(resumes: bool) {
         a.heard("a job halts", |said| said.what == What::Halted { step: promised.schedule().into() });
         (promised, effects.count(promised, "begun").into_keys().next_back().unwrap())
     });
-    // Each of these comes to a slot when the one before has finished it, so only the ledger keeps it from running it again.
+    // Each of these reaches a slot after the previous one has finished it, so only the ledger prevents a second run.
     let others = [("ahead", 2.0), ("exact", 0.0), ("behind", -2.0)].map(|(id, skew)| {
         let clock = site.wall_clock(id);
         clock.step_to(skew);

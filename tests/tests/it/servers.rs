@@ -1,4 +1,4 @@
-//! What becomes of leaders when the server of their store fails.
+//! How leaders behave when the server of their store fails.
 
 pub(crate) mod outages;
 mod postgres;

@@ -1,4 +1,4 @@
-//! Work under the lock of a PostgreSQL session, and what becomes of it (B17, B18, B46).
+//! Work under the lock of a PostgreSQL session, and how it ends (B17, B18, B46).
 
 use leasehold::Term;
 use leasehold::session_lock::{
@@ -51,7 +51,7 @@ fn work_under_the_lock_of_a_session() {
     });
 }
 
-/// Says when it is dropped.
+/// Records that it was dropped.
 struct Alive(Arc<AtomicBool>);
 
 impl Alive {
@@ -93,7 +93,7 @@ async fn work_that_ends_gives_the_lock_back_after_all_that_it_spawned_has_ended(
 
 #[tokio::main]
 async fn the_end_of_the_session_drops_the_work_and_its_tasks(server: &mut PostgresServer) {
-    // B17, I5: by the server, and by its crash.
+    // B17, I5: the server ends the session, or crashes.
     for crash in [false, true] {
         let lock = take(&server.url()).await.unwrap();
         let (begun, beginning) = oneshot::channel();
@@ -120,7 +120,7 @@ async fn the_end_of_the_session_drops_the_work_and_its_tasks(server: &mut Postgr
         if crash {
             server.restart().await.unwrap();
         }
-        // The client hears of the end before the server has tidied up.
+        // The client may see the end of the session before the server has released its locks.
         server.until(LOCKS, "0").await;
     }
 }
@@ -151,7 +151,7 @@ async fn a_panic_and_a_dropped_future_give_the_lock_back(server: &mut PostgresSe
 
 #[tokio::main(worker_threads = 4)]
 async fn work_that_blocks_its_thread_keeps_the_lock_of_a_caller_who_has_gone(server: &mut PostgresServer) {
-    // I6: nobody else may begin while it runs.
+    // I6: no other holder may begin while the work runs.
     let lock = take(&server.url()).await.unwrap();
     let (begun, beginning) = oneshot::channel();
     let (end, ending) = std::sync::mpsc::channel::<()>();

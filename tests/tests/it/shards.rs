@@ -19,7 +19,7 @@ const SHARDS: u32 = 12;
 const TTL: Duration = Duration::from_secs(8);
 const ROLE: &str = "shards::role_of_a_member";
 
-/// Writes when a term begins and when it ends, without a look at the term. Only the fence token protects the log.
+/// Writes when a term begins and when it ends, without checking the term. Only the fence token protects the log.
 struct Writer(String, Term);
 
 impl Writer {

@@ -1,4 +1,4 @@
-//! Ending on purpose: first the work, then the lease (cases B62, B71, B74).
+//! An orderly stop ends the work first, and then the lease (cases B62, B71, B74).
 
 use crate::sqlite;
 use leasehold_tests::{FencedLog, Order, What};
@@ -16,7 +16,7 @@ fn a_terminated_leader_is_replaced_before_its_ttl() {
     let second = b.acquired();
     assert!(second.follows_in_order(first), "{second:?}");
     a.wait("a clean end", |said| said.what == What::Stopped { how: "clean".into() });
-    // A release on purpose is the end of a term, but no loss.
+    // A voluntary release ends the term, but is not reported as a loss.
     assert_eq!(a.count(|what| matches!(what, What::Lost { .. })), 0);
     assert_eq!(a.count(|what| *what == What::StoodLost { cause: "released".into() }), 1);
 }

@@ -3,7 +3,7 @@
 use clap::{Parser, ValueEnum};
 use std::{net::SocketAddr, time::Duration};
 
-/// Wants a lease, and does as it is told.
+/// Campaigns for a lease, and follows orders from standard input.
 #[derive(Debug, Parser)]
 pub(crate) struct Cast {
     /// Address of the store
@@ -72,7 +72,7 @@ impl Cast {
         Duration::from_secs(if self.abort_on_overrun { 1 } else { 60 })
     }
 
-    /// As the library has it, and longer where a busy machine needs time to end a process in it.
+    /// The library's default, or more where a busy machine needs time to end the process within the margin.
     pub(crate) fn margin(&self) -> Duration {
         if self.abort_on_overrun { *self.ttl / 2 } else { (*self.ttl / 10).max(Duration::from_millis(5)) }
     }

@@ -1,4 +1,4 @@
-//! What the replica is to do: its part, and the orders it gets.
+//! The settings of the replica, and the orders that it receives.
 
 use crate::{cast::Cast, voice::Voice};
 use leasehold_tests::{Order, What};
@@ -8,7 +8,7 @@ use std::{
 };
 use tokio::sync::{self, mpsc};
 
-/// The part, and the orders to whichever worker leads.
+/// The settings, and the orders for the present worker.
 #[derive(Debug)]
 pub(crate) struct Duties {
     pub(crate) cast: Cast,
@@ -16,7 +16,7 @@ pub(crate) struct Duties {
     // Each term has a worker of its own; one at a time takes the orders.
     orders: sync::Mutex<mpsc::UnboundedReceiver<Order>>,
     leave_to_go: Arc<Go>,
-    // The steps at which to stand still, once each.
+    // The handoff steps at which to halt, once each.
     halts: Arc<Mutex<Vec<String>>>,
 }
 
@@ -35,7 +35,7 @@ struct Go {
 }
 
 impl Duties {
-    /// Listens for orders from now on: on a thread of its own, which no busy runtime can hold up.
+    /// Starts reading orders on a separate thread, which a busy runtime cannot delay.
     pub(crate) fn take_up(cast: Cast, voice: Voice) -> (Self, mpsc::UnboundedReceiver<ProcessOrder>) {
         let (to_worker, orders) = mpsc::unbounded_channel();
         let (to_process, process_orders) = mpsc::unbounded_channel();
@@ -48,7 +48,7 @@ impl Duties {
                     eprintln!("replica: {error}");
                     std::process::exit(2)
                 });
-                // Where nobody listens any more, there is nobody to obey either.
+                // A send fails only if its receiver has ended, and then the order does not matter.
                 match order {
                     Order::Go => go.give(),
                     Order::HaltAt(step) => {
@@ -61,7 +61,7 @@ impl Duties {
                     order => drop(to_worker.send(order)),
                 }
             }
-            // Whoever started it is gone.
+            // Standard input is closed, so the test has ended.
             std::process::exit(1);
         });
         (Self { cast, voice, orders: sync::Mutex::new(orders), leave_to_go, halts }, process_orders)
@@ -76,21 +76,21 @@ impl Duties {
         }
     }
 
-    /// Stands still at this step, if it is told to, until the leave to go is given.
+    /// Blocks until [`Order::Go`], if the replica was ordered to halt at this step.
     pub(crate) fn pass(&self, step: &str) {
         {
             let mut halts = self.halts.lock().unwrap_or_else(PoisonError::into_inner);
             let Some(at) = halts.iter().position(|halt| halt == step) else { return };
             halts.remove(at);
         }
-        // What waits behind this step on its thread goes on elsewhere: only whoever told of it stands still.
+        // Other tasks move to another thread, so only the task that reported the step is blocked.
         tokio::task::block_in_place(|| {
             self.voice.say(None, What::Halted { step: step.into() });
             self.await_leave_to_go();
         });
     }
 
-    /// Blocks the thread until the leave to go is given, and uses it up.
+    /// Blocks the thread until [`Order::Go`], and consumes that order.
     pub(crate) fn await_leave_to_go(&self) {
         let go = &self.leave_to_go;
         let given = go.given.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,7 +1,7 @@
-//! `replica`: a small real program on leasehold's public interface, to be held, paused, killed and listened to.
+//! `replica`: a small program on leasehold's public API, which tests pause, kill and observe.
 //!
-//! It says a JSON line for everything that happens, and obeys an order a line on its standard input; when that ends,
-//! so does the program. SIGTERM and SIGINT shut its node down.
+//! It prints a JSON line for each event, and reads one order per line from standard input. It exits when that input ends.
+//! SIGTERM and SIGINT shut its node down.
 
 mod cast;
 mod duties;
@@ -29,7 +29,7 @@ use voice::Voice;
 
 fn main() -> ExitCode {
     let cast = Cast::parse();
-    // All that is logged is looked through for secrets.
+    // Tests search the log for secrets.
     let filter = Targets::new().with_default(LevelFilter::DEBUG).with_target("ractor", LevelFilter::OFF);
     let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(std::io::stderr);
     tracing_subscriber::registry().with(filter).with(lines).init();
@@ -55,10 +55,10 @@ fn full(error: &(dyn std::error::Error + 'static)) -> String {
     text
 }
 
-/// How the life of the node came to its end.
+/// Why the node's main task returned.
 enum Ending {
     Stopped,
-    /// The runtime is to be dropped, and the process to live on.
+    /// Drop the runtime, but keep the process running.
     DropRuntime,
 }
 
@@ -72,7 +72,7 @@ fn play(cast: Cast, voice: Voice) -> Result<(), BoxError> {
     };
     let renew_on = apart.as_ref().map(|apart| apart.handle().clone());
     let (duties, orders) = Duties::take_up(cast, voice);
-    // On a worker thread, as everything else: what blocks it blocks the renewals.
+    // Spawned on a worker thread, so that blocking that thread also blocks the renewals.
     let life = runtime.spawn(live(Arc::new(duties), renew_on, orders));
     match runtime.block_on(life)?? {
         Ending::Stopped => Ok(()),
@@ -127,7 +127,7 @@ async fn live(
                     }
                     voice.say(None, What::Abandoned);
                 }
-                // The node is given up with the runtime, not shut down.
+                // The node is dropped with the runtime, without a shutdown.
                 Some(ProcessOrder::DropRuntime) => {
                     std::mem::forget(node);
                     return Ok(Ending::DropRuntime);
@@ -147,7 +147,7 @@ async fn live(
     Ok(Ending::Stopped)
 }
 
-/// The end of the owner's task; never, once it was taken away.
+/// Waits for the end of the owner's task. Never resolves if there is no such task.
 async fn ended(owner: &mut Option<JoinHandle<Result<(), BoxError>>>) -> Result<(), BoxError> {
     match owner {
         Some(task) => {

@@ -1,6 +1,6 @@
 //! Three schedules, one for each promise, which are due in every second. Nothing is skipped.
 //!
-//! A job halts in its middle if the replica was told to halt at the name of its schedule.
+//! A job halts halfway if the replica was ordered to halt at the name of its schedule.
 
 use crate::duties::Duties;
 use leasehold::{
@@ -11,7 +11,7 @@ use leasehold_tests::{Effects, Promised};
 use std::{sync::Arc, time::Duration};
 use tokio::task::{block_in_place, spawn_blocking};
 
-/// More than anybody is killed.
+/// More attempts than a test can use up by killing replicas.
 const ATTEMPTS: u32 = 1_000;
 
 pub(crate) async fn run(node: Node, duties: Arc<Duties>) -> Result<(), BoxError> {

@@ -1,4 +1,4 @@
-//! What the replica says.
+//! The output of the replica.
 
 use leasehold::{
     Fence, Finished,
@@ -32,7 +32,7 @@ impl Voice {
         print(&Said { at: now(), wall_ms: None, fence, what });
     }
 
-    /// What the library tells its observers.
+    /// Prints an event of the library.
     pub(crate) fn observed(self, event: &Event) {
         let Some(what) = translated(&event.what) else { return };
         let since_epoch = event.at.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -47,7 +47,7 @@ impl Voice {
                 What::StoodHeld { until: until.as_nanos() }
             }
             Standing::Lost { cause } => What::StoodLost { cause: cause.as_str().into() },
-            // Told by the event.
+            // Already reported as an event.
             Standing::HandingOver { .. } => return,
         };
         self.say(Some(stood.fence.get()), what);
@@ -68,8 +68,7 @@ impl Voice {
 fn print(said: &Said) {
     let mut line = serde_json::to_string(said).expect("plain data");
     line.push('\n');
-    // One write, so that a kill leaves no half of it. A parent that has gone hears nothing; the end of the orders will
-    // tell.
+    // One write, so that a kill leaves no partial line. If the parent is gone, the end of standard input ends this process.
     let _ = std::io::stdout().lock().write_all(line.as_bytes());
 }
 
@@ -107,7 +106,7 @@ fn translated(happening: &Happening) -> Option<What> {
             outcome: report.outcome.as_str().into(),
             attempt: report.attempt,
         },
-        // Of things that this program does not use, or that a later version may tell.
+        // Events of features that this program does not use, or of later versions.
         _ => return None,
     })
 }

@@ -1,4 +1,4 @@
-//! The worker: what is done while the lease is held.
+//! The worker, which runs while the lease is held.
 
 use crate::{
     duties::Duties,
@@ -22,7 +22,7 @@ use tokio::{
     time::{Interval, MissedTickBehavior, interval},
 };
 
-/// One term of work: obeys orders, and writes by itself if its part says so, until asked to end.
+/// One term of work: follows orders, and writes periodically if so configured, until it is asked to stop.
 pub(crate) async fn lead(term: Term, duties: Arc<Duties>) -> Result<(), BoxError> {
     let fence = term.fence().get();
     let _stage = Stage::enter(duties.voice, &term);
@@ -50,7 +50,7 @@ pub(crate) async fn lead(term: Term, duties: Arc<Duties>) -> Result<(), BoxError
                 }
                 Order::Panic => panic!("told to panic"),
                 Order::Finish => return Ok(()),
-                // For the process, which has them already.
+                // Orders for the process, which has already received them.
                 Order::Go | Order::HaltAt(_) | Order::Leave | Order::Abandon | Order::DropRuntime => {}
             },
             () = tick(&mut ticks) => {
@@ -68,7 +68,7 @@ async fn tick(ticks: &mut Option<Interval>) {
     }
 }
 
-/// Says when the worker begins, and when its future is dropped.
+/// Reports when the worker begins, and when its future is dropped.
 struct Stage {
     voice: Voice,
     fence: u64,
@@ -89,7 +89,7 @@ impl Drop for Stage {
     }
 }
 
-/// Looks at the lease from a thread that nothing holds up, and tells when it was trusted for the last time.
+/// Polls the lease on a separate thread, and reports the last instant at which it was trusted.
 fn sample(term: Term, voice: Voice) {
     thread::spawn(move || {
         let mut last = 0;
@@ -150,8 +150,7 @@ impl Pen {
         self.answered(text, answer.await);
     }
 
-    /// A write that is under way already when something happens: no await, so nothing can take it back. Whether it was
-    /// refused.
+    /// A write that cannot be cancelled, because it has no await. Returns whether it was refused.
     fn write_in_hand(&self, text: &str) -> bool {
         let Some(log) = self.duties.cast.log else { return false };
         let permit = match self.term.check() {
@@ -173,7 +172,7 @@ impl Pen {
         if self.duties.cast.one_thread { work() } else { tokio::task::block_in_place(work) }
     }
 
-    /// Tells the answer; whether it was a refusal.
+    /// Reports the answer. Returns whether it was a refusal.
     fn answered(&self, text: &str, answer: std::io::Result<String>) -> bool {
         let text = text.to_owned();
         let answer = match answer {
@@ -201,7 +200,7 @@ impl Pen {
         true
     }
 
-    /// A resource that knows a higher fence than ours is the proof that this term is over.
+    /// A resource that has seen a higher fence proves that this term is over.
     fn outranked(&self, presented: u64, highest: u64) {
         if presented == self.fence()
             && let (Ok(presented), Ok(highest)) = (Fence::new(presented), Fence::new(highest))

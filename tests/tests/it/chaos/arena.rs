@@ -1,4 +1,4 @@
-//! The candidates, and what is done to them.
+//! The candidates, and the faults that they suffer.
 
 use crate::chaos::trouble::Trouble;
 use leasehold_testkit::{
@@ -15,9 +15,9 @@ use std::{
     time::Duration,
 };
 
-/// Shorter where the store can keep it: then more happens in a minute.
+/// Short, so that more happens in a minute. It is raised to the store's minimum.
 const TTL: Duration = Duration::from_millis(300);
-/// What the test itself may keep at the server: far less than some hundred replicas would leave.
+/// How many connections the test itself may keep open. A leak by hundreds of replicas would leave far more.
 const OWN_CONNECTIONS: usize = 6;
 /// How late a stalled server may see the end of a connection, or a stalled replica report a term, in nanoseconds.
 const STALL: u64 = 5_000_000_000;
@@ -25,23 +25,23 @@ const STALL: u64 = 5_000_000_000;
 pub(crate) struct Arena<'a> {
     site: &'a Site,
     ttl: Duration,
-    /// The way of some replicas to a store that has a server.
+    /// Some replicas reach the store through this proxy, if it has a server.
     proxy: Option<Proxy>,
     log: FencedLog,
     dice: StdRng,
     history: History,
     troubles: BTreeMap<Trouble, usize>,
-    /// From when to when connections were ended.
+    /// The intervals in which connections were closed.
     severed: Vec<(u64, u64)>,
-    /// Those with a crash witness.
+    /// The replicas with a crash witness.
     witnessed: BTreeSet<String>,
     running: Vec<Replica>,
-    // What they said is part of the history.
+    // Replicas that have ended. Their events are part of the history.
     gone: Vec<Replica>,
     born: usize,
 }
 
-/// What there is to judge.
+/// The results that the test checks.
 pub(crate) struct Report {
     pub(crate) history: Vec<Event>,
     pub(crate) troubles: BTreeMap<Trouble, usize>,
@@ -93,7 +93,7 @@ impl<'a> Arena<'a> {
         self.running.push(replica);
     }
 
-    /// Waits until somebody leads and has written, behind everything so far.
+    /// Waits for a new write by a leader.
     fn goes_on(&self) {
         let so_far = self.log.count();
         let taken = |entry: &Entry| entry.verdict == Verdict::Taken;
@@ -107,9 +107,10 @@ impl<'a> Arena<'a> {
         self.running.iter().position(Replica::leads)
     }
 
-    /// Not left to the dice: the fence is put to the test once in any case. Then there are three replicas.
+    /// Pauses a leader before a write, so that every run tests the fence at least once. Afterwards there are three
+    /// replicas.
     pub(crate) fn pause_with_a_write_in_hand(&mut self) {
-        // It is alone so far, so that it also has the next term if a busy machine costs it one.
+        // It is the only replica so far, so it also gets the next term if a stall makes it lose one.
         let at = 0;
         let fence = blocking_poll("it has a write in hand", || {
             self.running[at].order(Order::InHand("in hand".into()));
@@ -128,7 +129,7 @@ impl<'a> Arena<'a> {
         self.running[at].wait("the refusal", |said| matches!(said.what, What::Stale { .. }));
     }
 
-    /// One trouble after the other, for so long, and on a slow machine until there is enough to judge.
+    /// Injects faults one after the other for `length`, and on a slow machine until there are enough events to check.
     pub(crate) fn trouble(&mut self, length: Duration) {
         let end = History::now() + length.as_nanos() as u64;
         while History::now() < end || !self.has_seen_enough() {
@@ -161,7 +162,7 @@ impl<'a> Arena<'a> {
 
     fn meet(&mut self, trouble: Trouble) {
         let anyone = self.dice.random_range(0..self.running.len());
-        // The leader is worth most trouble.
+        // Most faults go to the leader.
         let at = if self.dice.random_bool(0.7) { self.leader().unwrap_or(anyone) } else { anyone };
         let a_while = self.ttl.mul_f64(self.dice.random_range(0.2..2.5));
         match trouble {
@@ -172,7 +173,7 @@ impl<'a> Arena<'a> {
                 thread::sleep(a_while);
                 self.resume(at);
             }
-            // Nobody waits for its end: more trouble comes in the middle of it.
+            // The handoff is not awaited, so that further faults hit it halfway.
             Trouble::HandOver => drop(self.site.hand_over(&self.running[at], None, a_while)),
             Trouble::Force => {
                 let asked = History::now();
@@ -197,7 +198,7 @@ impl<'a> Arena<'a> {
         self.severed.push((begun, History::now()));
     }
 
-    /// A claim with a crash witness may end with the connection that is the witness, though its holder lives.
+    /// A claim with a crash witness may end with the witness's connection, although its holder is alive.
     fn excuse_lost_witnesses(&mut self) {
         let crashed = |said: leasehold_tests::Said| match said.what {
             What::Acquired { fate, after, .. } if fate == "crashed" => after,
@@ -205,7 +206,7 @@ impl<'a> Arena<'a> {
         };
         let crashed: BTreeSet<_> = self.gone.iter().flat_map(Replica::said).filter_map(crashed).collect();
         for replica in self.gone.iter().filter(|replica| self.witnessed.contains(replica.id())) {
-            // When each term was heard of first and last.
+            // The first and the last event of each term.
             let mut terms: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
             for said in replica.said() {
                 if let Some(fence) = said.fence {
@@ -230,7 +231,7 @@ impl<'a> Arena<'a> {
         let killed = History::now();
         replica.kill();
         self.history.mark(killed, replica.id(), 0, Happened::Unwanted);
-        // With a session its claim may end from here on, and need not wait for its expiry.
+        // With a crash witness, its claim may end from this moment on, before its expiry.
         let last = replica.said().iter().rev().find_map(|said| said.fence);
         self.history.mark(killed, replica.id(), last.unwrap_or(0), Happened::Vacated);
         self.gone.push(replica);
@@ -261,7 +262,8 @@ impl<'a> Arena<'a> {
         self.history.mark(now, id, 0, Happened::Wanted);
     }
 
-    /// No more trouble, but one orderly change; then everybody is asked to end, and nothing of them is left at the store.
+    /// Ends the faults, changes the leader once by plan, stops all replicas, and checks that they left nothing in the
+    /// store.
     pub(crate) fn heal_and_report(mut self) -> Report {
         self.history.mark(History::now(), "test", 0, Happened::Healed);
         self.goes_on();

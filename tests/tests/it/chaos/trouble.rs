@@ -1,4 +1,4 @@
-//! What can be done to replicas and their store.
+//! The faults of replicas and of their store.
 
 use leasehold_tests::Site;
 use rand::{RngExt, rngs::StdRng};
@@ -15,14 +15,14 @@ pub(crate) enum Trouble {
     HandOver,
     /// An operator ends the claim.
     Force,
-    /// Some replicas do not reach the store for a while, and nobody tells them.
+    /// For a while, the traffic of some replicas to the store is dropped silently.
     Cut,
     /// The store's server is killed, and started again.
     Restart,
 }
 
 impl Trouble {
-    /// Any that the store can have.
+    /// A random fault that applies to this store.
     pub(crate) fn any(site: &Site, dice: &mut StdRng) -> Self {
         let all = [
             Self::Kill,

@@ -41,7 +41,7 @@ impl Fault {
         Some(replica)
     }
 
-    /// Lets the replica go on, and waits until it is a candidate again.
+    /// Resumes the replica, and waits until it is a candidate again.
     fn end(&self, scene: &mut Scene<'_>, replica: &Replica) {
         if let Self::Cut(proxy) = self {
             proxy.reset();

@@ -1,4 +1,4 @@
-//! Whoever reaches the store can put anything into an inbox. It costs nobody anything.
+//! Any client of the store can put anything into an inbox. That must not affect the lease.
 
 use crate::handoffs::scene::Scene;
 use leasehold_testkit::{postgres::PostgresServer, redis::RedisServer, steps::blocking_eventually};
@@ -48,7 +48,7 @@ fn put_on_postgres(server: &PostgresServer, id: &str) {
             "INSERT INTO leasehold.entry (collection, name, item, value, stamp, expires_at)
              VALUES ('message', '{id}', '{item}', {value}, 1, clock_timestamp() + interval '1 minute')"
         ));
-        // One of them is the reader's.
+        // The reader listens on one of these channels.
         server.sql(&format!(
             "SELECT pg_notify('leasehold_leasehold_' || n, e'message\\n{id}\\n{item}') FROM generate_series(32, 63) n"
         ));

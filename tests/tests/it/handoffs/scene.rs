@@ -1,4 +1,4 @@
-//! Replicas that lead one after the other, and what must be true of it at the end.
+//! Replicas that lead one after the other, and the checks of their history.
 
 use leasehold::store::handoff::request::Outcome;
 use leasehold_testkit::{
@@ -91,7 +91,7 @@ impl<'a> Scene<'a> {
         let from = History::now();
         replica.kill();
         self.history.mark(from, replica.id(), 0, Happened::Unwanted);
-        // Its claim may end from here on, since its session does.
+        // Its claim may end from this moment on, together with its session.
         let last = replica.said().iter().rev().find_map(|said| said.fence);
         self.history.mark(from, replica.id(), last.unwrap_or(0), Happened::Vacated);
         self.gone.push(replica);
@@ -111,7 +111,7 @@ impl<'a> Scene<'a> {
         self.history.mark(now, replica.id(), 0, Happened::Wanted);
     }
 
-    /// Waits for the end of one that was told to end, and that it ends in order.
+    /// Waits for the exit of a replica that was asked to stop, and asserts that it was orderly.
     pub(crate) fn see_off(&mut self, mut replica: Replica) {
         assert!(replica.exit().success(), "{}", replica.complaints());
         let clean = What::Stopped { how: "clean".into() };
@@ -131,7 +131,7 @@ impl<'a> Scene<'a> {
         self.site.wait_until_in_line(replica);
     }
 
-    /// Ends whoever is left, in order, and judges everything that was done.
+    /// Stops the remaining replicas, and checks the whole history.
     pub(crate) fn judge(mut self, left: impl IntoIterator<Item = Replica>) {
         // Otherwise the last leader would wait for the answer of a killed candidate.
         self.site.clear_roster();

@@ -1,4 +1,4 @@
-//! What work starts beside itself ends before the next holder begins.
+//! Everything that a worker has started ends before the next holder begins.
 
 use crate::library::{PATIENCE, two};
 use leasehold::{BoxError, HoldError, Lost, Node, Term};
@@ -36,14 +36,14 @@ impl AtWork {
     }
 }
 
-/// Whether anything of the term before runs while the next holder works.
+/// Whether anything of the previous term runs while the next holder works.
 async fn overlaps(next: &Node, at_work: &AtWork) -> bool {
     let at_work = at_work.clone();
     let look = move |_| async move { Ok::<_, BoxError>(at_work.is()) };
     within(next.lease("job").hold(look)).await.unwrap().output
 }
 
-/// Code that blocks cannot be ended. Its term waits for it, also if nobody waits for the term any more.
+/// Blocking code cannot be cancelled. Its term waits for it, even if the caller no longer waits for the term.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_blocking_call_ends_before_the_lease_is_released() {
     let (a, b) = two().await;
@@ -155,7 +155,7 @@ async fn the_failure_of_an_actor_of_the_term_ends_the_term() {
     assert!(failed.to_string().contains("no disk"), "{failed}");
 }
 
-/// On a runtime of several threads the renewals go on beside a worker that blocks its own. It must not lead for ever.
+/// On a multi-threaded runtime, renewals continue while the worker blocks its thread. That worker must not lead forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_worker_that_blocks_its_thread_for_a_ttl_loses_its_lease() {
     let (a, b) = two().await;

@@ -1,4 +1,4 @@
-//! A store that lost everything it knew, under leaders who work. What they write to has forgotten nothing (B36; I1, I2).
+//! A store loses all its data while leaders work. The resource that they write to keeps its mark (B36; I1, I2).
 
 use leasehold::{BoxError, Election, Fence, FencedError, Mark, Node, Term};
 use leasehold_fence::sqlite;
@@ -25,7 +25,7 @@ impl Journal {
         db
     }
 
-    /// Writes as long as it may, and says so to the term when it is told that it is stale.
+    /// Writes while the term lasts, and reports a refusal to the term.
     async fn write(self, term: Term) -> Result<(), BoxError> {
         let mut db = self.open();
         while !term.is_quiescing() {
@@ -57,7 +57,7 @@ impl Journal {
     }
 }
 
-/// Forgets everything twice: under a leader who remembers, and before one who has never heard of anybody.
+/// Wipes the store twice: under a leader that remembers its fence, and before a new replica that knows no fence.
 #[tokio::main]
 pub(crate) async fn fences_grow_again_after_the_store_lost_everything(site: &Site) {
     let address = &with_long_timeouts(site.address());
@@ -70,7 +70,7 @@ pub(crate) async fn fences_grow_again_after_the_store_lost_everything(site: &Sit
     let leading = journal.lead(&a).await;
     let first = journal.written_above("a", 0).await;
 
-    // What an earlier store had issued, by a clock that was an hour ahead: its holder has written last.
+    // The last write had a fence from an earlier store, whose clock was an hour ahead.
     let ahead = first + 3_600_000;
     sqlite::write(&mut journal.open(), &lines(), Fence::try_from(ahead).unwrap(), |_| Ok::<_, BoxError>(()))
         .unwrap();

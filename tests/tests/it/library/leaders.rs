@@ -1,4 +1,4 @@
-//! Who leads, asked at any replica.
+//! Each replica can tell which one leads.
 
 use crate::library::two;
 use leasehold::{Election, Leader, Node, Term};

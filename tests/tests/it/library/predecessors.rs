@@ -1,4 +1,4 @@
-//! What a term is told of the one before.
+//! What a term learns about the previous one.
 
 use crate::library::two;
 use leasehold::{BoxError, Node, Stopped, Term, WorkEnd, store::EndReason};
@@ -11,14 +11,14 @@ const MOMENT: Duration = Duration::from_millis(20);
 async fn told(to: &Node) -> (EndReason, WorkEnd) {
     let look = |term: Term| async move {
         let seen = (term.predecessor().end_reason(), term.predecessor().work());
-        // Whoever comes next is to see the same.
+        // The next term must see the same predecessor.
         term.pass_on();
         Ok::<_, BoxError>(seen)
     };
     within(to.lease("job").hold(look)).await.unwrap().output
 }
 
-/// Whoever repairs what a predecessor left half done must hear of each case in which that may be.
+/// A holder that repairs half-done work must learn of each case in which there may be some.
 #[tokio::test(start_paused = true)]
 async fn the_next_term_is_told_how_the_work_ended() {
     let (a, b) = two().await;
@@ -52,7 +52,7 @@ async fn the_next_term_is_told_how_the_work_ended() {
     assert_eq!(told(&a).await, (EndReason::Released, WorkEnd::Failed), "nobody has looked after it yet");
 }
 
-/// A worker that ignores the request to leave is dropped in the middle of its work, and nobody is told otherwise.
+/// A worker that ignores the request to stop is dropped halfway, and that is what is reported.
 #[tokio::test(start_paused = true)]
 async fn work_that_was_cut_off_is_no_clean_end() {
     let (a, b) = two().await;
@@ -70,7 +70,7 @@ async fn work_that_was_cut_off_is_no_clean_end() {
     assert_eq!(told(&b).await, (EndReason::Released, WorkEnd::Killed));
 }
 
-/// A note is for whoever works next, not for whoever is granted next.
+/// A note goes to the next term that does work, even if another was granted in between.
 #[tokio::test(start_paused = true)]
 async fn a_note_outlives_a_term_that_did_not_come_to_work() {
     let (a, b) = two().await;

@@ -1,4 +1,4 @@
-//! What fits where: errors, names, numbers.
+//! The types that the API accepts and returns: errors, names and numbers.
 
 use crate::library::two;
 use leasehold::{
@@ -37,7 +37,7 @@ async fn work_may_fail_with_any_error() {
     assert_eq!(error.to_string(), "the work under lease job failed: no paper");
     let leasehold::HoldError::Failed { error, .. } = error else { panic!("{error}") };
     assert!(error.is::<NoPaper>());
-    // In a task of its own, too.
+    // The same in a spawned task.
     let boxed = |term: Term| async move { Ok::<_, BoxError>(term.check().map(drop)?) };
     let spawned = tokio::spawn({
         let a = a.clone();
@@ -52,7 +52,7 @@ async fn work_may_fail_with_any_error() {
     assert!(elections.iter().all(Result::is_ok));
 }
 
-/// Whoever prints an error with its causes reads each once.
+/// Printing an error with its causes shows each cause once.
 #[tokio::test]
 async fn each_cause_of_an_error_is_told_once() {
     let error = leasehold::connect("sqlite:/dev/null/leases.db").await.unwrap_err();
@@ -89,7 +89,7 @@ fn a_fence_is_a_number_of_sql() {
     }
 }
 
-/// What a successor warms up is not made twice.
+/// The successor's worker gets the result of the warm-up, so it is not computed twice.
 #[tokio::test(start_paused = true)]
 async fn the_worker_is_given_what_was_warmed_up() {
     let (a, b) = two().await;

@@ -7,7 +7,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{future::pending, sync::Arc};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-/// The service's own supervisor: tells which child has ended, and goes on.
+/// The service's own supervisor. It reports which child has ended, and keeps running.
 struct Service;
 
 impl Actor for Service {

@@ -1,5 +1,4 @@
-//! What becomes of leaders when their PostgreSQL server, or what lies in front of it, fails (cases B34, B44; I1, I2,
-//! I10).
+//! How leaders behave when their PostgreSQL server, or a pooler in front of it, fails (cases B34, B44; I1, I2, I10).
 
 use crate::REPLICA;
 use leasehold_testkit::{
@@ -9,7 +8,7 @@ use leasehold_testkit::{
 use leasehold_tests::{FencedLog, Site, What, with_long_timeouts};
 use tokio::runtime::Runtime;
 
-/// The primary is gone for good, and its standby takes its place: whoever leads there leads above whoever led before.
+/// The primary is lost, and its standby is promoted. The next leader has a higher fence than all before it.
 #[test]
 fn a_promoted_standby_has_the_leases_and_goes_on_above_them() {
     let runtime = Runtime::new().unwrap();
@@ -41,7 +40,7 @@ fn a_promoted_standby_has_the_leases_and_goes_on_above_them() {
     b.write("on the standby");
 }
 
-/// B44: lease rows need no session, so that a pooler that lends sessions by the transaction does them no harm.
+/// B44: lease rows need no session, so they work behind a pooler in transaction mode.
 #[test]
 fn behind_a_pooler_that_lends_sessions_by_the_transaction_leases_are_held_and_passed_on() {
     let runtime = Runtime::new().unwrap();
@@ -51,7 +50,7 @@ fn behind_a_pooler_that_lends_sessions_by_the_transaction_leases_are_held_and_pa
         let pooler = pooler.in_front_of(&server).await.unwrap();
         (server, pooler)
     });
-    // Where the layout is made is no pooler's business.
+    // The schema is created without the pooler.
     runtime
         .block_on(leasehold::connect(&with_long_timeouts(&format!("{}?migrate=yes", server.url()))))
         .unwrap();
