@@ -1,4 +1,4 @@
-//! An authority of a test's own, and what it signed.
+//! A certificate authority for one test, and the certificates that it signed.
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::{
@@ -6,12 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Files in PEM.
+/// The paths of the PEM files.
 #[derive(Debug, Clone)]
 pub struct Certificates {
-    /// Of the authority.
+    /// The certificate of the authority.
     pub ca: PathBuf,
-    /// For a client, who is called [`Certificates::CLIENT`].
+    /// The certificate of a client with the name [`Certificates::CLIENT`].
     pub client_cert: PathBuf,
     /// Its key.
     pub client_key: PathBuf,
@@ -33,7 +33,7 @@ impl Certificates {
         }
     }
 
-    /// What a server's configuration says of them; `tls-port` is the caller's.
+    /// The lines for a server's configuration. The caller adds `tls-port`.
     pub(super) fn lines(&self) -> [(&'static str, String); 4] {
         [
             ("tls-cert-file", self.server_cert.display().to_string()),
@@ -50,15 +50,15 @@ impl Certificates {
         format!("ca={ca}&cert={cert}&key={key}")
     }
 
-    /// Another authority, and what it signed, in the same files: they keep their owners and modes. A server reads them when it is
-    /// started again.
+    /// Overwrites the files with a new authority and new certificates. They keep their owners and modes. A server reads
+    /// them when it restarts.
     pub fn replace(&self) {
         self.make();
     }
 
     /// Makes them.
     pub(crate) fn make(&self) {
-        // A test that cannot have certificates has failed; nothing here depends on anything outside of it.
+        // Nothing here depends on the environment, so an error is a bug and may panic.
         let mut authority = CertificateParams::default();
         authority.distinguished_name.push(DnType::CommonName, "an authority for tests");
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -71,7 +71,7 @@ impl Certificates {
             let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
             let pair = KeyPair::generate().expect("a key");
             let mut wanted = CertificateParams::new(names).expect("names");
-            // Not the name of its issuer, or it would pass for its own.
+            // With its issuer's name, the certificate would look self-signed.
             wanted.distinguished_name.push(DnType::CommonName, who);
             let signed = wanted.signed_by(&pair, &authority).expect("a certificate");
             fs::write(cert, signed.pem()).expect("a file");

@@ -1,4 +1,4 @@
-//! A collector of traces and metrics: a real server for OTLP, over gRPC and HTTP on one port, that remembers everything.
+//! A real OTLP server for traces and metrics, with gRPC and HTTP on one port. It keeps everything that it receives.
 
 mod record;
 
@@ -66,19 +66,19 @@ impl Collector {
         format!("http://{}", self.address)
     }
 
-    /// The spans that have come, in their order.
+    /// The received spans, in the order of their arrival.
     #[must_use]
     pub fn spans(&self) -> Vec<Span> {
         self.taken.with(|all| all.spans.clone())
     }
 
-    /// The points of metrics that have come, in their order; later ones of a series replace earlier ones.
+    /// The received metric points, in the order of their arrival. A later point of a series replaces the earlier one.
     #[must_use]
     pub fn points(&self) -> Vec<Point> {
         self.taken.with(|all| all.points.clone())
     }
 
-    /// Whether some text is anywhere in what has come.
+    /// Whether the text occurs anywhere in the received data.
     #[must_use]
     pub fn has_seen(&self, text: &str) -> bool {
         self.taken.with(|all| all.raw.windows(text.len()).any(|part| part == text.as_bytes()))

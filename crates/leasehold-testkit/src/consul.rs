@@ -25,7 +25,7 @@ use std::{
     process::{Command, Output},
 };
 
-/// What a server is to be like: the only one of its datacenter, and the agent that clients ask.
+/// A builder for a Consul server. It is the only server of its datacenter, and also the agent for clients.
 #[derive(Debug, Clone, Default)]
 pub struct Consul {
     settings: serde_json::Map<String, serde_json::Value>,
@@ -35,7 +35,7 @@ pub struct Consul {
     peers: Option<Peers>,
 }
 
-/// The ports by which servers find each other: its own, and those of all.
+/// The ports on which servers gossip: its own, and those of all servers.
 #[derive(Debug, Clone, Copy)]
 struct Peers {
     port: u16,
@@ -43,7 +43,7 @@ struct Peers {
 }
 
 impl Consul {
-    /// One for everybody on this host. What it has written outlives its own end, by SIGKILL too.
+    /// A server that accepts every client on this host. Its data survives a restart, even after SIGKILL.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -63,14 +63,14 @@ impl Consul {
         self
     }
 
-    /// Access control: whoever shows this token may do all, and nobody else may do anything.
+    /// Enables access control. This token allows everything, and requests without it are denied.
     #[must_use]
     pub fn token(mut self, token: &str) -> Self {
         self.token = Some(token.to_owned());
         self
     }
 
-    /// Encrypted, and only for those with a certificate of its authority: see [`Server::certificates`].
+    /// Enables TLS, and requires a client certificate: see [`Server::certificates`].
     #[must_use]
     pub const fn tls(mut self) -> Self {
         self.tls = true;
@@ -80,10 +80,10 @@ impl Consul {
     /// Starts it, and waits until it serves.
     ///
     /// # Errors
-    /// [`StartError`] says why there is none.
+    /// [`StartError`] if the server did not start.
     ///
     /// # Panics
-    /// If it never lets its administrator in.
+    /// If it never accepts the administrator's token.
     pub async fn start(self) -> Result<ConsulServer, StartError> {
         let made = self.clone();
         let ready = Ready::Line("New leader elected");
@@ -95,9 +95,9 @@ impl Consul {
 
     fn args(&self, dir: &Path, port: u16) -> Vec<OsString> {
         let config = dir.join("consul.json");
-        // A restart keeps its ports: other servers would know it by them, and so does its own record of who votes.
+        // A restart keeps the ports, because other servers and its own list of voters refer to them.
         if !config.exists() {
-            // One that cannot be written is missed by the server, which says so.
+            // If the write fails, the server reports the missing file.
             std::fs::write(&config, self.config(dir, port).to_string()).ok();
         }
         let mut args: Vec<OsString> = vec!["agent".into()];
@@ -107,7 +107,7 @@ impl Consul {
     }
 
     fn config(&self, dir: &Path, port: u16) -> serde_json::Value {
-        // A port that nobody has now may be lost until the server takes it: then it ends, and another attempt is made.
+        // Another program may take a free port before the server binds it. The server then exits, and is started again.
         let other = || free_port().unwrap_or_default();
         let gossip = self.peers.map_or_else(other, |peers| peers.port);
         let (http, https) = if self.tls { (-1, i32::from(port)) } else { (i32::from(port), -1) };
@@ -125,7 +125,7 @@ impl Consul {
             set("server", true.into());
             set("bootstrap_expect", 1.into());
             set("data_dir", dir.join("data").display().to_string().into());
-            // The shortest elections that it knows.
+            // The shortest election timeouts that Consul allows.
             set("performance", json!({ "raft_multiplier": 1 }));
         }
         if let Some(Peers { all, .. }) = self.peers {
@@ -179,7 +179,7 @@ impl ConsulServer {
         }
     }
 
-    /// What it is called in its cluster.
+    /// Its node name in the cluster.
     #[must_use]
     pub fn name(&self) -> String {
         node(self.addr().port())
@@ -188,7 +188,7 @@ impl ConsulServer {
     /// Runs `consul` against it, as its administrator, and waits for the answer.
     ///
     /// # Panics
-    /// If it fails: then the test's picture of its server is wrong.
+    /// If the command fails.
     #[track_caller]
     pub fn ctl(&self, words: &[&str]) -> String {
         let output = self.ask(words);
@@ -214,7 +214,7 @@ impl ConsulServer {
         command.output().unwrap_or_else(|error| panic!("consul: {error}"))
     }
 
-    /// Waits until it knows its administrator: a moment after it has a leader.
+    /// Waits until it accepts the administrator's token, which is a moment after it has a leader.
     async fn admits(&self) {
         if self.token.is_some() {
             let knows = async || self.ask(&["acl", "token", "read", "-self"]).status.success();
@@ -228,7 +228,7 @@ impl ConsulServer {
     /// [`StartError`] says why it did not come back.
     ///
     /// # Panics
-    /// If it never lets its administrator in.
+    /// If it never accepts the administrator's token.
     pub async fn restart(&mut self) -> Result<(), StartError> {
         self.server.restart().await?;
         self.admits().await;

@@ -29,21 +29,21 @@ use std::{
 /// Where a server keeps its data, in its directory.
 const DATA: &str = "data";
 
-/// What a server is to be like.
+/// A builder for an etcd server.
 ///
-/// It does not force its writes to the disk: what it has written outlives its own end, by SIGKILL too.
+/// The server does not sync its writes to the disk. Its data still survives a restart, even after SIGKILL.
 #[derive(Debug, Clone, Default)]
 pub struct Etcd {
     flavour: Flavour,
     args: Vec<String>,
     password: Option<String>,
     tls: bool,
-    /// Its name, its port among them, and all of them.
+    /// Its name, its peer port, and the list of all members.
     peers: Option<(String, u16, String)>,
 }
 
 impl Etcd {
-    /// The only member of its cluster, for everybody on this host.
+    /// A cluster of one member, which accepts every client on this host.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -70,7 +70,7 @@ impl Etcd {
         self
     }
 
-    /// Encrypted, and only for those with a certificate of its authority: see [`Server::certificates`].
+    /// Enables TLS, and requires a client certificate: see [`Server::certificates`].
     #[must_use]
     pub const fn tls(mut self) -> Self {
         self.tls = true;
@@ -80,7 +80,7 @@ impl Etcd {
     /// Starts it, and waits until it serves.
     ///
     /// # Errors
-    /// [`StartError`] says why there is none.
+    /// [`StartError`] if the server did not start.
     ///
     /// # Panics
     /// If authentication cannot be set up.
@@ -100,7 +100,7 @@ impl Etcd {
         let scheme = if self.tls { "https" } else { "http" };
         let clients = format!("{scheme}://127.0.0.1:{port}");
         let (name, peer, all) = self.peers.clone().unwrap_or_else(|| {
-            // One that has no peers needs no port for them.
+            // A single member needs no peer port.
             ("default".to_owned(), 0, "default=http://127.0.0.1:0".to_owned())
         });
         let peer = format!("http://127.0.0.1:{peer}");
@@ -113,7 +113,7 @@ impl Etcd {
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster={all}"),
             "--unsafe-no-fsync".to_owned(),
-            // A login need not be dear here.
+            // Cheap password hashes make logins fast.
             "--bcrypt-cost=4".to_owned(),
         ];
         if self.tls {
@@ -143,7 +143,7 @@ pub struct EtcdServer {
 }
 
 impl EtcdServer {
-    /// The user of a store, where there is [authentication](Etcd::password).
+    /// The user of a store, if [authentication](Etcd::password) is enabled.
     pub const USER: &'static str = "app";
 
     /// The address of a store on it.
@@ -161,7 +161,7 @@ impl EtcdServer {
     /// Runs `etcdctl` against it, as its administrator, and waits for the answer.
     ///
     /// # Panics
-    /// If it fails: then the test's picture of its server is wrong.
+    /// If the command fails.
     #[track_caller]
     pub fn ctl(&self, words: &[&str]) -> String {
         let mut command = Command::new(self.flavour.program("etcdctl"));
@@ -178,7 +178,8 @@ impl EtcdServer {
         }
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         let ask = || command.output().unwrap_or_else(|error| panic!("etcdctl: {error}"));
-        // While others log in, etcd 3.5 now and then denies its administrator what he may do. Nothing was done then.
+        // During concurrent logins, etcd 3.5 sometimes wrongly denies a request of the administrator. Such a request has no
+        // effect.
         let is_settled = |output: &Output| !text(&output.stderr).ends_with("etcdserver: permission denied");
         let mut answers = std::iter::repeat_with(ask).take(10);
         let output = answers.find(is_settled).expect("etcd knows its administrator");
@@ -210,7 +211,7 @@ impl EtcdServer {
         backup
     }
 
-    /// Kills it, and starts it again with what a backup holds. Its revisions go on from there.
+    /// Kills it, and restarts it from a backup. Its revisions continue from those of the backup.
     ///
     /// # Errors
     /// [`StartError`] says why it did not come back.

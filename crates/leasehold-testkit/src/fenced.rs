@@ -1,7 +1,7 @@
 //! The contract of a fenced resource as tests, for authors of adapters.
 //!
-//! Say how a number is written and read behind your fence, write a function that gives a fresh resource, and name it to
-//! [`fenced_resource!`](crate::fenced_resource!). Each case becomes a `#[test]` of its own:
+//! Implement how a number is written and read behind your fence, write a function that returns a fresh resource, and pass
+//! it to [`fenced_resource!`](crate::fenced_resource!). Each case becomes a separate `#[test]`:
 //!
 //! ```
 //! use leasehold_core::{Fence, FencedError, Mark, Writer, fenced::compare};
@@ -40,8 +40,8 @@
 //! For a server that is slow to start, write `fenced_resource!(fresh, halfway, on start)`. It makes one test, which calls `start` once,
 //! and `fresh` for each case with an [`Arc`] of the server.
 //!
-//! What the suite cannot see: what a mark survives, and what is known after an answer was lost. Test that with the real server and the
-//! [`faults`](crate::faults).
+//! The suite cannot check which failures a mark survives, or what is known after an answer was lost. Test that with the
+//! real server and the [`faults`](crate::faults).
 
 #[doc(hidden)]
 pub mod cases;
@@ -58,7 +58,7 @@ use std::{sync::Arc, time::Duration};
 pub trait Resource: Send + Sync + 'static {
     /// Replaces the number behind `mark`, as your users would write it.
     ///
-    /// Called many times at once. If your adapter asks for a connection of its own for each writer, give it one.
+    /// It is called concurrently. If your adapter needs a separate connection for each writer, open one here.
     fn write(
         &self,
         mark: &Mark,
@@ -66,11 +66,11 @@ pub trait Resource: Send + Sync + 'static {
         value: u64,
     ) -> impl Future<Output = Result<(), FencedError>> + Send;
 
-    /// The number as anybody finds it who knows nothing of fences; `None` before the first write.
+    /// Reads the number without a fence. `None` before the first write.
     fn read(&self, mark: &Mark) -> impl Future<Output = Option<u64>> + Send;
 }
 
-/// A term of the mark's lease that is trusted for so long, by a clock that stands still. [`GrantWriter::end`] ends it.
+/// A term of the mark's lease that is trusted for this long, on a stopped clock. [`GrantWriter::end`] ends it.
 #[must_use]
 pub fn term(mark: &Mark, fence: Fence, trusted_for: Duration) -> GrantWriter {
     let replica = ReplicaId::new("writer").expect("a good name");
@@ -78,7 +78,7 @@ pub fn term(mark: &Mark, fence: Fence, trusted_for: Duration) -> GrantWriter {
     GrantWriter::new(claim, Moment::ORIGIN.after(trusted_for), Arc::new(ManualClock::default()))
 }
 
-/// How long one case may take. Far above what any needs: it turns a hang into a failure.
+/// The time limit of one case. It is far above what any needs, and only turns a hang into a failure.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Makes a `#[test]` of each case of the [suite](mod@crate::fenced), over the resource that an `async fn` builds.

@@ -43,10 +43,11 @@ impl KubeApiServer {
     /// The token of the user.
     pub const TOKEN: &'static str = "canary-token";
 
-    /// Starts it, and waits until the user is let in. It needs the [programs](needs::program) of `kubernetes` and `etcd-3.4`.
+    /// Starts it, and waits until it accepts the user. It needs the [programs](needs::program) of `kubernetes` and
+    /// `etcd-3.4`.
     ///
     /// # Errors
-    /// [`StartError`] says why there is none.
+    /// [`StartError`] if the server did not start.
     pub async fn start() -> Result<Self, StartError> {
         let program = needs::program("kubernetes", "kube-apiserver");
         let etcd = Etcd::new().flavour(Flavour::Etcd34).start().await?;
@@ -57,7 +58,7 @@ impl KubeApiServer {
         let mut server = Self { server, admin: PathBuf::new(), _etcd: etcd };
         server.admin = server.kubeconfig(server.addr(), ADMIN_TOKEN);
         server.until_ok(|| server.kubectl(&["get", "--raw=/readyz"])).await?;
-        // The namespace is made a moment later.
+        // The server creates the namespace a moment later.
         server
             .until_ok(|| server.kubectl(&["create", "rolebinding", "app", "--role=app", "--user=app"]))
             .await?;
@@ -77,7 +78,7 @@ impl KubeApiServer {
         format!("kubernetes:default?kubeconfig={}", self.kubeconfig(addr, Self::TOKEN).display())
     }
 
-    /// A kubeconfig for whoever has this token.
+    /// Writes a kubeconfig with this token.
     ///
     /// # Panics
     /// If it cannot be written.
@@ -103,14 +104,14 @@ impl KubeApiServer {
     /// Runs `kubectl` as the administrator, and returns its output.
     ///
     /// # Errors
-    /// With what it printed, if it fails.
+    /// If it fails. The error contains its output.
     pub fn kubectl(&self, words: &[&str]) -> io::Result<String> {
         let mut kubectl = Command::new(needs::program("kubernetes", "kubectl"));
         kubectl.current_dir(self.dir()).env("HOME", self.dir()).arg("--kubeconfig").arg(&self.admin);
         output(kubectl.arg("--request-timeout=20s").args(words))
     }
 
-    /// The user may do this with leases, and nothing else. Returns when the change is in force.
+    /// Allows the user exactly these verbs on leases. Returns when the change has taken effect.
     ///
     /// # Errors
     /// If the server refuses the role, or does not answer.
@@ -185,7 +186,7 @@ fn args(etcd: SocketAddr, dir: &Path, port: u16) -> Vec<OsString> {
         "apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["ResponseStarted", "ResponseComplete", "Panic"],
         "rules": [{ "level": "Metadata", "users": ["app"], "resources": [{ "group": "coordination.k8s.io" }] }],
     });
-    // A file that cannot be written is missed by the server, which says so.
+    // If a write fails, the server reports the missing file.
     fs::write(dir.join("audit.json"), audit.to_string()).ok();
     let tokens = format!("{ADMIN_TOKEN},admin,1,system:masters\n{},app,2\n", KubeApiServer::TOKEN);
     fs::write(dir.join("tokens.csv"), tokens).ok();

@@ -1,4 +1,4 @@
-//! A server that does with `Lease` objects what the API server of Kubernetes does, and knows nothing else.
+//! An imitation of the Kubernetes API server that supports only `Lease` objects.
 //!
 //! It is a stand-in that needs no program, speaks without TLS, and forgets its history on request. The real server is in
 //! [`kube_apiserver`](crate::kube_apiserver).
@@ -44,7 +44,7 @@ pub struct KubernetesServer {
     objects: Arc<Objects>,
     gate: Arc<Gate>,
     addr: SocketAddr,
-    /// `None`: it is down.
+    /// `None` while the server is down.
     runtime: Option<Runtime>,
     dir: TempDir,
 }
@@ -84,7 +84,7 @@ impl KubernetesServer {
         format!("kubernetes:default?kubeconfig={}", self.kubeconfig(addr, Self::TOKEN).display())
     }
 
-    /// A kubeconfig for whoever has this token.
+    /// Writes a kubeconfig with this token.
     ///
     /// # Panics
     /// If it cannot be written.
@@ -102,7 +102,7 @@ impl KubernetesServer {
         self.addr
     }
 
-    /// The user may do this with leases, and nothing else.
+    /// Allows the user exactly these verbs on leases.
     pub fn allow(&self, verbs: &[&str]) {
         self.gate.allow(verbs);
     }
@@ -113,7 +113,8 @@ impl KubernetesServer {
         self.gate.asked()
     }
 
-    /// Forgets what has happened, as a server does after some minutes: whoever watches from a state before is told to read anew.
+    /// Discards the history of changes, as a real server does after some minutes. A watch from an earlier version then
+    /// fails, and its client must list again.
     pub fn forget_history(&self) {
         self.objects.forget_history();
     }
@@ -125,7 +126,7 @@ impl KubernetesServer {
         }
     }
 
-    /// Starts it again, on its port and with what it had. One that still runs is killed first.
+    /// Restarts it on the same port and with its data. A server that still runs is killed first.
     ///
     /// # Errors
     /// If its port was taken meanwhile.
@@ -145,7 +146,7 @@ impl KubernetesServer {
         Ok(())
     }
 
-    /// Lets no request be answered until it is [resumed](Self::resume): connections stay up.
+    /// Stops answering requests until it is [resumed](Self::resume). Connections stay open.
     pub fn pause(&self) {
         self.gate.close(true);
     }
@@ -156,7 +157,7 @@ impl KubernetesServer {
     }
 }
 
-/// Does it on a thread of its own, for the caller may be on a runtime, where nobody may wait for another.
+/// Runs `act` on a separate thread, because the caller may be on a runtime, which must not block on another.
 fn elsewhere<T: Send>(act: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| scope.spawn(act).join())
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))

@@ -11,7 +11,7 @@ use std::{
 
 /// A program of a package, such as `kubectl` of `kubernetes`. It is looked for in this order:
 ///
-/// 1. where the package's variable says, as a folder or as the program itself: `etcd-3.5` has `LEASEHOLD_ETCD_3_5`;
+/// 1. in the folder or file that the package's variable names: `etcd-3.5` has `LEASEHOLD_ETCD_3_5`;
 /// 2. in `target/tools`, where `cargo xtask servers` installs it;
 /// 3. on `PATH` and in `/usr/sbin`, unless the package's name demands a version.
 ///
@@ -58,8 +58,8 @@ pub fn root() {
     );
 }
 
-/// For a test that makes namespaces of Linux by `unshare` with these options, such as `--mount`. For others than root they
-/// are made within a user namespace.
+/// For a test that creates Linux namespaces by `unshare` with these options, such as `--mount`. Users other than root
+/// create them within a user namespace.
 ///
 /// # Panics
 /// If this machine does not allow it.

@@ -1,14 +1,15 @@
-//! What a store must outlive of its server, as tests: lost answers, connections that are cut or silent, a server that stands still, and one
-//! that restarts.
+//! Tests of the server failures that a store must survive: lost answers, broken or silent connections, a paused server, and
+//! a restart.
 //!
-//! Name to [`outages!`](crate::outages!) a function that starts a server, which may be your own [`Server`](crate::server::Server), and one
-//! that opens a store on it by way of an address. If the store finds out by itself what became of a change whose answer was lost, also name
-//! what the requests hold that acquire, renew and release the lease `feed`.
+//! Pass two functions to [`outages!`](crate::outages!): one that starts a server, which may be your own
+//! [`Server`](crate::server::Server), and one that opens a store on it at a given address. If the store finds out by itself
+//! whether a change with a lost answer was made, also pass the words that identify the requests that acquire, renew and
+//! release the lease `feed`.
 //!
 //! Each function leaves its lease free, so they can also run one after another on one server.
 //!
-//! The store's timeouts must fire while the server stands still, so they cannot be very long. Where a sound request meets one, it is sent
-//! again. Only [`lost_answers`] needs every answer in time: allow 5 s or more for it.
+//! The store's timeouts must fire while the server is paused, so they cannot be very long. A healthy request that times out
+//! is sent again. Only [`lost_answers`] needs every answer in time: allow 5 s or more for it.
 //!
 //! ```ignore
 //! leasehold_testkit::outages!(server, open, ["\"cas\""; 3]);
@@ -32,7 +33,7 @@ use leasehold_core::{
 };
 use std::{fmt::Debug, time::Duration};
 
-/// Makes a `#[tokio::test]` of each [outage](mod@crate::outages) during which the server runs on.
+/// Makes a `#[tokio::test]` of each [outage](mod@crate::outages) that needs no restart of the server.
 #[macro_export]
 macro_rules! outages {
     ($server:path, $open:path, $changes:expr) => {
@@ -77,10 +78,11 @@ macro_rules! restarts {
     };
 }
 
-/// The answers to an acquire, a renewal and a release are lost. `changes` says what these requests hold; the store comes by the proxy.
+/// The answers to an acquire, a renewal and a release are lost. `changes` has a word that each of these requests contains.
+/// The store must connect through the proxy.
 ///
 /// # Panics
-/// If the store takes a change that was made for another's, or if no answer was lost.
+/// If the store mistakes its own change for another's, or if no answer was lost.
 pub async fn lost_answers(proxy: &Proxy, store: &impl LeaseStore, changes: [&str; 3]) {
     // The first one makes room for others.
     round(store, "other").await;
@@ -99,7 +101,7 @@ pub async fn lost_answers(proxy: &Proxy, store: &impl LeaseStore, changes: [&str
     release(store, &next).await;
 }
 
-/// Connections are reset, and then forgotten by a firewall. Only `store` comes by the proxy.
+/// Connections are reset, and then silenced as by a firewall. Only `store` connects through the proxy.
 ///
 /// # Panics
 /// If a lease is lost, or if a watch misses a change.
@@ -113,7 +115,7 @@ pub async fn lost_connections(proxy: &Proxy, store: &impl LeaseStore, other: &im
     }
 }
 
-/// The server stands still, and then goes on.
+/// The server is paused, and then resumed.
 ///
 /// # Panics
 /// If a lease is lost or granted meanwhile, or if a watch misses a change.
@@ -135,7 +137,7 @@ pub async fn standstill(
     retry_release(other, &pass_on(other, &claim, &mut watch).await).await;
 }
 
-/// The server ends as by a crash and is started again, twice.
+/// The server is killed and restarted, twice.
 ///
 /// # Panics
 /// If a lease is lost, if one is renewed while there is no server, if the server does not come back, or if a watch misses a change.
@@ -150,12 +152,12 @@ pub async fn restart(server: &mut crate::server::Server, store: &impl LeaseStore
         server.restart().await.expect("a restart");
         keep(store, &claim).await;
     }
-    // The other store has asked for nothing since, and is told all the same.
+    // The other store has sent no request since, and must be notified all the same.
     let next = pass_on(store, &claim, &mut silent).await;
     retry_release(other, &pass_on(other, &next, &mut watch).await).await;
 }
 
-/// A lease goes from one claim to the next, and whoever watches is told.
+/// Passes a lease from one claim to the next, and asserts that the watch reports it.
 async fn pass_on(store: &impl LeaseStore, claim: &Claim, watch: &mut Watch) -> Claim {
     retry(async || store.inspect(&claim.name).await).await;
     retry_release(store, claim).await;

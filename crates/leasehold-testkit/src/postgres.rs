@@ -14,8 +14,8 @@
 //! ```
 //!
 //! # Map
-//! * [`Postgres`] is what a server is to be like, [`PostgresServer`] is one that runs.
-//! * [`Flavour`]: which versions there are, and where.
+//! * [`Postgres`] builds a server, and [`PostgresServer`] is a running one.
+//! * [`Flavour`]: the available versions, and where they are installed.
 //! * [`PgBouncer`]: a pooler in front of one.
 //! * [`framing`]: what a proxy needs to count commands.
 
@@ -40,11 +40,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a server is to be like.
+/// A builder for a PostgreSQL server.
 ///
-/// It does not force its writes to the disk: what a server has written outlives its own end, by SIGKILL too, as the
-/// system keeps it. Only a crash of the whole machine would lose it, which no test can stage. [`Self::fsync`] makes
-/// commits cost what they cost in production.
+/// The server does not sync its writes to the disk. Its data still survives a restart, even after SIGKILL, because the
+/// operating system keeps it. Only a crash of the whole machine would lose it, which no test can cause. [`Self::fsync`]
+/// makes commits as slow as in production.
 #[derive(Debug, Clone, Default)]
 pub struct Postgres {
     flavour: Flavour,
@@ -55,7 +55,7 @@ pub struct Postgres {
     primary: Option<Primary>,
 }
 
-/// Where a standby finds its primary: by the socket, to which no password and no certificate is asked for.
+/// A standby connects to its primary by the socket, which needs no password and no certificate.
 #[derive(Debug, Clone)]
 struct Primary {
     dir: PathBuf,
@@ -63,7 +63,7 @@ struct Primary {
 }
 
 impl Postgres {
-    /// One for everybody on this host, whose superuser and database are both called `postgres`.
+    /// A server that accepts every client on this host. Its superuser and its database are both called `postgres`.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -89,14 +89,14 @@ impl Postgres {
         self.config("fsync", "on").config("full_page_writes", "on")
     }
 
-    /// A password for whoever comes by TCP.
+    /// Requires this password from TCP clients.
     #[must_use]
     pub fn password(mut self, password: &str) -> Self {
         self.password = Some(password.to_owned());
         self
     }
 
-    /// Encrypted, and by TCP only for those with a certificate of its authority: see [`Server::certificates`].
+    /// Enables TLS, and requires a certificate from TCP clients: see [`Server::certificates`].
     #[must_use]
     pub const fn tls(mut self) -> Self {
         self.tls = true;
@@ -110,7 +110,7 @@ impl Postgres {
         self
     }
 
-    /// A hot standby of a server that runs: it answers what only reads, until [`PostgresServer::promote`].
+    /// Makes it a hot standby of a running server. It is read-only until [`PostgresServer::promote`].
     #[must_use]
     pub fn standby_of(mut self, primary: &PostgresServer) -> Self {
         self.primary = Some(Primary { dir: primary.dir().to_owned(), port: primary.addr().port() });
@@ -121,7 +121,7 @@ impl Postgres {
     /// Starts it, and waits until it answers.
     ///
     /// # Errors
-    /// [`StartError`] says why there is none.
+    /// [`StartError`] if the server did not start.
     ///
     /// # Panics
     /// If the password cannot be set.
@@ -129,7 +129,7 @@ impl Postgres {
         let programs = flavour::Programs::of(self.flavour)?;
         let made = self.clone();
         let cluster = programs.clone();
-        // The same for a standby, which is ready for connections that only read.
+        // This also matches the line of a standby, which is ready for read-only connections.
         let ready = Ready::ErrorLine("database system is ready to accept");
         let args = move |dir: &Path, port| made.args(&cluster, dir, port);
         let recipe =
@@ -142,7 +142,7 @@ impl Postgres {
         Ok(server)
     }
 
-    /// The data are made once: what the server or a test changes in them outlives a restart.
+    /// The data directory is created once, so changes by the server or a test survive a restart.
     fn args(&self, programs: &flavour::Programs, dir: &Path, port: u16) -> Vec<OsString> {
         let data = dir.join(server::DATA);
         if !data.exists() {
@@ -170,7 +170,7 @@ impl Postgres {
             let files = Certificates::in_dir(dir);
             files.make();
             unprivileged::give(&files.server_key, 0o600)?;
-            // Clients of this very program refuse a key that others can read.
+            // PostgreSQL's own clients refuse a key that other users can read.
             unprivileged::set_mode(&files.client_key, 0o600)?;
             lines.extend([
                 "ssl = on".to_owned(),
@@ -184,7 +184,7 @@ impl Postgres {
         home::replace(&data.join("pg_hba.conf"), &self.access())
     }
 
-    /// Who may come. By the socket: whoever can reach the server's directory.
+    /// The lines of `pg_hba.conf`. The socket is open to every user who can reach the server's directory.
     fn access(&self) -> Vec<String> {
         let kind = if self.tls { "hostssl" } else { "host" };
         let method = if self.password.is_some() { "scram-sha-256" } else { "trust" };

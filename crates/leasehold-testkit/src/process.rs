@@ -1,4 +1,4 @@
-//! Real processes for whole-system tests: started, listened to, signalled, and ended with their test.
+//! Real processes that a test starts, reads and signals. They end with their test.
 //!
 //! ```no_run
 //! # async fn test() -> std::io::Result<()> {
@@ -36,17 +36,17 @@ use std::{
 /// A running program, in a process group of its own. It is killed with everything it started when this is dropped,
 /// and also when the test process itself is killed.
 ///
-/// What it prints is kept. The methods panic with that output when a test's expectation fails, since without it
-/// nobody could tell why. Only the `async` methods need a tokio runtime.
+/// Its output is kept. When an expectation fails, the methods panic with that output, so that the cause is visible. Only
+/// the `async` methods need a tokio runtime.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
     pid: Pid,
-    // Once it is known, the process id may be somebody else's.
+    // Once this is set, the process id may belong to another process.
     status: Option<ExitStatus>,
     stdout: Lines,
     stderr: Lines,
-    // Dropped last: it watches over the group until the group is gone.
+    // Dropped last, because it must guard the group until the group is gone.
     guard: Guard,
 }
 
@@ -79,11 +79,11 @@ impl Process {
         }
     }
 
-    /// A test of this very test binary, to be run as a process of its own. The test must be marked `#[ignore]` and
-    /// do nothing unless [`is_role`] says that it was meant.
+    /// A command that runs one test of this test binary as a separate process. The test must be marked `#[ignore]`, and do
+    /// nothing unless [`is_role`] returns true.
     ///
     /// # Panics
-    /// If the operating system does not tell where this binary is.
+    /// If the path of this binary is unknown.
     #[must_use]
     pub fn role(test: &str) -> Command {
         let mut command = Command::new(std::env::current_exe().expect("the path of this test binary"));
@@ -99,7 +99,7 @@ impl Process {
         self.pid.as_raw_nonzero().get().cast_unsigned()
     }
 
-    /// Waits for a line on its standard output that holds `text`, and gives the line. Each line is given once.
+    /// Waits for a line on its standard output that contains `text`, and returns it. Each line is returned once.
     ///
     /// # Panics
     /// If no such line comes in time, or the output ends before.
@@ -165,9 +165,9 @@ impl Process {
         self.child.stdin = None;
     }
 
-    /// Sends a signal to the program alone. One that has ended is no error.
+    /// Sends a signal to the program, but not to its children. Does nothing if it has ended.
     pub fn signal(&self, signal: Signal) {
-        // A child that was not waited for keeps its pid, so no stranger can be hit; one that was is left alone.
+        // A child keeps its pid until it is reaped, so the signal cannot hit another process.
         if self.status.is_none() {
             let _ = rustix::process::kill_process(self.pid, signal);
         }
@@ -176,7 +176,7 @@ impl Process {
     /// Freezes the program and everything it started, and returns when they are frozen.
     pub fn pause(&self) {
         let mut frozen = Vec::new();
-        // Until nobody is left who could have started another one meanwhile.
+        // Repeated until no running process is left that could have started another one meanwhile.
         loop {
             let family = if self.status.is_none() { family::of(self.pid) } else { Vec::new() };
             let awake: Vec<_> = family.into_iter().filter(|member| !frozen.contains(member)).collect();
@@ -189,12 +189,12 @@ impl Process {
             awake.iter().for_each(|member| family::wait_until_stopped(*member));
             frozen.extend(awake);
         }
-        // Whom the family has disowned, and all of it where there is no `/proc`.
+        // This reaches orphans, and all processes where there is no `/proc`.
         let _ = rustix::process::kill_process_group(self.pid, Signal::STOP);
         family::wait_until_stopped(self.pid);
     }
 
-    /// Lets a frozen family run on.
+    /// Resumes the program and everything it started.
     pub fn resume(&self) {
         self.signal_family(Signal::CONT);
     }
@@ -248,7 +248,7 @@ impl Process {
 
     fn signal_family(&self, signal: Signal) {
         if self.status.is_none() {
-            // The family first: some programs give their children groups of their own.
+            // The descendants come first, because some programs put their children into separate groups.
             for member in family::of(self.pid) {
                 let _ = rustix::process::kill_process(member, signal);
             }
@@ -275,7 +275,7 @@ impl Drop for Process {
 
 const ROLE: &str = "LEASEHOLD_ROLE";
 
-/// Whether this process was started by [`Process::role`] to play that test's part.
+/// Whether [`Process::role`] started this process to run that test.
 #[must_use]
 pub fn is_role(test: &str) -> bool {
     std::env::var(ROLE).is_ok_and(|role| role == test)

@@ -29,7 +29,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a server is to be like.
+/// A builder for a Redis or Valkey server.
 #[derive(Debug, Clone, Default)]
 pub struct Redis {
     flavour: Flavour,
@@ -42,13 +42,13 @@ pub struct Redis {
 }
 
 impl Redis {
-    /// One that keeps nothing on disk, for everybody on this host.
+    /// A server without persistence, which accepts every client on this host.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Another kind or version.
+    /// Selects another kind or version of server.
     #[must_use]
     pub const fn flavour(mut self, flavour: Flavour) -> Self {
         self.flavour = flavour;
@@ -68,28 +68,28 @@ impl Redis {
         self.config("appendonly", "yes").config("appendfsync", sync)
     }
 
-    /// A password for everybody.
+    /// Requires this password from all clients.
     #[must_use]
     pub fn password(mut self, password: &str) -> Self {
         self.password = Some(password.to_owned());
         self.config("requirepass", password)
     }
 
-    /// Also on a socket, at [`RedisServer::socket`].
+    /// Also listens on a Unix socket, at [`RedisServer::socket`].
     #[must_use]
     pub const fn socket(mut self) -> Self {
         self.socket = true;
         self
     }
 
-    /// Encrypted, and only for those with a certificate of its authority: see [`Server::certificates`].
+    /// Enables TLS, and requires a client certificate: see [`Server::certificates`].
     #[must_use]
     pub const fn tls(mut self) -> Self {
         self.tls = true;
         self
     }
 
-    /// Encrypted on a port of its own beside the plain one, with certificates that it shares with others.
+    /// Enables TLS on a second port, with certificates that other servers share.
     pub(super) fn tls_beside(mut self, port: u16, files: &Certificates) -> Self {
         for (name, value) in files.lines() {
             self = self.config(name, &value);
@@ -97,7 +97,7 @@ impl Redis {
         self.config("tls-port", &port.to_string())
     }
 
-    /// A replica of another one.
+    /// Makes it a replica of another server.
     #[must_use]
     pub fn replica_of(self, primary: &RedisServer) -> Self {
         self.config("replicaof", &format!("{} {}", primary.addr().ip(), primary.addr().port()))
@@ -116,7 +116,7 @@ impl Redis {
     /// Starts it, and waits until it answers.
     ///
     /// # Errors
-    /// [`StartError`] says why there is none.
+    /// [`StartError`] if the server did not start.
     pub async fn start(self) -> Result<RedisServer, StartError> {
         let (socket, tls, password) = (self.socket, self.tls, self.password.clone());
         let ready = Ready::Line(if self.sentinel { "+monitor" } else { "Ready to accept connections" });
@@ -125,7 +125,7 @@ impl Redis {
         Ok(RedisServer { server, socket, tls, password })
     }
 
-    /// The configuration is written once: what the server or a test changes in it later outlives a restart.
+    /// The configuration is written once, so later changes by the server or a test survive a restart.
     fn args(&self, dir: &Path, port: u16) -> Vec<std::ffi::OsString> {
         let path = dir.join("redis.conf");
         if !path.exists() {
@@ -164,8 +164,8 @@ impl Redis {
             lines.push(format!("port {port}"));
         }
         if self.cluster {
-            // The usual one is ten thousand above the other, which may be above the highest there is. With none a server
-            // takes the usual one, and ends if it cannot: then it is started anew.
+            // The default bus port is 10,000 above the client port, which may exceed 65,535. With 0, the server tries the
+            // default, and is started again if that fails.
             lines.push(format!("cluster-port {}", free_port().unwrap_or(0)));
         }
         if self.socket {
@@ -203,7 +203,7 @@ impl RedisServer {
         port.parse().ok()
     }
 
-    /// Its socket, if it was asked for one.
+    /// The path of its Unix socket, if it has one.
     #[must_use]
     pub fn socket(&self) -> Option<PathBuf> {
         self.socket.then(|| self.dir().join("redis.sock"))
@@ -212,7 +212,7 @@ impl RedisServer {
     /// Runs a command on a connection of its own, and waits for the answer.
     ///
     /// # Panics
-    /// If there is no answer, or if it is an error: then the test's picture of its server is wrong.
+    /// If there is no answer, or if the answer is an error.
     #[track_caller]
     pub fn cli(&self, words: &[&str]) -> Reply {
         match self.try_cli(words) {

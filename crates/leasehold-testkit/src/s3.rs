@@ -19,11 +19,11 @@ use crate::server::{Server, StartError};
 use ignoring::Ignoring;
 use std::{io, net::SocketAddr, ops::Deref};
 
-/// Who sends no signature is let in, too.
+/// A policy that also allows unsigned requests.
 const EVERYBODY: &str = r#"{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:*",
     "Resource": ["arn:aws:s3:::leasehold", "arn:aws:s3:::leasehold/*"]}]}"#;
 
-/// What a user signs with.
+/// The credentials of a user.
 #[derive(Debug, Clone)]
 pub struct Keys {
     /// As `AWS_ACCESS_KEY_ID`.
@@ -52,7 +52,7 @@ impl S3 {
     /// `LEASEHOLD_MOTO` names a folder with moto's Python packages, or if there is no MinIO and Python has moto.
     ///
     /// # Errors
-    /// [`StartError`] says why there is none.
+    /// [`StartError`] if the server did not start.
     pub async fn start() -> Result<Self, StartError> {
         let is_moto = moto::is_chosen();
         let server = if is_moto { moto::start().await? } else { minio::start().await? };
@@ -62,8 +62,8 @@ impl S3 {
         Ok(server)
     }
 
-    /// As [`Self::start`], but a server that does not see a header of its requests, such as `If-Match`: there are some that do not know it.
-    /// The header must not be part of a signature.
+    /// As [`Self::start`], but the server ignores one header of its requests, such as `If-Match`, as some services do. The
+    /// header must not be part of a signature.
     ///
     /// # Errors
     /// As [`Self::start`].
@@ -84,8 +84,8 @@ impl S3 {
         format!("s3://{}/leasehold?endpoint={}&sign=no", Self::BUCKET, self.url())
     }
 
-    /// Asks as an administrator does: for an object of the bucket, such as `/leasehold/lease/feed`, or for a part of itself, such as
-    /// `?versioning`. `what` is percent-encoded. The answer, with its headers.
+    /// Sends a request as the administrator, for an object such as `/leasehold/lease/feed`, or for a subresource of the
+    /// bucket such as `?versioning`. `what` is percent-encoded. Returns the answer with its headers.
     ///
     /// # Errors
     /// If the server does not answer, or refuses.
@@ -93,7 +93,7 @@ impl S3 {
         request::send(self.server.addr(), "s3", method, &format!("/{}{what}", Self::BUCKET), body)
     }
 
-    /// Makes a user who may do what this policy allows, and takes no unsigned requests from now on. Needs MinIO's client, `mc`.
+    /// Creates a user with this policy, and refuses unsigned requests from now on. Needs MinIO's client, `mc`.
     ///
     /// # Errors
     /// If the server does not answer, or refuses.
@@ -112,7 +112,7 @@ impl S3 {
     }
 }
 
-/// It can be frozen, but not restarted: nobody restarts such a service.
+/// It can be paused but not restarted, because such a service never restarts as a whole.
 impl Deref for S3 {
     type Target = Server;
 

@@ -22,13 +22,13 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// How long a server may take to begin and to end. Java, for one, reads a lot first.
+/// How long a server may take to start and to stop. A Java server needs much of it.
 const WITHIN: Duration = Duration::from_secs(60);
-/// How often a server is started before its end is taken for its own fault, not for that of a port.
+/// How often a server is started before its exit counts as its own failure, and not as a port conflict.
 const ATTEMPTS: usize = 5;
-/// Between two attempts to have the same port again.
+/// The pause between two attempts to bind the same port again.
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(100);
-/// Between two questions whether a server is ready. Each may start a program.
+/// The pause between two checks of readiness. Each check may start a program.
 const BETWEEN_QUESTIONS: Duration = Duration::from_millis(250);
 
 /// The arguments of a server, given its directory and its port.
@@ -39,12 +39,12 @@ pub type Args = Arc<dyn Fn(&Path, u16) -> Vec<OsString> + Send + Sync>;
 pub struct Recipe {
     /// The program: a name to be found on the path, or a path.
     pub program: PathBuf,
-    /// Its arguments. What it reads may be written into its directory meanwhile. Asked for at each attempt: one that loses
-    /// its port to somebody else gets another port and another directory.
+    /// Returns its arguments, and may write its configuration into its directory. It is called for each attempt, because a
+    /// server that loses its port to another program gets a new port and a new directory.
     pub args: Args,
     /// Variables to set.
     pub env: Vec<(OsString, OsString)>,
-    /// Under whose name it runs; `None`: whoever runs the test. Its directory belongs to that user, too.
+    /// The user that runs it and owns its directory. `None` is the user of the test.
     pub user: Option<User>,
     /// When it is ready.
     pub ready: Ready,
@@ -53,7 +53,7 @@ pub struct Recipe {
 }
 
 impl Recipe {
-    /// A program with its arguments, for whoever runs the test. It has a minute.
+    /// A program with its arguments. It runs as the user of the test, and has a minute to become ready.
     pub fn new(
         program: impl Into<PathBuf>,
         ready: Ready,
@@ -70,19 +70,19 @@ impl fmt::Debug for Recipe {
     }
 }
 
-/// A user of the system, by numbers. Only root can start something for another user.
+/// A user of the system, by numeric ids. Only root can start a program as another user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct User {
     /// Who.
     pub uid: u32,
-    /// And of which group.
+    /// The group id.
     pub gid: u32,
 }
 
 /// When a server is ready.
 #[derive(Debug, Clone, Copy)]
 pub enum Ready {
-    /// When its port takes connections. It cannot tell whether a stranger has the port: better have it say a line.
+    /// When its port accepts connections. Prefer a line, because another program may own the port.
     Port,
     /// When it printed a line with this text on its standard output.
     Line(&'static str),
@@ -90,7 +90,7 @@ pub enum Ready {
     ErrorLine(&'static str),
 }
 
-/// Why a server is not there.
+/// Why a server did not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -123,7 +123,7 @@ pub enum StartError {
 /// A running server. Dropping it kills it and removes its directory.
 #[derive(Debug)]
 pub struct Server {
-    // Before the directory: it is killed first.
+    // Declared before the directory, so that it is killed first.
     process: Process,
     recipe: Recipe,
     addr: SocketAddr,
@@ -135,7 +135,7 @@ impl Server {
     /// Starts a server on a free port of this host, with an empty directory, and waits until it is ready.
     ///
     /// # Errors
-    /// [`StartError`] says why there is none.
+    /// [`StartError`] if the server did not start.
     pub async fn start(recipe: Recipe) -> Result<Self, StartError> {
         // Another program may take the port before the server binds it. Then another port is tried, in another directory,
         // because the files in the first one name the port.
@@ -165,7 +165,7 @@ impl Server {
         self.dir.path()
     }
 
-    /// The certificates of its authority, if it was asked for TLS.
+    /// Its certificates, if it uses TLS.
     #[must_use]
     pub fn certificates(&self) -> Certificates {
         Certificates::in_dir(self.dir())
@@ -195,7 +195,7 @@ impl Server {
         self.process.pause();
     }
 
-    /// Lets it run on.
+    /// Resumes it.
     pub fn resume(&self) {
         self.process.resume();
     }
@@ -224,8 +224,8 @@ impl Server {
         if self.process.is_running() {
             self.kill().await;
         }
-        // Somebody else may have the port for a moment, for a connection of his own; or a child of the one that was killed is still on its
-        // way out, with what both use.
+        // Another program may use the port briefly for an outgoing connection. Or a child of the killed server has not
+        // exited yet, and still holds what the new one needs.
         let end = BootClock.now().after(self.recipe.within);
         loop {
             match launch(&self.recipe, self.dir.path(), self.addr).await {
@@ -241,7 +241,7 @@ impl Server {
     }
 }
 
-/// Has what a launcher gives do all that its [`Server`] does.
+/// Gives the type that a builder returns all methods of its [`Server`].
 macro_rules! launched {
     ($kind:ty) => {
         impl std::ops::Deref for $kind {
@@ -315,7 +315,7 @@ async fn launch(recipe: &Recipe, dir: &Path, addr: SocketAddr) -> Result<Process
                     }
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
-                // A stranger may have the port while ours could not bind it.
+                // Another program may own the port, while our server failed to bind it.
                 process.is_running()
             }
             Ready::Line(text) => process.said(text, Duration::MAX).await,

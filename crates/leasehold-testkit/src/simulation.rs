@@ -1,9 +1,9 @@
-//! A world in virtual time: candidates on the real machines, over the real decisions, through a bad network.
+//! A simulation in virtual time: candidates run the real state machines and lease rules over a faulty network.
 //!
-//! Each seed draws a world (how many replicas, how long the lease, how bad the weather), lives through a time of
-//! faults, heals, and must then come to rest. Messages are late, lost and doubled; processes are paused, with their
-//! clocks running on, and crash; clocks differ in rate. What is driven is the code that ships:
-//! the state machines of `leasehold-core`, and [`Lease`](leasehold_core::lease::Lease).
+//! Each seed determines a world: the number of replicas, the ttl, and the rates of faults. It runs through a period of
+//! faults, and must settle after they have ended. Messages are delayed, lost and duplicated. Processes crash, or are paused
+//! while their clocks run on. Clocks differ in rate. The code under test is the code that ships: the state machines of
+//! `leasehold-core`, and [`Lease`](leasehold_core::lease::Lease).
 //!
 //! The history of each run is checked by [`crate::history`]: I1 to I7, I9 and overlaps at any time, I10 after the healing.
 //!
@@ -34,7 +34,7 @@ pub use sweep::{Sweep, sweep};
 use crate::history::{Event, Traffic, Violation, i10_progress, safety};
 use std::fmt;
 
-/// One world, lived through.
+/// One completed run of a world.
 #[derive(Debug)]
 pub struct Run {
     /// Its world.
@@ -62,7 +62,7 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Lives through the world of a seed.
+/// Runs the world of a seed.
 #[must_use]
 pub fn run(seed: u64, mutant: Option<Mutant>) -> Run {
     let mut world = world::World::new(Setup::drawn(seed, mutant));

@@ -22,7 +22,7 @@ impl Stepper {
         Self { polls }
     }
 
-    /// The output, if the future was ready within the allowed polls; else it was dropped half done.
+    /// Returns the output if the future was ready within the allowed polls. Otherwise the future is dropped halfway.
     ///
     /// # Panics
     /// If the future is not woken for 20 seconds.
@@ -43,7 +43,7 @@ impl Stepper {
         tokio::time::timeout(PATIENCE, stepped).await.expect("the future was not woken for 20 s")
     }
 
-    /// Calls `attempt` with a stepper of 0, 1, 2, … polls until it says that its future ran to its end. Gives the
+    /// Calls `attempt` with a stepper of 0, 1, 2, … polls, until it reports that its future has completed. Returns the
     /// number of polls which that took.
     ///
     /// # Panics

@@ -1,5 +1,5 @@
-//! The steps of a lease's life against a store, a word each: for tests whose subject is something else, such as a server that
-//! fails. A step that the store does not take fails the test.
+//! Short helpers for the steps of a lease's life, for tests whose subject is something else, such as a server that fails. A
+//! step that the store refuses fails the test.
 
 use crate::conformance::{lease, replica, won};
 use leasehold_core::{
@@ -9,12 +9,12 @@ use leasehold_core::{
 };
 use std::{panic::Location, time::Duration};
 
-/// How long [`request`] and [`renew`] ask for. Nothing expires in a test by accident.
+/// The ttl of [`request`] and [`renew`]. It is long, so that nothing expires in a test by accident.
 pub const TTL: Duration = Duration::from_secs(60);
-/// How long a test waits for what must happen. Far above what anything needs, so that only a hang fails; and below [`TTL`], so that
-/// nothing passes because a lease expired meanwhile.
+/// How long a test waits for what must happen. It is far above what anything needs, so that only a hang fails. It is below
+/// [`TTL`], so that nothing passes because a lease expired meanwhile.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-/// The time between two looks at a condition.
+/// The pause between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A request for `name` by the replica `by`, as a new attempt, without a crash witness.
@@ -54,7 +54,7 @@ pub async fn renew(store: &impl LeaseStore, claim: &Claim) -> Renew {
         .expect("an answer for each renewal")
 }
 
-/// Renews until the store answers, as a holder does whose server fails.
+/// Repeats a renewal until the store answers, as a holder does while its server fails.
 ///
 /// # Panics
 /// If the claim is lost, or if there is no answer within [`PATIENCE`].
@@ -105,7 +105,7 @@ pub async fn expire(driver: &impl Driver, name: &str) {
     }
 }
 
-/// Why an acquire was not carried out, certainly.
+/// The error of an acquire that certainly was not carried out.
 ///
 /// # Panics
 /// If it was, or if that is unknown.
@@ -117,7 +117,7 @@ pub fn refused(answer: Acquire) -> StoreErrorKind {
     }
 }
 
-/// Waits until something holds that needs no push from the test, and that no event tells.
+/// Polls a condition that becomes true by itself, and for which there is no event.
 ///
 /// # Panics
 /// If it does not within [`PATIENCE`]; `what` says what was awaited.
@@ -178,7 +178,7 @@ pub fn blocking_poll_within<T>(within: Duration, mut ask: impl FnMut() -> Option
     }
 }
 
-/// Reads a watch on until it shows a state for which `wanted` holds. Trouble on the way is no end.
+/// Reads a watch until it shows a state for which `wanted` holds. Errors that the watch recovers from are ignored.
 ///
 /// # Panics
 /// If none comes within [`PATIENCE`], with the line that called this; or if the watch ends.
@@ -204,7 +204,7 @@ pub fn within<F: Future>(what: F) -> impl Future<Output = F::Output> {
     async move { tokio::time::timeout(PATIENCE, what).await.unwrap_or_else(|_| panic!("it hangs: {caller}")) }
 }
 
-/// `Ok`, for work that cannot fail, where the compiler wants to know with which error.
+/// `Ok` with an error type, for work that cannot fail.
 pub const fn ok<T>(value: T) -> Result<T, std::convert::Infallible> {
     Ok(value)
 }

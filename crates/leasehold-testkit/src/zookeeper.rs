@@ -27,19 +27,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a server is to be like.
+/// A builder for a ZooKeeper server.
 ///
-/// It does not force its writes to the disk: what it has written outlives its own end, by SIGKILL too.
+/// The server does not sync its writes to the disk. Its data still survives a restart, even after SIGKILL.
 #[derive(Debug, Clone, Default)]
 pub struct ZooKeeper {
     settings: Vec<String>,
     password: Option<String>,
-    /// Which of an ensemble it is.
+    /// Its id in an ensemble.
     id: Option<usize>,
 }
 
 impl ZooKeeper {
-    /// One that stands alone, for everybody on this host.
+    /// A standalone server, which accepts every client on this host.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -52,18 +52,18 @@ impl ZooKeeper {
         self
     }
 
-    /// The address of a store names the user [`ZooKeeperServer::USER`] with this password. ZooKeeper knows no users: who makes a node
-    /// says whose it is.
+    /// Puts the user [`ZooKeeperServer::USER`] and this password into the address of a store. ZooKeeper has no user
+    /// accounts: the creator of a node sets its owner.
     #[must_use]
     pub fn password(mut self, password: &str) -> Self {
         self.password = Some(password.to_owned());
         self
     }
 
-    /// Starts it, and waits until it serves. One of an ensemble does when most of the others are there.
+    /// Starts it, and waits until it serves. A member of an ensemble serves once a majority runs.
     ///
     /// # Errors
-    /// [`StartError`] says why there is none.
+    /// [`StartError`] if the server did not start.
     pub async fn start(self) -> Result<ZooKeeperServer, StartError> {
         let made = self.clone();
         let ready = Ready::ErrorLine(match self.id {
@@ -89,12 +89,12 @@ impl ZooKeeper {
         ];
         lines.extend(self.settings.iter().cloned());
         let config = dir.join("zoo.cfg");
-        // One that cannot be written is missed by the server, which says so.
+        // If the write fails, the server reports the missing file.
         std::fs::write(&config, lines.join("\n")).ok();
         if let Some(id) = self.id {
             std::fs::write(dir.join("myid"), id.to_string()).ok();
         }
-        // Of all that could write its log the first is taken: one that writes to standard error.
+        // The first logger on the class path is used, and this one writes to standard error.
         let classes = format!("{0}/slf4j-simple.jar:{0}/*", jars().display());
         let words =
             ["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dzookeeper.forceSync=no", "-cp"];
@@ -121,7 +121,7 @@ pub struct ZooKeeperServer {
 }
 
 impl ZooKeeperServer {
-    /// The user of a store, where there is a [password](ZooKeeper::password).
+    /// The user of a store, if there is a [password](ZooKeeper::password).
     pub const USER: &'static str = "app";
 
     /// The address of a store on it.
@@ -131,7 +131,7 @@ impl ZooKeeperServer {
         format!("zookeeper://{}{}", login.unwrap_or_default(), self.addr())
     }
 
-    /// What it says to one of its commands of four letters, such as `mntr`; nothing if it does not answer.
+    /// Its answer to a four-letter command, such as `mntr`. Empty if it does not answer.
     #[must_use]
     pub fn ask(&self, command: &str) -> String {
         let ask = || {

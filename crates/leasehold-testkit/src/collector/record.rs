@@ -1,4 +1,4 @@
-//! What came, in plain values.
+//! The received data, as plain values.
 
 use opentelemetry_proto::tonic::{
     collector::{metrics::v1::ExportMetricsServiceRequest, trace::v1::ExportTraceServiceRequest},
@@ -17,25 +17,25 @@ pub type Attributes = BTreeMap<String, String>;
 /// A span. Identifiers are in hex, as in a `traceparent`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Span {
-    /// What it is called.
+    /// Its name.
     pub name: String,
     /// The trace it belongs to.
     pub trace: String,
     /// Itself.
     pub id: String,
-    /// The span above it; empty for a root.
+    /// The id of its parent; empty for a root.
     pub parent: String,
     /// The spans it links to: trace and span.
     pub links: Vec<(String, String)>,
     /// Its attributes.
     pub attributes: Attributes,
-    /// Those of whoever sent it.
+    /// The attributes of the resource that sent it.
     pub resource: Attributes,
     /// When it began.
     pub began: SystemTime,
     /// When it ended.
     pub ended: SystemTime,
-    /// What went wrong, if its status says so.
+    /// The error message, if its status is an error.
     pub error: Option<String>,
 }
 
@@ -48,13 +48,13 @@ pub struct Point {
     pub unit: String,
     /// The labels.
     pub labels: Attributes,
-    /// The value; of a histogram, the sum.
+    /// The value. For a histogram, this is the sum.
     pub value: f64,
-    /// Of a histogram, how many were recorded.
+    /// The number of values in a histogram.
     pub count: u64,
-    /// Of a histogram, its bounds.
+    /// The bucket bounds of a histogram.
     pub bounds: Vec<f64>,
-    /// Who sent it.
+    /// The instance that sent it.
     pub instance: String,
 }
 

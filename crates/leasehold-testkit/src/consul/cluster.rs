@@ -19,12 +19,12 @@ impl ConsulCluster {
     pub async fn start() -> Result<Self, StartError> {
         let ports = [free_port()?, free_port()?, free_port()?];
         let server = |port| Consul { peers: Some(Peers { port, all: ports }), ..Consul::new() };
-        // None of them serves before the others are there.
+        // They start together, because none serves before the others run.
         let servers = try_join_all(ports.map(|port| server(port).start())).await?;
         Ok(Self { servers })
     }
 
-    /// Which of them is the leader, according to the one that is `asked`. `None` if it knows none, or does not answer.
+    /// The index of the leader, according to the server `asked`. `None` if that server knows no leader, or does not answer.
     #[must_use]
     pub fn leader(&self, asked: usize) -> Option<usize> {
         let peers = self.servers[asked].ask(&["operator", "raft", "list-peers"]).stdout;

@@ -21,7 +21,7 @@ impl EtcdCluster {
         let all: Vec<_> = ports.iter().map(|port| format!("m{port}=http://127.0.0.1:{port}")).collect();
         let all = all.join(",");
         let member = |port| Etcd { peers: Some((format!("m{port}"), port, all.clone())), ..Etcd::new() };
-        // None of them serves before the others are there.
+        // They start together, because none serves before the others run.
         let members = try_join_all(ports.map(|port| member(port).start())).await?;
         Ok(Self { members })
     }

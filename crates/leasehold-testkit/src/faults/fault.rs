@@ -1,4 +1,4 @@
-//! What can happen to one request.
+//! The faults of a single request.
 
 use leasehold_core::StoreErrorKind;
 use std::time::Duration;
@@ -13,25 +13,24 @@ pub enum Fault {
     Slow(Duration),
     /// The store carries it out at once, and its answer comes this much later.
     Late(Duration),
-    /// The request is lost on its way: never carried out, and its outcome is unknown to the caller.
+    /// The request is lost, and never carried out. The caller gets an unknown outcome.
     LoseRequest,
     /// The store carries it out, and the answer is lost: its outcome is unknown to the caller.
     LoseReply,
-    /// The outcome is unknown to the caller at once, and the store carries the request out this much later: one that was
-    /// stuck on its way for longer than anybody waits. Only acquire, renew and release straggle; the requests of other
-    /// verbs are lost.
+    /// The caller gets an unknown outcome at once, and the store carries the request out this much later, as if it had been
+    /// stuck in the network. This applies to acquire, renew and release. Requests of other verbs are lost.
     Straggle(Duration),
-    /// The request is lost, and nobody ever answers.
+    /// The request is lost, and the call never returns.
     Hang,
-    /// The store carries it out, and nobody ever answers.
+    /// The store carries it out, and the call never returns.
     HangAfter,
-    /// The store refuses: certainly nothing was changed.
+    /// The store refuses, and nothing is changed.
     Error(StoreErrorKind),
     /// The store's client panics before it sends anything.
     Panic,
-    /// The store carries it out, and what it says is left is so many times what is left: a clock that runs at another
-    /// rate, or was set. Only acquire and renew tell what is left; other verbs are not touched.
+    /// The store carries it out, and multiplies the remaining time in its answer by this factor, like a clock that drifts
+    /// or was set. This affects only acquire and renew.
     Skew(f64),
-    /// A watch or an inbox opens as usual, and never shows anything. Other verbs are not touched.
+    /// A watch or an inbox opens as usual, but never delivers anything. Other verbs are not affected.
     Deaf,
 }

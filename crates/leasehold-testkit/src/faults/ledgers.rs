@@ -1,4 +1,4 @@
-//! The ledgers of schedules, behind faults.
+//! Injects faults into the requests for the ledgers of schedules.
 
 use super::FaultyStore;
 use leasehold_core::{

@@ -1,4 +1,4 @@
-//! Which request meets which fault, and how many requests there were.
+//! Decides which request gets which fault, and counts the requests.
 
 use super::Fault;
 use leasehold_core::Verb;
@@ -8,10 +8,10 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-/// The plan of a [`FaultyStore`](super::FaultyStore), and its count. Clones share one plan.
+/// The faults that a [`FaultyStore`](super::FaultyStore) injects, and its request counts. Clones share one plan.
 ///
-/// For each request the first that applies decides: the verb's script, then what always happens to the verb, then
-/// the seeded mix; else nothing happens.
+/// For each request, the first of these that applies decides: the verb's script, the verb's permanent fault, the seeded
+/// mix. Otherwise there is no fault.
 #[derive(Debug, Clone, Default)]
 pub struct Faults {
     plan: Arc<Mutex<Plan>>,
@@ -20,9 +20,9 @@ pub struct Faults {
 /// Faults drawn at random, the same for the same seed and the same order of requests.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Mix {
-    /// Repeats the draws.
+    /// The seed of the random draws.
     pub seed: u64,
-    /// The chance, from 0 to 1, that a request meets a fault.
+    /// The probability, from 0 to 1, that a request gets a fault.
     pub chance: f64,
     /// One of these, each as likely as the others.
     pub faults: Vec<Fault>,
@@ -38,24 +38,24 @@ struct Plan {
 }
 
 impl Faults {
-    /// The next requests of `verb` meet these, one each, after those already scripted.
+    /// The next requests of `verb` get these faults, one each, after those already scripted.
     pub fn next(&self, verb: Verb, faults: impl IntoIterator<Item = Fault>) {
         self.plan().scripts.entry(verb).or_default().extend(faults);
     }
 
-    /// Every request of `verb` meets this from now on.
+    /// Every request of `verb` gets this fault from now on.
     pub fn always(&self, verb: Verb, fault: Fault) {
         self.plan().always.insert(verb, fault);
     }
 
-    /// Every request of any verb meets this from now on: the store is gone, say.
+    /// Every request of any verb gets this fault from now on, as if the store were down.
     pub fn everything(&self, fault: &Fault) {
         for verb in VERBS {
             self.always(*verb, fault.clone());
         }
     }
 
-    /// Requests meet faults at random from now on.
+    /// Requests get random faults from now on.
     pub fn seeded(&self, mix: Mix) {
         let rng = StdRng::seed_from_u64(mix.seed);
         self.plan().mix = Some((mix, rng));
@@ -69,7 +69,7 @@ impl Faults {
         plan.mix = None;
     }
 
-    /// How many requests of `verb` there were. Each renewal of a batch is in one request.
+    /// The number of requests of `verb`. A batch of renewals counts as one.
     #[must_use]
     pub fn count(&self, verb: Verb) -> u64 {
         self.plan().counts.get(&verb).copied().unwrap_or(0)
@@ -81,7 +81,7 @@ impl Faults {
         self.plan().counts.values().sum()
     }
 
-    /// How many requests met a fault. A test whose faults were never met has shown nothing.
+    /// How many requests got a fault. Assert on it, because a test whose faults never fired proves nothing.
     #[must_use]
     pub fn met(&self) -> u64 {
         self.plan().met

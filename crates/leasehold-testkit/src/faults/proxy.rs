@@ -1,4 +1,4 @@
-//! A TCP proxy that breaks connections in every way that networks do.
+//! A TCP proxy that injects network faults.
 
 mod connection;
 mod framing;
@@ -21,10 +21,10 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 
-/// Stands between clients and one server, on a port of its own. Forwards faithfully until told otherwise; ends, with
-/// all its connections, when it is dropped.
+/// A proxy between clients and one server, on its own port. It forwards everything until a fault is set. Dropping it closes
+/// all its connections.
 ///
-/// Delays and black holes act on connections that are open as well as on those to come.
+/// Delays and black holes apply to open connections and to new ones.
 #[derive(Debug)]
 pub struct Proxy {
     addr: SocketAddr,
@@ -36,7 +36,7 @@ pub struct Proxy {
 struct Shared {
     upstream: SocketAddr,
     framing: Framing,
-    // A watch, so that a pump that sleeps or is held notices new orders at once.
+    // A watch, so that a direction that is delayed or held notices a change at once.
     orders: watch::Sender<Orders>,
     ambush: Mutex<Option<Ambush>>,
     counts: Counts,
@@ -46,7 +46,7 @@ impl Proxy {
     /// A proxy in front of `upstream`, which counts every chunk that a client sends as one command.
     ///
     /// # Errors
-    /// If no port can be had.
+    /// If no port can be bound.
     pub async fn start(upstream: SocketAddr) -> io::Result<Self> {
         Self::framed(upstream, Framing::Chunks).await
     }
@@ -54,7 +54,7 @@ impl Proxy {
     /// A proxy that knows where a command ends.
     ///
     /// # Errors
-    /// If no port can be had.
+    /// If no port can be bound.
     pub async fn framed(upstream: SocketAddr, framing: Framing) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let addr = listener.local_addr()?;
@@ -75,25 +75,24 @@ impl Proxy {
         self.addr
     }
 
-    /// Everything in this direction comes so much later. The delays of successive chunks add up, as on a narrow line.
+    /// Delays each chunk in this direction. The delays of successive chunks add up, as on a link with little bandwidth.
     pub fn delay(&self, direction: Direction, by: Duration) {
         self.order(|orders| direction.each(|way| orders.way(way).delay = by));
     }
 
-    /// Each byte in this direction comes so much later, as on a long line. Unlike those of [`Proxy::delay`], these delays
-    /// do not add up. A change also applies to the bytes that are on their way.
+    /// Delays each byte in this direction, as on a long link. Unlike those of [`Proxy::delay`], these delays do not add up.
+    /// A change also applies to the bytes that are in transit.
     pub fn latency(&self, direction: Direction, by: Duration) {
         self.order(|orders| direction.each(|way| orders.way(way).latency = by));
     }
 
-    /// Everything in this direction is swallowed, and TCP stays up: the connection is half open, or dead both ways
-    /// while each side believes in it. What was swallowed is gone for good.
+    /// Discards everything in this direction, while the TCP connections stay open. Discarded bytes are never delivered.
     pub fn blackhole(&self, direction: Direction) {
         self.order(|orders| direction.each(|way| orders.way(way).swallow = true));
     }
 
-    /// All connections that are open now are silent from now on, both ways and for good, while TCP stays up; new ones work. So it is
-    /// behind a firewall that has forgotten them.
+    /// Silences all open connections permanently and in both directions, while they stay open. New connections work. A
+    /// firewall that has lost its state has this effect.
     pub fn forget(&self) {
         self.order(|orders| orders.forgotten += 1);
     }
@@ -104,7 +103,8 @@ impl Proxy {
         self.order(|orders| direction.each(|way| orders.way(way).hold = true));
     }
 
-    /// Every connection may carry so many more bytes in this direction; then it is closed, in the middle of a message.
+    /// Every connection may carry this many more bytes in this direction. Then it is closed, even in the middle of a
+    /// message.
     pub fn truncate(&self, direction: Direction, after: usize) {
         self.order(|orders| {
             direction.each(|way| orders.way(way).truncate = Some(after));
@@ -117,7 +117,7 @@ impl Proxy {
         self.order(|orders| orders.generation += 1);
     }
 
-    /// New connections are reset as soon as they are made, as by a server that has no room.
+    /// Resets new connections at once, as an overloaded server does.
     pub fn refuse(&self) {
         self.order(|orders| orders.refuse = true);
     }
@@ -128,31 +128,31 @@ impl Proxy {
         self.order(|orders| (orders.turn_away, orders.answer) = (connections, answer.into()));
     }
 
-    /// The `k`th command from now, over all connections, reaches the server; right then its connection is reset, so that
-    /// nobody can tell whether it was carried out. `k` counts from 1.
+    /// The `k`th command from now, over all connections, reaches the server, and then its connection is reset. So the
+    /// client cannot know whether it was carried out. `k` counts from 1.
     pub fn cut_after_command(&self, k: u64) {
         self.cut_after(k, "");
     }
 
-    /// As [`Proxy::cut_after_command`], for the `k`th command that holds these bytes anywhere, in letters of either case:
-    /// the name of a command, or a key. The proxy must know where a command ends.
+    /// As [`Proxy::cut_after_command`], for the `k`th command that contains `word`, such as the name of a command or a key.
+    /// Case is ignored. The proxy needs a framing that finds the end of a command.
     pub fn cut_after(&self, k: u64, word: &str) {
         self.lie_in_wait(Ambush { left: k, lose_reply: false, word: word.into() });
     }
 
-    /// The `k`th command from now, over all connections, is carried out: its reply comes back to the proxy and is
-    /// swallowed, and the connection is reset. `k` counts from 1.
+    /// The `k`th command from now, over all connections, is carried out. The proxy discards its reply, and resets the
+    /// connection. `k` counts from 1.
     pub fn lose_reply(&self, k: u64) {
         self.lose_reply_to(k, "");
     }
 
-    /// As [`Proxy::lose_reply`], for the `k`th command that holds these bytes anywhere, in letters of either case. Replies
-    /// to earlier commands of that connection that are not back yet are lost with it.
+    /// As [`Proxy::lose_reply`], for the `k`th command that contains `word`. Case is ignored. Outstanding replies to
+    /// earlier commands of that connection are lost too.
     pub fn lose_reply_to(&self, k: u64, word: &str) {
         self.lie_in_wait(Ambush { left: k, lose_reply: true, word: word.into() });
     }
 
-    /// Ends all faults. What was held is delivered; what was swallowed is gone.
+    /// Ends all faults. Held bytes are delivered, but discarded ones are not.
     pub fn heal(&self) {
         *self.shared.ambush.lock().unwrap_or_else(PoisonError::into_inner) = None;
         self.order(Orders::heal);
@@ -164,13 +164,13 @@ impl Proxy {
         Counts::read(&self.shared.counts.connections)
     }
 
-    /// How many commands reached the server, or were swallowed on their way.
+    /// How many commands reached the server, or were discarded on their way.
     #[must_use]
     pub fn commands(&self) -> u64 {
         Counts::read(&self.shared.counts.commands)
     }
 
-    /// How many bytes were swallowed. A test whose black hole swallowed nothing has shown nothing.
+    /// How many bytes were discarded. Assert on it, because a black hole that discarded nothing proves nothing.
     #[must_use]
     pub fn swallowed(&self) -> u64 {
         Counts::read(&self.shared.counts.swallowed)
@@ -207,7 +207,7 @@ async fn listen(listener: TcpListener, shared: Arc<Shared>) {
                 open.spawn(connection::serve(client, shared.clone()));
                 while open.try_join_next().is_some() {}
             }
-            // Out of descriptors, for one: it passes when connections end.
+            // For example, no file descriptor is left. That ends when connections close.
             Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
         }
     }

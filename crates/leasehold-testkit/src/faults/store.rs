@@ -14,13 +14,13 @@ use std::{
 
 /// Any store, with faults between it and its caller. Time is tokio's, so a paused test clock moves the delays too.
 ///
-/// An answer that is lost is `Unknown` where the verb knows that outcome, and an error where it does not.
+/// A lost answer becomes `Unknown` if the verb has that outcome, and an error otherwise.
 #[derive(Debug)]
 pub struct FaultyStore {
     pub(super) store: SharedStore,
     capabilities: Capabilities,
     faults: Faults,
-    // The feeds and slots of deaf watches and inboxes: dropped, they would end, and an end is a sign of life.
+    // The senders of deaf watches and inboxes. Dropping them would end the streams, which the reader would notice.
     deaf: Mutex<Vec<Box<dyn std::any::Any + Send>>>,
 }
 
@@ -41,8 +41,8 @@ impl FaultyStore {
         (Arc::new(faulty), faults)
     }
 
-    /// Carries out a request as the plan says; one that is to be lost is not even made. `failed(error, perhaps)` is the
-    /// answer for a failure: `perhaps` if the request may have been carried out.
+    /// Carries out a request under its planned fault. A request that is to be lost is never made. `failed(error, perhaps)`
+    /// builds the answer for a failure, where `perhaps` means that the request may have been carried out.
     pub(super) async fn around<'f, T>(
         &'f self,
         verb: Verb,
@@ -53,7 +53,7 @@ impl FaultyStore {
         self.around_or_later(verb, lease, request, std::future::ready(()), failed).await
     }
 
-    /// The same for a request that may straggle: `later` is the same request once more, on its own.
+    /// The same for a request that may straggle. `later` is an independent copy of the request.
     async fn around_or_later<'f, T>(
         &'f self,
         verb: Verb,

@@ -35,7 +35,7 @@ async fn stale(resource: &impl Resource, mark: &Mark, number: u64, highest: u64)
 }
 
 pub async fn an_equal_or_a_higher_fence_is_accepted(resource: impl Resource) {
-    // The clock of a server, in milliseconds, is where most fences come from.
+    // Most fences are the time of a server in milliseconds.
     for number in [1, 1, 2, 9, 10, 10, 100, 1_790_000_000_000, 1_790_000_000_001] {
         accepted(&resource, &invoices(), number).await;
     }
@@ -44,7 +44,7 @@ pub async fn an_equal_or_a_higher_fence_is_accepted(resource: impl Resource) {
 /// I1.
 pub async fn a_lower_fence_is_told_the_highest_and_changes_nothing(resource: impl Resource) {
     accepted(&resource, &invoices(), 10).await;
-    // As text, 9 is above 10. And no refusal lowers the mark.
+    // Compared as text, 9 would be above 10. A refusal must not lower the mark either.
     for number in [9, 1, 9] {
         stale(&resource, &invoices(), number, 10).await;
     }
@@ -114,7 +114,7 @@ pub async fn marks_with_odd_names_are_apart(resource: impl Resource) {
         ("e\u{301}", "x"),
         ("é", "x"),
     ];
-    // Falling, so that any two that are one refuse the later.
+    // The fences fall, so if two names shared a mark, the later write would be refused.
     let numbered = || names.iter().zip((1..=names.len() as u64).rev());
     for ((of, lease), number) in numbered() {
         accepted(&resource, &mark(of, lease), number).await;
@@ -131,7 +131,7 @@ pub async fn writers_at_once_leave_what_the_highest_fence_wrote(resource: impl R
     let writers: Vec<_> = (0..HIGHEST)
         .map(|n| {
             let resource = resource.clone();
-            // Up and down again.
+            // The fences rise and fall.
             let number = 1 + (n * 7) % HIGHEST;
             tokio::spawn(async move {
                 match resource.write(&invoices(), &fence(number), number).await {
@@ -142,7 +142,7 @@ pub async fn writers_at_once_leave_what_the_highest_fence_wrote(resource: impl R
                     Err(FencedError::Stale(stale)) => {
                         assert!(stale.presented == fence(number) && stale.highest > fence(number), "{stale}");
                     }
-                    // Two in each other's way.
+                    // Concurrent writers may conflict.
                     Err(FencedError::Failed(_)) if number != HIGHEST => {}
                     Err(error) => panic!("{error}"),
                 }
@@ -213,7 +213,7 @@ async fn halfway(counter: impl Counter, trouble: Trouble) {
             _ => ours.write(&invoices(), &fence(8), 100).await,
         }
     });
-    // The successor may pass or wait. This time only gives a wrong adapter its chance.
+    // The successor may pass or wait. This time only gives a faulty adapter the chance to show its fault.
     let passed = tokio::time::timeout(Duration::from_millis(300), &mut new).await;
     control.finish().await;
     let old = old.await;

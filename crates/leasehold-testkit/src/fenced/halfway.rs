@@ -1,4 +1,4 @@
-//! Writes that a test can hold up between their read and their write.
+//! Writes that a test can pause between their read and their write.
 
 use super::Resource;
 use leasehold_core::{FencedError, Mark, Writer};
@@ -16,14 +16,14 @@ pub trait Counter: Resource {
         halfway: Halfway,
     ) -> impl Future<Output = Result<(), FencedError>> + Send;
 
-    /// Takes from a writer that is halfway what keeps others out: its session, its gate. The default is for resources that have nothing
-    /// to lose but the writer's term, which the suite ends itself.
+    /// Removes what excludes other writers while this one is halfway, such as its session or its gate. The default is for
+    /// resources that rely only on the writer's term, which the suite ends itself.
     fn lose_guard(&self, _mark: &Mark) -> impl Future<Output = ()> + Send {
         async {}
     }
 }
 
-/// The point at which a test holds up a write.
+/// The point at which a test pauses a write.
 #[derive(Debug, Clone)]
 pub struct Halfway {
     reached: watch::Sender<()>,

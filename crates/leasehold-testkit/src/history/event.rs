@@ -1,4 +1,4 @@
-//! One thing that happened, on one monotonic clock.
+//! The events of a history.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,9 +12,9 @@ pub struct Event {
     pub at: u64,
     /// Which lease.
     pub lease: String,
-    /// Who says so; for the store and the resource, whom it concerns.
+    /// The replica that reports it. For events of the store and the resource, the replica that they concern.
     pub replica: String,
-    /// Under which fence; 0 where there is none.
+    /// The fence of the term, or 0 if there is none.
     pub fence: u64,
     /// What.
     #[serde(flatten)]
@@ -45,7 +45,7 @@ pub enum What {
     WorkerBegan,
     /// The worker of a term was joined.
     WorkerEnded,
-    /// A worker was at work from `from` to this event.
+    /// A worker was running from `from` until this event.
     Worked {
         /// When it began.
         from: u64,
@@ -64,23 +64,23 @@ pub enum What {
         /// Whether it leaves a note.
         note: bool,
     },
-    /// Whoever handed its lease over knows that somebody else leads now, under this fence.
+    /// The leader of a handoff knows that another replica leads now, under this fence.
     HandedOver,
     /// The store keeps a claim, by its own clock, unless it is renewed or ended.
     Held {
         /// The expiry.
         until: u64,
-        /// What made it so.
+        /// The request that caused it.
         by: Step,
     },
     /// The store ended a claim before its expiry.
     Vacated,
-    /// The store may have ended a claim from now on though its holder lives: somebody else asked for that, or the store lost sight of
-    /// the session that the claim ends with.
+    /// The store may have ended a claim from now on, although its holder is alive: a release was forced, or the store lost
+    /// the session of its crash witness.
     Revoked,
     /// A replica wants the lease.
     Wanted,
-    /// A replica wants it no more, or is not able to want it.
+    /// A replica no longer wants the lease, or cannot campaign.
     Unwanted,
     /// The process of a replica was stopped by the operating system.
     Paused,
@@ -90,7 +90,7 @@ pub enum What {
     Healed,
 }
 
-/// What made a claim live, or live longer.
+/// What began or extended a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
@@ -98,7 +98,7 @@ pub enum Step {
     Grant,
     /// The same attempt asked again.
     Repeat,
-    /// A new term, of an attempt whose term had ended: nobody waits for it any more.
+    /// A new term for an attempt whose term had already ended. No replica waits for it.
     Revival,
     /// A renewal.
     Renewal,

@@ -6,8 +6,8 @@ use super::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// Checks every vacancy after all faults have ended ([`What::Healed`]): it must not last longer than `bound` while at
-/// least one replica wants the lease and nothing keeps it from asking. `until` is the end of the observation.
+/// Checks every vacancy after all faults have ended ([`What::Healed`]). It must not last longer than `bound` while at least
+/// one replica wants the lease and is able to ask for it. `until` is the end of the observation.
 #[must_use]
 pub fn check(history: &[Event], bound: Duration, until: u64) -> Vec<Violation> {
     let Some(healed) = history.iter().find(|event| event.what == What::Healed) else {
@@ -15,7 +15,7 @@ pub fn check(history: &[Event], bound: Duration, until: u64) -> Vec<Violation> {
     };
     let mut violations = Vec::new();
     for events in by_lease(history).into_values() {
-        // Since when somebody has wanted it without a break.
+        // Tracks since when the lease has been wanted without interruption.
         let mut wanting: BTreeMap<&str, bool> = BTreeMap::new();
         let mut demand: Vec<(u64, u64)> = Vec::new();
         for event in &events {

@@ -27,7 +27,7 @@ pub fn check(history: &[Event]) -> Vec<Violation> {
 
 fn among_replicas(events: &[&Event]) -> Vec<Violation> {
     let sent = |event: &Event| if let What::Granted { sent, .. } = event.what { Some(sent) } else { None };
-    // By their answers, and again by their requests.
+    // Sorted once by the time of the answer, and once by that of the request.
     let answers: Vec<&Event> = events.iter().copied().filter(|event| sent(event).is_some()).collect();
     let mut requests = answers.clone();
     requests.sort_by_key(|event| sent(event));

@@ -5,7 +5,7 @@ use super::{
     terms::{by_lease, claims},
 };
 
-/// Checks the claims as the store told them.
+/// Checks the claims that the store reported.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let mut violations = Vec::new();

@@ -3,8 +3,8 @@
 use super::{Event, Violation, What, terms::Pauses};
 use std::{collections::HashMap, time::Duration};
 
-/// How long after its renewer a worker may be seen at work: the time in which an operating system surely schedules the
-/// thread that ends it.
+/// How long a worker may still run after its renewer has ended. The operating system needs this time to schedule the thread
+/// that ends it.
 pub const SLACK: Duration = Duration::from_millis(50);
 
 /// Checks that no work of a term ends later than [`SLACK`] after its renewer, except over a pause.

@@ -1,10 +1,10 @@
-//! **I7**: an unknown outcome is never treated as success, nor keeps a claim alive that nobody knows of.
+//! **I7**: an unknown outcome is never treated as success, and keeps no claim alive that its replica does not know of.
 
 use super::{Event, Step, Violation, What};
 use std::collections::HashSet;
 
-/// Checks that nobody works, or renews, under a fence that it was never told, and that the store begins no second term
-/// of an attempt: a request that comes that late is nobody's wish any more.
+/// Checks that no replica works or renews under a fence that it never received. Also checks that the store begins no second
+/// term for an attempt, because no replica waits for such a late request.
 #[must_use]
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let mut known: HashSet<(&str, &str, u64)> = HashSet::new();

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 pub fn check(history: &[Event]) -> Vec<Violation> {
     let mut violations = Vec::new();
     for events in by_lease(history).into_values() {
-        // The term before each, by the store.
+        // The predecessor of each term, according to the store.
         let mut before: HashMap<u64, u64> = HashMap::new();
         let mut last = None;
         let mut left: HashMap<u64, &Event> = HashMap::new();

@@ -14,10 +14,10 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Opens or makes the file.
+    /// Opens or creates the file.
     ///
     /// # Errors
-    /// Those of opening a file.
+    /// If the file cannot be opened.
     pub fn append(path: impl AsRef<Path>) -> io::Result<Self> {
         Ok(Self { file: OpenOptions::new().append(true).create(true).open(path)? })
     }
@@ -25,17 +25,17 @@ impl Journal {
     /// Writes one event.
     ///
     /// # Errors
-    /// Those of writing to a file.
+    /// If the file cannot be written.
     pub fn write(&self, event: &Event) -> io::Result<()> {
         let mut line = serde_json::to_vec(event)?;
         line.push(b'\n');
         (&self.file).write_all(&line)
     }
 
-    /// Reads a history, ordered by time. A last line without its newline is left out: its writer was killed at it.
+    /// Reads a history, ordered by time. A last line without a newline is ignored, because its writer was killed halfway.
     ///
     /// # Errors
-    /// Those of reading a file; a line that is no event is an error that names its number.
+    /// If the file cannot be read, or a line is not an event. The error names the line's number.
     pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<Event>> {
         let mut reader = BufReader::new(File::open(path)?);
         let mut events: Vec<Event> = Vec::new();

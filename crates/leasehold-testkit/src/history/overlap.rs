@@ -1,4 +1,4 @@
-//! Two at work at once.
+//! Finds work of two terms that ran at the same time.
 
 use super::{
     Event, Violation, What,
@@ -26,7 +26,7 @@ pub fn overlaps(history: &[Event]) -> Vec<Overlap<'_>> {
         };
         let mut work: Vec<_> = events.into_iter().filter_map(|event| Some((span(event)?, event))).collect();
         work.sort_by_key(|((from, _), _)| *from);
-        // Those that have not ended when the next begins. Few at any time, unless everything is broken.
+        // The stretches that have not ended when the next begins. There are few, unless everything is broken.
         let mut open: Vec<((u64, u64), &Event)> = Vec::new();
         for (span, event) in work {
             open.retain(|((_, to), _)| *to > span.0);

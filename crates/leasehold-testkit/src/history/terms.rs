@@ -1,4 +1,4 @@
-//! What several checkers need of a history: claims by the store's clock, and pauses.
+//! Parts of a history that several checkers need: the claims by the store's clock, and the pauses.
 
 use super::{Event, Step, What};
 use std::collections::BTreeMap;
@@ -26,14 +26,15 @@ pub(super) fn by_lease(history: &[Event]) -> BTreeMap<&str, Vec<&Event>> {
 /// The claims of one lease, in the order of their grants.
 pub(super) fn claims<'a>(events: &[&'a Event]) -> Vec<Claimed<'a>> {
     let mut claims: Vec<Claimed<'a>> = Vec::new();
-    // Since when each was revoked, at the earliest: whoever did it knows when he had begun, and the holder may have learned of its
-    // grant, or have sent a last renewal, after that.
+    // The earliest moment at which each claim was revoked. A revocation is stamped when it begins, so the holder may have
+    // learned of its grant, or sent a last renewal, after that.
     let revoked: BTreeMap<u64, u64> = events
         .iter()
         .filter(|event| event.what == What::Revoked)
         .map(|event| (event.fence, event.at))
         .collect();
-    // Fences increase as a rule, so the claim meant is almost always the last; a broken store is what we look for.
+    // Fences normally increase, so the matching claim is almost always the last. With a broken store it may be an earlier
+    // one.
     for event in events {
         let open = claims.iter_mut().rev().find(|claim| claim.fence == event.fence && claim.end > event.at);
         let is_over = revoked.get(&event.fence).is_some_and(|at| *at <= event.at);

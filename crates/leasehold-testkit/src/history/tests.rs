@@ -1,4 +1,4 @@
-//! A sound history passes; each planted violation is caught, by the invariant that it breaks.
+//! A correct history passes, and each planted violation is reported under the invariant that it breaks.
 
 use super::{Event, Journal, Step, Traffic, What, i10_progress, overlap, safety};
 use std::{io::Write, time::Duration};
@@ -13,7 +13,7 @@ fn wrote(at: u64, replica: &str, fence: u64, seq: u64, accepted: bool) -> Event 
     event(at, replica, fence, What::Wrote { resource: "file".into(), seq, accepted })
 }
 
-/// One term: granted at `at` for 1,000 ms, trusted for 900, at work for 100, and what comes then.
+/// One term: granted at `at` for 1,000 ms, trusted for 900 ms, and working for 100 ms.
 fn term(at: u64, replica: &str, fence: u64, seq: u64, inherited: Option<u64>) -> Vec<Event> {
     vec![
         event(at, replica, fence, What::Held { until: (at + 1000) * MS, by: Step::Grant }),
@@ -43,7 +43,7 @@ fn sound() -> Vec<Event> {
     history
 }
 
-/// Which invariants a sound history breaks once `plant` has been at it.
+/// The invariants that a correct history breaks after `plant` has changed it.
 fn caught(plant: impl FnOnce(&mut Vec<Event>)) -> Vec<&'static str> {
     let mut history = sound();
     plant(&mut history);
@@ -67,7 +67,7 @@ fn a_claim_that_was_revoked_excuses_its_holder_until_it_hears_of_it() {
         h.extend(term(3050, "e", 8, 6, None));
     };
     assert_eq!(caught(both), ["I3", "overlap"]);
-    // He had asked for it before the holder knew that it holds the lease, and a renewal was on its way.
+    // The revocation began before the holder knew of its grant, and a renewal was in flight.
     for at in [2990, 3040] {
         let renewal = event(3042, "d", 7, What::Held { until: 4042 * MS, by: Step::Renewal });
         assert_eq!(caught(|h| (both(h), revoked(h, at), h.push(renewal)).0), [""; 0]);
@@ -92,7 +92,7 @@ fn i2_catches_a_fence_that_does_not_increase() {
     assert_eq!(caught(again(4)), ["I2"]);
     assert_eq!(caught(again(2)), ["I2"]);
     assert_eq!(caught(again(9)), [""; 0]);
-    // Without the store's account the replicas' own suffices.
+    // The events of the replicas suffice, without those of the store.
     let told = |h: &mut Vec<Event>| {
         h.retain(|event| !matches!(event.what, What::Held { .. } | What::Vacated));
         h.push(event(3002, "d", 2, What::Granted { sent: 2990 * MS, inherited: None }));
@@ -199,7 +199,7 @@ fn i10_catches_a_vacancy_that_is_not_filled() {
     let violations = check(&sound(), 3000);
     assert_eq!(violations.len(), 1, "nobody came after the last expiry: {violations:?}");
     assert_eq!(violations[0].invariant, "I10");
-    // Nobody wanted it: then it may stay vacant.
+    // A lease that no replica wants may stay vacant.
     let mut unwanted = sound();
     unwanted.extend([event(2300, "a", 0, What::Unwanted), event(2300, "b", 0, What::Unwanted)]);
     assert_eq!(check(&unwanted, 9000), []);

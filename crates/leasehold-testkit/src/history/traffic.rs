@@ -6,7 +6,7 @@ use super::{
 };
 use std::collections::BTreeSet;
 
-/// How much of what happened, or must have happened at least.
+/// Counts of events: those that happened, or the least that a test requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Traffic {
     /// Terms that began.
@@ -15,7 +15,7 @@ pub struct Traffic {
     pub takeovers: usize,
     /// Terms that began after one that was not given up by its holder.
     pub expiries: usize,
-    /// Handoffs whose leader learned who leads now.
+    /// Handoffs whose leader learned of its successor's term.
     pub handovers: usize,
     /// Writes that a resource accepted.
     pub accepted: usize,
@@ -27,11 +27,11 @@ pub struct Traffic {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("too little happened to prove anything: {what} were {found}, at least {needed} are needed")]
 pub struct Vacuous {
-    /// What was too little.
+    /// The kind of event that was too rare.
     pub what: &'static str,
-    /// How much of it there was.
+    /// How many there were.
     pub found: usize,
-    /// How much there must be.
+    /// How many are required.
     pub needed: usize,
 }
 
@@ -52,7 +52,7 @@ impl Traffic {
                 traffic.takeovers += usize::from(pair[0].grant.replica != pair[1].grant.replica);
                 traffic.expiries += usize::from(!released.contains(&pair[0].fence));
             }
-            // A history without the store's own view is counted by what its replicas were told.
+            // Without events of the store, the events of the replicas are counted.
             if claims.is_empty() {
                 let granted = |event: &&&Event| matches!(event.what, What::Granted { .. });
                 let terms: Vec<_> = events.iter().filter(granted).collect();
@@ -72,10 +72,10 @@ impl Traffic {
         traffic
     }
 
-    /// Fails a history in which there was less of anything than in `self`.
+    /// Fails if any count of the history is below that in `self`.
     ///
     /// # Errors
-    /// [`Vacuous`] names the first thing of which there was too little.
+    /// [`Vacuous`] names the first count that is too low.
     pub fn check(self, history: &[Event]) -> Result<Self, Vacuous> {
         let found = Self::of(history);
         self.reached_by(found)?;
@@ -85,7 +85,7 @@ impl Traffic {
     /// As [`Traffic::check`], for what was counted before.
     ///
     /// # Errors
-    /// [`Vacuous`] names the first thing of which there was too little.
+    /// [`Vacuous`] names the first count that is too low.
     pub fn reached_by(self, found: Self) -> Result<(), Vacuous> {
         let pairs = [
             ("grants", found.grants, self.grants),

@@ -1,4 +1,4 @@
-//! The objects, and what has happened to them.
+//! The objects, and the history of their changes.
 
 use super::{
     refusal::{Answer, Refusal},
@@ -28,7 +28,7 @@ struct All {
     /// The number of the last change.
     version: u64,
     history: Vec<Arc<Happened>>,
-    /// What happened up to here is not told any more.
+    /// Changes up to this version are no longer available to watches.
     forgotten: u64,
 }
 
@@ -49,7 +49,7 @@ impl Objects {
         self.all().objects.get(name).cloned().ok_or_else(|| Refusal::not_found(name))
     }
 
-    /// Those that are selected, and the state in which they are so.
+    /// The selected objects, and the version of that list.
     pub(super) fn list(&self, selector: &Selector) -> (u64, Vec<Value>) {
         let all = self.all();
         (all.version, all.objects.values().filter(|object| selector.selects(object)).cloned().collect())
@@ -76,7 +76,7 @@ impl Objects {
         Ok(self.put(&mut all, object))
     }
 
-    /// The object as it is now, and whether the update has made it.
+    /// Returns the new object, and whether the update has created it.
     pub(super) fn update(&self, name: &str, mut object: Value, manager: &str) -> Answer<(Value, bool)> {
         if self::name(&object) != name {
             let message = format!(
@@ -90,7 +90,7 @@ impl Objects {
         let given = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
         let (version, uid) = (given("resourceVersion"), given("uid"));
         let Some(before) = all.objects.get(name) else {
-            // An update may make a lease, but not one that it knows by its uid.
+            // An update may create a lease, unless it names a uid.
             if !uid.is_empty() {
                 return Err(Refusal::other_uid(name, &uid, ""));
             }
@@ -135,7 +135,7 @@ impl Objects {
         )
     }
 
-    /// What happened after a state.
+    /// The changes after a version.
     pub(super) fn since(&self, version: u64) -> Answer<Vec<Arc<Happened>>> {
         let all = self.all();
         if version < all.forgotten {
@@ -150,7 +150,7 @@ impl Objects {
 
     pub(super) fn forget_history(&self) {
         let mut all = self.all();
-        // So that whoever knows the present state is late, too.
+        // This makes a watch from the present version too old as well.
         all.version += 1;
         all.forgotten = all.version;
         all.history.clear();

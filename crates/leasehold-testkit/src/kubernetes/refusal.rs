@@ -1,4 +1,4 @@
-//! What the server refuses, in the words of the real one.
+//! The refusals of the server, with the messages of the real one.
 
 use axum::{
     body::Body,
@@ -28,7 +28,7 @@ impl Refusal {
         Self(status)
     }
 
-    /// It is about one lease.
+    /// A refusal that concerns one lease.
     fn of(code: u16, reason: &str, name: &str, message: String) -> Self {
         let mut details = json!({ "group": "coordination.k8s.io", "kind": "leases" });
         if !name.is_empty() {
@@ -65,7 +65,7 @@ impl Refusal {
         Self::of(409, "Conflict", name, message)
     }
 
-    /// An update of an object that was removed, and perhaps made anew.
+    /// An update of an object that was removed, and perhaps created again.
     pub(super) fn other_uid(name: &str, wanted: &str, is: &str) -> Self {
         let why = format!(
             "StorageError: invalid object, Code: 4, Key: /registry/leases/default/{name}, ResourceVersion: 0, AdditionalErrorMsg: \
@@ -74,7 +74,7 @@ impl Refusal {
         Self::conflict(name, &why)
     }
 
-    /// A removal of an object that is another one.
+    /// A deletion whose precondition does not match the object.
     pub(super) fn precondition(name: &str, what: &str, wanted: &str, is: &str) -> Self {
         let perhaps = if what == "UID" { "been deleted and then recreated" } else { "been modified" };
         let message = format!(
@@ -89,7 +89,7 @@ impl Refusal {
         Self::new(500, "", message.into(), Value::Null)
     }
 
-    /// One thing in an object that cannot be.
+    /// An invalid field of an object.
     pub(super) fn invalid(name: &str, field: &str, problem: &str) -> Self {
         let message = format!("Lease.coordination.k8s.io {name:?} is invalid: {field}: {problem}");
         let cause = json!([{ "reason": "FieldValueInvalid", "message": problem, "field": field }]);
@@ -98,7 +98,7 @@ impl Refusal {
         Self::new(422, "Invalid", message, details)
     }
 
-    /// An update that does not say of what.
+    /// An update without a resource version.
     pub(super) fn unversioned(name: &str) -> Self {
         let (field, problem) =
             ("metadata.resourceVersion", "Invalid value: 0x0: must be specified for an update");

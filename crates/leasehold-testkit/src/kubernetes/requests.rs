@@ -1,4 +1,4 @@
-//! Requests: who asks, whether he may, and who answers.
+//! Authenticates, authorizes and routes requests.
 
 use super::{
     objects::Objects,
@@ -21,7 +21,7 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Who may do what, and what was done.
+/// The allowed verbs, and the counts of requests.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     // `None`: everything.
@@ -74,7 +74,7 @@ async fn answer(
     headers: HeaderMap,
     body: String,
 ) -> Response {
-    // A sender that is gone has closed nothing.
+    // A dropped sender counts as an open gate.
     let _ = server.gate.is_closed.subscribe().wait_for(|closed| !closed).await;
     let token = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     if token.and_then(|value| value.strip_prefix("Bearer ")) != Some(super::KubernetesServer::TOKEN) {
@@ -104,7 +104,7 @@ fn read(body: &str) -> Answer<Value> {
     read.map_err(|error| Refusal::bad(format!("the object provided is unrecognized: {error}")))
 }
 
-/// Who writes, by his own name.
+/// The field manager that the client names.
 fn manager(parameters: &Parameters) -> &str {
     parameters.get("fieldManager").map_or("unknown", String::as_str)
 }

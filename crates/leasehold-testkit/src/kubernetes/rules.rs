@@ -1,9 +1,9 @@
-//! What an object must be like.
+//! The validation of objects.
 
 use super::refusal::{Answer, Refusal};
 use serde_json::{Map, Value};
 
-/// So much text is taken in the annotations of an object.
+/// The limit of an object's annotations, in bytes.
 const ANNOTATIONS: usize = 256 * 1024;
 
 /// Refuses what the real server refuses of a lease.
@@ -91,7 +91,7 @@ fn is_qualified(name: &str) -> bool {
     prefix.is_none_or(is_subdomain) && !name.is_empty() && is_label(name)
 }
 
-/// With six digits behind the second, and no other number of them.
+/// Whether the time has exactly six fractional digits.
 fn is_micro_time(time: &str) -> bool {
     let zone = time.get(26..).unwrap_or_default();
     let is_zone = zone == "Z" || (zone.len() == 6 && zone.starts_with(['+', '-']));

@@ -1,4 +1,4 @@
-//! Which objects a list or a watch is about: by their labels.
+//! Label selectors of lists and watches.
 
 use super::refusal::{Answer, Refusal};
 use serde_json::Value;
@@ -18,7 +18,7 @@ enum Needs {
 
 impl Selector {
     pub(super) fn parse(text: &str) -> Answer<Self> {
-        // A comma between parentheses parts values.
+        // A comma between parentheses separates values.
         let mut depth = 0;
         let parts = text.split(|c: char| {
             depth += i32::from(c == '(') - i32::from(c == ')');

@@ -1,4 +1,4 @@
-//! A watch: changes, one a line, for as long as the client wants.
+//! A watch: sends one change per line until the client ends it.
 
 use super::{
     objects::{Happened, Objects},
@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout_at};
 
-/// So long before its end a watch tells the state up to which it has told all.
+/// This long before its end, a watch sends a bookmark with the version that it has reached.
 const BOOKMARK: Duration = Duration::from_secs(2);
 
 pub(super) struct Watch {
     pub(super) objects: Arc<Objects>,
     pub(super) selector: Selector,
-    /// All up to here is known.
+    /// The client knows all changes up to this version.
     pub(super) version: u64,
     pub(super) lasts: Duration,
     pub(super) bookmarks: bool,
@@ -32,7 +32,7 @@ impl Watch {
                 changes.borrow_and_update();
                 let happened = match watch.objects.since(watch.version) {
                     Ok(happened) => happened,
-                    // The real one says so in the answer's body, too.
+                    // The real server also reports this in the body of the answer.
                     Err(refusal) => return Some((Ok(line("ERROR", &refusal.into_value())), None)),
                 };
                 watch.version = happened.last().map_or(watch.version, |last| last.version);
@@ -56,7 +56,7 @@ impl Watch {
         })
     }
 
-    /// An object that is selected no more is gone for whoever watches those that are.
+    /// An object that no longer matches the selector is reported as deleted.
     fn told(&self, happened: &Happened) -> Option<String> {
         let selected = |object: &Option<Value>| object.clone().filter(|object| self.selector.selects(object));
         match (selected(&happened.before), selected(&happened.after)) {

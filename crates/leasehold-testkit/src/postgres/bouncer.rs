@@ -25,7 +25,7 @@ impl fmt::Display for PoolMode {
     }
 }
 
-/// What a pooler is to be like.
+/// A builder for a PgBouncer.
 #[derive(Debug, Clone)]
 pub struct PgBouncer {
     mode: PoolMode,
@@ -33,7 +33,7 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// One for everybody on this host, with as many as twenty server connections.
+    /// A pooler that accepts every client on this host, with up to twenty server connections.
     #[must_use]
     pub const fn new(mode: PoolMode) -> Self {
         Self { mode, lines: Vec::new() }
@@ -49,7 +49,7 @@ impl PgBouncer {
     /// Starts it in front of a server that asks for no password, and waits until it takes connections.
     ///
     /// # Errors
-    /// [`StartError`] says why there is none.
+    /// [`StartError`] if the pooler did not start.
     pub async fn in_front_of(self, server: &PostgresServer) -> Result<PgBouncerServer, StartError> {
         let upstream = server.addr();
         let program = reachable(&crate::needs::program("pgbouncer", "pgbouncer"))?;

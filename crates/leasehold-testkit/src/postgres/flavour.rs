@@ -55,11 +55,11 @@ fn of_debian() -> Option<PathBuf> {
     Some(all.pop()?.join("bin"))
 }
 
-/// Programs that whoever runs the servers can reach.
+/// Programs that the servers' user can execute.
 #[derive(Debug, Clone)]
 pub(super) struct Programs {
     bin: PathBuf,
-    /// As they say it themselves, such as `15.14`.
+    /// The version that they report, such as `15.14`.
     pub(super) version: String,
 }
 
@@ -78,7 +78,7 @@ impl Programs {
         self.bin.join(name)
     }
 
-    /// The data of a server that runs, to begin as its standby.
+    /// Copies the data of a running server, for a standby.
     pub(super) fn copy_of_running(&self, dir: &Path, port: u16, data: &Path) -> io::Result<()> {
         let mut copy = Command::new(self.program("pg_basebackup"));
         copy.args(["--write-recovery-conf", "--checkpoint=fast", "--wal-method=stream", "--no-sync"]);
@@ -90,7 +90,7 @@ impl Programs {
     }
 }
 
-/// Runs a program under the servers' name, to its good end.
+/// Runs a program as the servers' user, and fails unless it succeeds.
 pub(super) fn finish(command: &mut Command) -> io::Result<()> {
     output(unprivileged::run(command).current_dir("/")).map(drop)
 }

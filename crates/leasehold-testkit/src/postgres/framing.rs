@@ -2,8 +2,8 @@
 
 use crate::faults::Framing;
 
-/// For a [`Proxy`](crate::Proxy) that counts commands: whatever the client waits for an answer to is one. A statement
-/// with its text (`Query`), a whole extended query up to its `Sync`, and each step of a login.
+/// The framing for a [`Proxy`](crate::Proxy) that counts commands. A command is whatever the client awaits an answer to: a
+/// simple `Query`, a whole extended query up to its `Sync`, or a step of the login.
 #[must_use]
 pub const fn framing() -> Framing {
     Framing::Custom(first)
@@ -14,7 +14,7 @@ fn first(bytes: &[u8]) -> Option<usize> {
     loop {
         let rest = bytes.get(end..)?;
         let tag = *rest.first()?;
-        // What comes before the login has no tag; it begins with its length, which is far below 2^24.
+        // Messages before the login have no tag. They begin with their length, which is far below 2^24.
         let tagged = usize::from(tag != 0);
         let length = rest.get(tagged..tagged + 4)?;
         let length = u32::from_be_bytes(length.try_into().ok()?);

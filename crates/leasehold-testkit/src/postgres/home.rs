@@ -1,6 +1,7 @@
-//! Data of a new server: made once for each installation, kept in the system's directory for what is temporary, and copied.
+//! The data directory of a new server. It is created once for each installation, cached in the temporary directory, and
+//! copied.
 //!
-//! Making them takes a second of work, a copy less than a tenth of it. All copies have the same system identifier.
+//! Creating it takes a second, and copying it less than a tenth of that. All copies have the same system identifier.
 
 use super::{
     flavour::{Programs, finish},
@@ -10,14 +11,14 @@ use super::{
 };
 use std::{fs, io, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
-/// New data, for a server that runs under the servers' name.
+/// A new data directory that belongs to the servers' user.
 pub(super) fn new(programs: &Programs, data: &Path) -> io::Result<()> {
     let made = kept(&format!("data-{}", identity(&programs.program("postgres"))), |place| {
         let dir = place.parent().unwrap_or(place);
         unprivileged::give(dir, 0o755)?;
         let mut init = Command::new(programs.program("initdb"));
         init.args(["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C"]);
-        // Small segments: a copy is half as large.
+        // Small WAL segments halve the size of a copy.
         init.args(["--no-sync", "--no-instructions", "--wal-segsize=1"]).arg("--pgdata").arg(place);
         finish(&mut init)
     })?;
@@ -31,13 +32,13 @@ fn copy_to_owner(from: &Path, to: &Path) -> io::Result<()> {
     })
 }
 
-/// Adds lines to a file, which stays whose it is.
+/// Appends lines to a file, which keeps its owner.
 pub(super) fn append(file: &Path, lines: &[String]) -> io::Result<()> {
     let text = fs::read_to_string(file)?;
     fs::write(file, format!("{text}\n{}\n", lines.join("\n")))
 }
 
-/// Writes a file anew, which stays whose it is.
+/// Overwrites a file, which keeps its owner.
 pub(super) fn replace(file: &Path, lines: &[String]) -> io::Result<()> {
     fs::write(file, lines.join("\n") + "\n")
 }

@@ -1,4 +1,4 @@
-//! What is made once for all tests of a user on this machine: in the system's directory for what is temporary.
+//! A cache in the temporary directory, which all tests of one user on this machine share.
 
 use super::unprivileged;
 use std::{
@@ -12,7 +12,7 @@ pub(super) fn folder() -> PathBuf {
     std::env::temp_dir().join(format!("leasehold-postgres-{}", rustix::process::geteuid().as_raw()))
 }
 
-/// What `make` makes at a place, once.
+/// Returns the cached path, and calls `make` to create it if it is missing.
 pub(super) fn kept(name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
     let me = rustix::process::geteuid().as_raw();
     let all = folder();
@@ -27,7 +27,7 @@ pub(super) fn kept(name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io
     unprivileged::set_mode(&all, 0o755)?;
     let place = all.join(name);
     if !place.exists() {
-        // Aside, so that nobody sees half of it. Whoever comes second drops its own.
+        // Created elsewhere and then moved, so that no test sees half of it. The loser of a race drops its copy.
         let aside = TempDir::new_in(&all)?;
         unprivileged::set_mode(aside.path(), 0o755)?;
         make(&aside.path().join(name))?;
@@ -40,12 +40,12 @@ pub(super) fn kept(name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io
     Ok(place)
 }
 
-/// A copy of a directory, modes and all.
+/// Copies a directory, with its modes.
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     copy_each(from, to, &|_| Ok(()))
 }
 
-/// As [`copy`], and does something with each file and directory of the copy.
+/// As [`copy`], and calls `then` for each file and directory of the copy.
 pub(super) fn copy_each(from: &Path, to: &Path, then: &dyn Fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let found = fs::symlink_metadata(from)?;
     if found.is_symlink() {

@@ -29,7 +29,7 @@ pub(super) fn reachable(program: &Path) -> io::Result<PathBuf> {
     Ok(copy.join(within))
 }
 
-/// Tells one installation of a program from another.
+/// Distinguishes the installations of a program.
 pub(super) fn identity(program: &Path) -> String {
     let mut hasher = DefaultHasher::new();
     (program.canonicalize().ok(), fs::metadata(program).and_then(|file| file.modified()).ok())

@@ -12,10 +12,10 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// Its data, in its directory.
+/// The name of the data directory.
 pub(super) const DATA: &str = "data";
 
-/// Ends the sessions of all clients except `psql` of this module, waits until they are gone, and answers their number.
+/// Ends the sessions of all clients except this module's `psql`, waits until they are gone, and returns their number.
 const TERMINATE: &str = "SET search_path = pg_catalog; SET statement_timeout = '30s'; DO $$
     DECLARE pids int[] := ARRAY(SELECT pid FROM pg_stat_activity
         WHERE backend_type = 'client backend' AND application_name <> current_setting('application_name'));
@@ -40,7 +40,7 @@ const EMPTY: &str = "DO $$
       END LOOP;
     END $$; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO PUBLIC; ALTER ROLE postgres RESET ALL";
 
-/// A running server. Dropping it ends it, with what it had in memory, and removes its directory.
+/// A running server. Dropping it ends it, and removes its shared memory and its directory.
 #[derive(Debug)]
 pub struct PostgresServer {
     server: Server,
@@ -61,7 +61,7 @@ impl PostgresServer {
         self.url_at(self.addr())
     }
 
-    /// The address of a store on it that is reached by way of a proxy or a pooler.
+    /// The address of a store on it through a proxy or a pooler.
     #[must_use]
     pub fn url_at(&self, addr: SocketAddr) -> String {
         let login = self.password.as_ref().map(|password| format!(":{password}")).unwrap_or_default();
@@ -78,7 +78,7 @@ impl PostgresServer {
         )
     }
 
-    /// The address of a store on it by its socket, which lies in [`Server::dir`] and asks for no password.
+    /// The address of a store on it through its socket, which is in [`Server::dir`] and needs no password.
     #[must_use]
     pub fn socket_url(&self) -> String {
         let dir = self.dir().display().to_string().replace('/', "%2F");
@@ -91,23 +91,22 @@ impl PostgresServer {
         self.flavour
     }
 
-    /// Its version, as it says it, such as `15.14`.
+    /// The version that it reports, such as `15.14`.
     #[must_use]
     pub fn version(&self) -> &str {
         &self.programs.version
     }
 
-    /// Runs statements as the superuser on a connection of their own, and gives what they answer: a line a row, with
-    /// `|` between columns.
+    /// Runs statements as the superuser on a separate connection. Returns one line for each row, with `|` between columns.
     ///
     /// # Panics
-    /// If one fails: then the test's picture of its server is wrong.
+    /// If a statement fails.
     #[track_caller]
     pub fn sql(&self, statements: &str) -> String {
         self.try_sql(statements).unwrap_or_else(|error| panic!("{statements}\non {}: {error}", self.addr()))
     }
 
-    /// Waits until a statement answers `wanted`.
+    /// Waits until a statement returns `wanted`.
     ///
     /// # Panics
     /// As [`Self::sql`], and if it does not within [`PATIENCE`](crate::steps::PATIENCE).
@@ -118,7 +117,7 @@ impl PostgresServer {
     /// As [`Self::sql`], for a server that may be down, and for statements that it may refuse.
     ///
     /// # Errors
-    /// What the server, or else the system, said.
+    /// The error message of the server, or else of the operating system.
     pub fn try_sql(&self, statements: &str) -> Result<String, String> {
         let mut psql = Command::new(self.programs.program("psql"));
         psql.args(["--no-psqlrc", "--no-align", "--tuples-only", "--quiet", "--set=ON_ERROR_STOP=1"]);
@@ -160,7 +159,7 @@ impl PostgresServer {
         assert_eq!(self.sql("SELECT pg_promote(true, 60)"), "t", "it is no standby, or cannot be promoted");
     }
 
-    /// Waits until this standby has all that its primary has now.
+    /// Waits until this standby has replayed everything that its primary has now.
     ///
     /// # Panics
     /// If it has not within half a minute.
@@ -169,7 +168,7 @@ impl PostgresServer {
         self.until(&format!("SELECT pg_last_wal_replay_lsn() >= '{all}'"), "t").await;
     }
 
-    /// Has it end in order at once, whoever is connected, and waits for its end.
+    /// Requests a fast shutdown, which ends all sessions, and waits for it.
     pub async fn stop(&mut self) {
         self.server.end(Signal::INT).await;
     }

@@ -9,7 +9,7 @@ use std::{
     process::Command,
 };
 
-/// Under whose name they run: `None` where it is whoever runs the tests.
+/// The user that runs the servers, or `None` for the user of the tests.
 pub(super) fn user() -> Option<User> {
     rustix::process::geteuid().is_root().then(|| {
         let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
@@ -22,7 +22,7 @@ pub(super) fn user() -> Option<User> {
     })
 }
 
-/// Has a command run under that name.
+/// Makes a command run as that user.
 pub(super) fn run(command: &mut Command) -> &mut Command {
     match user() {
         Some(User { uid, gid }) => command.uid(uid).gid(gid),
@@ -30,7 +30,7 @@ pub(super) fn run(command: &mut Command) -> &mut Command {
     }
 }
 
-/// Makes a file or directory theirs, with this mode.
+/// Gives a file or directory to that user, with this mode.
 pub(super) fn give(path: &Path, mode: u32) -> io::Result<()> {
     set_mode(path, mode)?;
     match user() {
@@ -43,7 +43,7 @@ pub(super) fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
     fs::set_permissions(path, fs::Permissions::from_mode(mode))
 }
 
-/// Whether everybody may come to a program, past every directory on the way.
+/// Whether every user can reach a program through all directories of its path.
 pub(super) fn reaches(program: &Path) -> bool {
     let open = |path: &Path| fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o001 != 0);
     user().is_none() || program.canonicalize().is_ok_and(|program| program.ancestors().all(open))

@@ -1,4 +1,4 @@
-//! A process and what it started, as `/proc` tells it. Elsewhere the process group is all there is.
+//! Finds the descendants of a process in `/proc`. On other systems, only the process group is available.
 
 use crate::steps::{PATIENCE, blocking_poll_within};
 use rustix::process::Pid;
@@ -21,10 +21,10 @@ pub(super) fn of(root: Pid) -> Vec<Pid> {
     family.into_iter().filter_map(Pid::from_raw).collect()
 }
 
-/// Waits until every thread of the process is stopped or gone: a stop signal is delivered soon, not at once.
+/// Waits until every thread of the process is stopped or gone, because a stop signal takes effect with a delay.
 pub(super) fn wait_until_stopped(pid: Pid) {
-    // In the kernel (D) it runs no code of its own, and stops on its way out. A shell can stay there: it waits for a child
-    // that was frozen between fork and exec.
+    // In the kernel (D) a thread runs none of its own code, and stops when it returns. A shell can stay there while it
+    // waits for a child that was frozen between fork and exec.
     let is_stopped = |id| matches!(stat(id), Some(('T' | 't' | 'D' | 'Z' | 'X', _)) | None);
     let threads = format!("/proc/{pid}/task");
     blocking_poll_within(PATIENCE, || ids_in(&threads).all(is_stopped).then_some(()));
@@ -35,7 +35,7 @@ fn ids_in(folder: &str) -> impl Iterator<Item = i32> + use<> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-/// State and parent. The name before them may hold spaces and parentheses, so they are found from the end.
+/// The state and the parent. They are parsed from the end, because the name before them may contain spaces and parentheses.
 fn stat(id: i32) -> Option<(char, i32)> {
     let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();

@@ -1,4 +1,4 @@
-//! Ends a process and its descendants when the test process itself is killed and can end nothing any more.
+//! Kills a process and its descendants when the test process itself is killed and cannot clean up.
 
 use rustix::process::Pid;
 use std::{
@@ -7,9 +7,9 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-/// Whom to end is found out before anybody is ended, as orphans name no parent any more: a server may give its children
-/// groups of their own, and one that is frozen does not notice that its parent is gone. Where there is no `/proc`, the
-/// group is all that is ended.
+/// All descendants are found before any is killed, because an orphan no longer names its parent. A server may put its
+/// children into separate groups, and a frozen child does not notice that its parent is gone. Without `/proc`, only the
+/// group is killed.
 const SCRIPT: &str = r#"
     read -r _
     group=$1 family= generation=$1
@@ -25,8 +25,8 @@ const SCRIPT: &str = r#"
     kill -s KILL -- "-$group" $family
 "#;
 
-/// A shell that waits for the end of its input, which only this process holds open: however this process ends, the
-/// kernel closes it. Unlike a parent-death signal this works on every Unix, and whatever thread started the process.
+/// A shell that waits for the end of its input, which only this process holds open. The kernel closes it however this
+/// process ends. Unlike a parent-death signal, this works on every Unix, and from any thread.
 #[derive(Debug)]
 pub(super) struct Guard {
     shell: Child,
@@ -37,7 +37,7 @@ impl Guard {
         let shell = Command::new("/bin/sh")
             .args(["-c", SCRIPT, "leasehold-test-guard"])
             .arg(group.as_raw_nonzero().to_string())
-            // Out of reach of a Ctrl-C at the terminal, which is when it is needed most.
+            // In its own group, the guard survives a Ctrl-C at the terminal, which is when it is needed most.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -46,7 +46,7 @@ impl Guard {
         Ok(Self { shell })
     }
 
-    /// The group is gone, so there is nothing to guard. Before its id can be used again.
+    /// Ends the guard once the group is gone, before the group's id can be reused.
     pub(super) fn dismiss(&mut self) {
         let _ = self.shell.kill();
         let _ = self.shell.wait();

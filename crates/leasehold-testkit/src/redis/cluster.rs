@@ -34,8 +34,8 @@ impl Cluster {
         Self::start_with(None).await
     }
 
-    /// Starts one that is encrypted, among its nodes and for those with a certificate of its authority. The plain ports
-    /// remain, for [`RedisServer::cli`].
+    /// Starts one with TLS among its nodes and for clients with a certificate. The plain ports remain, for
+    /// [`RedisServer::cli`].
     ///
     /// # Errors
     /// [`StartError`] says what could not be started.
@@ -105,7 +105,7 @@ impl Cluster {
         format!("redis+cluster://{}", hosts.join(","))
     }
 
-    /// The certificates of its authority, if it was asked for TLS.
+    /// Its certificates, if it uses TLS.
     #[must_use]
     pub fn certificates(&self) -> Option<Certificates> {
         self.tls.as_ref().map(|tls| Certificates::in_dir(tls.dir.path()))
@@ -118,7 +118,7 @@ impl Cluster {
         slot.and_then(|slot| u16::try_from(slot).ok()).unwrap_or_default()
     }
 
-    /// The place of the node that owns a slot at the beginning.
+    /// The index of the node that initially owns a slot.
     #[must_use]
     pub fn owner(&self, slot: u16) -> usize {
         (0..3).find(|&at| (Self::range(at).0..=Self::range(at).1).contains(&slot)).unwrap_or(0)
@@ -145,7 +145,7 @@ impl Cluster {
         for at in [to, from] {
             self.nodes[at].cli(&["CLUSTER", "SETSLOT", &text, "NODE", &target]);
         }
-        // The others would learn it by gossip, some time later. One that is down or a replica cannot be told.
+        // Gossip would inform the others only later. This fails on a node that is down or a replica.
         for node in &self.nodes {
             node.try_cli(&["CLUSTER", "SETSLOT", &text, "NODE", &target]).ok();
         }

@@ -1,4 +1,4 @@
-//! The protocol of Redis, as far as a test needs it: a command out, an answer in.
+//! The part of the Redis protocol that tests need: sending a command, and reading its answer.
 
 use crate::steps::PATIENCE;
 use std::{
@@ -23,13 +23,13 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// The text of it; that of several, line by line.
+    /// The answer as text. An array has one line for each element.
     #[must_use]
     pub fn text(&self) -> String {
         self.to_string()
     }
 
-    /// The number of it, written as one or as text.
+    /// The answer as a number, whether it is an integer or text.
     #[must_use]
     pub fn number(&self) -> Option<i64> {
         match self {

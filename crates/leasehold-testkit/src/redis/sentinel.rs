@@ -5,7 +5,7 @@ use crate::{server::StartError, steps::eventually};
 use std::net::SocketAddr;
 use tempfile::TempDir;
 
-/// When sentinels take a server for dead, and when they give up a failover, in ms.
+/// After how many milliseconds sentinels consider a server dead, and give up a failover.
 type Limits = [u32; 2];
 const QUICK: Limits = [500, 2_000];
 const MANUAL: Limits = [600_000, 600_000];
@@ -24,7 +24,7 @@ pub struct Sentinels {
 #[derive(Debug)]
 struct Tls {
     dir: TempDir,
-    /// Of the servers, then of the sentinels.
+    /// The ports of the servers, and then those of the sentinels.
     ports: Vec<u16>,
 }
 
@@ -51,8 +51,8 @@ impl Sentinels {
         Self::start_with(false, QUICK).await
     }
 
-    /// Starts the same, encrypted among themselves and for those with a certificate of their authority. The plain ports
-    /// remain, for [`RedisServer::cli`].
+    /// Starts the same, with TLS among the servers and for clients with a certificate. The plain ports remain, for
+    /// [`RedisServer::cli`].
     ///
     /// # Errors
     /// [`StartError`] says what could not be started.
@@ -100,7 +100,7 @@ impl Sentinels {
         }
         for replica in &servers[1..] {
             replica.cli(&["REPLICAOF", &primary.ip().to_string(), &primary.port().to_string()]);
-            // A restart is to find it so.
+            // The setting must survive a restart.
             replica.cli(&["CONFIG", "REWRITE"]);
         }
         // A sentinel asks for replicas when it starts, and then only every ten seconds.
@@ -142,7 +142,7 @@ impl Sentinels {
         format!("redis+sentinel://{}/{}", hosts.join(","), Self::MASTER)
     }
 
-    /// The place of the server that the sentinels name as the primary.
+    /// The index of the server that the sentinels name as the primary.
     #[must_use]
     pub fn primary(&self) -> Option<usize> {
         let named = self.sentinels[0].cli(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", Self::MASTER]).text();
@@ -159,7 +159,7 @@ impl Sentinels {
         addr
     }
 
-    /// Has the sentinels make another one the primary, and waits until it is.
+    /// Makes the sentinels promote another server, and waits until it is the primary.
     ///
     /// # Panics
     /// If none is within half a minute.
@@ -198,7 +198,7 @@ impl Sentinels {
 }
 
 impl Reply {
-    /// The value behind a name, in an answer that lists names and values.
+    /// The value that follows a name, in an answer that lists names and values.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<String> {
         let Self::Array(each) = self else { return None };

@@ -1,4 +1,4 @@
-//! A front that drops one header of each request: no real server can be told to ignore a condition.
+//! A proxy that drops one header of each request, because no real server can be configured to ignore a condition.
 
 use std::{
     io::{self, BufRead, BufReader, Read, Write},

@@ -20,12 +20,12 @@ pub(super) async fn start() -> Result<Server, StartError> {
         |_: &Path, port: u16| vec!["-c".into(), include_str!("server.py").into(), port.to_string().into()];
     let mut recipe = Recipe::new("python3", Ready::ErrorLine("Running on"), args);
     recipe.env.extend(env::var_os(VARIABLE).map(|packages| ("PYTHONPATH".into(), packages)));
-    // The folder is the user's.
+    // The folder belongs to the user, so nothing is written there.
     recipe.env.push(("PYTHONDONTWRITEBYTECODE".into(), "1".into()));
     Server::start(recipe).await
 }
 
-/// The user cannot list: moto takes those signatures for wrong.
+/// The user cannot list objects, because moto wrongly rejects those signatures.
 pub(super) fn user(server: &Server, policy: &str) -> io::Result<Keys> {
     let policy = utf8_percent_encode(policy, NON_ALPHANUMERIC);
     let ask = |action: &str| {

@@ -1,4 +1,4 @@
-//! What an administrator asks the server for.
+//! The requests of an administrator.
 
 use super::S3;
 use crate::steps::PATIENCE;

@@ -1,10 +1,10 @@
-//! Each replica's own clock: another origin, another rate.
+//! The clock of a replica, with its own origin and rate.
 
 use leasehold_core::Moment;
 
 const MILLION: u128 = 1_000_000;
 
-/// A clock that runs at so many millionths of the store's rate.
+/// A clock whose rate is given in millionths of the store's rate.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SkewedClock {
     pub(super) origin: u64,

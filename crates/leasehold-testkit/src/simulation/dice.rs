@@ -1,4 +1,4 @@
-//! Chance that a seed repeats, on every machine and with every version of every crate.
+//! Random numbers that a seed reproduces, on every machine and with every version of every crate.
 
 use leasehold_core::AttemptId;
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Dice {
         self.number() % bound
     }
 
-    /// True in so many of a thousand cases.
+    /// True with a probability of `chance` in a thousand.
     pub(super) const fn per_mille(&mut self, chance: u64) -> bool {
         self.below(1000) < chance
     }

@@ -1,4 +1,4 @@
-//! The entry of one lease in virtual time: what every store does with a decision.
+//! The entry of one lease in virtual time, kept as every store keeps it.
 
 use leasehold_core::{
     Acquire, AcquireRequest, Claim, LeaseName, LeaseRecord, Moment, Note, Release, ReleaseOptions, Renew,
@@ -72,7 +72,7 @@ impl Entry {
         answer.unwrap_or_else(|kind| Release::Refused(failure(kind, Verb::Release, &claim.name)))
     }
 
-    /// The process of a replica ends; whether that ended a claim that asked for a crash witness.
+    /// The process of a replica ends. Returns whether that ended a claim with a crash witness.
     pub(super) fn crash(&mut self, now: Moment, replica: &ReplicaId) -> bool {
         let holder = self.lease.holder().filter(|holder| holder.crash_witness && holder.replica == *replica);
         let ends = holder.is_some() && self.liveness(now).is_live();

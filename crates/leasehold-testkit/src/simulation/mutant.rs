@@ -14,11 +14,11 @@ pub enum Mutant {
     RenewByName,
     /// The store keeps its counter in the record, which ends with the claim.
     CounterInRecord,
-    /// The store gives a lease again to whoever asks for it, as if every claim had expired.
+    /// The store grants the lease to every request, as if every claim had expired.
     ExpiryUnchecked,
     /// The store grants an attempt again whose term has ended.
     SpentIsForgotten,
-    /// A replica takes a request without an answer for a success.
+    /// A replica treats a request without an answer as a success.
     UnknownIsSuccess,
     /// A replica releases its lease while its worker is still at work.
     ReleaseBeforeJoin,

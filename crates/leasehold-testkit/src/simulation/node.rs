@@ -17,15 +17,15 @@ use std::collections::BTreeMap;
 pub(super) struct Node {
     pub(super) replica: ReplicaId,
     pub(super) clock: SkewedClock,
-    /// Counts its processes: what was meant for an earlier one is lost.
+    /// Counts its processes. Whatever was sent to an earlier one is lost.
     pub(super) epoch: u64,
     pub(super) role: Role,
-    /// Stopped by its operating system: what comes meanwhile waits.
+    /// Whether the operating system has stopped it. Its inputs wait meanwhile.
     pub(super) paused: bool,
     pub(super) deferred: Vec<Note>,
     /// Cut off from the network until then.
     pub(super) cut_until: u64,
-    /// The timers that count, one for each machine; older ones are passed over.
+    /// The present timer of each machine. Older ones are ignored.
     pub(super) timer: u64,
     pub(super) handoff_timer: u64,
     pub(super) succession_timer: u64,
@@ -71,7 +71,7 @@ pub(super) struct Releasing {
     pub(super) claim: Claim,
     /// Whether its lease was lost, and not given up.
     pub(super) lost: bool,
-    /// What is left with the release, once that was sent.
+    /// What the release leaves for the next term, once it was sent.
     pub(super) leaves: Option<Leaves>,
 }
 
@@ -82,7 +82,7 @@ pub(super) struct Unit {
     pub(super) from: u64,
 }
 
-/// What comes to a replica's process.
+/// The inputs of a replica's process.
 #[derive(Debug, Clone)]
 pub(super) enum Note {
     Wake {
@@ -92,7 +92,7 @@ pub(super) enum Note {
         request: u64,
         answer: Answer,
     },
-    /// The time that a request may take is over.
+    /// A request has timed out.
     Unanswered {
         request: u64,
     },
@@ -114,7 +114,7 @@ pub(super) enum Note {
     Roster(Option<Vec<ReplicaId>>),
     /// The worker has ended, with all that it started.
     Joined,
-    /// It goes on after all.
+    /// The worker has resumed.
     Resumed,
     Warmed {
         handoff: HandoffId,
@@ -144,9 +144,9 @@ pub(super) enum Pending {
     Release,
     /// The release at the end of a term.
     Releasing,
-    /// Does the successor have it?
+    /// A read that checks whether the successor holds the lease.
     ReadRecord,
-    /// What did this attempt leave behind?
+    /// A request that finds and releases the claim of an abandoned attempt.
     Undo {
         attempt: AttemptId,
         until: u64,

@@ -1,4 +1,4 @@
-//! What is still to happen, in the order of its time.
+//! The pending events, in the order of their time.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 

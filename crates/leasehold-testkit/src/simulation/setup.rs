@@ -1,4 +1,4 @@
-//! What one seed's world is like.
+//! The parameters of a world.
 
 use super::{Mutant, dice::Dice};
 use leasehold_core::Timing;
@@ -6,7 +6,8 @@ use std::time::Duration;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// One world. Drawn from its seed, so that a few thousand seeds visit calm and rough, small and large ones.
+/// The parameters of one world. They are drawn from its seed, so that a few thousand seeds cover calm and rough, small and
+/// large worlds.
 #[derive(Debug, Clone)]
 pub struct Setup {
     /// Repeats everything.
@@ -17,7 +18,7 @@ pub struct Setup {
     pub timing: Timing,
     /// The time with faults.
     pub chaos: Duration,
-    /// The time after them, in which the world must come to rest.
+    /// The time after the faults, in which the world must settle.
     pub calm: Duration,
     /// What is broken on purpose.
     pub mutant: Option<Mutant>,
@@ -57,7 +58,7 @@ impl Setup {
     /// The world of a seed.
     #[must_use]
     pub fn drawn(seed: u64, mutant: Option<Mutant>) -> Self {
-        // Not the same numbers as the world itself draws.
+        // These numbers must differ from those that the world itself draws.
         let mut dice = Dice::new(!seed);
         let ttl = [500, 2000, 5000][dice.below(3) as usize] * MS;
         let timing = Timing::new(ttl).expect("a valid ttl");

@@ -1,4 +1,4 @@
-//! The simulated store: a lease as every store decides on it, its requests and its audit.
+//! The simulated store: it decides on a lease by the real rules, and records what it did.
 
 use super::{Mutant, entry::Entry};
 use crate::history::{Event, Step, What};
@@ -45,7 +45,7 @@ impl Store {
         self.entry.record(now, &self.name)
     }
 
-    /// Carries out a request, and writes down what it did to the claims.
+    /// Carries out a request, and records its effect on the claims.
     pub(super) fn serve(&mut self, now: Moment, request: &Request, audit: &mut Vec<Event>) -> Answer {
         let before = self.record(now);
         let answer = match request {
@@ -76,7 +76,7 @@ impl Store {
                 if before.state == LeaseState::Vacant {
                     self.entry = Entry::default();
                 }
-                // Such a store does not know of floors either; they would repair it.
+                // This mutant also ignores floors, because they would repair its counter.
                 self.entry.acquire(now, &AcquireRequest { floor: None, ..request.clone() })
             }
             Some(Mutant::ExpiryUnchecked) => {
@@ -121,7 +121,7 @@ impl Store {
         let (Some(claim), remaining) = (after.claim(), after.remaining()) else { return };
         let by = match request {
             Request::Acquire(request) if before.claim() != Some(claim) => {
-                // What it must remember: two further terms have not begun.
+                // The store must remember an attempt until two further terms have begun.
                 let revived = self.granted.iter().rev().take(2).any(|attempt| *attempt == request.attempt);
                 self.granted.push(request.attempt);
                 if revived { Step::Revival } else { Step::Grant }

@@ -11,10 +11,10 @@ use std::{
     thread,
 };
 
-/// What many seeds came to.
+/// The result of many seeds.
 #[derive(Debug, Default)]
 pub struct Sweep {
-    /// How many seeds were lived through.
+    /// How many seeds were run.
     pub seeds: u64,
     /// What happened in all of them.
     pub traffic: Traffic,
@@ -22,7 +22,7 @@ pub struct Sweep {
     pub failures: Vec<Failure>,
 }
 
-/// Lives through every seed of a range, on all cores; stops soon after the first failure.
+/// Runs every seed of a range, on all cores, and stops soon after the first failure.
 #[must_use]
 pub fn sweep(seeds: Range<u64>, mutant: Option<Mutant>) -> Sweep {
     let next = AtomicU64::new(seeds.start);

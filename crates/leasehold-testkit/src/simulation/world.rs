@@ -1,4 +1,4 @@
-//! The world: time, network, faults, and everyone in it.
+//! The world: its time, network, faults and replicas.
 
 mod campaigning;
 mod ending;
@@ -26,7 +26,7 @@ use leasehold_core::{
 };
 use std::collections::BTreeMap;
 
-/// Everything, at one time.
+/// The whole state at one moment.
 pub(super) struct World {
     pub(super) setup: Setup,
     weather: Weather,
@@ -35,7 +35,7 @@ pub(super) struct World {
     queue: Queue<Happening>,
     name: LeaseName,
     nodes: Vec<Node>,
-    /// Candidates in the order of their coming.
+    /// The candidates, in the order of their arrival.
     roster: Vec<usize>,
     store: Store,
     store_down_until: u64,
@@ -50,7 +50,7 @@ pub(super) struct World {
 /// What is due at some time.
 #[derive(Debug)]
 enum Happening {
-    /// Something comes to a replica's process.
+    /// An input reaches a replica's process.
     Note {
         node: usize,
         epoch: u64,
@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    /// Lives through the chaos and the calm after it.
+    /// Runs the period of faults, and the calm period after it.
     pub(super) fn run(&mut self) {
         self.plan_faults();
         let end = (self.setup.chaos + self.setup.calm).as_nanos() as u64;

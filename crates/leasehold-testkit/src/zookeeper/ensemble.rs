@@ -22,7 +22,7 @@ impl ZooKeeperEnsemble {
             let line = format!("server.{id}=127.0.0.1:{}:{}", free_port()?, free_port()?);
             ensemble = ensemble.setting(&line);
         }
-        // None of them serves before another is there.
+        // They start together, because none serves without a majority.
         let members = (1..=3).map(|id| ZooKeeper { id: Some(id), ..ensemble.clone() }.start());
         Ok(Self { members: try_join_all(members).await? })
     }
@@ -34,7 +34,7 @@ impl ZooKeeperEnsemble {
         format!("zookeeper://{}", members.join(","))
     }
 
-    /// The place of the leader among the members, if there is one now.
+    /// The index of the leader among the members, if there is one now.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         self.members.iter().position(|member| member.ask("srvr").contains("Mode: leader"))

@@ -1,4 +1,4 @@
-//! A store behind a plan without faults is the store itself.
+//! Without faults, a faulty store behaves like the store itself.
 
 use crate::memory::subject;
 use leasehold_core::{ManualClock, MemoryStore};

@@ -1,4 +1,4 @@
-//! A store behind faults does to its caller what was planned, and to the store what was promised.
+//! Each fault has its documented effect on the caller and on the store.
 
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, LeaseName, LeaseStore, MemoryStore, Messages, Release,
@@ -108,7 +108,7 @@ async fn nobody_answers_a_request_that_hangs_whether_or_not_it_was_carried_out()
     for (fault, acted) in [(Fault::Hang, false), (Fault::HangAfter, true)] {
         faults.next(Verb::Acquire, [fault]);
         assert!(tokio::time::timeout(LONG, faulty.acquire(&request())).await.is_err());
-        // The claim of the second is long over by the clock; its counter tells that it was there.
+        // The second claim expired long ago, but the counter shows that it existed.
         assert_eq!(store.inspect(&request().name).await.unwrap().counter.is_some(), acted);
     }
 }

@@ -1,4 +1,4 @@
-//! The suite is worth what it catches: each flaw, met in stores of this world, fails the cases that are about it.
+//! Each flaw that real stores have had fails the cases of the suite that are about it.
 
 use leasehold_core::{
     Acquire, AcquireRequest, Admit, AttemptId, BootClock, BoxFuture, Candidacy, Capabilities, Claim, Clock,

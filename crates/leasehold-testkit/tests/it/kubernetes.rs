@@ -1,4 +1,4 @@
-//! The server for Kubernetes' leases answers as a real one did: these are answers of an API server 1.20.
+//! The imitation of Kubernetes gives the answers that were recorded from an API server 1.20.
 #![cfg(feature = "kubernetes")]
 
 use leasehold_testkit::kubernetes::KubernetesServer;
@@ -133,7 +133,7 @@ fn requests_are_answered_as_by_a_real_server() {
              /registry/leases/default/gone, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: UID in precondition: xx, UID \
              in object meta: ",
         ),
-        // What is known by its version alone is made.
+        // An update that names only a version creates a missing object.
         ("PUT", "/gone", r#"{"metadata":{"name":"gone","resourceVersion":"77"}}"#, 201, "", ""),
         (
             "DELETE",

@@ -1,4 +1,4 @@
-//! The tools of the test kit, and that its suites find what they should.
+//! Tests of the testkit's tools, and of the faults that its suites must find.
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
 mod faultless;

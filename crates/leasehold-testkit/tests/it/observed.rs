@@ -1,4 +1,4 @@
-//! The contract of a store, on documents in memory whose time is judged by who watches them.
+//! The contract of a store, on documents in memory whose expiry the clients decide.
 
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, BoxFuture, Capabilities, Clock, DriverStore, Durability, Finding,
@@ -20,16 +20,16 @@ use std::{
 
 type Store = DriverStore<ObservedDriver<Shelf>>;
 
-/// Documents, and the clock of the place where they are.
+/// Documents, and the clock of their server.
 #[derive(Debug, Clone)]
 struct Shelf {
     documents: Arc<Mutex<BTreeMap<Key, Document>>>,
     clock: ManualClock,
     skew: Duration,
     capabilities: Arc<Capabilities>,
-    /// Whether somebody reads and removes what is written before its writer hears that it was.
+    /// Whether another client reads and removes a document before its writer gets the answer.
     is_read_at_once: Arc<AtomicBool>,
-    /// The same for the next write only, whose writer hears that its repetition was refused.
+    /// The same for the next write only. Its writer is then told that its repeated request was refused.
     is_read_and_refused: Arc<AtomicBool>,
 }
 
@@ -100,7 +100,7 @@ impl Documents for Shelf {
             documents.remove(key);
             return Err(DriverError::unknown(StoreErrorKind::Unreachable));
         }
-        // As a bucket does it: two documents that say the same have the same revision.
+        // As in a bucket, two documents with the same content have the same revision.
         let json = content.to_json();
         let revision: Revision = String::from_utf8(json.clone()).unwrap().into();
         let content = Content::from_json(&json).unwrap();
@@ -227,7 +227,7 @@ mod time {
         assert!(won(ask(&candidate, "b").await).claim.fence > claim.fence, "I2");
     }
 
-    /// It cannot know when the lease was renewed last: only that nobody has done it since it looks.
+    /// A process cannot know when the lease was last renewed, only that it was not renewed since its first read.
     #[tokio::test]
     async fn whoever_comes_later_waits_for_the_whole_ttl() {
         let Scene { clock, shelf, holder } = Scene::new();
@@ -240,7 +240,7 @@ mod time {
         assert!(won(ask(&candidate, "b").await).claim.fence > claim.fence, "I2");
     }
 
-    /// A command that is started every minute looks once and ends: it would never take the lease of a holder that was killed.
+    /// A command that starts every minute reads once and exits, so it would never get the lease of a killed holder.
     #[tokio::test]
     async fn whoever_comes_long_after_the_end_takes_the_lease_at_once() {
         let Scene { clock, shelf, holder } = Scene::new();
@@ -250,7 +250,7 @@ mod time {
         assert!(won(ask(&command, "b").await).claim.fence > claim.fence, "I2");
     }
 
-    /// Each host may have a clock of its own, and be told the time by that.
+    /// Each host of the service may have its own clock, and report the time by it.
     #[tokio::test]
     async fn where_clocks_may_be_far_apart_the_end_must_be_as_long_ago() {
         let Scene { clock, mut shelf, holder } = Scene::new();
@@ -262,7 +262,7 @@ mod time {
         let _ = won(ask(&shelf.visitor(&clock), "b").await);
     }
 
-    /// Only what a process saw itself counts once it has looked, however the store's clock is set.
+    /// After its first read, a process relies only on its own observations, however the store's clock is set.
     #[tokio::test]
     async fn a_clock_that_leaps_ahead_ends_no_lease_that_is_watched() {
         let Scene { clock, shelf, holder } = Scene::new();

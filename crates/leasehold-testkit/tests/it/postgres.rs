@@ -27,7 +27,7 @@ async fn a_server_keeps_its_port_and_what_was_committed_over_a_crash_and_a_resta
 async fn a_frozen_server_answers_nobody_until_it_runs_on() {
     let server = Postgres::new().start().await.unwrap();
     server.pause();
-    // The kernel takes the connection; nobody is there to greet it.
+    // The kernel accepts the connection, but the server does not answer.
     assert!(TcpStream::connect(server.addr()).is_ok());
     assert!(psql(&(server.url() + "?connect_timeout=2"), "SELECT 1").unwrap_err().contains("timeout"));
     server.resume();
@@ -59,7 +59,7 @@ async fn a_pooler_hands_its_connections_around_a_transaction_or_a_session() {
     }
 }
 
-/// What a client sees that is not this kit.
+/// Runs statements through a client that is independent of the testkit.
 fn psql(address: &str, statements: &str) -> Result<String, String> {
     let mut psql = std::process::Command::new(Flavour::System.bin().expect("PostgreSQL").join("psql"));
     psql.args(["-XAtq", address, "-c", statements]).env("PGCONNECT_TIMEOUT", "30");

@@ -1,4 +1,4 @@
-//! Processes are listened to, signalled, frozen, and gone with their test.
+//! A test can read, signal and pause processes, and they end with it.
 #![cfg(unix)]
 
 use leasehold_core::{LeaseState, LeaseStore, ManualClock, MemoryStore, Renew, Scope};
@@ -174,7 +174,7 @@ async fn a_dropped_process_is_gone_with_all_that_it_started() {
     until_gone(grandchild).await;
 }
 
-/// Nobody is left to drop anything when the test process itself is killed.
+/// No destructor runs when the test process itself is killed.
 #[tokio::test]
 async fn a_process_does_not_outlive_a_killed_test_process() {
     let mut parent = Process::spawn(&mut Process::role("process::role_of_a_parent")).unwrap();

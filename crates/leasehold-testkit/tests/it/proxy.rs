@@ -237,7 +237,7 @@ async fn a_message_is_truncated_at_every_byte() {
     }
 }
 
-/// What nobody can tell apart from outside: carried out or not (invariant I7).
+/// The client cannot tell whether the command was carried out (I7).
 #[tokio::test]
 async fn the_kth_command_is_cut_off_or_loses_its_reply() {
     let (server, done) = echo().await;

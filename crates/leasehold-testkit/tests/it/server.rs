@@ -1,4 +1,4 @@
-//! Servers are started on free ports, killed, frozen and restarted, here with a small server that this binary plays.
+//! Servers are started on free ports, killed, paused and restarted. This binary acts as a small server for that.
 #![cfg(unix)]
 
 use futures_util::FutureExt;
@@ -26,7 +26,7 @@ fn counter(ready: Ready) -> Recipe {
     let args = |dir: &Path, port| {
         let mut args: Vec<OsString> =
             Process::role("server::role_of_a_counter").get_args().map(Into::into).collect();
-        // The harness takes no arguments of ours; it passes over filters that match nothing.
+        // The test harness accepts no custom arguments, but ignores filters that match nothing.
         args.extend([format!("port={port}").into(), format!("dir={}", dir.display()).into()]);
         args
     };
@@ -46,7 +46,7 @@ fn role_of_a_counter() {
     std::io::stdout().flush().unwrap();
     loop {
         let (mut client, _) = listener.accept().unwrap();
-        // Whoever only looks whether the port is open has gone by now, and does not count.
+        // A client that only probes the port has disconnected by now, and is not counted.
         if client.read(&mut [0]).is_ok_and(|read| read == 1) {
             let count: u64 = std::fs::read_to_string(&file).map_or(0, |count| count.parse().unwrap()) + 1;
             std::fs::write(&file, count.to_string()).unwrap();
@@ -106,7 +106,7 @@ async fn two_servers_share_nothing_and_leave_nothing() {
     assert!(TcpStream::connect(addr).is_err() && !dir.exists());
 }
 
-/// A port is lost between its choice and its use, as happens under load: everything begins anew with another one.
+/// If a port is taken between its choice and its use, as happens under load, the start is repeated with another one.
 #[tokio::test]
 async fn a_server_that_lost_its_port_gets_another_one_and_an_empty_directory() {
     let stolen: Arc<Mutex<Vec<TcpListener>>> = Arc::default();
@@ -131,7 +131,7 @@ async fn a_server_that_lost_its_port_gets_another_one_and_an_empty_directory() {
     assert_eq!(stolen.lock().unwrap().len(), 2);
 }
 
-/// It comes back on its own port, for its clients know that one.
+/// It restarts on the same port, because its clients know that one.
 #[tokio::test]
 async fn a_port_that_somebody_has_for_a_moment_is_waited_for() {
     // The intruder leaves when the server has failed once because of it.

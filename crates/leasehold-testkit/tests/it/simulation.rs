@@ -1,6 +1,6 @@
 //! Many worlds keep the invariants; a broken one is caught.
 //!
-//! `LEASEHOLD_SEED=n` replays one seed with its whole story, `LEASEHOLD_SEEDS=n` lives through more of them.
+//! `LEASEHOLD_SEED=n` replays one seed and prints all its events. `LEASEHOLD_SEEDS=n` runs that many seeds.
 
 use leasehold_testkit::{
     history::Traffic,

@@ -27,7 +27,7 @@ enum End {
     Closed,
     /// The proxy closes both sides in order: what was passed on arrives, and then the end.
     Truncated,
-    /// The proxy resets the client. The server sees an ordinary end, so that it surely reads what came before.
+    /// The proxy resets the client. The server sees an orderly close, so that it reads all earlier bytes.
     Cut,
     /// The proxy resets both sides.
     Reset,
@@ -55,7 +55,7 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
         };
     }
     let Ok(mut server) = TcpStream::connect(shared.upstream).await else { return reset(&client) };
-    // Small commands at once, as clients of stores send them.
+    // Forwards small commands at once, as the clients of stores do.
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
 
     let losing_reply = AtomicBool::new(false);
@@ -74,7 +74,7 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
         let up = pump(Way::Up).run(from_client, to_server);
         let down = pump(Way::Down).run(from_server, to_client);
         let both = async {
-            // A side that only closed lets the other one finish, as half-closed connections do.
+            // After one side has closed, the other may finish, as on a half-closed connection.
             tokio::pin!(up, down);
             let (first, up_ended) = tokio::select! {
                 end = &mut up => (end, true),
@@ -128,7 +128,7 @@ struct Pump<'a> {
 impl Pump<'_> {
     async fn run(mut self, from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> End {
         let mut line = Line::new(from, self.way, self.orders.clone());
-        // What came of a command that is not whole yet.
+        // The received part of an incomplete command.
         let mut pending = Vec::new();
         loop {
             let Some(read) = line.next().await else { return self.close(to, &pending).await };
@@ -151,7 +151,7 @@ impl Pump<'_> {
         }
     }
 
-    /// The end of the sender's bytes. It does not get through a black hole either.
+    /// Forwards the end of the stream, unless there is a black hole.
     async fn close(mut self, mut to: WriteHalf<'_>, pending: &[u8]) -> End {
         let way = self.way;
         if self.orders.borrow().forgotten != self.forgotten {
@@ -164,7 +164,7 @@ impl Pump<'_> {
         End::Closed
     }
 
-    /// Passes on each whole command; says if the connection ends with one.
+    /// Forwards each complete command. Returns how the connection ends, if one of them ends it.
     async fn pass_commands(
         &mut self,
         pending: &mut Vec<u8>,
@@ -174,7 +174,7 @@ impl Pump<'_> {
             let command: Vec<u8> = pending.drain(..len).collect();
             let ambushed = self.count(&command);
             if ambushed == Some(true) {
-                // Before the command is sent: its reply may come back at once.
+                // Set before the command is sent, because its reply may come back at once.
                 self.losing_reply.store(true, Ordering::SeqCst);
             }
             let passed = self.pass(&command, to).await?;
@@ -188,7 +188,7 @@ impl Pump<'_> {
         Ok(None)
     }
 
-    /// `Some` if this is the command that an ambush waited for, and whether its reply is to be lost.
+    /// `Some` if a fault waits for this command, with whether its reply is to be lost.
     fn count(&self, command: &[u8]) -> Option<bool> {
         Counts::add(&self.shared.counts.commands, 1);
         let mut ambush = self.shared.ambush.lock().unwrap_or_else(PoisonError::into_inner);
@@ -200,7 +200,7 @@ impl Pump<'_> {
         ambush.take().map(|sprung| sprung.lose_reply)
     }
 
-    /// Passes bytes on as the orders say; says if the connection ends with them.
+    /// Forwards bytes under the present faults. Returns how the connection ends, if they end it.
     async fn pass(&mut self, bytes: &[u8], to: &mut WriteHalf<'_>) -> io::Result<Option<End>> {
         let way = self.way;
         let delay = self.orders.borrow().lane(way).delay;

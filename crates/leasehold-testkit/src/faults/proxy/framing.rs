@@ -4,14 +4,13 @@
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub enum Framing {
-    /// Whatever a client sends in one piece. Right for clients that wait for each reply and send small commands.
+    /// Each chunk that a client sends is one command. This suits clients that wait for each reply and send small commands.
     Chunks,
     /// Lines, each with its newline.
     Lines,
     /// The protocol of Redis: arrays of bulk strings, as clients send them.
     Resp,
-    /// The length of the first whole command in these bytes, or `None` if it is not whole yet. The place for a server's
-    /// own protocol.
+    /// For other protocols: a function that returns the length of the first command, or `None` if it is incomplete.
     Custom(fn(&[u8]) -> Option<usize>),
 }
 
@@ -27,7 +26,7 @@ impl Framing {
     }
 }
 
-/// `*N`, then N times `$LEN` and so many bytes, each with a line break behind it. What begins otherwise is one line.
+/// `*N`, then N times `$LEN` and that many bytes, each followed by a line break. Anything else counts as one line.
 fn resp(bytes: &[u8]) -> Option<usize> {
     let (count, mut at) = header(bytes, 0, b'*').or_else(|| Some((0, line(bytes, 0)?)))?;
     for _ in 0..count {
@@ -44,7 +43,7 @@ fn header(bytes: &[u8], from: usize, kind: u8) -> Option<(usize, usize)> {
     Some((std::str::from_utf8(number).ok()?.parse().ok()?, end))
 }
 
-/// Where the line ends that begins at `from`: behind its newline.
+/// The offset after the newline of the line that begins at `from`.
 fn line(bytes: &[u8], from: usize) -> Option<usize> {
     bytes.get(from..)?.iter().position(|byte| *byte == b'\n').map(|at| from + at + 1)
 }

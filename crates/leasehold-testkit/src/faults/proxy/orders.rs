@@ -1,4 +1,4 @@
-//! What a proxy was told to do, and what it did.
+//! The faults that are set on a proxy, and its counters.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -53,14 +53,14 @@ pub(super) struct Orders {
     pub(super) answer: Vec<u8>,
     /// Connections of an older generation are reset.
     pub(super) generation: u64,
-    /// Connections of before the last of these are silent.
+    /// Connections that were opened before this counter last rose are silent.
     pub(super) forgotten: u64,
-    /// Counts the orders to truncate, so that each connection begins its count anew at each.
+    /// Counts the calls of `truncate`, so that each connection restarts its byte count at each call.
     pub(super) truncation: u64,
 }
 
 impl Orders {
-    /// No faults; connections that are open stay so.
+    /// Clears all faults. Open connections stay open.
     pub(super) fn heal(&mut self) {
         *self = Self {
             generation: self.generation,
@@ -91,12 +91,12 @@ impl Orders {
     }
 }
 
-/// Breaks the connection of a command to come.
+/// A fault that breaks the connection of a future command.
 #[derive(Debug, Clone)]
 pub(super) struct Ambush {
     pub(super) left: u64,
     pub(super) lose_reply: bool,
-    /// What the command holds; any one if it is empty.
+    /// The bytes that the command must contain. If empty, any command matches.
     pub(super) word: Vec<u8>,
 }
 

@@ -39,7 +39,7 @@ impl World {
         self.pursue(node, todo);
     }
 
-    /// Something happens to a campaign. Old news for whoever does not campaign any more.
+    /// Passes an event to the campaign. It is ignored if the replica no longer campaigns.
     pub(super) fn campaign(&mut self, node: usize, event: Event) {
         let now = self.local(node);
         let Role::Campaigning(state) = &mut self.nodes[node].role else { return };
@@ -104,7 +104,7 @@ impl World {
         self.send(node, request.clone(), Pending::Acquire { sent, request }, Some(within));
     }
 
-    /// An answer has come, if anyone still waits for it.
+    /// Handles an answer, if its request is still pending.
     pub(super) fn answered(&mut self, node: usize, request: u64, answer: Answer) {
         let Some(pending) = self.nodes[node].pending.remove(&request) else { return };
         match (pending, answer) {
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// The time for an answer is over.
+    /// A request has timed out.
     pub(super) fn unanswered(&mut self, node: usize, request: u64) {
         let Some(pending) = self.nodes[node].pending.remove(&request) else { return };
         let silence = |verb| StoreError::new(StoreErrorKind::TimedOut(Duration::ZERO), verb, ADDRESS);

@@ -32,7 +32,7 @@ impl World {
         TermEnd::new(claim.replica.clone(), claim.name.clone(), claim.fence, plan)
     }
 
-    /// Something happens to a term that may have to end.
+    /// Passes an event to the machine that ends the term.
     pub(super) fn end_term(&mut self, node: usize, event: Event) {
         let mut next = Some(event);
         while let Some(event) = next.take() {
@@ -95,7 +95,7 @@ impl World {
             Action::EndHandoff { ending: Ending::Done { fence, .. }, .. } => {
                 self.log(node, fence.get(), What::HandedOver);
             }
-            // A worker whose process stood still is joined late, and nothing else is to be done about it here.
+            // A worker whose process was paused is joined late, which needs no further action here.
             Action::Overrun { .. }
             | Action::ReportStep(_)
             | Action::Refuse { .. }
@@ -117,7 +117,7 @@ impl World {
             self.log(node, fence, What::Worked { from: unit.from });
         }
         self.log(node, fence, What::WorkerEnded);
-        // Not before what else the machine wanted done was done.
+        // Queued, so that the machine's other actions are carried out first.
         self.note_at(node, self.now, Note::Joined);
     }
 
@@ -142,7 +142,7 @@ impl World {
     }
 
     fn part(&mut self, node: usize, successor: Option<(ReplicaId, Duration)>) -> Option<Event> {
-        // Without a successor, sometimes for somebody who does not know of it.
+        // Without a successor, the lease is sometimes reserved for a replica that does not know of it.
         let stranger = self.dice.per_mille(300).then(|| self.dice.below(self.nodes.len() as u64) as usize);
         let stranger = stranger.map(|n| (self.nodes[n].replica.clone(), self.setup.timing.ttl() / 2));
         let with_note = self.dice.per_mille(500);
@@ -150,7 +150,7 @@ impl World {
         let Role::Releasing(releasing) = &mut self.nodes[node].role else { return None };
         let (claim, lost) = (releasing.claim.clone(), releasing.lost);
         if lost && cut_off {
-            // What kept it from renewing keeps it from releasing: the claim expires.
+            // The fault that prevented the renewal also prevents the release, so the claim expires.
             return Some(Event::Released(Release::Unknown(silence())));
         }
         let fence = claim.fence.get();
@@ -171,7 +171,7 @@ impl World {
         None
     }
 
-    /// The store's answer to the release, or its silence.
+    /// Handles the store's answer to the release, or its timeout.
     pub(super) fn parted(&mut self, node: usize, answer: Option<Release>) {
         let answer = answer.unwrap_or_else(|| Release::Unknown(silence()));
         self.end_term(node, Event::Released(answer));

@@ -65,7 +65,7 @@ impl World {
             at += self.gap(self.setup.fault_every);
         }
         self.queue.add(chaos, Happening::Fault(Fault::Heal));
-        // Step downs go on in the calm: each leaves a vacancy that is to be filled.
+        // Leaders also step down in the calm period, and each leaves a vacancy that must be filled.
         let end = chaos + self.setup.calm.as_nanos() as u64;
         let mut at = self.gap(self.setup.step_down_every);
         while at < end {
@@ -124,7 +124,7 @@ impl World {
         }
     }
 
-    /// A process that runs again finds everything at once that came meanwhile, in no order that it can rely on.
+    /// A resumed process gets all inputs of the pause at once, in any order.
     fn resume(&mut self, node: usize, epoch: u64) {
         if self.nodes[node].epoch != epoch || !self.nodes[node].paused {
             return;

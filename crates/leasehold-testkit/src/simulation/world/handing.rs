@@ -1,4 +1,4 @@
-//! Driving [`Successor`], and what passes between it and the leader: leadership handed over through the same bad network.
+//! Driving [`Successor`], whose messages to and from the leader cross the same faulty network.
 
 use super::World;
 use crate::simulation::node::{Note, Role};
@@ -10,13 +10,14 @@ use leasehold_core::{
 use std::time::Duration;
 
 impl World {
-    /// A process begins: it would take over if asked.
+    /// A process starts, and is willing to take over.
     pub(super) fn begin_succession(&mut self, node: usize) {
         let me = self.nodes[node].replica.clone();
         self.nodes[node].successor = Successor::new(me, self.name.clone());
     }
 
-    /// The leader is asked to hand over, to anyone or to somebody, perhaps to itself; perhaps it must leave in any case.
+    /// Asks the leader to hand over, to any candidate or to a named one, which may be itself. Sometimes it must leave in
+    /// any case.
     pub(super) fn hand_off(&mut self, node: usize) {
         let ttl = self.setup.timing.ttl();
         let named = self.dice.below(self.nodes.len() as u64 * 2) as usize;
@@ -42,7 +43,7 @@ impl World {
         }
     }
 
-    /// A message, for one of the two machines; each passes over what is not for it.
+    /// Passes a message to the two machines. Each ignores what is not meant for it.
     pub(super) fn message(&mut self, node: usize, from: ReplicaId, message: HandoffMessage) {
         if matches!(self.nodes[node].role, Role::Leading(_) | Role::Releasing(_)) {
             self.end_term(node, Event::Message { from, message });
@@ -51,7 +52,7 @@ impl World {
         }
     }
 
-    /// Something happens at the successor.
+    /// Passes an event to the successor's machine.
     pub(super) fn succeed(&mut self, node: usize, event: successor::Event) {
         let now = self.local(node);
         for action in self.nodes[node].successor.step(now, event) {
@@ -79,7 +80,7 @@ impl World {
         }
     }
 
-    /// Whose lease it is, as far as that concerns a handoff.
+    /// Passes an observed record to the machines of a handoff.
     pub(super) fn observed_in_handoff(&mut self, node: usize, record: &LeaseRecord) {
         let holder: Option<(ReplicaId, Fence)> = record.claim().map(|c| (c.replica.clone(), c.fence));
         match self.nodes[node].role {

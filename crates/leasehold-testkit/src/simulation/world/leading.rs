@@ -35,7 +35,7 @@ impl World {
         self.act(node, todo);
     }
 
-    /// Something happens to a term.
+    /// Passes an event to the tenure.
     pub(super) fn hold(&mut self, node: usize, event: Event) {
         let now = self.local(node);
         let Role::Leading(term) = &mut self.nodes[node].role else { return };
@@ -66,7 +66,7 @@ impl World {
                 Action::Renew { sent, .. } => {
                     let renewal = Renewal { claim: term.claim.clone(), ttl: self.setup.timing.ttl() };
                     let pending = Pending::Renewal { sent, fence: term.claim.fence };
-                    // The tenure itself gives an attempt up; an answer that comes late is still told to it.
+                    // The tenure times an attempt out itself, and still gets a late answer.
                     self.send(node, Request::Renew(renewal), pending, None);
                 }
                 Action::Extend(until) => {
@@ -96,8 +96,8 @@ impl World {
         self.note_at(node, self.now + lasts, Note::EndWork { unit });
     }
 
-    /// The unit of work is done, and its result is written. Nothing is checked any more: whoever was paused in between
-    /// writes late, and the fence has to stop it.
+    /// Writes the result of a unit of work, without another check. A worker that was paused in between writes late, and the
+    /// fence must stop it.
     pub(super) fn end_work(&mut self, node: usize, unit: u64) {
         let ttl = self.setup.timing.ttl();
         let pause = self.dice.between(ttl / 40, ttl / 10).as_nanos() as u64;

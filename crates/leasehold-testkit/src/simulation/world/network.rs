@@ -1,4 +1,4 @@
-//! Messages between replicas, store and resource: late, lost, twice.
+//! Messages between replicas, store and resource, which may be delayed, lost or duplicated.
 
 use super::{Happening, World};
 use crate::simulation::{
@@ -25,7 +25,7 @@ impl World {
             .collect()
     }
 
-    /// Sends a request. If it may take only so long by the replica's clock, it is told when the time is over.
+    /// Sends a request. If it has a time limit, the replica is notified when that has passed on its clock.
     pub(super) fn send(&mut self, node: usize, request: Request, pending: Pending, within: Option<Duration>) {
         self.requests += 1;
         let number = self.requests;
@@ -69,7 +69,7 @@ impl World {
         }
     }
 
-    /// Shows the present state to all who watch: those who wait, and those who hold it.
+    /// Sends the present state to all watchers: the waiters and the holder.
     pub(super) fn show(&mut self) {
         let record = self.store.record(Moment::from_nanos(self.now));
         // A renewal is no news to a watcher.
@@ -83,7 +83,7 @@ impl World {
         }
     }
 
-    /// Tells candidates how many are before them.
+    /// Sends each candidate its rank.
     pub(super) fn rank(&mut self) {
         for (before, node) in self.roster.clone().into_iter().enumerate() {
             for at in self.arrivals(node) {
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    /// What an attempt may have got is asked about and released, until it is known or has expired.
+    /// Finds and releases the claim that an attempt may have got, until the outcome is known or the claim has expired.
     pub(super) fn undo(&mut self, node: usize, pending: Pending) {
         let within = self.setup.timing.ttl() / 4;
         self.send(node, Request::Inspect, pending, Some(within));
