@@ -12,15 +12,16 @@
 //!
 //! # Map
 //! ```text
-//! documents ── BucketDocuments: an object each, written on a condition; time is judged by who watches (`ObservedDriver`)
-//! ├─ conditions        whether the service keeps conditions
-//! ├─ changes, watched  looks for changes from time to time
-//! ├─ diagnose          what in the bucket endangers leases
-//! └─ bucket, listing   objects; `read_before`: those that need not be read again
-//!    ├─ paths          where they are
-//!    ├─ wire           the way to the service, and its clock
-//!    ├─ aws            what the tools of AWS read: variables, profiles, credentials
-//!    └─ config, error
+//! documents         BucketDocuments: one object for each entry; ObservedDriver decides when it has expired
+//! bucket, listing   conditional requests for one object, and for several
+//! paths, revision   the key and the version of an object
+//! read_before       a cache of unchanged documents
+//! changes, watched  polling for changes
+//! conditions        checks that the service respects conditional writes
+//! wire              the HTTP connections, and the service's clock
+//! aws, refresh      the variables, profiles and credentials of AWS
+//! diagnose          settings that endanger leases
+//! config, error     the address; failures, and whether a request may have taken effect
 //! ```
 
 mod aws;

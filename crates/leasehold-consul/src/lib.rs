@@ -13,13 +13,12 @@
 //!
 //! # Map
 //! ```text
-//! documents ── ConsulDocuments: each entry one key, compared by its index; an ObservedDriver judges their time
-//! ├─ keys, pairs    where a document is, and how Consul tells and changes it
-//! ├─ kv             reads and transactions
-//! ├─ changes        queries that are answered when something has changed
-//! ├─ diagnose       what in the cluster endangers leases
-//! └─ link           a few connections to the agent
-//!    └─ config, error
+//! documents        ConsulDocuments: one key for each entry; ObservedDriver decides when it has expired
+//! keys, pairs, kv  the key of an entry, and the KV API
+//! changes          notifications, by blocking queries
+//! link             the connections to the agent
+//! diagnose         settings that endanger leases
+//! config, error    the address; failures, and whether a request may have taken effect
 //! ```
 
 mod changes;

@@ -13,14 +13,13 @@
 //!
 //! # Map
 //! ```text
-//! driver ── EtcdDriver: entries, each change one transaction
-//! ├─ keys, stored    where an entry is, and how it is written
-//! ├─ leases          the etcd leases that give entries their time
-//! ├─ subscription    changes, as etcd's watches tell them
-//! ├─ diagnose        what in the cluster endangers leases
-//! └─ link            asks the member that answers; connects and logs in when it must
-//!    ├─ rpc          what of etcd's API is used
-//!    └─ config, error
+//! driver         EtcdDriver: each change is one transaction
+//! keys, stored   the key and the format of an entry
+//! leases         the etcd leases by which entries expire
+//! subscription   notifications, by watches
+//! link, rpc      the connection to a member, and etcd's API
+//! diagnose       settings that endanger leases
+//! config, error  the address; failures, and whether a request may have taken effect
 //! ```
 
 mod config;

@@ -12,15 +12,13 @@
 //!
 //! # Map
 //! ```text
-//! documents ── KubernetesDocuments: entries, each one object that is written whole
-//! ├─ names       what the object of an entry is called
-//! ├─ object      an entry as an object, and back
-//! │  ├─ spec     what other clients read of a lease
-//! │  └─ foreign  what other clients wrote into it
-//! ├─ changes     changes, as a watch tells them
-//! ├─ diagnose    what in the cluster endangers leases
-//! └─ link        requests, and another connection when one is silent
-//!    └─ config, error, time
+//! documents           KubernetesDocuments: one Lease object for each entry
+//! names, object       the name and the format of an object
+//! spec, foreign       the fields that other clients read and write
+//! changes             notifications, by a watch
+//! link, plugin, time  requests to the API server, credential plugins, and the server's clock
+//! diagnose            settings that endanger leases
+//! config, error       the address; failures, and whether a request may have taken effect
 //! ```
 
 mod changes;

@@ -19,17 +19,14 @@
 //!
 //! # Map
 //! ```text
-//! driver          PostgresDriver: what leasehold-core asks of a place that keeps entries
-//! ├─ swap         changes of entries: one row is one entry, one statement is one change
-//! ├─ session      the advisory lock that falls with this process: the crash witness
-//! ├─ subscription changes that others made, by NOTIFY, and by looking where that does not do
-//! │  └─ channel   which changes go by which channel, and as which text
-//! ├─ diagnose     what in the server's settings endangers leases
-//! ├─ layout       the schema: one table
-//! └─ pool         connections, made again when they end
-//!    ├─ connection, server, pooler
-//!    ├─ statements, entry    the statements, and the rows that they answer with
-//!    └─ config, error
+//! driver, swap               PostgresDriver: one row for each entry, and one statement for each change
+//! layout, statements, entry  the schema, the statements, and their rows
+//! session                    the crash witness: an advisory lock that ends with this process
+//! subscription, channel      notifications, by NOTIFY or by polling
+//! pool, connection           the connections, which are reopened when they end
+//! server, login, pooler      connecting to a server, and detecting a pooler
+//! diagnose                   settings that endanger leases
+//! config, error              the address; failures, and whether a request may have taken effect
 //! ```
 
 mod channel;

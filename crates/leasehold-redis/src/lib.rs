@@ -9,19 +9,17 @@
 //! # Addresses
 //! `redis://` and `rediss://` for one server, `redis+unix://` for its socket, `redis+sentinel://` and
 //! `rediss+sentinel://` for the primary that the sentinels name, `redis+cluster://` and `rediss+cluster://` for a
-//! Cluster. Their parameters are in `docs/semantics/redis.md`.
-//!
-//! `docs/semantics/redis.md` describes what the store guarantees.
+//! Cluster. `docs/semantics/redis.md` describes the parameters, and what the store guarantees.
 //!
 //! # Map
 //! ```text
-//! driver          leasehold_core::Driver: compare and swap, read, list; scripts/*.lua do it on the server
-//! ├─ subscription what the server publishes, and which sessions of others have ended
-//! ├─ session      a subscription by which the server sees that this process lives
-//! ├─ client       asks the servers in charge, and finds them again
-//! ├─ script, entry, names   what is sent, how an entry is written, keys and channels
-//! ├─ diagnose     what in the servers' settings endangers leases
-//! └─ config, error
+//! driver, script  RedisDriver: each request is one of scripts/*.lua
+//! names, entry    the keys and channels, and the format of an entry
+//! session         the crash witness: a subscription that ends with this process
+//! subscription    notifications, by publish and subscribe
+//! client          finds the servers in charge, and sends requests to them
+//! diagnose        settings that endanger leases
+//! config, error   the address; failures, and whether a request may have taken effect
 //! ```
 
 mod client;

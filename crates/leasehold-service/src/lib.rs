@@ -23,6 +23,7 @@ mod proxy;
 mod reply;
 mod ring;
 mod server;
+mod support;
 mod transport;
 mod unary;
 mod wire;
@@ -36,30 +37,4 @@ pub use reply::Reply;
 pub use server::Publisher;
 pub use transport::Transport;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Of all spans and log messages.
-const TARGET: &str = "leasehold::service";
-
-/// The `error.type` of a call that its caller has dropped.
-const CANCELLED: &str = "cancelled";
-
-fn record_error(span: &tracing::Span, error: &CallError) {
-    span.record("error.type", error.reason().kind());
-    span.record("otel.status_code", "ERROR");
-    span.record("otel.status_description", tracing::field::display(error));
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // No change under these locks can be left half done.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// A task that ends with its owner.
-struct Task(tokio::task::JoinHandle<()>);
-
-impl Drop for Task {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
+use support::{CANCELLED, TARGET, Task, lock, record_error};

@@ -11,18 +11,16 @@
 //!
 //! # Map
 //! ```text
-//! driver ── SqliteDriver: passes requests to two threads, one that reads and one that writes
-//! ├─ writer        the one that writes: changes that wait together share a transaction
-//! ├─ worker        such a thread, and its async interface
-//! │  └─ database   its connection: one transaction per request
-//! │     ├─ open, schema.sql    opening or creating a file, and its schema
-//! │     └─ entries             the rows, judged at one moment
-//! ├─ subscription  changes, from file events and from a poll that finds what they missed
-//! ├─ wake          how processes wake each other
-//! ├─ session       how the end of a process is detected
-//! ├─ boot, agreed  the boot whose clock the stored times belong to
-//! ├─ migrate       converts a file of layout 1
-//! └─ shared, patience, files, config, disk, diagnose, error
+//! driver, shared        SqliteDriver: passes requests to a thread that reads and one that writes
+//! worker, writer        those threads; changes that wait together share a transaction
+//! database, entries     one thread's connection, and the rows
+//! open, files, migrate  opening or creating the files, and converting layout 1
+//! subscription, wake    notifications, by file events and by polling
+//! session               the crash witness: a file lock that ends with this process
+//! boot, agreed          the host's boot, whose clock the stored times belong to
+//! patience              how long a request waits for other processes
+//! diagnose, disk        conditions of the host that endanger leases
+//! config, error         the address, and failures
 //! ```
 
 mod agreed;

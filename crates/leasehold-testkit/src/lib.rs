@@ -1,13 +1,13 @@
 //! Conformance suite, faults, real-server launchers, history checks and simulation for leasehold and its stores.
 //!
 //! # Map
-//! * `collector` (a feature): takes traces and metrics, by OTLP.
+//! * `collector` (a feature): receives traces and metrics, by OTLP.
 //! * [`conformance`](mod@conformance): the contract of a store as tests, for our stores and for yours.
 //! * [`fenced`](mod@fenced): the contract of a fenced resource as tests, for authors of adapters.
-//! * [`faults`]: between a program and its store, in process or on the wire.
+//! * [`faults`]: injects faults between a program and its store, in process or on the wire.
 //! * [`history`]: event logs, and the invariants checked over them.
 //! * [`needs`]: the programs and rights that a test needs, and where programs are found.
-//! * [`outages`](mod@outages): what a store must outlive of its server, as tests.
+//! * [`outages`](mod@outages): the server failures that a store must survive, as tests.
 //! * [`process`] and [`server`]: real programs that end with their test; [`redis`], [`postgres`], [`etcd`], [`zookeeper`],
 //!   [`consul`], [`kube_apiserver`] and [`s3`] are such servers.
 //! * [`simulation`]: the machines in virtual time, under seeded faults.

@@ -12,15 +12,13 @@
 //!
 //! # Map
 //! ```text
-//! driver ── ZooKeeperDriver: entries, each change one multi-operation
-//! ├─ nodes, stored    where an entry is, how it is written, and how it is read
-//! ├─ change           a change as operations that are made together or not at all
-//! ├─ clock            the leader's clock, by which entries expire
-//! ├─ subscription     changes, as ZooKeeper's watches tell them
-//! ├─ diagnose         what in the ensemble endangers leases
-//! └─ link             a session; another one when it has expired
-//!    ├─ tunnel        TLS, and the order of a login
-//!    └─ config, error, member
+//! driver, change        ZooKeeperDriver: each change is one multi-operation
+//! nodes, stored         the path and the format of an entry
+//! clock                 the leader's clock, by which entries expire
+//! subscription          notifications, by watches
+//! link, member, tunnel  the session, the state of a member, and TLS
+//! diagnose              settings that endanger leases
+//! config, error         the address; failures, and whether a request may have taken effect
 //! ```
 
 mod change;
