@@ -19,5 +19,6 @@
 // Released paths of the state machines and their messages; see `lib.rs`.
 #[doc(hidden)]
 #[deprecated = "internal to leasehold"]
+#[doc(no_inline)]
 pub use crate::machines::handoff::*;
 pub use crate::machines::handoff::{Ending, HandoffId, Kept, Preference, Refusal, Step, To, Vacated};

@@ -50,6 +50,7 @@ mod swap;
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
+#[doc(no_inline)]
 pub use compat::*;
 pub use config::{Config, Schema};
 pub use driver::{PostgresDriver, PostgresStore};

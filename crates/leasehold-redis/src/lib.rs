@@ -37,6 +37,7 @@ mod subscription;
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
+#[doc(no_inline)]
 pub use compat::*;
 pub use config::Config;
 pub use driver::{RedisDriver, migrate};

@@ -80,6 +80,7 @@ mod worker;
 pub use client::handle::{StoreHandle, Subscription};
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
+#[doc(no_inline)]
 pub use compat::*;
 pub use connect::{connect, connect_on};
 pub use election::{ElectError, Election, ElectionBuilder, Leader, Position};
