@@ -14,10 +14,13 @@ use bytes::Bytes;
 use leasehold_service::{Reason, extension::KeyedCall};
 use std::{
     collections::HashMap,
+    future::poll_fn,
+    pin::{Pin, pin},
     sync::{Arc, atomic::Ordering::Relaxed},
+    task::Poll,
     time::Duration,
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tracing::{Instrument, Span, field::Empty};
 
 /// How often a key that is held up refuses the calls that it can no longer answer in time.
@@ -63,7 +66,7 @@ impl KeyTask {
     async fn call(&mut self, mut call: Call) {
         let span = self.span(Some(&call.parent), "call");
         let prepared =
-            self.attend(self.prepare(&call), || self.refusal(&call)).instrument(span.clone()).await;
+            self.attend(pin!(self.prepare(&call)), || self.refusal(&call)).instrument(span.clone()).await;
         let (stored, receipts) =
             match prepared.flatten().and_then(|prepared| self.refusal(&call).map_or(Ok(prepared), Err)) {
                 Ok(prepared) => prepared,
@@ -140,7 +143,7 @@ impl KeyTask {
             self.shard.kind.storage.0.committer.room().await;
             Some((state, found.pop()??))
         };
-        let prepared = self.attend(prepare, || self.shard.refusal()).await.ok().flatten();
+        let prepared = self.attend(pin!(prepare), || self.shard.refusal()).await.ok().flatten();
         let Some((stored, Found::Alarm { late, failures })) =
             prepared.filter(|_| self.shard.refusal().is_none())
         else {
@@ -179,7 +182,7 @@ impl KeyTask {
         tables.extend(known.is_none().then_some(Table::State));
         let mut found = match tables.is_empty() {
             true => Vec::new(),
-            false => self.shard.owner.read(&self.lineage.key, tables).await.map_err(|error| {
+            false => Box::pin(self.shard.owner.read(&self.lineage.key, tables)).await.map_err(|error| {
                 self.shard.end(error);
                 self.shard.refusal().unwrap_or(Reason::NotReady)
             })?,
@@ -206,7 +209,7 @@ impl KeyTask {
             closed.is_some_and(|since| since.elapsed() >= FINISH_WITHIN).then_some(Reason::NotReady)
         };
         let turn = timeout(limit, kind.runner.run(Input { owner, lineage: &self.lineage, stored, call }));
-        let result = self.attend(turn, is_cut).instrument(span.clone()).await?;
+        let result = self.attend(pin!(turn), is_cut).instrument(span.clone()).await?;
         let result = result.unwrap_or_else(|_| Err(failed(format_args!("it took longer than {limit:?}"))));
 
         let outcome = match &result {
@@ -226,31 +229,30 @@ impl KeyTask {
     /// Awaits `work` until `give_up` has a reason. Meanwhile, queued calls that can no longer be answered are refused.
     async fn attend<T>(
         &self,
-        work: impl Future<Output = T>,
+        mut work: Pin<&mut impl Future<Output = T>>,
         mut give_up: impl FnMut() -> Option<Reason>,
     ) -> Result<T, Reason> {
-        let watch = async {
-            loop {
-                sleep(SHED_EVERY).await;
-                self.update(|active| {
-                    for job in std::mem::take(&mut active.queue) {
-                        match job {
-                            Job::Call(call) if let Some(reason) = self.refusal(&call) => {
-                                call.inner.refuse(reason);
-                            }
-                            job => active.queue.push_back(job),
-                        }
-                    }
-                });
-                if let Some(reason) = give_up() {
-                    return reason;
-                }
+        // Most work is done at once, and needs no timer.
+        if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await {
+            return Ok(value);
+        }
+        loop {
+            if let Ok(value) = Box::pin(timeout(SHED_EVERY, work.as_mut())).await {
+                return Ok(value);
             }
-        };
-        tokio::select! {
-            biased;
-            value = work => Ok(value),
-            reason = watch => Err(reason),
+            self.update(|active| {
+                for job in std::mem::take(&mut active.queue) {
+                    match job {
+                        Job::Call(call) if let Some(reason) = self.refusal(&call) => {
+                            call.inner.refuse(reason)
+                        }
+                        job => active.queue.push_back(job),
+                    }
+                }
+            });
+            if let Some(reason) = give_up() {
+                return Err(reason);
+            }
         }
     }
 
