@@ -1,43 +1,28 @@
-//! What a newcomer waits for: the demonstration and the program, built where nothing was built before.
+//! What a newcomer waits for: the program, built where nothing was built before.
 
-use crate::table::Table;
+use crate::table::{
+    Figure::{Bytes, Time},
+    Table,
+};
 use anyhow::{Context, bail};
 use std::{
     ffi::OsString,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Command, Stdio},
+    time::Duration,
 };
 
 pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
-    let demonstration = Build::cold(&["--package", "fanout"])?;
-    table.row(
-        "the demonstration, built from nothing (`cargo build -p fanout`): processor time",
-        format!("{:.1} min", demonstration.minutes),
-        "–",
-        1,
-    );
     let program = Build::cold(&["--package", "leasehold-cli", "--release"])?;
-    let size = std::fs::metadata(program.target.path().join("release/leasehold"))?.len() as f64 / 1e6;
-    table.row(
-        "the program, built from nothing (`cargo install --path crates/leasehold-cli`): processor time; size",
-        format!("{:.1} min; {size:.1} MB", program.minutes),
-        "–",
-        1,
-    );
+    let size = std::fs::metadata(program.target.path().join("release/leasehold"))?.len() as f64;
+    table.figure("processor time of `cargo install`", Time(program.took));
+    table.figure("size of the program", Bytes(size));
     crate::crontab::run(table, &program.target.path().join("release/leasehold"))
-}
-
-/// Builds the program as `cargo install` does, beside this one.
-pub(crate) fn program() -> anyhow::Result<PathBuf> {
-    let this = std::env::current_exe()?;
-    let target = this.ancestors().nth(2).context("no target directory")?;
-    cargo(&["build", "--package", "leasehold-cli", "--release"], target)?;
-    Ok(target.join("release/leasehold"))
 }
 
 struct Build {
     target: tempfile::TempDir,
-    minutes: f64,
+    took: Duration,
 }
 
 impl Build {
@@ -47,7 +32,7 @@ impl Build {
         cargo(&["fetch"], target.path())?;
         let before = children()?;
         cargo(&[&["build"], what].concat(), target.path())?;
-        Ok(Self { minutes: (children()? - before) / 60.0, target })
+        Ok(Self { took: Duration::from_secs_f64(children()? - before), target })
     }
 }
 

@@ -1,6 +1,6 @@
 //! A grant's check, beside one reading of the clock.
 
-use crate::table::Table;
+use crate::table::{Figure::Time, Table, median};
 use leasehold::{
     Fence,
     store::{AttemptId, BootClock, Claim, Clock, GrantWriter, Moment},
@@ -21,13 +21,8 @@ pub(crate) fn run(table: &mut Table) {
             black_box(black_box(&BootClock).now());
         }));
     }
-    let (check, reading) = (nanos(&mut checks), nanos(&mut readings));
-    table.row(
-        "`Grant::check()`",
-        format!("{check:.1} ns"),
-        format!("one reading of the boot clock: {reading:.1} ns ({:.2}×)", check / reading),
-        ROUNDS * CALLS as usize,
-    );
+    let (check, reading) = (median(&mut checks) / CALLS, median(&mut readings) / CALLS);
+    table.compare("`check()`", Time(check), "reading the clock", Time(reading));
 }
 
 fn timed(mut call: impl FnMut()) -> Duration {
@@ -36,8 +31,4 @@ fn timed(mut call: impl FnMut()) -> Duration {
         call();
     }
     BootClock.now().since(start)
-}
-
-fn nanos(rounds: &mut [Duration]) -> f64 {
-    crate::table::median(rounds).as_secs_f64() * 1e9 / f64::from(CALLS)
 }

@@ -1,6 +1,6 @@
 //! What a long crontab costs the program while nothing is due.
 
-use crate::table::Table;
+use crate::table::{Figure, Table};
 use anyhow::Context;
 use leasehold_testkit::{process::Process, redis::Redis};
 use std::{fs, path::Path, process::Command, time::Duration};
@@ -8,12 +8,11 @@ use std::{fs, path::Path, process::Command, time::Duration};
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table, program: &Path) -> anyhow::Result<()> {
     let (long, short) = (measure(program, 1_000).await?, measure(program, 1).await?);
-    let what = "that program with a crontab of 1000 lines (Redis): peak resident memory; connections";
-    table.row(what, long, format!("one line: {short}"), 1);
+    table.compare("peak memory with a crontab of 1,000 lines", long, "one line", short);
     Ok(())
 }
 
-async fn measure(program: &Path, lines: usize) -> anyhow::Result<String> {
+async fn measure(program: &Path, lines: usize) -> anyhow::Result<Figure> {
     let (server, file) = (Redis::new().start().await?, tempfile::NamedTempFile::new()?);
     fs::write(&file, (0..lines).map(|line| format!("@yearly echo {line}\n")).collect::<String>())?;
     let host = Process::spawn_as_given(
@@ -21,13 +20,11 @@ async fn measure(program: &Path, lines: usize) -> anyhow::Result<String> {
     )?;
     tokio::time::sleep(Duration::from_secs(5)).await;
     let status = fs::read_to_string(format!("/proc/{}/status", host.id()));
-    // One of the clients is the one that asks.
-    let connections = server.cli(&["CLIENT", "LIST"]).text().lines().count() - 1;
     drop(host);
     let started = leasehold::connect(&server.url()).await?.ledgers("").await?.len();
     anyhow::ensure!(started == lines, "only {started} of {lines} jobs had started");
     let peak = status?
         .lines()
         .find_map(|line| line.strip_prefix("VmHWM:")?.trim_end_matches("kB").trim().parse::<f64>().ok());
-    Ok(format!("{:.1} MB; {connections}", peak.context("the program has ended")? * 1024.0 / 1e6))
+    Ok(Figure::Bytes(peak.context("the program has ended")? * 1024.0))
 }

@@ -1,6 +1,6 @@
 //! A write to a fenced actor, beside a bare ractor call.
 
-use crate::table::{Table, median};
+use crate::table::{Figure::Time, Table, median};
 use leasehold::{
     Fence, Node,
     store::{BootClock, Clock},
@@ -60,14 +60,9 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
         }
         calls.push(BootClock.now().since(start));
     }
-    let each = |rounds: &mut [Duration]| median(rounds).as_secs_f64() * 1e6 / f64::from(CALLS);
+    let each = |rounds: &mut [Duration]| Time(median(rounds) / CALLS);
     let (write, call) = (each(&mut writes), each(&mut calls));
-    table.row(
-        "`Fenced::write()`, one after another",
-        format!("{write:.2} µs"),
-        format!("a bare ractor call: {call:.2} µs ({:.2}×)", write / call),
-        ROUNDS * CALLS as usize,
-    );
+    table.compare("`Fenced::write()`", write, "a ractor call", call);
     bare.stop(None);
     let _ = node.shutdown(Duration::from_secs(5)).await;
     Ok(())

@@ -7,7 +7,7 @@ mod sqlite;
 
 use crate::{
     cores::Cores,
-    table::{Table, median},
+    table::{Figure, Table, median},
 };
 use leasehold::{
     Fence,
@@ -39,6 +39,6 @@ fn holder(mark: &Mark) -> Grant {
 }
 
 /// What is done a second, if it is done so many times in a turn.
-fn a_second(times: u32, mut turns: Vec<Duration>) -> f64 {
-    f64::from(times) / median(&mut turns).as_secs_f64()
+fn a_second(times: u32, mut turns: Vec<Duration>) -> Figure {
+    Figure::Rate(f64::from(times) / median(&mut turns).as_secs_f64())
 }

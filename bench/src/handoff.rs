@@ -1,89 +1,44 @@
-//! How long nobody leads when leadership moves on purpose, by each way to move it.
+//! How long nobody leads when leadership moves on purpose, beside the elections of etcd.
 
 mod etcd;
 mod mover;
 
 pub(crate) use mover::mover;
 
-use crate::{
-    table::{Table, median, ms, p99},
-    takeover::{SECOND, Way, releases},
-};
-use anyhow::Context as _;
-use leasehold_testkit::{postgres::Postgres, redis::Redis};
+use crate::table::{Figure::Time, Table, p99};
 use std::time::Duration;
 
-const HANDOFFS: usize = 500;
-const RELEASES: usize = 200;
-const POLLED: usize = 20;
-const RESIGNS: usize = 50;
+const HANDOFFS: usize = 200;
+const RESIGNS: usize = 30;
 /// The first ones open connections, and fill caches.
 const WARM: usize = 10;
 
-#[tokio::main]
-pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
-    let elected = match etcd::resigns(RESIGNS).await? {
-        Some(mut gaps) => {
-            let median = median(&mut gaps);
-            format!(
-                "`etcdctl elect`, from its resign to the next one's win: {} (p99 {})",
-                ms(median),
-                ms(p99(&gaps))
-            )
-        }
-        None => "etcd is not there (`cargo xtask servers` brings it)".to_owned(),
-    };
-    let dir = tempfile::tempdir()?;
-    let url = format!("sqlite:{}", dir.path().join("leases.db").display());
-    on(table, "SQLite", &url, &elected).await?;
-    let server = Redis::new().start().await?;
-    on(table, "Redis", &server.url(), &elected).await?;
-    let server = Postgres::new().fsync().start().await?;
-    let url = format!("{}?migrate=yes", server.url());
-    on(table, "PostgreSQL", &url, &elected).await
-}
-
-async fn on(table: &mut Table, kind: &str, url: &str, elected: &str) -> anyhow::Result<()> {
-    let (mut gaps, mut told) =
-        handoffs(url, HANDOFFS).await.with_context(|| format!("handoffs on {kind}"))?;
-    let mut released = releases(url, Way::Leasehold, SECOND, RELEASES).await?;
-    let mut polled = releases(url, Way::Polling, SECOND, POLLED).await?;
-    let of = |gaps: &mut Vec<Duration>| {
-        let median = median(gaps);
-        format!("{} (p99 {})", ms(median), ms(p99(gaps)))
-    };
-    table.row(
-        format!("leadership handed over ({kind})"),
-        format!("{}; as the protocol itself measures it: {}", of(&mut gaps), of(&mut told)),
-        format!(
-            "released, and campaigned for: {}; a polling coordinator, ttl 1 s: {}; {elected}",
-            of(&mut released),
-            of(&mut polled)
-        ),
-        HANDOFFS,
-    );
+pub(crate) async fn run(table: &mut Table, url: &str) -> anyhow::Result<()> {
+    let [ours, theirs] = [handoffs(url, HANDOFFS).await?, etcd::resigns(RESIGNS).await?].map(|mut gaps| {
+        gaps.sort_unstable();
+        Time(p99(&gaps))
+    });
+    table.compare("**gap of a handoff**", ours, "`etcdctl elect`", theirs);
     Ok(())
 }
 
-/// Two processes hand leadership to and fro. From the end of the one's work to the beginning of the other's; and as the
-/// protocol measures it.
-pub(crate) async fn handoffs(url: &str, rounds: usize) -> anyhow::Result<(Vec<Duration>, Vec<Duration>)> {
+/// Two processes pass leadership back and forth. A gap lasts from the end of one worker to the start of the other.
+pub(crate) async fn handoffs(url: &str, rounds: usize) -> anyhow::Result<Vec<Duration>> {
     let mut leader = mover::start(url)?;
     leader.leads().await?;
     let mut next = mover::start(url)?;
     let warm = WARM.min(rounds);
-    let (mut gaps, mut told) = (Vec::with_capacity(rounds), Vec::with_capacity(rounds));
+    let mut gaps = Vec::with_capacity(rounds);
     for round in 0..warm + rounds {
         let ended = leader.end().await?;
         let gap = next.leads().await?.since(ended);
-        let by_protocol = Duration::from_nanos(leader.hear("handed").await?.as_nanos());
+        leader.hear("handed").await?;
         if round >= warm {
             gaps.push(gap);
-            told.push(by_protocol);
         }
-        // Who has just led is in line again by then.
+        // By then the former leader is a candidate again.
         tokio::time::sleep(Duration::from_millis(30)).await;
         std::mem::swap(&mut leader, &mut next);
     }
-    Ok((gaps, told))
+    Ok(gaps)
 }

@@ -1,12 +1,12 @@
 //! What a waiting candidate writes, and what a held lease costs beside it.
 
-use crate::table::Table;
+use crate::table::{Figure::Count, Table};
 use leasehold::{Node, store::Verb};
 use leasehold_testkit::{FaultyStore, steps::eventually};
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(1);
-const TTLS: u32 = 30;
+const TTLS: u32 = 12;
 
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
@@ -23,16 +23,7 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
 
     let writes = [Verb::Announce, Verb::Acquire, Verb::Withdraw, Verb::Send].map(|verb| counts.count(verb));
     let written: u64 = writes.iter().sum();
-    let requests = counts.total();
-    table.row(
-        "store writes of an idle candidate, a ttl (SQLite, ttl 1 s)",
-        format!("{:.2}", written as f64 / f64::from(TTLS)),
-        format!(
-            "a polling coordinator: 3 attempts a ttl; all requests, reads too: {:.2}",
-            requests as f64 / f64::from(TTLS)
-        ),
-        TTLS as usize,
-    );
+    table.figure("writes of an idle candidate in a ttl", Count(written as f64 / f64::from(TTLS)));
     let _ = waiting.stop(Duration::from_secs(1)).await;
     let _ = leading.stop(Duration::from_secs(1)).await;
     Ok(())

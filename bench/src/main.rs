@@ -6,32 +6,31 @@
 //!
 //! | file | what it measures |
 //! |---|---|
-//! | `builds` | what a newcomer waits for: the demonstration and the program, built from nothing |
+//! | `builds` | what a newcomer waits for: the program, built from nothing |
 //! | `check` | a grant's check, beside one reading of the clock |
 //! | `fenced` | a write to a fenced actor, beside a bare ractor call |
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
-//! | `takeover` | how long nobody leads, after a release, a kill and an expiry; beside a polling coordinator |
-//! | `handoff` | how long nobody leads when leadership is handed over; beside three other ways to move it |
+//! | `takeover`, `handoff` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `idle` | what a waiting candidate writes |
-//! | `memory` | what a held lease weighs |
-//! | `scale` | what it costs one process to hold a thousand leases, and a hundred thousand |
-//! | `pairs` | acquire and release on Redis, beside bare commands and two other libraries |
+//! | `scale` | what it costs one process to hold a hundred thousand leases |
+//! | `pairs` | acquire and release on Redis, beside bare commands |
 //! | `renewals` | ten thousand renewals on Redis, together and one by one |
-//! | `postgres` | pairs, transactions and renewals on PostgreSQL, beside bare statements and sqlx |
+//! | `postgres` | pairs, transactions and renewals on PostgreSQL, beside bare statements |
 //! | `waiters` | what a thousand candidates ask of a Redis server |
 //! | `stores` | four numbers of each kind of store |
-//! | `schedules` | ten thousand schedules, their punctuality, and a claim beside a bare conditional write |
+//! | `schedules` | ten thousand schedules, and their punctuality |
 //! | `shards` | the moves, takeovers and idle traffic of a group on Redis |
 //! | `status` | `status` and `prune` of many names, beside the store's own listing |
 //! | `telemetry` | what metrics and spans add to a renewal and to a fenced write |
 //! | `child` | this program, started again for a part of a measurement |
 //! | `cores` | a server on one core, its clients on the others |
 //! | `crowd` | thousands of leases, held at once by one node |
-//! | `table` | the rows, and the page they make |
+//! | `table`, `chart` | the rows, the page that they make, and its chart |
 
 mod builds;
+mod chart;
 mod check;
 mod child;
 mod cores;
@@ -58,35 +57,37 @@ mod telemetry;
 mod waiters;
 
 use anyhow::{Context, bail};
+use std::{fs, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has.
-const TOPICS: [(&str, &[&str]); 14] = [
-    ("Short holds", &["holds"]),
+const TOPICS: [(&str, &[&str]); 9] = [
+    ("Stores compared", &["stores"]),
     ("Takeover", &["takeover"]),
-    ("Handoff", &["handoff"]),
+    ("Short holds", &["holds"]),
     ("Services", &["services"]),
-    ("Waiting", &["idle", "waiters"]),
-    ("Checks and fenced writes", &["check", "fenced", "fences"]),
-    ("Redis", &["pairs", "renewals"]),
-    ("PostgreSQL", &["postgres"]),
-    ("Many leases", &["memory", "scale"]),
-    ("Many names", &["status"]),
-    ("Schedules", &["schedules"]),
     ("Shards", &["shards", "shards-idle"]),
-    ("Telemetry", &["telemetry"]),
-    ("Builds", &["builds"]),
+    ("Checks and fenced writes", &["check", "fenced", "fences", "telemetry"]),
+    ("Store calls", &["pairs", "postgres", "renewals", "idle", "waiters"]),
+    ("Many leases", &["scale", "schedules"]),
+    ("Many names", &["status"]),
 ];
+/// This takes a quarter of an hour, so it runs only when it is named.
+const BUILDS: (&str, &[&str]) = ("Builds", &["builds"]);
 
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match words.as_slice() {
-        [] => measure_all(None)?,
-        ["--keep", path] => measure_all(Some(path))?,
+        [] => measure_topics(None, &[])?,
+        ["--keep", path, parts @ ..] => measure_topics(Some(Path::new(path)), parts)?,
+        ["--draw", path] => fs::write(
+            Path::new(path).with_file_name("images/ratios.svg"),
+            chart::draw(&fs::read_to_string(path)?),
+        )?,
         ["--only", "scale", store, leases] if leases.starts_with(char::is_numeric) => {
             let mut table = Table::default();
-            scale::row(&mut table, store, leases.parse()?)?;
+            scale::run(&mut table, store, leases.parse()?)?;
             print!("{}", table.markdown());
         }
         ["--only", "pairs", url] if url.contains(':') => {
@@ -100,21 +101,23 @@ fn main() -> anyhow::Result<()> {
             print!("{}", table.markdown());
         }
         ["--only", parts @ ..] if !parts.is_empty() => print!("{}", measure(parts)?.markdown()),
-        ["stores"] => stores::run(None)?,
-        ["stores", kind] => stores::run(Some(kind))?,
+        ["stores", kind @ ..] if kind.len() < 2 => {
+            let mut table = Table::default();
+            stores::run(&mut table, kind.first().copied())?;
+            print!("{}", table.markdown());
+        }
         // The parts that need a process of their own.
         ["holder", rest @ ..] => takeover::holder(rest)?,
         ["callers", kind, url, count] => holds::callers(kind, url, count.parse()?)?,
         ["mover", rest @ ..] => handoff::mover(rest)?,
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
-        ["memory", what] => memory::child(what)?,
         ["list", url] => status::list(url)?,
         ["select", file] => status::select(file)?,
         ["schedules"] => schedules::child()?,
         ["shards", url, count] => shards::member(url, count)?,
         ["telemetry", what] => telemetry::child(what)?,
         _ => bail!(
-            "usage: leasehold-bench [--keep FILE | --only PART… | stores [KIND] | --only pairs REDIS_URL | --only status PROGRAM | --only scale STORE LEASES]"
+            "usage: leasehold-bench [--keep FILE [PART…] | --draw FILE | --only PART… | stores [KIND] | --only pairs REDIS_URL | --only status PROGRAM | --only scale STORE LEASES]"
         ),
     }
     Ok(())
@@ -128,22 +131,17 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "check" => check::run(&mut table),
             "fenced" => fenced::run(&mut table)?,
             "fences" => fences::run(&mut table)?,
-            "memory" => memory::run(&mut table)?,
-            "scale" => scale::run(&mut table)?,
+            "scale" => scale::run(&mut table, "sqlite", 100_000)?,
             "schedules" => schedules::run(&mut table)?,
             "shards" => shards::run(&mut table)?,
             "shards-large" => shards::large(&mut table)?,
             "shards-idle" => shards::idle(&mut table)?,
-            "status" => status::run(&mut table, Some(&builds::program()?))?,
-            "listing" => status::run(&mut table, None)?,
+            "status" => status::run(&mut table, None)?,
+            "stores" => stores::run(&mut table, None)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,
             "idle" => idle::run(&mut table)?,
-            "takeover" => takeover::run(&mut table, None)?,
-            "takeover-sqlite" => takeover::run(&mut table, Some("sqlite"))?,
-            "takeover-redis" => takeover::run(&mut table, Some("redis"))?,
-            "takeover-postgres" => takeover::run(&mut table, Some("postgres"))?,
-            "handoff" => handoff::run(&mut table)?,
+            "takeover" => takeover::run(&mut table)?,
             "services" => services::run(&mut table)?,
             "pairs" => pairs::run(&mut table)?,
             "renewals" => renewals::run(&mut table)?,
@@ -155,13 +153,24 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
     Ok(table)
 }
 
-fn measure_all(page: Option<&str>) -> anyhow::Result<()> {
-    for (heading, parts) in TOPICS {
+/// Measures the topics that have one of the `named` parts, or all, and writes each to the page as soon as it is done.
+fn measure_topics(path: Option<&Path>, named: &[&str]) -> anyhow::Result<()> {
+    let mut topics = TOPICS.to_vec();
+    if !named.is_empty() {
+        topics.push(BUILDS);
+        if let Some(name) = named.iter().find(|name| !topics.iter().any(|(_, parts)| parts.contains(name))) {
+            bail!("no table has a part {name}");
+        }
+        topics.retain(|(_, parts)| parts.iter().any(|part| named.contains(part)));
+    }
+    for (heading, parts) in topics {
         let table = measure(parts)?;
         println!("## {heading}\n\n{}", table.markdown());
-        if let Some(path) = page {
-            let updated = table.replace_in(&std::fs::read_to_string(path)?, heading);
-            std::fs::write(path, updated.with_context(|| format!("{path} has no table `{heading}`"))?)?;
+        if let Some(path) = path {
+            let page = table.replace_in(&fs::read_to_string(path)?, heading, parts);
+            let page = page.with_context(|| format!("{} has no table `{heading}`", path.display()))?;
+            fs::write(path, &page)?;
+            fs::write(path.with_file_name("images/ratios.svg"), chart::draw(&page))?;
         }
     }
     Ok(())
@@ -169,15 +178,23 @@ fn measure_all(page: Option<&str>) -> anyhow::Result<()> {
 
 #[test]
 fn a_run_replaces_the_table_of_each_topic_and_keeps_the_prose() {
+    use table::Figure::Rate;
     let page = include_str!("../../docs/performance.md");
-    let is_prose = |line: &&str| !line.starts_with('|') && !line.starts_with("Machine: ");
+    let is_prose = |line: &&str| !line.starts_with('|') && !line.starts_with("`--only ");
     let mut table = Table::default();
-    table.row("a pair", "1 ms", "2 ms", 3);
-    for (heading, _) in TOPICS {
-        let updated = table.replace_in(page, heading).unwrap();
+    table.compare("a pair", Rate(30.0), "bare", Rate(20.0));
+    for (heading, parts) in TOPICS.into_iter().chain([BUILDS]) {
+        let updated = table.replace_in(page, heading, parts).unwrap();
         let section = updated.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
-        assert!(section.contains("---|\n| a pair | 1 ms | 2 ms | 3 |\n"), "{section}");
+        assert!(section.contains("---|\n| a pair | 30/s | bare | 20/s | 1.50× |\n"), "{section}");
         assert_eq!(section.matches("\n|").count(), 3, "{section}");
         assert!(updated.lines().filter(is_prose).eq(page.lines().filter(is_prose)));
     }
+}
+
+#[test]
+fn the_chart_shows_the_figures_of_the_page() {
+    let drawn = chart::draw(include_str!("../../docs/performance.md"));
+    assert!(drawn.matches("class=\"bar").count() >= 5);
+    assert_eq!(drawn, include_str!("../../docs/images/ratios.svg"), "run the benchmark with `--draw`");
 }

@@ -6,7 +6,7 @@ mod renewals;
 
 use crate::{
     cores::Cores,
-    table::{Table, median},
+    table::{Figure, Table, median},
 };
 use leasehold_testkit::postgres::Postgres;
 use std::time::Duration;
@@ -14,26 +14,21 @@ use tokio_postgres::{Client, NoTls};
 
 /// Many short turns, of each kind one after the other, so that a busy moment meets all of them.
 const ROUNDS: usize = 200;
+const TIMES: u32 = 5;
 
 pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
     let cores = Cores::share_out()?;
     tokio::runtime::Runtime::new()?.block_on(async {
-        // Fewer in a turn where the disk has a say: it takes milliseconds for each.
-        for (postgres, how, times) in [
-            (Postgres::new().fsync(), "each commit forced to the disk", 5),
-            (Postgres::new(), "no commit forced to the disk", 50),
-        ] {
-            let server = cores.server(postgres.start()).await??;
-            pairs::run(table, &server, how, times).await?;
-            exclusive::run(table, &server, how, times).await?;
-        }
+        let server = cores.server(Postgres::new().fsync().start()).await??;
+        pairs::run(table, &server, TIMES).await?;
+        exclusive::run(table, &server, TIMES).await?;
         renewals::run(table).await
     })
 }
 
 /// What is done a second, if it is done so many times in a turn.
-fn a_second(times: u32, turns: &mut [Duration]) -> f64 {
-    f64::from(times) / median(turns).as_secs_f64()
+fn a_second(times: u32, turns: &mut [Duration]) -> Figure {
+    Figure::Rate(f64::from(times) / median(turns).as_secs_f64())
 }
 
 /// A connection for a yardstick.

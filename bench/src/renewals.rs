@@ -1,6 +1,9 @@
 //! Ten thousand renewals on Redis, together and one by one.
 
-use crate::{crowd, table::Table};
+use crate::{
+    crowd,
+    table::{Figure::Time, Table},
+};
 use leasehold::{
     SharedStore,
     store::{Renew, Renewal},
@@ -10,13 +13,6 @@ use std::time::Duration;
 
 const LEASES: usize = 10_000;
 const TTL: Duration = Duration::from_secs(10);
-
-/// What a way of renewing cost.
-struct Cost {
-    round_trips: u64,
-    /// Of this process and of the server.
-    cpu: f64,
-}
 
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
@@ -31,18 +27,7 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    table.row(
-        "10,000 renewals of one process on Redis (ttl 10 s): round trips; processor time of both sides",
-        format!("{}; {:.0} ms", together.round_trips, together.cpu * 1e3),
-        format!(
-            "one renewal a call: {}; {:.0} ms (1/{:.0} of the round trips, 1/{:.1} of the processor time)",
-            each.round_trips,
-            each.cpu * 1e3,
-            each.round_trips as f64 / together.round_trips as f64,
-            each.cpu / together.cpu
-        ),
-        LEASES,
-    );
+    table.compare("10,000 renewals in one store call, Redis", Time(together), "single calls", Time(each));
     Ok(())
 }
 
@@ -51,17 +36,14 @@ async fn renewed(store: &SharedStore, renewals: &[Renewal]) -> anyhow::Result<()
     if all { Ok(()) } else { anyhow::bail!("a renewal failed") }
 }
 
-async fn cost(server: &RedisServer, work: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow::Result<Cost> {
-    let before = (scripts(server), cpu(server));
+/// The processor time of this process and of the server.
+async fn cost(
+    server: &RedisServer,
+    work: impl AsyncFnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<Duration> {
+    let before = cpu(server);
     work().await?;
-    Ok(Cost { round_trips: scripts(server) - before.0, cpu: cpu(server) - before.1 })
-}
-
-/// Scripts that ran. Each is a round trip of its own, or shares one with others.
-fn scripts(server: &RedisServer) -> u64 {
-    let stats = server.cli(&["INFO", "commandstats"]).text();
-    let calls = stats.lines().find_map(|line| line.strip_prefix("cmdstat_evalsha:calls="));
-    calls.and_then(|calls| calls.split(',').next()?.parse().ok()).unwrap_or(0)
+    Ok(Duration::try_from_secs_f64(cpu(server) - before)?)
 }
 
 /// Seconds of the processor, ours and the server's.

@@ -1,6 +1,13 @@
-//! What it costs one process to hold many leases: a curve over their number.
+//! What it costs one process to hold many leases.
 
-use crate::{crowd, memory::resident, table::Table};
+use crate::{
+    crowd,
+    memory::resident,
+    table::{
+        Figure::{Bytes, Count, Percent, Time},
+        Table,
+    },
+};
 use anyhow::{Context as _, bail};
 use leasehold::{
     Node,
@@ -8,10 +15,9 @@ use leasehold::{
 };
 use std::{process::Command, time::Duration};
 
-const CURVE: [usize; 3] = [1_000, 10_000, 100_000];
 const TTL: Duration = Duration::from_secs(10);
 /// How long they are held once all are.
-const HELD: Duration = Duration::from_secs(60);
+const HELD: Duration = Duration::from_secs(20);
 
 /// What a child process measured.
 struct Cost {
@@ -24,30 +30,13 @@ struct Cost {
     lost: usize,
 }
 
-pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
-    for store in ["memory", "sqlite"] {
-        for leases in CURVE {
-            row(table, store, leases)?;
-        }
-    }
-    Ok(())
-}
-
-/// One point of the curve.
-pub(crate) fn row(table: &mut Table, store: &str, leases: usize) -> anyhow::Result<()> {
+pub(crate) fn run(table: &mut Table, store: &str, leases: usize) -> anyhow::Result<()> {
     let (held, bare) = (in_child("held", store, leases)?, in_child("bare", store, leases)?);
-    table.row(
-        format!("{leases} leases of one process ({store}, ttl 10 s): held after; processor; memory of each; lost in a minute"),
-        format!(
-            "{:.1} s; {:.1} % of a core; {:.1} KB; {}",
-            held.reached,
-            held.share * 100.0,
-            (held.memory - bare.memory) / leases as f64 / 1024.0,
-            held.lost
-        ),
-        format!("the same renewals without actors, 512 a request: {:.1} % of a core", bare.share * 100.0),
-        leases,
-    );
+    table.figure(format!("time to acquire {leases} leases"), Time(Duration::from_secs_f64(held.reached)));
+    let [ours, theirs] = [&held, &bare].map(|cost| Percent(cost.share * 100.0));
+    table.compare("share of a core to hold them", ours, "renewals alone", theirs);
+    table.figure("memory of each", Bytes((held.memory - bare.memory) / leases as f64));
+    table.figure("leases lost", Count(held.lost as f64));
     Ok(())
 }
 

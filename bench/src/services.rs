@@ -5,13 +5,16 @@ mod bare;
 mod echo;
 mod overload;
 
-use crate::table::{Table, median, ms};
+use crate::table::{
+    Figure::{self, Time},
+    Table, median,
+};
 use anyhow::{Context, Result};
 use echo::{Echo, Msg};
 use futures_util::{Stream, StreamExt, future::try_join_all};
 use leasehold::{Node, handoff::To};
 use leasehold_service::{Network, Transport, call};
-use leasehold_testkit::{faults::FaultyStore, redis::Redis};
+use leasehold_testkit::redis::Redis;
 use std::{cell::Cell, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -36,8 +39,7 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
         elections
             .push(network.serve_actor(node.election("echo"), |_, publisher| (Echo(publisher), ())).await?);
     }
-    let (store, requests) = FaultyStore::new(leasehold::connect(&redis.url()).await?);
-    let node = Node::builder(store).start().await?;
+    let node = Node::connect(&redis.url()).await?;
     let connect = async || Network::builder(&node, Transport::loopback()).start().await?.proxy::<Msg>("echo");
     let (proxy, address) = (connect().await?, bare::serve().await?);
     let channel = bare::connect(address).await?;
@@ -45,19 +47,14 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
     let call_bare = async |events| bare::call(&channel, (text.clone(), events)).await;
     call(0).await?;
 
-    for callers in [1, 32] {
-        let (mut ours, mut theirs, before) = (Vec::new(), Vec::new(), requests.total());
+    for (what, callers) in [("calls, one caller", 1), ("**remote calls, 32 callers**", 32)] {
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..ROUNDS {
             ours.push(calls(callers, &call).await?);
             theirs.push(calls(callers, &call_bare).await?);
         }
         let [ours, theirs] = [ours, theirs].map(|times| rate(CALLS, times));
-        table.row(
-            format!("remote calls a second, {callers} at a time; their requests to the store"),
-            format!("{ours:.0}; {}", requests.total() - before),
-            format!("bare tonic: {theirs:.0} ({:.2}× as many)", ours / theirs),
-            ROUNDS * CALLS,
-        );
+        table.compare(what, ours, "bare tonic", theirs);
     }
 
     let client = redis::Client::open(redis.url())?;
@@ -90,15 +87,8 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
     }
     drop(subscriptions);
     let [ours, theirs, pubsub] = times.map(|times| rate(EVENTS, times));
-    table.row(
-        format!("events a second, each to {SUBSCRIBERS} subscribers with connections of their own"),
-        format!("{ours:.0}"),
-        format!(
-            "bare tonic streams: {theirs:.0} ({:.2}× as many); Redis pub/sub, pipelined: {pubsub:.0}",
-            ours / theirs
-        ),
-        ROUNDS * EVENTS,
-    );
+    table.compare("**events to ten subscribers**", ours, "bare tonic", theirs);
+    table.compare("the same events", ours, "Redis pub/sub", pubsub);
 
     let (mut pauses, mut gaps) = (Vec::new(), Vec::new());
     for _ in 0..HANDOFFS {
@@ -125,13 +115,12 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
         pauses.push(pause);
     }
     let (pause, gap) = (median(&mut pauses), median(&mut gaps));
-    let beside = format!("the gap of the handoff: {} ({:.2}× as long)", ms(gap), pause.div_duration_f64(gap));
-    table.row("the longest call during a handoff (Redis)", ms(pause), beside, HANDOFFS);
+    table.compare("longest call during a handoff", Time(pause), "its gap", Time(gap));
     overload::run(table).await
 }
 
-fn rate(count: usize, mut times: Vec<Duration>) -> f64 {
-    count as f64 / median(&mut times).as_secs_f64()
+fn rate(count: usize, mut times: Vec<Duration>) -> Figure {
+    Figure::Rate(count as f64 / median(&mut times).as_secs_f64())
 }
 
 async fn calls(callers: usize, call: &impl AsyncFn(usize) -> Result<String>) -> Result<Duration> {

@@ -1,6 +1,6 @@
 //! `status` and `prune` of many names, beside the store's own listing.
 
-use crate::table::{Table, median, ms};
+use crate::table::{Figure::Time, Table, median};
 use anyhow::ensure;
 use futures_util::TryStreamExt;
 use leasehold::{
@@ -15,71 +15,69 @@ use std::{
     time::Duration,
 };
 
-const SAMPLES: usize = 15;
+const SAMPLES: usize = 5;
+const NAMES: usize = 100_000;
 /// The lease that leasehold writes. The others are copies of it.
 const FIRST: &str = "order-1";
 
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table, program: Option<&Path>) -> anyhow::Result<()> {
-    for count in [10_000, 100_000] {
-        let mut bench = Bench { table, program, count };
-        let numbers =
-            format!("WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < {count})");
-        let insert = |table, columns| {
-            format!(
-                "{numbers} INSERT INTO {table} (name, collection, item, {columns}) \
+    let count = NAMES;
+    let mut bench = Bench { table, program, count };
+    let numbers =
+        format!("WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < {count})");
+    let insert = |table, columns| {
+        format!(
+            "{numbers} INSERT INTO {table} (name, collection, item, {columns}) \
                  SELECT 'order-' || i, collection, item, {columns} FROM n, {table} WHERE collection = 'lease'"
-            )
-        };
+        )
+    };
 
-        let dir = tempfile::tempdir()?;
-        let file = dir.path().join("leases.db");
-        let copy = || Ok(rusqlite::Connection::open(&file)?.execute_batch(&insert("entry", "value"))?);
-        let mut own = Command::new(std::env::current_exe()?);
-        bench
-            .measure(
-                "SQLite",
-                &format!("sqlite:{}", file.display()),
-                &copy,
-                ("`SELECT`", own.arg("select").arg(&file)),
-            )
-            .await?;
+    let dir = tempfile::tempdir()?;
+    let file = dir.path().join("leases.db");
+    let copy = || Ok(rusqlite::Connection::open(&file)?.execute_batch(&insert("entry", "value"))?);
+    let mut own = Command::new(std::env::current_exe()?);
+    bench
+        .measure(
+            "SQLite",
+            &format!("sqlite:{}", file.display()),
+            &copy,
+            ("`SELECT`", own.arg("select").arg(&file)),
+        )
+        .await?;
 
-        let redis = Redis::new().start().await?;
-        let script = format!(
-            "for i = 2, {count} do redis.call('COPY', KEYS[1], 'leasehold:{{order-' .. i .. '}}:lease') \
+    let redis = Redis::new().start().await?;
+    let script = format!(
+        "for i = 2, {count} do redis.call('COPY', KEYS[1], 'leasehold:{{order-' .. i .. '}}:lease') \
              redis.call('SADD', 'leasehold:leases', 'order-' .. i) end"
-        );
-        let copy = || {
-            Ok(redis.try_cli(&["EVAL", &script, "1", &format!("leasehold:{{{FIRST}}}:lease")]).map(drop)?)
-        };
-        let mut own = Command::new(needs::program("redis", "redis-cli"));
-        own.args([
-            "-u",
-            &redis.url(),
-            "SORT",
-            "leasehold:leases",
-            "ALPHA",
-            "GET",
-            "#",
-            "GET",
-            "leasehold:{*}:lease",
-        ]);
-        bench.measure("Redis", &redis.url(), &copy, ("`redis-cli SORT … GET`", &mut own)).await?;
+    );
+    let copy =
+        || Ok(redis.try_cli(&["EVAL", &script, "1", &format!("leasehold:{{{FIRST}}}:lease")]).map(drop)?);
+    let mut own = Command::new(needs::program("redis", "redis-cli"));
+    own.args([
+        "-u",
+        &redis.url(),
+        "SORT",
+        "leasehold:leases",
+        "ALPHA",
+        "GET",
+        "#",
+        "GET",
+        "leasehold:{*}:lease",
+    ]);
+    bench.measure("Redis", &redis.url(), &copy, ("`redis-cli`", &mut own)).await?;
 
-        let postgres = Postgres::new().start().await?;
-        leasehold::connect(&format!("{}?migrate=yes", postgres.url())).await?;
-        let copy = || {
-            postgres.try_sql(&insert("leasehold.entry", "value, stamp")).map(drop).map_err(anyhow::Error::msg)
-        };
-        let mut own = Command::new(needs::program("postgres", "psql"));
-        own.args([
-            &postgres.url(),
-            "-Xc",
-            "SELECT name, value, expires_at FROM leasehold.entry WHERE collection = 'lease' ORDER BY name",
-        ]);
-        bench.measure("PostgreSQL", &postgres.url(), &copy, ("`psql`", &mut own)).await?;
-    }
+    let postgres = Postgres::new().start().await?;
+    leasehold::connect(&format!("{}?migrate=yes", postgres.url())).await?;
+    let copy =
+        || postgres.try_sql(&insert("leasehold.entry", "value, stamp")).map(drop).map_err(anyhow::Error::msg);
+    let mut own = Command::new(needs::program("postgres", "psql"));
+    own.args([
+        &postgres.url(),
+        "-Xc",
+        "SELECT name, value, expires_at FROM leasehold.entry WHERE collection = 'lease' ORDER BY name",
+    ]);
+    bench.measure("PostgreSQL", &postgres.url(), &copy, ("`psql`", &mut own)).await?;
     Ok(())
 }
 
@@ -109,15 +107,14 @@ impl Bench<'_> {
             commands.push((one.args(["--store", url, "status", FIRST]), 1));
         }
         let medians = in_turns(&mut commands)?;
-        let mut row = |what, ours: Duration, more: &str| {
-            let theirs = medians[0];
-            let beside = format!("{}: {} ({:.1} times)", own.0, ms(theirs), ours.div_duration_f64(theirs));
-            self.table.row(format!("{count} names on {store}: {what}"), ms(ours) + more, beside, SAMPLES);
-        };
-        row("the library", medians[1], "");
+        let mut compare =
+            |what, ours| self.table.compare(format!("{what}, {store}"), Time(ours), own.0, Time(medians[0]));
+        compare("listing", medians[1]);
         let (Some(program), &[.., all, one]) = (self.program, &medians[..]) else { return Ok(()) };
+        compare("`status`", all);
+        self.table.figure(format!("`status NAME`, {store}"), Time(one));
         let pruned = timed(Command::new(program).args(["--store", url, "prune", "--retired=order-"]), count)?;
-        row("`status`; `status NAME`; one `prune`", all, &format!("; {}; {}", ms(one), ms(pruned)));
+        self.table.figure(format!("`prune`, {store}"), Time(pruned));
         Ok(())
     }
 }

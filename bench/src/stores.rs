@@ -2,9 +2,10 @@
 
 use crate::{
     handoff::handoffs,
-    table::{median, ms},
+    table::{Figure::Time, Table, median},
     takeover::{Way, kills, releases},
 };
+use futures_util::future::try_join_all;
 use leasehold::{Node, SharedStore};
 use leasehold_testkit::{
     consul::Consul, etcd::Etcd, faults::Proxy, kube_apiserver::KubeApiServer, postgres::Postgres,
@@ -13,12 +14,10 @@ use leasehold_testkit::{
 use std::{any::Any, net::SocketAddr, time::Duration};
 
 const TTL: Duration = Duration::from_secs(10);
-const KILLS: usize = 3;
-/// Releases, and as many handoffs.
 const ROUNDS: usize = 20;
-/// Releases where each takes seconds, since candidates poll. A handoff takes up to two polls there, and is not measured.
-const SLOW_ROUNDS: usize = 5;
-const COUNTED: Duration = Duration::from_secs(60);
+/// For gaps of seconds. Where candidates poll, a handoff takes up to two polls, and is not measured.
+const SLOW_ROUNDS: usize = 3;
+const COUNTED: Duration = Duration::from_secs(30);
 
 /// A kind of store, and its server.
 struct Kind {
@@ -58,30 +57,43 @@ async fn all() -> anyhow::Result<Vec<Kind>> {
 }
 
 #[tokio::main]
-pub(crate) async fn run(wanted: Option<&str>) -> anyhow::Result<()> {
-    println!(
-        "| store | next leader after a release | after SIGKILL, ttl 10 s | after a handoff | requests a minute |"
-    );
-    println!("|---|---|---|---|---|");
+pub(crate) async fn run(table: &mut Table, wanted: Option<&str>) -> anyhow::Result<()> {
     let mut kinds = all().await?;
     kinds.retain(|kind| wanted.is_none_or(|wanted| kind.name == wanted));
-    let counted = futures_util::future::join_all(kinds.iter().map(requests)).await;
-    for (kind, requests) in kinds.iter().zip(counted) {
-        let store = leasehold::connect(&kind.url).await?;
-        let way = if store.capabilities().crash_witness { Way::CrashWitness } else { Way::Leasehold };
-        let ttl = Duration::from_secs(1).max(store.capabilities().min_ttl);
-        let is_polled = store.capabilities().wake_up >= ttl;
-        let rounds = if is_polled { SLOW_ROUNDS } else { ROUNDS };
-        let released = median(&mut releases(&kind.url, Way::Leasehold, ttl, rounds).await?);
-        let killed = median(&mut kills(&kind.url, way, TTL, KILLS, &store).await?);
-        let handed = match is_polled {
-            true => "–".to_owned(),
-            false => ms(median(&mut handoffs(&kind.url, rounds).await?.0)),
-        };
-        let requests = requests?.map_or_else(|| "–".to_owned(), |requests| requests.to_string());
-        println!("| {} | {} | {} | {} | {requests} |", kind.name, ms(released), ms(killed), handed);
+    let counted = try_join_all(kinds.iter().map(requests)).await?;
+    // What only waits for a ttl or a poll disturbs nothing, so all stores do that at once.
+    let waited = try_join_all(kinds.iter().map(|kind| gaps(kind, true))).await?;
+    table.set_header(["store", "after a release", "after SIGKILL", "after a handoff", "requests a minute"]);
+    for ((kind, requests), waited) in kinds.iter().zip(counted).zip(waited) {
+        let quick = gaps(kind, false).await?;
+        let [released, killed, handed] = [0, 1, 2]
+            .map(|at| quick[at].or(waited[at]).map_or_else(String::new, |gap| Time(gap).to_string()));
+        let requests = requests.map_or_else(String::new, |requests| requests.to_string());
+        table.push([kind.name.to_owned(), released, killed, handed, requests]);
     }
     Ok(())
+}
+
+/// The median gap after a release, a kill and a handoff: either those that take seconds on this store, or the others.
+async fn gaps(kind: &Kind, slow: bool) -> anyhow::Result<[Option<Duration>; 3]> {
+    let store = leasehold::connect(&kind.url).await?;
+    let has_witness = store.capabilities().crash_witness;
+    let ttl = Duration::from_secs(1).max(store.capabilities().min_ttl);
+    let is_polled = store.capabilities().wake_up >= ttl;
+    let mut gaps = [None; 3];
+    if is_polled == slow {
+        let rounds = if is_polled { SLOW_ROUNDS } else { ROUNDS };
+        gaps[0] = Some(median(&mut releases(&kind.url, Way::Leasehold, ttl, rounds).await?));
+    }
+    if has_witness != slow {
+        let (way, rounds) =
+            if has_witness { (Way::CrashWitness, ROUNDS) } else { (Way::Leasehold, SLOW_ROUNDS) };
+        gaps[1] = Some(median(&mut kills(&kind.url, way, TTL, rounds, &store).await?));
+    }
+    if !is_polled && !slow {
+        gaps[2] = Some(median(&mut handoffs(&kind.url, ROUNDS).await?));
+    }
+    Ok(gaps)
 }
 
 /// What one process that leads and one that waits send to a server in a minute.
@@ -111,5 +123,5 @@ async fn requests(kind: &Kind) -> anyhow::Result<Option<u64>> {
     for election in elections {
         let _ = election.stop(Duration::from_secs(1)).await;
     }
-    Ok(Some(sent))
+    Ok(Some(sent * 60 / COUNTED.as_secs()))
 }

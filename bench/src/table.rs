@@ -51,13 +51,24 @@ impl fmt::Display for Figure {
 }
 
 /// The measurements of one run.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Table {
-    /// What was measured, our figure, the yardstick, its figure, and the ratio.
+    header: [&'static str; 5],
     rows: Vec<[String; 5]>,
 }
 
+impl Default for Table {
+    fn default() -> Self {
+        Self { header: ["what", "leasehold", "yardstick", "its figure", "ratio"], rows: Vec::new() }
+    }
+}
+
 impl Table {
+    /// For a table whose rows are added by `push`.
+    pub(crate) fn set_header(&mut self, header: [&'static str; 5]) {
+        self.header = header;
+    }
+
     /// Adds a figure that has no yardstick.
     pub(crate) fn figure(&mut self, what: impl Into<String>, ours: Figure) {
         self.push([what.into(), ours.to_string(), String::new(), String::new(), String::new()]);
@@ -86,27 +97,28 @@ impl Table {
     }
 
     /// Also prints the row on stderr, since a run takes minutes.
-    fn push(&mut self, row: [String; 5]) {
+    pub(crate) fn push(&mut self, row: [String; 5]) {
         eprintln!("{}", row.join("  ").trim_end());
         self.rows.push(row);
     }
 
     pub(crate) fn markdown(&self) -> String {
-        let mut table =
-            String::from("| what | leasehold | yardstick | its figure | ratio |\n|---|--:|---|--:|--:|\n");
+        let mut table = format!("| {} |\n|---|---|---|---|---|\n", self.header.join(" | "));
         for row in &self.rows {
             let _ = writeln!(table, "| {} |", row.join(" | "));
         }
         table
     }
 
-    /// The page with this table in place of the one below the heading, and with this machine. Its prose stays.
-    pub(crate) fn replace_in(&self, page: &str, heading: &str) -> Option<String> {
+    /// The page with this table in place of the one below the heading, and with its parts and machine in the line
+    /// before that. The prose stays.
+    pub(crate) fn replace_in(&self, page: &str, heading: &str, parts: &[&str]) -> Option<String> {
         let section = page.find(&format!("\n## {heading}\n"))?;
-        let start = section + page[section..].find("\n|")? + 1;
-        let rest = page[start..].find("\n\n").map_or("", |end| &page[start + end + 1..]);
-        let old_machine = page.lines().find(|line| line.starts_with("Machine: "))?;
-        Some(format!("{}{}{rest}", page[..start].replace(old_machine, &machine()), self.markdown()))
+        let start = section + page[section..].find("\n`--only ")? + 1;
+        let table = start + page[start..].find("\n|")?;
+        let rest = page[table..].find("\n\n").map_or("", |end| &page[table + end + 1..]);
+        let (before, parts) = (&page[..start], parts.join(" "));
+        Some(format!("{before}`--only {parts}`, on {}:\n\n{}{rest}", machine(), self.markdown()))
     }
 }
 
@@ -118,12 +130,8 @@ fn machine() -> String {
         .unwrap_or("")
         .trim_matches([':', ' ', '\t']);
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
-    let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let model = if model.is_empty() { "unknown processor" } else { model };
-    format!(
-        "Machine: {model}, {cores} cores, Linux {}; release build; SQLite in a temporary directory on its disk, Redis and PostgreSQL on loopback.",
-        kernel.trim()
-    )
+    format!("{model}, {cores} cores")
 }
 
 /// The median of samples that it sorts.

@@ -1,78 +1,46 @@
-//! How long nobody leads, after a release, a kill and an expiry.
+//! How long nobody leads, after a release, a kill, an expiry and a handoff.
 
 mod polling;
 mod replica;
 
 pub(crate) use replica::{Replica, Way, holder, say, say_at};
 
-use crate::table::{Table, median, ms, p99};
+use crate::table::{Figure::Time, Table, p99};
 use anyhow::Context as _;
 use leasehold::{
     LeaseName, SharedStore,
     store::{BootClock, Clock, LeaseState},
 };
-use leasehold_testkit::{postgres::Postgres, redis::Redis};
+use leasehold_testkit::postgres::Postgres;
 use std::time::Duration;
 
 const RELEASES: usize = 200;
 const KILLS: usize = 30;
-const EXPIRIES: usize = 30;
+const EXPIRIES: usize = 16;
 const LONG: Duration = Duration::from_secs(30);
-pub(crate) const SECOND: Duration = Duration::from_secs(1);
+const SECOND: Duration = Duration::from_secs(1);
 const SHORT: Duration = Duration::from_millis(500);
 
-/// The kinds of stores that are measured, each by its name or all.
+/// Measures the 99th percentiles on PostgreSQL. `stores` has the medians of every store.
 #[tokio::main]
-pub(crate) async fn run(table: &mut Table, only: Option<&str>) -> anyhow::Result<()> {
-    let wanted = |kind: &str| only.is_none_or(|only| only == kind);
-    if wanted("sqlite") {
-        let dir = tempfile::tempdir()?;
-        let url = format!("sqlite:{}", dir.path().join("leases.db").display());
-        on(table, "SQLite", &url).await?;
-    }
-    if wanted("redis") {
-        let server = Redis::new().start().await?;
-        on(table, "Redis", &server.url()).await?;
-    }
-    if wanted("postgres") {
-        let server = Postgres::new().fsync().start().await?;
-        let url = format!("{}?migrate=yes", server.url());
-        on(table, "PostgreSQL", &url).await?;
-    }
-    Ok(())
-}
-
-/// After a release, a kill, an expiry.
-async fn on(table: &mut Table, kind: &str, url: &str) -> anyhow::Result<()> {
+pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
+    let server = Postgres::new().fsync().start().await?;
+    let url = &format!("{}?migrate=yes", server.url());
     let store = leasehold::connect(url).await?;
-    let mut ours = releases(url, Way::Leasehold, SECOND, RELEASES).await?;
-    let mut theirs = releases(url, Way::Polling, SECOND, 20).await?;
-    let what = format!("takeover after a release ({kind}, ttl 1 s)");
-    row(table, &what, &mut ours, &mut theirs);
-
-    let mut ours = kills(url, Way::CrashWitness, LONG, KILLS, &store).await?;
-    let mut theirs = kills(url, Way::Polling, SECOND, 10, &store).await?;
-    let what = format!(
-        "takeover after SIGKILL ({kind}, ttl 30 s with the crash witness; the coordinator at ttl 1 s)"
-    );
-    row(table, &what, &mut ours, &mut theirs);
-
-    let mut ours = expiries(url, Way::Leasehold, EXPIRIES, &store).await?;
-    let mut theirs = expiries(url, Way::Polling, EXPIRIES / 2, &store).await?;
-    let what = format!("takeover after an expiry, beyond the expiry ({kind}, ttl 500 ms)");
-    row(table, &what, &mut ours, &mut theirs);
-    Ok(())
-}
-
-fn row(table: &mut Table, what: &str, ours: &mut [Duration], theirs: &mut [Duration]) {
-    let (mine, beside) = (median(ours), median(theirs));
-    let ratio = beside.as_secs_f64() / mine.as_secs_f64();
-    table.row(
-        what,
-        format!("{} (p99 {})", ms(mine), ms(p99(ours))),
-        format!("a polling coordinator: {} (p99 {}), {ratio:.0}× as long", ms(beside), ms(p99(theirs))),
-        ours.len(),
-    );
+    let mut compare = |what, gaps: [Vec<Duration>; 2]| {
+        let [ours, theirs] = gaps.map(|mut gaps| {
+            gaps.sort_unstable();
+            Time(p99(&gaps))
+        });
+        table.compare(what, ours, "polling", theirs);
+    };
+    let ours = releases(url, Way::Leasehold, SECOND, RELEASES).await?;
+    compare("takeover after a release", [ours, releases(url, Way::Polling, SECOND, 10).await?]);
+    let ours = kills(url, Way::CrashWitness, LONG, KILLS, &store).await?;
+    compare("**takeover after SIGKILL**", [ours, kills(url, Way::Polling, SECOND, 5, &store).await?]);
+    let ours = expiries(url, Way::Leasehold, EXPIRIES, &store).await?;
+    compare("takeover after the expiry", [ours, expiries(url, Way::Polling, EXPIRIES / 2, &store).await?]);
+    crate::handoff::run(table, url).await
 }
 
 /// Two processes pass a lease to and fro.

@@ -1,6 +1,9 @@
 //! What telemetry adds to a renewal and to a fenced write.
 
-use crate::{crowd, table::Table};
+use crate::{
+    crowd,
+    table::{Figure::Time, Table},
+};
 use anyhow::{Context as _, bail};
 use leasehold::{Fence, MemoryStore, Node};
 use leasehold_otel::{Telemetry, opentelemetry_sdk::trace::Sampler};
@@ -15,7 +18,7 @@ const WRITES: u32 = 20_000;
 /// The best of them counts: whatever disturbs makes it longer.
 const TURNS: usize = 15;
 /// Children of each kind, in turn.
-const TRIES: usize = 5;
+const TRIES: usize = 3;
 
 /// Processor time in µs.
 #[derive(Debug, Clone, Copy)]
@@ -25,27 +28,15 @@ struct Cost {
 }
 
 pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
-    let (mut without, mut off, mut on) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut without, mut on) = (Vec::new(), Vec::new());
     for _ in 0..TRIES {
         without.push(in_child("without")?);
-        off.push(in_child("off")?);
         on.push(in_child("on")?);
     }
-    let (without, off, on) = (middle(&without), middle(&off), middle(&on));
-    let mut row = |what: &str, of: fn(&Cost) -> f64, samples| {
-        table.row(
-            format!("what telemetry adds to {what}, processor time (metrics on, spans not sampled)"),
-            format!("{:+.2} µs", of(&on) - of(&without)),
-            format!(
-                "without any: {:.2} µs; set up, with nothing to export: {:+.2} µs",
-                of(&without),
-                of(&off) - of(&without)
-            ),
-            samples,
-        );
-    };
-    row("a renewal", |cost| cost.renewal, TRIES * (LEASES * ROUNDS) as usize);
-    row("a fenced write", |cost| cost.write, TRIES * TURNS * WRITES as usize);
+    let (without, on) = (middle(&without), middle(&on));
+    let time = |micros: f64| Time(Duration::from_secs_f64(micros / 1e6));
+    table.compare("a renewal with metrics", time(on.renewal), "no telemetry", time(without.renewal));
+    table.compare("`Fenced::write()` with metrics", time(on.write), "no telemetry", time(without.write));
     Ok(())
 }
 
@@ -74,7 +65,6 @@ fn in_child(what: &str) -> anyhow::Result<Cost> {
 pub(crate) async fn child(what: &str) -> anyhow::Result<()> {
     let telemetry = match what {
         "without" => None,
-        "off" => Some(Telemetry::builder("bench").start()?),
         _ => {
             let nobody = Telemetry::builder("bench").otlp("http://127.0.0.1:9");
             Some(nobody.prometheus(([127, 0, 0, 1], 0).into()).sampler(Sampler::AlwaysOff).start()?)

@@ -1,6 +1,6 @@
 //! What a thousand candidates of one lease ask of a Redis server.
 
-use crate::table::Table;
+use crate::table::{Figure::Count, Table};
 use leasehold::Node;
 use leasehold_testkit::{
     redis::{Redis, RedisServer},
@@ -18,7 +18,7 @@ const NODES: usize = 10;
 const EACH: usize = 100;
 const TTL: Duration = Duration::from_secs(10);
 const VACANCIES: usize = 20;
-const QUIET: Duration = Duration::from_secs(20);
+const QUIET: Duration = Duration::from_secs(10);
 
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
@@ -54,12 +54,8 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
     let took = requests(&server) - before;
     let others = idle * 0.1 * VACANCIES as f64;
     let a_vacancy = (took as f64 - others).max(0.0) / VACANCIES as f64;
-    table.row(
-        "1,000 candidates of one lease on Redis (10 processes' worth, ttl 10 s): requests a second while idle; a vacancy",
-        format!("{idle:.0}; {a_vacancy:.1}"),
-        "candidates that poll every ttl/3: 300 a second; 1,000 a vacancy",
-        VACANCIES,
-    );
+    table.figure("requests a second of 1,000 idle candidates", Count(idle));
+    table.figure("their requests for one vacancy", Count(a_vacancy));
     for election in waiting {
         let _ = election.stop(Duration::from_secs(1)).await;
     }

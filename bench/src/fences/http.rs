@@ -1,7 +1,7 @@
 //! Requests through the layer of a service, without a network.
 
 use super::mark;
-use crate::table::{Table, median};
+use crate::table::{Figure::Time, Table, median};
 use http::{HeaderMap, Method, Request, Response};
 use leasehold::{
     Fence,
@@ -24,14 +24,8 @@ pub(super) async fn run(table: &mut Table) -> anyhow::Result<()> {
         through.push(timed(fenced.clone(), &headers).await?);
         without.push(timed(bare, &headers).await?);
     }
-    let [through, without] =
-        [through, without].map(|mut rounds| median(&mut rounds).as_secs_f64() * 1e6 / f64::from(REQUESTS));
-    table.row(
-        "what the fence of a service adds to a request (its mark in the process)",
-        format!("+{:.2} µs", through - without),
-        format!("the service without it, and without a network: {without:.2} µs"),
-        ROUNDS * REQUESTS as usize,
-    );
+    let [through, without] = [through, without].map(|mut rounds| median(&mut rounds) / REQUESTS);
+    table.figure("what the HTTP fence adds", Time(through.saturating_sub(without)));
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use crate::{cores::Cores, table::Table};
 use leasehold::store::{BootClock, Clock};
 use leasehold_fence::redis::Fenced;
 use leasehold_testkit::redis::Redis;
-use redis::{AsyncCommands, Script, aio::MultiplexedConnection};
+use redis::{AsyncCommands, aio::MultiplexedConnection};
 use std::time::Duration;
 
 const TIMES: u32 = 250;
@@ -14,24 +14,14 @@ pub(super) async fn run(table: &mut Table, cores: &Cores) -> anyhow::Result<()> 
     let server = cores.server(Redis::new().start()).await??;
     let connection = redis::Client::open(server.url())?.get_multiplexed_async_connection().await?;
     let data = Fenced::new(connection.clone(), mark()?);
-    let mut turns = [const { Vec::new() }; 3];
+    let mut turns = [const { Vec::new() }; 2];
     // As tasks, as in a service: the thread of `main` is no worker, and each answer would have to wake it.
     for _ in 0..ROUNDS {
         turns[0].push(tokio::spawn(fenced(data.clone())).await??);
-        turns[1].push(tokio::spawn(script(connection.clone())).await??);
-        turns[2].push(tokio::spawn(command(connection.clone())).await??);
+        turns[1].push(tokio::spawn(command(connection.clone())).await??);
     }
-    let [fenced, script, command] = turns.map(|turns| a_second(TIMES, turns));
-    table.row(
-        "a write behind a fence, a second (Redis on a core of its own, one after another)",
-        format!("{fenced:.0}"),
-        format!(
-            "a script with the same write alone: {script:.0} ({:.2}×); the bare command: {command:.0} ({:.2}×)",
-            fenced / script,
-            fenced / command
-        ),
-        ROUNDS * TIMES as usize,
-    );
+    let [fenced, command] = turns.map(|turns| a_second(TIMES, turns));
+    table.compare("fenced writes, Redis", fenced, "`SET`", command);
     Ok(())
 }
 
@@ -40,15 +30,6 @@ async fn fenced(data: Fenced<MultiplexedConnection>) -> anyhow::Result<Duration>
     let begun = BootClock.now();
     for n in 0..TIMES {
         data.set(&holder, "{counter}", n).await?;
-    }
-    Ok(BootClock.now().since(begun))
-}
-
-async fn script(mut connection: MultiplexedConnection) -> anyhow::Result<Duration> {
-    let set = Script::new("return redis.call('SET', KEYS[1], ARGV[1])");
-    let begun = BootClock.now();
-    for n in 0..TIMES {
-        set.key("{counter}").arg(n).invoke_async::<()>(&mut connection).await?;
     }
     Ok(BootClock.now().since(begun))
 }

@@ -33,11 +33,6 @@ pub(super) fn run(table: &mut Table) -> anyhow::Result<()> {
         bare.push(BootClock.now().since(begun));
     }
     let [fenced, bare] = [fenced, bare].map(|turns| a_second(TIMES, turns));
-    table.row(
-        "a write behind a fence, transactions a second (SQLite, write-ahead log)",
-        format!("{fenced:.0}"),
-        format!("the same transaction without the fence: {bare:.0} ({:.2}×)", fenced / bare),
-        ROUNDS * TIMES as usize,
-    );
+    table.compare("fenced transactions, SQLite", fenced, "no fence", bare);
     Ok(())
 }

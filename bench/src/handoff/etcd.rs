@@ -5,7 +5,6 @@ use leasehold::store::{BootClock, Clock};
 use leasehold_testkit::{
     etcd::{Etcd, Flavour},
     process::{Process, Signal},
-    server::StartError,
     steps::PATIENCE,
 };
 use std::{process::Command, time::Duration};
@@ -16,13 +15,10 @@ const ELECTION: &str = "duty";
 /// It campaigns within this time; there is no word of it.
 const CAMPAIGNS_WITHIN: Duration = Duration::from_millis(200);
 
-/// From the signal that has a leader resign to the next candidate's word that it is elected. `None` without etcd.
-pub(super) async fn resigns(rounds: usize) -> anyhow::Result<Option<Vec<Duration>>> {
+/// From the signal that has a leader resign to the next candidate's word that it is elected.
+pub(super) async fn resigns(rounds: usize) -> anyhow::Result<Vec<Duration>> {
     // What it acknowledges is on the disk, as in production.
-    let server = match Etcd::new().arg("--unsafe-no-fsync=false").start().await {
-        Err(StartError::NotInstalled(_)) => return Ok(None),
-        server => server?,
-    };
+    let server = Etcd::new().arg("--unsafe-no-fsync=false").start().await?;
     let endpoint = server.addr().to_string();
     let mut leader = campaign(&endpoint)?;
     leader.line(ELECTION, PATIENCE).await;
@@ -37,7 +33,7 @@ pub(super) async fn resigns(rounds: usize) -> anyhow::Result<Option<Vec<Duration
         ensure!(leader.exit(PATIENCE).await.success(), "a leader did not resign in order");
         leader = next;
     }
-    Ok(Some(gaps))
+    Ok(gaps)
 }
 
 /// Starts one `etcdctl elect`, which resigns at SIGINT.

@@ -6,47 +6,24 @@ use anyhow::ensure;
 use leasehold::store::{BootClock, Clock};
 use leasehold_postgres_locks::exclusive;
 use leasehold_testkit::postgres::PostgresServer;
-use sqlx::{
-    Connection as _, PgConnection,
-    postgres::{PgAdvisoryLock, PgAdvisoryLockKey},
-};
 use std::time::Duration;
 use tokio_postgres::Client;
 
 const WRITE: &str = "UPDATE counter SET n = n + 1";
 
-pub(super) async fn run(
-    table: &mut Table,
-    server: &PostgresServer,
-    how: &str,
-    count: u32,
-) -> anyhow::Result<()> {
+pub(super) async fn run(table: &mut Table, server: &PostgresServer, count: u32) -> anyhow::Result<()> {
     server.sql("CREATE TABLE counter AS SELECT 0 AS n");
     let mut client = client(&server.url()).await?;
-    let mut session = PgConnection::connect(&server.url()).await?;
-    let mut turns = [const { Vec::new() }; 3];
+    let mut turns = [const { Vec::new() }; 2];
     for _ in 0..ROUNDS {
         let (ours, back) = tokio::spawn(under_exclusive(client, count)).await??;
         let (bare, back) = tokio::spawn(by_hand(back, count)).await??;
         client = back;
-        let (theirs, back) = tokio::spawn(under_a_session_lock(session, count)).await??;
-        session = back;
         turns[0].push(ours);
         turns[1].push(bare);
-        turns[2].push(theirs);
     }
-    let [ours, bare, theirs] = turns.map(|mut turns| a_second(count, &mut turns));
-    table.row(
-        format!("`exclusive` and one write in it, transactions a second (PostgreSQL, {how})"),
-        format!("{ours:.0}"),
-        format!(
-            "the bare transaction with `pg_advisory_xact_lock`: {bare:.0} ({:.2}×); `PgAdvisoryLock` of sqlx around a \
-             transaction: {theirs:.0} ({:.2}×)",
-            ours / bare,
-            ours / theirs
-        ),
-        ROUNDS * count as usize,
-    );
+    let [ours, bare] = turns.map(|mut turns| a_second(count, &mut turns));
+    table.compare("`exclusive` transactions", ours, "`pg_advisory_xact_lock`", bare);
     Ok(())
 }
 
@@ -70,20 +47,4 @@ async fn by_hand(mut client: Client, count: u32) -> anyhow::Result<(Duration, Cl
         tx.commit().await?;
     }
     Ok((BootClock.now().since(begun), client))
-}
-
-async fn under_a_session_lock(
-    mut session: PgConnection,
-    count: u32,
-) -> anyhow::Result<(Duration, PgConnection)> {
-    let lock = PgAdvisoryLock::with_key(PgAdvisoryLockKey::BigInt(4_711));
-    let begun = BootClock.now();
-    for _ in 0..count {
-        let mut guard = lock.acquire(session).await?;
-        let mut tx = guard.as_mut().begin().await?;
-        sqlx::query(WRITE).execute(&mut *tx).await?;
-        tx.commit().await?;
-        session = guard.release_now().await?;
-    }
-    Ok((BootClock.now().since(begun), session))
 }

@@ -8,45 +8,22 @@ use leasehold::{
     store::{Acquire, AcquireRequest, AttemptId, BootClock, Clock, Release, ReleaseOptions, TraceContext},
 };
 use leasehold_testkit::postgres::PostgresServer;
-use sqlx::{
-    Connection as _, PgConnection,
-    postgres::{PgAdvisoryLock, PgAdvisoryLockKey},
-};
 use std::{sync::Arc, time::Duration};
 use tokio_postgres::Client;
 
 const TTL: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(
-    table: &mut Table,
-    server: &PostgresServer,
-    how: &str,
-    pairs: u32,
-) -> anyhow::Result<()> {
+pub(super) async fn run(table: &mut Table, server: &PostgresServer, pairs: u32) -> anyhow::Result<()> {
     server.sql("CREATE TABLE lock (name text PRIMARY KEY, token uuid NOT NULL, until timestamptz NOT NULL)");
     let store = leasehold::connect(&format!("{}?migrate=yes", server.url())).await?;
     let bare = Arc::new(client(&server.url()).await?);
-    let mut advisory = PgConnection::connect(&server.url()).await?;
-    let mut turns = [const { Vec::new() }; 3];
+    let mut turns = [const { Vec::new() }; 2];
     for _ in 0..ROUNDS {
         turns[0].push(tokio::spawn(ours(store.clone(), pairs)).await??);
         turns[1].push(tokio::spawn(bare_statements(bare.clone(), pairs)).await??);
-        let (turn, back) = tokio::spawn(advisory_locks(advisory, pairs)).await??;
-        turns[2].push(turn);
-        advisory = back;
     }
-    let [ours, bare, advisory] = turns.map(|mut turns| a_second(pairs, &mut turns));
-    table.row(
-        format!("acquire and release, uncontended, pairs a second (PostgreSQL, {how})"),
-        format!("{ours:.0}"),
-        format!(
-            "bare upsert and delete, prepared: {bare:.0} ({:.2}×); `PgAdvisoryLock` of sqlx, which writes nothing: \
-             {advisory:.0} ({:.2}×)",
-            ours / bare,
-            ours / advisory
-        ),
-        ROUNDS * pairs as usize,
-    );
+    let [ours, bare] = turns.map(|mut turns| a_second(pairs, &mut turns));
+    table.compare("acquire and release, PostgreSQL", ours, "upsert, delete", bare);
     Ok(())
 }
 
@@ -87,14 +64,4 @@ async fn bare_statements(client: Arc<Client>, pairs: u32) -> anyhow::Result<Dura
         ensure!(client.execute(&give, &[&"pair", &token]).await? == 1);
     }
     Ok(BootClock.now().since(begun))
-}
-
-async fn advisory_locks(connection: PgConnection, pairs: u32) -> anyhow::Result<(Duration, PgConnection)> {
-    let lock = PgAdvisoryLock::with_key(PgAdvisoryLockKey::BigInt(4_711));
-    let mut connection = connection;
-    let begun = BootClock.now();
-    for _ in 0..pairs {
-        connection = lock.acquire(connection).await?.release_now().await?;
-    }
-    Ok((BootClock.now().since(begun), connection))
 }

@@ -1,7 +1,10 @@
 //! Calls to an actor that has too many, and to the neighbours of one that is stuck.
 
 use super::echo::{Echo, Msg};
-use crate::table::{Table, median};
+use crate::table::{
+    Figure::{Count, Percent, Rate, Time},
+    Table, median,
+};
 use anyhow::Result;
 use leasehold::Node;
 use leasehold_service::{Network, Proxy, Transport, call};
@@ -39,19 +42,11 @@ pub(super) async fn run(table: &mut Table) -> Result<()> {
     }
     calls.join_all().await;
     let capacity = call!(loaded, Msg::Worked)? as f64 / began.elapsed().as_secs_f64();
-    for times in [2.0, 10.0] {
-        let began = Instant::now();
-        let (sent, answered) = load(loaded, (times * capacity, TIMEOUT)).await;
-        let (rate, ran) = (answered as f64 / began.elapsed().as_secs_f64(), call!(loaded, Msg::Worked)?);
-        table.row(
-            format!(
-                "answered calls a second at {times} times an actor's capacity; their part of those that ran"
-            ),
-            format!("{rate:.0}; {:.1} %", 100.0 * answered as f64 / ran as f64),
-            format!("its capacity: {capacity:.0} ({:.2}× as many)", rate / capacity),
-            sent,
-        );
-    }
+    let began = Instant::now();
+    let answered = load(loaded, (10.0 * capacity, TIMEOUT)).await as f64;
+    let (rate, ran) = (answered / began.elapsed().as_secs_f64(), call!(loaded, Msg::Worked)?);
+    table.compare("answers under a tenfold overload", Rate(rate), "capacity", Rate(capacity));
+    table.figure("their share of the calls that ran", Percent(100.0 * answered / ran as f64));
 
     let (mut usual, _) = sample(others).await;
     let _ = call!(loaded.timeout(TIMEOUT), Msg::Work, Duration::from_hours(1));
@@ -60,21 +55,13 @@ pub(super) async fn run(table: &mut Table) -> Result<()> {
         sample(others).await
     });
     let (during, usual) = (median(&mut times), median(&mut usual));
-    table.row(
-        format!("a call to another shard while one of {SHARDS} is stuck under a flood; calls that failed"),
-        format!("{} µs; {failed}", during.as_micros()),
-        format!(
-            "without the flood: {} µs ({:.2}× as long)",
-            usual.as_micros(),
-            during.div_duration_f64(usual)
-        ),
-        times.len(),
-    );
+    table.compare("a call beside a stuck shard", Time(during), "none stuck", Time(usual));
+    table.figure("such calls that failed", Count(failed as f64));
     Ok(())
 }
 
-/// Sends `rate` calls a second, whether or not they are answered. Returns how many were sent, and how many answered.
-async fn load(proxy: &Proxy<Msg>, (rate, timeout): (f64, Duration)) -> (usize, usize) {
+/// Sends `rate` calls a second, whether or not they are answered. Returns how many were answered.
+async fn load(proxy: &Proxy<Msg>, (rate, timeout): (f64, Duration)) -> usize {
     let (began, mut calls) = (Instant::now(), JoinSet::new());
     let sent = (rate * LOAD_FOR.as_secs_f64()) as usize;
     for n in 0..sent {
@@ -82,7 +69,7 @@ async fn load(proxy: &Proxy<Msg>, (rate, timeout): (f64, Duration)) -> (usize, u
         let proxy = proxy.timeout(timeout);
         calls.spawn(async move { call!(proxy, Msg::Work, WORK) });
     }
-    (sent, calls.join_all().await.iter().flatten().count())
+    calls.join_all().await.iter().flatten().count()
 }
 
 /// Calls the shards in turn. Returns the times, and how many calls failed.
