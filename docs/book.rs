@@ -11,6 +11,7 @@ pages! {
     quick_start = "guide/quick-start.md";
     leases = "guide/leases.md";
     elections = "guide/elections.md";
+    handoff = "handoff.md";
     services = "guide/services.md";
     certificates = "guide/certificates.md";
     fences = "guide/fences.md";

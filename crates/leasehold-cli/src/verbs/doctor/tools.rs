@@ -59,13 +59,13 @@ mod tests {
             .lines()
             .filter(|line| line.starts_with("| "))
             .map(|line| line.split('|').map(str::trim).collect())
-            .filter(|cells: &Vec<&str>| cells.len() == 7)
+            .filter(|cells: &Vec<&str>| cells.len() == 6)
             .collect();
         let agrees = |place: &str, work: &str, tool: &[&str]| {
             rows.iter().any(|row| {
                 row[1].starts_with(place)
                     && row[2].contains(work)
-                    && tool.iter().all(|word| row[4].contains(word))
+                    && tool.iter().all(|word| row[3].contains(word))
             })
         };
         assert!(agrees("one PostgreSQL database", "one short transaction", &["exclusive"]));
