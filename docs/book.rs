@@ -8,7 +8,6 @@ macro_rules! pages {
 
 pages! {
     readme = "../README.md";
-    quick_start = "guide/quick-start.md";
     leases = "guide/leases.md";
     elections = "guide/elections.md";
     handoff = "handoff.md";

@@ -1,0 +1,97 @@
+//! Follows the tutorial with its own program, in real processes.
+
+use leasehold_testkit::{
+    collector::{Collector, Span},
+    process::{Process, Signal},
+    steps::PATIENCE,
+};
+use std::{error::Error, path::Path, process::Command};
+
+const PAGE: &str = include_str!("../tutorial.md");
+
+#[test]
+fn the_page_shows_the_whole_program_and_its_dependencies() {
+    let blocks = PAGE.split("```rust,ignore\n").skip(1).filter_map(|rest| rest.split("```").next());
+    assert_eq!(blocks.collect::<Vec<_>>().join("\n"), include_str!("../tutorial/main.rs"));
+
+    let names = |manifest: &'static str| {
+        let lines = manifest.split_once("[dependencies]\n").unwrap().1.lines();
+        let lines = lines.take_while(|line| line.contains('='));
+        lines.map(|line| line.split(['.', ' ']).next().unwrap()).collect::<Vec<_>>()
+    };
+    assert_eq!(names(PAGE), names(include_str!("../Cargo.toml")));
+}
+
+struct Replica {
+    name: &'static str,
+    address: String,
+    process: Process,
+}
+
+impl Replica {
+    async fn start(name: &'static str, dir: &Path, collector: &Collector) -> Result<Self, Box<dyn Error>> {
+        let mut shop = Command::new(env!("CARGO_BIN_EXE_shop"));
+        shop.args([name, "0"]).current_dir(dir).env("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url());
+        // The last flush has only 2 s, so no span that the test needs may depend on it.
+        let mut process =
+            Process::spawn(shop.env("OTEL_METRICS_EXPORTER", "none").env("OTEL_BSP_SCHEDULE_DELAY", "20"))?;
+        let line = process.line("listens on", PATIENCE).await;
+        let address = line.trim().rsplit(' ').next().ok_or("no address")?.to_owned();
+        Ok(Self { name, address, process })
+    }
+
+    /// Adds an item under its own idempotency key. Returns its position, and the replica that has the cart.
+    async fn add(&self, item: &str) -> Result<(usize, String), Box<dyn Error>> {
+        let client = reqwest::Client::builder().no_proxy().build()?;
+        let request =
+            client.post(format!("http://{}/carts/ada", self.address)).header("Idempotency-Key", item);
+        let answer = request.body(item.to_owned()).send().await?.text().await?;
+        let rest = answer.trim().strip_prefix(&format!("{item} is item "));
+        let (position, owner) =
+            rest.and_then(|rest| rest.split_once(", on replica ")).ok_or(answer.as_str())?;
+        Ok((position.parse()?, owner.to_owned()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cart_survives_a_kill_and_a_rolling_restart_and_leaves_its_traces() {
+    let (dir, collector) = (tempfile::tempdir().unwrap(), Collector::start().unwrap());
+    let start = async |name| Replica::start(name, dir.path(), &collector).await.unwrap();
+    let mut replicas = [start("a").await, start("b").await, start("c").await];
+
+    assert_eq!(replicas[0].add("tea").await.unwrap().0, 1);
+    let milk = replicas[1].add("milk").await.unwrap();
+    assert_eq!(milk.0, 2);
+
+    let owner = replicas.iter().position(|replica| replica.name == milk.1).unwrap();
+    replicas[owner].process.kill();
+    replicas[owner].process.exit(PATIENCE).await;
+    let survivor = &replicas[(owner + 1) % 3];
+    let bread = survivor.add("bread").await.unwrap();
+    assert_eq!(bread.0, 3);
+    assert_ne!(bread.1, milk.1);
+    assert_eq!(survivor.add("milk").await.unwrap(), milk, "a repeated request gets its first answer");
+    replicas[owner] = start(replicas[owner].name).await;
+
+    for at in 0..3 {
+        replicas[at].process.signal(Signal::INT);
+        assert_eq!(replicas[(at + 1) % 3].add(&at.to_string()).await.unwrap().0, 4 + at);
+        assert!(replicas[at].process.exit(PATIENCE).await.success(), "{}", replicas[at].process.report());
+        replicas[at] = start(replicas[at].name).await;
+    }
+    assert_eq!(replicas[0].add("jam").await.unwrap().0, 7);
+
+    let pairs = |spans: &[Span], first: &str, second: &str, wanted: fn(&Span, &Span) -> bool| {
+        let named = |name| spans.iter().filter(move |span| span.name == name);
+        named(first).any(|one| named(second).any(|other| one.trace == other.trace && wanted(one, other)))
+    };
+    collector.wait_for("a handoff that is one trace over two processes", |spans| {
+        pairs(spans, "handoff", "handoff.assume", |one, other| one.resource != other.resource)
+    });
+    collector.wait_for("a call with its turn, and a commit that links to that trace", |spans| {
+        let turns: Vec<_> =
+            spans.iter().filter(|span| span.name == "entity.turn").map(|span| &span.trace).collect();
+        let mut links = spans.iter().filter(|span| span.name == "entity.commit").flat_map(|span| &span.links);
+        pairs(spans, "cart/Add", "entity.turn", |_, _| true) && links.any(|(trace, _)| turns.contains(&trace))
+    });
+}
