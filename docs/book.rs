@@ -45,8 +45,10 @@ fn the_page_about_drivers_shows_the_one_that_is_tested() {
 #[test]
 fn the_guide_names_every_crate_that_its_code_can_use() {
     let page = include_str!("guide/dependencies.md");
-    let (_, manifest) = include_str!("Cargo.toml").split_once("[dev-dependencies]\n").unwrap();
-    for line in manifest.lines().take_while(|line| !line.is_empty()) {
+    let (_, manifest) = include_str!("Cargo.toml").split_once("[dependencies]\n").unwrap();
+    let (manifest, _) = manifest.split_once("[lints]").unwrap();
+    // Only the test of the tutorial uses `tempfile`.
+    for line in manifest.lines().filter(|line| line.contains('=') && !line.starts_with("tempfile")) {
         let name = line.split(['.', ' ']).next().unwrap();
         assert!(page.contains(&format!("\n{name} = ")), "guide/dependencies.md does not name {name}");
     }

@@ -57,6 +57,8 @@ pub(crate) async fn releases(
     let mut gaps = Vec::with_capacity(rounds);
     for _ in 0..rounds {
         waiter.waits().await?;
+        // A store that needs a long ttl is slow. A waiter that has not asked yet would get the lease at once.
+        tokio::time::sleep(ttl.saturating_sub(SECOND * 2) / 6).await;
         let ended = leader.end().await?;
         gaps.push(waiter.leads().await?.since(ended));
         std::mem::swap(&mut leader, &mut waiter);

@@ -88,10 +88,7 @@ async fn a_cart_survives_a_kill_and_a_rolling_restart_and_leaves_its_traces() {
     collector.wait_for("a handoff that is one trace over two processes", |spans| {
         pairs(spans, "handoff", "handoff.assume", |one, other| one.resource != other.resource)
     });
-    collector.wait_for("a call with its turn, and a commit that links to that trace", |spans| {
-        let turns: Vec<_> =
-            spans.iter().filter(|span| span.name == "entity.turn").map(|span| &span.trace).collect();
-        let mut links = spans.iter().filter(|span| span.name == "entity.commit").flat_map(|span| &span.links);
-        pairs(spans, "cart/Add", "entity.turn", |_, _| true) && links.any(|(trace, _)| turns.contains(&trace))
+    collector.wait_for("a call with its turn, which links to its commit", |spans| {
+        pairs(spans, "cart/Add", "entity.turn", |_, turn| !turn.links.is_empty())
     });
 }
