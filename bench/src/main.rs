@@ -13,6 +13,7 @@
 //! | `takeover`, `handoff` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
+//! | `entities` | durable calls on PostgreSQL, beside row locks; their takeover and their memory |
 //! | `idle` | what a waiting candidate writes |
 //! | `scale` | what it costs one process to hold a hundred thousand leases |
 //! | `pairs` | acquire and release on Redis, beside bare commands |
@@ -36,6 +37,7 @@ mod child;
 mod cores;
 mod crontab;
 mod crowd;
+mod entities;
 mod fenced;
 mod fences;
 mod handoff;
@@ -113,6 +115,7 @@ fn main() -> anyhow::Result<()> {
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
         ["list", url] => status::list(url)?,
         ["select", file] => status::select(file)?,
+        ["entities", url] => entities::replica(url)?,
         ["schedules"] => schedules::child()?,
         ["shards", url, count] => shards::member(url, count)?,
         ["telemetry", what] => telemetry::child(what)?,
@@ -129,6 +132,8 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
         match *part {
             "builds" => builds::run(&mut table)?,
             "check" => check::run(&mut table),
+            "entities" => entities::run(&mut table)?,
+            "entities-throughput" => entities::throughput(&mut table)?,
             "fenced" => fenced::run(&mut table)?,
             "fences" => fences::run(&mut table)?,
             "scale" => scale::run(&mut table, "sqlite", 100_000)?,

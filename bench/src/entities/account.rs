@@ -1,0 +1,97 @@
+//! The measured entity, and the process that serves it.
+
+use anyhow::{Context, Result, ensure};
+use leasehold::{BoxError, Node, observe::Measurement};
+use leasehold_entity::{Entity, Storage, Turn};
+use leasehold_service::{Network, Reply, Transport, protocol};
+use leasehold_testkit::process::{Lines, Process};
+use serde::{Deserialize, Serialize};
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::io::{AsyncBufReadExt, BufReader, stdin};
+
+pub(super) const GROUP: &str = "accounts";
+pub(super) const SHARDS: u32 = 64;
+/// The default.
+pub(super) const CACHED: u32 = 100_000;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Account {
+    pub(super) balance: u64,
+    holder: String,
+}
+
+impl Account {
+    /// 100 bytes as JSON.
+    pub(super) fn example() -> Self {
+        Self { balance: 0, holder: "x".repeat(75) }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Msg {
+    Deposit(u64, Reply<u64>),
+    Balance(Reply<u64>),
+}
+
+protocol!(Msg, name = "account");
+
+impl Entity for Account {
+    const KIND: &str = "account";
+    type Protocol = Msg;
+    type Shared = ();
+
+    async fn handle(&mut self, msg: Msg, _: &mut Turn<Self>) -> Result<(), BoxError> {
+        match msg {
+            Msg::Deposit(amount, reply) => {
+                self.balance += amount;
+                reply.send(self.balance);
+            }
+            Msg::Balance(reply) => reply.send(self.balance),
+        }
+        Ok(())
+    }
+}
+
+/// Serves until its standard input ends. It answers each line with the number of its commits.
+#[tokio::main]
+pub(crate) async fn replica(url: &str) -> Result<()> {
+    static COMMITS: AtomicU64 = AtomicU64::new(0);
+    let count = |measurement: &Measurement<'_>| {
+        if matches!(measurement, Measurement::EntityCommit { .. }) {
+            COMMITS.fetch_add(1, Relaxed);
+        }
+    };
+    let node = Node::builder(leasehold::connect(url).await?).measure(count).start().await?;
+    let network = Network::builder(&node, Transport::loopback()).listen("127.0.0.1:0").start().await?;
+    let host = Storage::connect(url).await?.host::<Account>(()).max_cached(CACHED as usize);
+    let _shards = host.serve(&network, node.shards(GROUP, SHARDS).crash_witness(true)).await?;
+    println!("joined");
+    let mut input = BufReader::new(stdin()).lines();
+    while input.next_line().await?.is_some() {
+        println!("{}", COMMITS.load(Relaxed));
+    }
+    let _ = node.shutdown(Duration::from_secs(30)).await;
+    Ok(())
+}
+
+pub(super) struct Replica {
+    pub(super) process: Process,
+    output: Lines,
+}
+
+impl Replica {
+    pub(super) async fn start(url: &str) -> Result<Self> {
+        let process = crate::child::start(&["entities", url])?;
+        let mut output = process.stdout();
+        ensure!(output.next_line().await.as_deref() == Some("joined"), "a replica did not join");
+        Ok(Self { process, output })
+    }
+
+    pub(super) async fn commits(&mut self) -> Result<u64> {
+        self.process.write_line("")?;
+        Ok(self.output.next_line().await.context("the replica has ended")?.parse()?)
+    }
+}

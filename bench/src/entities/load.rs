@@ -1,0 +1,62 @@
+//! Callers that each make one deposit after the other, on random keys.
+
+use super::{account::Msg, row_locks::RowLocks};
+use anyhow::Result;
+use leasehold_entity::Entities;
+use leasehold_service::call;
+use std::{
+    hash::{BuildHasher, RandomState},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::{task::JoinSet, time::Instant};
+
+#[derive(Clone)]
+pub(super) enum Side {
+    Entities(Entities<Msg>),
+    RowLocks(Arc<RowLocks>),
+}
+
+pub(super) struct Calls {
+    /// Of each call.
+    pub(super) times: Vec<Duration>,
+    /// Until the last answer.
+    pub(super) took: Duration,
+}
+
+pub(super) fn key(number: u32) -> String {
+    format!("{number:07}")
+}
+
+/// Calls until `work` has ended. A call that fails ends the measurement.
+pub(super) async fn calls_during(
+    side: &Side,
+    callers: usize,
+    keys: u32,
+    work: impl Future<Output = Result<()>>,
+) -> Result<Calls> {
+    let (began, is_over, mut tasks) = (Instant::now(), Arc::new(AtomicBool::new(false)), JoinSet::new());
+    for _ in 0..callers {
+        let (side, is_over) = (side.clone(), is_over.clone());
+        tasks.spawn(async move {
+            let (random, mut times) = (RandomState::new(), Vec::new());
+            while !is_over.load(Relaxed) {
+                let (key, sent) = (key(random.hash_one(times.len()) as u32 % keys), Instant::now());
+                match &side {
+                    Side::Entities(accounts) => call!(accounts.key(key), Msg::Deposit, 1)?,
+                    Side::RowLocks(rows) => rows.deposit(&key, 1).await?,
+                };
+                times.push(sent.elapsed());
+            }
+            anyhow::Ok(times)
+        });
+    }
+    work.await?;
+    is_over.store(true, Relaxed);
+    let times = tasks.join_all().await;
+    let took = began.elapsed();
+    Ok(Calls { times: times.into_iter().collect::<Result<Vec<_>>>()?.concat(), took })
+}
