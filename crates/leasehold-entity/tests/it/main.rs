@@ -8,6 +8,7 @@ mod cart;
 mod checkpoints;
 mod cluster;
 mod failures;
+mod proof;
 mod storage;
 mod telemetry;
 mod versions;

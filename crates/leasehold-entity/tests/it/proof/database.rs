@@ -1,0 +1,165 @@
+//! Both databases, with all protections or without one. The library has no switch for that, so the schema is changed.
+
+use super::{history::CallId, relay::Relay, replica::List};
+use leasehold_entity::Storage;
+use leasehold_testkit::{
+    postgres::{Postgres, PostgresServer},
+    steps::PATIENCE,
+};
+use rusqlite::Connection;
+use std::{collections::BTreeMap, path::PathBuf};
+use tempfile::TempDir;
+
+#[derive(Clone, Copy)]
+pub(super) enum Engine {
+    Postgres,
+    Sqlite,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Protection {
+    /// Without it, the parts of any term are written.
+    Fence,
+    /// Without it, a former owner is refused only from the first write of its successor on.
+    Claim,
+    /// Without it, each part with the right fence token is written.
+    Sequence,
+    Receipts,
+    /// Without it, a batch that only reads is always confirmed.
+    ReadCheck,
+}
+
+pub(super) enum Database {
+    /// Replicas reach the server through the relay.
+    Postgres(Box<PostgresServer>, Relay),
+    Sqlite(TempDir),
+}
+
+impl Database {
+    pub(super) async fn start(engine: Engine, without: Option<Protection>) -> Self {
+        match engine {
+            Engine::Postgres => {
+                // So a killed server loses each commit that was not told to wait for the log.
+                let server =
+                    Postgres::new().config("synchronous_commit", "off").config("wal_writer_delay", "10s");
+                let server = server.start().await.unwrap();
+                let mut sql = Storage::postgres_sql("leasehold").unwrap();
+                for (text, replacement) in without.map_or(&[][..], substitutions) {
+                    assert_eq!(
+                        sql.matches(text).count(),
+                        1,
+                        "{without:?}: the schema must have `{text}` once"
+                    );
+                    sql = sql.replace(text, replacement);
+                }
+                server.sql(&sql);
+                let relay = Relay::start("SELECT ").await;
+                relay.forward_to(server.addr());
+                Self::Postgres(Box::new(server), relay)
+            }
+            Engine::Sqlite => {
+                let database = Self::Sqlite(tempfile::tempdir().unwrap());
+                Storage::install(&database.url()).await.unwrap();
+                database.sqlite().execute_batch(&without.map(triggers).unwrap_or_default()).unwrap();
+                database
+            }
+        }
+    }
+
+    pub(super) fn url(&self) -> String {
+        match self {
+            Self::Postgres(server, relay) => {
+                format!("{}?connect_timeout=30&response_timeout=30s", server.url_at(relay.addr))
+            }
+            Self::Sqlite(_) => format!("sqlite:{}", self.file().display()),
+        }
+    }
+
+    pub(super) fn postgres(&mut self) -> (&mut PostgresServer, &Relay) {
+        let Self::Postgres(server, relay) = self else { panic!("this needs PostgreSQL") };
+        (server, relay)
+    }
+
+    pub(super) fn file(&self) -> PathBuf {
+        let Self::Sqlite(folder) = self else { panic!("this needs SQLite") };
+        folder.path().join("entities.db")
+    }
+
+    pub(super) fn sqlite(&self) -> Connection {
+        let connection = Connection::open(self.file()).unwrap();
+        connection.busy_timeout(PATIENCE).unwrap();
+        connection
+    }
+
+    /// On SQLite, no other process has the write lock until this is dropped.
+    pub(super) fn exclude_writers(&self) -> Option<Connection> {
+        let connection = matches!(self, Self::Sqlite(_)).then(|| self.sqlite())?;
+        connection.execute_batch("BEGIN IMMEDIATE").unwrap();
+        Some(connection)
+    }
+
+    /// Read without the library.
+    pub(super) fn rows(&self) -> BTreeMap<String, Vec<CallId>> {
+        let rows: Vec<String> = match self {
+            Self::Postgres(server, _) => {
+                server.sql("SELECT key, state FROM leasehold_entity.state").lines().map(Into::into).collect()
+            }
+            Self::Sqlite(_) => {
+                let connection = self.sqlite();
+                let mut all =
+                    connection.prepare("SELECT key || '|' || state FROM leasehold_entity_state").unwrap();
+                all.query_map((), |row| row.get(0)).unwrap().map(Result::unwrap).collect()
+            }
+        };
+        let parse =
+            |(key, state): (&str, &str)| (key.into(), serde_json::from_str::<List>(state).unwrap().ids);
+        rows.iter().map(|row| parse(row.split_once('|').unwrap())).collect()
+    }
+}
+
+/// Texts of `postgres.sql`, and what replaces them.
+const fn substitutions(without: Protection) -> &'static [(&'static str, &'static str)] {
+    const ACCEPTS: &str = "ELSE o.fence = p.fence AND o.process = sender AND o.sequence = p.previous END";
+    match without {
+        Protection::Fence => &[(ACCEPTS, "ELSE o.fence <> p.fence OR o.sequence = p.previous END")],
+        Protection::Claim => &[
+            (
+                "SET fence = p.fence, process = sender, sequence = p.sequence",
+                "SET (fence, process, sequence) = (
+                    SELECT p.fence, sender, p.sequence WHERE p.previous IS NOT NULL OR o.fence = 0 UNION ALL
+                    SELECT o.fence, o.process, o.sequence WHERE p.previous IS NULL AND o.fence > 0)",
+            ),
+            (ACCEPTS, "ELSE o.fence < p.fence OR o.fence = p.fence AND o.sequence = p.previous END"),
+            // A read would notice that the row lacks its term's claim.
+            ("SELECT w.n, t.fence, ''::text", "SELECT w.n, 9223372036854775807, ''::text"),
+        ],
+        Protection::Sequence => &[(ACCEPTS, "ELSE o.fence = p.fence AND o.process = sender END")],
+        Protection::Receipts => &[("WHERE r.part = ANY (written)", "WHERE false")],
+        Protection::ReadCheck => {
+            &[("WHERE p.n <> ALL (written);", "WHERE p.n <> ALL (written) AND previous_numbers <> numbers;")]
+        }
+    }
+}
+
+/// The statements for SQLite are compiled in, and a trigger cannot make one match more rows. So former owners keep their rows.
+fn triggers(without: Protection) -> String {
+    const KEEP_FORMER_OWNERS: &str = "
+        ALTER TABLE leasehold_entity_owner RENAME TO former;
+        CREATE TABLE leasehold_entity_owner (kind, lease, fence DEFAULT 0, process DEFAULT '', sequence DEFAULT 0);
+        CREATE TRIGGER claimed AFTER UPDATE ON leasehold_entity_owner WHEN NEW.fence > OLD.fence AND OLD.fence > 0 BEGIN
+            INSERT INTO leasehold_entity_owner VALUES (OLD.kind, OLD.lease, OLD.fence, OLD.process, OLD.sequence);
+        END;";
+    const UNTIL_THE_FIRST_WRITE: &str = "
+        CREATE TRIGGER written AFTER UPDATE ON leasehold_entity_owner WHEN NEW.fence = OLD.fence BEGIN
+            DELETE FROM leasehold_entity_owner WHERE lease = NEW.lease AND fence < NEW.fence;
+        END;";
+    match without {
+        Protection::Fence => KEEP_FORMER_OWNERS.into(),
+        Protection::Claim => [KEEP_FORMER_OWNERS, UNTIL_THE_FIRST_WRITE].concat(),
+        Protection::Receipts => {
+            "CREATE TRIGGER dropped BEFORE INSERT ON leasehold_entity_receipt BEGIN SELECT RAISE(IGNORE); END"
+                .into()
+        }
+        Protection::Sequence | Protection::ReadCheck => panic!("SQLite has no variant without {without:?}"),
+    }
+}
