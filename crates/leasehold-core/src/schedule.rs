@@ -3,23 +3,15 @@
 //! ```text
 //! timetable   cron expression or interval ──► slots, each a whole second of UTC
 //! definition  timetable, promise, and the rules for missed and overlapping slots
-//! ledger      the decided slots; one entry per schedule in the store
-//!   due         what to do now
-//!   change      begin and finish a run
-//!   control     pause, resume, define, run by hand
-//!   health      what shows that a schedule has stopped
-//!   claim       begin one slot that something other than the timetable found due
+//! ledger      the decided slots, and what is due; one entry per schedule in the store
+//! change      each change of a ledger: begin and finish a run, pause, define
 //! stored      ledgers in a store: read, compare and swap
 //! ```
 //! Pure, like [`lease`](crate::lease): the caller passes the present time.
 
 mod change;
-mod claim;
 mod committed;
-mod control;
 mod definition;
-mod due;
-mod health;
 mod ledger;
 mod outcome;
 mod slot;
@@ -27,12 +19,10 @@ mod slot_id;
 mod stored;
 mod timetable;
 
-pub use change::{Author, Begun};
-pub use claim::Claimed;
+pub use change::{Author, Begun, Claimed};
 pub use committed::Committed;
 pub use definition::{Definition, LANES, LATE, Missed, Overlap, Promise, QUEUED};
-pub use due::{Outlook, SkippedRange};
-pub use ledger::{Ledger, OpenRun, Paused};
+pub use ledger::{Ledger, OpenRun, Outlook, Paused, SkippedRange};
 pub use outcome::{PastRun, Skipped, SlotOutcome, SlotReport};
 pub use slot::{Slot, SlotError};
 pub use slot_id::SlotId;

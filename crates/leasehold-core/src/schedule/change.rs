@@ -1,11 +1,17 @@
-//! The changes of a ledger. Pure: the holder of a lane's lease decides them.
+//! The changes of a ledger: by runs, by claims of single slots, and by operators and deploys.
 
-use super::{Ledger, OpenRun, Overlap, PastRun, Promise, Skipped, Slot, SlotOutcome, SlotReport};
+use super::{
+    Definition, LANES, Ledger, OpenRun, Overlap, PastRun, Paused, Promise, Skipped, Slot, SlotOutcome,
+    SlotReport, ledger::MAX_PAST,
+};
 use crate::{Fence, ReplicaId};
 use std::{sync::Arc, time::Duration};
 
 /// For how many seconds nothing may run before queued slots count as missed: a failover or a deploy takes less.
-const QUEUE_OUTLASTS: i64 = 300;
+const MAX_QUEUE_GAP: i64 = 300;
+
+/// For how many seconds after the time of a retry a later slot waits for that retry to begin.
+const RETRY_WAIT: i64 = 10;
 
 /// A run that may begin now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +35,19 @@ pub struct Author {
     pub lane: u8,
     /// The replica's wall clock.
     pub now: Slot,
+}
+
+/// What the caller should do about a slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Claimed {
+    /// Run it.
+    Begun(Begun),
+    /// Ask again at this time: the slot, or an earlier one, has failed and will be retried.
+    RetryAt(Slot),
+    /// Nothing: the slot has run, was given up, or a later one was claimed.
+    Decided,
+    /// Nothing: the schedule is paused.
+    Paused,
 }
 
 impl Ledger {
@@ -66,7 +85,7 @@ impl Ledger {
                 // It waits until the schedule is resumed.
                 run.retry_at = Some(now);
                 if crashed {
-                    self.remember(self.runs[place].ended(SlotOutcome::Crashed, author));
+                    self.remember(self.runs[place].to_past(SlotOutcome::Crashed, author));
                 }
                 return (None, reports);
             }
@@ -93,7 +112,7 @@ impl Ledger {
         let goes_on = |(from, to): &(Slot, Slot)| {
             let has_queue =
                 self.definition.overlap != Overlap::Skip && next(*from).is_some_and(|slot| slot <= *to);
-            next(*to).is_none_or(|slot| slot > now || (has_queue && now <= slot.plus(QUEUE_OUTLASTS)))
+            next(*to).is_none_or(|slot| slot > now || (has_queue && now <= slot.plus(MAX_QUEUE_GAP)))
         };
         self.busy = Some(
             self.busy
@@ -109,7 +128,7 @@ impl Ledger {
     }
 
     /// The place of the run that this author has begun, and not finished.
-    pub(super) fn run_of(&self, author: &Author) -> Option<usize> {
+    fn run_of(&self, author: &Author) -> Option<usize> {
         self.runs.iter().position(|run| {
             run.lane == author.lane && run.fence == Some(author.fence) && run.retry_at.is_none()
         })
@@ -136,7 +155,7 @@ impl Ledger {
     }
 
     /// Skips due slots until it finds one to run.
-    pub(super) fn skip(&mut self, now: Slot, reports: &mut Vec<SlotReport>) -> Option<Slot> {
+    fn skip(&mut self, now: Slot, reports: &mut Vec<SlotReport>) -> Option<Slot> {
         let due = self.due(now);
         if let Some((last, _)) = due.skipped.last() {
             self.through = *last;
@@ -181,7 +200,7 @@ impl Ledger {
             vec![SlotReport { slot, attempt, outcome: outcome.clone(), is_open: retry_at.is_some() }];
         run.retry_at = retry_at;
         if retry_at.is_some() {
-            self.remember(self.runs[place].ended(outcome.clone(), author));
+            self.remember(self.runs[place].to_past(outcome.clone(), author));
         }
         match retry_at {
             // A queue waits for the retry, too.
@@ -193,7 +212,7 @@ impl Ledger {
         reports
     }
 
-    pub(super) fn close(&mut self, place: usize, outcome: SlotOutcome, author: &Author) {
+    fn close(&mut self, place: usize, outcome: SlotOutcome, author: &Author) {
         let run = self.runs.remove(place);
         // With at most once, the window may have had its effect, and must not have it again.
         if outcome != SlotOutcome::Done && self.definition.promise != Promise::AtMostOnce {
@@ -209,11 +228,11 @@ impl Ledger {
             let reason = format!("{most} slots failed in a row");
             self.pause(&author.replica, &reason, author.now);
         }
-        self.remember(run.ended(outcome, author));
+        self.remember(run.to_past(outcome, author));
     }
 
     /// Adds the window of a run that was given up to that of the next one, unless that has begun.
-    pub(super) fn hand_on_window(&mut self, run: &OpenRun) {
+    fn hand_on_window(&mut self, run: &OpenRun) {
         if self.last_run == run.slot {
             self.last_run = run.previous;
         } else if let Some(next) =
@@ -222,10 +241,198 @@ impl Ledger {
             next.previous = run.previous;
         }
     }
+
+    /// Whether a claim of this slot can no longer start a run: it is decided, or its last attempt is running.
+    #[must_use]
+    pub fn is_settled(&self, slot: Slot) -> bool {
+        let attempts = self.definition.promise.attempts();
+        slot <= self.through && self.runs.iter().all(|run| run.slot != slot || run.attempts >= attempts)
+    }
+
+    /// Reports a slot that never ran because a later one was claimed first, and remembers it, so that it is reported once. `None` also if
+    /// the ledger does not remember so far back.
+    pub fn overtaken(&mut self, slot: Slot, by: &ReplicaId, now: Slot) -> Option<SlotReport> {
+        let is_known =
+            self.runs.iter().any(|run| run.slot == slot) || self.past.iter().any(|run| run.slot == slot);
+        let later = self.past.iter().filter(|run| run.slot > slot).count();
+        // Long texts leave room for fewer runs.
+        if slot >= self.through || is_known || self.paused.is_some() || later > MAX_PAST / 2 {
+            return None;
+        }
+        let report = SlotReport::skipped(slot, Skipped::Missed);
+        let outcome = report.outcome.clone();
+        self.remember(PastRun { slot, outcome, attempts: 0, replica: by.clone(), fence: None, ended: now });
+        self.past.make_contiguous()[..=later].rotate_left(1);
+        Some(report)
+    }
+
+    /// Claims one slot for the holder of the schedule's lease, so no other run is in progress. Older slots that are still open are given
+    /// up if they have crashed, or if no caller has come for their retry within ten seconds.
+    pub fn claim(&mut self, slot: Slot, author: &Author) -> (Claimed, Vec<SlotReport>) {
+        let mut reports = Vec::new();
+        let soon = author.now.plus(1);
+        if self.runs.iter().any(|run| run.lane == author.lane && run.fence > Some(author.fence)) {
+            return (Claimed::RetryAt(soon), reports);
+        }
+        if slot > self.through {
+            let retry = self.runs.first().and_then(|run| run.retry_at).filter(|_| self.paused.is_none());
+            if let Some(at) = retry.filter(|at| author.now < at.plus(RETRY_WAIT)) {
+                return (Claimed::RetryAt(at.max(soon)), reports);
+            }
+            while let Some(left) = self.runs.first() {
+                let (slot, attempt) = (left.slot, left.attempts);
+                let outcome = match left.retry_at {
+                    Some(_) => SlotOutcome::Failed("no replica tried it again".into()),
+                    None => SlotOutcome::Crashed,
+                };
+                reports.push(SlotReport { slot, attempt, outcome: outcome.clone(), is_open: false });
+                self.close(0, outcome, author);
+            }
+            self.through = slot;
+            if self.paused.is_some() {
+                reports.push(SlotReport::skipped(slot, Skipped::Paused));
+                return (Claimed::Paused, reports);
+            }
+            let (previous, retry_at) = (self.last_run, Some(author.now));
+            self.last_run = slot;
+            self.runs.push(OpenRun { slot, previous, lane: author.lane, fence: None, attempts: 0, retry_at });
+        } else if self.runs.iter().all(|run| run.slot != slot) {
+            return (Claimed::Decided, reports);
+        }
+        if self.paused.is_some() {
+            return (Claimed::Paused, reports);
+        }
+        let (begun, more) = self.begin(author);
+        reports.extend(more);
+        let retry_at = self.runs.first().and_then(|run| run.retry_at);
+        let claimed = begun.map(Claimed::Begun).or_else(|| retry_at.map(Claimed::RetryAt));
+        (claimed.unwrap_or(Claimed::Decided), reports)
+    }
+
+    /// Starts no more slots until the schedule is [resumed](Self::unpause). A run in progress continues. If it was paused already, the
+    /// first reason stays.
+    pub fn pause(&mut self, by: &ReplicaId, reason: &str, now: Slot) {
+        let paused = || Paused { by: by.clone(), reason: shortened(reason), since: now };
+        self.paused.get_or_insert_with(paused);
+    }
+
+    /// Starts slots again from now on. If a slot fell due during the pause, all undecided slots are skipped, and reported.
+    pub fn unpause(&mut self, now: Slot) -> Vec<SlotReport> {
+        let mut reports = Vec::new();
+        if self.paused.is_some() {
+            self.skip(now, &mut reports);
+            (self.paused, self.failures) = (None, 0);
+        }
+        reports
+    }
+
+    /// Like [`unpause`](Self::unpause), without the reports.
+    pub fn resume(&mut self, now: Slot) {
+        self.unpause(now);
+    }
+
+    /// Applies a replica's definition, like [`redefine`](Self::redefine) without the reports. Returns false if the ledger has a newer
+    /// one, which the replica must then follow.
+    pub fn define(&mut self, definition: &Definition, now: Slot) -> bool {
+        let applies = definition.revision >= self.definition.revision;
+        if applies {
+            self.redefine(definition, now);
+        }
+        applies
+    }
+
+    /// Puts a definition in force, whatever its revision. Past times of a new timetable were never due. The due slots of the old one are
+    /// judged by the new rules: the latest of those to run become open runs, up to [`LANES`] in all, and the others are reported.
+    pub fn redefine(&mut self, definition: &Definition, now: Slot) -> Vec<SlotReport> {
+        let mut reports = Vec::new();
+        self.definition = Definition { timetable: self.definition.timetable.clone(), ..definition.clone() };
+        if self.definition.timetable == definition.timetable {
+            return reports;
+        }
+        let verdicts = self.verdicts(now);
+        let to_run = verdicts.iter().filter(|(_, why)| why.is_none()).count();
+        let mut surplus = (self.runs.len() + to_run).saturating_sub(LANES.into());
+        for (slot, why) in verdicts {
+            if let Some(why) = why {
+                reports.push(SlotReport::skipped(slot, why));
+            } else if surplus > 0 {
+                surplus -= 1;
+                reports.push(SlotReport::skipped(slot, Skipped::Missed));
+            } else {
+                let previous = std::mem::replace(&mut self.last_run, slot);
+                self.runs.push(OpenRun {
+                    slot,
+                    previous,
+                    lane: 0,
+                    fence: None,
+                    attempts: 0,
+                    retry_at: Some(now),
+                });
+            }
+        }
+        self.through = self.through.max(now);
+        self.definition.timetable = definition.timetable.clone();
+        reports
+    }
+
+    /// Claims the time up to now for a run by hand, so that no slot covers it again. While a slot is open or due, that time belongs to the
+    /// slot, and the run gets an empty window.
+    pub fn begin_by_hand(&mut self, author: &Author) -> Begun {
+        let Author { lane, fence, now, .. } = *author;
+        if let Some(place) = self.run_of(author) {
+            return self.runs[place].begun();
+        }
+        let timetable = &self.definition.timetable;
+        if self.runs.is_empty() && self.last_run < now && timetable.latest(self.through, now).is_none() {
+            let previous = std::mem::replace(&mut self.last_run, now);
+            self.through = self.through.max(now);
+            self.runs.push(OpenRun {
+                slot: now,
+                previous,
+                lane,
+                fence: Some(fence),
+                attempts: 1,
+                retry_at: None,
+            });
+            return Begun { slot: now, previous, attempt: 1 };
+        }
+        // Under the name of a slot that has yet to run, the job would mark that slot as done.
+        let is_owed =
+            timetable.latest(self.through, now) == Some(now) || self.runs.iter().any(|run| run.slot == now);
+        let slot = self.oldest_undecided().filter(|_| is_owed).map_or(now, |oldest| oldest.plus(-1));
+        Begun { slot, previous: slot, attempt: 1 }
+    }
+
+    /// Records the end of a run by hand. It is not repeated, and does not count towards a pause. The same call again changes nothing.
+    pub fn finish_by_hand(&mut self, author: &Author, slot: Slot, outcome: SlotOutcome) {
+        if let Some(place) = self.run_of(author) {
+            let run = self.runs.remove(place);
+            if outcome != SlotOutcome::Done {
+                self.hand_on_window(&run);
+            }
+        }
+        let (outcome, replica) = (outcome.shortened(), author.replica.clone());
+        let run = PastRun { slot, outcome, attempts: 1, replica, fence: None, ended: author.now };
+        if !self.past.contains(&run) {
+            self.remember(run);
+        }
+    }
+
+    /// Closes an open slot whose window a backfill has covered, so that it is not tried again. An attempt in another lane goes on.
+    pub fn settle(&mut self, author: &Author, done: Begun) {
+        let is_idle = |run: &OpenRun| {
+            run.retry_at.is_some() || (run.lane == author.lane && run.fence < Some(author.fence))
+        };
+        let is_covered = |run: &OpenRun| run.slot == done.slot && done.previous <= run.previous;
+        if let Some(place) = self.runs.iter().position(|run| is_covered(run) && is_idle(run)) {
+            self.runs.remove(place);
+            self.failures = 0;
+        }
+    }
 }
 
 impl OpenRun {
-    fn ended(&self, outcome: SlotOutcome, author: &Author) -> PastRun {
+    fn to_past(&self, outcome: SlotOutcome, author: &Author) -> PastRun {
         PastRun {
             slot: self.slot,
             outcome: outcome.shortened(),
@@ -236,19 +443,19 @@ impl OpenRun {
         }
     }
 
-    pub(super) const fn begun(&self) -> Begun {
+    const fn begun(&self) -> Begun {
         Begun { slot: self.slot, previous: self.previous, attempt: self.attempts }
     }
 }
 
 impl SlotReport {
-    pub(super) const fn skipped(slot: Slot, why: Skipped) -> Self {
+    const fn skipped(slot: Slot, why: Skipped) -> Self {
         Self { slot, attempt: 0, outcome: SlotOutcome::Skipped(why), is_open: false }
     }
 }
 
 impl SlotOutcome {
-    pub(super) fn shortened(self) -> Self {
+    fn shortened(self) -> Self {
         match self {
             Self::Failed(why) => Self::Failed(shortened(&why)),
             other => other,
@@ -257,10 +464,10 @@ impl SlotOutcome {
 }
 
 /// The longest stored text of a failure or a pause, in bytes.
-const KEPT: usize = 160;
+const MAX_REASON_BYTES: usize = 160;
 
-pub(super) fn shortened(text: &str) -> Arc<str> {
-    text[..text.floor_char_boundary(KEPT)].into()
+fn shortened(text: &str) -> Arc<str> {
+    text[..text.floor_char_boundary(MAX_REASON_BYTES)].into()
 }
 
 /// The pauses before retries stop growing at this many seconds.

@@ -1,9 +1,9 @@
-//! The stored state of a schedule: which slots are decided, and which are running.
+//! The stored state of a schedule: which slots are decided, which are running, and which are due.
 
-use super::{Definition, PastRun, Slot, SlotOutcome};
+use super::{Definition, LATE, Missed, Overlap, PastRun, QUEUED, Skipped, Slot, SlotOutcome};
 use crate::{Fence, ReplicaId, format::Format};
 use serde::{Deserialize, Serialize};
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// The ledger of a schedule.
 ///
@@ -73,10 +73,53 @@ pub struct Paused {
     pub since: Slot,
 }
 
+/// What a waiting replica should do next.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Outlook {
+    /// A lane with a due slot. The holder of the lane's lease runs it.
+    pub due: Option<u8>,
+    /// Lanes with an unfinished run. The lease of the lane shows whether its holder is still there.
+    pub under_way: Vec<u8>,
+    /// When the next slot or retry is due.
+    pub next: Option<Slot>,
+}
+
+/// Skipped slots that are too many to be reported one by one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SkippedRange {
+    /// The first of them.
+    pub first: Slot,
+    /// The last of them.
+    pub last: Slot,
+    /// How many they are. Those of a cron expression are counted up to 100,000.
+    pub count: u64,
+    /// Why the first was skipped.
+    pub why: Skipped,
+}
+
+/// What happens to the due slots.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Due {
+    /// The oldest slot to run.
+    pub(super) run: Option<Slot>,
+    /// The skipped slots before it, or all due slots if none is to run. At most the latest [`MAX_EXAMINED`].
+    pub(super) skipped: Vec<(Slot, Skipped)>,
+}
+
+/// How often a replica reads the ledger of a paused schedule, in seconds.
+const PAUSED_POLL: i64 = 60;
+
+/// Only this many due slots are examined, the latest ones. Older ones are skipped as one [`SkippedRange`].
+const MAX_EXAMINED: usize = 1_000;
+
+/// A ledger may be this many seconds ahead of a clock, because the clocks of hosts differ.
+const MAX_CLOCK_SKEW: i64 = 300;
+
 /// How many finished runs are remembered.
-pub(super) const REMEMBERED: usize = 10;
+pub(super) const MAX_PAST: usize = 10;
 /// The longest text of a ledger, in bytes: the largest value that every driver can store.
-const LONGEST: usize = 4_096;
+const MAX_BYTES: usize = 4_096;
 
 impl Ledger {
     /// The ledger of a new schedule. Slots before `now` never run.
@@ -102,7 +145,7 @@ impl Ledger {
         let text = |ledger: &Self| self.format.write(ledger);
         let mut written = text(self);
         let mut shorter = self.clone();
-        while written.len() > LONGEST && shorter.past.pop_back().is_some() {
+        while written.len() > MAX_BYTES && shorter.past.pop_back().is_some() {
             written = text(&shorter);
         }
         written.into()
@@ -133,9 +176,168 @@ impl Ledger {
         }
         self.past.push_front(run);
         // The last success outlasts any number of failures, because alerts ask for it.
-        if self.past.iter().position(|run| run.outcome == SlotOutcome::Done) == Some(REMEMBERED) {
-            self.past.remove(REMEMBERED - 1);
+        if self.past.iter().position(|run| run.outcome == SlotOutcome::Done) == Some(MAX_PAST) {
+            self.past.remove(MAX_PAST - 1);
         }
-        self.past.truncate(REMEMBERED);
+        self.past.truncate(MAX_PAST);
+    }
+
+    /// What to do at `now`, according to this ledger.
+    #[must_use]
+    pub fn outlook(&self, now: Slot) -> Outlook {
+        let mut outlook = Outlook::default();
+        let mut due = None;
+        let mut later = |at: Slot| outlook.next = Some(outlook.next.map_or(at, |next| next.min(at)));
+        for (place, run) in self.runs.iter().enumerate() {
+            match run.retry_at {
+                // Its turn comes after an earlier run of its lane.
+                _ if self.runs[..place].iter().any(|earlier| earlier.lane == run.lane) => {}
+                Some(at) if at > now => later(at),
+                // It waits until the schedule is resumed, which only the ledger shows.
+                Some(_) if self.paused.is_some() => later(now.plus(PAUSED_POLL)),
+                Some(_) => due = due.or(Some(run.lane)),
+                None => outlook.under_way.push(run.lane),
+            }
+        }
+        match self.definition.timetable.next(self.through) {
+            Some(next) if next > now => later(next),
+            Some(_) if self.keeps_backlog(now) => later(now.plus(PAUSED_POLL)),
+            Some(_) => due = due.or_else(|| self.free_lane()),
+            None => {}
+        }
+        Outlook { due, ..outlook }
+    }
+
+    /// Whether the schedule is paused, but no slot has fallen due since. If it is resumed now, the slots from before the pause still run.
+    fn keeps_backlog(&self, now: Slot) -> bool {
+        self.paused
+            .as_ref()
+            .is_some_and(|paused| self.definition.timetable.latest(paused.since, now).is_none())
+    }
+
+    /// The slots that a change at `now`, from this ledger to `next`, has skipped without a report of their own: all but the latest
+    /// thousand.
+    #[must_use]
+    pub fn skipped_range(&self, next: &Self, now: Slot) -> Option<SkippedRange> {
+        if next.through <= self.through {
+            return None;
+        }
+        let timetable = &self.definition.timetable;
+        let examined = Some(self.undecided(now)).filter(|slots| slots.len() == MAX_EXAMINED)?;
+        let last = timetable.latest(self.through, examined[0].plus(-1))?;
+        let first = timetable.next(self.through)?;
+        let why = self.verdict(first, usize::MAX, now)?;
+        Some(SkippedRange { first, last, count: timetable.count(self.through, last), why })
+    }
+
+    pub(super) fn free_lane(&self) -> Option<u8> {
+        (0..self.definition.overlap.lanes()).find(|lane| self.runs.iter().all(|run| run.lane != *lane))
+    }
+
+    /// Decides the slots that fell due since the last decided one.
+    pub(super) fn due(&self, now: Slot) -> Due {
+        let mut due = Due::default();
+        if self.keeps_backlog(now) {
+            return due;
+        }
+        for (slot, why) in self.verdicts(now) {
+            let Some(why) = why else { return Due { run: Some(slot), ..due } };
+            due.skipped.push((slot, why));
+        }
+        due
+    }
+
+    /// The latest undecided slots, the oldest first, each with the reason to skip it.
+    pub(super) fn verdicts(&self, now: Slot) -> Vec<(Slot, Option<Skipped>)> {
+        let slots = self.undecided(now);
+        // A slot that is skipped for overlap does not take the place of a missed one.
+        let counts = |slot: Slot| self.definition.overlap != Overlap::Skip || !self.was_busy(slot);
+        let mut newer = slots.iter().filter(|slot| counts(**slot)).count();
+        let judge = |slot| {
+            newer -= usize::from(counts(slot));
+            (slot, self.verdict(slot, newer, now))
+        };
+        slots.into_iter().map(judge).collect()
+    }
+
+    fn was_busy(&self, slot: Slot) -> bool {
+        self.busy.is_some_and(|(from, to)| from < slot && slot <= to && !self.was_only_late((from, to)))
+    }
+
+    /// Whether a run would have ended before the next slot, had it begun on time. Catching up must not cost the slots that fall due
+    /// meanwhile. Those of a longer run are skipped, or the backlog would never end.
+    pub(super) fn was_only_late(&self, (from, to): (Slot, Slot)) -> bool {
+        let Definition { timetable, missed: Missed::CatchUp { .. }, overlap: Overlap::Skip, .. } =
+            &self.definition
+        else {
+            return false;
+        };
+        let around = timetable.latest(Slot::from_unix(i64::MIN), from).zip(timetable.next(from));
+        around.is_some_and(|(last, next)| to.unix() - from.unix() <= next.unix() - last.unix())
+    }
+
+    /// The latest undecided slots, the oldest first.
+    fn undecided(&self, now: Slot) -> Vec<Slot> {
+        let mut slots = Vec::new();
+        let mut until = now;
+        while slots.len() < MAX_EXAMINED
+            && let Some(slot) = self.definition.timetable.latest(self.through, until)
+        {
+            slots.push(slot);
+            until = Slot::from_unix(slot.unix() - 1);
+        }
+        slots.reverse();
+        slots
+    }
+
+    /// Why a slot is skipped, or `None` if it runs.
+    fn verdict(&self, slot: Slot, newer: usize, now: Slot) -> Option<Skipped> {
+        if self.paused.is_some() {
+            return Some(Skipped::Paused);
+        }
+        let late = Duration::from_secs(now.unix().saturating_sub(slot.unix()).unsigned_abs());
+        if self.was_busy(slot) {
+            let runs = match self.definition.overlap {
+                Overlap::Skip => false,
+                Overlap::Queue => newer < QUEUED,
+                Overlap::Allow => true,
+            };
+            return (!runs).then_some(Skipped::Overlap);
+        }
+        let runs = match self.definition.missed {
+            _ if newer == 0 && late <= LATE => true,
+            Missed::Skip => false,
+            Missed::RunLatest => newer == 0,
+            Missed::CatchUp { max, window } => newer < max as usize && late <= window,
+        };
+        (!runs).then_some(Skipped::Missed)
+    }
+
+    /// When the last successful run ended, if the ledger remembers one.
+    #[must_use]
+    pub fn last_success(&self) -> Option<Slot> {
+        self.past.iter().find(|run| run.outcome == SlotOutcome::Done).map(|run| run.ended)
+    }
+
+    /// The oldest slot that has no outcome yet. Between two runs of a healthy schedule, it is in the future.
+    #[must_use]
+    pub fn oldest_undecided(&self) -> Option<Slot> {
+        self.runs.iter().map(|run| run.slot).min().or_else(|| self.definition.timetable.next(self.through))
+    }
+
+    /// The oldest undecided slot, if the schedule is not paused and is more than [`LATE`] behind: a slot or a retry has not begun, or a
+    /// run has outlasted the slot after it.
+    #[must_use]
+    pub fn overdue(&self, now: Slot) -> Option<Slot> {
+        let next = |after| self.definition.timetable.next(after);
+        let expected = self.runs.iter().filter_map(|run| run.retry_at.or_else(|| next(run.slot)));
+        let is_behind = expected.chain(next(self.through)).any(|at| at.since(now.time()) > LATE);
+        self.oldest_undecided().filter(|_| is_behind && self.paused.is_none())
+    }
+
+    /// Whether slots are decided that are more than five minutes after `now`: this clock is wrong, or that of an earlier replica was.
+    #[must_use]
+    pub fn is_ahead(&self, now: Slot) -> bool {
+        self.through > now.plus(MAX_CLOCK_SKEW)
     }
 }

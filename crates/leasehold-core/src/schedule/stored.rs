@@ -61,7 +61,7 @@ pub trait Ledgers: Send + Sync + 'static {
 /// The first and the longest pause between two attempts.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
 /// How often a write is repeated that too few copies of the store confirm: for a few seconds.
-const DOUBTS: u32 = 8;
+const MAX_UNKNOWN_WRITES: u32 = 8;
 
 /// Changes the ledger of a schedule: decides on the `known` state and writes; after a conflict, decides again. `begin` creates a ledger if
 /// there is none. If the answer to a write is lost, the write is retried for as long as the caller waits, so use a timeout.
@@ -86,7 +86,7 @@ pub async fn change<A>(
     // The ledger that an earlier attempt may have written. Finding it in the store does not show that enough of the store's
     // copies have it, so from then on only a write that succeeds ends the change.
     let mut sent: Option<(Ledger, A)> = None;
-    let mut doubts = 0_u32;
+    let mut unknown_writes = 0_u32;
     loop {
         let found = sent
             .take_if(|(sent, _)| seen.as_ref().is_some_and(|seen| seen.ledger.to_text() == sent.to_text()));
@@ -96,7 +96,7 @@ pub async fn change<A>(
             let answer = decide(&mut next);
             (next, answer)
         });
-        if let Some(stored) = seen.as_ref().filter(|seen| doubts == 0 && *seen.ledger == next) {
+        if let Some(stored) = seen.as_ref().filter(|seen| unknown_writes == 0 && *seen.ledger == next) {
             if is_certain {
                 return Ok((answer, stored.clone()));
             }
@@ -111,9 +111,11 @@ pub async fn change<A>(
             WriteLedger::Conflict(stored) => (seen, is_certain) = (stored, true),
             WriteLedger::Refused(error) if error.retry() != Retry::Soon => {
                 // An earlier attempt may have been written.
-                return Err(error.with_unknown(doubts > 0));
+                return Err(error.with_unknown(unknown_writes > 0));
             }
-            WriteLedger::Unknown(error) if error.retry() != Retry::Soon && doubts >= DOUBTS => {
+            WriteLedger::Unknown(error)
+                if error.retry() != Retry::Soon && unknown_writes >= MAX_UNKNOWN_WRITES =>
+            {
                 return Err(error.with_unknown(true));
             }
             WriteLedger::Refused(_) | WriteLedger::Unknown(_) => {
@@ -122,7 +124,7 @@ pub async fn change<A>(
         }
         if is_found || is_unknown {
             sent = Some((next, answer));
-            doubts = doubts.saturating_add(is_unknown.into());
+            unknown_writes = unknown_writes.saturating_add(is_unknown.into());
         }
     }
 }

@@ -1,27 +1,27 @@
-//! What becomes of slots, told as stories: who came when, and what was run.
+//! The rules of a ledger: which slots run, are repeated or are skipped.
 
 use super::*;
 use crate::{Fence, ReplicaId};
 use std::time::Duration;
 
 /// A schedule due every minute, and everything that its replicas did.
-struct Story {
+struct Fixture {
     ledger: Ledger,
     fence: u64,
 }
 
-/// Seconds after the beginning of the story, which is a whole minute.
-const BEGUN: i64 = 1_767_225_600;
+/// The Unix time at which each test begins, which is a whole minute.
+const START: i64 = 1_767_225_600;
 
 fn at(seconds: i64) -> Slot {
-    Slot::from_unix(BEGUN + seconds)
+    Slot::from_unix(START + seconds)
 }
 
 fn seconds(slot: Slot) -> i64 {
-    slot.unix() - BEGUN
+    slot.unix() - START
 }
 
-impl Story {
+impl Fixture {
     fn of(promise: Promise, missed: Missed, overlap: Overlap) -> Self {
         let timetable = Timetable::every(Duration::from_secs(60)).unwrap();
         let definition = Definition { revision: 0, timetable, promise, missed, overlap, pause_after: None };
@@ -37,7 +37,7 @@ impl Story {
         }
     }
 
-    /// Somebody gets the lease of a lane, and claims what is due. Which slot he runs, and which try that is.
+    /// A replica gets the lease of a lane, and claims what is due. Returns the slot and the attempt.
     fn begin_in(&mut self, lane: u8, now: i64) -> (Option<(i64, u32)>, Reported) {
         self.fence += 1;
         let (begun, reports) = self.ledger.begin(&self.author(lane, now));
@@ -70,93 +70,93 @@ const TWICE: Promise = Promise::AtLeastOnce { attempts: 2 };
 
 #[test]
 fn a_slot_is_run_once_however_often_it_is_asked_for() {
-    let mut story = Story::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
-    assert_eq!(story.begin(59), (None, vec![]), "nothing is due yet");
-    assert_eq!(story.begin(60), (Some((60, 1)), vec![]));
-    assert_eq!(story.end(60, SlotOutcome::Done), [(60, "done")]);
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
+    assert_eq!(fixture.begin(59), (None, vec![]), "nothing is due yet");
+    assert_eq!(fixture.begin(60), (Some((60, 1)), vec![]));
+    assert_eq!(fixture.end(60, SlotOutcome::Done), [(60, "done")]);
     // A job of a millisecond; replicas whose clocks are behind, or were set back, come later.
     for now in [60, 59, 0, 119] {
-        assert_eq!(story.begin(now), (None, vec![]), "at {now}");
+        assert_eq!(fixture.begin(now), (None, vec![]), "at {now}");
     }
-    assert_eq!(story.begin(120), (Some((120, 1)), vec![]));
+    assert_eq!(fixture.begin(120), (Some((120, 1)), vec![]));
 }
 
 #[test]
 fn a_crash_skips_the_slot_or_repeats_it_as_was_promised() {
-    let mut story = Story::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    assert_eq!(story.begin(70), (None, vec![(60, "crashed")]));
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    assert_eq!(fixture.begin(70), (None, vec![(60, "crashed")]));
 
-    let mut story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    let paused_holder = story.author(0, 75);
-    assert_eq!(story.begin(70), (Some((60, 2)), vec![(60, "crashed")]));
-    // The first one was only paused, and wakes up: the slot is not his any more.
-    assert_eq!(story.ledger.finish(&paused_holder, SlotOutcome::Done), []);
-    assert_eq!(story.begin(80), (None, vec![(60, "crashed")]), "it was tried as often as was said");
-    assert_eq!(story.ledger.past[0].attempts, 2);
+    let mut fixture = Fixture::of(TWICE, Missed::RunLatest, Overlap::Skip);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    let paused_holder = fixture.author(0, 75);
+    assert_eq!(fixture.begin(70), (Some((60, 2)), vec![(60, "crashed")]));
+    // The first one was only paused, and wakes up: the slot is no longer its own.
+    assert_eq!(fixture.ledger.finish(&paused_holder, SlotOutcome::Done), []);
+    assert_eq!(fixture.begin(80), (None, vec![(60, "crashed")]), "all attempts are used");
+    assert_eq!(fixture.ledger.past[0].attempts, 2);
 }
 
 #[test]
 fn a_lower_fence_takes_no_run_over() {
-    let mut story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
-    story.begin(59);
-    let stale = story.author(0, 61);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    assert_eq!(story.ledger.begin(&stale), (None, vec![]));
-    assert_eq!(story.ledger.claim(at(120), &stale), (Claimed::RetryAt(at(62)), vec![]));
-    assert_eq!(story.end(62, SlotOutcome::Done), [(60, "done")]);
+    let mut fixture = Fixture::of(TWICE, Missed::RunLatest, Overlap::Skip);
+    fixture.begin(59);
+    let stale = fixture.author(0, 61);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    assert_eq!(fixture.ledger.begin(&stale), (None, vec![]));
+    assert_eq!(fixture.ledger.claim(at(120), &stale), (Claimed::RetryAt(at(62)), vec![]));
+    assert_eq!(fixture.end(62, SlotOutcome::Done), [(60, "done")]);
 }
 
 #[test]
-fn who_asks_again_under_the_same_fence_gets_the_same_slot() {
-    let mut story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    let author = story.author(0, 61);
-    let (again, reports) = story.ledger.begin(&author);
+fn a_repeated_claim_under_the_same_fence_gets_the_same_slot() {
+    let mut fixture = Fixture::of(TWICE, Missed::RunLatest, Overlap::Skip);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    let author = fixture.author(0, 61);
+    let (again, reports) = fixture.ledger.begin(&author);
     assert_eq!((again.map(|begun| begun.attempt), reports), (Some(1), vec![]));
 }
 
 #[test]
 fn a_failed_slot_is_tried_again_after_a_pause_and_then_given_up() {
-    let mut story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    assert_eq!(story.end(61, failed()), [(60, "failed")]);
-    assert_eq!(story.ledger.outlook(at(61)), Outlook { next: Some(at(62)), ..Outlook::default() });
-    assert_eq!(story.begin(61), (None, vec![]), "not before its pause is over");
-    assert_eq!(story.begin(62), (Some((60, 2)), vec![]));
-    assert_eq!(story.end(63, failed()), [(60, "failed")]);
-    assert_eq!(story.begin(64), (None, vec![]));
-    assert_eq!(story.ledger.failures, 1);
+    let mut fixture = Fixture::of(TWICE, Missed::RunLatest, Overlap::Skip);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    assert_eq!(fixture.end(61, failed()), [(60, "failed")]);
+    assert_eq!(fixture.ledger.outlook(at(61)), Outlook { next: Some(at(62)), ..Outlook::default() });
+    assert_eq!(fixture.begin(61), (None, vec![]), "not before its pause is over");
+    assert_eq!(fixture.begin(62), (Some((60, 2)), vec![]));
+    assert_eq!(fixture.end(63, failed()), [(60, "failed")]);
+    assert_eq!(fixture.begin(64), (None, vec![]));
+    assert_eq!(fixture.ledger.failures, 1);
 }
 
 #[test]
 fn a_run_that_is_interrupted_by_a_deploy_leaves_its_slot_due_and_costs_no_attempt() {
-    let mut story = Story::of(TWICE, Missed::Skip, Overlap::Skip);
+    let mut fixture = Fixture::of(TWICE, Missed::Skip, Overlap::Skip);
     for now in [60, 63, 66, 69] {
-        assert_eq!(story.begin(now).0, Some((60, 1)));
-        assert_eq!(story.end(now + 1, SlotOutcome::Interrupted), [(60, "interrupted")]);
-        assert_eq!(story.ledger.outlook(at(now + 1)).due, Some(0), "at once");
+        assert_eq!(fixture.begin(now).0, Some((60, 1)));
+        assert_eq!(fixture.end(now + 1, SlotOutcome::Interrupted), [(60, "interrupted")]);
+        assert_eq!(fixture.ledger.outlook(at(now + 1)).due, Some(0), "at once");
     }
-    let mut story = Story::of(Promise::AtMostOnce, Missed::Skip, Overlap::Skip);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    assert_eq!(story.end(61, SlotOutcome::Interrupted), [(60, "interrupted")]);
-    assert_eq!(story.begin(62), (None, vec![]));
-    assert_eq!(story.ledger.failures, 0, "deploys do not pause a schedule");
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::Skip, Overlap::Skip);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    assert_eq!(fixture.end(61, SlotOutcome::Interrupted), [(60, "interrupted")]);
+    assert_eq!(fixture.begin(62), (None, vec![]));
+    assert_eq!(fixture.ledger.failures, 0, "deploys do not pause a schedule");
 }
 
-/// The answer to the first report was lost, and somebody else has changed the ledger since.
+/// The answer to the first report was lost, and another replica has changed the ledger since.
 #[test]
 fn an_end_that_is_recorded_already_is_not_recorded_again() {
-    let mut story = Story::of(TWICE, Missed::Skip, Overlap::Skip);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    let author = story.author(0, 61);
+    let mut fixture = Fixture::of(TWICE, Missed::Skip, Overlap::Skip);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    let author = fixture.author(0, 61);
     for outcome in [SlotOutcome::Interrupted, failed()] {
-        assert_eq!(story.ledger.finish(&author, outcome.clone()).len(), 1);
-        let ended = story.ledger.clone();
-        assert_eq!(story.ledger.finish(&author, outcome), []);
-        assert_eq!(story.ledger, ended);
-        story.ledger.runs[0].retry_at = None;
+        assert_eq!(fixture.ledger.finish(&author, outcome.clone()).len(), 1);
+        let ended = fixture.ledger.clone();
+        assert_eq!(fixture.ledger.finish(&author, outcome), []);
+        assert_eq!(fixture.ledger, ended);
+        fixture.ledger.runs[0].retry_at = None;
     }
 }
 
@@ -164,15 +164,15 @@ fn an_end_that_is_recorded_already_is_not_recorded_again() {
 fn slots_that_nobody_was_there_for_are_skipped_or_made_up_for() {
     // Nobody was there from 0:30 to 5:30.
     let missed = |missed| {
-        let mut story = Story::of(Promise::AtMostOnce, missed, Overlap::Skip);
-        let mut told = Vec::new();
+        let mut fixture = Fixture::of(Promise::AtMostOnce, missed, Overlap::Skip);
+        let mut reported = Vec::new();
         let mut now = 330;
         loop {
-            let (begun, skipped) = story.begin(now);
-            told.extend(skipped);
-            let Some((slot, _)) = begun else { return told };
-            told.push((slot, "begun"));
-            story.end(now + 1, SlotOutcome::Done);
+            let (begun, skipped) = fixture.begin(now);
+            reported.extend(skipped);
+            let Some((slot, _)) = begun else { return reported };
+            reported.push((slot, "begun"));
+            fixture.end(now + 1, SlotOutcome::Done);
             now += 1;
         }
     };
@@ -194,129 +194,129 @@ fn slots_that_nobody_was_there_for_are_skipped_or_made_up_for() {
 
 #[test]
 fn a_slot_that_is_long_over_is_not_run_if_missed_ones_are_to_be_skipped() {
-    let mut story = Story::of(Promise::AtMostOnce, Missed::Skip, Overlap::Skip);
-    story.ledger.definition.timetable = Timetable::every(Duration::from_secs(3_600)).unwrap();
-    assert_eq!(story.begin(3_661), (None, vec![(3_600, "missed")]));
-    assert_eq!(story.begin(7_260).0, Some((7_200, 1)), "a change of leader takes no longer than a minute");
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::Skip, Overlap::Skip);
+    fixture.ledger.definition.timetable = Timetable::every(Duration::from_secs(3_600)).unwrap();
+    assert_eq!(fixture.begin(3_661), (None, vec![(3_600, "missed")]));
+    assert_eq!(fixture.begin(7_260).0, Some((7_200, 1)), "a change of leader takes no longer than a minute");
 }
 
 #[test]
 fn slots_that_fall_due_during_a_run_are_skipped_wait_or_run_beside_it() {
-    let mut story = Story::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    assert_eq!(story.ledger.outlook(at(200)).due, None, "there is one lane");
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    assert_eq!(fixture.ledger.outlook(at(200)).due, None, "there is one lane");
     let ended = [(60, "done"), (120, "skipped-overlap"), (180, "skipped-overlap")];
-    assert_eq!(story.end(200, SlotOutcome::Done), ended);
-    assert_eq!(story.begin(240), (Some((240, 1)), vec![]));
+    assert_eq!(fixture.end(200, SlotOutcome::Done), ended);
+    assert_eq!(fixture.begin(240), (Some((240, 1)), vec![]));
 
-    let mut story = Story::of(Promise::AtMostOnce, Missed::Skip, Overlap::Queue);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    assert_eq!(story.end(200, SlotOutcome::Done), [(60, "done")]);
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::Skip, Overlap::Queue);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    assert_eq!(fixture.end(200, SlotOutcome::Done), [(60, "done")]);
     for slot in [120, 180, 240, 300, 360] {
         // Each takes as long as the next two slots: the queue grows, and nothing is left out.
-        assert_eq!(story.begin(200 + slot), (Some((slot, 1)), vec![]));
-        assert_eq!(story.end(200 + slot + 59, SlotOutcome::Done), [(slot, "done")]);
+        assert_eq!(fixture.begin(200 + slot), (Some((slot, 1)), vec![]));
+        assert_eq!(fixture.end(200 + slot + 59, SlotOutcome::Done), [(slot, "done")]);
     }
 
-    let mut story = Story::of(Promise::AtMostOnce, Missed::Skip, Overlap::Allow);
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::Skip, Overlap::Allow);
     for lane in 0..LANES {
         let now = 60 * (i64::from(lane) + 1);
-        assert_eq!(story.ledger.outlook(at(now)).due, Some(lane));
-        assert_eq!(story.begin_in(lane, now), (Some((now, 1)), vec![]));
+        assert_eq!(fixture.ledger.outlook(at(now)).due, Some(lane));
+        assert_eq!(fixture.begin_in(lane, now), (Some((now, 1)), vec![]));
     }
-    assert_eq!(story.ledger.outlook(at(60 * 17)).due, None, "all lanes are taken");
+    assert_eq!(fixture.ledger.outlook(at(60 * 17)).due, None, "all lanes are taken");
 }
 
 #[test]
 fn a_queue_has_an_end() {
-    let mut story = Story::of(Promise::AtMostOnce, Missed::Skip, Overlap::Queue);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    assert_eq!(story.end(60 * 151, SlotOutcome::Done).len(), 1 + 50, "of 150 slots 100 wait");
-    assert_eq!(story.begin(60 * 151).0, Some((60 * 52, 1)));
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::Skip, Overlap::Queue);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    assert_eq!(fixture.end(60 * 151, SlotOutcome::Done).len(), 1 + 50, "of 150 slots 100 wait");
+    assert_eq!(fixture.begin(60 * 151).0, Some((60 * 52, 1)));
 }
 
 #[test]
 fn a_paused_schedule_runs_nothing_and_says_so() {
-    let mut story = Story::of(TWICE, Missed::CatchUp { max: 10, window: Duration::MAX }, Overlap::Skip);
+    let mut fixture = Fixture::of(TWICE, Missed::CatchUp { max: 10, window: Duration::MAX }, Overlap::Skip);
     let me = ReplicaId::new("r").unwrap();
-    story.ledger.pause(&me, "migration", at(30));
-    story.ledger.pause(&me, "another reason", at(31));
-    assert_eq!(&*story.ledger.paused.as_ref().unwrap().reason, "migration");
-    assert_eq!(story.begin(120), (None, vec![(60, "skipped-paused"), (120, "skipped-paused")]));
-    story.ledger.resume(at(200));
-    assert_eq!(story.begin(200), (None, vec![]), "not even that of the pause which nobody saw");
-    assert_eq!(story.begin(240).0, Some((240, 1)));
+    fixture.ledger.pause(&me, "migration", at(30));
+    fixture.ledger.pause(&me, "another reason", at(31));
+    assert_eq!(&*fixture.ledger.paused.as_ref().unwrap().reason, "migration");
+    assert_eq!(fixture.begin(120), (None, vec![(60, "skipped-paused"), (120, "skipped-paused")]));
+    fixture.ledger.resume(at(200));
+    assert_eq!(fixture.begin(200), (None, vec![]), "not even that of the pause which nobody saw");
+    assert_eq!(fixture.begin(240).0, Some((240, 1)));
 }
 
 #[test]
 fn failures_in_a_row_pause_a_schedule_that_asked_for_it() {
-    let mut story = Story::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
-    story.ledger.definition.pause_after = Some(2);
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
+    fixture.ledger.definition.pause_after = Some(2);
     for (slot, outcome) in [(60, failed()), (120, SlotOutcome::Done), (180, failed()), (240, failed())] {
-        assert_eq!(story.begin(slot).0, Some((slot, 1)));
-        story.end(slot, outcome);
+        assert_eq!(fixture.begin(slot).0, Some((slot, 1)));
+        fixture.end(slot, outcome);
     }
-    assert_eq!(&*story.ledger.paused.as_ref().unwrap().reason, "2 slots failed in a row");
-    story.ledger.resume(at(250));
-    assert_eq!((story.begin(300).0, story.ledger.failures), (Some((300, 1)), 0));
+    assert_eq!(&*fixture.ledger.paused.as_ref().unwrap().reason, "2 slots failed in a row");
+    fixture.ledger.resume(at(250));
+    assert_eq!((fixture.begin(300).0, fixture.ledger.failures), (Some((300, 1)), 0));
 }
 
 #[test]
 fn a_run_left_open_waits_for_the_end_of_a_pause_without_being_asked_for_all_the_time() {
-    let mut story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
-    assert_eq!(story.begin(60).0, Some((60, 1)));
-    story.ledger.pause(&ReplicaId::new("r").unwrap(), "migration", at(61));
-    assert_eq!(story.begin(70), (None, vec![(60, "crashed")]));
-    assert_eq!(story.ledger.outlook(at(70)).due, None);
-    story.ledger.resume(at(80));
-    assert_eq!(story.ledger.outlook(at(80)).due, Some(0));
-    assert_eq!(story.begin(80).0, Some((60, 2)));
+    let mut fixture = Fixture::of(TWICE, Missed::RunLatest, Overlap::Skip);
+    assert_eq!(fixture.begin(60).0, Some((60, 1)));
+    fixture.ledger.pause(&ReplicaId::new("r").unwrap(), "migration", at(61));
+    assert_eq!(fixture.begin(70), (None, vec![(60, "crashed")]));
+    assert_eq!(fixture.ledger.outlook(at(70)).due, None);
+    fixture.ledger.resume(at(80));
+    assert_eq!(fixture.ledger.outlook(at(80)).due, Some(0));
+    assert_eq!(fixture.begin(80).0, Some((60, 2)));
 }
 
 #[test]
 fn the_newest_definition_wins_and_what_the_old_one_owes_is_run() {
-    let mut story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
+    let mut fixture = Fixture::of(TWICE, Missed::RunLatest, Overlap::Skip);
     let hourly = |revision| Definition {
         revision,
         timetable: Timetable::every(Duration::from_secs(3_600)).unwrap(),
-        ..story.ledger.definition.clone()
+        ..fixture.ledger.definition.clone()
     };
-    let (older, newer) = (story.ledger.definition.clone(), hourly(1));
+    let (older, newer) = (fixture.ledger.definition.clone(), hourly(1));
     // All were down at 1:00, and come back with a new version.
-    assert!(story.ledger.define(&newer, at(70)));
-    assert!(!story.ledger.define(&older, at(71)), "a replica that is still of the old one");
-    assert_eq!(story.ledger.definition, newer);
-    assert_eq!(story.begin(72).0, Some((60, 1)));
-    assert_eq!(story.end(73, SlotOutcome::Done), [(60, "done")]);
-    assert_eq!(story.ledger.outlook(at(74)).next, Some(at(3_600)));
+    assert!(fixture.ledger.define(&newer, at(70)));
+    assert!(!fixture.ledger.define(&older, at(71)), "a replica that is still of the old one");
+    assert_eq!(fixture.ledger.definition, newer);
+    assert_eq!(fixture.begin(72).0, Some((60, 1)));
+    assert_eq!(fixture.end(73, SlotOutcome::Done), [(60, "done")]);
+    assert_eq!(fixture.ledger.outlook(at(74)).next, Some(at(3_600)));
 }
 
 #[test]
 fn a_run_learns_what_it_is_for_also_if_slots_before_it_were_skipped() {
-    let mut story = Story::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
-    story.begin(60);
-    story.end(61, SlotOutcome::Done);
-    story.fence += 1;
-    let (begun, _) = story.ledger.begin(&story.author(0, 301));
+    let mut fixture = Fixture::of(Promise::AtMostOnce, Missed::RunLatest, Overlap::Skip);
+    fixture.begin(60);
+    fixture.end(61, SlotOutcome::Done);
+    fixture.fence += 1;
+    let (begun, _) = fixture.ledger.begin(&fixture.author(0, 301));
     assert_eq!(begun, Some(Begun { slot: at(300), previous: at(60), attempt: 1 }));
 }
 
 #[test]
 fn a_ledger_of_another_format_is_refused() {
-    let story = Story::of(TWICE, Missed::RunLatest, Overlap::Skip);
-    let newer = story.ledger.to_text().replacen("\"v\":1", "\"v\":2", 1);
+    let fixture = Fixture::of(TWICE, Missed::RunLatest, Overlap::Skip);
+    let newer = fixture.ledger.to_text().replacen("\"v\":1", "\"v\":2", 1);
     assert!(Ledger::from_text(&newer).unwrap_err().contains("format 2"), "{newer}");
 }
 
 /// A schedule whose slots the cron of each host names.
-fn external(promise: Promise) -> Story {
-    let mut story = Story::of(promise, Missed::RunLatest, Overlap::Skip);
-    story.ledger.definition.timetable = Timetable::external();
-    story
+fn external(promise: Promise) -> Fixture {
+    let mut fixture = Fixture::of(promise, Missed::RunLatest, Overlap::Skip);
+    fixture.ledger.definition.timetable = Timetable::external();
+    fixture
 }
 
-impl Story {
-    /// Somebody comes for a slot, and gets the lease.
+impl Fixture {
+    /// A replica gets the lease, and claims a slot.
     fn claim(&mut self, slot: i64, now: i64) -> (Claimed, Vec<(i64, &'static str)>) {
         self.fence += 1;
         let (claimed, reports) = self.ledger.claim(at(slot), &self.author(0, now));
@@ -331,44 +331,44 @@ fn begun(slot: i64, previous: i64, attempt: u32) -> Claimed {
 
 #[test]
 fn a_slot_that_each_host_names_is_run_by_one_of_them() {
-    let mut story = external(TWICE);
-    assert_eq!(story.claim(60, 60), (begun(60, 0, 1), vec![]));
-    assert!(!story.ledger.is_settled(at(60)), "who waits may have to repeat it");
-    assert_eq!(story.end(61, SlotOutcome::Done), [(60, "done")]);
-    assert!(story.ledger.is_settled(at(60)));
-    assert_eq!(story.claim(60, 61), (Claimed::Decided, vec![]));
-    assert_eq!(story.claim(30, 61), (Claimed::Decided, vec![]), "older than one that was run");
-    assert_eq!(story.claim(120, 119), (begun(120, 60, 1), vec![]), "by a clock that is behind");
+    let mut fixture = external(TWICE);
+    assert_eq!(fixture.claim(60, 60), (begun(60, 0, 1), vec![]));
+    assert!(!fixture.ledger.is_settled(at(60)), "a waiting replica may have to repeat it");
+    assert_eq!(fixture.end(61, SlotOutcome::Done), [(60, "done")]);
+    assert!(fixture.ledger.is_settled(at(60)));
+    assert_eq!(fixture.claim(60, 61), (Claimed::Decided, vec![]));
+    assert_eq!(fixture.claim(30, 61), (Claimed::Decided, vec![]), "older than one that was run");
+    assert_eq!(fixture.claim(120, 119), (begun(120, 60, 1), vec![]), "by a clock that is behind");
 }
 
 #[test]
-fn a_claimed_slot_whose_host_dies_is_repeated_by_who_waits_or_given_up_by_the_next_slot() {
-    let mut story = external(TWICE);
-    assert_eq!(story.claim(60, 60).0, begun(60, 0, 1));
-    assert_eq!(story.claim(60, 70), (begun(60, 0, 2), vec![(60, "crashed")]));
-    assert!(story.ledger.is_settled(at(60)), "it is tried for the last time");
+fn a_claimed_slot_whose_host_dies_is_repeated_by_a_waiting_host_or_given_up_by_the_next_slot() {
+    let mut fixture = external(TWICE);
+    assert_eq!(fixture.claim(60, 60).0, begun(60, 0, 1));
+    assert_eq!(fixture.claim(60, 70), (begun(60, 0, 2), vec![(60, "crashed")]));
+    assert!(fixture.ledger.is_settled(at(60)), "it is tried for the last time");
     assert_eq!(
-        story.claim(120, 120),
+        fixture.claim(120, 120),
         (begun(120, 0, 1), vec![(60, "crashed")]),
         "nobody came for the first any more"
     );
 
-    let mut story = external(Promise::AtMostOnce);
-    assert_eq!(story.claim(60, 60).0, begun(60, 0, 1));
-    assert!(story.ledger.is_settled(at(60)), "nobody waits for what is never repeated");
-    assert_eq!(story.claim(60, 70), (Claimed::Decided, vec![(60, "crashed")]));
+    let mut fixture = external(Promise::AtMostOnce);
+    assert_eq!(fixture.claim(60, 60).0, begun(60, 0, 1));
+    assert!(fixture.ledger.is_settled(at(60)), "nobody waits for what is never repeated");
+    assert_eq!(fixture.claim(60, 70), (Claimed::Decided, vec![(60, "crashed")]));
 }
 
 #[test]
 fn a_claimed_slot_that_failed_is_tried_again_after_a_pause_and_not_while_the_schedule_is_paused() {
-    let mut story = external(TWICE);
-    assert_eq!(story.claim(60, 60).0, begun(60, 0, 1));
-    assert_eq!(story.end(60, failed()), [(60, "failed")]);
-    assert_eq!(story.claim(60, 60), (Claimed::RetryAt(at(61)), vec![]));
-    story.ledger.pause(&ReplicaId::new("r").unwrap(), "an incident", at(60));
-    assert_eq!(story.claim(60, 61), (Claimed::Paused, vec![]));
-    assert_eq!(story.claim(120, 120).0, Claimed::Paused);
-    story.ledger.resume(at(130));
-    assert_eq!(story.claim(120, 130).0, Claimed::Decided, "it was skipped");
-    assert_eq!(story.claim(180, 180).0, begun(180, 0, 1));
+    let mut fixture = external(TWICE);
+    assert_eq!(fixture.claim(60, 60).0, begun(60, 0, 1));
+    assert_eq!(fixture.end(60, failed()), [(60, "failed")]);
+    assert_eq!(fixture.claim(60, 60), (Claimed::RetryAt(at(61)), vec![]));
+    fixture.ledger.pause(&ReplicaId::new("r").unwrap(), "an incident", at(60));
+    assert_eq!(fixture.claim(60, 61), (Claimed::Paused, vec![]));
+    assert_eq!(fixture.claim(120, 120).0, Claimed::Paused);
+    fixture.ledger.resume(at(130));
+    assert_eq!(fixture.claim(120, 130).0, Claimed::Decided, "it was skipped");
+    assert_eq!(fixture.claim(180, 180).0, begun(180, 0, 1));
 }

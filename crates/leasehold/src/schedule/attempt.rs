@@ -1,6 +1,6 @@
 //! One attempt under the lease of a lane: claims the next due slot, runs it, and records the outcome.
 
-use super::{LONGEST_SLEEP, Occasion, Run, settings::Settings};
+use super::{Occasion, Run, actor::LONGEST_SLEEP, settings::Settings};
 use crate::{observe::telemetry, term::Term};
 use leasehold_core::{
     Fence, StoreError, Verb,
@@ -59,7 +59,7 @@ pub(super) async fn run_job(
     let late = slot.since(settings.ctx.wall_clock.time());
     let occasion = if occasion == Occasion::Due && late > LATE { Occasion::CatchUp } else { occasion };
     let run = Run { term: term.clone(), id, since, attempt, late, occasion };
-    settings.ctx.traces.slot_run(run.as_told(), settings.job.run(run.clone())).await
+    settings.ctx.traces.slot_run(run.span_fields(), settings.job.run(run.clone())).await
 }
 
 /// The call has had its effect, even if the store certainly did not record that.
@@ -97,7 +97,7 @@ pub(super) async fn run_claimed(
     Ok((outcome, ledger))
 }
 
-/// Tells the ledger of each slot that falls due until the job has `ended`.
+/// Records in the ledger each slot that falls due until the job has `ended`.
 async fn record_overlaps(
     settings: &Settings,
     lane: u8,

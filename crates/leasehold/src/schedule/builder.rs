@@ -1,7 +1,8 @@
 //! Setting up a schedule.
 
 use super::{
-    Promise, Run, Schedule, ScheduleActor, ScheduleArgs, ScheduleError, ScheduleMsg,
+    Promise, Run, Schedule, ScheduleError,
+    actor::{ScheduleActor, ScheduleArgs, ScheduleMsg},
     job::Job,
     settings::{Settings, lease_name},
 };

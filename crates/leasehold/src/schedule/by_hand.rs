@@ -1,7 +1,8 @@
 //! Runs that an operator asks for.
 
 use super::{
-    Occasion, Schedule, ScheduleError, ScheduleMsg,
+    Occasion, Schedule, ScheduleError,
+    actor::ScheduleMsg,
     attempt::{job_has_run, run_job},
     settings::Settings,
 };
@@ -70,7 +71,7 @@ impl Schedule {
         let work = move |term: Term| async move { Ok::<_, Infallible>(run(&settings, again, &term).await) };
         let lease = Lease::with(self.node.clone(), self.name().clone(), self.options.clone());
         let (outcome, ledger) = self.wait.into_iter().fold(lease, Lease::wait).hold(work).await?.output?;
-        self.tell(ScheduleMsg::Changed(ledger));
+        self.send(ScheduleMsg::Changed(ledger));
         Ok(outcome)
     }
 }

@@ -1,6 +1,6 @@
 //! The handle of a running schedule.
 
-use super::{ScheduleError, ScheduleMsg, settings::Settings};
+use super::{ScheduleError, actor::ScheduleMsg, settings::Settings};
 use crate::{lease_options::LeaseOptions, node::Node, stopped::Stopped};
 use leasehold_core::{
     LeaseName, Verb,
@@ -22,9 +22,9 @@ pub struct Schedule {
 }
 
 /// How long the job of a dropped schedule may take to end.
-const DROPPED_WITHIN: Duration = Duration::from_secs(5);
+const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer than `within` a stop may take, to join the job and to release the lease.
-const ENDING: Duration = Duration::from_secs(10);
+const STOP_MARGIN: Duration = Duration::from_secs(10);
 
 impl Schedule {
     /// The name of the schedule.
@@ -100,11 +100,11 @@ impl Schedule {
     ) -> Result<(), ScheduleError> {
         let changing = self.settings.change(None, None, |ledger, now| ((), change(ledger, now)));
         let ((), ledger) = self.settings.ask(Verb::WriteSchedule, changing).await?;
-        self.tell(ScheduleMsg::Changed(ledger));
+        self.send(ScheduleMsg::Changed(ledger));
         Ok(())
     }
 
-    pub(super) fn tell(&self, message: ScheduleMsg) {
+    pub(super) fn send(&self, message: ScheduleMsg) {
         if let Some(actor) = &self.actor {
             let _ = actor.cast(message);
         }
@@ -114,7 +114,7 @@ impl Schedule {
     /// recorded. The jobs are not asked to stop, and their leases are renewed. For a limit, give this a timeout, and then
     /// call [`stop`](Self::stop).
     pub async fn drain(&self) {
-        self.tell(ScheduleMsg::Drain);
+        self.send(ScheduleMsg::Drain);
         if let Some(actor) = &self.actor {
             let _ = actor.get_cell().wait(None).await;
         }
@@ -139,23 +139,23 @@ impl Schedule {
     /// This takes at most `within` and some seconds. The result is [`Stopped::Killed`] if the job has not ended by
     /// then, for example because it blocks its thread.
     pub async fn stop(self, within: Duration) -> Stopped {
-        self.tell_to_stop(within);
+        self.request_stop(within);
         let Some(actor) = &self.actor else { return Stopped::Clean };
-        match actor.get_cell().wait(Some(within.saturating_add(ENDING))).await {
+        match actor.get_cell().wait(Some(within.saturating_add(STOP_MARGIN))).await {
             Ok(()) => Stopped::Clean,
             Err(_) => Stopped::Killed,
         }
     }
 
-    fn tell_to_stop(&self, within: Duration) {
+    fn request_stop(&self, within: Duration) {
         let by = self.node.replica().as_str().into();
-        self.tell(ScheduleMsg::Stop { within, by });
+        self.send(ScheduleMsg::Stop { within, by });
     }
 }
 
 impl Drop for Schedule {
     fn drop(&mut self) {
         // If the schedule was stopped before, the first request counts.
-        self.tell_to_stop(DROPPED_WITHIN);
+        self.request_stop(DROP_TIMEOUT);
     }
 }

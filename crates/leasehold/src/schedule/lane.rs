@@ -1,7 +1,7 @@
 //! A lane: one lease, which allows one run at a time.
 
 use super::{
-    ScheduleMsg,
+    actor::ScheduleMsg,
     attempt::{Attempted, attempt},
     settings::Settings,
 };
@@ -36,7 +36,7 @@ pub(super) enum Lane {
 
 /// The result of an attempt.
 #[derive(Debug)]
-pub(crate) enum Ended {
+pub(crate) enum AttemptEnd {
     Attempted(Result<Attempted, StoreError>),
     /// Another replica holds the lease.
     Busy,
@@ -55,21 +55,21 @@ impl Lane {
     ) -> Self {
         let (me, settings) = (me.clone(), settings.clone());
         let task = tokio::spawn(async move {
-            let begun = |hold: &StopHandle| {
-                drop(me.cast(ScheduleMsg::Begun { lane, hold: hold.clone() }));
+            let on_start = |hold: &StopHandle| {
+                drop(me.cast(ScheduleMsg::HoldStarted { lane, hold: hold.clone() }));
             };
             let by = me.clone();
             let claimed = move |ledger| drop(by.cast(ScheduleMsg::Changed(ledger)));
             let work = move |term| async move {
                 Ok::<_, Infallible>(attempt(settings, lane, known, term, claimed).await)
             };
-            let held = lease.hold_as(work, begun).await;
-            let ended = match held {
-                Ok(finished) => Ended::Attempted(finished.output),
-                Err(HoldError::NotAcquired { defeat: Defeat::Busy(_), .. }) => Ended::Busy,
-                Err(error) => Ended::Failed(error),
+            let held = lease.hold_as(work, on_start).await;
+            let end = match held {
+                Ok(finished) => AttemptEnd::Attempted(finished.output),
+                Err(HoldError::NotAcquired { defeat: Defeat::Busy(_), .. }) => AttemptEnd::Busy,
+                Err(error) => AttemptEnd::Failed(error),
             };
-            let _ = me.cast(ScheduleMsg::Ended { lane, ended });
+            let _ = me.cast(ScheduleMsg::Ended { lane, end });
         });
         Self::Trying { task: task.abort_handle(), hold: None }
     }
@@ -118,7 +118,7 @@ impl StandingBy {
 
     /// Whether the lease is free now. If not, it is read again when the claim would expire, because the watch reports neither expiry
     /// nor renewals.
-    pub(super) fn seen(&mut self, record: &LeaseRecord) -> bool {
+    pub(super) fn is_free(&mut self, record: &LeaseRecord) -> bool {
         match record.state {
             LeaseState::Held { remaining, .. } | LeaseState::Reserved { remaining, .. }
                 if !remaining.is_zero() =>
@@ -136,11 +136,11 @@ impl StandingBy {
         let read = async move {
             tokio::time::sleep(pause).await;
             let done = Reply::new(move |read| {
-                let news = match read {
+                let message = match read {
                     Ok(record) => ScheduleMsg::LeaseSeen { lane, record },
-                    Err(_) => ScheduleMsg::Unseen { lane },
+                    Err(_) => ScheduleMsg::LeaseUnreadable { lane },
                 };
-                drop(me.cast(news));
+                drop(me.cast(message));
             });
             let _ = client.cast(StoreClientMsg::Inspect { name, within: READ_WITHIN, done });
         };
@@ -150,7 +150,7 @@ impl StandingBy {
     }
 
     /// The lease could not be read.
-    pub(super) fn unseen(&mut self) {
+    pub(super) fn retry_read(&mut self) {
         self.read_after(Duration::from_secs(1));
     }
 }

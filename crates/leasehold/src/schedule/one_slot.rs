@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 /// The largest accepted difference between a slot and this host's clock. It covers the differences between the clocks
 /// of hosts.
-const AHEAD: Duration = Duration::from_secs(300);
+const MAX_AHEAD: Duration = Duration::from_secs(300);
 /// The timeout for reading the ledger before the lease is requested anyway.
-const SHORTCUT_WITHIN: Duration = Duration::from_secs(2);
+const SHORTCUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<P: Promise> ScheduleBuilder<P> {
     /// Runs one slot that another program found due, such as the cron of each host, and returns when the slot is
@@ -42,7 +42,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             return Err(ScheduleError::HasTimetable { name, timetable });
         }
         let ahead = slot.until(settings.ctx.wall_clock.time());
-        if ahead > AHEAD {
+        if ahead > MAX_AHEAD {
             return Err(ScheduleError::Early { name, slot, ahead });
         }
         let (mut outcome, mut failures) = (None, 0);
@@ -52,18 +52,18 @@ impl<P: Promise> ScheduleBuilder<P> {
             }
             let lease = Lease::with(self.node.clone(), name.clone(), self.options.clone());
             let of = settings.clone();
-            let work = move |term| async move { Ok::<_, Infallible>(come(&of, slot, &term).await) };
+            let work = move |term| async move { Ok::<_, Infallible>(claim_and_run(&of, slot, &term).await) };
             let held = self.wait.into_iter().fold(lease, Lease::wait).hold(work).await;
-            let came = held.map_err(ScheduleError::from).and_then(|held| held.output);
-            match came.map_err(|error| error.after(outcome.as_ref().map(|_| slot)))? {
-                Came::Ran(SlotOutcome::Interrupted) => return Ok(Some(SlotOutcome::Interrupted)),
-                Came::Ran(ran) => (outcome, failures) = (Some(ran), failures + 1),
-                Came::RetryAt(at) => {
+            let step = held.map_err(ScheduleError::from).and_then(|held| held.output);
+            match step.map_err(|error| error.after(outcome.as_ref().map(|_| slot)))? {
+                SlotStep::Ran(SlotOutcome::Interrupted) => return Ok(Some(SlotOutcome::Interrupted)),
+                SlotStep::Ran(ran) => (outcome, failures) = (Some(ran), failures + 1),
+                SlotStep::RetryAt(at) => {
                     tokio::time::sleep(at.plus(head_start(failures)).until(settings.ctx.wall_clock.time()))
                         .await;
                 }
-                Came::Decided => return Ok(outcome),
-                Came::Paused => return Ok(outcome.or(Some(SlotOutcome::Skipped(Skipped::Paused)))),
+                SlotStep::Decided => return Ok(outcome),
+                SlotStep::Paused => return Ok(outcome.or(Some(SlotOutcome::Skipped(Skipped::Paused)))),
             }
         }
     }
@@ -71,7 +71,7 @@ impl<P: Promise> ScheduleBuilder<P> {
 
 /// Whether the slot is already decided. Most replicas call after that, and then need no lease.
 async fn is_settled(settings: &Settings, slot: Slot) -> bool {
-    let Ok(Ok(Some(stored))) = timeout(SHORTCUT_WITHIN, settings.read()).await else { return false };
+    let Ok(Ok(Some(stored))) = timeout(SHORTCUT_TIMEOUT, settings.read()).await else { return false };
     let (mut ledger, now) = (Ledger::clone(&stored.ledger), settings.now());
     if !(ledger.definition.timetable.is_external() && ledger.is_settled(slot)) {
         return false;
@@ -84,18 +84,18 @@ async fn is_settled(settings: &Settings, slot: Slot) -> bool {
         return true;
     }
     let report = |ledger: &mut Ledger, now| ((), Vec::from_iter(ledger.overtaken(slot, by, now)));
-    matches!(timeout(SHORTCUT_WITHIN, settings.change(Some(stored), None, report)).await, Ok(Ok(_)))
+    matches!(timeout(SHORTCUT_TIMEOUT, settings.change(Some(stored), None, report)).await, Ok(Ok(_)))
 }
 
 /// The result of holding the lease.
-enum Came {
+enum SlotStep {
     Ran(SlotOutcome),
     RetryAt(Slot),
     Decided,
     Paused,
 }
 
-async fn come(settings: &Settings, slot: Slot, term: &Term) -> Result<Came, ScheduleError> {
+async fn claim_and_run(settings: &Settings, slot: Slot, term: &Term) -> Result<SlotStep, ScheduleError> {
     let claim = |ledger: &mut Ledger, now| {
         if !ledger.definition.timetable.is_external() {
             return (Err(ledger.definition.timetable.clone()), Vec::new());
@@ -112,9 +112,9 @@ async fn come(settings: &Settings, slot: Slot, term: &Term) -> Result<Came, Sche
     let claimed = claimed
         .map_err(|timetable| ScheduleError::HasTimetable { name: settings.name.clone(), timetable })?;
     Ok(match claimed {
-        Claimed::Begun(begun) => Came::Ran(run_claimed(settings, 0, begun, ledger, term).await?.0),
-        Claimed::RetryAt(at) => Came::RetryAt(at),
-        Claimed::Decided => Came::Decided,
-        Claimed::Paused => Came::Paused,
+        Claimed::Begun(begun) => SlotStep::Ran(run_claimed(settings, 0, begun, ledger, term).await?.0),
+        Claimed::RetryAt(at) => SlotStep::RetryAt(at),
+        Claimed::Decided => SlotStep::Decided,
+        Claimed::Paused => SlotStep::Paused,
     })
 }

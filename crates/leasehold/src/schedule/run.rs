@@ -92,7 +92,7 @@ impl Run {
     }
 
     /// The fields of its span.
-    pub(super) fn as_told(&self) -> SlotTry<'_> {
+    pub(super) fn span_fields(&self) -> SlotTry<'_> {
         SlotTry {
             id: &self.id,
             attempt: self.attempt,

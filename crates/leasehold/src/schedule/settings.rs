@@ -20,7 +20,7 @@ use std::{
 use tokio::sync::watch;
 
 /// More skipped slots than this share one line of the log.
-const LOGGED: usize = 10;
+const MAX_LOGGED: usize = 10;
 
 #[derive(Debug)]
 pub(super) struct Settings {
@@ -128,7 +128,7 @@ impl Settings {
     pub(super) fn report(&self, reports: Vec<SlotReport>, term: Option<&Term>) {
         let is_skipped = |report: &SlotReport| matches!(report.outcome, SlotOutcome::Skipped(_));
         for alike in reports.chunk_by(|one, next| is_skipped(one) && one.outcome == next.outcome) {
-            let are_many = alike.len() > LOGGED;
+            let are_many = alike.len() > MAX_LOGGED;
             if let (true, [first, .., last]) = (are_many, alike) {
                 telemetry::slots_skipped(
                     &self.name,

@@ -1,4 +1,4 @@
-//! Schedules: what is run at which slot, whoever comes late, stays long or dies.
+//! Schedules: which slots run when replicas start late, jobs take long, or processes die.
 
 mod asked;
 mod histories;
@@ -23,7 +23,7 @@ use tokio::time::sleep;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// What was run: the slot in minutes since the beginning, by whom, and which try.
+/// What was run: the slot in minutes since the beginning, the replica, and the attempt.
 #[derive(Debug, Clone, Default)]
 struct Runs(Arc<Mutex<Vec<(i64, String, u32)>>>);
 
@@ -64,7 +64,7 @@ fn minutely<P: Promise>(node: &Node, promise: P) -> ScheduleBuilder<P> {
     node.schedule("minutely", promise).every(MINUTE)
 }
 
-fn told(log: &Log) -> Vec<(i64, &'static str)> {
+fn reports(log: &Log) -> Vec<(i64, &'static str)> {
     let slot = |happening: Happening| match happening {
         Happening::Slot(report) => Some((minute(report.slot), report.outcome.as_str())),
         _ => None,

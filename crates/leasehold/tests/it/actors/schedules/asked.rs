@@ -1,4 +1,4 @@
-//! Runs that somebody asks for: by hand, again, or from outside.
+//! Runs on request: manual runs, backfills, and slots of an external timer.
 
 use super::super::stage::{SECOND, Stage, until};
 use super::{MINUTE, Runs, minute, minutely};
@@ -56,7 +56,7 @@ async fn a_slot_that_each_replica_is_started_for_is_run_by_one_and_repeated_if_t
     let stage = Stage::new();
     let runs = Runs::default();
     let slot = Slot::from_unix(1_767_225_600);
-    let come = |node: &Node, runs: &Runs, dies: bool| {
+    let start_slot = |node: &Node, runs: &Runs, dies: bool| {
         let (node, runs) = (node.clone(), runs.clone());
         let job = move |run: Run| {
             runs.note(&run);
@@ -73,15 +73,15 @@ async fn a_slot_that_each_replica_is_started_for_is_run_by_one_and_repeated_if_t
         )
     };
     let (a, b, c) = (stage.node("a").await, stage.node("b").await, stage.node("c").await);
-    let first = come(&a, &runs, true);
+    let first = start_slot(&a, &runs, true);
     until("a runs it", || runs.all().len() == 1).await;
-    let second = come(&b, &runs, false);
+    let second = start_slot(&b, &runs, false);
     sleep(MINUTE).await;
     assert!(!second.is_finished(), "it waits, for a may die");
     let _ = a.shutdown(Duration::ZERO).await;
     assert!(first.await.unwrap().is_err());
     assert_eq!(second.await.unwrap().unwrap(), Some(SlotOutcome::Done));
-    assert_eq!(come(&c, &runs, false).await.unwrap().unwrap(), None, "it comes when all is done");
+    assert_eq!(start_slot(&c, &runs, false).await.unwrap().unwrap(), None, "it comes when all is done");
     assert_eq!(runs.all(), [(0, "a".to_owned(), 1), (0, "b".to_owned(), 2)]);
 }
 

@@ -1,7 +1,7 @@
 //! Jobs that take longer than they may.
 
 use super::super::stage::{SECOND, Stage};
-use super::{MINUTE, Runs, minutely, told};
+use super::{MINUTE, Runs, minutely, reports};
 use leasehold::schedule::{AtLeastOnce, AtMostOnce, Overlap, Run, SlotOutcome};
 use std::future::pending;
 use tokio::time::sleep;
@@ -48,7 +48,7 @@ async fn a_job_that_takes_too_long_or_panics_has_failed_and_is_tried_again() {
     };
     let schedule = minutely(&node, AtLeastOnce::default()).at_most_for(10 * SECOND).run(job).await.unwrap();
     sleep(MINUTE + 30 * SECOND).await;
-    assert_eq!(told(&log), [(1, "failed"), (1, "failed"), (1, "failed"), (1, "done")]);
+    assert_eq!(reports(&log), [(1, "failed"), (1, "failed"), (1, "failed"), (1, "done")]);
     let past = schedule.past().await.unwrap();
     assert_eq!((past.len(), past[0].attempts, &past[0].outcome), (1, 4, &SlotOutcome::Done));
 }

@@ -1,7 +1,7 @@
-//! Slots that come while somebody or something is away.
+//! Slots that fall due while the replicas or the store are down.
 
 use super::super::stage::{MS, SECOND, Stage, until};
-use super::{MINUTE, Runs, minutely, told};
+use super::{MINUTE, Runs, minutely, reports};
 use leasehold::{
     Stopped,
     schedule::{AtLeastOnce, AtMostOnce, Missed, Run},
@@ -63,7 +63,7 @@ async fn what_was_missed_while_all_were_down_is_made_up_for_or_told() {
         let _schedule = minutely(&node, AtMostOnce).missed(missed).run(runs.job(MS)).await.unwrap();
         sleep(MINUTE).await;
         assert_eq!(runs.slots(), expected, "{missed:?}");
-        assert_eq!(told(&log)[0], (2, "missed"));
+        assert_eq!(reports(&log)[0], (2, "missed"));
     }
 }
 
@@ -121,7 +121,7 @@ async fn assert_at_most_once_under_faults(seeds: std::ops::Range<u64>) {
     }
 }
 
-/// A store that is away at the slot costs time, and no slot.
+/// An outage of the store delays a slot, and does not lose it.
 #[tokio::test(start_paused = true)]
 async fn a_slot_waits_for_a_store_that_is_away() {
     let stage = Stage::new();
@@ -137,7 +137,7 @@ async fn a_slot_waits_for_a_store_that_is_away() {
     assert_eq!(runs.slots(), [1]);
 }
 
-/// B112: the next slot of a daily job is a day away, which is no time to wait for the second try.
+/// B112: the retry of a daily job does not wait for the next slot.
 #[tokio::test(start_paused = true)]
 async fn a_run_whose_lease_was_lost_is_repeated_once_the_store_is_back_and_not_at_the_next_slot() {
     let stage = Stage::new();

@@ -1,7 +1,7 @@
 //! Deploys, rollbacks and repairs.
 
 use super::super::stage::{MS, SECOND, Stage, name_of};
-use super::{MINUTE, Runs, minute, minutely, told};
+use super::{MINUTE, Runs, minute, minutely, reports};
 use leasehold::{
     observe::Happening,
     schedule::{AtLeastOnce, AtMostOnce, Missed, Run, ScheduleError, Timetable},
@@ -82,7 +82,7 @@ async fn every_slot_of_a_long_outage_is_accounted_for() {
             _ => None,
         });
         assert_eq!(ranges.collect::<Vec<_>>(), [(1, 3_320, 3_320)]);
-        assert!(told(&log).iter().map(|(slot, _)| *slot).eq(3_321..=4_320));
+        assert!(reports(&log).iter().map(|(slot, _)| *slot).eq(3_321..=4_320));
     }
 }
 
@@ -113,7 +113,7 @@ async fn a_drain_lets_the_job_finish_undisturbed_and_begins_nothing() {
     let schedule = minutely(&node, AtLeastOnce::default()).run(job).await.unwrap();
     sleep(MINUTE + SECOND).await;
     schedule.drain().await;
-    assert_eq!(told(&log), [(2, "skipped-overlap"), (1, "done")]);
+    assert_eq!(reports(&log), [(2, "skipped-overlap"), (1, "done")]);
     sleep(MINUTE * 5).await;
-    assert_eq!(told(&log).len(), 2);
+    assert_eq!(reports(&log).len(), 2);
 }

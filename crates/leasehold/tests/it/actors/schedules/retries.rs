@@ -1,7 +1,7 @@
-//! When and where a failed slot is tried again, and what that attempt is told.
+//! When and where a failed slot is tried again, and what that attempt receives.
 
 use super::super::stage::{MS, SECOND, Stage};
-use super::{MINUTE, Runs, minute, minutely, told};
+use super::{MINUTE, Runs, minute, minutely, reports};
 use leasehold::{
     WorkEnd,
     schedule::{AtLeastOnce, Occasion, Overlap, PastRun, Run, Slot, SlotOutcome},
@@ -51,18 +51,18 @@ async fn a_broken_replica_whose_clock_is_ahead_leaves_the_retry_to_another() {
 async fn a_named_slot_waits_for_the_retries_of_the_one_before_and_an_overtaken_one_is_reported_once() {
     let stage = Stage::new();
     let (node, log) = stage.told("a").await;
-    let come = async |minute: i64, after, failures| {
+    let start_slot = async |minute: i64, after, failures| {
         sleep(after).await;
         let job = move |run: Run| ready(if run.attempt() > failures { Ok(()) } else { Err("no") });
         let slot = Slot::from_unix(1_767_225_600 + minute * 60);
         node.schedule("external", AtLeastOnce::default()).run_slot(slot, job).await.unwrap()
     };
-    let outcomes = tokio::join!(come(0, MS, 2), come(2, SECOND * 3, 0));
+    let outcomes = tokio::join!(start_slot(0, MS, 2), start_slot(2, SECOND * 3, 0));
     assert_eq!(outcomes, (Some(SlotOutcome::Done), Some(SlotOutcome::Done)));
     for minute in [1, 1, 0] {
-        assert_eq!(come(minute, MS, 0).await, None);
+        assert_eq!(start_slot(minute, MS, 0).await, None);
     }
-    assert_eq!(told(&log), [(0, "failed"), (0, "failed"), (0, "done"), (2, "done"), (1, "missed")]);
+    assert_eq!(reports(&log), [(0, "failed"), (0, "failed"), (0, "done"), (2, "done"), (1, "missed")]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -85,7 +85,7 @@ async fn the_mark_of_a_run_refuses_its_earlier_attempt_and_no_run_beside_it() {
     };
     let _schedule = minutely(&node, AtLeastOnce::attempts(2)).overlap(Overlap::Allow).run(job).await.unwrap();
     sleep(MINUTE * 9).await;
-    let done = told(&log).into_iter().filter(|(_, outcome)| *outcome == "done");
+    let done = reports(&log).into_iter().filter(|(_, outcome)| *outcome == "done");
     assert_eq!(done.map(|(slot, _)| slot).collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6]);
 }
 

@@ -1,7 +1,7 @@
 //! Who runs a slot: one of the replicas, the one that leads, or nobody.
 
 use super::super::stage::{MS, SECOND, Stage, leads, until};
-use super::{MINUTE, Runs, minutely, told};
+use super::{MINUTE, Runs, minutely, reports};
 use leasehold::{
     BoxError,
     schedule::{AtLeastOnce, AtMostOnce, Run},
@@ -73,8 +73,8 @@ async fn a_crash_repeats_the_slot_at_another_replica_under_a_higher_fence() {
     sleep(MINUTE / 2).await;
     until("a runs it", || fences.lock().unwrap().len() == 1).await;
     sleep(MINUTE / 2).await;
-    assert_eq!(fences.lock().unwrap().len(), 1, "as long as its holder lives it is his");
-    // As its process dies: nothing is released, nothing is said.
+    assert_eq!(fences.lock().unwrap().len(), 1, "the slot is not repeated while its holder lives");
+    // Like a crash: the lease is not released.
     let _ = a.shutdown(Duration::ZERO).await;
     drop(first);
     until("b runs it", || fences.lock().unwrap().len() == 2).await;
@@ -82,7 +82,7 @@ async fn a_crash_repeats_the_slot_at_another_replica_under_a_higher_fence() {
     let fences = fences.lock().unwrap().clone();
     assert_eq!((fences[0].2, fences[1].2), (1, 2));
     assert!(fences[1].1 > fences[0].1, "{fences:?}");
-    assert_eq!(told(&log), [(1, "crashed"), (1, "done")]);
+    assert_eq!(reports(&log), [(1, "crashed"), (1, "done")]);
     drop(b);
 }
 
@@ -121,7 +121,7 @@ async fn only_the_leader_of_an_election_runs_slots_and_the_next_one_loses_none()
         all.push((node, election, schedule));
     }
     sleep(MINUTE * 3 + SECOND).await;
-    // The leader goes just before a slot, and without a word.
+    // The leader crashes just before a slot.
     sleep(MINUTE - 2 * SECOND).await;
     let (a, election, schedule) = all.remove(0);
     let _ = a.shutdown(Duration::ZERO).await;

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// forgotten, and a settled replica costs next to nothing.
 const TTLS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_hours(4));
 /// How long a replica that stops waits for the store to remove its entry.
-pub(super) const WITHDRAWN_WITHIN: Duration = Duration::from_millis(500);
+pub(super) const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The name of a definition's roster, by FNV-1a, which is the same in every build.
 fn roster(schedule: &LeaseName, definition: &Definition) -> Option<LeaseName> {

@@ -1,0 +1,449 @@
+//! The actor of a schedule: reads the ledger, and for each lane tries to run a slot, stands by, or sleeps.
+
+use super::{
+    attempt::{Attempted, head_start},
+    lane::{AttemptEnd, Lane, StandingBy},
+    reading::{Reading, read_ledger},
+    roster,
+    settings::{Settings, lease_name},
+};
+use crate::{
+    election::Position,
+    error::HoldError,
+    lease::{Lease, StopHandle},
+    lease_options::LeaseOptions,
+    node::WeakNode,
+    observe::{Measurement, telemetry},
+    presence::RosterEntry,
+    support::{alarm::Alarm, seed},
+};
+use leasehold_core::{
+    Fence, LeaseRecord, StoreError,
+    backoff::Backoff,
+    schedule::{Definition, Ledger, Outlook, Slot, StoredLedger},
+};
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
+use tokio::{sync::watch, task::AbortHandle};
+
+#[derive(Debug)]
+pub(crate) enum ScheduleMsg {
+    /// Something may be due.
+    Wake,
+    /// The election that this schedule follows has changed.
+    LeaderChanged,
+    /// Start no more runs, and stop when those in progress have ended.
+    Drain,
+    /// The ledger was read, or could not be.
+    Read(Result<Reading, StoreError>),
+    /// A run has begun, or another replica has changed the ledger.
+    Changed(StoredLedger),
+    /// A hold of the lease of a lane has started.
+    HoldStarted { lane: u8, hold: StopHandle },
+    /// The attempt in this lane has ended.
+    Ended { lane: u8, end: AttemptEnd },
+    /// The lease of a lane was observed while another replica holds it.
+    LeaseSeen { lane: u8, record: LeaseRecord },
+    /// The lease of a lane could not be read.
+    LeaseUnreadable { lane: u8 },
+    /// Start no more runs, give the running job this much time to end, and then stop.
+    Stop { within: Duration, by: Arc<str> },
+}
+
+#[cfg(feature = "cluster")]
+impl ractor::Message for ScheduleMsg {}
+
+pub(crate) struct ScheduleArgs {
+    pub(super) node: WeakNode,
+    pub(super) settings: Arc<Settings>,
+    pub(super) options: LeaseOptions,
+    /// The longest random pause before this replica tries to run a due slot. The replica with the shortest pause runs it.
+    pub(super) jitter: Duration,
+    /// Only the leader of this election runs slots.
+    pub(super) led_by: Option<watch::Receiver<Position>>,
+}
+
+pub(crate) struct ScheduleActor;
+
+pub(crate) struct Scheduling {
+    me: ActorRef<ScheduleMsg>,
+    args: ScheduleArgs,
+    known: Option<StoredLedger>,
+    /// Whether the ledger was asked for since anything happened that may have changed it.
+    is_fresh: bool,
+    reading: Option<AbortHandle>,
+    lanes: BTreeMap<u8, Lane>,
+    /// The fence of each lane's last attempt here, if its job failed.
+    failed: BTreeMap<u8, Option<Fence>>,
+    /// When this replica went to sleep, and when it reads the ledger again.
+    asleep: Option<Range<Slot>>,
+    roster_entry: Option<RosterEntry>,
+    /// The definition in force, and since when it is known to have no replica.
+    abandoned: Option<(Definition, Slot)>,
+    is_ahead: bool,
+    /// Set in the pause after a failure, which no message cuts short.
+    is_backing_off: bool,
+    alarm: Alarm,
+    following: Option<AbortHandle>,
+    backoff: Backoff,
+    stopping: Option<(Duration, Arc<str>)>,
+}
+
+/// The longest sleep, so that a change of the system clock, or a suspend, is noticed within this time.
+pub(super) const LONGEST_SLEEP: Duration = Duration::from_secs(30);
+/// The time between two reads, in seconds, while the ledger has another definition than this replica, or is ahead of its clock.
+const SHORT_POLL: i64 = 10;
+/// The longest time between two reads of the ledger, in seconds.
+const IDLE_POLL: i64 = 2 * 3_600;
+/// The pauses after failures of the store.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(30));
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for ScheduleActor {
+    type Msg = ScheduleMsg;
+    type State = Scheduling;
+    type Arguments = ScheduleArgs;
+
+    async fn pre_start(
+        &self,
+        me: ActorRef<ScheduleMsg>,
+        args: ScheduleArgs,
+    ) -> Result<Scheduling, ActorProcessingErr> {
+        let following = args.led_by.clone().map(|mut position| {
+            let me = me.clone();
+            let follow = async move {
+                while position.changed().await.is_ok() && me.cast(ScheduleMsg::LeaderChanged).is_ok() {}
+            };
+            tokio::spawn(follow).abort_handle()
+        });
+        Ok(Scheduling {
+            me: me.clone(),
+            args,
+            known: None,
+            is_fresh: false,
+            reading: None,
+            lanes: BTreeMap::new(),
+            failed: BTreeMap::new(),
+            asleep: None,
+            roster_entry: None,
+            abandoned: None,
+            is_ahead: false,
+            is_backing_off: false,
+            alarm: Alarm::calling(move || drop(me.cast(ScheduleMsg::Wake))),
+            following,
+            backoff: Backoff::new(PAUSES.0, PAUSES.1, seed::fresh()),
+            stopping: None,
+        })
+    }
+
+    async fn post_start(
+        &self,
+        _: ActorRef<ScheduleMsg>,
+        s: &mut Scheduling,
+    ) -> Result<(), ActorProcessingErr> {
+        s.read();
+        Ok(())
+    }
+
+    async fn post_stop(
+        &self,
+        _: ActorRef<ScheduleMsg>,
+        s: &mut Scheduling,
+    ) -> Result<(), ActorProcessingErr> {
+        if let Some(roster_entry) = s.roster_entry.take() {
+            let _ = tokio::time::timeout(roster::WITHDRAW_TIMEOUT, roster_entry.withdraw()).await;
+        }
+        Ok(())
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<ScheduleMsg>,
+        msg: ScheduleMsg,
+        s: &mut Scheduling,
+    ) -> Result<(), ActorProcessingErr> {
+        match msg {
+            ScheduleMsg::Wake => s.wake(),
+            ScheduleMsg::LeaderChanged => s.refresh(),
+            ScheduleMsg::Drain => s.drain(),
+            ScheduleMsg::Read(read) => s.on_read(read),
+            ScheduleMsg::Changed(ledger) => s.on_write(ledger),
+            ScheduleMsg::HoldStarted { lane, hold } => s.on_hold_start(lane, hold),
+            ScheduleMsg::Ended { lane, end } => s.on_attempt_end(lane, end),
+            ScheduleMsg::LeaseSeen { lane, record } => s.on_lease_seen(lane, &record),
+            ScheduleMsg::LeaseUnreadable { lane } => {
+                if let Some(Lane::StandingBy(standing_by)) = s.lanes.get_mut(&lane) {
+                    standing_by.retry_read();
+                }
+            }
+            ScheduleMsg::Stop { within, by } => s.stop(within, by),
+        }
+        Ok(())
+    }
+}
+
+impl Scheduling {
+    fn wake(&mut self) {
+        self.is_backing_off = false;
+        match &self.asleep {
+            Some(asleep) if asleep.contains(&self.args.settings.now()) => self.sleep(asleep.end),
+            _ => self.refresh(),
+        }
+    }
+
+    /// Reads the ledger, whatever the remembered one says: others may have changed it.
+    fn refresh(&mut self) {
+        self.is_fresh = false;
+        self.step();
+    }
+
+    /// This replica has written the ledger. A read that is under way may bring an older one.
+    fn on_write(&mut self, ledger: StoredLedger) {
+        self.is_fresh &= self.reading.is_none();
+        self.set_known(ledger);
+    }
+
+    fn set_known(&mut self, ledger: StoredLedger) {
+        if self.is_ending() {
+            return;
+        }
+        self.publish(&ledger.ledger);
+        self.known = Some(ledger);
+        self.step();
+    }
+
+    /// A temporary failure: tries again after a pause.
+    fn back_off(&mut self, error: &dyn std::error::Error) {
+        telemetry::schedule_troubled(&self.args.settings.name, error);
+        (self.is_backing_off, self.asleep) = (true, None);
+        let pause = self.backoff.next_delay();
+        self.wake_after(pause);
+    }
+
+    /// Sleeps until the next slot, but not too long, because the clock may be set.
+    fn sleep(&mut self, next: Slot) {
+        let until = next.until(self.args.settings.ctx.wall_clock.time());
+        let pause =
+            if until > LONGEST_SLEEP { LONGEST_SLEEP } else { until + self.backoff.jitter(self.args.jitter) };
+        self.wake_after(pause);
+    }
+
+    fn wake_after(&mut self, pause: Duration) {
+        let ctx = &self.args.settings.ctx;
+        self.alarm.clear();
+        self.alarm.set_by(ctx.now().after(pause), pause);
+    }
+
+    fn stop(&mut self, within: Duration, by: Arc<str>) {
+        if self.stopping.is_some() {
+            return;
+        }
+        self.lanes.values().for_each(|lane| lane.stop(within, &by));
+        self.stopping = Some((within, by));
+        self.drain();
+    }
+
+    fn drain(&mut self) {
+        self.stop_reporting();
+        self.lanes.retain(|_, lane| matches!(lane, Lane::Trying { .. }));
+        self.end_if_idle();
+    }
+
+    /// Gives up the gauges at once, because a successor with the same name may start on this node while a job drains.
+    fn stop_reporting(&self) {
+        let Settings { ctx, name, ending, .. } = &*self.args.settings;
+        if !ending.send_replace(true) {
+            ctx.meters.record(&Measurement::ScheduleEnded { schedule: name, replica: &ctx.replica });
+        }
+    }
+
+    fn is_ending(&self) -> bool {
+        *self.args.settings.ending.borrow()
+    }
+
+    fn end_if_idle(&self) {
+        if self.lanes.is_empty() {
+            self.me.stop(None);
+        }
+    }
+
+    fn read(&mut self) {
+        let (me, settings) = (self.me.clone(), self.args.settings.clone());
+        let is_first = self.roster_entry.is_none();
+        // A replica that restarts, or that reaches the store later than this one, has time to come back.
+        let suspect = self.abandoned.clone().filter(|(_, since)| since.plus(SHORT_POLL) <= settings.now());
+        let reading = tokio::spawn(async move {
+            let read = read_ledger(&settings, is_first, suspect.map(|(theirs, _)| theirs)).await;
+            let _ = me.cast(ScheduleMsg::Read(read));
+        });
+        self.reading = Some(reading.abort_handle());
+        self.is_fresh = true;
+    }
+
+    fn on_read(&mut self, read: Result<Reading, StoreError>) {
+        self.reading = None;
+        let earlier = self.abandoned.take();
+        let Reading { ledger, has_displaced, is_abandoned } = match read {
+            Ok(reading) => reading,
+            Err(error) => return self.back_off(&error),
+        };
+        let (settings, in_force) = (&self.args.settings, &ledger.ledger.definition);
+        if is_abandoned {
+            let earlier = earlier.filter(|(theirs, _)| theirs == in_force);
+            self.abandoned = earlier.or_else(|| Some((in_force.clone(), settings.now())));
+        }
+        if self.roster_entry.is_none() {
+            self.roster_entry = roster::enter(settings, has_displaced);
+        }
+        self.set_known(ledger);
+    }
+
+    /// Logs a changed definition or a wrong clock, and updates the gauges.
+    fn publish(&mut self, ledger: &Ledger) {
+        let settings = &self.args.settings;
+        let differs = ledger.definition != *settings.definition();
+        if differs && self.known.as_ref().is_none_or(|known| known.ledger.definition != ledger.definition) {
+            telemetry::schedule_differs(&settings.name, settings.definition(), &ledger.definition, false);
+        }
+        let is_ahead = ledger.is_ahead(settings.now());
+        if is_ahead && !self.is_ahead {
+            telemetry::ledger_ahead(&settings.name, ledger.through);
+        }
+        self.is_ahead = is_ahead;
+        settings.ctx.meters.record(&Measurement::Schedule {
+            schedule: &settings.name,
+            replica: &settings.ctx.replica,
+            last_success: ledger.last_success(),
+            oldest_undecided: ledger.oldest_undecided(),
+            is_paused: ledger.paused.is_some(),
+            is_mismatched: differs || is_ahead,
+        });
+    }
+
+    /// Does what is due now, and sleeps until the next slot.
+    fn step(&mut self) {
+        if self.is_ending() || self.is_backing_off || self.reading.is_some() {
+            return;
+        }
+        let Some(StoredLedger { ledger, .. }) = self.known.as_ref().filter(|_| self.is_fresh) else {
+            return self.read();
+        };
+        let now = self.args.settings.now();
+        let outlook = self.outlook(ledger, now);
+        let is_quiet = outlook.due.is_none() && outlook.under_way.is_empty();
+        let is_watched = self.is_ahead || ledger.definition != *self.args.settings.definition();
+        // A follower does not stand by, so only the ledger tells it how a run ended.
+        let latest = now.plus(if is_watched || !(is_quiet || self.leads()) { SHORT_POLL } else { IDLE_POLL });
+        let next =
+            outlook.next.into_iter().chain(ledger.definition.timetable.next(now)).fold(latest, Slot::min);
+        // A manual run on another replica may end the retry that holds a slot back. That must be seen before the next slot replaces it.
+        let is_held_back = ledger.paused.is_none()
+            && ledger.runs.iter().any(|run| run.retry_at > Some(now))
+            && ledger.definition.timetable.next(ledger.through).is_some_and(|slot| slot <= now);
+        let next = if is_held_back { next.plus(-1).clamp(now.plus(1), now.plus(SHORT_POLL)) } else { next };
+        self.asleep = Some(now..next);
+        self.sleep(next);
+        if is_quiet {
+            self.backoff.reset();
+        }
+        if !self.leads() {
+            return;
+        }
+        let due = outlook.due.filter(|lane| self.is_idle(*lane));
+        let under_way: Vec<u8> = outlook.under_way.into_iter().filter(|lane| self.is_idle(*lane)).collect();
+        for lane in under_way {
+            match self.lanes.remove(&lane) {
+                // The lane's holder is gone, and has left an unfinished run.
+                Some(Lane::Free) => self.attempt(lane),
+                _ => self.stand_by(lane),
+            }
+        }
+        if let Some(lane) = due {
+            self.attempt(lane);
+        }
+        self.lanes.retain(|_, lane| !matches!(lane, Lane::Free));
+    }
+
+    /// The outlook of a ledger for this replica, which comes later than others for the retry of its own failure.
+    fn outlook(&self, ledger: &Ledger, now: Slot) -> Outlook {
+        let mut ledger = ledger.clone();
+        for run in &mut ledger.runs {
+            if run.fence.is_some() && self.failed.get(&run.lane) == Some(&run.fence) {
+                run.retry_at = run.retry_at.map(|at| at.plus(head_start(run.attempts)));
+            }
+        }
+        ledger.outlook(now)
+    }
+
+    /// Whether this replica is not doing anything about a lane.
+    fn is_idle(&self, lane: u8) -> bool {
+        matches!(self.lanes.get(&lane), None | Some(Lane::Free))
+    }
+
+    fn leads(&self) -> bool {
+        let leads = |position: &watch::Receiver<Position>| matches!(*position.borrow(), Position::Leading(_));
+        self.args.led_by.as_ref().is_none_or(leads)
+    }
+
+    fn attempt(&mut self, lane: u8) {
+        let Some(node) = self.args.node.upgrade() else { return self.me.stop(None) };
+        let Ok(name) = lease_name(&self.args.settings.name, lane) else { return };
+        let lease = Lease::with(node, name, self.args.options.clone()).try_once();
+        let trying = Lane::attempt(&self.me, &self.args.settings, lease, lane, self.known.clone());
+        self.lanes.insert(lane, trying);
+    }
+
+    fn stand_by(&mut self, lane: u8) {
+        let Ok(name) = lease_name(&self.args.settings.name, lane) else { return };
+        let standing_by = StandingBy::begin(&self.me, &self.args.settings, name, lane);
+        self.lanes.insert(lane, Lane::StandingBy(standing_by));
+    }
+
+    fn on_hold_start(&mut self, lane: u8, handle: StopHandle) {
+        if let Some(Lane::Trying { hold, .. }) = self.lanes.get_mut(&lane) {
+            *hold = Some(handle);
+        }
+        if let (Some((within, by)), Some(lane)) = (&self.stopping, self.lanes.get(&lane)) {
+            lane.stop(*within, by);
+        }
+    }
+
+    fn on_attempt_end(&mut self, lane: u8, end: AttemptEnd) {
+        self.lanes.remove(&lane);
+        if self.is_ending() {
+            return self.end_if_idle();
+        }
+        match end {
+            AttemptEnd::Attempted(Ok(Attempted { ledger, failed })) => {
+                self.backoff.reset();
+                self.failed.insert(lane, failed);
+                self.on_write(ledger);
+            }
+            AttemptEnd::Attempted(Err(error)) => self.back_off(&error),
+            AttemptEnd::Busy => {
+                self.stand_by(lane);
+                self.refresh();
+            }
+            AttemptEnd::Failed(HoldError::Stopped { .. }) => self.me.stop(None),
+            AttemptEnd::Failed(error) => self.back_off(&error),
+        }
+    }
+
+    fn on_lease_seen(&mut self, lane: u8, record: &LeaseRecord) {
+        if let Some(Lane::StandingBy(standing_by)) = self.lanes.get_mut(&lane)
+            && standing_by.is_free(record)
+        {
+            self.lanes.insert(lane, Lane::Free);
+            self.refresh();
+        }
+    }
+}
+
+impl Drop for Scheduling {
+    fn drop(&mut self) {
+        self.stop_reporting();
+        for task in [&self.reading, &self.following].into_iter().flatten() {
+            task.abort();
+        }
+    }
+}
