@@ -4,6 +4,7 @@
 //! timetable   cron expression or interval ──► slots, each a whole second of UTC
 //! definition  timetable, promise, and the rules for missed and overlapping slots
 //! ledger      the decided slots, and what is due; one entry per schedule in the store
+//! details     earlier attempts, their output, and marks, in a form that all releases read
 //! change      each change of a ledger: begin and finish a run, pause, define
 //! stored      ledgers in a store: read, compare and swap
 //! ```
@@ -12,6 +13,7 @@
 mod change;
 mod committed;
 mod definition;
+mod details;
 mod ledger;
 mod outcome;
 mod slot;
@@ -23,7 +25,7 @@ pub use change::{Author, Begun, Claimed};
 pub use committed::Committed;
 pub use definition::{Definition, LANES, LATE, Missed, Overlap, Promise, QUEUED};
 pub use ledger::{Ledger, OpenRun, Outlook, Paused, SkippedRange};
-pub use outcome::{PastRun, Skipped, SlotOutcome, SlotReport};
+pub use outcome::{FailedAttempt, PastRun, Skipped, SlotOutcome, SlotReport};
 pub use slot::{Slot, SlotError};
 pub use slot_id::SlotId;
 pub use stored::{Ledgers, NamedLedgers, StoredLedger, WriteLedger, change};

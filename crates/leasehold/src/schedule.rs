@@ -12,6 +12,7 @@ mod attempt;
 mod builder;
 mod by_hand;
 mod error;
+mod failure;
 mod handle;
 mod job;
 mod lane;
@@ -24,11 +25,12 @@ mod settings;
 
 pub use builder::ScheduleBuilder;
 pub use error::ScheduleError;
+pub use failure::Failure;
 pub use handle::Schedule;
 #[doc(inline)]
 pub use leasehold_core::schedule::{
-    Committed, Definition, Missed, Overlap, PastRun, Paused, Skipped, SkippedRange, Slot, SlotError, SlotId,
-    SlotOutcome, SlotReport, Timetable, TimetableError,
+    Committed, Definition, FailedAttempt, Missed, Overlap, PastRun, Paused, Skipped, SkippedRange, Slot,
+    SlotError, SlotId, SlotOutcome, SlotReport, Timetable, TimetableError,
 };
 pub use promise::{AtLeastOnce, AtMostOnce, ExactlyOnce, Promise};
 pub use run::{Occasion, Run};

@@ -4,7 +4,7 @@ use super::{
     Definition, LANES, Ledger, OpenRun, Overlap, PastRun, Paused, Promise, Skipped, Slot, SlotOutcome,
     SlotReport, ledger::MAX_PAST,
 };
-use crate::{Fence, ReplicaId};
+use crate::{Fence, Predecessor, ReplicaId};
 use std::{sync::Arc, time::Duration};
 
 /// For how many seconds nothing may run before queued slots count as missed: a failover or a deploy takes less.
@@ -59,7 +59,7 @@ impl Ledger {
         let mut reports = Vec::new();
         if let Some(place) = self.runs.iter().position(|run| run.lane == lane) {
             let promise = self.definition.promise;
-            let run = &mut self.runs[place];
+            let run = &self.runs[place];
             if run.fence == Some(fence) && run.retry_at.is_none() {
                 return (Some(run.begun()), reports);
             }
@@ -68,10 +68,14 @@ impl Ledger {
             }
             let crashed = run.retry_at.is_none();
             let is_open = run.attempts < promise.attempts();
+            let (slot, attempt) = (run.slot, run.attempts);
             if crashed {
-                let (slot, attempt) = (run.slot, run.attempts);
                 reports.push(SlotReport { slot, attempt, outcome: SlotOutcome::Crashed, is_open });
             }
+            if crashed && is_open {
+                self.remember(self.runs[place].to_past(SlotOutcome::Crashed, author));
+            }
+            let run = &mut self.runs[place];
             if is_open && self.paused.is_none() {
                 run.attempts += 1;
                 run.fence = Some(fence);
@@ -84,12 +88,15 @@ impl Ledger {
             if is_open {
                 // It waits until the schedule is resumed.
                 run.retry_at = Some(now);
-                if crashed {
-                    self.remember(self.runs[place].to_past(SlotOutcome::Crashed, author));
-                }
                 return (None, reports);
             }
-            self.close(place, SlotOutcome::Crashed, author);
+            if crashed {
+                self.close(place, SlotOutcome::Crashed, author);
+            } else {
+                let outcome = SlotOutcome::Failed("a new definition allows no further attempt".into());
+                reports.push(SlotReport { slot, attempt, outcome: outcome.clone(), is_open });
+                self.close(place, outcome, author);
+            }
             if self.runs.iter().any(|run| run.lane == lane) {
                 // Slots of an earlier timetable come first.
                 return (None, reports);
@@ -209,7 +216,70 @@ impl Ledger {
             None => self.close(place, outcome, author),
         }
         self.skip(author.now, &mut reports);
+        self.rearm_overdue(author.now);
         reports
+    }
+
+    /// Attaches output to the failure of `slot` that `author` has just recorded. Only its end is kept.
+    #[doc(hidden)]
+    pub fn keep_output(&mut self, author: &Author, slot: Slot, output: &str) {
+        let is_own =
+            |run: &&PastRun| (run.slot, &run.replica, run.ended) == (slot, &author.replica, author.now);
+        if let Some(run) = self.past.iter().find(is_own).filter(|run| run.has_failed()) {
+            self.details.add_output(run, output);
+        }
+    }
+
+    /// Names the replica of each crash that a change has just reported. A ledger does not know who runs a slot, but the lease knows
+    /// its previous holder.
+    #[doc(hidden)]
+    pub fn attribute_crashes(&mut self, reports: &[SlotReport], predecessor: &Predecessor) {
+        for report in reports.iter().filter(|report| report.outcome == SlotOutcome::Crashed) {
+            let mut runs = self.past.iter_mut().chain(self.details.earlier_mut());
+            if let Some(run) = runs.find(|run| run.slot == report.slot && run.outcome == SlotOutcome::Crashed)
+            {
+                let holder = predecessor.ended().filter(|ended| Some(ended.fence) == run.fence);
+                let unknown = || ReplicaId::new("unknown").expect("it is a valid id");
+                run.replica = holder.map_or_else(unknown, |ended| ended.replica.clone());
+            }
+        }
+    }
+
+    /// Returns the [overdue](Self::overdue) slot, once until the schedule has caught up. So only one replica raises the alarm.
+    #[doc(hidden)]
+    pub fn report_overdue(&mut self, by: &ReplicaId, now: Slot) -> Option<Slot> {
+        self.rearm_overdue(now);
+        let slot = self.overdue(now).filter(|_| self.details.overdue().is_none())?;
+        self.details.set_overdue(Some((slot, by)));
+        Some(slot)
+    }
+
+    /// The reported slot must be decided too, because a replica whose clock is behind does not find it overdue yet.
+    fn rearm_overdue(&mut self, now: Slot) {
+        if self
+            .details
+            .overdue()
+            .is_some_and(|slot| self.oldest_undecided().is_none_or(|oldest| oldest > slot))
+            && self.overdue(now).is_none()
+        {
+            self.details.set_overdue(None);
+        }
+    }
+
+    /// Records that a replica has dropped the schedule on purpose. Until a replica serves it again, it is not overdue.
+    pub fn retire(&mut self, by: &ReplicaId, now: Slot) {
+        self.details.set_retired(Some((now.max(self.through), by)));
+    }
+
+    /// Ends a retirement. The slots from then up to `until` were never due, and the undecided ones before it are reported as missed.
+    /// A replica that has served the schedule all along passes `None`, which decides no slot.
+    pub fn reinstate(&mut self, until: Option<Slot>) -> Vec<SlotReport> {
+        let gap = self.retired_at().zip(until);
+        self.details.set_retired(None);
+        let Some((retired, until)) = gap else { return Vec::new() };
+        let missed = self.undecided(retired.min(until));
+        self.through = self.through.max(until);
+        missed.into_iter().map(|slot| SlotReport::skipped(slot, Skipped::Missed)).collect()
     }
 
     fn close(&mut self, place: usize, outcome: SlotOutcome, author: &Author) {
@@ -259,11 +329,9 @@ impl Ledger {
         if slot >= self.through || is_known || self.paused.is_some() || later > MAX_PAST / 2 {
             return None;
         }
-        let report = SlotReport::skipped(slot, Skipped::Missed);
-        let outcome = report.outcome.clone();
-        self.remember(PastRun { slot, outcome, attempts: 0, replica: by.clone(), fence: None, ended: now });
+        self.remember(PastRun::skipped(slot, Skipped::Missed, by, now));
         self.past.make_contiguous()[..=later].rotate_left(1);
-        Some(report)
+        Some(SlotReport::skipped(slot, Skipped::Missed))
     }
 
     /// Claims one slot for the holder of the schedule's lease, so no other run is in progress. Older slots that are still open are given

@@ -1,6 +1,9 @@
 //! The stored state of a schedule: which slots are decided, which are running, and which are due.
 
-use super::{Definition, LATE, Missed, Overlap, PastRun, QUEUED, Skipped, Slot, SlotOutcome};
+use super::{
+    Definition, FailedAttempt, LATE, Missed, Overlap, PastRun, QUEUED, Skipped, Slot, SlotOutcome,
+    details::Details,
+};
 use crate::{Fence, ReplicaId, format::Format};
 use serde::{Deserialize, Serialize};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
@@ -36,6 +39,9 @@ pub struct Ledger {
     /// which 0.1.0 would refuse a field of its own.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub past: VecDeque<PastRun>,
+    /// The text of a ledger has them in `past`.
+    #[serde(skip)]
+    pub(super) details: Details,
 }
 
 const fn is_zero(number: &u32) -> bool {
@@ -135,20 +141,22 @@ impl Ledger {
             failures: 0,
             paused: None,
             past: VecDeque::new(),
+            details: Details::NONE,
         }
     }
 
-    /// The value of its entry: JSON, so that operators can read it with the store's own tools. Finished runs that do not fit are left
-    /// out.
+    /// The value of its entry: JSON, so that operators can read it with the store's own tools. It has at most 4 KiB. To fit, it leaves
+    /// out older output first, then earlier attempts, and then the oldest finished runs except the last success.
     #[must_use]
     pub fn to_text(&self) -> Arc<str> {
-        let text = |ledger: &Self| self.format.write(ledger);
-        let mut written = text(self);
-        let mut shorter = self.clone();
-        while written.len() > MAX_BYTES && shorter.past.pop_back().is_some() {
-            written = text(&shorter);
+        let (mut stored, mut past, mut details) = (self.clone(), self.past.clone(), self.details.clone());
+        loop {
+            stored.past = details.merged_with(&past);
+            let text = self.format.write(&stored);
+            if text.len() <= MAX_BYTES || !(details.shrink() || drop_oldest(&mut past)) {
+                return text.into();
+            }
         }
-        written.into()
     }
 
     /// Parses the value of an entry. Fields of later versions are kept for [`to_text`](Self::to_text).
@@ -156,7 +164,9 @@ impl Ledger {
     /// # Errors
     /// What is wrong with it, in a few words.
     pub fn from_text(text: &str) -> Result<Self, String> {
-        Format::read(text).map(|(ledger, format)| Self { format, ..ledger })
+        let (mut ledger, format) = Format::read::<Self>(text)?;
+        let details = Details::take_from(&mut ledger.past);
+        Ok(Self { format, details, ..ledger })
     }
 
     /// The latest runs that are not tried again, the last one first.
@@ -170,16 +180,29 @@ impl Ledger {
         self.past.iter().find(|past| !past.is_manual() && (past.slot, past.fence) == (run.slot, run.fence))
     }
 
+    /// The attempts that failed or crashed for a run of [`past`](Self::past), the last one first, as far as there is room for
+    /// them.
+    #[must_use]
+    pub fn failed_attempts(&self, run: &PastRun) -> Vec<FailedAttempt> {
+        self.details.failed_attempts(run)
+    }
+
     pub(super) fn remember(&mut self, run: PastRun) {
-        if !run.is_manual() {
-            self.past.retain(|past| past.is_manual() || past.slot != run.slot);
+        while let Some(place) = self.past.iter().rposition(|past| past.is_same_slot(&run)) {
+            self.past.remove(place).into_iter().for_each(|earlier| self.details.add_earlier(earlier));
         }
         self.past.push_front(run);
-        // The last success outlasts any number of failures, because alerts ask for it.
-        if self.past.iter().position(|run| run.outcome == SlotOutcome::Done) == Some(MAX_PAST) {
-            self.past.remove(MAX_PAST - 1);
+        while self.past.len() > MAX_PAST {
+            drop_oldest(&mut self.past);
         }
-        self.past.truncate(MAX_PAST);
+        self.details.retain(&self.past);
+    }
+
+    /// When the schedule was [retired](Self::retire), unless a replica has served it since.
+    #[must_use]
+    pub fn retired_at(&self) -> Option<Slot> {
+        // Earlier releases decide slots without removing the mark.
+        self.details.retired().filter(|at| self.through <= *at)
     }
 
     /// What to do at `now`, according to this ledger.
@@ -219,7 +242,7 @@ impl Ledger {
     /// thousand.
     #[must_use]
     pub fn skipped_range(&self, next: &Self, now: Slot) -> Option<SkippedRange> {
-        if next.through <= self.through {
+        if next.through <= self.through || (self.retired_at().is_some() && next.details.retired().is_none()) {
             return None;
         }
         let timetable = &self.definition.timetable;
@@ -277,7 +300,7 @@ impl Ledger {
     }
 
     /// The latest undecided slots, the oldest first.
-    fn undecided(&self, now: Slot) -> Vec<Slot> {
+    pub(super) fn undecided(&self, now: Slot) -> Vec<Slot> {
         let mut slots = Vec::new();
         let mut until = now;
         while slots.len() < MAX_EXAMINED
@@ -325,14 +348,28 @@ impl Ledger {
         self.runs.iter().map(|run| run.slot).min().or_else(|| self.definition.timetable.next(self.through))
     }
 
-    /// The oldest undecided slot, if the schedule is not paused and is more than [`LATE`] behind: a slot or a retry has not begun, or a
+    /// The oldest undecided slot, if the schedule is neither paused nor retired, and is more than [`LATE`] behind: a slot or a retry has not begun, or a
     /// run has outlasted the slot after it.
     #[must_use]
     pub fn overdue(&self, now: Slot) -> Option<Slot> {
+        let is_behind = self.expected().is_some_and(|at| at.since(now.time()) > LATE);
+        self.oldest_undecided().filter(|_| is_behind)
+    }
+
+    /// When the schedule becomes [overdue](Self::overdue) if the ledger does not change.
+    #[must_use]
+    pub fn overdue_from(&self) -> Option<Slot> {
+        self.expected().map(|at| at.plus(LATE.as_secs().cast_signed() + 1))
+    }
+
+    /// The earliest time at which a run should begin or have ended.
+    fn expected(&self) -> Option<Slot> {
         let next = |after| self.definition.timetable.next(after);
-        let expected = self.runs.iter().filter_map(|run| run.retry_at.or_else(|| next(run.slot)));
-        let is_behind = expected.chain(next(self.through)).any(|at| at.since(now.time()) > LATE);
-        self.oldest_undecided().filter(|_| is_behind && self.paused.is_none())
+        let of_runs = self.runs.iter().filter_map(|run| run.retry_at.or_else(|| next(run.slot)));
+        of_runs
+            .chain(next(self.through))
+            .min()
+            .filter(|_| self.paused.is_none() && self.retired_at().is_none())
     }
 
     /// Whether slots are decided that are more than five minutes after `now`: this clock is wrong, or that of an earlier replica was.
@@ -340,4 +377,11 @@ impl Ledger {
     pub fn is_ahead(&self, now: Slot) -> bool {
         self.through > now.plus(MAX_CLOCK_SKEW)
     }
+}
+
+/// Drops the oldest run. The last success goes last, because alerts ask for it. Returns false if there is no run.
+fn drop_oldest(past: &mut VecDeque<PastRun>) -> bool {
+    let success = past.iter().position(|run| run.outcome == SlotOutcome::Done);
+    let oldest = (0..past.len()).rfind(|place| Some(*place) != success);
+    past.remove(oldest.unwrap_or(0)).is_some()
 }

@@ -86,4 +86,40 @@ impl PastRun {
     pub const fn is_manual(&self) -> bool {
         self.fence.is_none() && self.attempts > 0
     }
+
+    pub(super) fn skipped(slot: Slot, why: Skipped, by: &ReplicaId, ended: Slot) -> Self {
+        Self {
+            slot,
+            outcome: SlotOutcome::Skipped(why),
+            attempts: 0,
+            replica: by.clone(),
+            fence: None,
+            ended,
+        }
+    }
+
+    pub(super) const fn has_failed(&self) -> bool {
+        matches!(self.outcome, SlotOutcome::Failed(_) | SlotOutcome::Crashed)
+    }
+
+    /// Whether both belong to one slot. Each manual run stands for itself.
+    pub(super) fn is_same_slot(&self, other: &Self) -> bool {
+        self.slot == other.slot && !self.is_manual() && !other.is_manual()
+    }
+}
+
+/// An attempt that failed or crashed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FailedAttempt {
+    /// The slot as it was after this attempt, so `attempts` is the number of the attempt. After a crash, `ended` is when
+    /// another replica noticed it, and `replica` is `unknown` if the store no longer knew the holder.
+    pub run: PastRun,
+    /// The end of the output that the job asked to keep, if the ledger still has room for it.
+    pub output: Option<Arc<str>>,
+}
+
+impl FailedAttempt {
+    /// The most bytes of output that are kept for one attempt.
+    pub const MAX_OUTPUT_BYTES: usize = 1_024;
 }

@@ -372,3 +372,65 @@ fn a_claimed_slot_that_failed_is_tried_again_after_a_pause_and_not_while_the_sch
     assert_eq!(fixture.claim(120, 130).0, Claimed::Decided, "it was skipped");
     assert_eq!(fixture.claim(180, 180).0, begun(180, 0, 1));
 }
+
+/// Fails a slot until it is given up, with this output each time.
+fn fail_slot(fixture: &mut Fixture, slot: i64, output: &str) {
+    for attempt in 0..5 {
+        let now = slot + attempt * 10;
+        assert_eq!(fixture.begin(now).0.map(|(slot, _)| slot), Some(slot));
+        fixture.end(now, SlotOutcome::Failed("the command ended with status 1".into()));
+        fixture.ledger.keep_output(&fixture.author(0, now), at(slot), output);
+        assert!(fixture.ledger.to_text().len() <= 4_096);
+    }
+}
+
+#[test]
+fn a_full_ledger_keeps_its_runs_and_the_details_of_the_last_failure() {
+    // The second output is six times as long in JSON.
+    for (output, kept) in [("é".repeat(5_000), 1_024), ("\u{1}".repeat(5_000), 128)] {
+        let mut fixture = Fixture::of(Promise::AtLeastOnce { attempts: 5 }, Missed::Skip, Overlap::Skip);
+        fixture.begin(60);
+        fixture.end(60, SlotOutcome::Done);
+        (2..20).for_each(|minute| fail_slot(&mut fixture, minute * 60, &output));
+        let ledger = Ledger::from_text(&fixture.ledger.to_text()).unwrap();
+        assert_eq!((ledger.finished().count(), ledger.last_success()), (10, Some(at(60))));
+        let attempts = ledger.failed_attempts(&ledger.past[0]);
+        assert_eq!(Vec::from_iter(attempts.iter().map(|attempt| attempt.run.attempts)), [5, 4, 3, 2, 1]);
+        assert!(attempts[0].output.as_ref().is_some_and(|output| output.len() >= kept), "{attempts:?}");
+    }
+}
+
+/// Release 0.1.0 refuses unknown fields, and all earlier releases cut `past` to ten entries.
+#[test]
+fn details_need_no_new_field_and_may_be_cut_off() {
+    let mut fixture = Fixture::of(Promise::AtLeastOnce { attempts: 5 }, Missed::Skip, Overlap::Skip);
+    (1..4).for_each(|minute| fail_slot(&mut fixture, minute * 60, "output"));
+    let me = ReplicaId::new("r").unwrap();
+    assert_eq!(fixture.ledger.report_overdue(&me, at(400)), Some(at(240)));
+    fixture.ledger.retire(&me, at(400));
+    assert_eq!(fixture.ledger.overdue(at(999)), None);
+    let text = fixture.ledger.to_text();
+    assert_eq!(Ledger::from_text(&text).unwrap().retired_at(), Some(at(400)));
+
+    let mut stored: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let has_only = |value: &serde_json::Value, fields: &str| {
+        value.as_object().unwrap().keys().all(|key| fields.split(' ').any(|field| field == key))
+    };
+    assert!(has_only(&stored, "v definition through last_run runs busy failures paused past"), "{text}");
+    let past = stored["past"].as_array_mut().unwrap();
+    assert!(past.iter().all(|run| has_only(run, "slot outcome attempts replica fence ended")), "{text}");
+    past.truncate(10);
+    let cut = Ledger::from_text(&stored.to_string()).unwrap();
+    assert!(cut.finished().eq(fixture.ledger.finished()));
+}
+
+#[test]
+fn a_slot_is_reported_as_given_up_if_a_new_definition_has_fewer_attempts() {
+    let mut fixture = Fixture::of(TWICE, Missed::Skip, Overlap::Skip);
+    fixture.begin(60);
+    fixture.end(60, failed());
+    fixture.ledger.definition.promise = Promise::AtMostOnce;
+    assert_eq!(fixture.begin(62), (None, vec![(60, "failed")]));
+    let attempts = fixture.ledger.failed_attempts(&fixture.ledger.past[0]);
+    assert_eq!(Vec::from_iter(attempts.into_iter().map(|attempt| attempt.run.outcome)), [failed()]);
+}

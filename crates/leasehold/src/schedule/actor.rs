@@ -3,7 +3,7 @@
 use super::{
     attempt::{Attempted, head_start},
     lane::{AttemptEnd, Lane, StandingBy},
-    reading::{Reading, read_ledger},
+    reading::{Reading, read_ledger, retire},
     roster,
     settings::{Settings, lease_name},
 };
@@ -24,16 +24,21 @@ use leasehold_core::{
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
-use tokio::{sync::watch, task::AbortHandle};
+use tokio::{
+    sync::watch,
+    task::{AbortHandle, JoinHandle},
+};
 
 #[derive(Debug)]
 pub(crate) enum ScheduleMsg {
     /// Something may be due.
     Wake,
-    /// The election that this schedule follows has changed.
-    LeaderChanged,
+    /// Read the ledger: the leader of the election has changed, or another replica has reported a change.
+    Refresh,
     /// Start no more runs, and stop when those in progress have ended.
     Drain,
+    /// Drain, and record that the schedule is removed on purpose.
+    Retire,
     /// The ledger was read, or could not be.
     Read(Result<Reading, StoreError>),
     /// A run has begun, or another replica has changed the ledger.
@@ -78,6 +83,11 @@ pub(crate) struct Scheduling {
     /// When this replica went to sleep, and when it reads the ledger again.
     asleep: Option<Range<Slot>>,
     roster_entry: Option<RosterEntry>,
+    _subscription: Option<roster::Subscription>,
+    /// Notifies the replicas of the definition that this one has replaced.
+    notifying: Option<AbortHandle>,
+    /// The task that marks the schedule as retired, and whether a job was running when it began.
+    retiring: Option<(JoinHandle<()>, bool)>,
     /// The definition in force, and since when it is known to have no replica.
     abandoned: Option<(Definition, Slot)>,
     is_ahead: bool,
@@ -112,10 +122,13 @@ impl Actor for ScheduleActor {
         let following = args.led_by.clone().map(|mut position| {
             let me = me.clone();
             let follow = async move {
-                while position.changed().await.is_ok() && me.cast(ScheduleMsg::LeaderChanged).is_ok() {}
+                while position.changed().await.is_ok() && me.cast(ScheduleMsg::Refresh).is_ok() {}
             };
             tokio::spawn(follow).abort_handle()
         });
+        let notified = me.clone();
+        let subscription =
+            roster::Subscription::start(&args.settings, move || drop(notified.cast(ScheduleMsg::Refresh)));
         Ok(Scheduling {
             me: me.clone(),
             args,
@@ -126,6 +139,9 @@ impl Actor for ScheduleActor {
             failed: BTreeMap::new(),
             asleep: None,
             roster_entry: None,
+            _subscription: subscription,
+            notifying: None,
+            retiring: None,
             abandoned: None,
             is_ahead: false,
             is_backing_off: false,
@@ -153,6 +169,19 @@ impl Actor for ScheduleActor {
         if let Some(roster_entry) = s.roster_entry.take() {
             let _ = tokio::time::timeout(roster::WITHDRAW_TIMEOUT, roster_entry.withdraw()).await;
         }
+        let (settings, retiring) = (&s.args.settings, s.retiring.take());
+        let finish = async {
+            if let Some((task, was_running)) = retiring {
+                let _ = task.await;
+                // The job may have skipped slots since, which makes the first mark void.
+                if was_running {
+                    retire(settings.clone()).await;
+                }
+            }
+            settings.join_hook().await;
+        };
+        let within = s.stopping.as_ref().map_or(Duration::MAX, |(within, _)| *within);
+        let _ = tokio::time::timeout(within, finish).await;
         Ok(())
     }
 
@@ -164,8 +193,9 @@ impl Actor for ScheduleActor {
     ) -> Result<(), ActorProcessingErr> {
         match msg {
             ScheduleMsg::Wake => s.wake(),
-            ScheduleMsg::LeaderChanged => s.refresh(),
+            ScheduleMsg::Refresh => s.refresh(),
             ScheduleMsg::Drain => s.drain(),
+            ScheduleMsg::Retire => s.retire(),
             ScheduleMsg::Read(read) => s.on_read(read),
             ScheduleMsg::Changed(ledger) => s.on_write(ledger),
             ScheduleMsg::HoldStarted { lane, hold } => s.on_hold_start(lane, hold),
@@ -249,6 +279,13 @@ impl Scheduling {
         self.end_if_idle();
     }
 
+    fn retire(&mut self) {
+        self.drain();
+        if self.retiring.is_none() {
+            self.retiring = Some((tokio::spawn(retire(self.args.settings.clone())), !self.lanes.is_empty()));
+        }
+    }
+
     /// Gives up the gauges at once, because a successor with the same name may start on this node while a job drains.
     fn stop_reporting(&self) {
         let Settings { ctx, name, ending, .. } = &*self.args.settings;
@@ -283,7 +320,7 @@ impl Scheduling {
     fn on_read(&mut self, read: Result<Reading, StoreError>) {
         self.reading = None;
         let earlier = self.abandoned.take();
-        let Reading { ledger, has_displaced, is_abandoned } = match read {
+        let Reading { ledger, displaced, is_abandoned } = match read {
             Ok(reading) => reading,
             Err(error) => return self.back_off(&error),
         };
@@ -293,7 +330,17 @@ impl Scheduling {
             self.abandoned = earlier.or_else(|| Some((in_force.clone(), settings.now())));
         }
         if self.roster_entry.is_none() {
-            self.roster_entry = roster::enter(settings, has_displaced);
+            self.roster_entry = roster::enter(settings, displaced.is_some());
+        }
+        if let Some(displaced) = displaced {
+            let settings = settings.clone();
+            let task = tokio::spawn(async move {
+                roster::notify(&settings, &displaced).await;
+                // Again, for a replica that had read the ledger but was not on the roster yet.
+                tokio::time::sleep(Duration::from_secs(SHORT_POLL.cast_unsigned())).await;
+                roster::notify(&settings, &displaced).await;
+            });
+            self.notifying.replace(task.abort_handle()).inspect(AbortHandle::abort);
         }
         self.set_known(ledger);
     }
@@ -336,6 +383,8 @@ impl Scheduling {
         let latest = now.plus(if is_watched || !(is_quiet || self.leads()) { SHORT_POLL } else { IDLE_POLL });
         let next =
             outlook.next.into_iter().chain(ledger.definition.timetable.next(now)).fold(latest, Slot::min);
+        let overdue = ledger.overdue_from().filter(|at| *at > now && self.args.settings.on_failure.is_some());
+        let next = overdue.map_or(next, |at| at.min(next));
         // A manual run on another replica may end the retry that holds a slot back. That must be seen before the next slot replaces it.
         let is_held_back = ledger.paused.is_none()
             && ledger.runs.iter().any(|run| run.retry_at > Some(now))
@@ -442,7 +491,7 @@ impl Scheduling {
 impl Drop for Scheduling {
     fn drop(&mut self) {
         self.stop_reporting();
-        for task in [&self.reading, &self.following].into_iter().flatten() {
+        for task in [&self.reading, &self.following, &self.notifying].into_iter().flatten() {
             task.abort();
         }
     }

@@ -1,6 +1,6 @@
 //! One attempt under the lease of a lane: claims the next due slot, runs it, and records the outcome.
 
-use super::{Occasion, Run, actor::LONGEST_SLEEP, settings::Settings};
+use super::{Occasion, Run, actor::LONGEST_SLEEP, run::Output, settings::Settings};
 use crate::{observe::telemetry, term::Term};
 use leasehold_core::{
     Fence, StoreError, Verb,
@@ -47,19 +47,20 @@ pub(super) async fn attempt(
     Ok(Attempted { ledger, failed: matches!(outcome, SlotOutcome::Failed(_)).then(|| term.fence()) })
 }
 
-/// Runs the job once.
+/// Runs the job once. Also returns the output that it asks to keep.
 pub(super) async fn run_job(
     settings: &Settings,
     begun: Begun,
     occasion: Occasion,
     term: &Term,
-) -> SlotOutcome {
+) -> (SlotOutcome, String) {
     let Begun { slot, previous: since, attempt } = begun;
     let id = SlotId { schedule: settings.name.clone(), slot };
     let late = slot.since(settings.ctx.wall_clock.time());
     let occasion = if occasion == Occasion::Due && late > LATE { Occasion::CatchUp } else { occasion };
-    let run = Run { term: term.clone(), id, since, attempt, late, occasion };
-    settings.ctx.traces.slot_run(run.span_fields(), settings.job.run(run.clone())).await
+    let run = Run { term: term.clone(), id, since, attempt, late, occasion, output: Output::default() };
+    let outcome = settings.ctx.traces.slot_run(run.span_fields(), settings.job.run(run.clone())).await;
+    (outcome, run.output.replace(String::new()))
 }
 
 /// The call has had its effect, even if the store certainly did not record that.
@@ -82,9 +83,12 @@ pub(super) async fn run_claimed(
         run_job(settings, begun, Occasion::Due, term).await
     };
     // Joined, because a change that is dropped halfway would lose its reports.
-    let (outcome, ledger) = tokio::join!(job, record_overlaps(settings, lane, ledger, term, ended));
+    let ((outcome, output), ledger) = tokio::join!(job, record_overlaps(settings, lane, ledger, term, ended));
     let finish = |ledger: &mut Ledger, now| {
-        ((), ledger.finish_with(&Settings::author(lane, term, now), outcome.clone(), settings.retry_pause))
+        let author = Settings::author(lane, term, now);
+        let reports = ledger.finish_with(&author, outcome.clone(), settings.retry_pause);
+        ledger.keep_output(&author, begun.slot, &output);
+        ((), reports)
     };
     let ((), ledger) = settings.change(Some(ledger), Some(term), finish).await.map_err(job_has_run)?;
     // Keep the lease for `at_least_for`, unless the worker is asked to stop.

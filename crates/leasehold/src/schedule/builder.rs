@@ -1,8 +1,9 @@
 //! Setting up a schedule.
 
 use super::{
-    Promise, Run, Schedule, ScheduleError,
+    Failure, Promise, Run, Schedule, ScheduleError,
     actor::{ScheduleActor, ScheduleArgs, ScheduleMsg},
+    failure::FailureHook,
     job::Job,
     settings::{Settings, lease_name},
 };
@@ -38,6 +39,7 @@ pub struct ScheduleBuilder<P> {
     retry_pause: Option<Duration>,
     pub(super) wait: Option<Duration>,
     jitter: Duration,
+    on_failure: Option<FailureHook>,
     led_by: Option<watch::Receiver<Position>>,
     pub(super) options: LeaseOptions,
 }
@@ -79,6 +81,13 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// The revision of this definition. Replicas of different versions may define the schedule differently. All of
     /// them then use the definition with the highest revision. If revisions are equal, they use that of the replica
     /// that started last. When all replicas of that definition are gone, the others go back to their own. Default 0.
+    ///
+    /// A replica that changes the definition sends a message to the others, which follow at once. If that is lost twice, or
+    /// they are older than 0.1.4, they follow at their next slot, or within two hours.
+    ///
+    /// They go back about 10 s after the last replica of a definition has stopped. One that was killed counts as alive for up
+    /// to four hours; the one that brought the definition, for at most twice its lifetime plus 10 s. This needs replicas newer
+    /// than 0.1.0 that left less than 22 hours ago.
     pub const fn revision(mut self, revision: u32) -> Self {
         self.revision = revision;
         self
@@ -135,6 +144,32 @@ impl<P: Promise> ScheduleBuilder<P> {
         self
     }
 
+    /// Calls `callback` when a slot is given up, or when the schedule becomes overdue. Default: none.
+    ///
+    /// Of all replicas, only the one that records the [`Failure`] in the ledger calls its callback, so give them all the same.
+    /// If that replica crashes right then, the call is lost. An overdue schedule is reported once until it has caught up,
+    /// and only while a replica runs and reaches the store. Manual runs are not reported.
+    ///
+    /// The callback runs as a task of its own, without the lease. [`Schedule::drain`] and [`run_slot`](Self::run_slot) wait
+    /// for it, so give it a timeout. [`Schedule::stop`] waits for at most its `within`.
+    pub fn on_failure<F, Fut>(mut self, callback: F) -> Self
+    where
+        F: Fn(Failure) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = ()> + Send + 'static,
+    {
+        self.on_failure = Some(FailureHook::new(callback));
+        self
+    }
+
+    /// Checks all settings as [`run`](Self::run) does, without starting anything or asking the store.
+    ///
+    /// # Errors
+    /// [`ScheduleError`] for a setting that cannot work.
+    pub fn check(&self) -> Result<(), ScheduleError> {
+        self.checked_timetable()?;
+        self.check_options().map(drop)
+    }
+
     fn new(node: Node, name: Result<LeaseName, NameError>, promise: P) -> Self {
         Self {
             node,
@@ -150,6 +185,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             retry_pause: None,
             wait: None,
             jitter: JITTER,
+            on_failure: None,
             led_by: None,
             options: LeaseOptions::default(),
         }
@@ -174,14 +210,7 @@ impl<P: Promise> ScheduleBuilder<P> {
         Fut: Future<Output = Result<P::Done, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let timetable = match &self.timetable {
-            Some(timetable) => timetable.clone(),
-            None => return Err(ScheduleError::NoSlots { name: self.checked_name()? }),
-        };
-        let timetable = timetable.map_err(|why| match self.checked_name() {
-            Ok(name) => ScheduleError::Timetable { name, why },
-            Err(error) => error,
-        })?;
+        let timetable = self.checked_timetable()?;
         let now = Slot::at(self.node.context().wall_clock.time());
         let settings = Arc::new(self.settings(timetable, now, job)?);
         telemetry::timetable_read(&settings.name, &settings.definition().timetable, now);
@@ -217,6 +246,28 @@ impl<P: Promise> ScheduleBuilder<P> {
         Ok(self.name.clone().map_err(ConfigError::from)?)
     }
 
+    fn checked_timetable(&self) -> Result<Timetable, ScheduleError> {
+        let name = self.checked_name()?;
+        match self.timetable.clone() {
+            Some(timetable) => timetable.map_err(|why| ScheduleError::Timetable { name, why }),
+            None => Err(ScheduleError::NoSlots { name }),
+        }
+    }
+
+    /// Checks all settings but the timetable, and returns the name.
+    fn check_options(&self) -> Result<LeaseName, ScheduleError> {
+        let name = self.checked_name()?;
+        // The name of the last lane is the longest, and must be valid too.
+        lease_name(&name, self.overlap.lanes() - 1).map_err(ConfigError::from)?;
+        if let Missed::CatchUp { max, .. } = self.missed
+            && !(1..=MOST_CAUGHT_UP).contains(&max)
+        {
+            return Err(ScheduleError::CatchUp { name, max });
+        }
+        self.options.settings(self.node.context())?;
+        Ok(name)
+    }
+
     /// Checks the settings and combines them. Slots up to `since` do not belong to this schedule.
     pub(super) fn settings<F, Fut, E>(
         &self,
@@ -229,16 +280,7 @@ impl<P: Promise> ScheduleBuilder<P> {
         Fut: Future<Output = Result<P::Done, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let name = self.checked_name()?;
-        // The name of the last lane is the longest, and must be valid too.
-        lease_name(&name, self.overlap.lanes() - 1).map_err(ConfigError::from)?;
-        if let Missed::CatchUp { max, .. } = self.missed
-            && !(1..=MOST_CAUGHT_UP).contains(&max)
-        {
-            return Err(ScheduleError::CatchUp { name, max });
-        }
-        let ctx = self.node.context().clone();
-        self.options.settings(&ctx)?;
+        let (name, ctx) = (self.check_options()?, self.node.context().clone());
         let definition = Definition {
             revision: self.revision,
             timetable,
@@ -260,6 +302,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             job,
             first: Ledger::new(definition, since),
             retry_pause: self.retry_pause,
+            on_failure: self.on_failure.clone(),
             ending: watch::Sender::new(false),
             newest: None.into(),
         })

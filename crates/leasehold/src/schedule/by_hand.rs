@@ -98,7 +98,7 @@ async fn run(
     };
     let (begun, ledger) = settings.ask(Verb::WriteSchedule, settings.change(None, Some(term), begin)).await?;
     let occasion = if again.is_some() { Occasion::Backfill } else { Occasion::ByHand };
-    let outcome = run_job(settings, begun, occasion, term).await;
+    let (outcome, output) = run_job(settings, begun, occasion, term).await;
     let is_done = outcome == SlotOutcome::Done;
     let is_open = again.is_some() && !is_done && ledger.ledger.runs.iter().any(|run| run.slot == begun.slot);
     let report = SlotReport { slot: begun.slot, attempt: 1, outcome: outcome.clone(), is_open };
@@ -106,6 +106,7 @@ async fn run(
     let author = Settings::author(0, term, settings.now());
     let finish = |ledger: &mut Ledger, _| {
         ledger.finish_by_hand(&author, begun.slot, outcome.clone());
+        ledger.keep_output(&author, begun.slot, &output);
         if again.is_some() && is_done {
             ledger.settle(&author, begun);
         }

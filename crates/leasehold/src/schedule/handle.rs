@@ -4,7 +4,7 @@ use super::{ScheduleError, actor::ScheduleMsg, settings::Settings};
 use crate::{lease_options::LeaseOptions, node::Node, stopped::Stopped};
 use leasehold_core::{
     LeaseName, Verb,
-    schedule::{Definition, Ledger, PastRun, Paused, Slot, SlotReport},
+    schedule::{Definition, FailedAttempt, Ledger, PastRun, Paused, Slot, SlotReport},
 };
 use ractor::ActorRef;
 use std::{sync::Arc, time::Duration};
@@ -58,6 +58,19 @@ impl Schedule {
     /// [`ScheduleError::Store`]
     pub async fn past(&self) -> Result<Vec<PastRun>, ScheduleError> {
         Ok(self.ledger().await?.finished().cloned().collect())
+    }
+
+    /// The attempts that failed or crashed, of open slots and of the [latest runs](Self::past), with the last one first.
+    ///
+    /// A ledger has 4 KiB. That is enough for ten runs, the five attempts of one slot, and the latest
+    /// [output](super::Run::keep_output). Older attempts and output are kept while there is room. A replica older than 0.1.4
+    /// may drop them when it records a run.
+    ///
+    /// # Errors
+    /// [`ScheduleError::Store`]
+    pub async fn failed_attempts(&self) -> Result<Vec<FailedAttempt>, ScheduleError> {
+        let ledger = self.ledger().await?;
+        Ok(ledger.past.iter().flat_map(|run| ledger.failed_attempts(run)).collect())
     }
 
     /// Why the schedule is paused, if it is.
@@ -114,7 +127,21 @@ impl Schedule {
     /// recorded. The jobs are not asked to stop, and their leases are renewed. For a limit, give this a timeout, and then
     /// call [`stop`](Self::stop).
     pub async fn drain(&self) {
-        self.send(ScheduleMsg::Drain);
+        self.send_and_wait(ScheduleMsg::Drain).await;
+    }
+
+    /// Like [`drain`](Self::drain), for a job that is removed on purpose, such as by a new configuration.
+    ///
+    /// Replicas that still have the schedule go on. If none has, the schedule is not overdue, and a replica that starts it
+    /// again does not run the slots in between. A slot that waits for a retry stays open.
+    ///
+    /// This is recorded in the ledger. If the store fails, a warning is logged, and the slots count as missed.
+    pub async fn retire(&self) {
+        self.send_and_wait(ScheduleMsg::Retire).await;
+    }
+
+    async fn send_and_wait(&self, message: ScheduleMsg) {
+        self.send(message);
         if let Some(actor) = &self.actor {
             let _ = actor.get_cell().wait(None).await;
         }

@@ -38,19 +38,29 @@ impl<P: Promise> ScheduleBuilder<P> {
     {
         let settings = Arc::new(self.settings(Timetable::external(), slot.plus(-1), job)?);
         let name = settings.name.clone();
-        if let Some(Ok(timetable)) = self.timetable {
+        if let Some(Ok(timetable)) = self.timetable.clone() {
             return Err(ScheduleError::HasTimetable { name, timetable });
         }
         let ahead = slot.until(settings.ctx.wall_clock.time());
         if ahead > MAX_AHEAD {
             return Err(ScheduleError::Early { name, slot, ahead });
         }
+        let decided = self.decide_slot(&settings, slot).await;
+        settings.join_hook().await;
+        decided
+    }
+
+    async fn decide_slot(
+        self,
+        settings: &Arc<Settings>,
+        slot: Slot,
+    ) -> Result<Option<SlotOutcome>, ScheduleError> {
         let (mut outcome, mut failures) = (None, 0);
         loop {
-            if is_settled(&settings, slot).await {
+            if is_settled(settings, slot).await {
                 return Ok(outcome);
             }
-            let lease = Lease::with(self.node.clone(), name.clone(), self.options.clone());
+            let lease = Lease::with(self.node.clone(), settings.name.clone(), self.options.clone());
             let of = settings.clone();
             let work = move |term| async move { Ok::<_, Infallible>(claim_and_run(&of, slot, &term).await) };
             let held = self.wait.into_iter().fold(lease, Lease::wait).hold(work).await;

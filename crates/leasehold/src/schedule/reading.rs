@@ -1,18 +1,19 @@
-//! Reading the ledger of a schedule, and keeping the right definition in it.
+//! What a replica changes in the ledger without a lease: the definition, retirement, and the report of an overdue slot.
 
-use super::{roster::is_abandoned, settings::Settings};
+use super::{Failure, roster, settings::Settings};
 use crate::observe::telemetry;
 use leasehold_core::{
     StoreError, Verb,
-    schedule::{Definition, LATE, Ledger, Slot, StoredLedger},
+    schedule::{Definition, LATE, Ledger, Slot, SlotReport, StoredLedger},
 };
+use std::sync::Arc;
 
 /// The result of reading the ledger.
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub(super) ledger: StoredLedger,
-    /// Whether this replica's definition has replaced another.
-    pub(super) has_displaced: bool,
+    /// The definition that this replica's has replaced.
+    pub(super) displaced: Option<Definition>,
     /// Whether another definition is in force, and all its replicas are gone.
     pub(super) is_abandoned: bool,
 }
@@ -25,29 +26,76 @@ pub(super) async fn read_ledger(
 ) -> Result<Reading, StoreError> {
     let ours = settings.definition();
     let abandoned = match suspect {
-        Some(theirs) if is_abandoned(settings, &theirs).await => Some(theirs),
+        Some(theirs) if roster::is_abandoned(settings, &theirs).await => Some(theirs),
         _ => None,
     };
-    let decide = |ledger: &mut Ledger, now: Slot| {
-        let theirs = ledger.definition.clone();
-        if abandoned.as_ref() == Some(&theirs) {
-            // The slot at which this replica found it out is still run.
-            let recent = now.plus(-LATE.as_secs().cast_signed()).max(ledger.through);
-            let from = ours.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1));
-            (Some(theirs), ledger.redefine(ours, from))
-        } else if ours.revision > theirs.revision
-            || (is_first && ours.revision == theirs.revision && *ours != theirs)
-        {
-            (Some(theirs), ledger.redefine(ours, now))
-        } else {
-            (None, ledger.sweep(now))
+    // Only a first read that finds the schedule retired needs to know this.
+    let mut has_peers = None;
+    let ((displaced, overdue), ledger) = loop {
+        let decide = |ledger: &mut Ledger, now: Slot| {
+            let mut reports = match has_peers {
+                // The mark may be this replica's own.
+                _ if *settings.ending.borrow() => return (Some((None, None)), Vec::new()),
+                None if is_first && ledger.retired_at().is_some() => return (None, Vec::new()),
+                None => ledger.reinstate(None),
+                // A peer that has not seen the mark yet may be about to run a recent slot.
+                Some(true) => ledger.reinstate(Some(now.plus(-LATE.as_secs().cast_signed()))),
+                Some(false) => ledger.reinstate(Some(now)),
+            };
+            let (displaced, skipped) = define(ledger, ours, is_first, abandoned.as_ref(), now);
+            reports.extend(skipped);
+            let hook = settings.on_failure.as_ref();
+            let overdue = hook.and_then(|_| ledger.report_overdue(&settings.ctx.replica, now));
+            (Some((displaced, overdue)), reports)
+        };
+        match settings.ask(Verb::ReadSchedule, settings.change(None, None, decide)).await? {
+            (Some(decided), ledger) => break (decided, ledger),
+            (None, retired) => {
+                has_peers = Some(roster::may_have_replicas(settings, &retired.ledger.definition).await);
+            }
         }
     };
-    let (displaced, ledger) = settings.ask(Verb::ReadSchedule, settings.change(None, None, decide)).await?;
+    if let Some(slot) = overdue {
+        settings.report_failure(Failure::Overdue { slot });
+    }
     if let Some(before) = &displaced {
         telemetry::schedule_differs(&settings.name, ours, before, true);
     }
     let in_force = &ledger.ledger.definition;
-    let is_abandoned = in_force != ours && is_abandoned(settings, in_force).await;
-    Ok(Reading { ledger, has_displaced: displaced.is_some(), is_abandoned })
+    let is_abandoned = in_force != ours && roster::is_abandoned(settings, in_force).await;
+    Ok(Reading { ledger, displaced, is_abandoned })
+}
+
+/// Puts this replica's definition in force, if it has priority. Returns the one that it has replaced.
+fn define(
+    ledger: &mut Ledger,
+    ours: &Definition,
+    is_first: bool,
+    abandoned: Option<&Definition>,
+    now: Slot,
+) -> (Option<Definition>, Vec<SlotReport>) {
+    let theirs = ledger.definition.clone();
+    if abandoned == Some(&theirs) {
+        // The slot at which this replica found it out is still run.
+        let recent = now.plus(-LATE.as_secs().cast_signed()).max(ledger.through);
+        let from = ours.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1));
+        (Some(theirs), ledger.redefine(ours, from))
+    } else if ours.revision > theirs.revision
+        || (is_first && ours.revision == theirs.revision && *ours != theirs)
+    {
+        (Some(theirs), ledger.redefine(ours, now))
+    } else {
+        (None, ledger.sweep(now))
+    }
+}
+
+/// Marks the schedule as retired, and notifies its other replicas, which remove the mark.
+pub(super) async fn retire(settings: Arc<Settings>) {
+    let mark = |ledger: &mut Ledger, now| (ledger.retire(&settings.ctx.replica, now), Vec::new());
+    match settings.ask(Verb::WriteSchedule, settings.change(None, None, mark)).await {
+        Ok(((), stored)) => roster::notify(&settings, &stored.ledger.definition).await,
+        Err(error) => {
+            tracing::warn!(schedule = %settings.name, %error, "the removal of the schedule was not recorded, so its slots count as missed");
+        }
+    }
 }

@@ -3,17 +3,28 @@
 //! Each replica is a candidate on a roster that is named after its definition. One whose definition can displace others also leaves a
 //! marker there, which outlives it. A marker without candidates means that the definition is abandoned. An empty roster means nothing:
 //! the store may have lost it, or the replicas are of a version that does not enter.
+//!
+//! The roster also says whom to notify of a change, because a replica that waits for a distant slot reads the ledger seldom.
 
 use super::settings::Settings;
-use crate::presence::{Marker, Refresh, RosterEntry};
-use leasehold_core::{AttemptId, Candidacy, LeaseName, schedule::Definition};
-use std::time::Duration;
+use crate::{
+    client::messenger::MessengerMsg,
+    context::Context,
+    presence::{Marker, Refresh, RosterEntry},
+    support::{reply::Callback, seed},
+};
+use futures_util::future::join_all;
+use leasehold_core::{AttemptId, Candidacy, LeaseName, Message, TraceContext, schedule::Definition};
+use std::{collections::BTreeSet, time::Duration};
 
 /// The first and the longest ttl of an entry. It doubles with each announcement, so a canary that is killed soon is soon
 /// forgotten, and a settled replica costs next to nothing.
 const TTLS: (Duration, Duration) = (Duration::from_secs(10), Duration::from_hours(4));
 /// How long a replica that stops waits for the store to remove its entry.
 pub(super) const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The kind of the message that asks a replica to read the ledger. It is about the roster, and has no body.
+const LEDGER_CHANGED: &str = "ledger-changed";
 
 /// The name of a definition's roster, by FNV-1a, which is the same in every build.
 fn roster(schedule: &LeaseName, definition: &Definition) -> Option<LeaseName> {
@@ -36,4 +47,57 @@ pub(super) fn enter(settings: &Settings, has_displaced: bool) -> Option<RosterEn
 pub(super) async fn is_abandoned(settings: &Settings, definition: &Definition) -> bool {
     let Some(name) = roster(&settings.name, definition) else { return false };
     settings.ctx.store.candidates(&name).await.is_ok_and(|roster| Marker::is_alone(&roster))
+}
+
+/// The roster of a definition, without its marker.
+async fn replicas(settings: &Settings, definition: &Definition) -> Option<Vec<Candidacy>> {
+    let mut roster = settings.ctx.store.candidates(&roster(&settings.name, definition)?).await.ok()?;
+    roster.retain(|entry| entry.priority == 0);
+    Some(roster)
+}
+
+/// Whether a replica with this definition may be alive.
+pub(super) async fn may_have_replicas(settings: &Settings, definition: &Definition) -> bool {
+    replicas(settings, definition).await.is_none_or(|replicas| !replicas.is_empty())
+}
+
+/// Asks the replicas with this definition to read the ledger. Messages may be lost.
+pub(super) async fn notify(settings: &Settings, definition: &Definition) {
+    let entries = replicas(settings, definition).await.unwrap_or_default();
+    let Some(first) = entries.first() else { return };
+    let message = Message {
+        from: settings.ctx.replica.clone(),
+        lease: first.name.clone(),
+        kind: LEDGER_CHANGED.into(),
+        body: [].into(),
+        trace: TraceContext::default(),
+    };
+    let receivers: BTreeSet<_> = entries.iter().map(|entry| &entry.replica).collect();
+    join_all(receivers.into_iter().map(|to| settings.ctx.store.send(to, &message))).await;
+}
+
+/// Receives the messages of [`notify`] until it is dropped.
+pub(super) struct Subscription {
+    ctx: Context,
+    name: LeaseName,
+    id: u64,
+}
+
+impl Subscription {
+    pub(super) fn start(settings: &Settings, on_change: impl Fn() + Send + Sync + 'static) -> Option<Self> {
+        let (name, id) = (roster(&settings.name, settings.definition())?, seed::fresh());
+        let reader = Callback::new(move |message: Message| {
+            if &*message.kind == LEDGER_CHANGED {
+                on_change();
+            }
+        });
+        let _ = settings.ctx.messenger.cast(MessengerMsg::Subscribe { name: name.clone(), id, reader });
+        Some(Self { ctx: settings.ctx.clone(), name, id })
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        let _ = self.ctx.messenger.cast(MessengerMsg::Unsubscribe { name: self.name.clone(), id: self.id });
+    }
 }

@@ -5,7 +5,11 @@ use leasehold_core::{
     Fence, Mark, NameError,
     schedule::{Slot, SlotId},
 };
-use std::time::Duration;
+use std::{
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 /// One attempt to run a slot.
 #[derive(Debug, Clone)]
@@ -16,6 +20,24 @@ pub struct Run {
     pub(super) attempt: u32,
     pub(super) late: Duration,
     pub(super) occasion: Occasion,
+    pub(super) output: Output,
+}
+
+/// The output that a job asks to keep. Clones share it.
+#[derive(Clone, Default)]
+pub(super) struct Output(Arc<Mutex<String>>);
+
+impl Output {
+    pub(super) fn replace(&self, text: String) -> String {
+        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), text)
+    }
+}
+
+/// Hides the text, which may contain secrets.
+impl fmt::Debug for Output {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Output")
+    }
 }
 
 /// Why a slot runs now.
@@ -89,6 +111,14 @@ impl Run {
     /// [`NameError`] if `resource` is not a valid name.
     pub fn mark(&self, resource: impl AsRef<str>) -> Result<Mark, NameError> {
         Mark::new(resource, self.term.name())
+    }
+
+    /// Keeps a text, such as the last lines of a log, in the ledger if this attempt fails. A later call replaces it.
+    ///
+    /// At most the last [1 KiB](super::FailedAttempt::MAX_OUTPUT_BYTES) is kept, and less if the ledger is full. Anyone who
+    /// can read the store can read it, so leave secrets out.
+    pub fn keep_output(&self, text: impl Into<String>) {
+        self.output.replace(text.into());
     }
 
     /// The fields of its span.

@@ -1,6 +1,9 @@
 //! What all runs of a schedule share on one replica, and their only way to the ledger.
 
-use super::job::Job;
+use super::{
+    failure::{Failure, FailureHook},
+    job::Job,
+};
 use crate::{
     context::Context,
     observe::{event::Happening, telemetry},
@@ -31,6 +34,7 @@ pub(super) struct Settings {
     /// The initial ledger, with this replica's definition.
     pub(super) first: Ledger,
     pub(super) retry_pause: Option<Duration>,
+    pub(super) on_failure: Option<FailureHook>,
     /// Set once this replica begins no more slots.
     pub(super) ending: watch::Sender<bool>,
     /// The newest ledger that was seen. It replaces one that the store has lost.
@@ -81,6 +85,9 @@ impl Settings {
         let decide = |ledger: &mut Ledger| {
             let (before, now) = (ledger.clone(), self.now());
             let (answer, reports) = decide(ledger, now);
+            if let Some(term) = term {
+                ledger.attribute_crashes(&reports, term.predecessor());
+            }
             (answer, reports, before.skipped_range(ledger, now))
         };
         let changing = Box::pin(change(&**self.ctx.store.shared(), &self.name, known, begin, decide));
@@ -92,8 +99,24 @@ impl Settings {
         if let Some(range) = range {
             self.ctx.events.emit(&self.name, term.map(Term::fence), Happening::SlotsSkipped(range));
         }
+        for failure in reports.iter().filter_map(|report| Failure::of(report, &stored.ledger)) {
+            self.report_failure(failure);
+        }
         self.report(reports, term);
         Ok((answer, stored))
+    }
+
+    pub(super) fn report_failure(&self, failure: Failure) {
+        if let Some(hook) = &self.on_failure {
+            hook.call(failure, &self.ctx.app);
+        }
+    }
+
+    /// Waits until the calls of `on_failure` have returned.
+    pub(super) async fn join_hook(&self) {
+        if let Some(hook) = &self.on_failure {
+            hook.join().await;
+        }
     }
 
     fn newest(&self) -> MutexGuard<'_, Option<Arc<Ledger>>> {

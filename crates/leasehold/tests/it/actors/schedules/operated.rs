@@ -117,3 +117,66 @@ async fn a_drain_lets_the_job_finish_undisturbed_and_begins_nothing() {
     sleep(MINUTE * 5).await;
     assert_eq!(reports(&log).len(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_waits_for_a_distant_slot_follows_a_new_definition_at_once() {
+    let (stage, runs) = (Stage::new(), Runs::default());
+    let (a, b) = (stage.node("a").await, stage.node("b").await);
+    let _waiting = minutely(&a, AtMostOnce).cron("0 2 1 6 *", "UTC").run(runs.job(MS)).await.unwrap();
+    sleep(SECOND).await;
+    // As a replica that crashes, it stays on the roster of its definition, here until after the first slot.
+    stage.faults.always(Verb::Withdraw, Fault::Error(StoreErrorKind::Unreachable));
+    let newer = minutely(&b, AtMostOnce).revision(1).run(runs.job(MS)).await.unwrap();
+    sleep(SECOND * 50).await;
+    let _ = newer.stop(SECOND).await;
+    sleep(SECOND * 10).await;
+    assert_eq!(runs.all(), [(1, "a".to_owned(), 1)]);
+}
+
+/// Two replicas drop the job at different times, and one takes it up again soon after a slot.
+#[tokio::test(start_paused = true)]
+async fn slots_that_pass_while_a_schedule_is_retired_are_not_missed() {
+    let (stage, runs) = (Stage::new(), Runs::default());
+    let ((a, log), b) = (stage.told("a").await, stage.node("b").await);
+    let first = minutely(&a, AtMostOnce).run(runs.job(MS)).await.unwrap();
+    let second = minutely(&b, AtMostOnce).run(runs.job(MS)).await.unwrap();
+    sleep(SECOND).await;
+    first.retire().await;
+    sleep(MINUTE * 2).await;
+    second.retire().await;
+    sleep(MINUTE * 2_000).await;
+    let _again = minutely(&a, AtMostOnce).run(runs.job(MS)).await.unwrap();
+    sleep(MINUTE).await;
+    assert_eq!(runs.slots(), [1, 2, 2_003]);
+    assert_eq!(reports(&log), [(2_003, "done")]);
+    assert!(!log.all().iter().any(|(_, event)| matches!(event.what, Happening::SlotsSkipped(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_moved_to_another_replica_still_makes_up_for_an_outage() {
+    let (stage, runs) = (Stage::new(), Runs::default());
+    let (a, b) = (stage.node("a").await, stage.node("b").await);
+    let leaving = minutely(&a, AtMostOnce).run(runs.job(MS)).await.unwrap();
+    let staying = minutely(&b, AtMostOnce).run(runs.job(MS)).await.unwrap();
+    sleep(SECOND).await;
+    leaving.retire().await;
+    sleep(SECOND * 5).await;
+    staying.drain().await;
+    sleep(MINUTE * 3).await;
+    let _restarted = minutely(&b, AtMostOnce).run(runs.job(MS)).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(runs.slots(), [3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_stays_retired_after_its_last_job_has_skipped_slots() {
+    let (stage, runs) = (Stage::new(), Runs::default());
+    let node = stage.node("a").await;
+    let schedule = minutely(&node, AtMostOnce).run(runs.job(SECOND * 150)).await.unwrap();
+    sleep(MINUTE + SECOND).await;
+    schedule.retire().await;
+    sleep(MINUTE * 5).await;
+    let _again = minutely(&node, AtMostOnce).run(runs.job(MS)).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(runs.slots(), [1]);
+}

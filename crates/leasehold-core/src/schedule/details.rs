@@ -1,0 +1,149 @@
+//! What a ledger keeps beside its finished runs: earlier attempts, their output, and two marks.
+//!
+//! Release 0.1.0 refuses a ledger with an unknown field. So all of this is stored in the list `past`, in forms that every release
+//! reads, and after the entries that they expect there. An earlier release may drop any of it when it records a run.
+//!
+//! | in `past` | meaning |
+//! |---|---|
+//! | a failed or crashed entry after another entry of the same slot | an earlier attempt |
+//! | a reason that continues after the line `--- output ---` | the output of that attempt |
+//! | the outcome `{"skipped":"paused"}` | the schedule was retired at this time |
+//! | the outcome `{"skipped":"overlap"}` | this slot was reported as overdue |
+
+use super::{FailedAttempt, PastRun, Skipped, Slot, SlotOutcome};
+use crate::ReplicaId;
+use std::{collections::VecDeque, sync::Arc};
+
+const OUTPUT_SEPARATOR: &str = "\n--- output ---\n";
+/// The most earlier attempts that are kept, of all slots together. More would never fit.
+const MAX_EARLIER: usize = 24;
+/// This many earlier attempts have priority over the latest output: those of one slot, by default.
+const PREFERRED_EARLIER: usize = 4;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Details {
+    /// Failed attempts that a later one of the same slot has replaced in `past`, the last one first.
+    earlier: Vec<PastRun>,
+    /// The output of failed attempts, the last one first.
+    outputs: Vec<(PastRun, Arc<str>)>,
+    retired: Option<PastRun>,
+    overdue: Option<PastRun>,
+}
+
+impl Details {
+    pub(super) const NONE: Self =
+        Self { earlier: Vec::new(), outputs: Vec::new(), retired: None, overdue: None };
+
+    /// Takes the details out of a stored list, which then has one entry for each run.
+    pub(super) fn take_from(past: &mut VecDeque<PastRun>) -> Self {
+        let mut details = Self::NONE;
+        for mut run in std::mem::take(past) {
+            if let SlotOutcome::Failed(text) = run.outcome.clone()
+                && let Some((reason, output)) = text.split_once(OUTPUT_SEPARATOR)
+            {
+                run.outcome = SlotOutcome::Failed(reason.into());
+                details.outputs.push((run.clone(), output.into()));
+            }
+            match run.outcome {
+                SlotOutcome::Skipped(Skipped::Paused) => details.retired = Some(run),
+                SlotOutcome::Skipped(Skipped::Overlap) => details.overdue = Some(run),
+                _ if run.has_failed() && past.iter().any(|later| later.is_same_slot(&run)) => {
+                    details.earlier.push(run);
+                }
+                _ => past.push_back(run),
+            }
+        }
+        details.outputs.sort_by_key(|(run, _)| std::cmp::Reverse((run.ended, run.fence)));
+        details
+    }
+
+    /// The list to store: the reverse of [`take_from`](Self::take_from).
+    pub(super) fn merged_with(&self, past: &VecDeque<PastRun>) -> VecDeque<PastRun> {
+        let with_output = |run: &PastRun| match (&run.outcome, self.output_of(run)) {
+            (SlotOutcome::Failed(reason), Some(output)) => {
+                let outcome = SlotOutcome::Failed(format!("{reason}{OUTPUT_SEPARATOR}{output}").into());
+                PastRun { outcome, ..run.clone() }
+            }
+            _ => run.clone(),
+        };
+        // Without the entry of its slot, an earlier attempt would be read as a finished run.
+        let earlier = self.earlier.iter().filter(|run| past.iter().any(|later| later.is_same_slot(run)));
+        past.iter().chain(earlier).chain(&self.retired).chain(&self.overdue).map(with_output).collect()
+    }
+
+    /// Drops the least useful attempt or output. Returns false if none is left.
+    pub(super) fn shrink(&mut self) -> bool {
+        match &mut self.outputs[..] {
+            [_, _, ..] => _ = self.outputs.pop(),
+            [(_, output)] if self.earlier.len() <= PREFERRED_EARLIER => {
+                *output = tail(output, output.len().saturating_sub(128)).into();
+                self.outputs.retain(|(_, output)| !output.is_empty());
+            }
+            _ => return self.earlier.pop().is_some(),
+        }
+        true
+    }
+
+    /// Keeps an entry that a later attempt replaces in `past`.
+    pub(super) fn add_earlier(&mut self, run: PastRun) {
+        if run.has_failed() {
+            self.earlier.insert(0, run);
+            self.earlier.truncate(MAX_EARLIER);
+        }
+    }
+
+    pub(super) fn earlier_mut(&mut self) -> &mut [PastRun] {
+        &mut self.earlier
+    }
+
+    pub(super) fn add_output(&mut self, run: &PastRun, output: &str) {
+        let output = tail(output, FailedAttempt::MAX_OUTPUT_BYTES);
+        if !output.is_empty() && self.output_of(run).is_none() {
+            self.outputs.insert(0, (run.clone(), output.into()));
+        }
+    }
+
+    fn output_of(&self, run: &PastRun) -> Option<&Arc<str>> {
+        self.outputs.iter().find(|(of, _)| of == run).map(|(_, output)| output)
+    }
+
+    /// Drops the attempts and outputs of runs that are no longer in `past`.
+    pub(super) fn retain(&mut self, past: &VecDeque<PastRun>) {
+        self.earlier.retain(|run| past.iter().any(|later| later.is_same_slot(run)));
+        self.outputs.retain(|(run, _)| past.contains(run) || self.earlier.contains(run));
+    }
+
+    /// The failed attempts of the run that has this entry in `past`, the last one first.
+    pub(super) fn failed_attempts(&self, last: &PastRun) -> Vec<FailedAttempt> {
+        let earlier = self.earlier.iter().filter(|run| run.is_same_slot(last));
+        let mut runs: Vec<_> = Some(last).filter(|run| run.has_failed()).into_iter().chain(earlier).collect();
+        // A slot that is closed without a further attempt has two entries with one fence. The older one has the cause.
+        if matches!(runs[..], [closing, cause, ..] if closing.fence == cause.fence) {
+            runs.remove(0);
+        }
+        let attempt =
+            |run: &PastRun| FailedAttempt { run: run.clone(), output: self.output_of(run).cloned() };
+        runs.into_iter().map(attempt).collect()
+    }
+
+    pub(super) fn retired(&self) -> Option<Slot> {
+        self.retired.as_ref().map(|mark| mark.slot)
+    }
+
+    pub(super) fn set_retired(&mut self, mark: Option<(Slot, &ReplicaId)>) {
+        self.retired = mark.map(|(at, by)| PastRun::skipped(at, Skipped::Paused, by, at));
+    }
+
+    pub(super) fn overdue(&self) -> Option<Slot> {
+        self.overdue.as_ref().map(|mark| mark.slot)
+    }
+
+    pub(super) fn set_overdue(&mut self, mark: Option<(Slot, &ReplicaId)>) {
+        self.overdue = mark.map(|(slot, by)| PastRun::skipped(slot, Skipped::Overlap, by, slot));
+    }
+}
+
+/// The last `bytes` bytes of a text, or fewer, so that no character is cut.
+fn tail(text: &str, bytes: usize) -> &str {
+    &text[text.ceil_char_boundary(text.len().saturating_sub(bytes))..]
+}

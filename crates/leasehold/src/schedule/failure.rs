@@ -1,0 +1,83 @@
+//! The callback for slots that are given up or overdue.
+
+use futures_util::{FutureExt, future::BoxFuture};
+use leasehold_core::schedule::{Ledger, PastRun, Slot, SlotOutcome, SlotReport};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+use tokio::task::JoinSet;
+
+/// Why [`on_failure`](super::ScheduleBuilder::on_failure) is called.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Failure {
+    /// A slot has not succeeded, and is not tried again.
+    #[non_exhaustive]
+    GivenUp {
+        /// The slot and its last attempt, which failed, crashed, or was interrupted with [`AtMostOnce`](super::AtMostOnce).
+        run: PastRun,
+        /// What that attempt passed to [`Run::keep_output`](super::Run::keep_output).
+        output: Option<Arc<str>>,
+    },
+    /// A slot or a retry should have begun more than a minute ago, or a run has outlasted the next slot by a minute.
+    #[non_exhaustive]
+    Overdue {
+        /// The oldest slot without an outcome.
+        slot: Slot,
+    },
+}
+
+impl Failure {
+    /// The failure that a report announces, if any. `ledger` is the result of the change that made the report.
+    pub(super) fn of(report: &SlotReport, ledger: &Ledger) -> Option<Self> {
+        if report.is_open || matches!(report.outcome, SlotOutcome::Done | SlotOutcome::Skipped(_)) {
+            return None;
+        }
+        let last = ledger.past.iter().find(|run| run.slot == report.slot && !run.is_manual())?;
+        let failed = ledger.failed_attempts(last).into_iter().find(|attempt| attempt.run.fence == last.fence);
+        Some(match failed {
+            Some(attempt) => Self::GivenUp { run: attempt.run, output: attempt.output },
+            None => Self::GivenUp { run: last.clone(), output: None },
+        })
+    }
+}
+
+/// The callback, and its calls in progress. Dropping the last clone aborts them.
+#[derive(Clone)]
+pub(super) struct FailureHook {
+    callback: Arc<dyn Fn(Failure) -> BoxFuture<'static, ()> + Send + Sync>,
+    calls: Arc<Mutex<JoinSet<()>>>,
+}
+
+impl FailureHook {
+    pub(super) fn new<Fut>(callback: impl Fn(Failure) -> Fut + Send + Sync + 'static) -> Self
+    where
+        Fut: Future<Output = ()> + Send + 'static,
+    {
+        Self { callback: Arc::new(move |failure| callback(failure).boxed()), calls: Arc::default() }
+    }
+
+    /// Calls it in a task of its own, so that a slow or panicking callback delays no slot.
+    pub(super) fn call(&self, failure: Failure, runtime: &tokio::runtime::Handle) {
+        let (callback, mut calls) = (self.callback.clone(), self.calls());
+        while calls.try_join_next().is_some() {}
+        calls.spawn_on(async move { callback(failure).await }, runtime);
+    }
+
+    /// Waits for the calls in progress. Dropping the future aborts them.
+    pub(super) async fn join(&self) {
+        let mut calls = std::mem::take(&mut *self.calls());
+        while calls.join_next().await.is_some() {}
+    }
+
+    fn calls(&self) -> MutexGuard<'_, JoinSet<()>> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for FailureHook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FailureHook")
+    }
+}
