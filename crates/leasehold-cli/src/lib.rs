@@ -6,7 +6,7 @@
 //! * `verbs`: what each verb does. `session`: the store they use. `duty`: the command under a term, with its `notes`.
 //!   `closing`: the end of the node under them. `ancestor`: a lease within itself. `systemd`: what it is told.
 //! * [`background_writer`]: lines that make nobody wait; on it [`say`] (people), [`log`] (operators), [`events`] (programs).
-//! * [`observed`]: traces and metrics, if somebody wants them. [`veil`]: passwords out of the process title.
+//! * [`observed`]: traces and metrics, if somebody wants them. [`title`]: passwords out of the process title.
 //!   `escape`: control characters out of every output.
 //!
 //! Its interface is the command line. What is public here may change with every version.
@@ -29,7 +29,7 @@ mod session;
 pub mod signals;
 pub mod supervise;
 mod systemd;
-pub mod veil;
+pub mod title;
 mod verbs;
 
 use exit::Exit;
@@ -49,9 +49,9 @@ pub fn main() -> ExitCode {
 
 // Here, so that `child` need not know the exit statuses, which are built on it.
 impl child::Guard {
-    /// Is a guard, to the end.
+    /// Runs this process as a guard.
     #[must_use]
-    pub fn stand() -> Exit {
+    pub fn main() -> Exit {
         Self::run();
         Exit::Done
     }
@@ -73,8 +73,8 @@ fn findings(verb: &cli::Verb) -> log::Findings {
 }
 
 fn program() -> Exit {
-    if child::Guard::is_asked_for(std::env::args_os()) {
-        return child::Guard::stand();
+    if child::Guard::is_requested(std::env::args_os()) {
+        return child::Guard::main();
     }
     let mut parsed = match cli::parse(std::env::args_os()) {
         Ok(parsed) => parsed,
@@ -84,7 +84,7 @@ fn program() -> Exit {
         && parsed.store_in_arguments
         && config::redacted(store) != store
     {
-        let error = veil::draw(store);
+        let error = title::hide_password(store);
         say::note(format_args!("the store's password remains visible in the process list: {error}"));
     }
     let common = &parsed.cli.common;

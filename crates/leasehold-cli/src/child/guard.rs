@@ -112,11 +112,11 @@ impl Guard {
 
     /// Whether this process is to be a guard.
     #[must_use]
-    pub fn is_asked_for(mut arguments: impl Iterator<Item = OsString>) -> bool {
+    pub fn is_requested(mut arguments: impl Iterator<Item = OsString>) -> bool {
         arguments.nth(1).is_some_and(|word| word == WORD)
     }
 
-    /// Is a guard, to the end.
+    /// Runs this process as a guard.
     pub(crate) fn run() {
         watchdog::run(std::env::args_os().nth(2).map(PathBuf::from));
     }

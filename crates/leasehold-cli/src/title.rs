@@ -1,14 +1,13 @@
 //! Keeps the password of a store out of the process title.
 //!
-//! The arguments of a process are readable by every user of a host, its environment by its own user only. A store with
-//! a password that stands on the command line is therefore moved to the environment: the program starts itself anew, in
-//! the same process, without that argument.
+//! Every user of a host can read the arguments of a process, but only its own user can read its environment. So if the
+//! command line has a store with a password, the program executes itself again with that store in the environment.
 
 use std::{env, ffi::OsString, os::unix::process::CommandExt, process::Command};
 
-/// Replaces this process by itself with `store` in `LEASEHOLD_STORE`. Returns only if that failed.
+/// Executes this program again, with `store` in `LEASEHOLD_STORE`. Returns only if that fails.
 #[must_use]
-pub fn draw(store: &str) -> std::io::Error {
+pub fn hide_password(store: &str) -> std::io::Error {
     let program = match env::current_exe() {
         Ok(program) => program,
         Err(error) => return error,
@@ -21,7 +20,7 @@ pub fn draw(store: &str) -> std::io::Error {
     again.args(without_store(arguments)).env("LEASEHOLD_STORE", store).exec()
 }
 
-/// Drops `--store URL` and `--store=URL` up to `--`, after which all belongs to the command.
+/// Drops `--store URL` and `--store=URL` up to `--`, after which the arguments belong to the command.
 fn without_store(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut kept = Vec::new();
     let mut arguments = arguments.peekable();
