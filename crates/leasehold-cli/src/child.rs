@@ -12,12 +12,14 @@
 //! What this does not reach: a process that leaves the group on purpose (`setsid`, a daemon, an interactive shell's
 //! jobs) and what runs on other hosts.
 
+mod account;
 mod cause;
 mod ending;
 mod group;
 mod guard;
 mod keeper;
 mod order;
+mod output;
 mod parent_death;
 mod reaper;
 mod start;
@@ -26,11 +28,13 @@ mod suspend;
 mod terminal;
 mod trust;
 
+pub use account::Account;
 pub(crate) use cause::{locate, shown};
 pub use ending::Ended;
 pub use guard::Guard;
 pub use keeper::Keeper;
 pub use order::{Order, Variables};
+pub(crate) use output::{Capture, Tail};
 pub use reaper::Reaper;
 pub use start::SpawnError;
 pub use status::ChildStatus;
@@ -39,6 +43,7 @@ pub use terminal::Terminal;
 
 use group::Group;
 use guard::Guarded;
+use output::Relay;
 use reaper::Life;
 use rustix::process::Signal;
 use std::{sync::Arc, time::Duration};
@@ -59,6 +64,8 @@ pub struct Child {
     terminal: Option<Terminal>,
     /// Ends the group if we are killed or paused.
     guard: Guarded,
+    /// Reads its output, if that is captured.
+    relay: Option<Relay>,
     /// The stops that were reported.
     stops_seen: u64,
     /// The INTs that were passed on; the second one is a KILL.

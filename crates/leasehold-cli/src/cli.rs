@@ -3,16 +3,20 @@
 //! [`parse`] ends with status 64 where clap would say 2. A value that may hold a secret (the store's URL) is never
 //! part of a message, since it is taken as it is and checked later, redacted.
 
+mod crontab;
 pub mod duration;
 mod holding;
+mod output;
 mod schedule;
 mod scheduling;
 mod sharding;
 mod verbs;
 mod waiting;
 
+pub use crontab::Crontab;
 pub use holding::Holding;
-pub use schedule::{ByHand, Crontab, Named, Next, Schedule};
+pub use output::Output;
+pub use schedule::{ByHand, Named, Next, Schedule};
 pub use scheduling::{Draining, MissedWord, OverlapWord, Promise, Promised, When};
 pub use sharding::Sharding;
 pub use verbs::{

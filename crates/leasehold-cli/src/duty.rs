@@ -5,7 +5,9 @@ mod health;
 pub(crate) use health::health_order;
 
 use crate::{
-    child::{Child, ChildStatus, Keeper, Order, Reaper, Terminal},
+    child::{Capture, Child, ChildStatus, Keeper, Order, Reaper, Tail, Terminal},
+    cli::Output,
+    escape,
     events::{Event, Events},
     exit::Exit,
     notes::Notes,
@@ -16,7 +18,10 @@ use crate::{
 };
 use leasehold::{Term, WorkEnd};
 use rustix::process::Signal;
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 /// What is to be done under a lease, and how.
 #[derive(Debug, Clone)]
@@ -34,6 +39,8 @@ pub(crate) struct Duty {
     pub(crate) is_slot: bool,
     /// Its shard, and the number of shards.
     pub(crate) shard: Option<(u32, u32)>,
+    /// Applies to the command of a slot.
+    pub(crate) output: Output,
     pub(crate) passing: Passing,
     pub(crate) reaper: Reaper,
     pub(crate) events: Events,
@@ -71,9 +78,22 @@ impl Duty {
     /// The same for a slot of a schedule, which the command finds in its environment.
     pub(crate) fn of_slot(mut self, run: &leasehold::schedule::Run) -> Self {
         self.is_slot = true;
+        let schedule = run.id().schedule;
+        self.command = self.command.with_capture(Capture {
+            label: self
+                .output
+                .label_output
+                .then(|| format!("{} {} | ", escape::line(schedule.as_str()), run.slot())),
+            tail: self.output.keep_stderr.map(|_| Tail::default()),
+        });
         self.with("LEASEHOLD_SLOT", run.slot().to_string())
             .with("LEASEHOLD_SLOT_SINCE", run.since().to_string())
             .with("LEASEHOLD_ATTEMPT", run.attempt().to_string())
+    }
+
+    /// The last lines of the standard error of a slot's command, after [`perform`](Self::perform), if they are to be kept.
+    pub(crate) fn stderr_tail(&self) -> Option<String> {
+        self.command.stderr_tail()?.text(self.output.keep_stderr?.into())
     }
 
     /// Sets a variable for the command and for its health command.
@@ -107,8 +127,7 @@ impl Duty {
         let trust = term.grant().clone();
         let start = async {
             let keeper = Keeper::of_term(term, &self.reaper);
-            let warn = |error: &std::io::Error| tracing::warn!(%error, "no directory for notes; this term reads and leaves no note");
-            let notes = Notes::open(term, &keeper).await.inspect_err(warn).ok();
+            let notes = self.open_notes(term, &keeper).await;
             let mut command = self.under(term, notes.as_ref(), self.command.clone());
             if let Some(notes) = &notes {
                 command = command.with_scratch(notes.directory());
@@ -186,6 +205,22 @@ impl Duty {
         }
     }
 
+    async fn open_notes(&self, term: &Term, keeper: &Keeper) -> Option<Notes> {
+        // We would read a file that the other user can replace by a link to any of ours.
+        if self.command.other_user().is_some() {
+            return None;
+        }
+        static WARNED: AtomicBool = AtomicBool::new(false);
+        let notes = Notes::open(term, keeper).await;
+        // On a read-only file system, each slot would repeat the warning.
+        if let Err(error) = &notes
+            && !(self.is_slot && WARNED.swap(true, Ordering::Relaxed))
+        {
+            tracing::warn!(%error, "no directory for notes; this term reads and leaves no note");
+        }
+        notes.ok()
+    }
+
     fn not_started(&self, term: &Term) {
         self.events.note_end(term.name(), "not-started", None);
         term.pass_on();
@@ -200,11 +235,13 @@ impl Duty {
 
     /// An order with the environment of the term.
     fn under(&self, term: &Term, notes: Option<&Notes>, order: Order) -> Order {
+        // The address may have a password, which is not for other users.
+        let order =
+            if order.other_user().is_none() { order.with("LEASEHOLD_STORE", &*self.url) } else { order };
         let order = order
             .with("LEASEHOLD_NAME", term.name().as_str())
             .with("LEASEHOLD_FENCE", term.fence().to_string())
             .with("LEASEHOLD_REPLICA", term.replica().as_str())
-            .with("LEASEHOLD_STORE", &*self.url)
             .with("LEASEHOLD_PREDECESSOR", term.predecessor().end_reason().as_str())
             .with("LEASEHOLD_PREDECESSOR_WORK", term.predecessor().work().as_str());
         let order = match self.shard {

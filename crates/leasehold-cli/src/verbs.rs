@@ -22,7 +22,7 @@ mod watch;
 use crate::supervise::Passing;
 use crate::{
     child::{Order, Reaper},
-    cli::{Cli, Fence, Holding, Verb},
+    cli::{Cli, Fence, Holding, Output, Verb},
     duty::{Duty, health_order},
     exit::Exit,
     observed::Observed,
@@ -92,6 +92,7 @@ fn duty(
         at_most_for: None,
         is_slot: false,
         shard: None,
+        output: Output::default(),
         passing,
         reaper: reaper.clone(),
         events: session.events.clone(),

@@ -43,6 +43,9 @@ impl Child {
             keeper.reaper.kill(&group, Some(&keeper)).await;
         }
         let status = self.status().await;
+        if let Some(relay) = self.relay.take() {
+            relay.finish().await;
+        }
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
             if killed || matches!(status, ChildStatus::Signalled(_)) {

@@ -1,5 +1,6 @@
 //! What is to be run, and with which environment.
 
+use super::{Account, Capture, Tail, output::Relay};
 use std::{
     collections::BTreeMap,
     env,
@@ -31,6 +32,8 @@ pub struct Order {
     output_to_stderr: bool,
     /// A directory that goes with it.
     scratch: Option<PathBuf>,
+    user: Option<Arc<Account>>,
+    capture: Capture,
 }
 
 impl Order {
@@ -47,6 +50,8 @@ impl Order {
             apart: false,
             output_to_stderr: false,
             scratch: None,
+            user: None,
+            capture: Capture { label: None, tail: None },
         }
     }
 
@@ -81,13 +86,48 @@ impl Order {
         self.output_to_stderr = true;
     }
 
-    /// Its own input, if it has one. A file, because a pipe would have to be fed while the command runs.
-    pub(super) fn input(&self) -> io::Result<Option<File>> {
-        let Some(input) = &self.input else { return Ok(None) };
-        let mut file = if input.is_empty() { File::open("/dev/null")? } else { tempfile::tempfile()? };
-        file.write_all(input.as_bytes())?;
-        file.rewind()?;
-        Ok(Some(file))
+    /// Runs it as this user, in its home directory, as cron does. Another user than ours inherits almost no variables.
+    #[must_use]
+    pub fn with_user(mut self, user: Option<Arc<Account>>) -> Self {
+        self.user = user;
+        self
+    }
+
+    pub(crate) fn with_capture(mut self, capture: Capture) -> Self {
+        self.capture = capture;
+        self
+    }
+
+    /// Runs the program and arguments of `other` instead, with an empty input. The variables, the user and the label stay.
+    #[must_use]
+    pub fn with_command_of(mut self, other: Self) -> Self {
+        (self.program, self.arguments, self.capture.tail) = (other.program, other.arguments, None);
+        self.with_input("")
+    }
+
+    pub(crate) const fn stderr_tail(&self) -> Option<&Tail> {
+        self.capture.tail.as_ref()
+    }
+
+    /// The user that it runs as, if that is not ours.
+    pub(crate) fn other_user(&self) -> Option<&Arc<Account>> {
+        self.user.as_ref().filter(|user| !user.is_current())
+    }
+
+    /// Gives `command` its own input, and pipes for its output, if it needs them.
+    pub(super) fn connect_streams(&self, command: &mut Command) -> io::Result<Option<Relay>> {
+        match self.input.as_deref() {
+            None => {}
+            Some("") => _ = command.stdin(Stdio::null()),
+            Some(input) => {
+                // A file, because a pipe would have to be fed while the command runs.
+                let mut file = memory_file()?;
+                file.write_all(input.as_bytes())?;
+                file.rewind()?;
+                command.stdin(file);
+            }
+        }
+        Relay::start(&self.capture, self.output_to_stderr, command)
     }
 
     /// Keeps what was inherited of the lease under which this program itself runs: for a command of the same lease.
@@ -141,10 +181,33 @@ impl Order {
                 command.env_remove(name);
             }
         }
+        if self.other_user().is_some() {
+            // Our environment may have credentials.
+            command.env_clear();
+            command
+                .envs(["PATH", "LANG", "TZ"].into_iter().filter_map(|name| Some((name, env::var_os(name)?))));
+        }
         command.envs(
             self.shared.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value)),
         );
+        if let Some(user) = &self.user {
+            let home = self.shared.as_ref().and_then(|shared| shared.get("HOME"));
+            let home = home.map_or(user.home.as_path(), |home| Path::new(&**home));
+            command.env("HOME", home).env("LOGNAME", &user.name).env("USER", &user.name);
+            command.current_dir(if home.is_dir() { home } else { Path::new("/") });
+        }
         command.envs(self.own.iter().map(|(name, value)| (name, value)));
         command
     }
+}
+
+/// A file without a name. On Linux it needs no writable file system.
+fn memory_file() -> io::Result<File> {
+    #[cfg(target_os = "linux")]
+    if let Ok(file) = rustix::fs::memfd_create("leasehold-input", rustix::fs::MemfdFlags::CLOEXEC) {
+        return Ok(file.into());
+    }
+    tempfile::tempfile().map_err(|error| {
+        io::Error::other(format!("no file can be made in {}: {error}", env::temp_dir().display()))
+    })
 }

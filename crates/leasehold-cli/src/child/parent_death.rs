@@ -7,24 +7,28 @@
 //! The kernel ties the death signal to the *thread* that forked, not to its process. Therefore only a
 //! [`Keeper`](super::Keeper) spawns, whose thread outlives the child.
 
-use super::Guard;
+use super::{Account, Guard};
 use nix::sys::signal::{SigHandler, SigSet, Signal as NixSignal, signal};
 use rustix::{
     io::Errno,
     process::{Pid, getpid, getppid},
 };
-use std::{io, os::unix::process::CommandExt, process::Command};
+use std::{io, os::unix::process::CommandExt, process::Command, sync::Arc};
 
 /// Has the child ended by KILL when the thread that spawns it ends, started with no signal blocked, and named to `guard`.
 ///
 /// The child names itself since nobody else can in time: this process may be paused, or killed, while the program already
 /// begins.
 #[allow(unsafe_code, reason = "pre_exec has no safe equivalent; what the closure may do is stated above")]
-pub(super) fn tie(command: &mut Command, guard: Option<Guard>) {
+pub(super) fn tie(command: &mut Command, guard: Option<Guard>, user: Option<Arc<Account>>) {
     let parent = getpid();
     // SAFETY: the closure only makes async-signal-safe system calls, see the module's text.
     unsafe {
         command.pre_exec(move || {
+            // First, because a change of user clears the parent-death signal.
+            if let Some(user) = &user {
+                user.switch_to()?;
+            }
             die_with(parent)?;
             // Ours blocks TTOU, see `signals::prepare`, and the standard library passes it on.
             SigSet::empty().thread_set_mask()?;

@@ -5,7 +5,7 @@
 //! child, so only the main thread does, to which Linux gives orphans. It also does what process 1 of a container must
 //! do. Commands are waited for by their ids. Other children of other threads, such as credential plugins, are left alone.
 
-use super::{ChildStatus, Guard, Keeper, group::Group};
+use super::{ChildStatus, Guard, Keeper, group::Group, output};
 use rustix::{
     io::Errno,
     process::{Pid, WaitOptions, WaitStatus, waitpgid, waitpid},
@@ -145,6 +145,7 @@ impl Reaper {
             self.kill(&group, None).await;
         }
         timeout(LAST_JOBS, self.shared.keepers.closed()).await.ok();
+        output::flush();
     }
 
     /// Blocks until a group that was sent KILL is gone, but not longer than `at_most`.

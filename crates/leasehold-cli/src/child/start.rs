@@ -2,6 +2,7 @@
 
 use super::{Child, Guard, Guarded, Keeper, Order, Terminal, cause, parent_death, trust};
 use leasehold::store::{BootClock, Clock, Moment};
+use rustix::io::Errno;
 use std::{io, os::unix::process::CommandExt};
 
 /// Why a command was not started.
@@ -57,22 +58,36 @@ impl Child {
         terminal: Option<Terminal>,
     ) -> Result<Self, SpawnError> {
         let mut command = order.command();
-        parent_death::tie(command.process_group(0), guard.clone());
-        let started = order.input().and_then(|input| {
-            if let Some(input) = input {
-                command.stdin(input);
-            }
-            keeper.reaper.spawn(&mut command)
-        });
+        parent_death::tie(command.process_group(0), guard.clone(), order.other_user().cloned());
         let guard = Guarded::by(guard, order.scratch());
-        let (group, life) = started.map_err(|source| {
-            // It may have been told the group of a copy of us that found no program.
+        let failed = |cause: String, source| {
+            // The guard may know the group of a fork whose exec failed.
             guard.stand_down();
-            let text =
-                format!("{}: {}", cause::shown(order.program()), cause::cause(order.program(), &source));
-            SpawnError { text, source }
+            SpawnError { text: format!("{}: {cause}", cause::shown(order.program())), source }
+        };
+        let relay = order
+            .connect_streams(&mut command)
+            .map_err(|error| failed(format!("its input or output cannot be set up: {error}"), error))?;
+        let (group, life) = keeper.reaper.spawn(&mut command).map_err(|error| {
+            let cause = match order.other_user() {
+                Some(user) if Errno::from_io_error(&error) != Some(Errno::NOENT) => {
+                    format!("it cannot be started as user {}: {error}", user.name)
+                }
+                _ => cause::cause(order.program(), &error),
+            };
+            failed(cause, error)
         })?;
-        Ok(Self { group, life, keeper, terminal, guard, stops_seen: 0, interrupts: 0, pause_asked: false })
+        Ok(Self {
+            group,
+            life,
+            keeper,
+            terminal,
+            guard,
+            relay,
+            stops_seen: 0,
+            interrupts: 0,
+            pause_asked: false,
+        })
     }
 }
 

@@ -1,6 +1,8 @@
 //! How a process ended.
 
+use nix::sys::signal::Signal;
 use rustix::process::WaitStatus;
+use std::fmt;
 
 /// How the command itself (not what it left behind) ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -9,6 +11,19 @@ pub enum ChildStatus {
     Exited(u8),
     /// A signal, by number, ended it.
     Signalled(i32),
+}
+
+impl fmt::Display for ChildStatus {
+    /// Writes `status 7` or `signal KILL`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Exited(code) => write!(f, "status {code}"),
+            Self::Signalled(number) => match Signal::try_from(number) {
+                Ok(signal) => write!(f, "signal {}", signal.as_str().trim_start_matches("SIG")),
+                Err(_) => write!(f, "signal {number}"),
+            },
+        }
+    }
 }
 
 impl ChildStatus {

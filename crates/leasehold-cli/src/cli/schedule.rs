@@ -1,10 +1,10 @@
-//! The commands that look after schedules, and `crontab`.
+//! The commands that look after schedules.
 
-use super::{Draining, Holding, Losing, duration};
+use super::{Holding, Losing, Output, duration};
 use crate::exit;
 use clap::{Args, Subcommand};
 use leasehold::{LeaseName, schedule::Slot};
-use std::{ffi::OsString, path::PathBuf, time::Duration};
+use std::{ffi::OsString, time::Duration};
 
 /// `schedule`
 #[derive(Debug, Subcommand)]
@@ -81,30 +81,10 @@ pub struct ByHand {
     /// The exit status if the lease is lost.
     #[command(flatten)]
     pub lost: Losing,
+    /// What happens to the command's output.
+    #[command(flatten)]
+    pub output: Output,
     /// The command and its arguments, after `--`.
     #[arg(last = true, required = true, value_name = "CMD")]
     pub command: Vec<OsString>,
-}
-
-/// `crontab`
-#[derive(Debug, Args)]
-pub struct Crontab {
-    /// The crontab, without a column for users: UTF-8, at most 1 MiB.
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
-    /// Run nothing: list the jobs, or name each bad line. This needs no store.
-    #[arg(long)]
-    pub check: bool,
-    /// With `--check`: print JSON, one object for each job or bad line.
-    #[arg(long, requires = "check")]
-    pub json: bool,
-    /// The time zone of the lines before the first `CRON_TZ` [default: UTC].
-    #[arg(long, value_name = "ZONE")]
-    pub tz: Option<String>,
-    /// Put this in front of each job's name, to keep apart the crontabs of one store.
-    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
-    pub prefix: String,
-    /// How it ends.
-    #[command(flatten)]
-    pub draining: Draining,
 }

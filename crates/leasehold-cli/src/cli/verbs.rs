@@ -1,6 +1,8 @@
 //! The commands and their arguments.
 
-use super::{Crontab, Draining, Holding, Losing, Promised, Schedule, Sharding, Waiting, When, duration};
+use super::{
+    Crontab, Draining, Holding, Losing, Output, Promised, Schedule, Sharding, Waiting, When, duration,
+};
 use crate::exit;
 use clap::{Args, Subcommand};
 use leasehold::{
@@ -42,8 +44,10 @@ pub enum Verb {
     /// Run all jobs of a crontab, each on one of several hosts each time, until a signal ends it.
     ///
     /// Keep it running on all hosts, with the same file. A comment such as `# leasehold: backup --missed catch-up` names the
-    /// job below it, and gives it options of `cron`. HUP reads the file again; if it has a bad line, the old jobs go on.
-    #[command(after_help = exit::OF_OTHERS, after_long_help = long_of_slots(exit::OF_OTHERS))]
+    /// job below it, and gives it options of `cron`. HUP or USR2 reads the files again. If anything in them is refused,
+    /// nothing changes, and the metric `leasehold_crontab_reload_failed` and `/healthz` say so.
+    #[command(after_help = exit::OF_OTHERS)]
+    #[command(after_long_help = format!("{}\n\n{}", super::crontab::FILE_FORMAT, long_of_slots(exit::OF_OTHERS)))]
     Crontab(Crontab),
     /// Show the next slots or the history of a schedule, run it by hand, or remove it.
     #[command(subcommand)]
@@ -196,6 +200,9 @@ pub struct Cron {
     /// How often a slot is run.
     #[command(flatten)]
     pub promised: Promised,
+    /// What happens to the command's output.
+    #[command(flatten)]
+    pub output: Output,
     /// The command and its arguments, after `--`.
     #[arg(last = true, required = true, value_name = "CMD")]
     pub command: Vec<OsString>,
@@ -223,6 +230,9 @@ pub struct Slot {
     /// How often it is run.
     #[command(flatten)]
     pub promised: Promised,
+    /// What happens to the command's output.
+    #[command(flatten)]
+    pub output: Output,
     /// The exit status if the lease is lost.
     #[command(flatten)]
     pub lost: Losing,

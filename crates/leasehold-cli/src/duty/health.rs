@@ -50,7 +50,7 @@ impl Duty {
     /// Runs it as often as the lease is renewed; ends only when it fails.
     pub(super) async fn watch_health(&self, term: &Term) -> HealthFailure {
         let Some(order) = self.health_cmd.clone() else { return std::future::pending().await };
-        let order = self.under(term, None, order);
+        let order = self.under(term, None, order.with_user(self.command.other_user().cloned()));
         // Its own, so that a check that hangs in its start does not hold up the end of the command.
         let keeper = Keeper::of_term(term, &self.reaper);
         loop {

@@ -34,7 +34,8 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     let node = session.node(observed).await?;
     // TERM and INT are ours to answer: the slot is given up in good order.
     let words = cron.command.clone();
-    let duty = duty(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+    let mut duty = duty(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+    duty.output = cron.output;
     let grace = duty.grace;
     let (command, mut ends) = SlotCommand::new(duty, cron.promised.at_most_for);
 

@@ -73,7 +73,7 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
 
 /// Reads the file, and says all that is wrong with it.
 fn load(crontab: &Crontab) -> Result<Vec<Job>, Exit> {
-    let path = crontab.file.display();
+    let path = crontab.files[0].display();
     timetable::of_expression("@daily", crontab.tz.as_deref()).map_err(refused)?;
     let read = file::read(crontab).map_err(|error| refused(format_args!("{path}: {error}")))?;
     for (line, problem) in read.warnings.iter().chain(&read.errors) {

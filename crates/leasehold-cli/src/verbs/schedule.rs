@@ -7,7 +7,7 @@ use super::{
     timetable::{self, now},
 };
 use crate::{
-    child::ChildStatus,
+    child::{ChildStatus, Order},
     cli::{ByHand, Common, Named, Next, Schedule},
     exit::Exit,
     observed::Observed,
@@ -30,7 +30,7 @@ pub(super) async fn perform(verb: Schedule, common: Common, observed: &Observed)
     match verb {
         Schedule::Next(asked) => next(asked, common).await,
         Schedule::History(named) => history(named, common).await,
-        Schedule::Run(by_hand) => run(by_hand, common, observed).await,
+        Schedule::Run(by_hand) => run(by_hand, None, common, observed).await,
         Schedule::Remove(named) => remove(named, common).await,
     }
 }
@@ -144,7 +144,13 @@ async fn history(named: Named, common: Common) -> Result<Exit, Exit> {
     Ok(say::answer(&text, Exit::Done))
 }
 
-async fn run(by_hand: ByHand, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+/// `order` replaces the command, for a job of a crontab.
+pub(super) async fn run(
+    by_hand: ByHand,
+    order: Option<Order>,
+    common: Common,
+    observed: &Observed,
+) -> Result<Exit, Exit> {
     let ByHand { holding, at, from, to, at_most_for, lost, command, .. } = &by_hand;
     let name = &holding.name;
     if let Some((from, to)) = from.zip(*to).filter(|(from, to)| from > to) {
@@ -165,7 +171,15 @@ async fn run(by_hand: ByHand, common: Common, observed: &Observed) -> Result<Exi
             None => schedule.run_now().await.map(|_| timetable),
         }
     };
-    let once = Once { holding, command, at_most_for: *at_most_for, lost, patience: Duration::ZERO };
+    let once = Once {
+        holding,
+        command,
+        at_most_for: *at_most_for,
+        lost,
+        patience: Duration::ZERO,
+        output: by_hand.output,
+        order,
+    };
     let performed = slot::perform(once, common, observed, run).await;
     let runs = runs.borrow();
     let rows: Vec<_> = runs.iter().map(|(slot, outcome)| Row::ended(*slot, outcome, 1)).collect();

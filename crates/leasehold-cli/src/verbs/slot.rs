@@ -7,7 +7,8 @@ use super::{
     timing,
 };
 use crate::{
-    cli::{Common, Holding, Losing, Slot},
+    child::Order,
+    cli::{Common, Holding, Losing, Output, Slot},
     exit::Exit,
     observed::Observed,
     say,
@@ -40,6 +41,8 @@ pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Res
         at_most_for: slot.promised.at_most_for,
         lost: &slot.lost,
         patience: PATIENCE,
+        output: slot.output,
+        order: None,
     };
     let (outcome, exits) = perform(once, common, observed, run).await?;
     Ok(concluded(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
@@ -53,6 +56,9 @@ pub(super) struct Once<'a> {
     pub(super) lost: &'a Losing,
     /// How long a store is waited for that cannot be reached.
     pub(super) patience: Duration,
+    pub(super) output: Output,
+    /// Replaces `command`, for a job of a crontab.
+    pub(super) order: Option<Order>,
 }
 
 /// Returns what `run` returns, and the status of each command that exited by itself.
@@ -68,7 +74,9 @@ pub(super) async fn perform<T>(
     keeps_promises(&session)?;
     let node = session.node(observed).await?;
     let words = slot.command.to_vec();
-    let duty = duty(slot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+    let mut duty = duty(slot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
+    duty.output = slot.output;
+    duty.command = slot.order.unwrap_or(duty.command);
     let within = duty.grace + REAPING;
     let (command, mut ends) = SlotCommand::new(duty, slot.at_most_for);
 

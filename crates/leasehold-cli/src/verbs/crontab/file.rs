@@ -64,7 +64,7 @@ struct Reader<'a> {
 
 pub(super) fn read(crontab: &Crontab) -> io::Result<Contents> {
     let mut bytes = Vec::new();
-    File::open(&crontab.file)?.take(LARGEST + 1).read_to_end(&mut bytes)?;
+    File::open(&crontab.files[0])?.take(LARGEST + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > LARGEST {
         return Err(io::Error::other("a crontab may have at most 1 MiB"));
     }

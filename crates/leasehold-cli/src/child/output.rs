@@ -1,0 +1,381 @@
+//! Passes the output of a command on through pipes, to label its lines or to keep the end of its standard error.
+//!
+//! A thread for each command reads the pipes, and a thread for each of our two streams writes. Memory is bounded, and no file
+//! is used. A slow reader of our streams slows the command, as it would without the pipes. One that has stopped reading does
+//! not: its output is dropped.
+
+use leasehold::store::name::masked;
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    fd::BorrowedFd,
+    io::{Errno, ioctl_fionread, write},
+    stdio,
+};
+use std::{
+    collections::VecDeque,
+    io::{self, PipeReader, PipeWriter, Read},
+    process::Command,
+    sync::{
+        Arc, Condvar, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+use tokio::sync::oneshot;
+
+/// A longer line is split, in bytes.
+const MAX_LINE: usize = 16 * 1024;
+/// The most bytes of standard error that are reported.
+const MAX_TAIL: usize = 1024;
+/// The raw bytes that are kept for that report, which removes colour codes.
+const RAW_TAIL: usize = 4 * MAX_TAIL;
+/// With this many bytes in a queue, running commands wait.
+const QUEUE_FULL: usize = 256 * 1024;
+/// With this many, the last output of commands that have ended is dropped.
+const QUEUE_LIMIT: usize = 4 * 1024 * 1024;
+/// A pipe takes a write of this size in one piece, so the lines of other writers cannot get into it.
+const ATOMIC_WRITE: usize = 4096;
+/// How long a command waits at a time for a full queue.
+const WAIT_STEP: Duration = Duration::from_millis(50);
+/// After this many waits without any progress, 5 s, the reader counts as stalled.
+const STALL_STEPS: u32 = 100;
+
+static STDOUT: Sink = Sink::new(stdio::stdout(), "standard output");
+static STDERR: Sink = Sink::new(stdio::stderr(), "standard error");
+
+/// What to do with the output of a command. By default it writes to our streams itself.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Capture {
+    /// The beginning of each line of both streams.
+    pub(crate) label: Option<String>,
+    pub(crate) tail: Option<Tail>,
+}
+
+/// The end of a command's standard error. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Tail(Arc<Mutex<VecDeque<u8>>>);
+
+impl Tail {
+    fn push(&self, bytes: &[u8]) {
+        let mut kept = lock(&self.0);
+        kept.extend(&bytes[bytes.len().saturating_sub(RAW_TAIL)..]);
+        let excess = kept.len().saturating_sub(RAW_TAIL);
+        kept.drain(..excess);
+    }
+
+    /// The last `lines` lines that are not blank, as plain text of at most 1 KiB. `None` if there are none.
+    pub(crate) fn text(&self, lines: usize) -> Option<String> {
+        let raw: Vec<u8> = lock(&self.0).iter().copied().collect();
+        // The first word may be the rest of an address, whose password can no longer be recognised.
+        let cut = raw.iter().position(u8::is_ascii_whitespace).filter(|_| raw.len() == RAW_TAIL);
+        let text = plain(&String::from_utf8_lossy(&raw[cut.unwrap_or(0)..]));
+        let text = masked(&text);
+        // A progress bar overwrites its line after each carriage return.
+        let shown = text.lines().filter_map(|line| line.trim_end().rsplit('\r').next());
+        let shown: Vec<_> = shown.filter(|line| !line.is_empty()).collect();
+        let text = shown[shown.len().saturating_sub(lines)..].join("\n");
+        let start =
+            (text.len().saturating_sub(MAX_TAIL)..text.len()).find(|at| text.is_char_boundary(*at))?;
+        Some(text[start..].to_owned())
+    }
+}
+
+/// Removes colour codes, and replaces control characters other than line ends.
+fn plain(text: &str) -> String {
+    let (mut plain, mut chars) = (String::new(), text.chars().peekable());
+    while let Some(c) = chars.next() {
+        match c {
+            '\x1b' if chars.next_if_eq(&'[').is_some() => {
+                while chars.next_if(|c| matches!(c, ' '..='?')).is_some() {}
+                chars.next_if(|c| matches!(c, '@'..='~'));
+            }
+            '\t' => plain.push(' '),
+            '\n' | '\r' => plain.push(c),
+            _ if c.is_control() => plain.push(char::REPLACEMENT_CHARACTER),
+            _ => plain.push(c),
+        }
+    }
+    plain
+}
+
+/// The handle of the thread that reads the pipes of one command.
+#[derive(Debug)]
+pub(super) struct Relay {
+    has_ended: Arc<AtomicBool>,
+    /// Closing it wakes the thread.
+    wake: PipeWriter,
+    drained: oneshot::Receiver<()>,
+}
+
+impl Relay {
+    /// Connects the streams of `command` that `capture` needs to pipes, and starts to read them. `None` if it needs none.
+    pub(super) fn start(
+        capture: &Capture,
+        stdout_to_stderr: bool,
+        command: &mut Command,
+    ) -> io::Result<Option<Self>> {
+        if capture.label.is_none() && capture.tail.is_none() {
+            return Ok(None);
+        }
+        let has_ended = Arc::new(AtomicBool::new(false));
+        let mut streams = Vec::new();
+        let mut open = |sink: &'static Sink, tail| {
+            sink.start()?;
+            let (pipe, writer) = io::pipe()?;
+            let (label, has_ended) = (capture.label.clone(), has_ended.clone());
+            streams.push(Stream { pipe, sink, label, tail, line: Vec::new(), has_ended });
+            io::Result::Ok(writer)
+        };
+        command.stderr(open(&STDERR, capture.tail.clone())?);
+        if capture.label.is_some() {
+            command.stdout(open(if stdout_to_stderr { &STDERR } else { &STDOUT }, None)?);
+        }
+        let ((woken, wake), (done, drained)) = (io::pipe()?, oneshot::channel());
+        thread::Builder::new().name("leasehold-relay".into()).spawn(move || {
+            relay(&mut streams, Some(&woken));
+            streams.iter_mut().for_each(Stream::drain);
+            drop((woken, done));
+            // A daemon that has left the command's group may still write.
+            relay(&mut streams, None);
+        })?;
+        Ok(Some(Self { has_ended, wake, drained }))
+    }
+
+    /// Waits until all that the command wrote before its end has been read. This does not wait for the reader of our streams.
+    pub(super) async fn finish(self) {
+        self.has_ended.store(true, Ordering::Relaxed);
+        drop(self.wake);
+        self.drained.await.ok();
+    }
+}
+
+/// Passes output on until all pipes are closed, or `until` is.
+fn relay(streams: &mut Vec<Stream>, until: Option<&PipeReader>) {
+    while !streams.is_empty() {
+        let pipes = streams.iter().map(|stream| &stream.pipe).chain(until);
+        let mut polled: Vec<_> = pipes.map(|pipe| PollFd::new(pipe, PollFlags::IN)).collect();
+        if poll(&mut polled, None).is_err() {
+            thread::sleep(WAIT_STEP);
+        }
+        let ready: Vec<_> = polled.iter().map(|pipe| !pipe.revents().is_empty()).collect();
+        let mut ready = ready.into_iter();
+        streams.retain_mut(|stream| ready.next() != Some(true) || stream.read(MAX_LINE));
+        if ready.next() == Some(true) {
+            return;
+        }
+    }
+}
+
+/// One output stream of a command.
+struct Stream {
+    pipe: PipeReader,
+    sink: &'static Sink,
+    label: Option<String>,
+    tail: Option<Tail>,
+    /// A labelled line whose end has not come yet.
+    line: Vec<u8>,
+    has_ended: Arc<AtomicBool>,
+}
+
+impl Stream {
+    /// Reads once, at most `limit` bytes. Returns whether the pipe is still open.
+    fn read(&mut self, limit: usize) -> bool {
+        let mut buffer = vec![0; limit];
+        match self.pipe.read(&mut buffer) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => true,
+            Ok(0) | Err(_) => {
+                self.end_line();
+                false
+            }
+            Ok(length) => {
+                self.pass_on(&buffer[..length]);
+                true
+            }
+        }
+    }
+
+    /// Reads what is in the pipe now.
+    fn drain(&mut self) {
+        if let Ok(unread @ 1..) = ioctl_fionread(&self.pipe) {
+            self.read(usize::try_from(unread).unwrap_or(MAX_LINE));
+        }
+        self.end_line();
+    }
+
+    fn end_line(&mut self) {
+        if !self.line.is_empty() {
+            self.label_lines(b"\n");
+        }
+    }
+
+    fn pass_on(&mut self, bytes: &[u8]) {
+        if let Some(tail) = &self.tail {
+            tail.push(bytes);
+        }
+        match self.label {
+            Some(_) => self.label_lines(bytes),
+            None => self.sink.push(bytes, &self.has_ended),
+        }
+    }
+
+    fn label_lines(&mut self, bytes: &[u8]) {
+        let (label, mut lines) = (self.label.as_deref().unwrap_or_default(), Vec::new());
+        for &byte in bytes {
+            // A character of UTF-8 stays whole: it has at most three bytes after its first.
+            let limit = if byte & 0xc0 == 0x80 { MAX_LINE + 3 } else { MAX_LINE };
+            if byte == b'\n' || self.line.len() >= limit {
+                lines.extend_from_slice(label.as_bytes());
+                lines.append(&mut self.line);
+                lines.push(b'\n');
+            }
+            if byte != b'\n' {
+                self.line.push(byte);
+            }
+            if lines.len() >= MAX_LINE {
+                self.sink.push(&std::mem::take(&mut lines), &self.has_ended);
+            }
+        }
+        self.sink.push(&lines, &self.has_ended);
+    }
+}
+
+/// One of our own streams, with the output that waits for it.
+struct Sink {
+    fd: BorrowedFd<'static>,
+    name: &'static str,
+    queue: Mutex<Queue>,
+    changed: Condvar,
+}
+
+struct Queue {
+    /// Includes the bytes that are being written.
+    bytes: VecDeque<u8>,
+    has_writer: bool,
+    /// The number of bytes that have left the queue.
+    written: u64,
+    /// Set until the next write.
+    is_stalled: bool,
+    dropped: usize,
+}
+
+impl Sink {
+    const fn new(fd: BorrowedFd<'static>, name: &'static str) -> Self {
+        let queue =
+            Queue { bytes: VecDeque::new(), has_writer: false, written: 0, is_stalled: false, dropped: 0 };
+        Self { fd, name, queue: Mutex::new(queue), changed: Condvar::new() }
+    }
+
+    fn start(&'static self) -> io::Result<()> {
+        let mut queue = lock(&self.queue);
+        if !queue.has_writer {
+            thread::Builder::new().name("leasehold-output".into()).spawn(|| self.write_forever())?;
+            queue.has_writer = true;
+        }
+        Ok(())
+    }
+
+    /// Queues bytes, or drops them. Only a command that still runs waits for room: the result of one that has ended must be
+    /// recorded in time.
+    fn push(&self, bytes: &[u8], has_ended: &AtomicBool) {
+        if bytes.is_empty() {
+            return;
+        }
+        let mut queue =
+            self.wait_while(|queue| queue.bytes.len() >= QUEUE_FULL && !has_ended.load(Ordering::Relaxed));
+        if queue.bytes.len() >= if queue.is_stalled { QUEUE_FULL } else { QUEUE_LIMIT } {
+            queue.dropped += bytes.len();
+        } else {
+            queue.bytes.extend(bytes);
+            self.changed.notify_all();
+        }
+    }
+
+    /// Waits while `condition` holds and the reader is not stalled. Steps are counted instead of time, so that a pause of this
+    /// process is not blamed on the reader.
+    fn wait_while(&self, condition: impl Fn(&Queue) -> bool) -> MutexGuard<'_, Queue> {
+        let (mut queue, mut idle_steps) = (lock(&self.queue), 0);
+        while condition(&queue) && !queue.is_stalled {
+            let before = queue.written;
+            let waited = self.changed.wait_timeout_while(queue, WAIT_STEP, |queue| queue.written == before);
+            queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+            idle_steps = if queue.written == before { idle_steps + 1 } else { 0 };
+            queue.is_stalled |= idle_steps >= STALL_STEPS;
+        }
+        queue
+    }
+
+    fn write_forever(&self) {
+        loop {
+            let waited = self.changed.wait_while(lock(&self.queue), |queue| queue.bytes.is_empty());
+            let queue = waited.unwrap_or_else(PoisonError::into_inner);
+            let chunk: Vec<u8> = queue.bytes.iter().copied().take(ATOMIC_WRITE).collect();
+            drop(queue);
+            let whole_lines = chunk.iter().rposition(|byte| *byte == b'\n').map_or(chunk.len(), |at| at + 1);
+            let written = match write(self.fd, &chunk[..whole_lines]) {
+                Ok(written) => written,
+                Err(Errno::INTR) => continue,
+                Err(Errno::AGAIN) => {
+                    poll(&mut [PollFd::new(&self.fd, PollFlags::OUT)], None).ok();
+                    continue;
+                }
+                // The reader is gone, or the disk is full. That is no reason for a job to fail.
+                Err(_) => whole_lines,
+            };
+            let mut queue = lock(&self.queue);
+            queue.bytes.drain(..written);
+            (queue.written, queue.is_stalled) = (queue.written + written as u64, false);
+            self.changed.notify_all();
+            self.report_dropped(queue);
+        }
+    }
+
+    fn report_dropped(&self, mut queue: MutexGuard<'_, Queue>) {
+        let bytes = std::mem::take(&mut queue.dropped);
+        drop(queue);
+        if bytes > 0 {
+            tracing::warn!(bytes, "output of commands was dropped, because {} was not read", self.name);
+        }
+    }
+}
+
+/// Blocks until the queued output is written, or its reader is stalled. For the end of the program.
+pub(crate) fn flush() {
+    for sink in [&STDOUT, &STDERR] {
+        // Not until it is empty: a daemon may go on writing.
+        let queue = lock(&sink.queue);
+        let end = queue.written + queue.bytes.len() as u64;
+        drop(queue);
+        sink.report_dropped(sink.wait_while(|queue| queue.written < end));
+    }
+}
+
+/// No change of the data can panic halfway, so a poisoned lock is harmless.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tail(bytes: &[u8], lines: usize) -> Option<String> {
+        let tail = Tail::default();
+        bytes.chunks(7).for_each(|chunk| tail.push(chunk));
+        tail.text(lines)
+    }
+
+    #[test]
+    fn the_tail_is_the_last_lines_as_plain_text() {
+        assert_eq!(tail(b"one\ntwo\r\n\n10%\r99%\rthree", 2).unwrap(), "two\nthree");
+        assert_eq!(tail(b"\x1b[1;31mred\x1b[0m\t\x07\xff\n", 5).unwrap(), "red \u{fffd}\u{fffd}");
+        assert_eq!(tail(b"at redis://app:swordfish@db\n", 5).unwrap(), "at redis://app:***@db");
+        assert_eq!(tail(b" \n\n", 5), None);
+    }
+
+    #[test]
+    fn a_long_tail_keeps_its_end_in_whole_characters() {
+        let text = tail(("€".repeat(50_000) + "end").as_bytes(), 20).unwrap();
+        assert_eq!(text, "€".repeat(340) + "end");
+    }
+}
