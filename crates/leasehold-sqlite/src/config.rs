@@ -93,6 +93,12 @@ impl Config {
         Ok(config)
     }
 
+    /// The path of the database file, which may not exist yet.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     fn literal(path: &str) -> Result<Self, StoreErrorKind> {
         if path.contains("://") {
             return refuse("this is the address of another kind of store: write sqlite:PATH");

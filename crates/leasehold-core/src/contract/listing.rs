@@ -25,7 +25,7 @@ impl Rosters {
     }
 }
 
-/// What [`LeaseStore::prune_pages`](crate::LeaseStore::prune_pages) removes. At least one field must be set.
+/// What [`LeaseStore::prune_pages`](crate::LeaseStore::prune_pages) removes. An age or a prefix must be set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PruneOptions {
@@ -35,6 +35,8 @@ pub struct PruneOptions {
     /// notes and fence marks go too, on every store. Their tokens are then refused as never issued. If such a name is used
     /// again, its tokens may repeat, and old ones may be accepted. Names with candidates, a schedule or a running group are kept.
     pub retired: Option<LeaseName>,
+    /// Removes nothing, and reports what would be removed now.
+    pub dry_run: bool,
 }
 
 /// One step of pruning.

@@ -157,13 +157,17 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     fn prune(&self, unused_for: Duration) -> BoxFuture<'_, Result<Vec<LeaseName>, StoreError>>;
 
     /// Like [`prune`](Self::prune), in steps. What was removed before a failure is reported before the error. The default is one
-    /// step, and refuses [`PruneOptions::retired`].
+    /// step, and refuses [`PruneOptions::retired`] and [`PruneOptions::dry_run`].
     fn prune_pages<'a>(&'a self, options: &'a PruneOptions) -> Paged<'a, Pruned> {
         Box::pin(stream::once(async move {
             let (Some(unused_for), None) = (options.unused_for, &options.retired) else {
                 let kind = StoreErrorKind::Config("this store prunes leases only by their age".into());
                 return Err(StoreError::new(kind, Verb::Prune, self.address()));
             };
+            if options.dry_run {
+                let kind = StoreErrorKind::Config("this store has no dry run for pruning".into());
+                return Err(StoreError::new(kind, Verb::Prune, self.address()));
+            }
             let leases = self.prune(unused_for).await?;
             Ok(Pruned { examined: leases.len(), leases, ..Pruned::default() })
         }))

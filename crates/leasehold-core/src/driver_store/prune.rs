@@ -27,6 +27,8 @@ struct Pruning<'a, D> {
     wanted: Option<HashSet<Arc<str>>>,
     /// The names with a schedule, once they were read.
     scheduled: Option<HashSet<Arc<str>>>,
+    /// Set in a dry run: the leases that would be gone by now.
+    dry_run: Option<HashSet<Arc<str>>>,
     /// Reported after the step that it has cut short.
     failure: Option<DriverError>,
 }
@@ -53,6 +55,7 @@ impl<D: Driver> Shared<D> {
             ),
             wanted: None,
             scheduled: None,
+            dry_run: options.dry_run.then(HashSet::new),
             failure: then.err().map(|why| StoreErrorKind::Config(why.into()).into()),
         };
         stream::try_unfold(pruning, Pruning::step).boxed()
@@ -80,6 +83,8 @@ impl<D: Driver> Pruning<'_, D> {
         } else if let Some(page) = self.marks.try_next().await? {
             step.examined = page.len();
             self.failure = Box::pin(self.remove_marks(page, &mut step)).await.err();
+        } else if self.dry_run.is_some() {
+            return Ok(None);
         } else {
             return Box::pin(self.sweep()).await.map(|()| None);
         }
@@ -112,7 +117,7 @@ impl<D: Driver> Pruning<'_, D> {
                 let mut ends = driver.used_until(&keys).await?.into_iter();
                 removals.retain(|_| ends.next().flatten().is_none_or(|end| end < self.then));
             }
-            Self::remove(driver, removals, step).await?;
+            self.remove(removals, step).await?;
         }
         Ok(())
     }
@@ -139,15 +144,16 @@ impl<D: Driver> Pruning<'_, D> {
                 .collect();
             let mut removals = Vec::new();
             for (mark, found) in marks.iter().zip(driver.get(&keys).await.chunks(2)) {
+                let is_gone = self.dry_run.as_ref().is_some_and(|gone| gone.contains(&mark.key.group));
                 match found {
-                    [Ok(None), Ok(None)] => {
+                    [Ok(lease), Ok(None)] if lease.is_none() || is_gone => {
                         removals.extend([Swap::delete(gate(mark), Condition::Always), mark.clone()]);
                     }
                     [Err(error), _] | [_, Err(error)] if !error.is_unreadable() => return Err(error.clone()),
                     _ => {}
                 }
             }
-            Self::remove(driver, removals, step).await?;
+            self.remove(removals, step).await?;
         }
         Ok(())
     }
@@ -181,7 +187,18 @@ impl<D: Driver> Pruning<'_, D> {
         Ok(())
     }
 
-    async fn remove(driver: &D, removals: Vec<Swap>, step: &mut Pruned) -> Result<(), DriverError> {
+    async fn remove(&mut self, removals: Vec<Swap>, step: &mut Pruned) -> Result<(), DriverError> {
+        if let Some(gone) = &mut self.dry_run {
+            for Swap { key, .. } in removals {
+                step.marks += usize::from(key.collection == Collection::FenceMark);
+                if key.collection == Collection::Lease {
+                    gone.insert(key.group.clone());
+                    step.leases.extend(LeaseName::from_stored(key.group));
+                }
+            }
+            return Ok(());
+        }
+        let driver = &self.shared.driver;
         let answers = if removals.is_empty() { Vec::new() } else { driver.compare_and_swap(&removals).await };
         let mut done = Ok(());
         for (Swap { key, .. }, answer) in removals.into_iter().zip(answers) {
