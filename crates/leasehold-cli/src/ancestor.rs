@@ -1,28 +1,107 @@
-//! A lease that is held by the very command which started this program.
+//! Leases and gates that the commands which started this program hold.
 //!
-//! A script that runs under a lease may call another one that asks for the same lease. The inner wrapper would wait for its
-//! own parent, and the parent for it.
+//! A script under a lease may call another one that asks for the same lease. The inner wrapper would wait for its ancestor, and
+//! the ancestor for it. The nearest lease is in `LEASEHOLD_NAME`, and each wrapper passes the others on in `LEASEHOLD_OUTER`.
 
-use crate::{config, session::Session};
-use leasehold::{
-    LeaseName,
-    store::{Claim, LeaseState},
-};
+use crate::{child::Order, config, exit::Exit, say, session::Session};
+use leasehold::{Fence, LeaseName, store::ResourceName};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use std::env;
 
-/// The claim under which this program itself was started, if the lease is held by that.
-pub(crate) async fn holding(session: &Session, name: &LeaseName) -> Option<Claim> {
-    let outer = |variable: &str| env::var(variable).ok();
-    let is_same_lease = outer("LEASEHOLD_NAME")? == name.as_str()
-        && config::anchored(&outer("LEASEHOLD_STORE")?) == session.url;
-    if !is_same_lease {
-        return None;
+const VARIABLE: &str = "LEASEHOLD_OUTER";
+/// Only this many are passed on, the nearest ones, because a script may restart itself for ever under new leases.
+const MAX_DEPTH: usize = 32;
+
+/// What an ancestor held when it started its command. The environment may outlive that, as in a daemon.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Held {
+    /// From [`store_id`].
+    store: String,
+    lease: String,
+    fence: u64,
+    /// The resource, if this is its gate and not the lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    gate: Option<String>,
+}
+
+/// Identifies a store without passing its address on.
+fn store_id(url: &str) -> String {
+    Sha256::digest(config::redacted(url).as_bytes())[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// What the ancestors hold, the nearest first.
+fn inherited() -> Vec<Held> {
+    let variable = |name: &str| env::var(name).ok();
+    let nearest = || {
+        let store = store_id(&config::anchored(&variable("LEASEHOLD_STORE")?));
+        let fence = variable("LEASEHOLD_FENCE")?.parse().ok()?;
+        Some(Held { store, lease: variable("LEASEHOLD_NAME")?, fence, gate: None })
+    };
+    let outer = variable(VARIABLE).and_then(|text| serde_json::from_str::<Vec<Held>>(&text).ok());
+    nearest().into_iter().chain(outer.unwrap_or_default()).take(MAX_DEPTH).collect()
+}
+
+fn with_variable(order: Order, held: &[Held]) -> Order {
+    match serde_json::to_string(held) {
+        Ok(text) if !held.is_empty() => order.with(VARIABLE, text),
+        _ => order,
     }
-    // The environment outlives its lease in what was started to stay.
-    match session.store.inspect(name).await.ok()?.state {
-        LeaseState::Held { claim, .. } => {
-            (claim.fence.to_string() == outer("LEASEHOLD_FENCE")?).then_some(claim)
-        }
-        _ => None,
+}
+
+/// Passes what the ancestors hold on to a command.
+pub(crate) fn pass_on(order: Order) -> Order {
+    with_variable(order, &inherited())
+}
+
+/// Like [`pass_on`], for a command that runs behind a gate.
+pub(crate) fn pass_on_gate(
+    order: Order,
+    session: &Session,
+    resource: &ResourceName,
+    lease: &LeaseName,
+    fence: Fence,
+) -> Order {
+    let (store, gate) = (store_id(&session.url), Some(resource.as_str().to_owned()));
+    let mut held = inherited();
+    held.insert(0, Held { store, lease: lease.as_str().to_owned(), fence: fence.get(), gate });
+    with_variable(order, &held)
+}
+
+/// What the ancestors hold of this lease.
+fn of_lease(session: &Session, name: &LeaseName) -> Vec<Held> {
+    let store = store_id(&session.url);
+    inherited().into_iter().filter(|held| held.store == store && held.lease == name.as_str()).collect()
+}
+
+/// Whether an ancestor started its command behind this gate.
+pub(crate) fn entered_gate(session: &Session, resource: &ResourceName, lease: &LeaseName) -> bool {
+    of_lease(session, lease).iter().any(|held| held.gate.as_deref() == Some(resource.as_str()))
+}
+
+/// The fence under which an ancestor still holds a lease.
+async fn holder(session: &Session, name: &LeaseName) -> Option<Fence> {
+    let held = Some(of_lease(session, name)).filter(|held| !held.is_empty())?;
+    let fence = session.handle.inspect(name).await.ok()?.claim()?.fence;
+    held.iter().any(|held| held.gate.is_none() && held.fence == fence.get()).then_some(fence)
+}
+
+/// Refuses to wait for any one of these leases if ancestors hold all of them.
+pub(crate) async fn refuse_deadlock(
+    session: &Session,
+    names: impl IntoIterator<Item = LeaseName>,
+    conflict_exit_code: u8,
+) -> Result<(), Exit> {
+    let mut held = Vec::new();
+    for name in names {
+        let Some(fence) = holder(session, &name).await else { return Ok(()) };
+        held.push((name, fence));
     }
+    let Some((name, fence)) = held.first() else { return Ok(()) };
+    let others = if held.len() > 1 { ", as are all other places" } else { "" };
+    say::note(format_args!(
+        "lease {name} is held, under fence {fence}, by the command that started this one{others}, so this one would wait \
+         forever: run the inner command without leasehold, or under another name"
+    ));
+    Err(Exit::NotAcquired(conflict_exit_code))
 }

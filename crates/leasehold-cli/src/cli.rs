@@ -16,7 +16,7 @@ mod waiting;
 pub use crontab::Crontab;
 pub use holding::Holding;
 pub use output::Output;
-pub use schedule::{ByHand, Named, Next, Schedule};
+pub use schedule::{ByHand, History, ListSchedules, Named, Next, Schedule};
 pub use scheduling::{Draining, MissedWord, OverlapWord, Promise, Promised, When};
 pub use sharding::Sharding;
 pub use verbs::{
@@ -142,8 +142,20 @@ fn matched(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result
 
 /// Refuses an address with a password in place of a path, a prefix, a zone or any other word that messages quote.
 fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(), clap::Error> {
-    // The first four may have one, and are never shown. Names have their own check, and reasons are masked.
-    let others = ["store", "otlp", "command", "health_cmd", "name", "names", "retired", "what", "reason"];
+    // The first five may have one, and are never shown. Names have their own check, and reasons are masked.
+    let others = [
+        "store",
+        "otlp",
+        "command",
+        "health_cmd",
+        "on_failure",
+        "name",
+        "names",
+        "retired",
+        "starting_with",
+        "what",
+        "reason",
+    ];
     for argument in command.get_arguments().filter(|argument| !others.contains(&argument.get_id().as_str())) {
         let mut values = matches.get_raw(argument.get_id().as_str()).into_iter().flatten();
         if values.any(|value| has_password(&value.to_string_lossy())) {

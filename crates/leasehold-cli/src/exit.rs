@@ -16,6 +16,8 @@ pub enum Exit {
     Child(ChildStatus),
     /// A signal ended the wrapper before it had a command to pass it to: 128+n.
     Signalled(i32),
+    /// `schedule list --check` found a schedule that needs attention: 1, as for a failed slot.
+    Failing,
     /// The command line was wrong: 64. Nothing was sent to any store, no command was started.
     Usage,
     /// The store could not be reached or used: 69.
@@ -70,6 +72,7 @@ impl Exit {
             Self::Done => 0,
             Self::Child(status) => status.code(),
             Self::Signalled(signal) => ChildStatus::Signalled(signal).code(),
+            Self::Failing => 1,
             Self::Usage => 64,
             Self::Unreachable | Self::Unknown => 69,
             Self::Internal => 70,
@@ -182,6 +185,15 @@ Exit status:
    69  the store could not be reached; the message says if the change may have been made
    70  internal error";
 
+/// The part of `--help` on exit statuses of `schedule list`.
+pub(crate) const OF_LIST: &str = "\
+Exit status:
+    0  done
+    1  with --check: a schedule needs attention
+   64  wrong usage; with --check also: there is no such schedule
+   69  the store could not be reached, or a ledger could not be read
+   70  internal error";
+
 /// The part of `--help` on exit statuses of the other verbs.
 pub(crate) const OF_OTHERS: &str = "\
 Exit status:
@@ -201,6 +213,7 @@ mod tests {
             (Exit::Child(ChildStatus::Exited(3)), 3),
             (Exit::Child(ChildStatus::Signalled(9)), 137),
             (Exit::Signalled(15), 143),
+            (Exit::Failing, 1),
             (Exit::Usage, 64),
             (Exit::Unreachable, 69),
             (Exit::Internal, 70),

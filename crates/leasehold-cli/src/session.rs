@@ -8,7 +8,7 @@ use crate::{cli::Common, closing, config, events::Events, exit::Exit, observed::
 use leasehold::{
     Node, ReplicaId, SharedStore, StartError, Stopped, StoreHandle,
     observe::Measurement,
-    store::{StoreError, StoreErrorKind, Verb},
+    store::{MemoryStore, Reach, StoreError, StoreErrorKind, Verb},
 };
 use retries::Retries;
 use std::{
@@ -23,6 +23,9 @@ use tokio::time::{Instant, sleep, timeout};
 const OPEN_WITHIN: Duration = Duration::from_secs(120);
 /// A renewal that is on its way, the record of a slot, a release, and the withdrawal of a candidate.
 const REQUESTS_AT_THE_END: u32 = 6;
+
+/// How often `watch` looks for a SQLite file that does not exist yet.
+const CREATION_POLL: Duration = Duration::from_millis(100);
 
 /// An open store, and who we are at it.
 #[derive(Debug)]
@@ -39,9 +42,41 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Opens the store and the events' file. What fails has been said.
+    /// Opens the store and the events file, and reports a failure on stderr.
+    ///
+    /// A SQLite file that does not exist is read as an empty store. If root created it, the service's user would be locked out.
     pub(crate) async fn open(common: Common) -> Result<Self, Exit> {
+        let url = store_of(common.store.clone())?;
+        let absent = is_absent(&url).then(|| {
+            say::to_a_person(format_args!("the store {url} does not exist yet"));
+            Arc::new(MemoryStore::default()) as SharedStore
+        });
+        Self::open_at(url, absent, common, Some(Duration::ZERO)).await
+    }
+
+    /// Like [`open`](Self::open), for a verb that writes even to an empty store.
+    pub(crate) async fn open_or_create(common: Common) -> Result<Self, Exit> {
         Self::open_within(common, Some(Duration::ZERO)).await
+    }
+
+    /// If the SQLite file did not exist when it was opened, waits until another process has created it, and opens it.
+    pub(crate) async fn wait_until_created(&mut self) -> Result<(), Exit> {
+        if self.store.capabilities().reach == Reach::Process {
+            while is_absent(&self.url) {
+                sleep(CREATION_POLL).await;
+            }
+            self.store = connect(&self.url, None).await?;
+            self.handle = StoreHandle::new(self.store.clone());
+        }
+        Ok(())
+    }
+
+    /// The address of the store for messages, without secrets.
+    pub(crate) fn address(&self) -> String {
+        match self.store.capabilities().reach {
+            Reach::Process => self.url.clone(),
+            _ => self.store.address().to_string(),
+        }
     }
 
     /// The same, for whoever has time: the store may come up after us. `None`: as long as it takes. A signal that asks to end ends
@@ -59,13 +94,24 @@ impl Session {
     }
 
     async fn open_within(common: Common, at_most: Option<Duration>) -> Result<Self, Exit> {
-        let url = store_of(common.store)?;
+        Self::open_at(store_of(common.store.clone())?, None, common, at_most).await
+    }
+
+    async fn open_at(
+        url: String,
+        substitute: Option<SharedStore>,
+        common: Common,
+        at_most: Option<Duration>,
+    ) -> Result<Self, Exit> {
         let replica = common.replica.unwrap_or_else(config::default_replica);
         let events = Events::open(common.events.as_deref(), &replica, common.log.level).map_err(|error| {
             say::note(error);
             Exit::Usage
         })?;
-        let store = connect(&url, at_most).await?;
+        let store = match substitute {
+            Some(store) => store,
+            None => connect(&url, at_most).await?,
+        };
         Ok(Self {
             url,
             replica,
@@ -153,6 +199,19 @@ pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
             Ok(url)
         }
     }
+}
+
+/// Whether a valid address names a SQLite file that does not exist.
+#[cfg(feature = "sqlite")]
+fn is_absent(url: &str) -> bool {
+    url.starts_with("sqlite:")
+        && leasehold_sqlite::Config::parse(url)
+            .is_ok_and(|config| matches!(config.path().try_exists(), Ok(false)))
+}
+
+#[cfg(not(feature = "sqlite"))]
+const fn is_absent(_: &str) -> bool {
+    false
 }
 
 /// Opens a store, and tries again for as long as that can help.

@@ -6,6 +6,7 @@ mod doctor;
 mod elect;
 mod fence;
 mod handoff;
+mod on_failure;
 mod pages;
 mod pause;
 mod progress;
@@ -21,6 +22,7 @@ mod watch;
 
 use crate::supervise::Passing;
 use crate::{
+    ancestor,
     child::{Order, Reaper},
     cli::{Cli, Fence, Holding, Output, Verb},
     duty::{Duty, health_order},
@@ -84,7 +86,7 @@ fn duty(
 ) -> Result<Duty, Exit> {
     Ok(Duty {
         // The command line asks for one word at least.
-        command: Order::of_words(command).ok_or(Exit::Usage)?,
+        command: ancestor::pass_on(Order::of_words(command).ok_or(Exit::Usage)?),
         url: session.url.clone(),
         grace: timing.grace(),
         health_cmd: holding.health_cmd.as_deref().map(health_order).transpose()?,

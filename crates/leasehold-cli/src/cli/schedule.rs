@@ -9,12 +9,21 @@ use std::{ffi::OsString, time::Duration};
 /// `schedule`
 #[derive(Debug, Subcommand)]
 pub enum Schedule {
+    /// Print one line for each schedule: its state, its next slot and its last success.
+    ///
+    /// The states are ok, running, retrying, paused, failed (the last slot was given up), overdue (a slot should have begun or
+    /// ended more than a minute ago), ahead (the ledger is ahead of this clock) and retired (removed from its crontab). Lines
+    /// have at most 100 characters; --json shortens nothing.
+    #[command(after_help = exit::OF_LIST)]
+    List(ListSchedules),
     /// Print the next slots of a schedule, or of a cron expression, which needs no store.
     #[command(after_help = exit::OF_OTHERS)]
     Next(Next),
-    /// Print the open slots and the latest ten runs, with their outcomes and reasons.
+    /// Print the open slots and the latest ten runs, with their outcomes and failed attempts.
+    ///
+    /// The history has 4 KiB. The attempts and standard error of older slots are kept while there is room.
     #[command(after_help = exit::OF_OTHERS)]
-    History(Named),
+    History(History),
     /// Run a command on this host as the job of a schedule: now, or for slots of the past.
     ///
     /// It waits until no other run is in progress, and works while the schedule is paused. Each slot is tried once, even if
@@ -46,7 +55,35 @@ pub struct Next {
     pub json: bool,
 }
 
-/// `schedule history` and `schedule remove`
+/// `schedule list`
+#[derive(Debug, Args)]
+pub struct ListSchedules {
+    /// Only schedules whose names begin with this text [default: all].
+    #[arg(value_name = "PREFIX", value_parser = |prefix: &str| LeaseName::from_stored(prefix))]
+    pub starting_with: Option<LeaseName>,
+    /// Only schedules that need attention: failed (even if paused), overdue or ahead.
+    #[arg(long)]
+    pub failed: bool,
+    /// For monitoring: exit with 1 if a schedule needs attention, and with 64 if there is no schedule.
+    #[arg(long)]
+    pub check: bool,
+    /// Print JSON, one object a line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// `schedule history`
+#[derive(Debug, Args)]
+pub struct History {
+    /// The schedule.
+    #[command(flatten)]
+    pub named: Named,
+    /// Also print the last lines of standard error that --keep-stderr has kept.
+    #[arg(long)]
+    pub stderr: bool,
+}
+
+/// `schedule remove`
 #[derive(Debug, Args)]
 pub struct Named {
     /// The schedule.

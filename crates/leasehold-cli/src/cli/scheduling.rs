@@ -36,6 +36,15 @@ pub struct Promised {
     /// limit].
     #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
     pub at_most_for: Option<Duration>,
+
+    /// A shell command that runs on one host when a slot is given up, or the schedule becomes overdue.
+    ///
+    /// It gets LEASEHOLD_NAME, LEASEHOLD_SLOT, LEASEHOLD_FAILURE (failed, crashed, interrupted or overdue) and
+    /// LEASEHOLD_REASON, and unless overdue also LEASEHOLD_ATTEMPT and LEASEHOLD_FAILED_REPLICA. Its standard input has the
+    /// lines of --keep-stderr. It runs without the lease, is not repeated, and is killed after a minute or when leasehold
+    /// stops. Give all hosts the same command.
+    #[arg(long, value_name = "CMD", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub on_failure: Option<String>,
 }
 
 impl Promised {
@@ -69,6 +78,11 @@ pub struct Draining {
 pub struct When {
     /// A cron expression: minute, hour, day of the month, month, day of the week; optionally with a field for seconds in
     /// front. Or a word such as @daily.
+    ///
+    /// A field has a value, a range (1-5), a step (*/15, 8-18/2), a list of these, or *. Months and weekdays may be names, and
+    /// Sunday is 0 or 7. L is the last day of the month, 15W the working day nearest to the 15th, FRI#2 the second Friday,
+    /// and FRIL the last. If both fields of days are restricted, either is enough; with +FRI both are needed. `leasehold
+    /// schedule next EXPR` shows how an expression is read.
     #[arg(long, value_name = "EXPR", required_unless_present = "every", conflicts_with = "every")]
     pub schedule: Option<String>,
 

@@ -49,7 +49,7 @@ pub enum Verb {
     #[command(after_help = exit::OF_OTHERS)]
     #[command(after_long_help = format!("{}\n\n{}", super::crontab::FILE_FORMAT, long_of_slots(exit::OF_OTHERS)))]
     Crontab(Crontab),
-    /// Show the next slots or the history of a schedule, run it by hand, or remove it.
+    /// List schedules, show the next slots or the history of one, run it by hand, or remove it.
     #[command(subcommand)]
     Schedule(Schedule),
     /// Run a command for one slot, unless another host has run it: for jobs that each host's own cron or timer starts.
@@ -263,7 +263,7 @@ pub struct Resume {
 /// `status` and `watch`
 #[derive(Debug, Args)]
 pub struct List {
-    /// The leases [default: all].
+    /// The leases, groups, semaphores or schedules [default: all].
     #[arg(value_name = "NAME", value_parser = |name: &str| LeaseName::from_stored(name))]
     pub names: Vec<LeaseName>,
     /// Print JSON, one object a line.
@@ -319,6 +319,9 @@ pub struct Prune {
     /// again: their tokens could repeat, and stale ones be accepted. Names with candidates or a schedule are kept.
     #[arg(long, value_name = "PREFIX", value_parser = |prefix: &str| LeaseName::from_stored(prefix))]
     pub retired: Option<LeaseName>,
+    /// Remove nothing: print the names that would be removed now.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// `fence`
@@ -392,6 +395,7 @@ Environment of the command:
   LEASEHOLD_NOTE_IN      a file with the note of the previous term, if there is one
   LEASEHOLD_NOTE_OUT     a file for a note to the next term, of at most 256 KiB (184 KiB on
                          Kubernetes)
+  LEASEHOLD_OUTER        under nested leases: the outer ones, for leasehold itself
   TRACEPARENT            with --otlp: the trace in which the lease was acquired
   TRACESTATE             the vendors' data of that trace";
 

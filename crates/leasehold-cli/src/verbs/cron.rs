@@ -129,7 +129,7 @@ async fn start_with<P: Promise<Done = ()>>(
         None => schedule,
     };
     let schedule = when.jitter.into_iter().fold(schedule, ScheduleBuilder::jitter);
-    let schedule = cron.promised.retry_pause.into_iter().fold(schedule, ScheduleBuilder::retry_pause);
+    let schedule = command.configure(schedule, &cron.holding.name, &cron.promised);
     schedule.run(move |run| command.clone().run(run)).await
 }
 

@@ -33,7 +33,7 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     if doctor.print_sql {
         return layout::print(common, doctor.role.as_deref());
     }
-    let session = Session::open(common).await?;
+    let session = Session::open_or_create(common).await?;
     // Each is tried whatever becomes of the other: the findings may say why nothing can be written.
     let diagnosed = session.ask(Verb::Diagnose, session.store.diagnose()).await;
     let measured = measure::measure(&session, doctor.length).await;

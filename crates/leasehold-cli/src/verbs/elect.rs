@@ -2,8 +2,9 @@
 
 mod shards;
 
-use super::{duty, reaper_and_signals, run::not_of_an_ancestor, timing};
+use super::{duty, reaper_and_signals, timing};
 use crate::{
+    ancestor,
     cli::{Common, Elect, Waiting},
     closing,
     duty::{Done, Duty},
@@ -57,7 +58,9 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     // Without a time of its own, whoever campaigns for ever has time for the store, too.
     let patience = waiting.wait.or_else(|| waiting.try_once.then_some(Duration::ZERO));
     let session = Session::wait_for(common, patience, &mut signals).await.map_err(Exit::of_service)?;
-    not_of_an_ancestor(&session, &holding.name, &waiting).await?;
+    if !waiting.try_once {
+        ancestor::refuse_deadlock(&session, [holding.name.clone()], waiting.conflict_exit_code).await?;
+    }
     let node = session.node(observed).await?;
     // TERM and INT are ours to answer: the lease is given up in good order.
     let duty = duty(&holding, &timing, command, &session, &reaper, Passing::AllButEnds, observed)?;
@@ -141,11 +144,10 @@ async fn lead(
         }
         Done::Exited { status, .. } if status.code() != 0 => {
             say::note(format_args!(
-                "lease {}: the command ended with status {}; this host will try to lead again after a pause",
-                term.name(),
-                status.code()
+                "lease {}: the command ended with {status}; this host will try to lead again after a pause",
+                term.name()
             ));
-            return Err(format!("the command ended with status {}", status.code()).into());
+            return Err(format!("the command ended with {status}").into());
         }
         Done::Exited { .. } | Done::Ended(_) => {}
         Done::Lapsed => return Err(crate::child::Child::LAPSED.into()),

@@ -1,7 +1,8 @@
 //! `fence check`: accept or refuse a token for a resource.
 
-use super::reaper_and_signals;
+use super::{reaper_and_signals, status::named::Composite};
 use crate::{
+    ancestor,
     child::{Child, Keeper, Order, Reaper, Terminal},
     cli::{Common, FenceCheck},
     events::Event,
@@ -30,7 +31,7 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
         None => admit(&check, &session).await?,
         Some(order) => {
             // The same lease goes on in the command.
-            let order = order
+            let order = ancestor::pass_on_gate(order, &session, &check.resource, &check.lease, check.token)
                 .inheriting()
                 .with("LEASEHOLD_NAME", check.lease.as_str())
                 .with("LEASEHOLD_FENCE", check.token.to_string())
@@ -39,6 +40,11 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
             behind_gate(&check, &session, &order, &reaper, &mut signals).await
         }
     };
+    if exit == Exit::Usage
+        && let Some(composite) = Composite::find(&check.lease, &session).await
+    {
+        say::note(format_args!("{} is {composite}; give --lease the one that issued the token", check.lease));
+    }
     reaper.settle().await;
     session.finish();
     Ok(exit)
@@ -78,9 +84,10 @@ async fn behind_gate(
             None => pending().await,
         }
     };
+    let is_nested = ancestor::entered_gate(session, &check.resource, &check.lease);
     let gate = {
         let gate = async {
-            match check.try_once {
+            match check.try_once || is_nested {
                 true => session.store.try_gate(&check.resource, &check.lease, check.token).await,
                 false => session.store.hold_gate(&check.resource, &check.lease, check.token).await.map(Some),
             }
@@ -100,6 +107,14 @@ async fn behind_gate(
     };
     let guard = match gate {
         Ok(Some(guard)) => guard,
+        Ok(None) if is_nested => {
+            say::note(format_args!(
+                "the gate of resource {} is held by the command that started this one, so this one would wait forever: run the \
+                 inner command without `fence check`",
+                check.resource
+            ));
+            return Exit::NotAcquired(check.conflict_exit_code);
+        }
         Ok(None) => {
             say::note(format_args!("the gate of resource {} is held by another command", check.resource));
             return Exit::NotAcquired(check.conflict_exit_code);

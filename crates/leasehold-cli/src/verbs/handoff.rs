@@ -7,6 +7,7 @@ mod words;
 
 pub(super) use words::{without_passwords, words};
 
+use super::status::named::Composite;
 use crate::{
     cli::{Common, Handoff},
     config,
@@ -92,12 +93,14 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
     let record = session.ask(Verb::Inspect, session.store.inspect(name)).await?;
     let exchange = asked.elapsed() * READS_OF_AN_EXCHANGE;
     let Some(claim) = record.claim().cloned() else {
-        let why = if Box::pin(super::status::named::is_group(name, &session)).await {
-            format!(
+        let why = match Composite::find(name, &session).await {
+            Some(Composite::Group(_)) => format!(
                 "this is a group; hand over one of its leases, {name}/shard/INDEX or {name}/partition/NAME, or stop a replica to move all of its shards"
-            )
-        } else {
-            format!("{}; there is nothing to hand over", whose(&record))
+            ),
+            Some(semaphore) => {
+                format!("this is {semaphore}; a place cannot be handed over, but `release` ends its term")
+            }
+            None => format!("{}; there is nothing to hand over", whose(&record)),
         };
         say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Vacated, None, Some(why)));

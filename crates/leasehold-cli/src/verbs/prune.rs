@@ -13,6 +13,8 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;
     let mut options = PruneOptions::default();
     options.unused_for = prune.unused_for;
+    options.dry_run = prune.dry_run;
+    let done = if prune.dry_run { "to remove" } else { "removed" };
     if let Some(prefix) = &prune.retired {
         options.retired = Some(session.existing(prefix).await?);
     }
@@ -20,15 +22,16 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
     let (mut steps, progress) = (session.store.prune_pages(&options), Progress::new());
     let (mut examined, mut removed, mut exit) = (0, 0, Exit::Done);
     let (mut marks, mut in_use) = (0, 0);
-    while let Some(step) = progress.next(&mut steps, &format!("{examined} examined, {removed} removed")).await
+    while let Some(step) = progress.next(&mut steps, &format!("{examined} examined, {removed} {done}")).await
     {
         let step = step.map_err(|error| {
             let exit = store_failed(&error);
-            if examined > 0 {
+            let has_removed = examined > 0 && !prune.dry_run;
+            if has_removed {
                 say::note(format_args!("stopped after removing {removed} leases; run it again for the rest"));
             }
             // A listing that fails removes nothing.
-            if error.is_unknown() && examined > 0 { unknown("more was removed than is listed") } else { exit }
+            if error.is_unknown() && has_removed { unknown("more was removed than is listed") } else { exit }
         })?;
         (examined, removed) = (examined + step.examined, removed + step.leases.len());
         (marks, in_use) = (marks + step.marks, in_use + step.in_use);
@@ -41,7 +44,10 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
         }
     }
     if marks > 0 {
-        say::to_a_person(format_args!("fence marks removed: {marks}"));
+        say::to_a_person(format_args!("fence marks {done}: {marks}"));
+    }
+    if prune.dry_run {
+        say::to_a_person("this was a dry run: nothing was removed");
     }
     if in_use > 0 {
         say::note(format_args!(

@@ -1,5 +1,6 @@
 //! `release --force`: end somebody's claim.
 
+use super::status::named::Composite;
 use crate::{
     cli::{Common, Release},
     events::Event,
@@ -35,10 +36,10 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
                         "; it is reserved for replica {successor}, to which it was handed over, for at most {left}"
                     )
                 }
-                _ if Box::pin(super::status::named::is_group(&name, &session)).await => {
-                    format!("; this is a group, whose leases are {name}/shard/INDEX or {name}/partition/NAME")
-                }
-                _ => String::new(),
+                _ => Composite::find(&name, &session)
+                    .await
+                    .map(|composite| format!("; this is {composite}"))
+                    .unwrap_or_default(),
             };
             say::out(&format!("lease {name}: no replica holds it{kept}\n")).ok();
             Exit::Done

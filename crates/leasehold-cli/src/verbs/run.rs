@@ -41,10 +41,12 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
     let session = Session::wait_for(common, patience_with_store, &mut signals).await?;
     let opened_in = begun.elapsed();
     // A name that is too long for its places is refused by the semaphore.
-    let first = limit.and_then(|_| LeaseName::new(format!("{}/place/0", holding.name)).ok());
-    let first = first.unwrap_or_else(|| holding.name.clone());
-    if limit.is_none_or(|limit| limit == 1) {
-        not_of_an_ancestor(&session, &first, &waiting).await?;
+    let place = |place| LeaseName::new(format!("{}/place/{place}", holding.name)).ok();
+    let wanted =
+        limit.map_or_else(|| vec![holding.name.clone()], |limit| (0..limit).filter_map(place).collect());
+    let first = wanted.first().unwrap_or(&holding.name).clone();
+    if !waiting.try_once {
+        ancestor::refuse_deadlock(&session, wanted, waiting.conflict_exit_code).await?;
     }
     let node = session.node(observed).await?;
     let mut duty = duty(&holding, &timing, command, &session, &reaper, Passing::All, observed)?;
@@ -130,24 +132,6 @@ async fn until_asked_to_end<T>(
             () = &mut patience, if is_first && !working.load(Ordering::Relaxed) => is_first = false,
         }
     }
-}
-
-/// Nobody waits for the command that started him.
-pub(super) async fn not_of_an_ancestor(
-    session: &Session,
-    name: &LeaseName,
-    waiting: &Waiting,
-) -> Result<(), Exit> {
-    if waiting.try_once {
-        return Ok(());
-    }
-    let Some(claim) = ancestor::holding(session, name).await else { return Ok(()) };
-    say::note(format_args!(
-        "lease {name} is held, under fence {}, by the command that started this one, so this one would wait forever: \
-         run the inner command without leasehold, or under another name",
-        claim.fence
-    ));
-    Err(Exit::NotAcquired(waiting.conflict_exit_code))
 }
 
 /// Tells what the program is waiting for, after a while: systemd, and a person at a terminal.

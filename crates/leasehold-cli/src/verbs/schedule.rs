@@ -1,9 +1,14 @@
-//! `schedule`: the next slots, the history, a run by hand, and removal.
+//! `schedule`: the list, the next slots, the history, a run by hand, and removal.
+
+mod history;
+mod list;
+
+pub(super) use history::reason;
 
 use super::{
     scheduled::{SlotCommand, held, ledger_of, not_found, refused},
     slot::{self, Once},
-    status::{json, table},
+    status::json,
     timetable::{self, now},
 };
 use crate::{
@@ -14,22 +19,23 @@ use crate::{
     say,
     session::{Session, change_failed},
 };
+use history::Row;
 use leasehold::{
     BoxError, LeaseName, Node,
-    schedule::{AtMostOnce, PastRun, Run, Slot, SlotOutcome},
+    schedule::{AtMostOnce, Run, Slot, SlotOutcome},
     store::{
         Timing, Verb,
         name::{has_password, masked},
     },
 };
-use serde::Serialize;
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 use tokio::sync::watch;
 
 pub(super) async fn perform(verb: Schedule, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     match verb {
         Schedule::Next(asked) => next(asked, common).await,
-        Schedule::History(named) => history(named, common).await,
+        Schedule::List(asked) => list::list(asked, common).await,
+        Schedule::History(asked) => history::history(asked, common).await,
         Schedule::Run(by_hand) => run(by_hand, None, common, observed).await,
         Schedule::Remove(named) => remove(named, common).await,
     }
@@ -73,77 +79,6 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
     Ok(say::answer(&slots.map(line).collect::<String>(), Exit::Done))
 }
 
-/// A run as `--json` shows it.
-#[derive(Serialize)]
-struct Row {
-    slot: Slot,
-    outcome: &'static str,
-    attempts: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    replica: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ended: Option<Slot>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    why: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    retry_at: Option<Slot>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    manual: bool,
-}
-
-impl Row {
-    const fn new(slot: Slot, outcome: &'static str, attempts: u32) -> Self {
-        Self { slot, outcome, attempts, replica: None, ended: None, why: None, retry_at: None, manual: false }
-    }
-
-    fn ended(slot: Slot, outcome: &SlotOutcome, attempts: u32) -> Self {
-        let why = match outcome {
-            SlotOutcome::Done => None,
-            SlotOutcome::Failed(why) => Some(&**why),
-            SlotOutcome::Crashed => Some("its process ended, or lost the lease"),
-            SlotOutcome::Interrupted => Some("its host was told to stop"),
-            SlotOutcome::Skipped(_) => Some("a later slot was claimed first"),
-        };
-        Self { why: why.map(str::to_owned), ..Self::new(slot, outcome.as_str(), attempts) }
-    }
-
-    fn past(run: &PastRun) -> Self {
-        Self {
-            replica: Some(run.replica.to_string()),
-            ended: Some(run.ended),
-            manual: run.is_manual(),
-            ..Self::ended(run.slot, &run.outcome, run.attempts)
-        }
-    }
-
-    fn cells(self) -> [String; 6] {
-        let outcome = match self.retry_at {
-            Some(at) => format!("{} until {at}", self.outcome),
-            None if self.manual => format!("{} (manual)", self.outcome),
-            None => self.outcome.to_owned(),
-        };
-        let [replica, ended, why] = [self.replica, self.ended.map(|at| at.to_string()), self.why]
-            .map(|cell| cell.unwrap_or_else(table::none));
-        [self.slot.to_string(), outcome, self.attempts.to_string(), replica, ended, why]
-    }
-}
-
-async fn history(named: Named, common: Common) -> Result<Exit, Exit> {
-    let session = Session::open(common).await?;
-    let ledger = ledger_of(&session, &session.existing(&named.name).await?).await?.ledger;
-    let open = ledger.runs.iter().rev().map(|run| {
-        let outcome = run.retry_at.map_or("running", |_| "waiting");
-        let last =
-            ledger.last_attempt(run).map_or_else(|| Row::new(run.slot, outcome, run.attempts), Row::past);
-        Row { outcome, retry_at: run.retry_at, ..last }
-    });
-    let rows: Vec<_> = open.chain(ledger.finished().map(Row::past)).collect();
-    let headings = ["SLOT", "OUTCOME", "ATTEMPTS", "REPLICA", "ENDED", "WHY"];
-    let text =
-        if named.json { json(&rows) } else { table::aligned(headings, rows.into_iter().map(Row::cells)) };
-    Ok(say::answer(&text, Exit::Done))
-}
-
 /// `order` replaces the command, for a job of a crontab.
 pub(super) async fn run(
     by_hand: ByHand,
@@ -176,7 +111,7 @@ pub(super) async fn run(
         command,
         at_most_for: *at_most_for,
         lost,
-        patience: Duration::ZERO,
+        is_manual: true,
         output: by_hand.output,
         order,
     };
@@ -234,7 +169,7 @@ async fn remove_ledger(named: &Named, common: Common) -> Result<Exit, Exit> {
     let name = &session.existing(&named.name).await?;
     // A ledger that cannot be read is removed too.
     if let Ok(None) = session.ask(Verb::ReadSchedule, async { Ok(session.store.ledger(name).await) }).await? {
-        return Err(not_found(&session, name));
+        return Err(not_found(&session, name).await);
     }
     let removed = session.handle.ask(Verb::WriteSchedule, || session.store.remove_ledger(name)).await;
     removed.map_err(|error| change_failed(&error, format_args!("schedule {name} was removed")))?;

@@ -1,7 +1,8 @@
 //! The command of a slot: what `cron` and `slot` have in common.
 
+use super::{on_failure::OnFailure, status::named::Composite};
 use crate::{
-    cli::Holding,
+    cli::{Holding, Promised},
     duty::{Done, Duty},
     exit::Exit,
     say,
@@ -65,10 +66,28 @@ impl SlotCommand {
         self.running.load(Ordering::Relaxed) > 0
     }
 
+    /// Applies the options that `cron` and `slot` share.
+    pub(super) fn configure<P: Promise>(
+        &self,
+        schedule: ScheduleBuilder<P>,
+        name: &LeaseName,
+        promised: &Promised,
+    ) -> ScheduleBuilder<P> {
+        let schedule = promised.retry_pause.into_iter().fold(schedule, ScheduleBuilder::retry_pause);
+        let Some(script) = &promised.on_failure else { return schedule };
+        let hook = OnFailure::new(name, script, &self.duty);
+        schedule.on_failure(move |failure| hook.clone().run(failure))
+    }
+
     pub(super) async fn run(self, run: Run) -> Result<(), BoxError> {
         let mut signals = Signals::listen()?;
         let _running = Running::begin(self.running.clone());
-        let status = match self.duty.clone().of_slot(&run).perform(run.term(), &mut signals).await {
+        let duty = self.duty.clone().of_slot(&run);
+        let done = duty.perform(run.term(), &mut signals).await;
+        if let Some(tail) = duty.stderr_tail() {
+            run.keep_output(tail);
+        }
+        let status = match done {
             Done::Exited { status, on_request: true } => {
                 self.tell(Ended::Signalled(signal_of(status.code())));
                 return Err("a signal ended the command".into());
@@ -94,7 +113,7 @@ impl SlotCommand {
         self.tell(Ended::With(Exit::Child(status)));
         match status.code() {
             0 => Ok(()),
-            code => Err(format!("the command ended with status {code}").into()),
+            _ => Err(format!("the command ended with {status}").into()),
         }
     }
 
@@ -154,11 +173,15 @@ pub(super) fn refused(why: impl std::fmt::Display) -> Exit {
 
 /// The ledger of a schedule that must exist.
 pub(super) async fn ledger_of(session: &Session, name: &LeaseName) -> Result<StoredLedger, Exit> {
-    session.ask(Verb::ReadSchedule, session.store.ledger(name)).await?.ok_or_else(|| not_found(session, name))
+    match session.ask(Verb::ReadSchedule, session.store.ledger(name)).await? {
+        Some(ledger) => Ok(ledger),
+        None => Err(not_found(session, name).await),
+    }
 }
 
-pub(super) fn not_found(session: &Session, name: &LeaseName) -> Exit {
-    refused(format_args!("there is no schedule {name} at {}", session.store.address()))
+pub(super) async fn not_found(session: &Session, name: &LeaseName) -> Exit {
+    let hint = Composite::find(name, session).await.map(|composite| format!("; this is {composite}"));
+    refused(format_args!("there is no schedule {name} at {}{}", session.address(), hint.unwrap_or_default()))
 }
 
 /// Says why no slot is run. Of runs that were lost, `slot` tells by itself.

@@ -3,10 +3,11 @@
 use super::{
     duty, reaper_and_signals,
     run::not_held,
-    scheduled::{Ended, REAPING, SlotCommand, held, keeps_promises, not_run},
+    scheduled::{Ended, REAPING, SlotCommand, held, keeps_promises, ledger_of, not_run},
     timing,
 };
 use crate::{
+    ancestor,
     child::Order,
     cli::{Common, Holding, Losing, Output, Slot},
     exit::Exit,
@@ -40,7 +41,7 @@ pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Res
         command: &slot.command,
         at_most_for: slot.promised.at_most_for,
         lost: &slot.lost,
-        patience: PATIENCE,
+        is_manual: false,
         output: slot.output,
         order: None,
     };
@@ -54,8 +55,8 @@ pub(super) struct Once<'a> {
     pub(super) command: &'a [OsString],
     pub(super) at_most_for: Option<Duration>,
     pub(super) lost: &'a Losing,
-    /// How long a store is waited for that cannot be reached.
-    pub(super) patience: Duration,
+    /// A manual run needs an existing schedule, and does not wait for the store.
+    pub(super) is_manual: bool,
     pub(super) output: Output,
     /// Replaces `command`, for a job of a crontab.
     pub(super) order: Option<Order>,
@@ -70,13 +71,24 @@ pub(super) async fn perform<T>(
 ) -> Result<(T, Vec<Exit>), Exit> {
     let timing = timing(slot.holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
-    let session = Session::wait_for(common, Some(slot.patience), &mut signals).await?;
+    let session = match slot.is_manual {
+        false => Session::wait_for(common, Some(PATIENCE), &mut signals).await?,
+        true => tokio::select! {
+            opened = Session::open(common) => opened?,
+            signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
+        },
+    };
+    let name = &slot.holding.name;
+    if slot.is_manual {
+        ledger_of(&session, name).await?;
+    }
     keeps_promises(&session)?;
+    ancestor::refuse_deadlock(&session, [name.clone()], Exit::NOT_ACQUIRED).await?;
     let node = session.node(observed).await?;
     let words = slot.command.to_vec();
     let mut duty = duty(slot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
     duty.output = slot.output;
-    duty.command = slot.order.unwrap_or(duty.command);
+    duty.command = slot.order.map_or(duty.command, ancestor::pass_on);
     let within = duty.grace + REAPING;
     let (command, mut ends) = SlotCommand::new(duty, slot.at_most_for);
 
@@ -117,7 +129,7 @@ async fn run<P: Promise<Done = ()>>(
     command: SlotCommand,
 ) -> Result<Option<SlotOutcome>, ScheduleError> {
     let schedule = slot.wait.into_iter().fold(held(schedule, &slot.holding, timing), ScheduleBuilder::wait);
-    let schedule = slot.promised.retry_pause.into_iter().fold(schedule, ScheduleBuilder::retry_pause);
+    let schedule = command.configure(schedule, &slot.holding.name, &slot.promised);
     schedule.run_slot(slot.at, move |run| command.clone().run(run)).await
 }
 

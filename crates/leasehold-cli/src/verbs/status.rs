@@ -4,7 +4,7 @@ mod all;
 mod groups;
 pub(super) mod named;
 mod report;
-mod schedules;
+pub(super) mod schedules;
 mod semaphores;
 pub(super) mod table;
 

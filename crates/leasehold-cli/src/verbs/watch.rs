@@ -3,35 +3,48 @@
 mod steps;
 mod story;
 
-use super::reaper_and_signals;
+use super::{reaper_and_signals, status::named::Composite};
 use crate::{
     cli::{Common, List},
     exit::Exit,
     say,
     session::{Session, store_failed},
 };
+use futures_util::FutureExt;
 use leasehold::{
     LeaseName,
     store::{LeaseRecord, LeaseState, Scope, WatchEvent},
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, pin::pin, time::Duration};
 use steps::Steps;
 use story::Story;
 use tokio::{
     task::spawn_blocking,
-    time::{Instant, interval, sleep_until},
+    time::{Instant, interval, sleep, sleep_until},
 };
 
 /// How often the reader is looked after when there is nothing to tell.
 const READER_CHECK: Duration = Duration::from_secs(1);
+/// How often a name that is not in use is checked for being a group or a semaphore.
+const UNUSED_NAME_POLL: Duration = Duration::from_secs(2);
 /// What an expiry is waited for beyond the time that the store named.
 const SLACK: Duration = Duration::from_millis(5);
 
 pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     let (_reaper, mut signals) = reaper_and_signals()?;
-    let session = Session::open(common).await?;
+    let mut session = Session::open(common).await?;
+    tokio::select! {
+        biased;
+        created = session.wait_until_created() => created?,
+        _ = signals.next_end() => return Ok(Exit::Done),
+        () = until_unread() => return Ok(Exit::Done),
+    }
     let names = session.all_existing(&list.names).await?;
-    let scope = if names.is_empty() { Scope::All } else { Scope::Names(names) };
+    let scope = if names.is_empty() { Scope::All } else { Scope::Names(names.clone()) };
+    let is_wanted = |lease: &LeaseName| {
+        names.is_empty() || names.iter().any(|name| name == lease || Composite::has_member(name, lease))
+    };
+    let mut composite = pin!(until_composite(&names, &session).fuse());
     let mut events = session.handle.watch(scope).await.map_err(|error| store_failed(&error))?;
     let mut steps = Steps::open(&session).await;
     let mut stories = BTreeMap::new();
@@ -45,6 +58,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
             biased;
             _ = signals.next_end() => return Ok(Exit::Done),
             event = events.next() => match event {
+                WatchEvent::State(record) if !is_wanted(&record.name) => continue,
                 WatchEvent::State(record) => {
                     is_broken = false;
                     steps.follow(&record);
@@ -59,6 +73,11 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
                     String::new()
                 }
             },
+            // Members come and go, and no store watches a prefix. States that the new watch repeats print nothing.
+            () = &mut composite => {
+                events = session.handle.watch(Scope::All).await.map_err(|error| store_failed(&error))?;
+                continue;
+            }
             step = steps.next() => step.line(list.json),
             // Nobody tells of an expiry: whoever waits for it looks.
             name = due(next) => {
@@ -86,6 +105,30 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
             }
         }
     }
+}
+
+/// Returns when standard output has lost its reader.
+async fn until_unread() {
+    while say::still_read().is_ok() {
+        sleep(READER_CHECK).await;
+    }
+}
+
+/// Returns when one of the names is a group or a semaphore. A name that is not in use yet may become one.
+async fn until_composite(names: &[LeaseName], session: &Session) {
+    let mut undecided = names.to_vec();
+    while !undecided.is_empty() {
+        for name in std::mem::take(&mut undecided) {
+            if Composite::find(&name, session).await.is_some() {
+                return;
+            }
+            if !session.handle.inspect(&name).await.is_ok_and(|record| record.counter.is_some()) {
+                undecided.push(name);
+            }
+        }
+        sleep(UNUSED_NAME_POLL).await;
+    }
+    std::future::pending().await
 }
 
 async fn due(next: Option<(LeaseName, Instant)>) -> LeaseName {

@@ -1,6 +1,7 @@
 //! `cron`, `slot`, `pause` and `resume`: each slot is run by one of many hosts.
 
 mod crontab;
+mod failures;
 mod operating;
 
 use crate::{

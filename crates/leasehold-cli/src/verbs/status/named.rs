@@ -11,7 +11,7 @@ use leasehold::{
     shards::MAX_SHARDS,
     store::{LeaseRecord, StoreError, StoreErrorKind, Verb, name::masked},
 };
-use std::fmt::Display;
+use std::fmt::{self, Display};
 
 /// Leases of which every group has at least one.
 const OF_GROUPS: [&str; 3] = ["layout/named", "shard/0", "layout"];
@@ -64,9 +64,50 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
     report.print(rows).await
 }
 
-/// Whether there is a group of this name, as far as the store tells.
-pub(crate) async fn is_group(name: &LeaseName, session: &Session) -> bool {
-    matches!(group(name.as_str(), session).await, Ok(Some(_)))
+/// A name that stands for several leases. It is shown as a hint at their names.
+pub(crate) enum Composite {
+    Group(LeaseName),
+    /// With the places that are held.
+    Semaphore(LeaseName, Vec<LeaseName>),
+}
+
+impl Composite {
+    /// `None` also if the store fails.
+    pub(crate) async fn find(name: &LeaseName, session: &Session) -> Option<Self> {
+        let read = Box::pin(async { Ok(tokio::join!(group(name.as_str(), session), places(name, session))) });
+        let (group, places) = session.handle.ask(Verb::List, || read).await.ok()?;
+        if matches!(group, Ok(Some(_))) {
+            return Some(Self::Group(name.clone()));
+        }
+        let held = places.iter().flatten().filter(|place| place.claim().is_some());
+        let held = held.map(|place| place.name.clone()).collect();
+        places.iter().any(Result::is_ok).then(|| Self::Semaphore(name.clone(), held))
+    }
+
+    /// Whether a lease is a shard, a partition or a place of this name.
+    pub(crate) fn has_member(name: &LeaseName, lease: &LeaseName) -> bool {
+        let part = lease.as_str().strip_prefix(name.as_str()).unwrap_or_default();
+        let is_numbered = |kind| part.strip_prefix(kind).is_some_and(|index| index.parse::<u32>().is_ok());
+        is_numbered("/shard/") || is_numbered("/place/") || part.starts_with("/partition/")
+    }
+}
+
+impl Display for Composite {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Group(name) => {
+                write!(f, "a group, whose leases are {name}/shard/INDEX or {name}/partition/NAME")
+            }
+            Self::Semaphore(name, held) => {
+                write!(f, "a semaphore, whose leases are {name}/place/INDEX")?;
+                match &held[..] {
+                    [] => Ok(()),
+                    [only] => write!(f, " ({only} is held)"),
+                    [first, others @ ..] => write!(f, " ({first} and {} more are held)", others.len()),
+                }
+            }
+        }
+    }
 }
 
 async fn warn_of_unknown_shard(record: &LeaseRecord, session: &Session) {

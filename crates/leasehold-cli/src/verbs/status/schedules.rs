@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// One schedule as `--json` shows it. Slots are in RFC 3339.
 #[derive(Debug, Serialize)]
-pub(super) struct Row {
+pub(crate) struct Row {
     schedule: String,
     /// The timetable, as `30 2 * * * in Europe/Berlin`, `every 5m` or `external`.
     due: String,
@@ -35,6 +35,9 @@ pub(super) struct Row {
     /// Whether the ledger is ahead of this host's clock.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     ahead: bool,
+    /// When it was removed on purpose, if no replica has served it since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retired: Option<Slot>,
 }
 
 #[derive(Debug, Serialize)]
@@ -62,7 +65,7 @@ struct Paused {
 }
 
 impl Row {
-    pub(super) fn of(name: &LeaseName, ledger: &Ledger) -> Self {
+    pub(crate) fn of(name: &LeaseName, ledger: &Ledger) -> Self {
         let now = now();
         let open = ledger.runs.iter().map(|run| Open {
             slot: run.slot,
@@ -86,6 +89,7 @@ impl Row {
             last_success: ledger.last_success(),
             overdue: ledger.overdue(now),
             ahead: ledger.is_ahead(now),
+            retired: ledger.retired_at(),
             failures: ledger.failures,
             paused: ledger.paused.as_ref().map(|paused| Paused {
                 by: paused.by.to_string(),
@@ -105,10 +109,11 @@ impl Row {
             Some(paused) => format!("paused by {}: {}", paused.by, paused.reason),
             None => self.next.map_or_else(none, |next| next.to_string()),
         };
-        let next = match self.overdue {
-            Some(slot) => format!("overdue since {slot}"),
-            None if self.ahead => format!("{next} (the ledger is ahead of this clock)"),
-            None => next,
+        let next = match (self.overdue, self.retired) {
+            (Some(slot), _) => format!("overdue since {slot}"),
+            (_, Some(at)) => format!("retired since {at}"),
+            _ if self.ahead => format!("{next} (the ledger is ahead of this clock)"),
+            _ => next,
         };
         [
             self.schedule.clone(),

@@ -1,7 +1,7 @@
 //! `schedule`, and what else an operator does to a schedule.
 
 use super::TWO_O_CLOCK;
-use crate::launch::{JOB, Running, Store, eventually, output, with_args};
+use crate::launch::{JOB, Running, Store, block_on, eventually, output, with_args};
 use leasehold::store::schedule::{Definition, Ledger, Missed, Overlap, Promise, Timetable, WriteLedger};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -13,8 +13,13 @@ pub(super) fn column(lines: &str, field: &str) -> Vec<Value> {
 
 /// A store with a nightly schedule whose hosts were last there at that time.
 #[tokio::main(flavor = "current_thread")]
-async fn left_at(time: &str) -> Store {
+pub(super) async fn left_at(time: &str) -> Store {
     let store = Store::new();
+    add_nightly(&store, JOB, time).await;
+    store
+}
+
+async fn add_nightly(store: &Store, name: &str, time: &str) {
     let definition = Definition {
         revision: 0,
         timetable: Timetable::cron("0 2 * * *", "UTC").unwrap(),
@@ -23,10 +28,9 @@ async fn left_at(time: &str) -> Store {
         overlap: Overlap::Skip,
         pause_after: None,
     };
-    let (name, ledger) = (JOB.try_into().unwrap(), Ledger::new(definition, time.parse().unwrap()));
+    let (name, ledger) = (name.try_into().unwrap(), Ledger::new(definition, time.parse().unwrap()));
     let written = leasehold::connect(&store.url()).await.unwrap().write_ledger(&name, None, &ledger).await;
     assert!(matches!(written, WriteLedger::Written(_)));
-    store
 }
 
 #[test]
@@ -197,5 +201,30 @@ fn options_that_do_not_go_together_are_named() {
     ] {
         let (code, _, stderr) = output(&mut Store::new().leasehold(line.split(' ')));
         assert_eq!((code, stderr.contains(says)), (64, true), "{stderr}");
+    }
+}
+
+#[test]
+fn the_list_fits_a_terminal_and_tells_monitoring_of_failures() {
+    let store = Store::new();
+    let list = |options: &[&str]| output(store.leasehold(["schedule", "list"]).args(options));
+    let long = format!("web/{}-1234", "x".repeat(180));
+    block_on(add_nightly(&store, &long, "2026-03-01T00:00Z"));
+    block_on(add_nightly(&store, "web/ahead", "2999-03-01T00:00Z"));
+    block_on(add_nightly(&store, "db/paused", "2026-03-01T00:00Z"));
+    assert_eq!(output(&mut store.leasehold(["pause", "db/paused", "--reason=test"])).0, 0);
+    for (name, command) in [("db/good", "true"), ("web/bad", "false")] {
+        output(&mut store.leasehold(["slot", name, "--at", TWO_O_CLOCK, "--attempts=1", "--", command]));
+    }
+
+    let (code, table, _) = list(&[]);
+    assert_eq!((code, table.lines().count()), (0, 6), "{table}");
+    assert!(table.lines().all(|line| line.chars().count() <= 100), "{table}");
+    assert!(table.contains("x…x") && table.contains("x-1234  overdue  0 2 * * * in UTC"), "{table}");
+    assert_eq!(column(&list(&["--json"]).1, "state"), ["ok", "paused", "ahead", "failed", "overdue"]);
+    assert_eq!(column(&list(&["--json", "--failed"]).1, "schedule"), ["web/ahead", "web/bad", &long]);
+    assert_eq!(column(&list(&["--json", "db/"]).1, "schedule"), ["db/good", "db/paused"]);
+    for (prefix, code) in [("db/", 0), ("web/a", 1), ("web/b", 1), ("web/x", 1), ("mistyped", 64)] {
+        assert_eq!(list(&["--check", "--failed", prefix]).0, code, "{prefix}");
     }
 }

@@ -1,0 +1,94 @@
+//! `--on-failure`: a command that runs when a slot is given up, or a schedule is overdue.
+
+use super::schedule::reason;
+use crate::{
+    child::{Child, ChildEvent, ChildStatus, Keeper, Order, Reaper},
+    duty::Duty,
+    say,
+};
+use leasehold::{
+    LeaseName,
+    schedule::Failure,
+    store::{BootClock, Clock},
+};
+use std::{path::Path, time::Duration};
+use tokio::time::timeout;
+
+/// The command is killed after this time, so that those of a frequent job cannot pile up.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const SHELL: &str = "/bin/sh";
+
+/// The command, with the variables and the user of its job.
+#[derive(Clone)]
+pub(super) struct OnFailure {
+    name: LeaseName,
+    command: Order,
+    reaper: Reaper,
+}
+
+impl OnFailure {
+    pub(super) fn new(name: &LeaseName, script: &str, job: &Duty) -> Self {
+        // In an image without a shell, it is a program with plain arguments.
+        let words = shlex::split(script).filter(|_| !Path::new(SHELL).exists()).unwrap_or_default();
+        let command = Order::of_words(words.into_iter().map(Into::into))
+            .unwrap_or_else(|| Order::new(SHELL.into(), vec!["-c".into(), script.into()]));
+        let mut command = job.command.clone().with_command_of(command).with("LEASEHOLD_NAME", name.as_str());
+        // The address may have a password, which is not for other users.
+        if command.other_user().is_none() {
+            command = command.with("LEASEHOLD_STORE", &*job.url);
+        }
+        Self { name: name.clone(), command, reaper: job.reaper.clone() }
+    }
+
+    pub(super) async fn run(self, failure: Failure) {
+        let Some(command) = with_failure(self.command, failure) else { return };
+        if let Err(problem) = run_to_end(command, &self.reaper).await {
+            say::note(format_args!("schedule {}: the --on-failure command {problem}", self.name));
+        }
+    }
+}
+
+fn with_failure(command: Order, failure: Failure) -> Option<Order> {
+    let (command, slot, kind, why) = match failure {
+        Failure::GivenUp { run, output, .. } => {
+            let command = command
+                .with("LEASEHOLD_ATTEMPT", run.attempts.to_string())
+                .with("LEASEHOLD_FAILED_REPLICA", run.replica.to_string())
+                .with_input(&output.map(|output| format!("{output}\n")).unwrap_or_default());
+            (command, run.slot, run.outcome.as_str(), reason(&run.outcome).unwrap_or_default())
+        }
+        Failure::Overdue { slot, .. } => {
+            (command, slot, "overdue", "it should have begun or ended more than a minute ago".to_owned())
+        }
+        _ => return None,
+    };
+    let command = command.with("LEASEHOLD_SLOT", slot.to_string()).with("LEASEHOLD_FAILURE", kind);
+    Some(command.with("LEASEHOLD_REASON", crate::escape::line(&why)))
+}
+
+async fn run_to_end(command: Order, reaper: &Reaper) -> Result<(), String> {
+    // The guard enforces this deadline if we are paused.
+    let (keeper, deadline) = (Keeper::without_term(reaper), BootClock.now().after(TIMEOUT * 2));
+    let spawn = Box::pin(Child::spawn(&keeper, command, None, || deadline));
+    let spawned =
+        reaper.turn().await.take(spawn).await.map_err(|error| format!("cannot be started: {error}"))?;
+    let mut child = spawned.ok_or("was not started in time")?;
+    let guarding = child.keep_trusted(move || deadline);
+    let exited = async {
+        loop {
+            if let ChildEvent::Exited(status) = child.event().await {
+                break status;
+            }
+        }
+    };
+    let status = tokio::select! {
+        status = timeout(TIMEOUT, exited) => status,
+        never = guarding => match never {},
+    };
+    child.kill().await;
+    match status {
+        Ok(ChildStatus::Exited(0)) => Ok(()),
+        Ok(status) => Err(format!("ended with {status}")),
+        Err(_) => Err(format!("was killed after {TIMEOUT:?}")),
+    }
+}

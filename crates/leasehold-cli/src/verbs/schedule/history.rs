@@ -1,0 +1,209 @@
+//! `schedule history`: open slots and the latest runs, each with its failed attempts.
+
+use crate::{
+    cli::{Common, History},
+    escape,
+    exit::Exit,
+    say,
+    session::Session,
+    verbs::{
+        scheduled::ledger_of,
+        status::{json, table},
+    },
+};
+use leasehold::{
+    LeaseName, Predecessor,
+    schedule::{FailedAttempt, PastRun, Slot, SlotOutcome},
+    store::schedule::{Ledger, OpenRun},
+};
+use serde::Serialize;
+
+/// A run as `--json` shows it.
+#[derive(Serialize)]
+pub(super) struct Row {
+    slot: Slot,
+    outcome: &'static str,
+    attempts: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replica: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ended: Option<Slot>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    why: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_at: Option<Slot>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    manual: bool,
+    /// The last one first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    failed_attempts: Vec<Attempt>,
+}
+
+#[derive(Serialize)]
+struct Attempt {
+    attempt: u32,
+    outcome: &'static str,
+    replica: String,
+    ended: Slot,
+    why: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stderr: Option<String>,
+}
+
+pub(super) async fn history(asked: History, common: Common) -> Result<Exit, Exit> {
+    let session = Session::open(common).await?;
+    let name = session.existing(&asked.named.name).await?;
+    let ledger = ledger_of(&session, &name).await?.ledger;
+    let mut rows = Vec::new();
+    for run in ledger.runs.iter().rev() {
+        rows.push(Row::open(run, &ledger).with_holder(run, &name, &session).await);
+    }
+    rows.extend(ledger.finished().map(|run| Row::past(run, &ledger)));
+    let mut has_stderr = false;
+    for attempt in rows.iter_mut().flat_map(|row| &mut row.failed_attempts) {
+        has_stderr |= attempt.stderr.is_some();
+        attempt.stderr.take_if(|_| !asked.stderr);
+    }
+    let exit = say::answer(&if asked.named.json { json(&rows) } else { text(&rows) }, Exit::Done);
+    match (asked.stderr, has_stderr) {
+        (false, true) => say::to_a_person("--stderr shows the last lines of standard error"),
+        (true, false) => say::to_a_person("no standard error is kept; a job needs --keep-stderr for that"),
+        _ => {}
+    }
+    Ok(exit)
+}
+
+/// Why a slot did not succeed, for people.
+pub(in crate::verbs) fn reason(outcome: &SlotOutcome) -> Option<String> {
+    let why = match outcome {
+        SlotOutcome::Done => return None,
+        SlotOutcome::Failed(why) => why,
+        SlotOutcome::Crashed => "its process ended, or lost the lease",
+        SlotOutcome::Interrupted => "its host was told to stop",
+        SlotOutcome::Skipped(_) => "a later slot was claimed first",
+    };
+    Some(why.to_owned())
+}
+
+impl Row {
+    pub(super) fn ended(slot: Slot, outcome: &SlotOutcome, attempts: u32) -> Self {
+        Self {
+            slot,
+            outcome: outcome.as_str(),
+            attempts,
+            replica: None,
+            ended: None,
+            why: reason(outcome),
+            retry_at: None,
+            manual: false,
+            failed_attempts: Vec::new(),
+        }
+    }
+
+    fn past(run: &PastRun, ledger: &Ledger) -> Self {
+        Self {
+            replica: Some(run.replica.to_string()),
+            ended: Some(run.ended),
+            manual: run.is_manual(),
+            failed_attempts: ledger.failed_attempts(run).into_iter().map(Attempt::of).collect(),
+            ..Self::ended(run.slot, &run.outcome, run.attempts)
+        }
+    }
+
+    fn open(run: &OpenRun, ledger: &Ledger) -> Self {
+        let last = ledger.past.iter().find(|past| past.slot == run.slot && !past.is_manual());
+        let row = match last.map(|last| (last.fence, Self::past(last, ledger))) {
+            Some((fence, row)) if fence == run.fence => row,
+            earlier => Self {
+                failed_attempts: earlier.map(|(_, row)| row.failed_attempts).unwrap_or_default(),
+                ..Self::ended(run.slot, &SlotOutcome::Done, run.attempts)
+            },
+        };
+        Self { outcome: run.retry_at.map_or("running", |_| "waiting"), retry_at: run.retry_at, ..row }
+    }
+
+    /// Adds the replica of an attempt in progress, which only its lease knows.
+    async fn with_holder(mut self, run: &OpenRun, name: &LeaseName, session: &Session) -> Self {
+        let lane = (run.lane > 0).then(|| LeaseName::from_stored(format!("{}~{}", name.as_str(), run.lane)));
+        let (None, Ok(lease)) = (run.retry_at, lane.unwrap_or_else(|| Ok(name.clone()))) else { return self };
+        let Ok(record) = session.handle.inspect(&lease).await else { return self };
+        if let Some(claim) = record.claim().filter(|claim| Some(claim.fence) == run.fence) {
+            self.replica = Some(claim.replica.to_string());
+        } else if let Some(ended) = record.predecessor.ended().filter(|ended| Some(ended.fence) == run.fence)
+        {
+            self.replica = Some(ended.replica.to_string());
+            // A run that was released may have finished since the ledger was read.
+            if !matches!(record.predecessor, Predecessor::Released(_)) {
+                self.why = Some("its process ended, or lost the lease; no replica has taken over yet".into());
+            }
+        }
+        self
+    }
+
+    fn cells(&self) -> [String; 6] {
+        let outcome = match self.retry_at {
+            Some(at) => format!("{} until {at}", self.outcome),
+            None if self.manual => format!("{} (manual)", self.outcome),
+            None => self.outcome.to_owned(),
+        };
+        let [replica, ended, why] =
+            [self.replica.clone(), self.ended.map(|at| at.to_string()), self.why.clone()]
+                .map(|cell| cell.unwrap_or_else(table::none));
+        [self.slot.to_string(), outcome, self.attempts.to_string(), replica, ended, why]
+    }
+
+    /// Whether its own line already shows this attempt.
+    fn shows(&self, attempt: &Attempt) -> bool {
+        (self.attempts, self.ended, self.why.as_ref())
+            == (attempt.attempt, Some(attempt.ended), Some(&attempt.why))
+    }
+}
+
+impl Attempt {
+    fn of(FailedAttempt { run, output, .. }: FailedAttempt) -> Self {
+        Self {
+            attempt: run.attempts,
+            outcome: run.outcome.as_str(),
+            replica: run.replica.to_string(),
+            ended: run.ended,
+            why: reason(&run.outcome).unwrap_or_default(),
+            stderr: output.as_deref().map(str::to_owned),
+        }
+    }
+
+    fn cells(&self) -> [String; 6] {
+        let Self { attempt, outcome, replica, ended, why, .. } = self;
+        [
+            format!("  attempt {attempt}"),
+            (*outcome).to_owned(),
+            table::none(),
+            replica.clone(),
+            ended.to_string(),
+            why.clone(),
+        ]
+    }
+}
+
+/// A line for each run, one below it for each earlier attempt, and standard error below the line of its attempt.
+fn text(rows: &[Row]) -> String {
+    let mut lines = Vec::new();
+    for row in rows {
+        let (own, earlier) = match row.failed_attempts.split_first() {
+            Some((last, earlier)) if row.shows(last) => (last.stderr.as_deref(), earlier),
+            _ => (None, &row.failed_attempts[..]),
+        };
+        lines.push((row.cells(), own));
+        lines.extend(earlier.iter().map(|attempt| (attempt.cells(), attempt.stderr.as_deref())));
+    }
+    let headings = ["SLOT", "OUTCOME", "ATTEMPTS", "REPLICA", "ENDED", "WHY"];
+    let table = table::aligned(headings, lines.iter().map(|(cells, _)| cells.clone()));
+    let stderr = [None].into_iter().chain(lines.iter().map(|(_, stderr)| *stderr));
+    let mut text = String::new();
+    for (line, stderr) in table.split_inclusive('\n').zip(stderr) {
+        text.push_str(line);
+        text.extend(
+            stderr.unwrap_or_default().lines().map(|line| format!("    | {}\n", escape::lines(line))),
+        );
+    }
+    text
+}
