@@ -1,8 +1,8 @@
-//! Lines that are written in the background: whoever has something to say never waits for its reader.
+//! Writes lines on a background thread, so that a slow reader never blocks the caller.
 //!
-//! A pipe whose reader has stopped, a full disk or a dead network file system blocks whoever writes to it. The thread
-//! that renews a lease must not be that one, and standard error cannot be made non-blocking, since the command shares
-//! it. So a thread of its own writes, from a short queue; what does not fit is dropped and counted.
+//! A write blocks on a full pipe or a dead network file system. That must not happen to the thread that renews leases, and
+//! standard error cannot be made non-blocking, since the command shares it. So a separate thread writes from a bounded
+//! queue. Lines that do not fit are dropped and counted.
 //!
 //! `tracing_appender::non_blocking` does nearly this. But it does not count the lines that could not be written, and if its
 //! queue is full at the end, it prints that to standard output, which belongs to the command.
@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 
-/// So many lines wait for a slow reader before the next ones are dropped.
+/// The capacity of the queue, in lines.
 const QUEUE: usize = 1024;
 
 static STDERR: OnceLock<BackgroundWriter> = OnceLock::new();
@@ -39,7 +39,7 @@ pub struct BackgroundWriter {
 #[derive(Debug)]
 enum Job {
     Line(Vec<u8>),
-    /// Is answered when all that was sent before is written or dropped.
+    /// Answered when all earlier lines are written or dropped.
     Flush(SyncSender<()>),
 }
 
@@ -49,7 +49,7 @@ impl BackgroundWriter {
         STDERR.get_or_init(|| Self::start(Target { path: None, file: None, is_torn: false }))
     }
 
-    /// Lets standard error catch up, if anything was ever written to it, but not longer than `within`.
+    /// Flushes standard error, if it was used, for at most `within`.
     pub fn flush_stderr(within: Duration) {
         if let Some(stderr) = STDERR.get() {
             stderr.flush(within);
@@ -73,7 +73,7 @@ impl BackgroundWriter {
         let dropped = Arc::new(AtomicU64::new(0));
         let lost = dropped.clone();
         let thread = std::thread::Builder::new().name("leasehold-writer".into()).stack_size(128 * 1024);
-        // Where no thread can be started, nobody reads the queue, and every line is dropped.
+        // If the thread cannot be started, every line is dropped.
         drop(thread.spawn(move || {
             for job in jobs {
                 match job {
@@ -125,7 +125,7 @@ impl Target {
         Ok(())
     }
 
-    /// Opens the file anew if its name leads elsewhere by now, or nowhere: it was rotated. One that cannot be opened changes nothing.
+    /// Reopens the file if it was rotated. If that fails, the old one stays in use.
     fn follow(&mut self) {
         let (Some(path), Some(file)) = (&self.path, &self.file) else { return };
         let id = |found: Metadata| (found.dev(), found.ino());
@@ -145,7 +145,7 @@ impl Target {
     fn write(&mut self, mut line: Vec<u8>) -> bool {
         self.follow();
         if self.is_torn {
-            // So that this one can be read.
+            // End the partial line, so that this one can be parsed.
             line.insert(0, b'\n');
         }
         let written = match self.write_once(&line) {
@@ -161,7 +161,7 @@ impl Target {
     /// One write(2), so that lines of several processes in one file stay whole.
     fn write_once(&self, line: &[u8]) -> Result<usize, Errno> {
         let file = match self.path {
-            // Not a copy of it: the message may be that no descriptor is left.
+            // Not a duplicate, because the message may be that no descriptor is left.
             None => rustix::stdio::stderr(),
             Some(_) => self.file.as_ref().ok_or(Errno::PIPE)?.as_fd(),
         };

@@ -1,7 +1,7 @@
-//! The command line: what may be written, and what is refused before anything is touched.
+//! The command line, and the checks that need no store.
 //!
-//! [`parse`] ends with status 64 where clap would say 2. A value that may hold a secret (the store's URL) is never
-//! part of a message, since it is taken as it is and checked later, redacted.
+//! [`parse`] exits with 64 where clap would use 2. Clap never quotes the store's URL, which may have a secret, because it is
+//! validated later.
 
 mod crontab;
 pub mod duration;
@@ -45,7 +45,7 @@ pub struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub verb: Verb,
-    /// What holds for every verb.
+    /// The global options.
     #[command(flatten)]
     pub common: Common,
 }
@@ -89,12 +89,12 @@ pub struct Common {
     pub log: log::Wanted,
 }
 
-/// A command line that was understood.
+/// A parsed command line.
 #[derive(Debug)]
 pub struct Parsed {
-    /// What was written.
+    /// The verb and its options.
     pub cli: Cli,
-    /// Whether `--store` stands on the command line itself, where every user of the host can read it.
+    /// Whether `--store` is an argument, which every user of the host can read.
     pub store_in_arguments: bool,
     /// Whether telemetry is asked for on the command line, and not by variables that may be meant for other programs.
     pub telemetry_in_arguments: bool,
@@ -103,14 +103,14 @@ pub struct Parsed {
 /// Reads a command line.
 ///
 /// # Errors
-/// The exit status, after help, the version or the complaint has been written.
+/// The exit status, after the help, the version or the error was printed.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, Exit> {
-    matched(arguments).map_err(|told| {
-        if told.use_stderr() {
-            say::raw(&complaint(told));
+    matched(arguments).map_err(|error| {
+        if error.use_stderr() {
+            say::raw(&complaint(error));
             Exit::Usage
         } else {
-            say::answer(&told.render().to_string(), Exit::Done)
+            say::answer(&error.render().to_string(), Exit::Done)
         }
     })
 }
@@ -130,7 +130,7 @@ fn matched(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result
         && std::env::var_os("LEASEHOLD_FENCE").is_some()
         && !is_given(&matches, "replica")
     {
-        // It is that of the `leasehold` whose command this is. Two nodes with one id would take each other's messages.
+        // The id was inherited from an outer `leasehold`. Two nodes with one id would take each other's messages.
         cli.common.replica = None;
     }
     let given = |option| is_given(&matches, option);
@@ -170,39 +170,39 @@ fn refuse_passwords(command: &clap::Command, matches: &ArgMatches) -> Result<(),
     below.map_or(Ok(()), |(command, matches)| refuse_passwords(command, matches))
 }
 
-/// The most characters that a complaint quotes of an argument, or of the reason, which may quote it again.
-const QUOTED: usize = 400;
+/// The most characters that an error quotes of an argument, or of the reason, which may quote it again.
+const MAX_QUOTED: usize = 400;
 
-/// Keeps what the user wrote to one short line.
-fn tamed(mut complaint: clap::Error) -> String {
-    let tame = |written: &str| {
-        // Before it is cut, while the end of a password can be seen.
+/// Renders an error with the user's input escaped and cut to one short line.
+fn render_error(mut error: clap::Error) -> String {
+    let shorten = |written: &str| {
+        // Redact first, because a password that is cut may not be recognized.
         let mut shown = escape::line(&crate::config::redacted(written));
-        if let Some((end, _)) = shown.char_indices().nth(QUOTED) {
+        if let Some((end, _)) = shown.char_indices().nth(MAX_QUOTED) {
             shown.replace_range(end.., "…");
         }
         shown
     };
     for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
-        let Some(ContextValue::String(written)) = complaint.get(kind) else { continue };
-        let shown = tame(written);
+        let Some(ContextValue::String(written)) = error.get(kind) else { continue };
+        let shown = shorten(written);
         if shown != *written {
             // A tip would repeat it.
-            complaint.remove(ContextKind::Suggested);
-            complaint.insert(kind, ContextValue::String(shown));
+            error.remove(ContextKind::Suggested);
+            error.insert(kind, ContextValue::String(shown));
         }
     }
-    let text = complaint.render().to_string();
+    let text = error.render().to_string();
     // As clap has rendered it: without escape sequences.
-    match complaint.source().map(|reason| StyledStr::from(reason.to_string()).to_string()) {
-        Some(reason) => text.replacen(&reason, &tame(&reason), 1),
+    match error.source().map(|reason| StyledStr::from(reason.to_string()).to_string()) {
+        Some(reason) => text.replacen(&reason, &shorten(&reason), 1),
         None => text,
     }
 }
 
-/// A complaint quotes what was written, and a store's URL may have been written in the wrong place.
+/// Renders an error without secrets. It quotes the input, and a store's URL may have been written in the wrong place.
 pub(crate) fn complaint(error: clap::Error) -> String {
-    tamed(error).split_inclusive('\n').map(crate::config::redacted).collect()
+    render_error(error).split_inclusive('\n').map(crate::config::redacted).collect()
 }
 
 /// A global option may stand before or after the verb; clap notes its source where it was read.

@@ -1,4 +1,4 @@
-//! What holds when nothing else was said: the store, the name of this replica; and what of a store may be shown.
+//! The default store and replica id, and the handling of store addresses.
 
 mod redact;
 
@@ -28,8 +28,7 @@ pub fn default_store() -> String {
     format!("sqlite:{}", encoded(&dir.join("leasehold/leases.db")))
 }
 
-/// A store's URL that means the same from every directory: the command may change its own, and then asks the store that
-/// `LEASEHOLD_STORE` names.
+/// Makes the paths in a store's URL absolute. The command gets it in `LEASEHOLD_STORE`, and may change its directory.
 #[must_use]
 pub fn anchored(url: &str) -> String {
     let Ok(here) = env::current_dir().map(|here| encoded(&here)) else { return url.to_owned() };
@@ -57,7 +56,7 @@ fn is_relative_file(path: &str) -> bool {
     decode(path).is_ok_and(|path| Path::new(&path).is_relative() && Path::new(&path).exists())
 }
 
-/// What the store refuses stays as it is: behind a directory, it would pass for the name of a file.
+/// Invalid paths do not count, because with a directory in front they would look valid.
 fn is_relative(rest: &str) -> bool {
     let path = rest.split_once('?').map_or(rest, |(path, _)| path);
     !path.is_empty()
@@ -95,7 +94,7 @@ pub fn default_replica() -> ReplicaId {
     let own = ReplicaId::generate();
     let host = rustix::system::uname();
     let host = host.nodename().to_string_lossy();
-    // A host whose name cannot be part of a replica's name is odd, not a reason to refuse work.
+    // A host name that is not valid in an id is left out.
     ReplicaId::new(format!("{host}-{own}")).unwrap_or(own)
 }
 

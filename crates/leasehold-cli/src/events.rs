@@ -19,19 +19,19 @@ use std::{
     time::Duration,
 };
 
-/// Where events go, and what stands in each of them. Cheap to clone; clones are the same.
+/// The writer of events. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Events {
-    /// `None` if nobody asked for events.
+    /// `None` without `--events`.
     writer: Option<BackgroundWriter>,
     replica: ReplicaId,
-    /// Renewals are events only for those who want to see everything.
+    /// Renewals are written only at the log level `debug` or below.
     renewals: bool,
-    /// The status of the command that ended last under each lease: the library knows that a worker ended, not with what.
+    /// The status of the last command under each lease, which the library does not know.
     statuses: Arc<Mutex<HashMap<LeaseName, Ending>>>,
 }
 
-/// Why events cannot be written where they were asked for.
+/// The file of `--events` cannot be opened.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot write events to {path}: {errno}; the lease was not requested")]
 pub struct EventsError {
@@ -81,27 +81,27 @@ impl Events {
         self.write(Timestamp::now(), lease, fence, event);
     }
 
-    /// Writes an event that the library told.
-    pub fn observe(&self, told: &leasehold::observe::Event) {
-        if self.writer.is_none() || (matches!(told.what, Happening::Renewed { .. }) && !self.renewals) {
+    /// Writes an event of the library.
+    pub fn observe(&self, observed: &leasehold::observe::Event) {
+        if self.writer.is_none() || (matches!(observed.what, Happening::Renewed { .. }) && !self.renewals) {
             return;
         }
-        let Some(mut event) = Event::of(&told.what) else { return };
+        let Some(mut event) = Event::of(&observed.what) else { return };
         if let Event::WorkerEnded { outcome, status } = &mut event
-            && let Some((end, code)) = self.statuses().remove(&told.lease)
+            && let Some((end, code)) = self.statuses().remove(&observed.lease)
         {
             *status = code;
-            // To the library, the work is the care of the command, which finishes however the command ends.
+            // The library's worker supervises the command, and finishes even if the command fails.
             if *outcome == "finished" {
                 *outcome = end;
             }
         }
         // A clock beyond the year 9999 is no reason to lose the event.
-        let at = Timestamp::try_from(told.at).unwrap_or(Timestamp::MAX);
-        self.write(at, &told.lease, told.fence, &event);
+        let at = Timestamp::try_from(observed.at).unwrap_or(Timestamp::MAX);
+        self.write(at, &observed.lease, observed.fence, &event);
     }
 
-    /// Notes how the command ended, for the event that will tell it.
+    /// Records how the command ended, for the next `worker-ended` event.
     pub fn note_status(&self, lease: &LeaseName, status: ChildStatus) {
         self.note_end(lease, if status.code() == 0 { "finished" } else { "failed" }, Some(status));
     }
@@ -114,7 +114,7 @@ impl Events {
         self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets the writer catch up, for at most `within`; how many events were dropped.
+    /// Flushes the events, for at most `within`. Returns how many were dropped.
     #[must_use]
     pub fn finish(&self, within: Duration) -> u64 {
         self.writer.as_ref().map_or(0, |writer| {
@@ -142,7 +142,7 @@ pub fn line(
     let (lease, replica) = (lease.to_string(), replica.map(ToString::to_string));
     let heir = if let Event::Released { successor } = event { successor.as_deref() } else { None };
     let line = Line { at: format!("{at:.3}"), event, heir, lease, replica, fence: fence.map(Fence::get) };
-    // Strings and numbers under string keys: there is no such value that JSON cannot write.
+    // Serializing strings and numbers cannot fail.
     serde_json::to_string(&line).map_or_else(|_| String::new(), |json| crate::escape::line(&json) + "\n")
 }
 

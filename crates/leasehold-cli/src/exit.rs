@@ -26,7 +26,7 @@ pub enum Exit {
     Internal,
     /// The store failed, and the requested change may have been made all the same: 69 too.
     Unknown,
-    /// The lease was not acquired, so the command was not started: 75, or what `--conflict-exit-code` says.
+    /// The lease was not acquired, so the command was not started: 75, or `--conflict-exit-code`.
     NotAcquired(u8),
     /// The lease was lost while the command ran, however the command then ended: 76, or what `--lost-exit-code` says.
     Lost(u8),
@@ -91,7 +91,7 @@ impl From<SpawnError> for Exit {
     fn from(error: SpawnError) -> Self {
         match error.source.kind() {
             io::ErrorKind::NotFound => Self::NotFound,
-            // The host is short of processes or memory: no fault of the command.
+            // The host is short of processes or memory, which is not the command's fault.
             io::ErrorKind::WouldBlock | io::ErrorKind::OutOfMemory => Self::Internal,
             _ if matches!(Errno::from_io_error(&error.source), Some(Errno::MFILE | Errno::NFILE)) => {
                 Self::Internal

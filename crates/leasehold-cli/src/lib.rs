@@ -1,13 +1,13 @@
 //! The program `leasehold`, as a library so that its parts can be read, documented and tested.
 //!
 //! # Map
-//! * [`cli`]: the command line. [`config`]: what holds when nothing is said. [`exit`]: the exit statuses.
+//! * [`cli`]: the command line. [`config`]: defaults. [`exit`]: the exit statuses.
 //! * [`child`]: a command in its process group. [`signals`]: what the wrapper receives. [`supervise`]: both together.
-//! * `verbs`: what each verb does. `session`: the store they use. `duty`: the command under a term, with its `notes`.
-//!   `closing`: the end of the node under them. `ancestor`: a lease within itself. `systemd`: what it is told.
-//! * [`background_writer`]: lines that make nobody wait; on it [`say`] (people), [`log`] (operators), [`events`] (programs).
-//! * [`observed`]: traces and metrics, if somebody wants them. [`title`]: passwords out of the process title.
-//!   `escape`: control characters out of every output.
+//! * `verbs`: what each verb does. `session`: the open store. `duty`: the command under a term, with its `notes`.
+//! * `closing`: shutting the node down. `ancestor`: nested leases. `systemd`: readiness notifications.
+//! * [`background_writer`]: non-blocking output, for [`say`] (messages), [`log`] and [`events`].
+//! * [`observed`]: traces and metrics. [`title`]: hides passwords from the process list. `escape`: escapes control
+//!   characters.
 //!
 //! Its interface is the command line. What is public here may change with every version.
 
@@ -57,12 +57,12 @@ impl child::Guard {
     }
 }
 
-/// Without some to spare, the runtime panics, and the first files that are read seem to be missing.
+/// Checks that a few file descriptors are free. Otherwise the runtime panics, and files seem to be missing.
 fn check_descriptors() -> std::io::Result<()> {
     (0..4).map(|_| std::io::pipe()).collect::<Result<Vec<_>, _>>().map(drop)
 }
 
-/// A service says them once in its life. A line of a crontab would send a mail on each run.
+/// Which warnings about the store are logged. A service logs them once, but under cron each run would send a mail.
 fn findings(verb: &cli::Verb) -> log::Findings {
     use cli::Verb::{Run, Schedule, Slot};
     match verb {
@@ -98,7 +98,7 @@ fn program() -> Exit {
     };
     log::start_with(common.log, findings(&parsed.cli.verb), observed.telemetry());
     if let Some(store) = &mut parsed.cli.common.store {
-        // Once for all verbs, and for the command's environment. What is refused here is refused again by whoever opens it.
+        // Normalized once, also for the command's environment. An invalid address is refused when it is opened.
         if let Ok(cleaned) = leasehold::store::driver::address::normalize(store) {
             *store = cleaned;
         }
@@ -115,7 +115,7 @@ fn program() -> Exit {
     };
     let root = observed.run(parsed.cli.verb.span());
     let exit = runtime.block_on(verbs::perform(parsed.cli, &observed));
-    // A store call that hangs must not hold the end.
+    // A request that hangs must not delay the exit.
     runtime.shutdown_background();
     root.end(exit);
     observed.finish();

@@ -66,7 +66,7 @@ pub enum Color {
     Never,
 }
 
-/// How it looks.
+/// The format of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
     /// Lines for people.
@@ -88,8 +88,8 @@ impl Level {
     }
 }
 
-/// The way of the program's own sentences into a log of JSON, whatever its level.
-static SENTENCES: OnceLock<Dispatch> = OnceLock::new();
+/// Writes the program's own messages to a JSON log, whatever its level.
+static MESSAGES: OnceLock<Dispatch> = OnceLock::new();
 
 /// Which findings about the store's settings are logged when it is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -101,18 +101,17 @@ pub(crate) enum Findings {
 
 /// Starts the log. A second call changes nothing.
 ///
-/// `findings`: whether to tell what in a store's settings endangers leases. Those who hold leases are warned; a question that
-/// is asked once, perhaps by a script each minute, would only repeat it, and `doctor` shows it in its own place.
+/// `findings` says whether to log store settings that endanger leases. Verbs that hold leases do. Others would repeat the
+/// warning on each call, and `doctor` prints it itself.
 pub fn start(wanted: Wanted, findings: bool, telemetry: Option<&Telemetry>) {
     start_with(wanted, if findings { Findings::All } else { Findings::None }, telemetry);
 }
 
 pub(crate) fn start_with(wanted: Wanted, findings: Findings, telemetry: Option<&Telemetry>) {
     let level = wanted.level;
-    // The actor framework reports each of its own life-cycle steps, and the ends of actors that were ended on purpose
-    // as errors; what matters of them is reported by the library in its own words.
+    // Ractor logs each step of an actor's life, and intended stops as errors. The library logs what matters.
     let mut filter = Targets::new().with_default(level.filter()).with_target("ractor", LevelFilter::OFF);
-    // What it says is in our errors, with what to do.
+    // Our own errors include its messages.
     filter = filter.with_target("kube_client", LevelFilter::OFF);
     if level < Level::Debug {
         filter = filter.with_target("zookeeper_client", LevelFilter::OFF);
@@ -128,12 +127,12 @@ pub(crate) fn start_with(wanted: Wanted, findings: Findings, telemetry: Option<&
         filter = filter.with_target("leasehold_otel", LevelFilter::OFF);
     }
     if wanted.format == Format::Json {
-        let sentences = tracing_subscriber::registry().with(lines(wanted).with_filter(LevelFilter::WARN));
-        SENTENCES.set(sentences.into()).ok();
+        let messages = tracing_subscriber::registry().with(lines(wanted).with_filter(LevelFilter::WARN));
+        MESSAGES.set(messages.into()).ok();
     }
     let started = match telemetry {
         None => tracing_subscriber::registry().with(filter).with(lines(wanted)).try_init(),
-        // Spans are wanted however little is written.
+        // Spans are exported at any log level.
         Some(telemetry) => tracing_subscriber::registry()
             .with(telemetry.layer())
             .with(lines(wanted).with_filter(filter))
@@ -153,11 +152,11 @@ where
     }
 }
 
-/// Takes a sentence of the program, if the log is one of JSON.
+/// Writes a message of the program to the log if that is JSON, and returns whether it did.
 #[must_use]
 pub fn takes(text: &dyn Display) -> bool {
-    let Some(sentences) = SENTENCES.get() else { return false };
-    tracing::dispatcher::with_default(sentences, || tracing::warn!(target: "leasehold", "{text}"));
+    let Some(messages) = MESSAGES.get() else { return false };
+    tracing::dispatcher::with_default(messages, || tracing::warn!(target: "leasehold", "{text}"));
     true
 }
 

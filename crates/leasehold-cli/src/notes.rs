@@ -1,6 +1,6 @@
 //! Notes between terms, as files for a command.
 //!
-//! The directory is private to this user and goes with the term.
+//! The directory is private to this user, and is removed when the term ends.
 
 use crate::child::Keeper;
 use leasehold::{
@@ -21,10 +21,10 @@ const MAX_NOTE: u64 = MAX_NOTE_BYTES as u64;
 #[derive(Debug)]
 pub(crate) struct Notes {
     dir: PathBuf,
-    /// Cleaners of temporary files leave alone what somebody has locked, however old it is.
+    /// Cleaners of temporary files skip a locked directory, however old it is.
     _lock: Option<File>,
     inherited: bool,
-    /// Does all that touches the files.
+    /// Runs the file operations, which may block.
     keeper: Keeper,
 }
 
@@ -65,7 +65,7 @@ impl Notes {
         self.dir.join("out")
     }
 
-    /// Hands what the command left to the term. Called after the command has ended.
+    /// Passes the command's note to the term. Called after the command has ended.
     pub(crate) async fn hand_on(&self, term: &Term) {
         let (path, term) = (self.outgoing(), term.clone());
         self.keeper.call(move || Self::read(&path, &term)).await;
@@ -73,7 +73,7 @@ impl Notes {
 
     fn read(path: &Path, term: &Term) {
         let mut note = Vec::new();
-        // Looked at before it is opened: opening a FIFO waits for its writer.
+        // Check the type first, because opening a FIFO blocks until it has a writer.
         let read = fs::metadata(path).and_then(|found| match found.is_file() {
             true => {
                 File::open(path)?.take(MAX_NOTE + 1).read_to_end(&mut note)?;
@@ -83,7 +83,7 @@ impl Notes {
         });
         match read {
             Ok(_) if note.is_empty() => {}
-            // No more of it was read than it takes to notice, so its size is that of the file.
+            // Only the beginning was read, so report the size of the file.
             Ok(size) if size > MAX_NOTE => {
                 let error =
                     NoteTooLarge { size: usize::try_from(size).unwrap_or(usize::MAX), most: MAX_NOTE_BYTES };
@@ -94,7 +94,7 @@ impl Notes {
                     tracing::warn!(lease = %term.name(), %error, "the command's note was dropped");
                 }
             }
-            // It left none.
+            // The command left no note.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => tracing::warn!(lease = %term.name(), %error, "the command's note cannot be read"),
         }

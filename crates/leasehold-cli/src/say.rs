@@ -1,4 +1,4 @@
-//! What the program says to people.
+//! The program's messages and output.
 //!
 //! `println!` and `eprintln!` panic when their stream is closed; here a reader that went away is no error. Standard
 //! output belongs to the command in `run`, `elect` and `fence check`: only the other verbs write to it.
@@ -11,19 +11,19 @@ use std::{
     time::Duration,
 };
 
-/// Standard output takes no more.
+/// A write to standard output failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Unwritten {
-    /// Nobody reads it: what is left to write may be left unwritten, quietly.
+    /// The reader has closed the pipe, which is not an error.
     #[error("standard output was closed by its reader")]
     ReaderGone,
-    /// Somebody wants it, and does not get it whole: a disk is full.
+    /// The output is incomplete, for example because the disk is full.
     #[error("cannot write to standard output: {0}")]
     Failed(Errno),
 }
 
 impl Unwritten {
-    /// How a program ends whose text could not be written; says why, if that is worth a word.
+    /// The exit status after this failure. Prints the cause, unless the reader has gone.
     #[must_use]
     pub fn exit(self) -> Exit {
         match self {
@@ -36,14 +36,14 @@ impl Unwritten {
     }
 }
 
-/// A sentence to standard error, under the program's name. Never waits for a reader.
+/// Prints a message on standard error, after the program's name. Never blocks.
 pub fn note(text: impl Display) {
     if !log::takes(&text) {
         raw(&format!("leasehold: {}\n", escape::line(&text.to_string())));
     }
 }
 
-/// The same, if a person reads it: what is ordinary is no reason for a mail from cron. Otherwise it stands in the log.
+/// Like [`note`] on a terminal, and otherwise logged at the level `info`, so that cron sends no mail.
 pub fn to_a_person(text: impl Display) {
     if std::io::stderr().is_terminal() {
         note(text);
@@ -71,8 +71,7 @@ pub fn out(text: &str) -> Result<(), Unwritten> {
     })
 }
 
-/// The text that was asked for, to standard output, and the end of the program: as `exit` says, unless whoever reads it does
-/// not get it whole.
+/// Prints the result of a verb. Returns `exit`, unless the write failed.
 pub fn answer(text: &str, exit: Exit) -> Exit {
     match out(text) {
         Ok(()) | Err(Unwritten::ReaderGone) => exit,
@@ -80,7 +79,7 @@ pub fn answer(text: &str, exit: Exit) -> Exit {
     }
 }
 
-/// Whether somebody can still read standard output; a pipe tells.
+/// Checks that standard output still has a reader, if it is a pipe.
 ///
 /// # Errors
 /// [`Unwritten::ReaderGone`] if not.
@@ -97,7 +96,7 @@ pub fn still_read() -> Result<(), Unwritten> {
     }
 }
 
-/// Lets standard error catch up at the end of the program, for a moment.
+/// Flushes standard error at the end of the program, for at most half a second.
 pub fn finish() {
     BackgroundWriter::flush_stderr(Duration::from_millis(500));
 }

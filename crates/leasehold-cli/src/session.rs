@@ -1,4 +1,4 @@
-//! What every verb that uses the store begins with.
+//! The open store, which most verbs begin with.
 
 mod names;
 mod retries;
@@ -20,14 +20,14 @@ use std::{
 use tokio::time::{Instant, sleep, timeout};
 
 /// The longest that opening a store may take. Each of its steps has a shorter limit.
-const OPEN_WITHIN: Duration = Duration::from_secs(120);
-/// A renewal that is on its way, the record of a slot, a release, and the withdrawal of a candidate.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
+/// The requests of a shutdown: a renewal in flight, the record of a slot, a release, and the withdrawal of a candidate.
 const REQUESTS_AT_THE_END: u32 = 6;
 
 /// How often `watch` looks for a SQLite file that does not exist yet.
 const CREATION_POLL: Duration = Duration::from_millis(100);
 
-/// An open store, and who we are at it.
+/// An open store, and this process's identity in it.
 #[derive(Debug)]
 pub(crate) struct Session {
     /// The address, secrets included: for the command's environment, never for a message.
@@ -79,8 +79,8 @@ impl Session {
         }
     }
 
-    /// The same, for whoever has time: the store may come up after us. `None`: as long as it takes. A signal that asks to end ends
-    /// the waiting.
+    /// Opens or creates the store, and waits at most `at_most` for it to come up; `None` is no limit. A termination signal
+    /// ends the wait.
     pub(crate) async fn wait_for(
         common: Common,
         at_most: Option<Duration>,
@@ -156,16 +156,16 @@ impl Session {
         }
     }
 
-    /// Asks the store within the time limit of `verb`. What fails has been said.
+    /// Runs a request within the time limit of `verb`, and reports a failure on stderr.
     pub(crate) async fn ask<T>(
         &self,
         verb: Verb,
-        question: impl Future<Output = Result<T, StoreError>>,
+        request: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, Exit> {
-        self.handle.ask(verb, || question).await.map_err(|error| store_failed(&error))
+        self.handle.ask(verb, || request).await.map_err(|error| store_failed(&error))
     }
 
-    /// Lets the events be written out, and says how many were not.
+    /// Flushes the events, and reports how many were dropped.
     pub(crate) fn finish(&self) {
         let dropped = self.events.finish(Duration::from_millis(500));
         if dropped > 0 {
@@ -174,7 +174,7 @@ impl Session {
     }
 }
 
-/// The store that was named, or else the one of this host.
+/// The address that was given, or else the default store.
 pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
     match named {
         Some(url) if url.is_empty() => {
@@ -216,27 +216,29 @@ const fn is_absent(_: &str) -> bool {
 
 /// Opens a store, and tries again for as long as that can help.
 async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
-    let (mut retries, mut was_said) = (Retries::new(at_most, url.starts_with("sqlite:")), false);
+    let (mut retries, mut was_reported) = (Retries::new(at_most, url.starts_with("sqlite:")), false);
     loop {
         let tried = Instant::now();
-        let error = match timeout(OPEN_WITHIN, leasehold::connect(url)).await {
+        let error = match timeout(OPEN_TIMEOUT, leasehold::connect(url)).await {
             Ok(Ok(store)) => return Ok(store),
             Ok(Err(error)) => error,
-            Err(_) => {
-                StoreError::new(StoreErrorKind::TimedOut(OPEN_WITHIN), Verb::Connect, &*config::redacted(url))
-            }
+            Err(_) => StoreError::new(
+                StoreErrorKind::TimedOut(OPEN_TIMEOUT),
+                Verb::Connect,
+                &*config::redacted(url),
+            ),
         };
         let Some(retry) = retries.after(error.kind(), tried.elapsed()) else {
             return Err(store_failed(&error));
         };
-        if retry.is_waiting && !std::mem::replace(&mut was_said, true) {
+        if retry.is_waiting && !std::mem::replace(&mut was_reported, true) {
             say::note(format_args!("{error}; retrying until the store answers"));
         }
         sleep(retry.pause).await;
     }
 }
 
-/// Says what failed. An address that no store understands is a fault of the command line.
+/// Reports a failure of the store. An invalid address is a usage error.
 pub(crate) fn store_failed(error: &StoreError) -> Exit {
     say::note(error);
     match error.kind() {
@@ -245,7 +247,7 @@ pub(crate) fn store_failed(error: &StoreError) -> Exit {
     }
 }
 
-/// Says that a change failed, and whether it may have been made all the same. `made` completes "it is unknown whether".
+/// Reports a failed change, and whether it may have been made. `made` completes "it is unknown whether".
 pub(crate) fn change_failed(error: &StoreError, made: impl Display) -> Exit {
     let exit = store_failed(error);
     if error.is_unknown() {
@@ -255,7 +257,7 @@ pub(crate) fn change_failed(error: &StoreError, made: impl Display) -> Exit {
     exit
 }
 
-/// Says that a change may have been made.
+/// Reports that a change may have been made.
 pub(crate) fn unknown(made: impl Display) -> Exit {
     say::note(format_args!("it is unknown whether {made}; check with `leasehold status`"));
     Exit::Unknown

@@ -35,7 +35,7 @@ use crate::{
 use leasehold::store::Timing;
 use std::ffi::OsString;
 
-/// Does what was asked for.
+/// Runs the verb.
 pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
     let done = match cli.verb {
         Verb::Run(run) => run::run(run, cli.common, observed).await,
@@ -59,7 +59,7 @@ pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
     done.unwrap_or_else(|exit| exit)
 }
 
-/// What holds a command to its lease: checked before anything is touched.
+/// Validates the ttl and the grace, before the store is opened.
 fn timing(holding: &Holding) -> Result<Timing, Exit> {
     holding.timing().map_err(|error| {
         say::note(error);
@@ -67,7 +67,7 @@ fn timing(holding: &Holding) -> Result<Timing, Exit> {
     })
 }
 
-/// Begins to listen and to reap.
+/// Installs the signal handlers, and starts reaping children.
 fn reaper_and_signals() -> Result<(Reaper, Signals), Exit> {
     Reaper::start().and_then(|reaper| Ok((reaper, Signals::listen()?))).map_err(|error| {
         say::note(format_args!("cannot install signal handlers: {error}"));
@@ -85,7 +85,7 @@ fn duty(
     observed: &Observed,
 ) -> Result<Duty, Exit> {
     Ok(Duty {
-        // The command line asks for one word at least.
+        // The parser requires at least one word.
         command: ancestor::pass_on(Order::of_words(command).ok_or(Exit::Usage)?),
         url: session.url.clone(),
         grace: timing.grace(),

@@ -1,4 +1,4 @@
-//! A store's URL as it may be shown.
+//! Removes secrets from a store's URL.
 
 use std::borrow::Cow;
 
@@ -7,13 +7,12 @@ const SECRET_PARAMETERS: [&str; 5] = ["pass", "secret", "token", "auth", "key"];
 
 /// A URL without its password and without secret parameters.
 ///
-/// It works on any text, well-formed or not, since what is shown in an error is mostly not well-formed: whatever stands
-/// between the first colon after `://` and the last `@` is taken for a password. Rather too much is hidden than a part
-/// of a password that holds a slash or an `@`.
+/// It accepts any text, since URLs in errors are often malformed. Everything between the first colon after `://` and the
+/// last `@` counts as the password. This may hide too much, but never shows part of a password that has a slash or an `@`.
 #[must_use]
 pub fn redacted(url: &str) -> Cow<'_, str> {
     let shown = without_secrets(url);
-    // Whatever counts as a password in a name is hidden here, too.
+    // Also apply the rules for passwords in names.
     if shown == url { leasehold::store::name::masked(url) } else { shown }
 }
 

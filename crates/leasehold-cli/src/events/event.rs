@@ -1,4 +1,4 @@
-//! What can happen to a lease, in the words of the contract.
+//! The events that the program writes. Their names and fields are stable.
 
 use leasehold::{Predecessor, observe::Happening, schedule::SlotOutcome, store::handoff::request::News};
 use serde::Serialize;
@@ -34,11 +34,11 @@ pub enum Event {
         /// Until the end of trust.
         remaining_ms: u64,
     },
-    /// The store's clock does not add up.
+    /// The store reported a remaining time that does not fit the ttl.
     ClockAnomaly {
-        /// What was asked for.
+        /// The requested ttl.
         asked_ms: u64,
-        /// What the store said is left.
+        /// The remaining time that the store reported.
         remaining_ms: u64,
     },
     /// The lease is no longer held, not by the holder's choice.
@@ -48,7 +48,7 @@ pub enum Event {
     },
     /// The command was asked to end.
     Quiescing {
-        /// Who asked: a replica, or what in this process did.
+        /// The replica, or the part of this process, that asked.
         by: String,
         /// Why.
         reason: String,
@@ -61,32 +61,32 @@ pub enum Event {
         #[serde(skip_serializing_if = "Option::is_none")]
         status: Option<u8>,
     },
-    /// What was killed does not end.
+    /// Work that was killed has not ended yet.
     Overrun {
         /// How long it was waited for.
         waited_ms: u64,
     },
     /// The lease was given back.
     Released {
-        /// In whose favour.
+        /// The replica for which the lease is reserved.
         #[serde(skip_serializing_if = "Option::is_none")]
         successor: Option<String>,
     },
-    /// A handoff went a step on, at this replica.
+    /// A step of a handoff, on this replica.
     Handoff {
-        /// Which; both replicas tell the same.
+        /// The id of the handoff, which is the same on both replicas.
         id: String,
-        /// The step's word.
+        /// The name of the step.
         step: Cow<'static, str>,
         /// The replica at the other side, where the step has one.
         #[serde(skip_serializing_if = "Option::is_none")]
         to: Option<String>,
-        /// What else there is to say, for people to read.
+        /// Details, for people to read.
         #[serde(skip_serializing_if = "Option::is_none")]
         why: Option<String>,
         /// Since this replica was asked.
         elapsed_ms: u64,
-        /// At the end, if somebody else leads now: how long nobody did, in microseconds.
+        /// After a successful handoff: the time without a leader, in microseconds.
         #[serde(skip_serializing_if = "Option::is_none")]
         gap_us: Option<u64>,
     },
@@ -95,9 +95,9 @@ pub enum Event {
         /// How the last term ended.
         predecessor: Past,
     },
-    /// Somebody ended a claim from outside.
+    /// A claim was ended by force.
     Forced {
-        /// Who.
+        /// The replica that ended it.
         by: String,
         /// Why.
         reason: String,
@@ -124,13 +124,13 @@ pub enum Event {
     },
     /// A slot of a schedule was run, or was not.
     Slot {
-        /// Which, in RFC 3339.
+        /// The slot, in RFC 3339.
         slot: String,
         /// `done`, `failed`, `crashed`, `interrupted`, `missed`, `skipped-overlap`, `skipped-paused`.
         outcome: &'static str,
-        /// Which try to run it, from 1; 0 if it was not tried.
+        /// The number of the attempt, from 1; 0 if the slot was skipped.
         attempt: u32,
-        /// What the job said when it failed.
+        /// The job's error.
         #[serde(skip_serializing_if = "Option::is_none")]
         why: Option<String>,
         /// Whether it will be tried again.
@@ -166,7 +166,7 @@ impl From<&Predecessor> for Past {
     }
 }
 
-/// What a leader told of a handoff by message.
+/// Converts a leader's message about a handoff.
 impl From<News> for Event {
     fn from(News { handoff, step, to, why, elapsed_ms, gap_us, .. }: News) -> Self {
         Self::Handoff { id: handoff, step: step.into(), to, why, elapsed_ms, gap_us }
@@ -174,7 +174,7 @@ impl From<News> for Event {
 }
 
 impl Event {
-    /// What the library told, in these words; `None` for what a newer library tells and this program does not know.
+    /// Converts an event of the library. `None` if this program does not know it.
     pub(crate) fn of(what: &Happening) -> Option<Self> {
         Some(match what {
             Happening::Campaigning => Self::Campaigning,
@@ -238,7 +238,7 @@ impl Event {
     }
 }
 
-/// Whole milliseconds, held at the largest number.
+/// Whole milliseconds, saturating.
 pub(crate) fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -9,11 +9,11 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from
 /// The pauses of a caller that does not wait: one throttled request or dropped connection must not cost its run.
 const SHORT_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
 /// How long a server that has just come up may refuse valid credentials. Consul does, while it replays its log.
-const LEARNS_USERS: Duration = Duration::from_secs(10);
-/// Who takes a connection and then says nothing for so long may be a database that wakes up.
-const WAKES: Duration = Duration::from_secs(1);
+const AUTH_WARM_UP: Duration = Duration::from_secs(10);
+/// A server that accepts a connection and is silent for this long may be a database that is waking up.
+const SLOW_ANSWER: Duration = Duration::from_secs(1);
 /// How long such a database is waited for by a caller that does not wait otherwise.
-const WAKES_WITHIN: Duration = Duration::from_secs(10);
+const WAKE_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Retries {
     begun: Instant,
@@ -37,32 +37,32 @@ impl Retries {
         Self { begun: Instant::now(), at_most, is_file, pauses, short_pauses, was_down: None }
     }
 
-    /// `None` if it is not tried again after an attempt that failed like this, and took so long.
+    /// Whether to retry after an attempt that failed like this after `took`.
     pub(super) fn after(&mut self, failure: &StoreErrorKind, took: Duration) -> Option<Retry> {
-        if !self.may_pass(failure) {
+        if !self.is_transient(failure) {
             return None;
         }
         let left = self.at_most.map_or(Some(Duration::MAX), |all| all.checked_sub(self.begun.elapsed()));
         let left = left.filter(|left| !left.is_zero());
-        let wakes = !self.is_file && took >= WAKES && self.begun.elapsed() < WAKES_WITHIN;
-        if wakes || left.is_some() {
+        let is_waking = !self.is_file && took >= SLOW_ANSWER && self.begun.elapsed() < WAKE_UP_TIMEOUT;
+        if is_waking || left.is_some() {
             let pause = self.pauses.next_delay().min(left.unwrap_or(Duration::MAX));
-            return Some(Retry { pause, is_waiting: !wakes });
+            return Some(Retry { pause, is_waiting: !is_waking });
         }
-        let pause = self.short_pauses.next().filter(|_| !self.is_file && took < WAKES)?;
+        let pause = self.short_pauses.next().filter(|_| !self.is_file && took < SLOW_ANSWER)?;
         Some(Retry { pause, is_waiting: false })
     }
 
-    fn may_pass(&mut self, failure: &StoreErrorKind) -> bool {
+    fn is_transient(&mut self, failure: &StoreErrorKind) -> bool {
         use StoreErrorKind::{Denied, Locked, NotWriting, ReadOnly, TimedOut, Unreachable};
         match failure {
-            // A file is there or not; a server may start, be promoted, or find its peers.
+            // Only a lock on a file is temporary. A server may start, be promoted, or find its peers.
             _ if self.is_file => matches!(failure, Locked(_)),
             Locked(_) | Unreachable | TimedOut(_) | ReadOnly | NotWriting(_) => {
                 self.was_down = Some(Instant::now());
                 true
             }
-            Denied => self.was_down.is_some_and(|down| down.elapsed() < LEARNS_USERS),
+            Denied => self.was_down.is_some_and(|down| down.elapsed() < AUTH_WARM_UP),
             _ => false,
         }
     }
@@ -79,7 +79,7 @@ mod tests {
         assert!(retries.after(&Denied, Duration::ZERO).is_none());
         assert!(retries.after(&Unreachable, Duration::ZERO).unwrap().is_waiting);
         assert!(retries.after(&Denied, Duration::ZERO).is_some());
-        tokio::time::sleep(LEARNS_USERS).await;
+        tokio::time::sleep(AUTH_WARM_UP).await;
         assert!(retries.after(&Denied, Duration::ZERO).is_none());
     }
 

@@ -2,7 +2,10 @@
 
 use super::{
     duty, reaper_and_signals,
-    scheduled::{Ended, REAPING, SlotCommand, held, keeps_promises, not_run, refused},
+    scheduled::{
+        CommandEnd, REAP_TIMEOUT, SlotCommand, refused, require_shared_store, schedule_failed,
+        with_lease_options,
+    },
     timetable, timing,
 };
 use crate::{
@@ -30,7 +33,7 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     check(&cron)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::of_service)?;
-    keeps_promises(&session)?;
+    require_shared_store(&session)?;
     let node = session.node(observed).await?;
     // TERM and INT are ours to answer: the slot is given up in good order.
     let words = cron.command.clone();
@@ -40,12 +43,12 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     let (command, mut ends) = SlotCommand::new(duty, cron.promised.at_most_for);
 
     let started = start(&cron, &timing, &node, command.clone()).await;
-    let schedule = started.map_err(|error| not_run(&error))?;
+    let schedule = started.map_err(|error| schedule_failed(&error))?;
     systemd::ready(format!("waiting for the slots of {}", cron.holding.name));
     let exit = until_asked_to_end(&mut signals, &mut ends, &command).await;
     drain(&cron.draining, [&schedule], &mut signals).await;
     // Ends the schedule like every member of the node.
-    session.shut_down(&node, grace + REAPING).await;
+    session.shut_down(&node, grace + REAP_TIMEOUT).await;
     drop(schedule);
     reaper.settle().await;
     session.finish();
@@ -115,7 +118,7 @@ async fn start_with<P: Promise<Done = ()>>(
     command: SlotCommand,
 ) -> Result<Schedule, ScheduleError> {
     let when = &cron.when;
-    let schedule = held(schedule, &cron.holding, timing)
+    let schedule = with_lease_options(schedule, &cron.holding, timing)
         .missed(when.missed())
         .overlap(when.overlap())
         .at_least_for(when.at_least_for.unwrap_or(Duration::ZERO))
@@ -136,18 +139,18 @@ async fn start_with<P: Promise<Done = ()>>(
 /// Waits for a reason to end.
 async fn until_asked_to_end(
     signals: &mut Signals,
-    ends: &mut UnboundedReceiver<Ended>,
+    ends: &mut UnboundedReceiver<CommandEnd>,
     command: &SlotCommand,
 ) -> Exit {
     loop {
         tokio::select! {
             biased;
             Some(ended) = ends.recv() => match ended {
-                Ended::With(_) => {}
-                Ended::Hopeless(exit) => return exit,
-                Ended::Signalled(signal) if signals.asks_to_end(signal) => return Exit::Done,
+                CommandEnd::Exited(_) => {}
+                CommandEnd::CannotStart(exit) => return exit,
+                CommandEnd::Signalled(signal) if signals.asks_to_end(signal) => return Exit::Done,
                 // Meant for the command.
-                Ended::Signalled(_) => {}
+                CommandEnd::Signalled(_) => {}
             },
             _ = signals.next_end_beside(|| command.is_running()) => return Exit::Done,
         }

@@ -5,7 +5,7 @@ mod line;
 
 use super::{
     cron, duty, reaper_and_signals,
-    scheduled::{REAPING, SlotCommand, keeps_promises, not_run, refused},
+    scheduled::{REAP_TIMEOUT, SlotCommand, refused, require_shared_store, schedule_failed},
     status::{json, table},
     timetable::{self, now},
 };
@@ -34,7 +34,7 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
     }
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::of_service)?;
-    keeps_promises(&session)?;
+    require_shared_store(&session)?;
     let node = session.node(observed).await?;
     let mut host =
         Host { session, node, reaper, running: HashMap::new(), retired: Vec::new(), grace: Duration::ZERO };
@@ -65,7 +65,7 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
     }
     let schedules = host.running.values().map(|(_, schedule)| schedule).chain(&host.retired);
     cron::drain(&crontab.draining, schedules, &mut signals).await;
-    host.session.shut_down(&host.node, host.grace + REAPING).await;
+    host.session.shut_down(&host.node, host.grace + REAP_TIMEOUT).await;
     host.reaper.settle().await;
     host.session.finish();
     started.map(|()| Exit::Done)
@@ -142,8 +142,9 @@ impl Host {
             self.grace = self.grace.max(duty.grace);
             // No job's end is a reason for the others to end.
             let (command, _) = SlotCommand::new(duty, cron.promised.at_most_for);
-            let schedule =
-                cron::start(&cron, &timing, &self.node, command).await.map_err(|error| not_run(&error))?;
+            let schedule = cron::start(&cron, &timing, &self.node, command)
+                .await
+                .map_err(|error| schedule_failed(&error))?;
             self.running.insert(cron.holding.name, (source, schedule));
         }
         tracing::info!(jobs = self.running.len(), "the crontab is loaded");

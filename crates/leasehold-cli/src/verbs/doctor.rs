@@ -1,4 +1,4 @@
-//! `doctor`: is this store, from this host, fit for leases, and for which?
+//! `doctor`: measures and checks the store from this host, and recommends a ttl.
 
 #[cfg(feature = "postgres")]
 mod layout;
@@ -23,8 +23,8 @@ use std::time::Duration;
 /// A renewal is due after a third of the ttl. Nine more may take as long as the slowest one that was measured, waits of
 /// this program included, before the lease is in danger.
 const SLOWEST_IN_TTL: u32 = 30;
-/// Below it a garbage collection, a slow disk or a busy host somewhere decides who leads, whatever was measured today.
-const LEAST_ADVISED: Duration = Duration::from_millis(500);
+/// With a shorter ttl, any garbage collection, slow disk or busy host costs the lease, whatever was measured.
+const MIN_ADVISED_TTL: Duration = Duration::from_millis(500);
 
 pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit> {
     if doctor.migrate {
@@ -34,7 +34,7 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
         return layout::print(common, doctor.role.as_deref());
     }
     let session = Session::open_or_create(common).await?;
-    // Each is tried whatever becomes of the other: the findings may say why nothing can be written.
+    // Both run even if one fails, because the findings may explain why writes fail.
     let diagnosed = session.ask(Verb::Diagnose, session.store.diagnose()).await;
     let measured = measure::measure(&session, doctor.length).await;
     let exit = *measured.as_ref().and(diagnosed.as_ref()).err().unwrap_or(&Exit::Done);
@@ -51,7 +51,7 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let measured = measured.as_ref().ok();
     let ttl = measured.map(|measured| advised(measured, session.store.capabilities().min_ttl));
-    let report = if doctor.json { in_json } else { in_words };
+    let report = if doctor.json { in_json } else { in_text };
     Ok(say::answer(&report(&session, measured, &findings, ttl), exit))
 }
 
@@ -73,10 +73,10 @@ async fn migrate(common: Common) -> Result<Exit, Exit> {
     Ok(say::answer("the store has the layout of this version\n", Exit::Done))
 }
 
-/// Shorter than what most people choose: what it would cost shows what a lag means.
+/// A short ttl, to illustrate what the measured lag would cost.
 const SHORT_TTL: Duration = Duration::from_secs(1);
-/// Stalls may cost a lease with the advised ttl less often than that.
-const RARELY: Duration = Duration::from_hours(30 * 24);
+/// With the recommended ttl, stalls cost a lease less often than this.
+const LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
 
 /// How far beyond the longest stall that was seen the advice goes, at most.
 const LONGEST_STALLS_IN_TTL: u32 = 100;
@@ -86,10 +86,10 @@ fn advised(measured: &Measured, least: Duration) -> Duration {
     let slowest = measured.write.max.max(measured.read.max) + measured.lag.max;
     // From the few stalls of some seconds, the estimate for a month can be hours.
     let for_stalls =
-        measured.stalls.ttl(Duration::ZERO, RARELY).min(measured.lag.max * LONGEST_STALLS_IN_TTL);
-    let ttl = (slowest * SLOWEST_IN_TTL).max(for_stalls).max(least).max(LEAST_ADVISED);
-    let ladder = [1, 2, 5].into_iter().map(|step| LEAST_ADVISED * 2 * step);
-    let mut rungs = std::iter::once(LEAST_ADVISED)
+        measured.stalls.ttl(Duration::ZERO, LOSS_INTERVAL).min(measured.lag.max * LONGEST_STALLS_IN_TTL);
+    let ttl = (slowest * SLOWEST_IN_TTL).max(for_stalls).max(least).max(MIN_ADVISED_TTL);
+    let ladder = [1, 2, 5].into_iter().map(|step| MIN_ADVISED_TTL * 2 * step);
+    let mut rungs = std::iter::once(MIN_ADVISED_TTL)
         .chain((0..).flat_map(|decade| ladder.clone().map(move |rung| rung * 10u32.pow(decade))).take(12));
     rungs.find(|rung| *rung >= ttl).unwrap_or(ttl)
 }
@@ -137,7 +137,7 @@ fn in_json(
     format!("{report}\n")
 }
 
-fn in_words(
+fn in_text(
     session: &Session,
     measured: Option<&Measured>,
     findings: &[Finding],

@@ -2,7 +2,7 @@
 
 mod shards;
 
-use super::{duty, reaper_and_signals, timing};
+use super::{duty, reaper_and_signals, scheduled::REAP_TIMEOUT, timing};
 use crate::{
     ancestor,
     cli::{Common, Elect, Waiting},
@@ -33,18 +33,15 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// What the command's grace leaves of the time in which a term must end: for KILL and for reaping.
-const REAPING: Duration = Duration::from_secs(2);
-
 /// Why an election ends.
-enum Verdict {
+enum StopReason {
     /// A signal asks for it, or ended the command.
     Signal,
-    /// The command can never be started, or the store keeps failing a single try.
-    Hopeless(Exit),
+    /// The command cannot be started, or the store keeps failing with `--try`.
+    Fatal(Exit),
     /// It was not elected in the time to wait.
     NotElected,
-    /// The store can never be used like this.
+    /// The election has failed for good.
     Defeated(Defeat),
 }
 
@@ -55,22 +52,22 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     let Elect { holding, waiting, lost, command, .. } = elect;
     let timing = timing(&holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
-    // Without a time of its own, whoever campaigns for ever has time for the store, too.
-    let patience = waiting.wait.or_else(|| waiting.try_once.then_some(Duration::ZERO));
-    let session = Session::wait_for(common, patience, &mut signals).await.map_err(Exit::of_service)?;
+    // Without `--wait` or `--try`, the wait for the store has no limit either.
+    let store_wait = waiting.wait.or_else(|| waiting.try_once.then_some(Duration::ZERO));
+    let session = Session::wait_for(common, store_wait, &mut signals).await.map_err(Exit::of_service)?;
     if !waiting.try_once {
         ancestor::refuse_deadlock(&session, [holding.name.clone()], waiting.conflict_exit_code).await?;
     }
     let node = session.node(observed).await?;
-    // TERM and INT are ours to answer: the lease is given up in good order.
+    // TERM and INT are handled here, so that the lease is released in order.
     let duty = duty(&holding, &timing, command, &session, &reaper, Passing::AllButEnds, observed)?;
     let grace = duty.grace;
 
     let working = Arc::new(AtomicBool::new(false));
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (stop, mut stops) = mpsc::unbounded_channel();
     let lead = {
         let working = working.clone();
-        move |term: Term| lead(duty.clone(), term, working.clone(), tell.clone())
+        move |term: Term| lead(duty.clone(), term, working.clone(), stop.clone())
     };
     let builder = node
         .election(&holding.name)
@@ -86,61 +83,61 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
         }
     };
 
-    // Whoever stands in line is as ready as it gets.
+    // A candidate counts as ready, since it may never lead.
     systemd::ready(format!("candidate for lease {}", holding.name));
     let mut position = election.position();
     let elected = elected_in_time(&waiting, &holding.name, &session, &node, election.position());
     tokio::pin!(elected);
     let mut is_waiting = true;
-    let verdict = loop {
+    let reason = loop {
         tokio::select! {
             biased;
-            Some(verdict) = told.recv() => break verdict,
-            _ = signals.next_end_beside(|| working.load(Ordering::Relaxed)) => break Verdict::Signal,
+            Some(reason) = stops.recv() => break reason,
+            _ = signals.next_end_beside(|| working.load(Ordering::Relaxed)) => break StopReason::Signal,
             Ok(()) = position.changed() => {
                 if let Position::Failed(defeat) = &*position.borrow_and_update() {
-                    break Verdict::Defeated(defeat.clone());
+                    break StopReason::Defeated(defeat.clone());
                 }
             }
             given_up = &mut elected, if is_waiting => {
                 is_waiting = false;
-                if let Some(verdict) = given_up {
-                    break verdict;
+                if let Some(reason) = given_up {
+                    break reason;
                 }
             }
         }
     };
-    let was_lost = step_out(&mut election, &session, &node, grace).await;
+    let was_lost = resign(&mut election, &session, &node, grace).await;
     reaper.settle().await;
-    let exit = match verdict {
-        Verdict::Hopeless(exit) => exit,
-        Verdict::NotElected if waiting.wait.is_some() => {
+    let exit = match reason {
+        StopReason::Fatal(exit) => exit,
+        StopReason::NotElected if waiting.wait.is_some() => {
             if !matches!(timeout(closing::WITHIN, session.store.inspect(&holding.name)).await, Ok(Ok(_))) {
                 say_may_be_held(&holding.name);
             }
             Exit::NotAcquired(waiting.conflict_exit_code)
         }
-        Verdict::Defeated(Defeat::Store(error)) => store_failed(&error),
-        Verdict::NotElected | Verdict::Defeated(_) => Exit::NotAcquired(waiting.conflict_exit_code),
-        Verdict::Signal if was_lost => Exit::Lost(lost.lost_exit_code),
-        Verdict::Signal => Exit::Done,
+        StopReason::Defeated(Defeat::Store(error)) => store_failed(&error),
+        StopReason::NotElected | StopReason::Defeated(_) => Exit::NotAcquired(waiting.conflict_exit_code),
+        StopReason::Signal if was_lost => Exit::Lost(lost.lost_exit_code),
+        StopReason::Signal => Exit::Done,
     };
     session.finish();
     Ok(exit)
 }
 
-/// One term.
+/// Runs the command for one term.
 async fn lead(
     duty: Duty,
     term: Term,
     working: Arc<AtomicBool>,
-    tell: mpsc::UnboundedSender<Verdict>,
+    stop: mpsc::UnboundedSender<StopReason>,
 ) -> Result<(), BoxError> {
     let mut signals = Signals::listen()?;
     let _working = Working::begin(working);
     match duty.perform(&term, &mut signals).await {
         Done::Exited { on_request: true, .. } | Done::Signalled(_) => {
-            tell.send(Verdict::Signal).ok();
+            stop.send(StopReason::Signal).ok();
         }
         Done::Exited { status, .. } if status.code() != 0 => {
             say::note(format_args!(
@@ -153,13 +150,13 @@ async fn lead(
         Done::Lapsed => return Err(crate::child::Child::LAPSED.into()),
         Done::GaveUp(why) => return Err(why.into()),
         Done::NotStarted(exit) => {
-            tell.send(Verdict::Hopeless(exit)).ok();
+            stop.send(StopReason::Fatal(exit)).ok();
         }
     }
     Ok(())
 }
 
-/// Says that there is a command to which signals go, also if the term is cut short.
+/// Marks a command as running until it is dropped.
 struct Working(Arc<AtomicBool>);
 
 impl Working {
@@ -175,23 +172,23 @@ impl Drop for Working {
     }
 }
 
-/// Waits for the first election. Returns a verdict if the time to wait ends first.
+/// Waits for the first election. Returns a reason to stop if the time to wait ends first.
 async fn elected_in_time(
     waiting: &Waiting,
     name: &LeaseName,
     session: &Session,
     node: &Node,
     mut position: tokio::sync::watch::Receiver<Position>,
-) -> Option<Verdict> {
+) -> Option<StopReason> {
     let elected = async {
-        // Ends with an error only if the election is over, which is told elsewhere.
+        // This fails only if the election has ended, which the caller handles.
         position.wait_for(|position| matches!(position, Position::Leading(_))).await.is_ok()
     };
     let too_late = async {
         match waiting.wait {
             Some(at_most) => {
                 sleep(at_most).await;
-                Verdict::NotElected
+                StopReason::NotElected
             }
             None if waiting.try_once => held_by_another(name, session, node).await,
             None => std::future::pending().await,
@@ -200,31 +197,31 @@ async fn elected_in_time(
     tokio::select! {
         biased;
         _ = elected => None,
-        verdict = too_late => Some(verdict),
+        reason = too_late => Some(reason),
     }
 }
 
 /// Ends when another replica is seen to hold the lease, or the store keeps failing.
-async fn held_by_another(name: &LeaseName, session: &Session, node: &Node) -> Verdict {
+async fn held_by_another(name: &LeaseName, session: &Session, node: &Node) -> StopReason {
     /// As long as a single try of the library repeats its request.
     const OUTAGE: Duration = Duration::from_secs(5);
     let mut failing_since = None;
     loop {
-        // After the first request, which a vacant lease answers with a yes; then again until there is an answer.
+        // Wait for the election's first request, which acquires a vacant lease.
         sleep(Duration::from_millis(50)).await;
         match session.store.inspect(name).await.map(|record| record.state) {
             Ok(LeaseState::Held { claim, .. }) if claim.replica != *node.replica() => {
-                return Verdict::NotElected;
+                return StopReason::NotElected;
             }
             Ok(LeaseState::Reserved { successor, .. }) if successor != *node.replica() => {
-                return Verdict::NotElected;
+                return StopReason::NotElected;
             }
             Ok(_) => failing_since = None,
             Err(error) => {
                 if failing_since.get_or_insert_with(tokio::time::Instant::now).elapsed() >= OUTAGE {
                     let exit = store_failed(&error);
                     say_may_be_held(name);
-                    return Verdict::Hopeless(exit);
+                    return StopReason::Fatal(exit);
                 }
             }
         }
@@ -238,16 +235,16 @@ fn say_may_be_held(name: &LeaseName) {
     ));
 }
 
-/// Gives the lease up in good order. Whether it was lost before that was done.
-async fn step_out(election: &mut Election, session: &Session, node: &Node, grace: Duration) -> bool {
+/// Shuts down, and returns whether the lease was lost before it was released.
+async fn resign(election: &mut Election, session: &Session, node: &Node, grace: Duration) -> bool {
     let term = election.leading();
-    // Ends the election like every member of the node; its standings stay readable.
-    session.shut_down(node, grace + REAPING).await;
+    // This ends the election too. Its standings stay readable.
+    session.shut_down(node, grace + REAP_TIMEOUT).await;
     let lost = async {
-        while let Some(stood) = election.standings().next().await {
+        while let Some(change) = election.standings().next().await {
             // The stream begins with the first term.
-            if let Standing::Lost { cause } = &stood.standing
-                && Some(stood.fence) == term
+            if let Standing::Lost { cause } = &change.standing
+                && Some(change.fence) == term
             {
                 return !cause.is_voluntary();
             }

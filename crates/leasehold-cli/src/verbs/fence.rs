@@ -16,12 +16,12 @@ use leasehold::store::{Admit, BootClock, Clock, GateGuard, Verb};
 use std::{future::pending, io::IsTerminal, pin::pin, time::Duration};
 use tokio::time::timeout;
 
-/// How long what a command leaves behind may take to follow it.
+/// The grace of processes that the command leaves behind.
 const GRACE: Duration = Duration::from_secs(2);
-/// The same once others may be let through soon.
+/// The grace when the gate is about to be lost.
 const LAST_GRACE: Duration = Duration::from_secs(1);
 /// How long a store may take to open a gate at the end. A slow one, whose gates last longer, gets more.
-const OPEN_WITHIN: Duration = Duration::from_secs(3);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 const REMOVED: &str = "the store has lost the gate (by an eviction, a failover or a deletion)";
 
 pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exit> {
@@ -30,7 +30,7 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
     let exit = match Order::of_words(check.command.iter().cloned()) {
         None => admit(&check, &session).await?,
         Some(order) => {
-            // The same lease goes on in the command.
+            // The command runs under the same lease.
             let order = ancestor::pass_on_gate(order, &session, &check.resource, &check.lease, check.token)
                 .inheriting()
                 .with("LEASEHOLD_NAME", check.lease.as_str())
@@ -50,8 +50,8 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
     Ok(exit)
 }
 
-/// Tells a person at a terminal what the program is waiting for, after a while.
-async fn patience(check: &FenceCheck) {
+/// After two seconds, reports the wait to a terminal.
+async fn report_wait(check: &FenceCheck) {
     tokio::time::sleep(Duration::from_secs(2)).await;
     if std::io::stderr().is_terminal() {
         say::note(format_args!(
@@ -69,7 +69,7 @@ async fn admit(check: &FenceCheck, session: &Session) -> Result<Exit, Exit> {
     })
 }
 
-/// Runs the command while nobody else is let through the gate.
+/// Runs the command while holding the gate.
 async fn behind_gate(
     check: &FenceCheck,
     session: &Session,
@@ -77,7 +77,7 @@ async fn behind_gate(
     reaper: &Reaper,
     signals: &mut Signals,
 ) -> Exit {
-    // The queue may be long, and is no failure of the store: it is waited in for as long as nobody says otherwise.
+    // A long queue is no failure of the store, so only `--wait` limits it.
     let too_late = async {
         match check.wait {
             Some(at_most) => tokio::time::sleep(at_most).await,
@@ -93,15 +93,15 @@ async fn behind_gate(
             }
         };
         tokio::pin!(gate, too_late);
-        let mut patience = pin!(patience(check));
-        let mut is_first = true;
+        let mut report_wait = pin!(report_wait(check));
+        let mut is_unreported = true;
         loop {
             tokio::select! {
                 biased;
                 gate = &mut gate => break gate,
                 signal = signals.next_end() => return Exit::Signalled(signal.as_raw()),
                 () = &mut too_late => break Ok(None),
-                () = &mut patience, if is_first => is_first = false,
+                () = &mut report_wait, if is_unreported => is_unreported = false,
             }
         }
     };
@@ -122,8 +122,8 @@ async fn behind_gate(
         Err(refusal) => return refused(check, session, &refusal),
     };
     let exit = run(order, reaper, signals, &guard, check).await;
-    // The next one waits for it, and this program ends. A store that does not answer opens it by time.
-    let within = OPEN_WITHIN.max(guard.trusted_until().since(BootClock.now()) / 3);
+    // Open the gate before exiting, since others wait for it. If the store does not answer, it expires.
+    let within = OPEN_TIMEOUT.max(guard.trusted_until().since(BootClock.now()) / 3);
     if timeout(within, guard.open_checked()).await == Ok(false) && matches!(exit, Exit::Child(_)) {
         say::note(format_args!(
             "{REMOVED}, so another command may have written to resource {} beside this one",
@@ -144,7 +144,7 @@ async fn run(
     if let Some(signal) = signals.pending_end() {
         return Exit::Signalled(signal.as_raw());
     }
-    // Also if this process is paused.
+    // The guard enforces this deadline even if this process is paused.
     let end = || gate.trusted_until().after(LAST_GRACE);
     let keeper = Keeper::without_term(reaper);
     let mut child = match Child::spawn(&keeper, order.clone(), Terminal::of_this_process(), end).await {
@@ -161,23 +161,23 @@ async fn run(
             return error.into();
         }
     };
-    let is_shut = || gate.is_trusted();
+    let is_held = || gate.is_trusted();
     let lost = async {
         gate.lost().await;
         // Another command may be writing already.
         (if gate.is_removed() { Duration::ZERO } else { LAST_GRACE }, ())
     };
-    let telling = child.keep_trusted(end);
+    let guarding = child.keep_trusted(end);
     let Supervised { ended, why, .. } = tokio::select! {
         biased;
-        supervised = supervise(&mut child, signals, Passing::All, GRACE, is_shut, lost) => supervised,
-        never = telling => match never {},
+        supervised = supervise(&mut child, signals, Passing::All, GRACE, is_held, lost) => supervised,
+        never = guarding => match never {},
     };
     if why.is_none() && child.has_lapsed(ended.status) {
         say::note(format_args!("resource {}: {}", check.resource, Child::LAPSED));
         return Exit::Lost(Exit::LOST);
     }
-    if why.is_none() && is_shut() {
+    if why.is_none() && is_held() {
         return Exit::Child(ended.status);
     }
     let cause = match gate.is_removed() {

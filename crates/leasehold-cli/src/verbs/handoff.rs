@@ -1,11 +1,11 @@
-//! `handoff`: ask whoever leads to hand over, and tell how it goes.
+//! `handoff`: ask the leader to hand over, and print each step.
 //!
-//! Messages only speed things up, here too: if no answer comes, the record says who leads.
+//! Messages may be lost. If no answer comes, the lease's record shows who leads.
 
 mod report;
 mod words;
 
-pub(super) use words::{without_passwords, words};
+pub(super) use words::{describe_step, without_passwords};
 
 use super::status::named::Composite;
 use crate::{
@@ -31,16 +31,16 @@ use report::{Report, Verdict};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// From one reading of the record to the next, while no news comes.
+/// How often the record is read while no message comes.
 const POLL_EVERY: Duration = Duration::from_secs(1);
-/// No news for so long, and the request is sent again: a message may have been lost.
+/// The request is sent again after this time without an answer.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
-/// What a leader may take longer than it means to.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How far a leader may exceed its own time limits.
+const MARGIN: Duration = Duration::from_secs(5);
 /// A leader that has sent no news for so long will send no more. While it waits for a successor's start, it does every 2 s.
-const SILENCE: Duration = Duration::from_secs(8);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(8);
 /// The default of `--within`.
-const WITHIN: Duration = Duration::from_secs(30);
+const DEFAULT_WITHIN: Duration = Duration::from_secs(30);
 /// How many reads a message and its answer may last, on the store that needs the most requests for them.
 const READS_OF_AN_EXCHANGE: u32 = 25;
 
@@ -71,7 +71,7 @@ struct Start {
 }
 
 impl Start {
-    /// An end that the leader did not tell.
+    /// A result that the leader did not report.
     fn report(self, outcome: Verdict, successor: Option<&Claim>, why: Option<String>) -> Report {
         let news = News {
             handoff: self.id.to_string(),
@@ -100,12 +100,12 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
             Some(semaphore) => {
                 format!("this is {semaphore}; a place cannot be handed over, but `release` ends its term")
             }
-            None => format!("{}; there is nothing to hand over", whose(&record)),
+            None => format!("{}; there is nothing to hand over", describe_holder(&record)),
         };
         say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };
-    // An inbox of our own: one that a running replica reads would lose half of the messages to it.
+    // A new id, because two readers of one inbox would take each other's messages.
     let me = config::default_replica();
     let inbox = session.ask(Verb::Inbox, session.store.inbox(&me)).await?;
     let request = Request {
@@ -113,16 +113,24 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
         lease: name.clone(),
         to: handoff.to.clone().map_or(To::Anyone, To::Replica),
         // Half of it is for finding a successor, and the first candidate may be dead.
-        within: handoff.within.unwrap_or_else(|| WITHIN.max(exchange * 3)),
+        within: handoff.within.unwrap_or_else(|| DEFAULT_WITHIN.max(exchange * 3)),
         reason: handoff.reason.as_str().into(),
         trace: observed::here(),
     };
-    let mut errand =
-        Errand { session: &session, start, me, claim, request, exchange, json: handoff.json, last: None };
+    let mut pending = PendingHandoff {
+        session: &session,
+        start,
+        me,
+        claim,
+        request,
+        exchange,
+        json: handoff.json,
+        last: None,
+    };
     let made = format!("lease {name} is handed over");
-    errand.ask().await.map_err(|error| change_failed(&error, &made))?;
+    pending.ask().await.map_err(|error| change_failed(&error, &made))?;
     // The leader acts on the request without us.
-    let report = errand.follow(inbox).await.map_err(|error| {
+    let report = pending.follow(inbox).await.map_err(|error| {
         store_failed(&error);
         unknown(&made)
     })?;
@@ -131,11 +139,11 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
 }
 
 /// One request, and what is known of it.
-struct Errand<'a> {
+struct PendingHandoff<'a> {
     session: &'a Session,
     start: Start,
     me: ReplicaId,
-    /// The claim of whoever was asked.
+    /// The claim of the leader that was asked.
     claim: Claim,
     request: Request,
     /// How long a message and its answer may take.
@@ -144,16 +152,16 @@ struct Errand<'a> {
     last: Option<News>,
 }
 
-impl Errand<'_> {
+impl PendingHandoff<'_> {
     async fn ask(&self) -> Result<(), StoreError> {
         let message = request::encode(&self.request, &self.me);
         self.session.handle.send(&self.claim.replica, &message).await
     }
 
-    /// Tells the news until the last of them, or until the record says it all.
+    /// Prints the leader's steps until the last one, or until the record shows the result.
     async fn follow(&mut self, mut inbox: Inbox) -> Result<Report, StoreError> {
         let begun = Instant::now();
-        let end = begun + Plan::default().longest(self.request.within) + PATIENCE.max(self.exchange * 2);
+        let end = begun + Plan::default().longest(self.request.within) + MARGIN.max(self.exchange * 2);
         let (mut asked, mut heard) = (begun, None);
         loop {
             match timeout_at((Instant::now() + POLL_EVERY).min(end), inbox.next()).await {
@@ -164,23 +172,24 @@ impl Errand<'_> {
                     };
                     if let Some(news) = news.filter(ours) {
                         if let Some(outcome) = news.outcome() {
-                            return Ok(self.concluded(news, outcome));
+                            return Ok(self.final_report(news, outcome));
                         }
                         self.show(&news);
                         (self.last, heard) = (Some(news), Some(Instant::now()));
                     }
                     continue;
                 }
-                // The store has closed it; the record is left.
+                // The store has closed the inbox, so poll the record.
                 Ok(None) => tokio::time::sleep_until((Instant::now() + POLL_EVERY).min(end)).await,
                 Err(_) => {}
             }
             let record = self.session.handle.inspect(&self.request.lease).await?;
-            // Only the leader learns whether the successor's worker has started, so its last word is waited for.
-            let is_telling = heard.is_some_and(|heard| heard.elapsed() < SILENCE.max(self.exchange));
+            // Wait for the leader's last message, because only it learns whether the successor's worker has started.
+            let is_reporting =
+                heard.is_some_and(|heard| heard.elapsed() < SILENCE_TIMEOUT.max(self.exchange));
             let over = Instant::now() >= end;
-            if (over || !is_telling)
-                && let Some(report) = self.decided(&record, over)
+            if (over || !is_reporting)
+                && let Some(report) = self.report_from_record(&record, over)
             {
                 return Ok(report);
             }
@@ -197,15 +206,15 @@ impl Errand<'_> {
         }
     }
 
-    /// What the record says, where it says enough: somebody else leads, or the time is over.
-    fn decided(&self, record: &LeaseRecord, over: bool) -> Option<Report> {
+    /// The result according to the record, if another replica leads or the time is over.
+    fn report_from_record(&self, record: &LeaseRecord, over: bool) -> Option<Report> {
         let was_starting = self.last.as_ref().is_some_and(|news| news.step == "starting");
         let verdict = match Verdict::of(record, &self.claim, &self.request.to) {
             Verdict::HandedOver if was_starting => Verdict::Unconfirmed,
             verdict => verdict,
         };
         let detail = match verdict {
-            // News of it may be lost, or on their way still; the record is enough.
+            // The leader's messages may be lost or late, and the record is enough.
             Verdict::HandedOver => String::new(),
             Verdict::Unconfirmed => "; the start of its worker is not confirmed".into(),
             Verdict::TakenOver if matches!((&self.request.to, record.claim()), (To::Replica(to), Some(claim)) if claim.replica != *to) => {
@@ -223,13 +232,13 @@ impl Errand<'_> {
             Verdict::Kept => "; it sent no further messages, and may still hand over".into(),
             _ => String::new(),
         };
-        let why = format!("according to the store, {}{detail}", whose(record));
+        let why = format!("according to the store, {}{detail}", describe_holder(record));
         say::note(format_args!("lease {}: {why}", self.request.lease));
         Some(self.start.report(verdict, record.claim().filter(|claim| **claim != self.claim), Some(why)))
     }
 
     /// The leader's last step.
-    fn concluded(&self, news: News, outcome: Outcome) -> Report {
+    fn final_report(&self, news: News, outcome: Outcome) -> Report {
         if !self.json {
             self.show(&news);
         }
@@ -247,14 +256,18 @@ impl Errand<'_> {
         let line = if self.json {
             serde_json::to_string(news).unwrap_or_default()
         } else {
-            format!("{:>7} ms  {}", news.elapsed_ms, words(news, &self.request.lease, &self.claim.replica))
+            format!(
+                "{:>7} ms  {}",
+                news.elapsed_ms,
+                describe_step(news, &self.request.lease, &self.claim.replica)
+            )
         };
-        // Nobody reads it: the handoff goes on, and its status is told.
+        // Without a reader, the exit status still reports the result.
         say::out(&format!("{line}\n")).ok();
     }
 }
 
-fn whose(record: &LeaseRecord) -> String {
+fn describe_holder(record: &LeaseRecord) -> String {
     match &record.state {
         LeaseState::Held { claim, .. } => format!("{} leads under fence {}", claim.replica, claim.fence),
         LeaseState::Reserved { successor, .. } => {

@@ -35,6 +35,6 @@ pub(super) fn man(verb: Option<&str>) -> Exit {
 }
 
 fn write(text: &[u8]) -> Exit {
-    // Nobody left to read it is no failure: `leasehold man | head`.
+    // A closed pipe is no failure: `leasehold man | head`.
     say::answer(&String::from_utf8_lossy(text), Exit::Done)
 }

@@ -33,12 +33,12 @@ use std::{
 pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     let Run { limit, holding, waiting, lost, command } = run;
     let timing = timing(&holding)?;
-    // Both listen from the beginning, so that no signal falls between waiting and working.
+    // Both listen from the start, so that no signal is lost between waiting and running.
     let (reaper, mut signals) = reaper_and_signals()?;
     let mut passed_on = Signals::listen().map_err(|_| Exit::Internal)?;
-    let patience_with_store = Some(waiting.wait.unwrap_or_default());
+    let store_wait = Some(waiting.wait.unwrap_or_default());
     let begun = tokio::time::Instant::now();
-    let session = Session::wait_for(common, patience_with_store, &mut signals).await?;
+    let session = Session::wait_for(common, store_wait, &mut signals).await?;
     let opened_in = begun.elapsed();
     // A name that is too long for its places is refused by the semaphore.
     let place = |place| LeaseName::new(format!("{}/place/{place}", holding.name)).ok();
@@ -82,8 +82,9 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
             None => configured!(node.lease(&holding.name)).hold(|term| work(None, term)).await,
         }
     };
-    let held = until_asked_to_end(held, &mut signals, &working, patience(&session, &first, &working)).await;
-    // Gives back what a broken-off campaign may have got. What it cannot do in time, expires.
+    let held =
+        until_asked_to_end(held, &mut signals, &working, report_wait(&session, &first, &working)).await;
+    // Releases a lease that an aborted request may have acquired. If that takes too long, the lease expires.
     closing::close(&node, &holding.name, opened_in).await;
     reaper.settle().await;
     let exit = match held {
@@ -101,24 +102,23 @@ pub(super) async fn run(run: Run, common: Common, observed: &Observed) -> Result
             }
             Exit::NotAcquired(waiting.conflict_exit_code)
         }
-        Ok(held) => concluded(&holding.name, held, &waiting, Exit::Lost(lost.lost_exit_code)),
+        Ok(held) => exit_status(&holding.name, held, &waiting, Exit::Lost(lost.lost_exit_code)),
         Err(signal) => Exit::Signalled(signal.as_raw()),
     };
     session.finish();
     Ok(exit)
 }
 
-/// Waits for the lease and the work under it. As long as there is no work, a signal that asks to end ends the waiting;
-/// afterwards signals are the work's.
+/// Waits for the lease and the command. A termination signal ends the wait for the lease; later signals go to the command.
 async fn until_asked_to_end<T>(
     held: impl Future<Output = T>,
     signals: &mut Signals,
     working: &AtomicBool,
-    patience: impl Future<Output = ()>,
+    report_wait: impl Future<Output = ()>,
 ) -> Result<T, Signal> {
     let mut held = Box::pin(held);
-    tokio::pin!(patience);
-    let mut is_first = true;
+    tokio::pin!(report_wait);
+    let mut is_unreported = true;
     loop {
         tokio::select! {
             biased;
@@ -129,13 +129,13 @@ async fn until_asked_to_end<T>(
                 signal if signals.asks_to_end(signal) => return Err(signal),
                 _ => {}
             },
-            () = &mut patience, if is_first && !working.load(Ordering::Relaxed) => is_first = false,
+            () = &mut report_wait, if is_unreported && !working.load(Ordering::Relaxed) => is_unreported = false,
         }
     }
 }
 
-/// Tells what the program is waiting for, after a while: systemd, and a person at a terminal.
-async fn patience(session: &Session, name: &LeaseName, working: &AtomicBool) {
+/// After two seconds, reports the wait to systemd and to a terminal.
+async fn report_wait(session: &Session, name: &LeaseName, working: &AtomicBool) {
     tokio::time::sleep(Duration::from_secs(2)).await;
     let Ok(record) = session.store.inspect(name).await else { return };
     if working.load(Ordering::Relaxed) {
@@ -153,7 +153,7 @@ async fn patience(session: &Session, name: &LeaseName, working: &AtomicBool) {
     }
 }
 
-fn concluded(
+fn exit_status(
     name: &LeaseName,
     held: Result<Finished<Done>, HoldError>,
     waiting: &Waiting,
@@ -161,10 +161,10 @@ fn concluded(
 ) -> Exit {
     let finished = match held {
         Ok(finished) => finished,
-        Err(error) => return not_held(&error, waiting.conflict_exit_code, lost),
+        Err(error) => return hold_failed(&error, waiting.conflict_exit_code, lost),
     };
     if let Some(cause) = finished.lost {
-        // On its last call it ended in time.
+        // After a last call, the command ended before the lease did.
         let uncovered = match cause {
             LostCause::LastCall => "",
             _ => "; its last actions may have happened without the lease",
@@ -178,7 +178,7 @@ fn concluded(
         ));
     }
     match finished.output {
-        // Only a node that is shut down asks a run to end, and then this one is.
+        // The command is asked to end only when the node shuts down.
         Done::Exited { status, .. } | Done::Ended(status) => Exit::Child(status),
         Done::GaveUp(_) | Done::Lapsed => lost,
         Done::NotStarted(exit) => exit,
@@ -186,13 +186,13 @@ fn concluded(
     }
 }
 
-/// Says why the command did not run to its end under the lease, or not at all.
-pub(super) fn not_held(error: &HoldError, conflict_exit_code: u8, lost: Exit) -> Exit {
+/// Reports why the lease was not acquired, or was lost.
+pub(super) fn hold_failed(error: &HoldError, conflict_exit_code: u8, lost: Exit) -> Exit {
     let not_acquired = Exit::NotAcquired(conflict_exit_code);
     let exit = match error {
         HoldError::Config(_) => Exit::Usage,
         HoldError::NotAcquired { defeat: Defeat::Busy(_), .. } => {
-            // The usual answer to all but one of the hosts that run the same job.
+            // This is normal on all but one of the hosts that run the same job.
             say::to_a_person(error);
             return not_acquired;
         }

@@ -6,7 +6,7 @@ mod list;
 pub(super) use history::reason;
 
 use super::{
-    scheduled::{SlotCommand, held, ledger_of, not_found, refused},
+    scheduled::{SlotCommand, ledger_of, not_found, refused, with_lease_options},
     slot::{self, Once},
     status::json,
     timetable::{self, now},
@@ -99,7 +99,8 @@ pub(super) async fn run(
         }
         let runs = runs.clone();
         let job = move |run| recorded(command.clone(), run, runs.clone());
-        let schedule = held(node.schedule(name, AtMostOnce), holding, timing).attach(job).await?;
+        let schedule =
+            with_lease_options(node.schedule(name, AtMostOnce), holding, timing).attach(job).await?;
         let timetable = schedule.definition().await?.timetable;
         match at.or(*from).zip(at.or(*to)) {
             Some((from, to)) => schedule.backfill(from..=to).await.map(|_| timetable),

@@ -24,25 +24,25 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// What the command's grace leaves of the time in which a term must end: for KILL and for reaping.
-pub(super) const REAPING: Duration = Duration::from_secs(2);
+/// The time for KILL and for reaping, after the command's grace.
+pub(super) const REAP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs the command in each slot that is claimed here. Clones are the same.
+/// Runs the command in each slot that this replica claims. Clones share their state.
 #[derive(Clone)]
 pub(super) struct SlotCommand {
     duty: Duty,
     running: Arc<AtomicUsize>,
-    ended: mpsc::UnboundedSender<Ended>,
+    ended: mpsc::UnboundedSender<CommandEnd>,
 }
 
 /// How a command ended.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Ended {
-    /// With a status. Perhaps it is tried again.
-    With(Exit),
-    /// It can never be started.
-    Hopeless(Exit),
-    /// A signal ended it that was meant for all of us, as Ctrl-C at its terminal.
+pub(super) enum CommandEnd {
+    /// It exited. The slot may be retried.
+    Exited(Exit),
+    /// It cannot be started on this host.
+    CannotStart(Exit),
+    /// It died of a signal that was also meant for this process, such as Ctrl-C.
     Signalled(Signal),
 }
 
@@ -50,7 +50,7 @@ impl SlotCommand {
     pub(super) fn new(
         mut duty: Duty,
         at_most_for: Option<Duration>,
-    ) -> (Self, mpsc::UnboundedReceiver<Ended>) {
+    ) -> (Self, mpsc::UnboundedReceiver<CommandEnd>) {
         duty.at_most_for = at_most_for;
         let (ended, ends) = mpsc::unbounded_channel();
         (Self { duty, running: Arc::default(), ended }, ends)
@@ -61,7 +61,7 @@ impl SlotCommand {
         self.duty.command.send_output_to_stderr();
     }
 
-    /// Whether signals go to a command.
+    /// Whether a command is running, so that signals are passed to it.
     pub(super) fn is_running(&self) -> bool {
         self.running.load(Ordering::Relaxed) > 0
     }
@@ -89,36 +89,36 @@ impl SlotCommand {
         }
         let status = match done {
             Done::Exited { status, on_request: true } => {
-                self.tell(Ended::Signalled(signal_of(status.code())));
+                self.report(CommandEnd::Signalled(signal_of(status.code())));
                 return Err("a signal ended the command".into());
             }
             Done::Signalled(signal) => {
-                self.tell(Ended::Signalled(signal));
+                self.report(CommandEnd::Signalled(signal));
                 return Err("a signal arrived before the command was started".into());
             }
             Done::Ended(status) if status.code() == 0 => status,
-            // Whoever reads the error knows that the lease is being given up: the slot stays due.
+            // The term is quiescing, so this error counts as an interruption, and the slot stays due.
             Done::Ended(_) => return Err("the command was told to stop".into()),
             Done::Lapsed => {
-                self.tell(Ended::With(Exit::Lost(Exit::LOST)));
+                self.report(CommandEnd::Exited(Exit::Lost(Exit::LOST)));
                 return Err(crate::child::Child::LAPSED.into());
             }
             Done::GaveUp(why) => return Err(why.into()),
             Done::NotStarted(exit) => {
-                self.tell(Ended::Hopeless(exit));
+                self.report(CommandEnd::CannotStart(exit));
                 return Err("the command cannot be started here".into());
             }
             Done::Exited { status, .. } => status,
         };
-        self.tell(Ended::With(Exit::Child(status)));
+        self.report(CommandEnd::Exited(Exit::Child(status)));
         match status.code() {
             0 => Ok(()),
             _ => Err(format!("the command ended with {status}").into()),
         }
     }
 
-    fn tell(&self, ended: Ended) {
-        // Nobody listens when we are ending.
+    fn report(&self, ended: CommandEnd) {
+        // The receiver is gone during shutdown.
         let _ = self.ended.send(ended);
     }
 }
@@ -128,7 +128,7 @@ fn signal_of(code: u8) -> Signal {
     Signal::from_named_raw(i32::from(code) - 128).unwrap_or(Signal::TERM)
 }
 
-/// Says that there is a command to which signals go, also if its term is cut short.
+/// Counts a running command until it is dropped.
 struct Running(Arc<AtomicUsize>);
 
 impl Running {
@@ -144,8 +144,8 @@ impl Drop for Running {
     }
 }
 
-/// How the lease of a slot is held.
-pub(super) fn held<P: Promise>(
+/// Applies the options for the lease of a slot.
+pub(super) fn with_lease_options<P: Promise>(
     schedule: ScheduleBuilder<P>,
     holding: &Holding,
     timing: &Timing,
@@ -153,8 +153,8 @@ pub(super) fn held<P: Promise>(
     schedule.ttl(timing.ttl()).grace(timing.grace()).crash_witness(holding.crash_witness)
 }
 
-/// A store that ends with this process keeps no promise.
-pub(super) fn keeps_promises(session: &Session) -> Result<(), Exit> {
+/// Refuses a store in the memory of this process.
+pub(super) fn require_shared_store(session: &Session) -> Result<(), Exit> {
     if session.store.capabilities().reach != Reach::Process {
         return Ok(());
     }
@@ -165,7 +165,7 @@ pub(super) fn keeps_promises(session: &Session) -> Result<(), Exit> {
     Err(Exit::Usage)
 }
 
-/// Says what is wrong with the command line.
+/// Reports a usage error.
 pub(super) fn refused(why: impl std::fmt::Display) -> Exit {
     say::note(why);
     Exit::Usage
@@ -184,8 +184,8 @@ pub(super) async fn not_found(session: &Session, name: &LeaseName) -> Exit {
     refused(format_args!("there is no schedule {name} at {}{}", session.address(), hint.unwrap_or_default()))
 }
 
-/// Says why no slot is run. Of runs that were lost, `slot` tells by itself.
-pub(super) fn not_run(error: &ScheduleError) -> Exit {
+/// Reports why a schedule cannot run. `slot` reports lost leases itself.
+pub(super) fn schedule_failed(error: &ScheduleError) -> Exit {
     if let Store(error) = error {
         return store_failed(error);
     }

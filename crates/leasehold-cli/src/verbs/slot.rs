@@ -2,8 +2,11 @@
 
 use super::{
     duty, reaper_and_signals,
-    run::not_held,
-    scheduled::{Ended, REAPING, SlotCommand, held, keeps_promises, ledger_of, not_run},
+    run::hold_failed,
+    scheduled::{
+        CommandEnd, REAP_TIMEOUT, SlotCommand, ledger_of, require_shared_store, schedule_failed,
+        with_lease_options,
+    },
     timing,
 };
 use crate::{
@@ -25,9 +28,8 @@ use leasehold::{
 use std::{ffi::OsString, time::Duration};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// How long a store is waited for that cannot be reached when the slot is due. Nobody makes up for a slot for which no
-/// host reached the store.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long to wait for an unreachable store. A slot is lost if no host reaches the store.
+const STORE_WAIT: Duration = Duration::from_secs(60);
 
 pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     slot.promised.unused().into_iter().for_each(say::note);
@@ -46,7 +48,7 @@ pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Res
         order: None,
     };
     let (outcome, exits) = perform(once, common, observed, run).await?;
-    Ok(concluded(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
+    Ok(exit_status(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
 }
 
 /// A process that runs some slots, and exits.
@@ -72,7 +74,7 @@ pub(super) async fn perform<T>(
     let timing = timing(slot.holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = match slot.is_manual {
-        false => Session::wait_for(common, Some(PATIENCE), &mut signals).await?,
+        false => Session::wait_for(common, Some(STORE_WAIT), &mut signals).await?,
         true => tokio::select! {
             opened = Session::open(common) => opened?,
             signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
@@ -82,14 +84,14 @@ pub(super) async fn perform<T>(
     if slot.is_manual {
         ledger_of(&session, name).await?;
     }
-    keeps_promises(&session)?;
+    require_shared_store(&session)?;
     ancestor::refuse_deadlock(&session, [name.clone()], Exit::NOT_ACQUIRED).await?;
     let node = session.node(observed).await?;
     let words = slot.command.to_vec();
     let mut duty = duty(slot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
     duty.output = slot.output;
     duty.command = slot.order.map_or(duty.command, ancestor::pass_on);
-    let within = duty.grace + REAPING;
+    let within = duty.grace + REAP_TIMEOUT;
     let (command, mut ends) = SlotCommand::new(duty, slot.at_most_for);
 
     let mut exits = Vec::new();
@@ -99,7 +101,7 @@ pub(super) async fn perform<T>(
         decided = &mut running => Ok(decided),
         exit = until_asked_to_end(&mut signals, &mut ends, &command, &mut exits) => Err(exit),
     };
-    // What is running ends with the node, and is told to the ledger.
+    // Shutting the node down ends the command, and records its outcome in the ledger.
     let ending = async {
         if decided.is_err() {
             let _ = running.await;
@@ -108,7 +110,7 @@ pub(super) async fn perform<T>(
     tokio::join!(session.shut_down(&node, within), ending);
     reaper.settle().await;
     while let Ok(ended) = ends.try_recv() {
-        if let Ended::With(exit) = ended {
+        if let CommandEnd::Exited(exit) = ended {
             exits.push(exit);
         }
     }
@@ -116,9 +118,9 @@ pub(super) async fn perform<T>(
     match decided? {
         Ok(output) => Ok((output, exits)),
         Err(ScheduleError::Hold(error) | ScheduleError::Incomplete { error, .. }) => {
-            Err(not_held(&error, Exit::NOT_ACQUIRED, Exit::Lost(slot.lost.lost_exit_code)))
+            Err(hold_failed(&error, Exit::NOT_ACQUIRED, Exit::Lost(slot.lost.lost_exit_code)))
         }
-        Err(error) => Err(not_run(&error)),
+        Err(error) => Err(schedule_failed(&error)),
     }
 }
 
@@ -128,15 +130,18 @@ async fn run<P: Promise<Done = ()>>(
     timing: &Timing,
     command: SlotCommand,
 ) -> Result<Option<SlotOutcome>, ScheduleError> {
-    let schedule = slot.wait.into_iter().fold(held(schedule, &slot.holding, timing), ScheduleBuilder::wait);
+    let schedule = slot
+        .wait
+        .into_iter()
+        .fold(with_lease_options(schedule, &slot.holding, timing), ScheduleBuilder::wait);
     let schedule = command.configure(schedule, &slot.holding.name, &slot.promised);
     schedule.run_slot(slot.at, move |run| command.clone().run(run)).await
 }
 
-/// Waits for a reason to end before the slot is decided, and keeps the status of each try.
+/// Waits for a reason to exit before the slot is decided, and collects the status of each attempt.
 async fn until_asked_to_end(
     signals: &mut Signals,
-    ends: &mut UnboundedReceiver<Ended>,
+    ends: &mut UnboundedReceiver<CommandEnd>,
     command: &SlotCommand,
     exits: &mut Vec<Exit>,
 ) -> Exit {
@@ -144,16 +149,16 @@ async fn until_asked_to_end(
         tokio::select! {
             biased;
             Some(ended) = ends.recv() => match ended {
-                Ended::With(exit) => exits.push(exit),
-                Ended::Hopeless(exit) => return exit,
-                Ended::Signalled(signal) => return Exit::Signalled(signal.as_raw()),
+                CommandEnd::Exited(exit) => exits.push(exit),
+                CommandEnd::CannotStart(exit) => return exit,
+                CommandEnd::Signalled(signal) => return Exit::Signalled(signal.as_raw()),
             },
             signal = signals.next_end_beside(|| command.is_running()) => return Exit::Signalled(signal.as_raw()),
         }
     }
 }
 
-fn concluded(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
+fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
     let (name, at) = (&slot.holding.name, slot.at);
     match outcome {
         None => {
@@ -169,7 +174,7 @@ fn concluded(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
             Exit::Done
         }
         Some(SlotOutcome::Failed(why)) if last == Exit::Done => {
-            // No status of the command tells it: it was ended.
+            // The command was ended by leasehold, so it has no status of its own.
             say::note(format_args!("slot {at} of schedule {name} has failed: {why}"));
             Exit::Child(crate::child::ChildStatus::Exited(1))
         }

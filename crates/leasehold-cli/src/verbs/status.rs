@@ -26,7 +26,7 @@ use serde::Serialize;
 #[derive(Debug, Serialize)]
 struct Row {
     lease: String,
-    /// `held`, `reserved` (for a successor who has not come yet) or `vacant`.
+    /// `held`, `reserved` (for a successor that has not acquired it yet) or `vacant`.
     state: &'static str,
     /// Of the present term; of the last one if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,7 +44,7 @@ struct Row {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     crash_witness: bool,
     predecessor: Before,
-    /// Who waits for it, in the order of their turns.
+    /// The candidates, in the order of their turns.
     candidates: Vec<Waiting>,
 }
 
@@ -78,7 +78,7 @@ pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
     Ok(report.finish())
 }
 
-/// One object a line. As in `events::line`: what is written here can be written.
+/// One object a line. Serializing these rows cannot fail.
 pub(super) fn json(rows: &[impl Serialize]) -> String {
     rows.iter().filter_map(|row| serde_json::to_string(row).ok()).map(|row| row + "\n").collect()
 }
@@ -109,7 +109,7 @@ impl Row {
                 row.fence = Some(claim.fence.get());
                 row.replica = Some(claim.replica.to_string());
                 row.remaining_ms = Some(ms(*remaining));
-                // Some stores cannot tell it.
+                // Some stores do not know it.
                 if !held_for.is_zero() {
                     let since = Timestamp::now().checked_sub(*held_for);
                     row.since = since.ok().map(|since| format!("{since:.3}"));

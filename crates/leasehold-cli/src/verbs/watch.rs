@@ -1,7 +1,7 @@
 //! `watch`: a line per event of any lease, until interrupted.
 
 mod steps;
-mod story;
+mod tracker;
 
 use super::{reaper_and_signals, status::named::Composite};
 use crate::{
@@ -17,17 +17,17 @@ use leasehold::{
 };
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 use steps::Steps;
-use story::Story;
 use tokio::{
     task::spawn_blocking,
     time::{Instant, interval, sleep, sleep_until},
 };
+use tracker::Tracker;
 
-/// How often the reader is looked after when there is nothing to tell.
+/// How often an idle watch checks that its output still has a reader.
 const READER_CHECK: Duration = Duration::from_secs(1);
 /// How often a name that is not in use is checked for being a group or a semaphore.
 const UNUSED_NAME_POLL: Duration = Duration::from_secs(2);
-/// What an expiry is waited for beyond the time that the store named.
+/// How long after its expected expiry a lease is read.
 const SLACK: Duration = Duration::from_millis(5);
 
 pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
@@ -47,10 +47,10 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     let mut composite = pin!(until_composite(&names, &session).fuse());
     let mut events = session.handle.watch(scope).await.map_err(|error| store_failed(&error))?;
     let mut steps = Steps::open(&session).await;
-    let mut stories = BTreeMap::new();
+    let mut trackers = BTreeMap::new();
     let mut expiries = BTreeMap::new();
     let mut reader = interval(READER_CHECK);
-    // Said once, however often it is tried to restore it.
+    // An outage is reported once, not for each retry.
     let mut is_broken = false;
     loop {
         let next = expiries.iter().min_by_key(|(_, at)| **at).map(|(name, at)| (LeaseName::clone(name), *at));
@@ -62,7 +62,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
                 WatchEvent::State(record) => {
                     is_broken = false;
                     steps.follow(&record);
-                    tell(&record, list.json, &mut stories, &mut expiries)
+                    lines_for(&record, list.json, &mut trackers, &mut expiries)
                 }
                 WatchEvent::Trouble(error) => {
                     if !std::mem::replace(&mut is_broken, true) {
@@ -79,11 +79,11 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
                 continue;
             }
             step = steps.next() => step.line(list.json),
-            // Nobody tells of an expiry: whoever waits for it looks.
+            // Stores do not report an expiry, so read the lease when it is due.
             name = due(next) => {
                 expiries.remove(&name);
                 match session.handle.inspect(&name).await {
-                    Ok(record) => tell(&record, list.json, &mut stories, &mut expiries),
+                    Ok(record) => lines_for(&record, list.json, &mut trackers, &mut expiries),
                     Err(error) => {
                         if !std::mem::replace(&mut is_broken, true) {
                             say::note(error);
@@ -95,7 +95,7 @@ pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
             }
             _ = reader.tick() => String::new(),
         };
-        // On a thread of its own: a reader that has stopped holds up the lines, not the end.
+        // On another thread, so that a blocked reader does not delay the exit.
         let written = spawn_blocking(move || say::out(&lines).and_then(|()| say::still_read()));
         tokio::select! {
             biased;
@@ -142,10 +142,10 @@ async fn due(next: Option<(LeaseName, Instant)>) -> LeaseName {
 }
 
 /// The lines for a new state of a lease.
-fn tell(
+fn lines_for(
     record: &LeaseRecord,
     json: bool,
-    stories: &mut BTreeMap<LeaseName, Story>,
+    trackers: &mut BTreeMap<LeaseName, Tracker>,
     expiries: &mut BTreeMap<LeaseName, Instant>,
 ) -> String {
     match record.state {
@@ -154,5 +154,5 @@ fn tell(
             expiries.insert(record.name.clone(), Instant::now() + remaining + SLACK)
         }
     };
-    stories.entry(record.name.clone()).or_default().goes_on(record, json)
+    trackers.entry(record.name.clone()).or_default().update(record, json)
 }

@@ -1,4 +1,4 @@
-//! What the program does on every server, whatever its kind.
+//! Tests that run on every kind of server.
 
 pub use crate::launch::on;
 

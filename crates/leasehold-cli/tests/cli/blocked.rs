@@ -8,8 +8,8 @@ use rustix::{
 };
 use std::{fs, process::Command, time::Duration};
 
-/// Writes a script that leaves the file `ran`. Until the input of the result is closed, Linux blocks whoever executes it,
-/// because of a file lease. The result prints `blocked` when somebody tries.
+/// Writes a script that creates the file `ran`. Until the input of the result is closed, a file lease blocks any process
+/// that executes the script. The result prints `blocked` when one tries.
 fn blocking_script(store: &Store) -> Running {
     let perl = r##"
         $| = 1;
@@ -87,7 +87,7 @@ fn a_reload_that_blocks_holds_up_neither_renewals_nor_the_end() {
     assert_eq!(host.code(), 0);
 }
 
-/// Midnight in a small container.
+/// Many jobs fall due together on one core.
 #[test]
 #[ignore = "extended"]
 fn extended_forty_busy_jobs_that_start_together_on_one_core_lose_no_lease() {

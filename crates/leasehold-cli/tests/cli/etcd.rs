@@ -31,7 +31,7 @@ fn the_program_works() {
         at_once![
             anywhere::run_status_release_and_fence_check_work_as_on_any_store(&url),
             anywhere::a_secret_is_in_no_argument_and_in_no_output(&url),
-            what_etcd_cannot_do_is_said(&url),
+            the_limits_of_etcd_are_reported(&url),
             connections::a_caller_that_only_asks_needs_one(&site),
             connections::a_replica_needs_one_to_etcd(&site),
             strained::a_server_may_be_crowded_or_late_and_lose_holders(&site)
@@ -40,8 +40,8 @@ fn the_program_works() {
     ];
 }
 
-/// A ttl that it cannot keep is refused with the one that it can, and what it cannot tell is left out.
-fn what_etcd_cannot_do_is_said(url: &str) {
+/// A ttl that is too short is refused with the minimum, and fields that etcd does not know are left out.
+fn the_limits_of_etcd_are_reported(url: &str) {
     let (code, _, err) = output(&mut on(url, &["run", "limits", "--ttl=1s", "--", "true"]));
     assert!(code != 0 && err.contains("2s"), "{code} {err}");
     let inner = format!("'{}' status limits --json", env!("CARGO_BIN_EXE_leasehold"));

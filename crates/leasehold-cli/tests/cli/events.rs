@@ -19,7 +19,7 @@ fn into(store: &Store) -> String {
 }
 
 #[test]
-fn a_run_is_told_from_the_campaign_to_the_release() {
+fn a_run_has_events_from_the_campaign_to_the_release() {
     let store = Store::new();
     assert_eq!(output(&mut store.run(&[&into(&store), "--replica=r"], "exit 3")).0, 3);
     let told = events(&store);
@@ -37,7 +37,7 @@ fn a_run_is_told_from_the_campaign_to_the_release() {
 }
 
 #[test]
-fn a_loss_is_told_with_its_cause() {
+fn a_loss_is_reported_with_its_cause() {
     let store = Store::new();
     let running = Running::start(store.run(&[&into(&store)], "echo up; exec sleep 100"));
     running.expect_line("up");
@@ -65,7 +65,7 @@ fn an_election_that_ends_tells_why_its_command_was_asked_to() {
 }
 
 #[test]
-fn a_stale_token_is_told() {
+fn a_stale_token_is_reported() {
     let store = Store::new();
     for _ in 0..2 {
         output(&mut store.run(&[], "true"));
@@ -94,7 +94,7 @@ fn events_that_cannot_be_written_cost_nothing_but_a_word_at_the_end() {
 }
 
 #[test]
-fn a_place_for_events_that_cannot_be_is_said_before_anything_is_done() {
+fn an_unusable_events_path_is_refused_before_anything_is_done() {
     let store = Store::new();
     let (code, stdout, stderr) = output(&mut store.run(&["--events=/no/such/place"], "echo ran"));
     assert_eq!((code, &*stdout), (64, ""));

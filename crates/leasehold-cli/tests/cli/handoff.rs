@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// A command that says under which fence it leads, after whom, and ends a little after it is asked to.
+/// A command that prints its fence and predecessor, and exits shortly after TERM.
 const LEADS: &str =
     "trap 'echo bye; exit 0' TERM; echo \"leads $LEASEHOLD_FENCE after $LEASEHOLD_PREDECESSOR\"
                      while :; do sleep 1 & wait; done";
@@ -18,7 +18,7 @@ fn replica(store: &Store, id: &str, options: &[&str]) -> Running {
     Running::start(store.elect(&[&[&*format!("--replica={id}"), "--grace=20s"], options].concat(), LEADS))
 }
 
-/// One leads, and two waits in the roster.
+/// Replica `one` leads, and `two` is a candidate.
 fn two(store: &Store) -> [Running; 2] {
     let one = replica(store, "one", &[]);
     one.expect_line("leads 1 after none");
@@ -37,7 +37,7 @@ fn news(text: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_leader_hands_over_when_it_is_asked_and_each_step_is_told() {
+fn a_leader_hands_over_on_request_and_each_step_is_printed() {
     let store = Store::new();
     let [one, two] = two(&store);
     let (status, told, said) = output(&mut store.leasehold(["handoff", JOB, "--json", "--reason=a deploy"]));
@@ -51,7 +51,7 @@ fn a_leader_hands_over_when_it_is_asked_and_each_step_is_told() {
     assert!(done["gap_us"].is_u64(), "{done}");
     one.expect_line("bye");
     two.expect_line("leads 2 after handed-off");
-    // And back, by name, in words; the first is in line again.
+    // Hand back by name, with text output. The first replica is a candidate again.
     in_line(&store, &["one"]);
     let (status, told, _) = output(&mut store.leasehold(["handoff", JOB, "--to=one"]));
     assert_eq!(status, 0, "{told}");
@@ -60,7 +60,7 @@ fn a_leader_hands_over_when_it_is_asked_and_each_step_is_told() {
     one.expect_line("leads 3 after handed-off");
 }
 
-/// The command's state goes with the leadership: what it writes once it is asked to end is there for the one who follows.
+/// The successor gets the note that the command writes after it is asked to end.
 #[test]
 fn a_command_hands_its_note_to_the_one_who_takes_over() {
     const KEEPS_STATE: &str =
@@ -84,7 +84,7 @@ fn a_command_hands_its_note_to_the_one_who_takes_over() {
 }
 
 #[test]
-fn what_cannot_be_handed_over_is_said_and_the_leader_leads_on() {
+fn an_impossible_handoff_is_reported_and_the_leader_stays() {
     let store = Store::new();
     let handoff = |args: &[&str]| output(&mut store.leasehold([&["handoff", JOB], args].concat()));
     let (status, told, said) = handoff(&[]);
@@ -106,7 +106,7 @@ fn what_cannot_be_handed_over_is_said_and_the_leader_leads_on() {
     }
     assert_eq!(store.status()["fence"], 1);
     assert_eq!(outcome(&["--json"]), "kept");
-    // Work that runs once is nobody's to pass on.
+    // A lease of `run` cannot be handed over.
     let once = Running::start(store.leasehold(["run", "once", "--replica=three", "--", "sleep", "100"]));
     let holds = || output(&mut store.leasehold(["status", "once", "--json"])).1.contains("three");
     eventually("it holds", holds);
@@ -116,7 +116,7 @@ fn what_cannot_be_handed_over_is_said_and_the_leader_leads_on() {
     drop(once);
 }
 
-/// The record decides when nobody answers: here, a leader that is stopped.
+/// If the leader does not answer, here because it is stopped, the record decides.
 #[test]
 fn a_leader_that_does_not_answer_is_not_waited_for_longer_than_it_could_take() {
     let store = Store::new();
@@ -161,7 +161,7 @@ fn a_leader_that_is_told_to_end_hands_over_first() {
     two.expect_line("leads 2 after handed-off");
     let mut two = two;
     in_line(&store, &["three"]);
-    // All that are left at once: nobody takes over from anybody in vain, and all end in order.
+    // Stop all remaining replicas at once: none takes over needlessly, and all exit cleanly.
     let mut three = three;
     three.signal(Signal::TERM);
     two.signal(Signal::TERM);
@@ -193,9 +193,9 @@ fn events_tell_the_steps_on_both_sides() {
     assert_eq!(two_told, ["warming-up", "warmed-up", "assumed"]);
 }
 
-/// Who watches sees the record change hands, and the steps in between, which are in no record.
+/// A watch shows the new holder, and the steps in between, which are in no record.
 #[test]
-fn watch_tells_each_step() {
+fn watch_prints_each_step() {
     let store = Store::new();
     let one = replica(&store, "one", &[]);
     one.expect_line("leads 1 after none");

@@ -52,7 +52,7 @@ pub fn program(name: &str) -> Command {
     command
 }
 
-/// The program, with no leasehold variable of whoever runs the tests.
+/// The program, without the caller's `LEASEHOLD_` variables.
 pub fn leasehold() -> Command {
     let mut command = program(env!("CARGO_BIN_EXE_leasehold"));
     for (name, _) in

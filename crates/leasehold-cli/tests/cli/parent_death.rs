@@ -14,7 +14,7 @@ fn the_command_dies_with_a_wrapper_that_was_killed() {
     eventually("the command dies", || !runs(command));
 }
 
-/// The parent-death signal reaches the command alone; the guard sees to the rest.
+/// The parent-death signal reaches only the command. The guard kills the rest of its group.
 #[test]
 fn what_the_command_has_started_dies_with_a_wrapper_that_was_killed() {
     let script = "trap '' TERM HUP INT; sh -c 'echo $$; while :; do sleep 0.02; done'; true";
@@ -60,7 +60,7 @@ fn the_command_dies_with_a_wrapper_that_was_killed_while_stopped() {
     eventually("the command dies", || !runs(command));
 }
 
-/// B122, B125: free as soon as the operating system knows, whatever the ttl, and the next term is told.
+/// B122, B125: the lease is free as soon as the process has died, whatever the ttl, and the next term learns of the crash.
 #[test]
 fn with_a_session_the_next_replica_need_not_wait_for_the_ttl() {
     let store = Store::new();

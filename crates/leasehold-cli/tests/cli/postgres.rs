@@ -62,7 +62,7 @@ fn an_empty_database_can_be_laid_out() {
     ];
 }
 
-/// The first start on a database where nobody has made the layout: what to do is said, and doing it twice is no harm.
+/// A start without the schema names the remedy, and repeating the migration is harmless.
 fn a_database_without_the_layout_is_refused_with_what_to_do(url: &str) {
     let (code, out, err) = output(&mut on(url, &["run", "job", "--", "echo", "worked"]));
     assert_eq!((code, &*out), (69, ""), "{err}");

@@ -1,4 +1,4 @@
-//! A terminal for a test to sit at.
+//! A pseudo-terminal for tests.
 
 use crate::launch::{Running, program, state};
 use leasehold_testkit::{
@@ -38,8 +38,7 @@ impl Pty {
         Self::start_through(&["setsid", "--ctty"], command)
     }
 
-    /// Starts a command in such a session within a PID namespace, where a shell that starts it has a session from outside, as
-    /// in a container that somebody entered.
+    /// Starts a command in such a session within a PID namespace, where the session is from outside, as after `docker exec`.
     pub fn start_in_a_container(command: &Command) -> Self {
         let mut through = vec!["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
         if !geteuid().is_root() {
@@ -106,8 +105,8 @@ impl Pty {
 
     /// Waits until a command has the terminal, and waits for what will be typed.
     ///
-    /// A Ctrl-Z that is pressed while a stopped command is being given the terminal is lost, as the kernel has it: the
-    /// CONT that follows throws it away. A person presses it again.
+    /// The kernel discards a Ctrl-Z that is pressed while a stopped command is being given the terminal, because CONT
+    /// follows.
     #[track_caller]
     pub fn waits_for_a_key(&self, command: Pid) {
         self.eventually("the command reads from the terminal", || {

@@ -35,10 +35,10 @@ fn the_program_works() {
     ];
 }
 
-/// What endangers leases is told to those who hold some, and by `doctor`, once.
+/// Dangerous settings are reported once, by verbs that hold leases and by `doctor`.
 #[test]
 #[ignore = "needs Redis"]
-fn a_server_that_forgets_is_told_by_those_who_hold_leases_and_by_doctor_once() {
+fn a_server_without_persistence_is_reported_once_by_holders_and_by_doctor() {
     let server = block_on(Redis::new().start()).unwrap();
     let program = |args: &[&str]| on(&server.url(), args);
     let (code, out, err) = output(&mut program(&["doctor", "--for=1ms"]));

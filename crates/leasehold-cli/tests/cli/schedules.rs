@@ -219,7 +219,7 @@ fn of_many_hosts_whose_cron_starts_a_job_one_runs_it() {
 }
 
 #[test]
-fn who_waits_for_a_slot_repeats_it_when_its_host_dies() {
+fn a_waiting_host_repeats_a_slot_when_its_host_dies() {
     let store = Store::new();
     let script = format!("{NOTE_SLOT}; test $LEASEHOLD_ATTEMPT -gt 1 || exec sleep 1000");
     let start = || {

@@ -59,7 +59,7 @@ fn the_second_int_is_kill() {
 #[test]
 fn a_term_is_answered_in_the_commands_own_time() {
     let store = Store::new();
-    // The grace is for ends that we decide; here somebody else asked, and the command may be as slow as it likes.
+    // The grace applies only when leasehold ends the command, not to a signal from outside.
     let script = "trap 'sleep 0.3; echo cleaned; exit 0' TERM; echo ready; while :; do sleep 0.02; done";
     let mut running = Running::start(store.run(&["--grace", "10ms"], script));
     running.expect_line("ready");
@@ -104,7 +104,7 @@ fn a_stopped_command_can_be_asked_to_end_and_to_go_on() {
 /// right to signal others, and a command of another user.
 #[test]
 #[ignore = "needs root"]
-fn a_command_of_another_user_is_told_of_once_and_waited_for() {
+fn a_command_of_another_user_is_reported_once_and_waited_for() {
     leasehold_testkit::needs::root();
     let store = Store::new();
     let script = "echo ready; read end; exit 6";

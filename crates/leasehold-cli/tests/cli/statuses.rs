@@ -62,7 +62,7 @@ fn a_lease_that_another_replica_holds_is_status_75_or_what_was_asked_for() {
         assert_eq!(run.stdout() + &elect.stdout(), "", "{options:?}");
         let said = run.stderr();
         match options[0] {
-            // The usual answer for all but one host is no reason for a mail from cron.
+            // This is normal on all but one host, so it must not cause a mail from cron.
             "--try" => assert_eq!(said, ""),
             _ => assert!(said.contains("first") && said.contains("fence 1"), "{said}"),
         }

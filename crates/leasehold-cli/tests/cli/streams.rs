@@ -1,4 +1,4 @@
-//! Streams that are pipes, closed, or read by nobody.
+//! Streams that are pipes, closed, or not read.
 
 use crate::launch::{JOB, Running, Store, eventually, in_shell, output, with_args};
 use rustix::process::Signal;
@@ -22,7 +22,7 @@ fn a_wrapper_with_nothing_to_say_says_nothing() {
     assert_eq!(output(&mut store.run(&[], "exit 3")), (3, String::new(), String::new()));
 }
 
-/// What the library logs and what the program says itself.
+/// Both the library's log and the program's own messages.
 #[test]
 fn a_log_of_json_is_json_to_its_last_line() {
     let store = Store::new();
@@ -39,7 +39,7 @@ fn a_log_of_json_is_json_to_its_last_line() {
     let last = lines.last().unwrap();
     assert_eq!((&last["level"], &last["target"]), (&"WARN".into(), &"leasehold".into()), "{stderr}");
     assert!(last["message"].as_str().unwrap().contains("was lost"), "{stderr}");
-    // The sentences come at any level.
+    // The program's messages appear at any level.
     let mut unknown = store.run(&["--log=off", "--log-format=json"], "true");
     unknown.env("LEASEHOLD_STORE", "sqlite:/dev/null/leases.db");
     let (code, _, stderr) = output(&mut unknown);
@@ -92,7 +92,7 @@ fn a_stdout_that_nobody_reads_ends_a_text_quietly() {
 /// A script that keeps an answer in a file must not take a part of it for the whole.
 #[test]
 #[cfg(target_os = "linux")]
-fn a_stdout_that_cannot_be_written_is_said_and_is_status_70() {
+fn an_unwritable_stdout_is_reported_with_status_70() {
     let store = Store::new();
     assert_eq!(output(&mut store.run(&[], "true")).0, 0);
     for verb in [&["status"][..], &["status", "--json"], &["watch"], &["man"], &["--help"]] {

@@ -71,7 +71,7 @@ fn ctrl_c_reaches_the_command_once() {
     assert_eq!(pty.code(), Some(9));
 }
 
-/// Who waits for longer than two seconds is told for whom. The holder itself waits for nobody.
+/// After two seconds, a waiter names the holder. The holder itself prints nothing.
 #[test]
 fn the_holder_is_not_told_that_it_waits_for_itself() {
     let store = Store::new();
@@ -80,7 +80,7 @@ fn the_holder_is_not_told_that_it_waits_for_itself() {
     assert_eq!(pty.expect("ends").trim(), "");
 }
 
-/// Who presses it twice has lost patience. A program that asks for the terminal gets each Ctrl-C itself.
+/// A second Ctrl-C kills the command. A program that asks for the terminal gets each Ctrl-C itself.
 #[test]
 fn the_second_ctrl_c_ends_a_command_that_ignores_it() {
     let store = Store::new();
@@ -171,8 +171,8 @@ fn a_wrapper_that_waits_can_be_stopped_and_goes_on_waiting() {
     pty.expect("[2]");
 }
 
-/// While the wrapper is stopped nobody renews. When it is continued, the command must not run one step further under a
-/// lease that is another's by now.
+/// A stopped wrapper does not renew. When it is continued, its command must not run on under a lease that another holds by
+/// now.
 pub fn a_command_whose_lease_was_lost_in_its_stop_is_not_continued(timing: &[&str]) {
     let store = Store::new();
     let ticks = store.path("ticks");
@@ -273,7 +273,7 @@ fn a_shell_in_a_session_from_outside_of_a_container_gives_no_job_control() {
 
 #[test]
 #[ignore = "needs namespaces"]
-fn a_terminal_of_a_group_from_outside_of_a_container_is_nobody_s_to_lend() {
+fn a_terminal_of_a_group_outside_the_container_is_not_given_to_the_command() {
     leasehold_testkit::needs::namespaces(&["--pid", "--fork", "--mount-proc"]);
     let store = Store::new();
     let script = "unshare $(test \"$(id -u)\" = 0 || echo -Ur) --pid --fork --kill-child --mount-proc \"$0\" \"$@\"; exit $?";

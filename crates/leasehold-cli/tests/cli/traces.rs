@@ -1,4 +1,4 @@
-//! What a collector is told of a run (B118), and what a bad one costs: nothing but its data.
+//! What a collector receives of a run (B118). A broken collector costs only its data.
 
 use crate::launch::{JOB, Running, Store, closed_port, eventually, output};
 use leasehold_testkit::{
@@ -20,7 +20,7 @@ fn export_to(command: &mut Command, collector: &Collector) {
     command.env("OTEL_EXPORTER_OTLP_ENDPOINT", collector.url()).env_remove("TRACEPARENT");
 }
 
-/// The one trace of a run: all of it hangs together below one root.
+/// The trace of a run, which must have a single root.
 #[track_caller]
 fn whole(collector: &Collector, names: &[&str]) -> Vec<Span> {
     let spans = collector.spans();
@@ -142,7 +142,7 @@ fn a_run_belongs_to_the_trace_that_started_it_and_its_command_to_the_lease() {
     let acquire = named(&spans, "lease.acquire");
     assert_eq!(inside.trim(), format!("00-{}-{}-01", acquire.trace, acquire.id));
 
-    // Without telemetry, what came from above goes on below.
+    // Without telemetry, the inherited trace context is passed on.
     let (_, inside, _) = output(store.run(&[], "echo $TRACEPARENT").env("TRACEPARENT", ABOVE));
     assert_eq!(inside.trim(), ABOVE);
 }
@@ -189,7 +189,7 @@ fn a_traceparent_that_is_none_is_ignored_wherever_it_comes_from() {
     assert_eq!(elected.code(), 0);
 }
 
-/// One trace over three processes: who asked, who led, who leads.
+/// One trace spans the requester, the old leader and the new one.
 #[test]
 fn a_handoff_belongs_to_the_trace_in_which_it_was_asked_for() {
     let (store, collector) = (Store::new(), Collector::start().unwrap());
@@ -222,7 +222,7 @@ fn a_handoff_belongs_to_the_trace_in_which_it_was_asked_for() {
 }
 
 #[test]
-fn the_tracestate_of_whoever_asks_for_a_handoff_reaches_the_successors_command() {
+fn the_tracestate_of_a_handoff_request_reaches_the_successors_command() {
     let (store, collector) = (Store::new(), Collector::start().unwrap());
     let start = |replica: &str| {
         let mut elect = store.elect(&[replica], "echo \"up $TRACESTATE\"; exec sleep 100");
@@ -266,7 +266,7 @@ fn the_variables_of_the_standard_hold() {
     assert!(silent.spans().is_empty() && silent.points().is_empty());
 }
 
-/// The store that refuses tells it; whoever passes the answer on does not tell it again.
+/// Only the store reports a refusal, so that it is counted once.
 #[test]
 fn a_refusal_is_never_counted_twice() {
     let (store, collector) = (Store::new(), Collector::start().unwrap());

@@ -47,7 +47,7 @@ fn failing(server: SocketAddr, word: &'static str, nth: usize) -> SocketAddr {
 }
 
 /// Loses the answer to each request in turn, up to the first write. Until then, `status` must show `unchanged`.
-fn tells_what_is_known(server: &RedisServer, verb: &str, name: &'static str, unchanged: &str) {
+fn reports_what_is_known(server: &RedisServer, verb: &str, name: &'static str, unchanged: &str) {
     let url = format!("{}?response_timeout=30s", server.url());
     let slot = ["slot", name, "--at=2026-03-01T02:00Z", "--", "true"];
     let crash = ["run", name, "--ttl=1h", "--", "sh", "-c", "kill -KILL $PPID"];
@@ -77,14 +77,14 @@ fn tells_what_is_known(server: &RedisServer, verb: &str, name: &'static str, unc
 
 #[test]
 #[ignore = "needs Redis"]
-fn a_change_whose_answer_is_lost_is_told_from_one_that_was_not_sent() {
+fn a_change_whose_answer_is_lost_is_distinguished_from_one_that_was_not_sent() {
     let server = block_on(Redis::new().start()).unwrap();
     at_once![
-        tells_what_is_known(&server, "release --force --reason=x", "forced", "\"held\""),
-        tells_what_is_known(&server, "handoff --json", "handed", "\"held\""),
-        tells_what_is_known(&server, "pause --reason=x", "halted", "\"failures\":0,\"revision\""),
-        tells_what_is_known(&server, "schedule remove --json", "removed", "\"schedule\""),
-        tells_what_is_known(&server, "prune --retired", "pruned", "\"released\""),
+        reports_what_is_known(&server, "release --force --reason=x", "forced", "\"held\""),
+        reports_what_is_known(&server, "handoff --json", "handed", "\"held\""),
+        reports_what_is_known(&server, "pause --reason=x", "halted", "\"failures\":0,\"revision\""),
+        reports_what_is_known(&server, "schedule remove --json", "removed", "\"schedule\""),
+        reports_what_is_known(&server, "prune --retired", "pruned", "\"released\""),
     ];
 }
 

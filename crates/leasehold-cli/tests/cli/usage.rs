@@ -1,4 +1,4 @@
-//! Command lines that are refused, and those that only tell.
+//! Command lines that are refused, and those that only print help.
 
 use crate::launch::{output, with_args};
 

@@ -32,7 +32,7 @@ fn status_shows_who_holds_what_and_who_waits() {
     assert_eq!(lines.len(), 2, "{table}");
     assert!(lines[0].starts_with("LEASE") && lines[1].starts_with("job    held   1      one"), "{table}");
 
-    // A name that nobody ever held is vacant, not unknown.
+    // A name that was never held is vacant, not unknown.
     let (_, other, _) = output(&mut store.leasehold(["status", "other", "--json"]));
     assert_eq!(json_lines(&other)[0]["state"], "vacant");
 }
@@ -62,7 +62,7 @@ async fn expire_soon(store: &Store) {
 }
 
 #[test]
-fn watch_tells_every_term_and_every_vacancy() {
+fn watch_prints_every_term_and_every_vacancy() {
     let store = Store::new();
     assert_eq!(output(&mut store.run(&[], "true")).0, 0);
     let mut watch = Running::start(store.leasehold(["watch", JOB, "--json"]));
@@ -71,7 +71,7 @@ fn watch_tells_every_term_and_every_vacancy() {
         assert_eq!((&event["event"], &event["lease"]), (&json!(name), &json!(JOB)), "{event}");
         event
     };
-    // First what is, so that the reader knows that it watches.
+    // The present state comes first, which shows that the watch has begun.
     assert_eq!(next("vacant")["predecessor"], json!({ "fate": "released", "fence": 1 }));
 
     let mut one = Running::with_input(store.run(&["--replica=one"], "read end; exit 0"));
@@ -87,7 +87,7 @@ fn watch_tells_every_term_and_every_vacancy() {
     assert_eq!(next("acquired")["replica"], "two");
     drop(two);
     block_on(expire_soon(&store));
-    // Nobody releases it and nobody takes it: the watch itself sees it expire.
+    // The lease is neither released nor taken, so the watch must notice the expiry itself.
     let lost = next("lost");
     assert_eq!(
         (&lost["replica"], &lost["fence"], &lost["cause"]),
@@ -121,7 +121,7 @@ fn watch_for_people_is_a_line_per_event_and_ends_with_its_reader() {
     holder.expect_line("held");
     let line = watch.line();
     assert!(line.ends_with("job  held by one (fence 1), never held before"), "{line}");
-    // Nothing more happens, so only looking at the pipe can tell that nobody reads.
+    // There are no more events, so only polling the pipe shows that it is closed.
     assert_eq!(watch.code(), 0);
     assert_eq!(watch.stderr(), "ended 0\n");
 }
@@ -166,7 +166,7 @@ fn the_command_behind_a_gate_keeps_others_out_and_is_of_the_same_lease() {
     let mut second = Running::start(
         store.leasehold(["fence", "check", "door", "1", "--lease", JOB, "--", "sh", "-c", &second]),
     );
-    // Whoever does not want to wait is told so.
+    // A caller that does not wait is refused.
     for (how, code) in [(&["--try"][..], 75), (&["--wait=50ms", "--conflict-exit-code=9"], 9)] {
         let mut busy = store.leasehold(["fence", "check", "door", "1", "--lease", JOB]);
         let (status, stdout, stderr) = output(busy.args(how).args(["--", "echo", "must not run"]));
@@ -204,6 +204,6 @@ fn doctor_measures_and_advises() {
     assert!(report["advised_ttl_ms"].as_u64().is_some_and(|ms| ms >= 500));
     let (code, words, _) = output(&mut store.leasehold(["doctor", "--for=50ms"]));
     assert!(code == 0 && words.contains("advice") && words.contains("ttl of"), "{words}");
-    // It leaves nothing behind that anybody would see.
+    // It leaves nothing in the store.
     assert_eq!(output(&mut store.leasehold(["status"])).1, "");
 }

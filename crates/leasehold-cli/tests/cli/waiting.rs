@@ -2,7 +2,7 @@
 
 use crate::launch::{JOB, Running, Store, in_shell, output};
 
-/// Whoever waits for a lease that a person must see to is told so, and goes on by himself when that was done.
+/// A lease that needs an operator's repair is reported, and the wait goes on by itself after the repair.
 #[test]
 fn a_store_that_cannot_grant_is_no_silence() {
     let store = Store::new();

@@ -1,4 +1,4 @@
-//! Small HTTP servers on the loopback address. Each tells the head of every request.
+//! Small HTTP servers on the loopback address. Each reports the head of every request.
 
 use std::{
     io::{BufRead, BufReader, Write, copy},

@@ -1,4 +1,4 @@
-//! The schema of a store in PostgreSQL: made, or printed for somebody who may make it.
+//! Creates the schema of a store in PostgreSQL, or prints its SQL.
 
 use crate::{cli::Common, config, exit::Exit, say, session};
 use leasehold::store::{StoreError, StoreErrorKind, Verb};
@@ -7,8 +7,8 @@ use leasehold_postgres::{Config, LAYOUT_VERSION, grants_sql, layout_sql};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Another host may be at it, or somebody may have locked what is to be changed.
-const WITHIN: Duration = Duration::from_secs(60);
+/// Another host may be migrating, or the tables may be locked.
+const MIGRATE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn is_postgres(url: &str) -> bool {
     leasehold::store::driver::address::clean(url).is_ok_and(|url| url.starts_with("postgres"))
@@ -16,7 +16,7 @@ pub(super) fn is_postgres(url: &str) -> bool {
 
 pub(super) async fn migrate(common: Common) -> Result<Exit, Exit> {
     let config = config_of(common)?;
-    match timeout(WITHIN, lay_out(&config)).await {
+    match timeout(MIGRATE_TIMEOUT, lay_out(&config)).await {
         Ok(Ok(())) => {
             say::out(&format!("schema {} has layout version {LAYOUT_VERSION}\n", config.schema())).ok();
             Ok(Exit::Done)
@@ -24,14 +24,14 @@ pub(super) async fn migrate(common: Common) -> Result<Exit, Exit> {
         Ok(Err(error)) => Err(session::store_failed(&error)),
         Err(_) => {
             say::note(format_args!(
-                "the store did not answer within {WITHIN:?}, so it is unknown whether the schema was updated; repeating this is harmless"
+                "the store did not answer within {MIGRATE_TIMEOUT:?}, so it is unknown whether the schema was updated; repeating this is harmless"
             ));
             Err(Exit::Unreachable)
         }
     }
 }
 
-/// The store, and beside it the marks of what is written to this database: of fences, and of slots.
+/// Creates the store's tables, and those for fence marks and slot marks.
 async fn lay_out(config: &Config) -> Result<(), StoreError> {
     leasehold_postgres::migrate(config).await?;
     let failed = |kind| StoreError::new(kind, Verb::Connect, format!("schema {}", config.schema()));

@@ -15,13 +15,13 @@ pub(super) struct Measured {
     pub(super) read: Spread,
     pub(super) write: Spread,
     pub(super) lag: Spread,
-    /// The same, to tell from it what is rare.
+    /// The lags again, to estimate rare stalls.
     pub(super) stalls: Stalls,
     /// How far the wall clock moved against the clock that leases use. A slew of a few ms is none.
     pub(super) wall_clock_step_ms: i64,
 }
 
-/// How a measure is spread.
+/// Percentiles of a measurement.
 #[derive(Debug)]
 pub(super) struct Spread {
     pub(super) p50: Duration,
@@ -29,7 +29,7 @@ pub(super) struct Spread {
     pub(super) max: Duration,
 }
 
-/// Between two samples: the store shall hardly notice.
+/// The pause between two samples, which keeps the load low.
 const PAUSE: Duration = Duration::from_millis(20);
 /// A wall clock that is off by less is being slewed, not stepped.
 const SLEW_MS: i64 = 20;
@@ -37,7 +37,7 @@ const SLEW_MS: i64 = 20;
 /// Reads and writes for as long as asked. The write is a candidacy: it expires by itself, and concerns no lease.
 pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measured, Exit> {
     let clock = BootClock;
-    // A name that nobody else uses, and a valid one.
+    // A unique name.
     let name = LeaseName::new(format!("leasehold doctor {}", AttemptId::random().to_hex()));
     let Ok(name) = name else { unreachable!("hex digits are no control characters") };
     let candidacy =
@@ -77,7 +77,7 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
 }
 
 impl Spread {
-    /// Of at least one measure.
+    /// Needs at least one sample.
     fn of(mut measures: Vec<Duration>) -> Self {
         measures.sort_unstable();
         let at = |percent: usize| {

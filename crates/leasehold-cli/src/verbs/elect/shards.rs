@@ -1,6 +1,6 @@
 //! `elect --shards`: one command for each shard that this replica leads.
 
-use super::{REAPING, Verdict, lead};
+use super::{REAP_TIMEOUT, StopReason, lead};
 use crate::{
     cli::{Common, Elect},
     exit::Exit,
@@ -29,9 +29,9 @@ pub(super) async fn elect(
     let node = session.node(observed).await?;
     let duty = duty(&holding, &timing, command, &session, &reaper, Passing::Notices, observed)?;
     // Up to half of it is for finding the successor.
-    let ending = (duty.grace + REAPING) * 2;
+    let ending = (duty.grace + REAP_TIMEOUT) * 2;
 
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (stop, mut stops) = mpsc::unbounded_channel();
     let joining = node
         .shards(&holding.name, count)
         .ttl(timing.ttl())
@@ -42,7 +42,7 @@ pub(super) async fn elect(
         .keep_note_on_failure(sharding.keep_note_on_failure)
         .move_within(ending.max(Duration::from_secs(30)))
         .lead(move |shard, term| {
-            lead(duty.clone().of_shard(shard, count), term, Arc::default(), tell.clone())
+            lead(duty.clone().of_shard(shard, count), term, Arc::default(), stop.clone())
         });
     // Kept until the node has shut down, because dropping it would give the commands less time.
     let mut shards = None;
@@ -56,7 +56,7 @@ pub(super) async fn elect(
     };
     let exit = tokio::select! {
         biased;
-        Some(verdict) = told.recv() => if let Verdict::Hopeless(exit) = verdict { exit } else { Exit::Done },
+        Some(reason) = stops.recv() => if let StopReason::Fatal(exit) = reason { exit } else { Exit::Done },
         _ = signals.next_end_beside(|| false) => Exit::Done,
         exit = running => exit,
     };

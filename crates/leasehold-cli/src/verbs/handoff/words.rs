@@ -14,8 +14,8 @@ pub(in crate::verbs) fn without_passwords(mut news: News) -> News {
     news
 }
 
-/// One step, as `leader` told it.
-pub(in crate::verbs) fn words(news: &News, lease: &LeaseName, leader: &ReplicaId) -> String {
+/// Describes one step that `leader` reported.
+pub(in crate::verbs) fn describe_step(news: &News, lease: &LeaseName, leader: &ReplicaId) -> String {
     let to = news.to.as_deref().unwrap_or("?");
     let because = news.why.as_deref().map(|why| format!(": {why}")).unwrap_or_default();
     escape::line(&match news.step.as_str() {
@@ -41,7 +41,7 @@ pub(in crate::verbs) fn words(news: &News, lease: &LeaseName, leader: &ReplicaId
         "aborted" => format!("{leader} still leads{because}"),
         "refused" => format!("{leader} refused the handoff{because}"),
         "vacated" => format!("{leader} no longer leads{because}"),
-        // A newer program's.
+        // A step of a newer version.
         step => format!("{step}{because}"),
     })
 }

@@ -27,7 +27,7 @@ impl Report {
         Self { is_json, groups, semaphores, schedules, table, printing: None, exit: Exit::Done }
     }
 
-    /// One damaged record hides no other, but a script must not take the list for whole.
+    /// Reports a damaged record and goes on. The exit status shows that the list is incomplete.
     pub(super) fn readable<T>(&mut self, read: Result<T, StoreError>) -> Option<T> {
         read.inspect_err(|error| self.exit = store_failed(error)).ok()
     }
@@ -40,11 +40,11 @@ impl Report {
             let written = say::out(&if is_json { json(&leases) } else { table.more(&leases) });
             (table, written)
         }));
-        // There, the line of progress must not come between two rows.
+        // On a terminal, the progress line must not come between two rows.
         if std::io::stdout().is_terminal() { self.flush().await } else { Ok(()) }
     }
 
-    /// The error is the end of the program, also if the reader has merely seen enough.
+    /// Waits for the page that is being written. An error ends the program, also if the reader has only closed the pipe.
     pub(super) async fn flush(&mut self) -> Result<(), Exit> {
         let Some(printing) = self.printing.take() else { return Ok(()) };
         let (table, written) = printing.await.map_err(|_| Exit::Internal)?;

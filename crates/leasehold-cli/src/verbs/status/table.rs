@@ -83,7 +83,7 @@ pub(crate) fn none() -> String {
     "-".to_owned()
 }
 
-/// Tenths of a second below a minute; above it nobody counts them.
+/// Formats a duration, with tenths of a second below a minute.
 pub(super) fn length(ms: u64) -> String {
     match ms {
         0..60_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),

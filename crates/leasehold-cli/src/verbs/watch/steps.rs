@@ -1,4 +1,4 @@
-//! The steps of handoffs, as the leaders tell them: the record shows only that one lets go and the next one has it.
+//! The steps of handoffs, from the leaders' messages. The record shows only the release and the next term.
 
 use crate::{config, say, session::Session};
 use leasehold::{
@@ -13,19 +13,19 @@ use leasehold::{
 };
 use std::collections::BTreeMap;
 
-/// Of more leases the steps are not told: each costs its leader a message a step, and us one a term.
-const MOST: usize = 100;
+/// The most leases whose steps are shown. Each costs its leader a message for each step, and this process one for each term.
+const MAX_FOLLOWED: usize = 100;
 
-/// An inbox for the steps, and who was asked for them.
+/// The inbox for steps, and the leaders that were asked to send them.
 pub(super) struct Steps {
     store: StoreHandle,
     me: ReplicaId,
     inbox: Option<Inbox>,
-    /// The last leader, and the one before: the end of a handoff is told when the next term is seen already.
+    /// The last two leaders, because the last step of a handoff arrives after the next term was seen.
     asked: BTreeMap<LeaseName, [Option<(ReplicaId, Fence)>; 2]>,
 }
 
-/// One step, and of which term.
+/// One step, with its term.
 pub(super) struct LeaderNews {
     pub(super) lease: LeaseName,
     pub(super) leader: ReplicaId,
@@ -35,7 +35,7 @@ pub(super) struct LeaderNews {
 
 impl Steps {
     pub(super) async fn open(session: &Session) -> Self {
-        // Of our own: one that a running replica reads would lose half of the messages to it.
+        // A new id, because two readers of one inbox would take each other's messages.
         let me = config::default_replica();
         let inbox = match session.handle.inbox(&me).await {
             Ok(inbox) => Some(inbox),
@@ -47,11 +47,11 @@ impl Steps {
         Self { store: session.handle.clone(), me, inbox, asked: BTreeMap::new() }
     }
 
-    /// Asks whoever leads, once a term, to tell its steps.
+    /// Asks the leader, once in each term, to send its steps.
     pub(super) fn follow(&mut self, record: &LeaseRecord) {
         let Some(claim) = record.claim().filter(|_| self.inbox.is_some()) else { return };
         let term = (claim.replica.clone(), claim.fence);
-        if !self.asked.contains_key(&record.name) && self.asked.len() >= MOST {
+        if !self.asked.contains_key(&record.name) && self.asked.len() >= MAX_FOLLOWED {
             return;
         }
         let asked = self.asked.entry(record.name.clone()).or_default();
@@ -62,13 +62,13 @@ impl Steps {
         asked[0] = Some(term);
         let (store, to) = (self.store.clone(), claim.replica.clone());
         let message = follow::encode(&record.name, &self.me);
-        // It may be lost: then this term's steps are not told, and the record still is.
+        // If this is lost, only the steps of this term are missing.
         tokio::spawn(async move {
             drop(store.send(&to, &message).await);
         });
     }
 
-    /// The next step of any of them.
+    /// The next step of any watched lease.
     pub(super) async fn next(&mut self) -> LeaderNews {
         while let Some(inbox) = &mut self.inbox {
             let Some(message) = inbox.next().await else {
@@ -79,7 +79,7 @@ impl Steps {
             else {
                 continue;
             };
-            // Of a stranger: not asked for.
+            // Ignore senders that were not asked.
             let asked = self.asked.get(&message.lease).into_iter().flatten().flatten();
             if let Some((leader, fence)) = asked.into_iter().find(|(leader, _)| *leader == message.from) {
                 let (leader, fence) = (leader.clone(), *fence);
@@ -91,14 +91,14 @@ impl Steps {
 }
 
 impl LeaderNews {
-    /// The line for it.
+    /// Formats the step.
     pub(super) fn line(&self, json: bool) -> String {
         let at = jiff::Timestamp::now();
         let Self { lease, leader, fence, news } = self;
         if json {
             return crate::events::line(at, lease, Some(leader), Some(*fence), &news.clone().into());
         }
-        let words = crate::verbs::handoff::words(news, lease, leader);
+        let words = crate::verbs::handoff::describe_step(news, lease, leader);
         format!("{at:.3}  {lease}  handoff: {words}\n")
     }
 }

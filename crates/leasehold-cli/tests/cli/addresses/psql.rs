@@ -7,7 +7,7 @@ use std::{fs, path::Path, process::Command};
 /// With nothing of the caller's environment. `variables` is `NAME=VALUE`, separated by blanks.
 fn run(command: &mut Command, home: &Path, variables: &str) -> (i32, String, String) {
     let variables = variables.split(' ').filter_map(|pair| pair.split_once('='));
-    // Whoever falls back to the default host finds no server.
+    // A client that falls back to the default host finds no server.
     output(
         command.env_clear().env("HOME", home).env("PGHOST", home).env("PGUSER", "postgres").envs(variables),
     )

@@ -1,4 +1,4 @@
-//! How many connections the program makes: a server has them for others, too.
+//! How many connections the program opens.
 
 use crate::{
     launch::{Running, block_on, eventually, on, output, status},
@@ -30,7 +30,7 @@ fn replicas_have(url: &str, service: &str, options: &[&str], each: usize, connec
     let in_line = || status(url, service)["candidates"].as_array().map(Vec::len);
     eventually("all are in line", || in_line() == Some(4));
     eventually("no more connections than that", || connections() == 5 * each);
-    // However the news come, somebody follows.
+    // A successor takes over, whether it polls or is notified.
     leader.signal(Signal::TERM);
     assert_eq!(leader.code(), 0);
     eventually("another one leads", || status(url, service)["state"] == "held" && in_line() == Some(3));
@@ -41,7 +41,7 @@ fn replicas_have(url: &str, service: &str, options: &[&str], each: usize, connec
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn whoever_waits_or_leads_needs_two_connections_to_postgresql_and_one_if_asked_for() {
+fn a_replica_needs_two_connections_to_postgresql_or_one_on_request() {
     let server = postgres::migrated(Postgres::new());
     let count = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'leasehold'";
     for (parameter, service, options, each) in
@@ -54,10 +54,10 @@ fn whoever_waits_or_leads_needs_two_connections_to_postgresql_and_one_if_asked_f
 
 #[test]
 #[ignore = "needs Redis"]
-fn whoever_waits_or_leads_needs_two_connections_to_redis() {
+fn a_replica_needs_two_connections_to_redis() {
     let server = block_on(Redis::new().start()).unwrap();
     for (service, options, each) in [("a", &[][..], 2), ("b", &["--crash-witness"], 3)] {
-        // But for the one that asks.
+        // Without the connection of this query.
         let others = || server.cli(&["CLIENT", "LIST"]).text().lines().count() - 1;
         replicas_have(&patient(&server.url()), service, options, each, others);
     }

@@ -3,7 +3,7 @@
 use crate::launch::{program, with_env_of};
 use std::{path::Path, process::Command};
 
-/// The same command where `file` holds `text` instead, as in a container: for it, and for nobody else.
+/// The same command in a mount namespace where `file` contains `text`, as in a container.
 pub fn where_it_reads(file: &str, text: &str, scratch: &Path, command: &Command) -> Command {
     std::fs::write(scratch, text).unwrap();
     leasehold_testkit::needs::namespaces(&["--mount"]);

@@ -1,4 +1,4 @@
-//! Networks that swallow, and servers that come late.
+//! Networks that drop packets, and servers that start late.
 
 use super::containers::where_it_reads;
 use crate::{
@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-/// A name leads to two addresses, and the first one takes connections and says nothing.
+/// A name resolves to two addresses, and the first accepts connections but never answers.
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn each_address_of_a_name_has_its_turn() {
@@ -97,7 +97,7 @@ mod real_deadline {
         assert!(proxy.swallowed() > 0, "the fault was met");
     }
 
-    /// The store opens the gate of a host that it does not hear of any more.
+    /// The gate of a host expires when the store no longer hears from it.
     #[test]
     #[ignore = "needs Redis"]
     fn a_command_behind_a_gate_has_ended_before_the_next_one_is_let_through() {

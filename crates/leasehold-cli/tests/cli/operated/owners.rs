@@ -1,4 +1,4 @@
-//! Root looks first, and the service comes later.
+//! Root opens the store before the service's user does.
 
 use crate::launch::{Store, in_shell, on, output, program, with_env_of};
 use rustix::process::geteuid;

@@ -1,4 +1,4 @@
-//! Two at work at once, and how it comes to that.
+//! Mistakes that could let two commands run at once.
 
 use super::containers::where_it_reads;
 use crate::launch::{JOB, Running, Store, eventually, leasehold, output};
@@ -30,7 +30,7 @@ fn a_lease_is_held_for_neighbours_that_were_told_of_another_boot() {
 
 /// Without a store of their own, hosts would each run the job on a file that no other one sees.
 #[test]
-fn a_store_that_was_not_named_is_said_and_one_that_keeps_nobody_out_is_refused() {
+fn the_default_store_draws_a_warning_and_one_in_memory_is_refused() {
     let home = tempfile::tempdir().unwrap();
     let run = |named: Option<&str>| {
         let mut command = leasehold();
@@ -51,7 +51,7 @@ fn a_store_that_was_not_named_is_said_and_one_that_keeps_nobody_out_is_refused()
     }
 }
 
-/// 0 means that the one who was asked for leads.
+/// Status 0 means that the requested successor leads.
 #[test]
 fn a_handoff_to_one_replica_is_none_if_another_leads() {
     let store = Store::new();
@@ -68,7 +68,7 @@ fn a_handoff_to_one_replica_is_none_if_another_leads() {
     store.pause(&one);
     let mut handoff = Running::start(store.leasehold(["handoff", JOB, "--to=two"]));
     store.wait_for_message_to("one");
-    // The order of those who wait is no promise: on a busy machine the one who was to lead might be first after all.
+    // The order of candidates is not guaranteed, so on a busy machine the requested successor may be first.
     store.pause(&two);
     one.signal(Signal::KILL);
     three.expect_line("leads");

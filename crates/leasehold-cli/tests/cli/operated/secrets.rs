@@ -1,4 +1,4 @@
-//! Passwords that are special.
+//! Passwords with special characters.
 
 use crate::launch::{closed_port, leasehold, output};
 

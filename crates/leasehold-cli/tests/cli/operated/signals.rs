@@ -1,4 +1,4 @@
-//! Signals that are meant for somebody else.
+//! Signals that are meant for the command, and nested leases.
 
 use crate::launch::{Running, Store, eventually, in_shell, output};
 use rustix::process::Signal;
@@ -9,9 +9,9 @@ fn daemon(command: &Command) -> Running {
     Running::start(in_shell("exec setsid \"$0\" \"$@\"", command))
 }
 
-/// Something that renews certificates tells all daemons to read them again.
+/// A certificate renewal sends HUP to all daemons.
 #[test]
-fn a_reload_is_for_the_command_and_whoever_waits_waits_on() {
+fn a_reload_goes_to_the_command_and_a_waiter_ignores_it() {
     let store = Store::new();
     let script = "trap 'echo reloaded' HUP; trap 'exit 0' TERM; echo leads; while :; do sleep 0.02; done";
     let mut leader = daemon(&store.elect(&["--replica=one"], script));

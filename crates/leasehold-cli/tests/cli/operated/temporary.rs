@@ -4,8 +4,7 @@ use crate::launch::{JOB, Running, Store, eventually, output, runs};
 use rustix::process::Signal;
 use std::{fs::File, path::PathBuf};
 
-/// The cleaner of temporary files goes by age, and spares a directory that somebody has locked. And what a killed wrapper leaves is
-/// removed by its guard.
+/// Cleaners of temporary files go by age, and skip a locked directory. The guard removes what a killed wrapper leaves.
 #[test]
 fn the_place_for_notes_is_locked_while_it_is_needed_and_goes_even_with_a_killed_wrapper() {
     let store = Store::new();

@@ -1,4 +1,4 @@
-//! What is wrong with a store has a sentence of its own: what happened, and what to do.
+//! Each failure of a store has its own message, with the cause and the remedy.
 
 use crate::{
     launch::{Store, block_on, closed_port, on, output},
@@ -9,8 +9,8 @@ use leasehold_testkit::{etcd::Etcd, postgres::Postgres, redis::Redis};
 /// No name of a host is so long, so that no name server is asked.
 const NAMELESS: &str = "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx";
 
-/// Each address, and what the program says of it. The numbers of the system's errors are for nobody, and passwords, too.
-fn are_told(troubles: &[(&str, &str)]) {
+/// Checks the message for each address. It must have no error number and no password.
+fn assert_messages(troubles: &[(&str, &str)]) {
     for (url, sentence) in troubles {
         let url = url.replace("CLOSED", &closed_port().to_string());
         let (code, _, err) = output(&mut on(&url, &["run", "job", "--try", "--", "true"]));
@@ -21,10 +21,10 @@ fn are_told(troubles: &[(&str, &str)]) {
 
 #[test]
 #[ignore = "needs PostgreSQL"]
-fn each_trouble_with_postgresql_has_its_own_sentence() {
+fn each_failure_of_postgresql_has_its_own_message() {
     let server = postgres::migrated(Postgres::new().password("right"));
     let (url, addr) = (server.url(), server.addr());
-    are_told(&[
+    assert_messages(&[
         (&format!("postgres://{NAMELESS}/app"), "cannot be resolved"),
         ("postgres://CLOSED/app", "connection refused; check the port"),
         ("postgres://app@%2Fno%2Fsuch/app", "the socket does not exist"),
@@ -37,15 +37,15 @@ fn each_trouble_with_postgresql_has_its_own_sentence() {
     let (code, _, err) = output(&mut on(&address, &["elect", "job", "--", "true"]));
     assert_eq!(code, 69, "it is not waited for: {err}");
     server.sql("ALTER DATABASE postgres SET default_transaction_read_only = on");
-    are_told(&[(&url, "use the address of the primary")]);
+    assert_messages(&[(&url, "use the address of the primary")]);
 }
 
 #[test]
 #[ignore = "needs Redis"]
-fn each_trouble_with_redis_has_its_own_sentence() {
+fn each_failure_of_redis_has_its_own_message() {
     let server = block_on(Redis::new().start()).unwrap();
     let url = server.url();
-    are_told(&[
+    assert_messages(&[
         (&format!("redis://{NAMELESS}"), "cannot be resolved"),
         ("redis://CLOSED", "connection refused; check the port"),
         ("redis+cluster://CLOSED", "connection refused; check the port"),
@@ -60,13 +60,13 @@ fn each_trouble_with_redis_has_its_own_sentence() {
         ("requirepass", "right", "", "requires a password"),
     ] {
         server.cli(&["CONFIG", "SET", name, value]);
-        are_told(&[(&url, sentence)]);
+        assert_messages(&[(&url, sentence)]);
         server.try_cli(&["CONFIG", "SET", name, before]).ok();
     }
     let server = block_on(Redis::new().tls().start()).unwrap();
     let port = server.addr().port();
     let ca = server.certificates().ca.display().to_string();
-    are_told(&[
+    assert_messages(&[
         (&format!("rediss://localhost:{port}"), "signed by an unknown authority"),
         (&format!("rediss://localhost:{port}?ca={ca}"), "requires a client certificate"),
         (&format!("redis://127.0.0.1:{port}"), "accepts only encrypted connections"),
@@ -75,10 +75,10 @@ fn each_trouble_with_redis_has_its_own_sentence() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn each_trouble_with_etcd_has_its_own_sentence() {
+fn each_failure_of_etcd_has_its_own_message() {
     let server = block_on(Etcd::new().password("right").arg("--quota-backend-bytes=1").start()).unwrap();
     let (url, addr) = (server.url(), server.addr());
-    are_told(&[
+    assert_messages(&[
         (&format!("etcd://{NAMELESS}"), "cannot be resolved"),
         ("etcd://CLOSED", "connection refused; check the port"),
         (&format!("etcd://{addr}"), "requires a user and a password"),
@@ -90,7 +90,7 @@ fn each_trouble_with_etcd_has_its_own_sentence() {
 }
 
 #[test]
-fn each_trouble_with_a_file_has_its_own_sentence() {
+fn each_failure_of_a_file_has_its_own_message() {
     let store = Store::new();
     std::fs::write(store.path("text"), "no database, and longer than the first words of one").unwrap();
     assert_eq!(output(&mut store.run(&[], "true")).0, 0);
@@ -98,7 +98,7 @@ fn each_trouble_with_a_file_has_its_own_sentence() {
     damaged[100..4000].fill(0xff);
     std::fs::write(store.path("damaged"), damaged).unwrap();
     let at = |name: &str| format!("sqlite:{}", store.path(name).display());
-    are_told(&[
+    assert_messages(&[
         (&at(""), "a directory"),
         (&at("text"), "not a SQLite database"),
         (&at("damaged"), "is damaged"),

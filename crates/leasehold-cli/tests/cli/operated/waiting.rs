@@ -4,7 +4,7 @@ use crate::launch::{Running, Store};
 use leasehold_testkit::steps::PATIENCE;
 use std::os::unix::net::UnixDatagram;
 
-/// Under `Type=notify` a unit that never says so is ended after a while, and started again, for ever.
+/// Under `Type=notify`, systemd keeps restarting a unit that never reports readiness.
 #[test]
 fn a_replica_in_line_is_ready() {
     let store = Store::new();

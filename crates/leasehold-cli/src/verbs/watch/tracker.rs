@@ -1,7 +1,7 @@
-//! What happened to one lease between two states of it.
+//! Derives the events of a lease from its successive states.
 //!
-//! A store shows states, and may leave out those that were overtaken. From two states the events between them follow as
-//! far as anybody needs them: each term that is seen, how the one before it ended, and whether there is one now.
+//! A watch delivers states, and may skip some. Two states still show each term that was seen, how the one before it ended,
+//! and whether the lease is held now.
 
 use crate::events::{self, Event, Past};
 use jiff::Timestamp;
@@ -10,73 +10,73 @@ use leasehold::{
     store::{EndReason, LeaseRecord, LeaseState},
 };
 
-/// What of a lease has been told.
+/// What was last printed of a lease.
 #[derive(Debug, Default)]
-pub(super) struct Story {
-    /// The last ended term of which was told.
+pub(super) struct Tracker {
+    /// The last term whose end was reported.
     ended: Option<Fence>,
-    now: Option<Now>,
+    now: Option<State>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-enum Now {
+enum State {
     Held(Fence),
     Reserved(ReplicaId),
     Vacant,
 }
 
-struct Chapter<'a> {
+struct Change<'a> {
     event: Event,
     replica: Option<&'a ReplicaId>,
     fence: Option<Fence>,
 }
 
-impl Story {
+impl Tracker {
     /// The lines that a new state adds.
-    pub(super) fn goes_on(&mut self, record: &LeaseRecord, json: bool) -> String {
+    pub(super) fn update(&mut self, record: &LeaseRecord, json: bool) -> String {
         let at = Timestamp::now();
-        let chapters = self.chapters(record);
-        chapters
+        let changes = self.changes(record);
+        changes
             .iter()
-            .map(|Chapter { event, replica, fence }| {
+            .map(|Change { event, replica, fence }| {
                 if json {
                     events::line(at, &record.name, *replica, *fence, event)
                 } else {
-                    format!("{at:.3}  {}  {}\n", record.name, sentence(event, *replica, *fence))
+                    format!("{at:.3}  {}  {}\n", record.name, describe(event, *replica, *fence))
                 }
             })
             .collect()
     }
 
-    fn chapters<'a>(&mut self, record: &'a LeaseRecord) -> Vec<Chapter<'a>> {
-        let mut chapters = Vec::new();
+    fn changes<'a>(&mut self, record: &'a LeaseRecord) -> Vec<Change<'a>> {
+        let mut changes = Vec::new();
         let before = &record.predecessor;
         if before.fence() > self.ended {
-            // What ended before we began to look is told with the term that followed, or with the vacancy.
+            // A term that ended before the watch began is only mentioned as the predecessor.
             if self.now.is_some() {
-                chapters.extend(ending(before));
+                changes.extend(ending(before));
             }
             self.ended = before.fence();
         }
         let now = match &record.state {
-            LeaseState::Held { claim, .. } => Now::Held(claim.fence),
-            LeaseState::Reserved { successor, .. } => Now::Reserved(successor.clone()),
-            LeaseState::Vacant => Now::Vacant,
+            LeaseState::Held { claim, .. } => State::Held(claim.fence),
+            LeaseState::Reserved { successor, .. } => State::Reserved(successor.clone()),
+            LeaseState::Vacant => State::Vacant,
         };
         if self.now.as_ref() != Some(&now) {
-            chapters.extend(match &record.state {
-                LeaseState::Held { claim, .. } => Some(Chapter {
+            changes.extend(match &record.state {
+                LeaseState::Held { claim, .. } => Some(Change {
                     event: Event::Acquired { predecessor: before.into(), waited_ms: None, trusted_ms: None },
                     replica: Some(&claim.replica),
                     fence: Some(claim.fence),
                 }),
-                // Told as a release in the successor's favour.
-                LeaseState::Reserved { successor, .. } => Some(Chapter {
+                // Reported as a release in favour of the successor.
+                LeaseState::Reserved { successor, .. } => Some(Change {
                     event: Event::Released { successor: Some(successor.to_string()) },
                     replica: before.ended().map(|ended| &ended.replica),
                     fence: before.fence(),
                 }),
-                LeaseState::Vacant => Some(Chapter {
+                LeaseState::Vacant => Some(Change {
                     event: Event::Vacant { predecessor: before.into() },
                     replica: None,
                     fence: None,
@@ -84,12 +84,12 @@ impl Story {
             });
             self.now = Some(now);
         }
-        chapters
+        changes
     }
 }
 
-/// The end of a term, where it is an event of its own. A silent end is told by the vacancy.
-fn ending(before: &Predecessor) -> Option<Chapter<'_>> {
+/// The event for the end of a term. A handoff has none, because the reservation reports it.
+fn ending(before: &Predecessor) -> Option<Change<'_>> {
     let ended = before.ended()?;
     let event = match before {
         Predecessor::Released(_) => Event::Released { successor: None },
@@ -103,11 +103,11 @@ fn ending(before: &Predecessor) -> Option<Chapter<'_>> {
             _ => return None,
         },
     };
-    Some(Chapter { event, replica: Some(&ended.replica), fence: Some(ended.fence) })
+    Some(Change { event, replica: Some(&ended.replica), fence: Some(ended.fence) })
 }
 
 /// An event for people.
-fn sentence(event: &Event, replica: Option<&ReplicaId>, fence: Option<Fence>) -> String {
+fn describe(event: &Event, replica: Option<&ReplicaId>, fence: Option<Fence>) -> String {
     let who = match (replica, fence) {
         (Some(replica), Some(fence)) => format!("{replica} (fence {fence})"),
         (Some(replica), None) => replica.to_string(),
@@ -120,7 +120,7 @@ fn sentence(event: &Event, replica: Option<&ReplicaId>, fence: Option<Fence>) ->
         Event::Forced { by, reason } => format!("taken from {who} by {by}: {}", crate::escape::line(reason)),
         Event::Lost { cause } => format!("lost by {who}: {cause}"),
         Event::Vacant { predecessor } => format!("vacant, {}", after(predecessor)),
-        // No other is told of a state.
+        // States produce no other events.
         other => format!("{other:?}"),
     }
 }
