@@ -11,6 +11,9 @@ use std::time::Duration;
 #[derive(Debug, clap::Args)]
 pub struct Holding {
     /// The lease: 1 to 200 bytes of UTF-8 without control characters.
+    ///
+    /// It must not contain an address with a password, such as `redis://app:secret@host` or `host=db password=secret`. With the
+    /// scheme of a store, `redis://a:1/b@c` counts as one too. Other URLs and mail addresses are fine.
     #[arg(value_name = "NAME", value_parser = |name: &str| LeaseName::new(name))]
     pub name: LeaseName,
 

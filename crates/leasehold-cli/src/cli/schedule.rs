@@ -29,6 +29,10 @@ pub enum Schedule {
     /// It waits until no other run is in progress, and works while the schedule is paused. Each slot is tried once, even if
     /// it has run before. The command gets the same variables as under `cron`. The exit status is that of the last run that
     /// failed, or 0; those of leasehold itself are as for `slot`.
+    ///
+    /// The next slot covers the time of a manual run again. A run for a slot that waits for a retry replaces that retry if it
+    /// succeeds, but a slot that no host has begun stays due. Times are written as 2026-03-01T02:00Z,
+    /// '2026-03-01 03:00:00 +0100' or @1772330400.
     Run(ByHand),
     /// Remove a schedule with its history. Stop its hosts first: one that still runs it creates it again.
     #[command(after_help = exit::OF_CHANGES)]

@@ -82,7 +82,7 @@ impl Schedule {
     }
 
     /// Pauses the schedule on all replicas, until any replica resumes it. The present run continues. Slots that fall due
-    /// meanwhile are skipped.
+    /// meanwhile are skipped, and with them those that were waiting to begin. A slot that waits for a retry stays open.
     ///
     /// # Errors
     /// [`ScheduleError::Store`]
