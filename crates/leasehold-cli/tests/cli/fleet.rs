@@ -172,6 +172,16 @@ fn share_a_semaphore(first: &Host<'_>, second: &Host<'_>) {
     stop(on_second);
 }
 
+/// The old program reads and writes a ledger with failed attempts and their output.
+fn share_failures(old: &Host<'_>, new: &Host<'_>) {
+    new.exits(2, "slot failing --at=2026-03-01T02:00Z --ttl=60s --attempts=2 --keep-stderr=5 -- ls /no/such");
+    old.exits(0, "slot failing --at=2026-03-02T02:00Z --ttl=60s -- true");
+    let history = new.exits(0, "schedule history failing --json --stderr");
+    let runs: Vec<Value> = history.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!((runs.len(), &runs[0]["outcome"]), (2, &"done".into()), "{history}");
+    assert!(runs[1]["failed_attempts"][1]["stderr"].as_str().unwrap().contains("/no/such"), "{history}");
+}
+
 /// A release whose program `cargo xtask release` builds, and names in `variable`.
 struct Release {
     variable: &'static str,
@@ -191,6 +201,7 @@ fn upgrade_and_roll_back(release: &Release, url: &str) {
     }
     share_an_election(&old, &new);
     share_a_schedule(&old, &new);
+    share_failures(&old, &new);
     if release.has_groups_and_semaphores {
         for (first, second) in [(&old, &new), (&new, &old)] {
             share_a_group(first, second);
