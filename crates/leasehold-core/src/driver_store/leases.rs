@@ -376,7 +376,7 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
 
     fn prune(&self, unused_for: Duration) -> BoxFuture<'_, Result<Vec<LeaseName>, StoreError>> {
         Box::pin(async move {
-            let options = PruneOptions { unused_for: Some(unused_for), retired: None };
+            let options = PruneOptions { unused_for: Some(unused_for), ..PruneOptions::default() };
             let (mut names, mut steps) = (Vec::new(), self.prune_pages(&options));
             while let Some(step) = steps.try_next().await.transpose() {
                 // The error cannot name the leases that are removed already.
