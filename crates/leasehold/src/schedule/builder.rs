@@ -161,15 +161,6 @@ impl<P: Promise> ScheduleBuilder<P> {
         self
     }
 
-    /// Checks all settings as [`run`](Self::run) does, without starting anything or asking the store.
-    ///
-    /// # Errors
-    /// [`ScheduleError`] for a setting that cannot work.
-    pub fn check(&self) -> Result<(), ScheduleError> {
-        self.checked_timetable()?;
-        self.check_options().map(drop)
-    }
-
     fn new(node: Node, name: Result<LeaseName, NameError>, promise: P) -> Self {
         Self {
             node,
@@ -210,7 +201,14 @@ impl<P: Promise> ScheduleBuilder<P> {
         Fut: Future<Output = Result<P::Done, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let timetable = self.checked_timetable()?;
+        let timetable = match &self.timetable {
+            Some(timetable) => timetable.clone(),
+            None => return Err(ScheduleError::NoSlots { name: self.checked_name()? }),
+        };
+        let timetable = timetable.map_err(|why| match self.checked_name() {
+            Ok(name) => ScheduleError::Timetable { name, why },
+            Err(error) => error,
+        })?;
         let now = Slot::at(self.node.context().wall_clock.time());
         let settings = Arc::new(self.settings(timetable, now, job)?);
         telemetry::timetable_read(&settings.name, &settings.definition().timetable, now);
@@ -246,28 +244,6 @@ impl<P: Promise> ScheduleBuilder<P> {
         Ok(self.name.clone().map_err(ConfigError::from)?)
     }
 
-    fn checked_timetable(&self) -> Result<Timetable, ScheduleError> {
-        let name = self.checked_name()?;
-        match self.timetable.clone() {
-            Some(timetable) => timetable.map_err(|why| ScheduleError::Timetable { name, why }),
-            None => Err(ScheduleError::NoSlots { name }),
-        }
-    }
-
-    /// Checks all settings but the timetable, and returns the name.
-    fn check_options(&self) -> Result<LeaseName, ScheduleError> {
-        let name = self.checked_name()?;
-        // The name of the last lane is the longest, and must be valid too.
-        lease_name(&name, self.overlap.lanes() - 1).map_err(ConfigError::from)?;
-        if let Missed::CatchUp { max, .. } = self.missed
-            && !(1..=MOST_CAUGHT_UP).contains(&max)
-        {
-            return Err(ScheduleError::CatchUp { name, max });
-        }
-        self.options.settings(self.node.context())?;
-        Ok(name)
-    }
-
     /// Checks the settings and combines them. Slots up to `since` do not belong to this schedule.
     pub(super) fn settings<F, Fut, E>(
         &self,
@@ -280,7 +256,16 @@ impl<P: Promise> ScheduleBuilder<P> {
         Fut: Future<Output = Result<P::Done, E>> + Send + 'static,
         E: Into<BoxError>,
     {
-        let (name, ctx) = (self.check_options()?, self.node.context().clone());
+        let name = self.checked_name()?;
+        // The name of the last lane is the longest, and must be valid too.
+        lease_name(&name, self.overlap.lanes() - 1).map_err(ConfigError::from)?;
+        if let Missed::CatchUp { max, .. } = self.missed
+            && !(1..=MOST_CAUGHT_UP).contains(&max)
+        {
+            return Err(ScheduleError::CatchUp { name, max });
+        }
+        let ctx = self.node.context().clone();
+        self.options.settings(&ctx)?;
         let definition = Definition {
             revision: self.revision,
             timetable,
