@@ -83,7 +83,7 @@ fn cells(name: &LeaseName, ledger: &Ledger, now: Slot) -> [String; HEADINGS.len(
     let is_served = ledger.paused.is_none() && ledger.retired_at().is_none();
     let next = timetable.next(now.max(ledger.through)).filter(|_| is_served);
     [
-        escape::line(&name.to_string()),
+        escape::line(&leasehold::store::name::masked(name.as_str())),
         state(ledger, now).to_owned(),
         escape::line(&timetable.to_string()),
         next.map_or_else(table::none, |next| format!("in {}", between(now, next))),
