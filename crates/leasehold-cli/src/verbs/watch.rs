@@ -128,7 +128,7 @@ async fn until_composite(names: &[LeaseName], session: &Session) {
         }
         sleep(UNUSED_NAME_POLL).await;
     }
-    std::future::pending().await;
+    std::future::pending::<()>().await;
 }
 
 async fn due(next: Option<(LeaseName, Instant)>) -> LeaseName {
