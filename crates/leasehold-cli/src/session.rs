@@ -11,9 +11,11 @@ use leasehold::{
     store::{MemoryStore, Reach, StoreError, StoreErrorKind, Verb},
 };
 use retries::Retries;
+use rustix::fs::{Access, access};
 use std::{
     fmt::Display,
     future::Future,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -47,11 +49,8 @@ impl Session {
     /// A SQLite file that does not exist is read as an empty store. If root created it, the service's user would be locked out.
     pub(crate) async fn open(common: Common) -> Result<Self, Exit> {
         let url = store_of(common.store.clone())?;
-        let absent = is_absent(&url).then(|| {
-            say::to_a_person(format_args!("the store {url} does not exist yet"));
-            Arc::new(MemoryStore::default()) as SharedStore
-        });
-        Self::open_at(url, absent, common, Some(Duration::ZERO)).await
+        let empty = absent_file(&url).map(|path| empty_store(&path)).transpose()?;
+        Self::open_at(url, empty, common, Some(Duration::ZERO)).await
     }
 
     /// Like [`open`](Self::open), for a verb that writes even to an empty store.
@@ -62,7 +61,7 @@ impl Session {
     /// If the SQLite file did not exist when it was opened, waits until another process has created it, and opens it.
     pub(crate) async fn wait_until_created(&mut self) -> Result<(), Exit> {
         if self.store.capabilities().reach == Reach::Process {
-            while is_absent(&self.url) {
+            while absent_file(&self.url).is_some() {
                 sleep(CREATION_POLL).await;
             }
             self.store = connect(&self.url, None).await?;
@@ -201,17 +200,32 @@ pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
     }
 }
 
-/// Whether a valid address names a SQLite file that does not exist.
+/// The path of the SQLite file that a valid address names, if the file does not exist.
 #[cfg(feature = "sqlite")]
-fn is_absent(url: &str) -> bool {
-    url.starts_with("sqlite:")
-        && leasehold_sqlite::Config::parse(url)
-            .is_ok_and(|config| matches!(config.path().try_exists(), Ok(false)))
+fn absent_file(url: &str) -> Option<PathBuf> {
+    let config = leasehold_sqlite::Config::parse(url).ok().filter(|_| url.starts_with("sqlite:"))?;
+    matches!(config.path().try_exists(), Ok(false)).then(|| config.path().to_owned())
 }
 
 #[cfg(not(feature = "sqlite"))]
-const fn is_absent(_: &str) -> bool {
-    false
+const fn absent_file(_: &str) -> Option<PathBuf> {
+    None
+}
+
+/// Stands in for a file that does not exist yet. One that this user could not create is probably a wrong address.
+fn empty_store(path: &Path) -> Result<SharedStore, Exit> {
+    let nearest = path.ancestors().find_map(|folder| Some((folder, folder.metadata().ok()?)));
+    if let Some((folder, metadata)) = nearest
+        && (metadata.permissions().readonly() || access(folder, Access::WRITE_OK).is_err())
+    {
+        let (path, folder) = (path.display(), folder.display());
+        say::note(format_args!(
+            "the store {path} does not exist, and {folder} is not writable: check the address"
+        ));
+        return Err(Exit::Unreachable);
+    }
+    say::to_a_person(format_args!("the store {} does not exist yet", path.display()));
+    Ok(Arc::new(MemoryStore::default()))
 }
 
 /// Opens a store, and tries again for as long as that can help.

@@ -33,13 +33,13 @@ const SLACK: Duration = Duration::from_millis(5);
 pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     let (_reaper, mut signals) = reaper_and_signals()?;
     let mut session = Session::open(common).await?;
+    let names = session.all_existing(&list.names).await?;
     tokio::select! {
         biased;
         created = session.wait_until_created() => created?,
         _ = signals.next_end() => return Ok(Exit::Done),
         () = until_unread() => return Ok(Exit::Done),
     }
-    let names = session.all_existing(&list.names).await?;
     let scope = if names.is_empty() { Scope::All } else { Scope::Names(names.clone()) };
     let is_wanted = |lease: &LeaseName| {
         names.is_empty() || names.iter().any(|name| name == lease || Composite::has_member(name, lease))
