@@ -93,7 +93,8 @@ impl Config {
         Ok(config)
     }
 
-    /// The path of the database file, which may not exist yet.
+    /// The file, for `leasehold-entity`.
+    #[doc(hidden)]
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
