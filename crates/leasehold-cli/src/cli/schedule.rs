@@ -1,25 +1,38 @@
-//! The commands that look after schedules, and `crontab`.
+//! The commands that look after schedules.
 
-use super::{Draining, Holding, Losing, duration};
+use super::{Holding, Losing, Output, duration};
 use crate::exit;
 use clap::{Args, Subcommand};
 use leasehold::{LeaseName, schedule::Slot};
-use std::{ffi::OsString, path::PathBuf, time::Duration};
+use std::{ffi::OsString, time::Duration};
 
 /// `schedule`
 #[derive(Debug, Subcommand)]
 pub enum Schedule {
+    /// Print one line for each schedule: its state, its next slot and its last success.
+    ///
+    /// The states are ok, running, retrying, paused, failed (the last slot was given up), overdue (a slot should have begun or
+    /// ended more than a minute ago), ahead (the ledger is ahead of this clock) and retired (removed from its crontab). Lines
+    /// have at most 100 characters; --json shortens nothing.
+    #[command(after_help = exit::OF_LIST)]
+    List(ListSchedules),
     /// Print the next slots of a schedule, or of a cron expression, which needs no store.
     #[command(after_help = exit::OF_OTHERS)]
     Next(Next),
-    /// Print the open slots and the latest ten runs, with their outcomes and reasons.
+    /// Print the open slots and the latest ten runs, with their outcomes and failed attempts.
+    ///
+    /// The history has 4 KiB. The attempts and standard error of older slots are kept while there is room.
     #[command(after_help = exit::OF_OTHERS)]
-    History(Named),
+    History(History),
     /// Run a command on this host as the job of a schedule: now, or for slots of the past.
     ///
     /// It waits until no other run is in progress, and works while the schedule is paused. Each slot is tried once, even if
     /// it has run before. The command gets the same variables as under `cron`. The exit status is that of the last run that
     /// failed, or 0; those of leasehold itself are as for `slot`.
+    ///
+    /// The next slot covers the time of a manual run again. A run for a slot that waits for a retry replaces that retry if it
+    /// succeeds, but a slot that no host has begun stays due. Times are written as 2026-03-01T02:00Z,
+    /// '2026-03-01 03:00:00 +0100' or @1772330400.
     Run(ByHand),
     /// Remove a schedule with its history. Stop its hosts first: one that still runs it creates it again.
     #[command(after_help = exit::OF_CHANGES)]
@@ -46,7 +59,35 @@ pub struct Next {
     pub json: bool,
 }
 
-/// `schedule history` and `schedule remove`
+/// `schedule list`
+#[derive(Debug, Args)]
+pub struct ListSchedules {
+    /// Only schedules whose names begin with this text [default: all].
+    #[arg(value_name = "PREFIX", value_parser = |prefix: &str| LeaseName::from_stored(prefix))]
+    pub starting_with: Option<LeaseName>,
+    /// Only schedules that need attention: failed (even if paused), overdue or ahead.
+    #[arg(long)]
+    pub failed: bool,
+    /// For monitoring: exit with 1 if a schedule needs attention, and with 64 if there is no schedule.
+    #[arg(long)]
+    pub check: bool,
+    /// Print JSON, one object a line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// `schedule history`
+#[derive(Debug, Args)]
+pub struct History {
+    /// The schedule.
+    #[command(flatten)]
+    pub named: Named,
+    /// Also print the last lines of standard error that --keep-stderr has kept.
+    #[arg(long)]
+    pub stderr: bool,
+}
+
+/// `schedule remove`
 #[derive(Debug, Args)]
 pub struct Named {
     /// The schedule.
@@ -81,30 +122,10 @@ pub struct ByHand {
     /// The exit status if the lease is lost.
     #[command(flatten)]
     pub lost: Losing,
+    /// What happens to the command's output.
+    #[command(flatten)]
+    pub output: Output,
     /// The command and its arguments, after `--`.
     #[arg(last = true, required = true, value_name = "CMD")]
     pub command: Vec<OsString>,
-}
-
-/// `crontab`
-#[derive(Debug, Args)]
-pub struct Crontab {
-    /// The crontab, without a column for users: UTF-8, at most 1 MiB.
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
-    /// Run nothing: list the jobs, or name each bad line. This needs no store.
-    #[arg(long)]
-    pub check: bool,
-    /// With `--check`: print JSON, one object for each job or bad line.
-    #[arg(long, requires = "check")]
-    pub json: bool,
-    /// The time zone of the lines before the first `CRON_TZ` [default: UTC].
-    #[arg(long, value_name = "ZONE")]
-    pub tz: Option<String>,
-    /// Put this in front of each job's name, to keep apart the crontabs of one store.
-    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
-    pub prefix: String,
-    /// How it ends.
-    #[command(flatten)]
-    pub draining: Draining,
 }

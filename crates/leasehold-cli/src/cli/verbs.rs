@@ -1,6 +1,8 @@
 //! The commands and their arguments.
 
-use super::{Crontab, Draining, Holding, Losing, Promised, Schedule, Sharding, Waiting, When, duration};
+use super::{
+    Crontab, Draining, Holding, Losing, Output, Promised, Schedule, Sharding, Waiting, When, duration,
+};
 use crate::exit;
 use clap::{Args, Subcommand};
 use leasehold::{
@@ -42,10 +44,12 @@ pub enum Verb {
     /// Run all jobs of a crontab, each on one of several hosts each time, until a signal ends it.
     ///
     /// Keep it running on all hosts, with the same file. A comment such as `# leasehold: backup --missed catch-up` names the
-    /// job below it, and gives it options of `cron`. HUP reads the file again; if it has a bad line, the old jobs go on.
-    #[command(after_help = exit::OF_OTHERS, after_long_help = long_of_slots(exit::OF_OTHERS))]
+    /// job below it, and gives it options of `cron`. HUP or USR2 reads the files again. If anything in them is refused,
+    /// nothing changes, and the metric `leasehold_crontab_reload_failed` and `/healthz` say so.
+    #[command(after_help = exit::OF_OTHERS)]
+    #[command(after_long_help = format!("{}\n\n{}", super::crontab::FILE_FORMAT, long_of_slots(exit::OF_OTHERS)))]
     Crontab(Crontab),
-    /// Show the next slots or the history of a schedule, run it by hand, or remove it.
+    /// List schedules, show the next slots or the history of one, run it by hand, or remove it.
     #[command(subcommand)]
     Schedule(Schedule),
     /// Run a command for one slot, unless another host has run it: for jobs that each host's own cron or timer starts.
@@ -196,6 +200,9 @@ pub struct Cron {
     /// How often a slot is run.
     #[command(flatten)]
     pub promised: Promised,
+    /// What happens to the command's output.
+    #[command(flatten)]
+    pub output: Output,
     /// The command and its arguments, after `--`.
     #[arg(last = true, required = true, value_name = "CMD")]
     pub command: Vec<OsString>,
@@ -223,6 +230,9 @@ pub struct Slot {
     /// How often it is run.
     #[command(flatten)]
     pub promised: Promised,
+    /// What happens to the command's output.
+    #[command(flatten)]
+    pub output: Output,
     /// The exit status if the lease is lost.
     #[command(flatten)]
     pub lost: Losing,
@@ -253,7 +263,7 @@ pub struct Resume {
 /// `status` and `watch`
 #[derive(Debug, Args)]
 pub struct List {
-    /// The leases [default: all].
+    /// The leases, groups, semaphores or schedules [default: all].
     #[arg(value_name = "NAME", value_parser = |name: &str| LeaseName::from_stored(name))]
     pub names: Vec<LeaseName>,
     /// Print JSON, one object a line.
@@ -309,6 +319,9 @@ pub struct Prune {
     /// again: their tokens could repeat, and stale ones be accepted. Names with candidates or a schedule are kept.
     #[arg(long, value_name = "PREFIX", value_parser = |prefix: &str| LeaseName::from_stored(prefix))]
     pub retired: Option<LeaseName>,
+    /// Remove nothing: print the names that would be removed now.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// `fence`
@@ -382,6 +395,7 @@ Environment of the command:
   LEASEHOLD_NOTE_IN      a file with the note of the previous term, if there is one
   LEASEHOLD_NOTE_OUT     a file for a note to the next term, of at most 256 KiB (184 KiB on
                          Kubernetes)
+  LEASEHOLD_OUTER        under nested leases: the outer ones, for leasehold itself
   TRACEPARENT            with --otlp: the trace in which the lease was acquired
   TRACESTATE             the vendors' data of that trace";
 
