@@ -11,10 +11,12 @@ use crate::{
     turn::{Runner, RunnerOf},
 };
 use leasehold::{
+    LeaseName, Node, ReplicaId, RosterEntry,
     extension::Instruments,
     shards::{Layout, Shards, ShardsBuilder},
+    store::{AttemptId, Candidacy},
 };
-use leasehold_service::{Network, extension};
+use leasehold_service::{Network, NetworkError, extension};
 use std::{
     collections::HashMap,
     fmt,
@@ -29,6 +31,8 @@ use tokio::time::sleep;
 /// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
 const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
+/// How long the database of a replica that has crashed still counts as that of its group.
+const DATABASE_TTL: Duration = Duration::from_secs(15);
 const TRIM_CACHE_EVERY: Duration = Duration::from_secs(1);
 
 /// The settings for one kind of entity on this replica. Created by [`Storage::host`].
@@ -108,12 +112,16 @@ impl<E: Entity> Host<E> {
     /// The group's warm-up is replaced by a check of the database.
     ///
     /// # Errors
-    /// [`ServeError`] for a setting that cannot work, a network that does not listen, a kind that belongs to another group, or a
-    /// database or store that does not answer.
+    /// [`ServeError`] for a setting that cannot work, a network that does not listen, a kind that belongs to another group, a
+    /// database other than that of the group's running replicas, or a database or store that does not answer.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, shared, settings } = self;
         extension::check(network, shards.node())?;
-        let layout = assign(&storage, E::KIND, &settings, &shards).await?;
+        let layout = check_settings(E::KIND, &settings, &shards)?;
+        // The former group must not be retired for one that cannot be joined.
+        layout.check(shards.node().store()).await?;
+        let announced = announce_database(&storage, shards.node(), &layout).await?;
+        assign(&storage, E::KIND, &layout, settings.replacing.as_deref()).await?;
         let kind = Arc::new(Kind {
             name: E::KIND.into(),
             slots: Layout::new("slots", SLOTS)?,
@@ -124,6 +132,7 @@ impl<E: Entity> Host<E> {
             loads: AtomicU64::new(0),
             shards: Mutex::default(),
             retirement: Once::new(),
+            _database: announced,
             storage: storage.clone(),
             settings,
         });
@@ -140,13 +149,7 @@ impl<E: Entity> Host<E> {
     }
 }
 
-/// Checks the settings, and then that the kind belongs to the group.
-async fn assign(
-    storage: &Storage,
-    kind: &str,
-    settings: &Settings,
-    shards: &ShardsBuilder,
-) -> Result<Layout, ServeError> {
+fn check_settings(kind: &str, settings: &Settings, shards: &ShardsBuilder) -> Result<Layout, ServeError> {
     let refuse = |why: String| Err(StorageError::Config(why).into());
     let (count, replacing) = (shards.count().unwrap_or_default(), settings.replacing.as_deref());
     check_name("kind", kind).and_then(|()| check_count(count)).map_err(StorageError::Config)?;
@@ -166,17 +169,54 @@ async fn assign(
             layout.name()
         ));
     }
-    // The former group must not be retired for one that cannot be joined.
-    layout.check(shards.node().store()).await?;
-    let (group, assigned) =
-        storage.0.database.assign(kind, &layout, replacing).await.map_err(StorageError::from)?;
-    if (group.as_str(), assigned) != (layout.name().as_str(), count.into()) {
-        return refuse(format!(
-            "the entities of the kind `{kind}` belong to the group `{group}`, with {assigned} shards: use that name and count, or \
-             move them to a group of a new name with `.replacing({group:?})`"
-        ));
-    }
     Ok(layout)
+}
+
+/// Each replica names its database in the roster `GROUP/database`, and the first one decides. A replica with another
+/// database would serve its keys from the default.
+async fn announce_database(
+    storage: &Storage,
+    node: &Node,
+    layout: &Layout,
+) -> Result<RosterEntry, ServeError> {
+    let (database, group) = (&storage.0.database, layout.name());
+    let id = database.id().await.map_err(StorageError::from)?;
+    let announced = async {
+        let (name, id) = (LeaseName::new(format!("{group}/database"))?, ReplicaId::new(id)?);
+        let own = Candidacy { name: name.clone(), replica: id.clone(), id: AttemptId::random(), priority: 0 };
+        let entry = RosterEntry::announce(node, own, DATABASE_TTL).await?;
+        let is_first =
+            node.store_handle().candidates(&name).await?.first().is_none_or(|first| first.replica == id);
+        Ok::<_, NetworkError>((entry, is_first))
+    };
+    match announced.await? {
+        (entry, true) => Ok(entry),
+        (entry, false) => {
+            entry.withdraw().await;
+            Err(ServeError::Storage(StorageError::Config(format!(
+                "the other replicas of the group {group} keep their entities in another database than {}: give all the same \
+                 one. To begin with a new database, stop them all, and wait for {DATABASE_TTL:?}",
+                database.address()
+            ))))
+        }
+    }
+}
+
+/// Fails if the kind belongs to another group.
+async fn assign(
+    storage: &Storage,
+    kind: &str,
+    layout: &Layout,
+    replacing: Option<&str>,
+) -> Result<(), StorageError> {
+    let (group, count) = storage.0.database.assign(kind, layout, replacing).await?;
+    if (group.as_str(), count) != (layout.name().as_str(), layout.count().into()) {
+        return Err(StorageError::Config(format!(
+            "the entities of the kind `{kind}` belong to the group `{group}`, with {count} shards: use that name and count, or \
+             move them to a group of a new name with `.replacing({group:?})`"
+        )));
+    }
+    Ok(())
 }
 
 /// What the shards of one kind share in this process. It lives as long as this replica is in the group.
@@ -196,6 +236,7 @@ pub(crate) struct Kind {
     pub(crate) shards: Mutex<HashMap<u32, Weak<Shard>>>,
     /// Logs that the group was replaced.
     pub(crate) retirement: Once,
+    _database: RosterEntry,
 }
 
 /// Passivates idle entities, and reports the size of the cache.

@@ -1,6 +1,6 @@
 //! The caller's side.
 
-use crate::{check_name, database::SLOTS};
+use crate::{MAX_CALLS_OF_KEY, check_name, database::SLOTS, lock};
 use leasehold::store::AttemptId;
 use leasehold_service::{
     CallError, Network, NetworkError, Protocol, Proxy, Reason, Reply, Sharded, Subscription, extension,
@@ -10,9 +10,10 @@ use serde::{
     de::{DeserializeOwned, IgnoredAny},
 };
 use std::{
+    collections::HashMap,
     fmt,
     sync::{
-        Arc, LazyLock,
+        Arc, LazyLock, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -43,7 +44,38 @@ pub(crate) enum Attempt {
 /// Calls the entities of one group, on whichever replicas they run. `P` is their [protocol](crate::Entity::Protocol).
 ///
 /// It watches the leases of the group, so make it once, and clone it. It needs no database.
-pub struct Entities<P>(Sharded<P>);
+pub struct Entities<P> {
+    shards: Sharded<P>,
+    pending: Arc<Pending>,
+}
+
+/// The unfinished calls of each key, so that one key cannot use up what its shard may have pending.
+#[derive(Default)]
+struct Pending(Mutex<HashMap<Arc<str>, usize>>);
+
+/// One unfinished call.
+struct Place<'a>(&'a Pending, &'a str);
+
+impl Pending {
+    fn enter<'a>(&'a self, key: &'a Arc<str>) -> Option<Place<'a>> {
+        let mut counts = lock(&self.0);
+        let count = counts.entry(key.clone()).or_default();
+        (*count < MAX_CALLS_OF_KEY).then(|| {
+            *count += 1;
+            Place(self, key)
+        })
+    }
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        let mut counts = lock(&self.0.0);
+        match counts.get_mut(self.1) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(counts.remove(self.1)),
+        }
+    }
+}
 
 impl<P: Protocol> Entities<P> {
     /// A proxy for the group `name`, which has `count` shards.
@@ -52,7 +84,7 @@ impl<P: Protocol> Entities<P> {
     /// [`NetworkError`] for an invalid name, a count that is no power of two up to 4,096, or a limit that is out of range.
     pub fn new(network: &Network, name: impl AsRef<str>, count: u32) -> Result<Self, NetworkError> {
         check_count(count).map_err(NetworkError::Config)?;
-        network.sharded(name, count).map(Self)
+        Ok(Self { shards: network.sharded(name, count)?, pending: Arc::default() })
     }
 
     /// The entity with this key. This is cheap. Keys are compared byte by byte. One has 1 to 200 bytes and no NUL; calls to
@@ -60,7 +92,7 @@ impl<P: Protocol> Entities<P> {
     #[must_use]
     pub fn key(&self, key: impl AsRef<str>) -> EntityRef<P> {
         let key = key.as_ref();
-        EntityRef { proxy: self.0.key(key), key: key.into(), id: None }
+        EntityRef { proxy: self.shards.key(key), key: key.into(), id: None, pending: self.pending.clone() }
     }
 }
 
@@ -76,6 +108,7 @@ pub struct EntityRef<P> {
     proxy: Proxy<P>,
     key: Arc<str>,
     id: Option<Arc<str>>,
+    pending: Arc<Pending>,
 }
 
 impl<P: Protocol> EntityRef<P> {
@@ -135,6 +168,7 @@ impl<P: Protocol> EntityRef<P> {
     }
 
     async fn send<T: DeserializeOwned>(&self, request: P::Request) -> Result<T, CallError> {
+        let _place = self.pending.enter(&self.key).ok_or(CallError::NotDelivered(Reason::Overloaded))?;
         let id = self.id.clone().unwrap_or_else(new_call_id);
         let header = |is_repeated| {
             let attempt = match self.id {
@@ -167,19 +201,24 @@ fn new_call_id() -> Arc<str> {
 
 impl<P> Clone for Entities<P> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self { shards: self.shards.clone(), pending: self.pending.clone() }
     }
 }
 
 impl<P> Clone for EntityRef<P> {
     fn clone(&self) -> Self {
-        Self { proxy: self.proxy.clone(), key: self.key.clone(), id: self.id.clone() }
+        Self {
+            proxy: self.proxy.clone(),
+            key: self.key.clone(),
+            id: self.id.clone(),
+            pending: self.pending.clone(),
+        }
     }
 }
 
 impl<P> fmt::Debug for Entities<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Entities").field(&self.0).finish()
+        f.debug_tuple("Entities").field(&self.shards).finish()
     }
 }
 

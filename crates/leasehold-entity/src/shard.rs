@@ -10,7 +10,7 @@
 mod key_task;
 
 use crate::{
-    StorageError, TARGET,
+    MAX_CALLS_OF_KEY, StorageError, TARGET,
     alarms::RunningAlarm,
     committer::{Lineage, Owner},
     database::{Receipt, State},
@@ -42,8 +42,6 @@ use tokio::{
 };
 use tracing::Span;
 
-/// The calls that may wait for one key: half of what a shard admits by default.
-const MAX_WAITING: usize = 512;
 /// A term that cannot claim its rows makes way for another replica.
 const CLAIM_WITHIN: Duration = Duration::from_secs(10);
 
@@ -71,6 +69,8 @@ struct Active {
     state: Option<Option<State>>,
     queue: VecDeque<Job>,
     has_task: bool,
+    /// Whether a turn has changed the state since the key became active.
+    has_changed: bool,
     /// Its uncommitted turns, with their receipts.
     uncommitted: VecDeque<Option<Receipt>>,
 }
@@ -127,10 +127,11 @@ impl Shard {
             state: lock(&self.kind.cache).take(&(self.owner.number, key.clone())),
             queue: VecDeque::with_capacity(1),
             has_task: false,
+            has_changed: false,
             uncommitted: VecDeque::new(),
         });
         match job {
-            Job::Call(call) if active.queue.len() >= MAX_WAITING => {
+            Job::Call(call) if active.queue.len() >= MAX_CALLS_OF_KEY => {
                 return call.inner.refuse(Reason::Overloaded);
             }
             job => active.queue.push_back(job),

@@ -79,7 +79,8 @@ impl Storage {
 
     async fn open(url: &str, installs: bool) -> Result<Self, StorageError> {
         let url = normalize(url).map_err(|error| StorageError::Config(error.to_string()))?;
-        let database = open_database(&url, installs).await?;
+        let url = if url == "sqlite::memory:" { "memory:" } else { &url };
+        let database = open_database(url, installs).await?;
         let (health, (reader, readings)) = (Arc::<Health>::default(), mpsc::unbounded_channel());
         tokio::spawn(read_all(database.clone(), health.clone(), readings));
         let committer = Committer::start(database.clone(), health.clone());

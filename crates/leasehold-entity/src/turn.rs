@@ -67,6 +67,7 @@ pub(crate) struct Input<'a> {
     pub(crate) stored: Option<State>,
     /// `None` for an alarm.
     pub(crate) call: Option<&'a KeyedCall>,
+    pub(crate) on_unreadable: &'a (dyn Fn() + Sync),
 }
 
 pub(crate) trait Runner: Send + Sync {
@@ -83,9 +84,10 @@ impl<E: Entity> Runner for RunnerOf<E> {
 }
 
 async fn run<E: Entity>(shared: &Arc<E::Shared>, input: Input<'_>) -> Result<Outcome, Reason> {
-    let Input { owner, lineage, stored, call } = input;
+    let Input { owner, lineage, stored, call, on_unreadable } = input;
     let (request, reply) = call.map(KeyedCall::request::<E::Protocol>).transpose()?.unzip();
-    let mut entity: E = stored.as_ref().map_or_else(|| Ok(E::default()), read).map_err(failed)?;
+    let entity = stored.as_ref().map_or_else(|| Ok(E::default()), read);
+    let mut entity: E = entity.inspect_err(|_| on_unreadable()).map_err(failed)?;
     // Not the stored JSON: it may be that of an older version, and each hash map has an order of its own.
     let before = serde_json::to_vec(&entity).ok();
 

@@ -70,7 +70,7 @@ pub enum Reason {
     )]
     WrongProcess(ReplicaId),
     /// The leader's actor admits no calls at present.
-    #[error("the leader's actor is starting or stopping, or was not started with `Network::serve`")]
+    #[error("the leader's actor is starting or stopping, or is not served through a `Network`")]
     NotReady,
     /// The actor is too busy to answer in time, or a limit of calls or of their bytes is reached, here or at the leader.
     #[error("too many calls are waiting")]

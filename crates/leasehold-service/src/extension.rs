@@ -33,7 +33,15 @@ pub async fn call<P: Protocol, T: DeserializeOwned>(
     request: P::Request,
     header: &Header<'_>,
 ) -> Result<T, CallError> {
-    proxy.send(request, Form::Keyed(header), decode).await
+    let read = |json: &[u8]| {
+        decode(json).map_err(|reason| match reason {
+            Reason::Malformed(why) => Reason::Malformed(format!(
+                "the reply is committed, but is {why}; its call id may have been used for another request"
+            )),
+            other => other,
+        })
+    };
+    proxy.send(request, Form::Keyed(header), read).await
 }
 
 /// Subscribes to the events of one key.

@@ -32,6 +32,7 @@ pub(crate) struct Postgres {
     reads: Session,
     /// For all that no call waits for.
     background: Session,
+    id: Query,
     assign: Query,
     commit: Query,
     read: Query,
@@ -77,6 +78,7 @@ impl Postgres {
             commits: session()?,
             reads: session()?,
             background,
+            id: Query::new(format!("SELECT id FROM \"{schema}\".layout"), &[], None),
             assign: function("assign", None, &[&[Type::TEXT, Type::TEXT, TEXTS, Type::TEXT]]),
             commit: function("commit_batch", Some(0), &commit),
             read: function("read_batch", Some(0), &[&[TEXTS; 4]]),
@@ -202,6 +204,13 @@ impl Database for Postgres {
         &self.address
     }
 
+    fn id(&self) -> Answer<'_, String> {
+        Box::pin(async move {
+            let rows = self.query(&self.background, &self.id, &[]).await?;
+            get(rows.first().ok_or_else(|| unexpected("no row"))?, 0)
+        })
+    }
+
     fn assign<'a>(
         &'a self,
         kind: &'a str,
@@ -271,5 +280,5 @@ fn index(row: &Row, length: usize) -> Result<usize, Fault> {
 }
 
 fn unexpected(what: impl std::fmt::Display) -> Fault {
-    Fault { kind: FaultKind::Unknown, why: format!("a function of the entities' schema was changed: {what}") }
+    Fault { kind: FaultKind::Unknown, why: format!("the schema of the entities was changed: {what}") }
 }

@@ -17,8 +17,9 @@ IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '@name@') THEN
   CREATE SCHEMA @schema@;
 END IF;
 
-CREATE TABLE @schema@.layout (version bigint NOT NULL);
-INSERT INTO @schema@.layout VALUES (1);
+-- By the id, replicas notice that they were given different databases.
+CREATE TABLE @schema@.layout (version bigint NOT NULL, id text NOT NULL);
+INSERT INTO @schema@.layout VALUES (1, gen_random_uuid());
 
 -- The states, and the checkpoints under the kind 'checkpoint'. Query them, but do not change them: owners keep them in memory.
 -- `jsonb` would refuse a NUL in a string.

@@ -137,6 +137,12 @@ impl Database for Sqlite {
         &self.address
     }
 
+    fn id(&self) -> Answer<'_, String> {
+        self.transaction(false, |db, _| {
+            db.query_row("SELECT id FROM leasehold_entity_layout", (), |row| row.get(0))
+        })
+    }
+
     fn assign<'a>(
         &'a self,
         kind: &'a str,

@@ -1,6 +1,8 @@
 -- The tables of leasehold's entities and checkpoints, layout 1. Times are milliseconds since 1970.
-CREATE TABLE leasehold_entity_layout (version INTEGER NOT NULL) STRICT;
-INSERT INTO leasehold_entity_layout VALUES (1);
+
+-- By the id, replicas notice that they were given different databases.
+CREATE TABLE leasehold_entity_layout (version INTEGER NOT NULL, id TEXT NOT NULL) STRICT;
+INSERT INTO leasehold_entity_layout VALUES (1, hex(randomblob(16)));
 
 -- The states, and the checkpoints under the kind 'checkpoint'. Query them, but do not change them: owners keep them in memory.
 CREATE TABLE leasehold_entity_state (

@@ -208,7 +208,12 @@ impl KeyTask {
             closed = outlet.is_closed().then(|| closed.unwrap_or_else(Instant::now));
             closed.is_some_and(|since| since.elapsed() >= FINISH_WITHIN).then_some(Reason::NotReady)
         };
-        let turn = timeout(limit, kind.runner.run(Input { owner, lineage: &self.lineage, stored, call }));
+        // So that a row which somebody has repaired is found at once.
+        let on_unreadable = &|| self.update(|active| drop(active.state.take_if(|_| !active.has_changed)));
+        let turn = timeout(
+            limit,
+            kind.runner.run(Input { owner, lineage: &self.lineage, stored, call, on_unreadable }),
+        );
         let result = self.attend(pin!(turn), is_cut).instrument(span.clone()).await?;
         let result = result.unwrap_or_else(|_| Err(failed(format_args!("it took longer than {limit:?}"))));
 
@@ -268,6 +273,7 @@ impl KeyTask {
     fn submit(&self, mut writes: Writes, events: Vec<Bytes>, span: Span, then: Then) {
         self.update(|active| {
             active.state = writes.state.clone().or_else(|| active.state.take());
+            active.has_changed |= writes.state.is_some();
             active.uncommitted.push_back(writes.receipt.clone());
         });
         writes.held_bytes += events.iter().map(Bytes::len).sum::<usize>();

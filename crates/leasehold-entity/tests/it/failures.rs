@@ -133,7 +133,7 @@ async fn a_turn_that_hangs_fails_and_delays_only_its_key() {
         }
         assert!(began.elapsed() < 5 * SECOND);
         let crowd = join_all((0..600).map(|_| add(&ada, "patient"))).await;
-        assert_eq!(crowd.iter().filter(|result| result.is_ok()).count(), 512);
+        assert_eq!(crowd.iter().filter(|result| result.is_ok()).count(), 511);
         assert!(
             crowd
                 .iter()
@@ -143,7 +143,7 @@ async fn a_turn_that_hangs_fails_and_delays_only_its_key() {
     };
     let (hung, ()) = tokio::join!(async { call!(ada, Msg::Try, Then::Hang) }, others);
     assert_failed(hung, "longer than 10s");
-    assert_eq!(items(&ada).await, ["patient"; 512]);
+    assert_eq!(items(&ada).await, ["patient"; 511]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -248,4 +248,19 @@ async fn a_call_that_waits_for_the_database_in_vain_is_told_why() {
     .await;
     cluster.sql("ALTER TABLE @gone RENAME TO state");
     assert_eq!(add(&ada, "milk").await, Ok(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_on_one_key_from_several_callers_refuses_no_other_key() {
+    let cluster = Cluster::memory().await;
+    let (a, b) = (cluster.replica("a").await, cluster.replica("b").await);
+    let hot = [a.carts.key("hot"), b.carts.key("hot")];
+    let flood = join_all((0..6000).map(async |n| call!(hot[n % 2], Msg::Try, Then::Sleep(SECOND / 100))));
+    let others = async {
+        eventually("the flood has begun", async || cluster.probe.turns() > 0).await;
+        join_all((0..40).map(async |n| add(&a.carts.key(n.to_string()).timeout(SECOND), "tea").await)).await
+    };
+    let (flood, others) = tokio::join!(flood, others);
+    assert!(others.iter().all(Result::is_ok), "{others:?}");
+    assert!((512..600).contains(&flood.iter().flatten().count()));
 }

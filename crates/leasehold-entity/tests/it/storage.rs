@@ -124,3 +124,16 @@ async fn commits_are_forced_even_if_the_server_does_not_force_them() {
     add(&a.carts.key("ada"), "tea").await.unwrap();
     assert_eq!(cluster.sql("SELECT setting FROM seen"), "on");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_with_another_database_is_refused_while_the_others_run() {
+    let cluster = Cluster::memory().await;
+    let (a, node) = (cluster.replica("a").await, cluster.node("b").await);
+    let (other, network) = (Storage::connect("sqlite::memory:").await.unwrap(), network(&node).await);
+    let host = || other.host::<Cart>((cluster.probe.clone(), a.carts.clone()));
+    let error = host().serve(&network, group(&node, "carts", 2)).await.unwrap_err().to_string();
+    assert!(error.contains("in another database than memory:"), "{error}");
+    let _ = a.node.shutdown(MINUTE).await;
+    tokio::time::sleep(15 * SECOND).await;
+    let _shards = host().serve(&network, group(&node, "carts", 2)).await.unwrap();
+}

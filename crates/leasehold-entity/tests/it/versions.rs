@@ -61,4 +61,6 @@ async fn a_row_is_upgraded_with_its_next_change_and_never_replaced_by_the_defaul
         assert_failed(result, cause);
         assert_eq!(row(key), before);
     }
+    cluster.sql(r#"UPDATE @state SET state = '{"cents":2}' WHERE key = 'damaged'"#);
+    assert_eq!(deposit(accounts.key("damaged"), 5).await, Ok(7), "a repair is found at once");
 }
