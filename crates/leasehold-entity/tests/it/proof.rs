@@ -59,6 +59,7 @@ mod postgres {
         a_late_duplicate_of_a_batch_writes_nothing,
         a_batch_whose_answer_is_lost_is_written_once,
         a_crash_of_the_server_loses_nothing,
+        a_failover_that_leaves_the_former_server_running_loses_nothing,
     );
 }
 
@@ -97,5 +98,7 @@ mod without {
             Sqlite, Receipts, a_kill_before_or_after_a_commit_loses_and_doubles_nothing => Doubled(2);
         the_check_of_reads_postgres_answers_from_the_past:
             Postgres, ReadCheck, a_former_owner_cannot_answer_a_read => OutOfOrder(3);
+        the_check_of_loads_postgres_loses_a_change:
+            Postgres, LoadCheck, a_failover_that_leaves_the_former_server_running_loses_nothing => Lost(2);
     }
 }

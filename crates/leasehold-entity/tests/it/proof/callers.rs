@@ -7,7 +7,7 @@ use super::{
 use futures_util::future::{join, join_all};
 use leasehold::{Node, shards::Layout};
 use leasehold_entity::Entities;
-use leasehold_service::{CallError, Network, Transport};
+use leasehold_service::{CallError, Network, Reason, Transport};
 use leasehold_testkit::steps::{PATIENCE, eventually, within};
 use std::{
     sync::{
@@ -119,7 +119,8 @@ impl Caller {
         };
         let answer = self.journal.record(id, key, !matches!(request, Request::Read), Box::pin(send)).await;
         match (&answer, request) {
-            (Ok(_), _) | (Err(CallError::Failed(_)), Request::AppendAndFail) => {}
+            (Ok(_), _)
+            | (Err(CallError::Failed(_) | CallError::Unknown(Reason::Turn(_))), Request::AppendAndFail) => {}
             (Err(error), _) => self.journal.errors.lock().unwrap().push(error.clone()),
         }
         answer

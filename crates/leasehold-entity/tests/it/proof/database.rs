@@ -27,6 +27,8 @@ pub(super) enum Protection {
     Receipts,
     /// Without it, a batch that only reads is always confirmed.
     ReadCheck,
+    /// Without it, a state may be loaded from a server that lacks the term's last commit.
+    LoadCheck,
 }
 
 pub(super) enum Database {
@@ -120,7 +122,10 @@ impl Database {
 /// Texts of `postgres.sql`, and what replaces them.
 const fn substitutions(without: Protection) -> &'static [(&'static str, &'static str)] {
     const ACCEPTS: &str = "ELSE o.fence = p.fence AND o.process = sender AND o.sequence = p.previous END";
+    const UNCHECKED_LOAD: (&str, &str) =
+        ("SELECT w.n, t.fence, ''::text", "SELECT w.n, 9223372036854775807, ''::text");
     match without {
+        Protection::LoadCheck => &[UNCHECKED_LOAD],
         Protection::Fence => &[(ACCEPTS, "ELSE o.fence <> p.fence OR o.sequence = p.previous END")],
         Protection::Claim => &[
             (
@@ -130,8 +135,8 @@ const fn substitutions(without: Protection) -> &'static [(&'static str, &'static
                     SELECT o.fence, o.process, o.sequence WHERE p.previous IS NULL AND o.fence > 0)",
             ),
             (ACCEPTS, "ELSE o.fence < p.fence OR o.fence = p.fence AND o.sequence = p.previous END"),
-            // A read would notice that the row lacks its term's claim.
-            ("SELECT w.n, t.fence, ''::text", "SELECT w.n, 9223372036854775807, ''::text"),
+            // A load would notice that the row lacks its term's claim.
+            UNCHECKED_LOAD,
         ],
         Protection::Sequence => &[(ACCEPTS, "ELSE o.fence = p.fence AND o.process = sender END")],
         Protection::Receipts => &[("WHERE r.part = ANY (written)", "WHERE false")],
@@ -160,6 +165,8 @@ fn triggers(without: Protection) -> String {
             "CREATE TRIGGER dropped BEFORE INSERT ON leasehold_entity_receipt BEGIN SELECT RAISE(IGNORE); END"
                 .into()
         }
-        Protection::Sequence | Protection::ReadCheck => panic!("SQLite has no variant without {without:?}"),
+        Protection::Sequence | Protection::ReadCheck | Protection::LoadCheck => {
+            panic!("SQLite has no variant without {without:?}")
+        }
     }
 }

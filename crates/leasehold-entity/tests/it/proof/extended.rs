@@ -54,7 +54,7 @@ async fn run(engine: Engine, faults: &[Fault]) {
     faults.shuffle(&mut random);
     let mut fleet = Fleet::new(engine, None).await;
     // A shard that is being handed to a replica when that fails stays reserved for a part of the ttl.
-    fleet.group = Group { shards: 8, ttl: Duration::from_secs(15), ..fleet.group };
+    fleet.group = Group { shards: 8, ttl: Duration::from_secs(15), max_cached: 2, ..fleet.group };
     let mut replicas = [fleet.replica().await, fleet.replica().await, fleet.replica().await];
     let caller = fleet.caller().await;
     let load = caller.load();
@@ -114,6 +114,6 @@ async fn run(engine: Engine, faults: &[Fault]) {
     }
     caller.progress().await;
     load.stop().await;
-    eprintln!("{} calls, {} errors", fleet.journal.calls().len(), fleet.journal.errors.lock().unwrap().len());
+    eprintln!("{} calls; errors: {:?}", fleet.journal.calls().len(), fleet.journal.errors.lock().unwrap());
     fleet.verify().await;
 }

@@ -36,7 +36,7 @@ impl Fleet {
     pub(super) async fn new(engine: Engine, without: Option<Protection>) -> Self {
         let leases = Redis::new().start().await.unwrap();
         Self {
-            group: Group { name: "lists", shards: 1, replacing: None, ttl: TTL },
+            group: Group { name: "lists", shards: 1, replacing: None, ttl: TTL, max_cached: 100 },
             survivors: Vec::new(),
             journal: Arc::default(),
             database: Database::start(engine, without).await,

@@ -64,6 +64,7 @@ pub(super) struct Group {
     pub(super) shards: u32,
     pub(super) replacing: Option<&'static str>,
     pub(super) ttl: Duration,
+    pub(super) max_cached: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,8 +146,8 @@ async fn role_of_replica() {
     if !is_role(ROLE) {
         return;
     }
-    let [name, leases, database, advertise, group, shards, ttl] =
-        ["REPLICA", "LEASES", "DATABASE", "ADVERTISE", "GROUP", "SHARDS", "TTL"]
+    let [name, leases, database, advertise, group, shards, ttl, cached] =
+        ["REPLICA", "LEASES", "DATABASE", "ADVERTISE", "GROUP", "SHARDS", "TTL", "CACHED"]
             .map(|name| env::var(name).unwrap());
     let log = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_ansi(false);
     tracing_subscriber::registry().with(LevelFilter::INFO).with(CommitSpans).with(log).init();
@@ -158,7 +159,8 @@ async fn role_of_replica() {
     let network = Network::builder(&node, Transport::loopback()).listen("127.0.0.1:0").advertise(advertise);
     let network = network.start().await.unwrap();
     println!("listening {}", network.local_addr().unwrap());
-    let mut host = Storage::connect(&database).await.unwrap().host::<List>(());
+    let mut host =
+        Storage::connect(&database).await.unwrap().host::<List>(()).max_cached(cached.parse().unwrap());
     if let Ok(former) = env::var("REPLACING") {
         host = host.replacing(former);
     }
@@ -193,6 +195,7 @@ impl Replica {
         command.env("REPLICA", &name).env("LEASES", leases).env("DATABASE", database);
         command.env("ADVERTISE", calls.addr.to_string()).env("TTL", group.ttl.as_secs().to_string());
         command.env("GROUP", group.name).env("SHARDS", group.shards.to_string());
+        command.env("CACHED", group.max_cached.to_string());
         command.envs(group.replacing.map(|former| ("REPLACING", former)));
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = Process::spawn_as_given(&mut command).unwrap();

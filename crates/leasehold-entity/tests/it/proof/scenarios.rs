@@ -8,6 +8,7 @@ use super::{
 use leasehold_service::{CallError, Reason};
 use leasehold_testkit::{
     faults::Direction,
+    postgres::Postgres,
     process::Signal,
     steps::{PATIENCE, eventually, within},
 };
@@ -198,6 +199,23 @@ pub(super) async fn a_crash_of_the_server_loses_nothing(fleet: &mut Fleet) {
     server.restart().await.unwrap();
     caller.progress().await;
     load.stop().await;
+    fleet.survivors.push(owner);
+}
+
+pub(super) async fn a_failover_that_leaves_the_former_server_running_loses_nothing(fleet: &mut Fleet) {
+    fleet.group.max_cached = 0;
+    let (owner, caller) = first_owner(fleet).await;
+    let (server, relay) = fleet.database.postgres();
+    let standby = Postgres::new().standby_of(server).start().await.unwrap();
+    standby.promote();
+    relay.forward_to(standby.addr());
+    let _former_server = std::mem::replace(server, standby);
+
+    // Only the connection of the commits breaks, so that of the loads stays with the former server.
+    let broken = relay.hold_back(BATCH);
+    caller.append().await;
+    broken.await;
+    caller.append().await;
     fleet.survivors.push(owner);
 }
 
