@@ -8,7 +8,10 @@ use crate::{
     schedules::{Schedules, Seen},
 };
 use opentelemetry::metrics::{Counter, Histogram, Meter, UpDownCounter};
-use std::sync::Arc;
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicBool, Ordering},
+};
 
 /// The name of this crate's meter and tracer.
 pub(crate) const SCOPE: &str = "leasehold";
@@ -17,6 +20,9 @@ pub(crate) const SCOPE: &str = "leasehold";
 /// s, and a third of one of 30 s. The defaults of the SDK are meant for milliseconds.
 const SECONDS: [f64; 16] =
     [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
+
+/// Whether the last reload of a crontab has failed. Unset in a process without one.
+pub(crate) type ReloadFailed = Arc<OnceLock<AtomicBool>>;
 
 /// The synchronous instruments. The observable ones are registered with the meter.
 #[derive(Debug)]
@@ -40,6 +46,7 @@ pub(crate) struct Catalogue {
     pub(crate) slot_runs: Counter<u64>,
     pub(crate) schedules: Schedules,
     pub(crate) groups: Groups,
+    pub(crate) reload_failed: ReloadFailed,
 }
 
 impl Catalogue {
@@ -105,6 +112,7 @@ impl Catalogue {
             ),
             schedules: observe_schedules(meter),
             groups: observe_groups(meter),
+            reload_failed: observe_reloads(meter),
             slot_runs: count(
                 "leasehold.slot.runs",
                 "{run}",
@@ -183,6 +191,21 @@ fn observe_schedules(meter: &Meter) -> Schedules {
         |seen| Some(seen.is_mismatched.into()),
     );
     schedules
+}
+
+fn observe_reloads(meter: &Meter) -> ReloadFailed {
+    let state = ReloadFailed::default();
+    let observed = state.clone();
+    meter
+        .u64_observable_gauge("leasehold.crontab.reload_failed")
+        .with_description("1 if the last reload of the crontab was refused, so that the earlier jobs go on.")
+        .with_callback(move |gauge| {
+            if let Some(has_failed) = observed.get() {
+                gauge.observe(has_failed.load(Ordering::Relaxed).into(), &[]);
+            }
+        })
+        .build();
+    state
 }
 
 fn observe_groups(meter: &Meter) -> Groups {

@@ -1,7 +1,13 @@
 //! Updates metrics from events and measurements. It runs in the actors of a node, so it holds no lock for long, and
 //! never waits.
 
-use crate::{catalogue::Catalogue, groups::Counts, labels::Labels, positions::Positions, schedules::Seen};
+use crate::{
+    catalogue::{Catalogue, ReloadFailed},
+    groups::Counts,
+    labels::Labels,
+    positions::Positions,
+    schedules::Seen,
+};
 use leasehold::{
     LeaseName,
     handoff::Step,
@@ -37,6 +43,10 @@ impl Meter {
 
     pub(crate) fn positions(&self) -> &Arc<Positions> {
         &self.positions
+    }
+
+    pub(crate) fn reload_failed(&self) -> &ReloadFailed {
+        &self.catalogue.reload_failed
     }
 
     pub(crate) fn event(&self, event: &Event) {

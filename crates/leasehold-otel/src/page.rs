@@ -1,6 +1,6 @@
 //! The HTTP endpoint for Prometheus. It runs on this crate's runtime, so that it answers even if the application's is busy.
 
-use crate::{error::SetupError, positions::Positions};
+use crate::{catalogue::ReloadFailed, error::SetupError, positions::Positions};
 use axum::{
     Router,
     extract::Path,
@@ -13,13 +13,14 @@ use prometheus::{Encoder, Registry, TEXT_FORMAT, TextEncoder};
 use std::{
     fmt::Write,
     net::{SocketAddr, TcpListener},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 use tokio::runtime::Handle;
 
 pub(crate) struct Page {
     pub(crate) registry: Registry,
     pub(crate) positions: Arc<Positions>,
+    pub(crate) reload_failed: ReloadFailed,
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
@@ -71,6 +72,10 @@ impl Page {
                     || matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Untrusted(_));
             }
             let _ = writeln!(text, "cannot campaign for {lease}: {cause}");
+        }
+        // The status stays 200: a restart would fail on the same file, and end the jobs that still run.
+        if self.reload_failed.get().is_some_and(|has_failed| has_failed.load(Ordering::Relaxed)) {
+            text.push_str("the crontab was not reloaded; the earlier jobs go on\n");
         }
         if is_shut_out && self.positions.led(None).is_empty() {
             return (StatusCode::SERVICE_UNAVAILABLE, text);

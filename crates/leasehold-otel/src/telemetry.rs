@@ -23,7 +23,10 @@ use std::{
     fmt, io,
     net::SocketAddr,
     panic::{AssertUnwindSafe, resume_unwind},
-    sync::{Arc, Once},
+    sync::{
+        Arc, Once,
+        atomic::{AtomicBool, Ordering},
+    },
     thread,
     time::Duration,
 };
@@ -143,7 +146,12 @@ impl Telemetry {
         let meter = Arc::new(Meter::new(&provider.meter(SCOPE), setup.names, setup.clock));
         self.flush.metrics = Some((provider, delivery));
         if let Some(address) = setup.prometheus {
-            let page = Page { registry, positions: meter.positions().clone(), ready: setup.ready };
+            let page = Page {
+                registry,
+                positions: meter.positions().clone(),
+                reload_failed: meter.reload_failed().clone(),
+                ready: setup.ready,
+            };
             self.address = Some(page::serve(page, address, on)?);
         }
         self.meter = Some(meter);
@@ -183,6 +191,14 @@ impl Telemetry {
             (Some(spans), None) => Box::new(spans),
             (None, Some(refusals)) => Box::new(refusals),
             (None, None) => Box::new(tracing_subscriber::layer::Identity::new()),
+        }
+    }
+
+    /// For the program: shows in a metric and at `/healthz` whether its crontab could be reloaded.
+    #[doc(hidden)]
+    pub fn set_reload_failed(&self, has_failed: bool) {
+        if let Some(meter) = &self.meter {
+            meter.reload_failed().get_or_init(AtomicBool::default).store(has_failed, Ordering::Relaxed);
         }
     }
 
