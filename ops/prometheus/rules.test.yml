@@ -262,6 +262,22 @@ tests:
               description: "The ledger of paused has another definition than a replica, or is ahead of its clock."
               runbook_url: docs/runbook.md#leaseholdschedulemismatch
 
+  - name: a refused crontab is reported until it is corrected
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_crontab_reload_failed{job="cron",instance="a"}', values: "0 1x10 0x5" }
+    alert_rule_test:
+      - { alertname: LeaseholdCrontabReloadFailed, eval_time: 3m, exp_alerts: [] }
+      - alertname: LeaseholdCrontabReloadFailed
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: cron, instance: a }
+            exp_annotations:
+              summary: "The crontab of a was not reloaded"
+              description: "The earlier jobs go on, but the process could not start again with these files."
+              runbook_url: docs/runbook.md#leaseholdcrontabreloadfailed
+      - { alertname: LeaseholdCrontabReloadFailed, eval_time: 14m, exp_alerts: [] }
+
   - name: a shard that keeps failing is vacant, and those of a crashed replica are not for long
     interval: 15s
     input_series:

@@ -146,6 +146,16 @@ groups:
           description: "The ledger of {{ $labels.lease }} has another definition than a replica, or is ahead of its clock."
           runbook_url: docs/runbook.md#leaseholdschedulemismatch
 
+      - alert: LeaseholdCrontabReloadFailed
+        expr: leasehold_crontab_reload_failed == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The crontab of {{ $labels.instance }} was not reloaded"
+          description: "The earlier jobs go on, but the process could not start again with these files."
+          runbook_url: docs/runbook.md#leaseholdcrontabreloadfailed
+
       - alert: LeaseholdShardsVacant
         # An average, because a shard that keeps failing is held for a moment at each attempt.
         expr: max by (job, lease) (avg_over_time((leasehold_shards_vacant > bool 0)[2m:10s]) and leasehold_shards_vacant) > 0.5
