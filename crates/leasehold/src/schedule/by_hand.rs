@@ -1,7 +1,8 @@
 //! Runs that an operator asks for.
 
 use super::{
-    Occasion, Schedule, ScheduleError, ScheduleMsg,
+    Occasion, Schedule, ScheduleError,
+    actor::ScheduleMsg,
     attempt::{job_has_run, run_job},
     settings::Settings,
 };
@@ -70,7 +71,7 @@ impl Schedule {
         let work = move |term: Term| async move { Ok::<_, Infallible>(run(&settings, again, &term).await) };
         let lease = Lease::with(self.node.clone(), self.name().clone(), self.options.clone());
         let (outcome, ledger) = self.wait.into_iter().fold(lease, Lease::wait).hold(work).await?.output?;
-        self.tell(ScheduleMsg::Changed(ledger));
+        self.send(ScheduleMsg::Changed(ledger));
         Ok(outcome)
     }
 }
@@ -97,7 +98,7 @@ async fn run(
     };
     let (begun, ledger) = settings.ask(Verb::WriteSchedule, settings.change(None, Some(term), begin)).await?;
     let occasion = if again.is_some() { Occasion::Backfill } else { Occasion::ByHand };
-    let outcome = run_job(settings, begun, occasion, term).await;
+    let (outcome, output) = run_job(settings, begun, occasion, term).await;
     let is_done = outcome == SlotOutcome::Done;
     let is_open = again.is_some() && !is_done && ledger.ledger.runs.iter().any(|run| run.slot == begun.slot);
     let report = SlotReport { slot: begun.slot, attempt: 1, outcome: outcome.clone(), is_open };
@@ -105,6 +106,7 @@ async fn run(
     let author = Settings::author(0, term, settings.now());
     let finish = |ledger: &mut Ledger, _| {
         ledger.finish_by_hand(&author, begun.slot, outcome.clone());
+        ledger.keep_output(&author, begun.slot, &output);
         if again.is_some() && is_done {
             ledger.settle(&author, begun);
         }

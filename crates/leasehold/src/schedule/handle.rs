@@ -1,10 +1,10 @@
 //! The handle of a running schedule.
 
-use super::{ScheduleError, ScheduleMsg, settings::Settings};
+use super::{ScheduleError, actor::ScheduleMsg, settings::Settings};
 use crate::{lease_options::LeaseOptions, node::Node, stopped::Stopped};
 use leasehold_core::{
     LeaseName, Verb,
-    schedule::{Definition, Ledger, PastRun, Paused, Slot, SlotReport},
+    schedule::{Definition, FailedAttempt, Ledger, PastRun, Paused, Slot, SlotReport},
 };
 use ractor::ActorRef;
 use std::{sync::Arc, time::Duration};
@@ -22,9 +22,9 @@ pub struct Schedule {
 }
 
 /// How long the job of a dropped schedule may take to end.
-const DROPPED_WITHIN: Duration = Duration::from_secs(5);
+const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer than `within` a stop may take, to join the job and to release the lease.
-const ENDING: Duration = Duration::from_secs(10);
+const STOP_MARGIN: Duration = Duration::from_secs(10);
 
 impl Schedule {
     /// The name of the schedule.
@@ -58,6 +58,19 @@ impl Schedule {
     /// [`ScheduleError::Store`]
     pub async fn past(&self) -> Result<Vec<PastRun>, ScheduleError> {
         Ok(self.ledger().await?.finished().cloned().collect())
+    }
+
+    /// The attempts that failed or crashed, of open slots and of the [latest runs](Self::past), with the last one first.
+    ///
+    /// A ledger has 4 KiB. That is enough for ten runs, the five attempts of one slot, and the latest
+    /// [output](super::Run::keep_output). Older attempts and output are kept while there is room. A replica older than 0.1.4
+    /// may drop them when it records a run.
+    ///
+    /// # Errors
+    /// [`ScheduleError::Store`]
+    pub async fn failed_attempts(&self) -> Result<Vec<FailedAttempt>, ScheduleError> {
+        let ledger = self.ledger().await?;
+        Ok(ledger.past.iter().flat_map(|run| ledger.failed_attempts(run)).collect())
     }
 
     /// Why the schedule is paused, if it is.
@@ -100,11 +113,11 @@ impl Schedule {
     ) -> Result<(), ScheduleError> {
         let changing = self.settings.change(None, None, |ledger, now| ((), change(ledger, now)));
         let ((), ledger) = self.settings.ask(Verb::WriteSchedule, changing).await?;
-        self.tell(ScheduleMsg::Changed(ledger));
+        self.send(ScheduleMsg::Changed(ledger));
         Ok(())
     }
 
-    pub(super) fn tell(&self, message: ScheduleMsg) {
+    pub(super) fn send(&self, message: ScheduleMsg) {
         if let Some(actor) = &self.actor {
             let _ = actor.cast(message);
         }
@@ -114,7 +127,21 @@ impl Schedule {
     /// recorded. The jobs are not asked to stop, and their leases are renewed. For a limit, give this a timeout, and then
     /// call [`stop`](Self::stop).
     pub async fn drain(&self) {
-        self.tell(ScheduleMsg::Drain);
+        self.send_and_wait(ScheduleMsg::Drain).await;
+    }
+
+    /// Like [`drain`](Self::drain), for a job that is removed on purpose, such as by a new configuration.
+    ///
+    /// Replicas that still have the schedule go on. If none has, the schedule is not overdue, and a replica that starts it
+    /// again does not run the slots in between. A slot that waits for a retry stays open.
+    ///
+    /// This is recorded in the ledger. If the store fails, a warning is logged, and the slots count as missed.
+    pub async fn retire(&self) {
+        self.send_and_wait(ScheduleMsg::Retire).await;
+    }
+
+    async fn send_and_wait(&self, message: ScheduleMsg) {
+        self.send(message);
         if let Some(actor) = &self.actor {
             let _ = actor.get_cell().wait(None).await;
         }
@@ -139,23 +166,23 @@ impl Schedule {
     /// This takes at most `within` and some seconds. The result is [`Stopped::Killed`] if the job has not ended by
     /// then, for example because it blocks its thread.
     pub async fn stop(self, within: Duration) -> Stopped {
-        self.tell_to_stop(within);
+        self.request_stop(within);
         let Some(actor) = &self.actor else { return Stopped::Clean };
-        match actor.get_cell().wait(Some(within.saturating_add(ENDING))).await {
+        match actor.get_cell().wait(Some(within.saturating_add(STOP_MARGIN))).await {
             Ok(()) => Stopped::Clean,
             Err(_) => Stopped::Killed,
         }
     }
 
-    fn tell_to_stop(&self, within: Duration) {
+    fn request_stop(&self, within: Duration) {
         let by = self.node.replica().as_str().into();
-        self.tell(ScheduleMsg::Stop { within, by });
+        self.send(ScheduleMsg::Stop { within, by });
     }
 }
 
 impl Drop for Schedule {
     fn drop(&mut self) {
         // If the schedule was stopped before, the first request counts.
-        self.tell_to_stop(DROPPED_WITHIN);
+        self.request_stop(DROP_TIMEOUT);
     }
 }
