@@ -78,6 +78,13 @@ impl Observed {
         }
     }
 
+    /// Records whether the last attempt to load the crontab has failed.
+    pub(crate) fn set_reload_failed(&self, has_failed: bool) {
+        if let Some(telemetry) = &self.0 {
+            telemetry.set_reload_failed(has_failed);
+        }
+    }
+
     /// For the commands under a lease.
     pub(crate) fn commands(&self) -> Commands {
         Commands(self.0.as_ref().and_then(Telemetry::tracer).cloned())

@@ -56,20 +56,18 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
 fn check(cron: &Cron) -> Result<(), Exit> {
     let timetable = timetable::of(&cron.when).map_err(refused)?;
     timetable::unnamed_zone(&cron.when, &timetable).into_iter().for_each(say::note);
-    warnings(cron).for_each(say::note);
+    [cron.promised.unused(), cron.when.unused()].into_iter().flatten().for_each(say::note);
+    missing_program(cron).into_iter().for_each(say::note);
     Ok(())
 }
 
-/// What is probably a mistake, and would show late or never.
-pub(super) fn warnings(cron: &Cron) -> impl Iterator<Item = String> {
-    let missing = cron.command.first().filter(|program| !is_executable(program.as_ref()));
-    let missing = missing.map(|program| {
-        format!(
-            "{} is not found or cannot be executed; its first slot will fail",
-            crate::child::shown(program)
-        )
-    });
-    [cron.promised.unused(), cron.when.unused()].into_iter().flatten().map(str::to_owned).chain(missing)
+/// A warning if the program does not exist, which would otherwise show only at its first slot.
+pub(super) fn missing_program(cron: &Cron) -> Option<String> {
+    let program = cron.command.first().filter(|program| !is_executable(program.as_ref()))?;
+    Some(format!(
+        "{} is not found or cannot be executed; its first slot will fail",
+        crate::child::shown(program)
+    ))
 }
 
 fn is_executable(program: &Path) -> bool {

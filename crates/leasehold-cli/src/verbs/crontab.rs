@@ -1,151 +1,288 @@
-//! `crontab`: all jobs of a file as schedules of one node.
+//! `crontab`: all jobs of some files, as schedules of one node.
 
+mod annotation;
+mod fields;
 mod file;
 mod line;
+mod listing;
+mod options;
+mod shell;
+mod sources;
 
 use super::{
-    cron, duty, reaper_and_signals,
+    cron, duty, reaper_and_signals, schedule,
     scheduled::{REAPING, SlotCommand, keeps_promises, not_run, refused},
-    status::{json, table},
-    timetable::{self, now},
+    status::json,
+    timetable,
 };
 use crate::{
     child::Reaper,
-    cli::{Common, Crontab},
+    cli::{ByHand, Common, Crontab, Losing},
+    duty::Duty,
     exit::Exit,
     observed::Observed,
     say,
     session::Session,
-    signals,
+    signals::{self, Signals},
     supervise::Passing,
     systemd,
 };
-use file::{Job, Source};
+use file::{Definition, Job, Problem, Reader, Severity};
 use futures_util::{FutureExt, future::OptionFuture};
-use leasehold::{LeaseName, Node, schedule::Schedule};
+use leasehold::{
+    LeaseName, Node,
+    schedule::Schedule,
+    store::{Capabilities, name::masked},
+};
 use rustix::process::Signal;
 use std::{collections::HashMap, sync::Arc, time::Duration};
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::timeout};
+
+/// How long `--check` waits for a store.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observed) -> Result<Exit, Exit> {
-    let jobs = load(&crontab)?;
-    if crontab.check {
-        return Ok(say::answer(&listed(&jobs, crontab.json), Exit::Done));
+    let jobs = load(&crontab, false)?;
+    match &crontab.run {
+        Some(name) => run_by_hand(&crontab, name, jobs, common, observed).await,
+        None if crontab.check => check(&crontab, &jobs, common).await,
+        None => serve(crontab, jobs, common, observed).await,
     }
-    let (reaper, mut signals) = reaper_and_signals()?;
-    let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::of_service)?;
-    keeps_promises(&session)?;
-    let node = session.node(observed).await?;
-    let mut host =
-        Host { session, node, reaper, running: HashMap::new(), retired: Vec::new(), grace: Duration::ZERO };
-    let crontab = Arc::new(crontab);
-    let mut started = host.apply(jobs, observed).await;
-    let mut loading = None;
-    while started.is_ok() {
-        tokio::select! {
-            biased;
-            signal = signals.next() => match signal {
-                Signal::HUP => {
-                    // On another thread, because the file may be large or its disk dead. An earlier reading is abandoned.
-                    let crontab = crontab.clone();
-                    loading = Some(spawn_blocking(move || load(&crontab)));
-                }
-                Signal::TSTP => signals::pause(),
-                signal if signals.asks_to_end(signal) => break,
-                _ => {}
-            },
-            Some(loaded) = OptionFuture::from(loading.as_mut()) => {
-                loading = None;
-                match loaded {
-                    Ok(Ok(jobs)) => started = host.apply(jobs, observed).await,
-                    _ => say::note("the crontab was not reloaded; the jobs of before go on"),
-                }
+}
+
+/// Reads the files, and reports all that is wrong with them. This blocks.
+fn load(crontab: &Crontab, is_reload: bool) -> Result<Vec<Job>, Exit> {
+    let mut reader = Reader::new(crontab).map_err(refused)?;
+    let sources = sources::read(&crontab.files, is_reload).map_err(refused)?;
+    sources.files.iter().for_each(|source| reader.read(source));
+    let Reader { jobs, mut problems, .. } = reader;
+    if crontab.run.is_some() {
+        problems.retain(|problem| problem.severity == Severity::Error);
+        return report(&problems, crontab).map(|()| jobs);
+    }
+    sources.warnings.iter().for_each(say::note);
+    report(&problems, crontab)?;
+    if jobs.is_empty() {
+        crontab.files.iter().for_each(|path| say::note(format_args!("{} has no jobs", path.display())));
+    }
+    jobs.iter()
+        .find_map(|job| timetable::unnamed_zone(&job.cron.when, &job.timetable))
+        .into_iter()
+        .for_each(say::note);
+    Ok(jobs)
+}
+
+/// Prints the problems, and fails if one is an error.
+fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
+    let mut errors = Vec::new();
+    for Problem { severity, file, line, text } in problems {
+        match severity {
+            Severity::Warning => say::note(format_args!("{file}:{line}: warning: {text}")),
+            Severity::Error => {
+                say::note(format_args!("{file}:{line}: {text}"));
+                errors.push(serde_json::json!({ "file": **file, "line": line, "error": text }));
             }
         }
     }
-    let schedules = host.running.values().map(|(_, schedule)| schedule).chain(&host.retired);
+    match errors.is_empty() {
+        true => Ok(()),
+        false if crontab.json => Err(say::answer(&json(&errors), Exit::Usage)),
+        false => Err(Exit::Usage),
+    }
+}
+
+/// The jobs that a store would refuse.
+fn unsupported(jobs: &[Job], store: &Capabilities) -> Vec<Problem> {
+    let problem = |job: &Job| match job.timing.within(store.min_ttl, store.max_ttl) {
+        Err(error) => Some(job.error(format_args!("job {}: {error}", job.cron.holding.name))),
+        Ok(_) if job.cron.holding.crash_witness && !store.crash_witness => Some(job.error(format_args!(
+            "job {}: a store of the kind {} cannot notice a crash: remove --crash-witness",
+            job.cron.holding.name, store.kind
+        ))),
+        Ok(_) => None,
+    };
+    jobs.iter().filter_map(problem).collect()
+}
+
+async fn check(crontab: &Crontab, jobs: &[Job], common: Common) -> Result<Exit, Exit> {
+    let mut options = jobs.iter().flat_map(|job| &job.options);
+    let depends_on_store = options.any(|option| option.starts_with("--ttl=") || option == "--crash-witness");
+    // SQLite supports every option, and opening it would create its file.
+    let store = common.store.filter(|url| depends_on_store && !url.is_empty() && !url.starts_with("sqlite:"));
+    if let Some(url) = store {
+        match timeout(CHECK_TIMEOUT, leasehold::connect(&url)).await {
+            Ok(Ok(store)) => report(&unsupported(jobs, store.capabilities()), crontab)?,
+            Ok(Err(error)) => {
+                say::note(format_args!("the options were not checked against the store: {error}"));
+            }
+            Err(_) => say::note("the options were not checked against the store: it did not answer"),
+        }
+    }
+    Ok(say::answer(&listing::list(jobs, crontab), Exit::Done))
+}
+
+async fn run_by_hand(
+    crontab: &Crontab,
+    name: &str,
+    mut jobs: Vec<Job>,
+    common: Common,
+    observed: &Observed,
+) -> Result<Exit, Exit> {
+    let position = |name: &str| jobs.iter().position(|job| job.cron.holding.name.as_str() == name);
+    let Some(found) = position(&format!("{}{name}", crontab.prefix)).or_else(|| position(name)) else {
+        return Err(refused(format_args!(
+            "the crontab has no job {}: --check lists the names",
+            masked(name)
+        )));
+    };
+    let job = jobs.swap_remove(found);
+    let (order, cron) = (job.order(), job.cron);
+    let by_hand = ByHand {
+        holding: cron.holding,
+        at: crontab.at,
+        from: None,
+        to: None,
+        at_most_for: cron.promised.at_most_for,
+        json: false,
+        lost: Losing { lost_exit_code: Exit::LOST },
+        output: cron.output,
+        command: cron.command,
+    };
+    schedule::run(by_hand, Some(order), common, observed).await
+}
+
+async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Observed) -> Result<Exit, Exit> {
+    let (reaper, mut signals) = reaper_and_signals()?;
+    // A listener of its own waits for the store, so that a request to reload is kept meanwhile.
+    let mut while_waiting = Signals::listen().map_err(|_| Exit::Internal)?;
+    let session = Session::wait_for(common, None, &mut while_waiting).await.map_err(Exit::of_service)?;
+    keeps_promises(&session)?;
+    let node = session.node(observed).await?;
+    let crontab = Arc::new(crontab);
+    let mut host = Host {
+        crontab: crontab.clone(),
+        observed,
+        session,
+        node,
+        reaper,
+        running: HashMap::new(),
+        draining: Vec::new(),
+        grace: Duration::ZERO,
+    };
+    let served = host.serve(jobs, &mut signals).await;
+    let schedules = host.running.values().map(|(_, schedule)| schedule).chain(&host.draining);
     cron::drain(&crontab.draining, schedules, &mut signals).await;
     host.session.shut_down(&host.node, host.grace + REAPING).await;
     host.reaper.settle().await;
     host.session.finish();
-    started.map(|()| Exit::Done)
+    served.map(|()| Exit::Done)
 }
 
-/// Reads the file, and says all that is wrong with it.
-fn load(crontab: &Crontab) -> Result<Vec<Job>, Exit> {
-    let path = crontab.files[0].display();
-    timetable::of_expression("@daily", crontab.tz.as_deref()).map_err(refused)?;
-    let read = file::read(crontab).map_err(|error| refused(format_args!("{path}: {error}")))?;
-    for (line, problem) in read.warnings.iter().chain(&read.errors) {
-        say::note(format_args!("{path}:{line}: {problem}"));
-    }
-    if !read.errors.is_empty() {
-        let rows = read.errors.iter().filter(|_| crontab.json);
-        let rows: Vec<_> =
-            rows.map(|(line, error)| serde_json::json!({ "line": line, "error": error })).collect();
-        return Err(say::answer(&json(&rows), Exit::Usage));
-    }
-    if read.jobs.is_empty() {
-        say::note(format_args!("{path} has no jobs"));
-    }
-    read.jobs
-        .iter()
-        .find_map(|job| timetable::unnamed_zone(&job.cron.when, &job.timetable))
-        .into_iter()
-        .for_each(say::note);
-    Ok(read.jobs)
-}
-
-/// Commands are left out, because they may hold passwords.
-fn listed(jobs: &[Job], as_json: bool) -> String {
-    let row = |Job { line, cron, timetable, .. }: &Job| {
-        let (name, next) = (cron.holding.name.as_str(), timetable.next(now()));
-        serde_json::json!({ "line": line, "schedule": name, "due": timetable, "next": next })
-    };
-    let cells = |Job { line, cron, timetable, .. }: &Job| {
-        let next = timetable.next(now()).map_or_else(table::none, |next| timetable.local(next));
-        [line.to_string(), cron.holding.name.to_string(), timetable.to_string(), next]
-    };
-    match as_json {
-        true => json(&jobs.iter().map(row).collect::<Vec<_>>()),
-        false => table::aligned(["LINE", "SCHEDULE", "DUE", "NEXT"], jobs.iter().map(cells)),
-    }
-}
-
-struct Host {
+/// The schedules of this process.
+struct Host<'a> {
+    crontab: Arc<Crontab>,
+    observed: &'a Observed,
     session: Session,
     node: Node,
     reaper: Reaper,
-    running: HashMap<LeaseName, (Source, Schedule)>,
-    /// Jobs of an earlier file, whose commands may still run.
-    retired: Vec<Schedule>,
+    running: HashMap<LeaseName, (Definition, Schedule)>,
+    /// Jobs that a reload has changed or removed, whose commands may still run.
+    draining: Vec<Schedule>,
     /// The longest grace of any job.
     grace: Duration,
 }
 
-impl Host {
-    /// Runs these jobs from now on. Unchanged ones are left alone, and no running command is disturbed.
-    async fn apply(&mut self, jobs: Vec<Job>, observed: &Observed) -> Result<(), Exit> {
-        let wanted: HashMap<_, _> = jobs.iter().map(|job| (&job.cron.holding.name, &job.source)).collect();
-        let outdated = self.running.extract_if(|name, (source, _)| wanted.get(name) != Some(&&*source));
-        self.retired.extend(outdated.map(|(_, (_, schedule))| schedule));
+impl Host<'_> {
+    /// Runs the jobs, and reloads them on request, until a signal asks to end.
+    async fn serve(&mut self, jobs: Vec<Job>, signals: &mut Signals) -> Result<(), Exit> {
+        self.apply(self.prepare(jobs)?).await?;
+        let mut loading = None;
+        loop {
+            tokio::select! {
+                biased;
+                signal = signals.next() => match signal {
+                    Signal::HUP | Signal::USR2 => {
+                        // On another thread, because a file may be large or its disk dead. An earlier read is abandoned.
+                        let crontab = self.crontab.clone();
+                        loading = Some(spawn_blocking(move || load(&crontab, true)));
+                    }
+                    Signal::TSTP => signals::pause(),
+                    signal if signals.asks_to_end(signal) => return Ok(()),
+                    _ => {}
+                },
+                Some(loaded) = OptionFuture::from(loading.as_mut()) => {
+                    loading = None;
+                    match loaded.unwrap_or(Err(Exit::Internal)).and_then(|jobs| self.prepare(jobs)) {
+                        Ok(jobs) => self.apply(jobs).await?,
+                        Err(_) => {
+                            self.observed.set_reload_failed(true);
+                            say::note("the crontab was not reloaded; the earlier jobs go on");
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Does all that can be refused, and changes nothing.
+    fn prepare(&self, jobs: Vec<Job>) -> Result<Vec<(Job, Duty)>, Exit> {
+        report(&unsupported(&jobs, self.session.store.capabilities()), &self.crontab)?;
+        let with_duty = |job: Job| {
+            let Job { cron, timing, .. } = &job;
+            let words = cron.command.clone();
+            match duty(
+                &cron.holding,
+                timing,
+                words,
+                &self.session,
+                &self.reaper,
+                Passing::None,
+                self.observed,
+            ) {
+                Ok(duty) => {
+                    let duty = Duty { command: job.order(), output: cron.output, ..duty };
+                    Ok((job, duty))
+                }
+                Err(exit) => {
+                    say::note(format_args!(
+                        "{}:{}: job {} is refused",
+                        job.file, job.line, cron.holding.name
+                    ));
+                    Err(exit)
+                }
+            }
+        };
+        jobs.into_iter().map(with_duty).collect()
+    }
+
+    /// Runs these jobs from now on. Unchanged ones are left alone, and no running command is disturbed. It fails only if the
+    /// node has ended.
+    async fn apply(&mut self, jobs: Vec<(Job, Duty)>) -> Result<(), Exit> {
+        let wanted: HashMap<_, _> =
+            jobs.iter().map(|(job, _)| (&job.cron.holding.name, &job.definition)).collect();
+        let outdated =
+            self.running.extract_if(|name, (definition, _)| wanted.get(name) != Some(&&*definition));
+        for (name, (_, schedule)) in outdated {
+            if !wanted.contains_key(&name) {
+                // The first poll begins it. If the line comes back, the slots in between are not made up for.
+                schedule.retire().now_or_never();
+            }
+            self.draining.push(schedule);
+        }
         // The first poll begins the drain.
-        self.retired.retain(|schedule| schedule.drain().now_or_never().is_none());
-        for Job { cron, timing, source, .. } in jobs {
+        self.draining.retain(|schedule| schedule.drain().now_or_never().is_none());
+        for (Job { cron, timing, definition, .. }, duty) in jobs {
             if self.running.contains_key(&cron.holding.name) {
                 continue;
             }
-            let words = cron.command.clone();
-            let mut duty =
-                duty(&cron.holding, &timing, words, &self.session, &self.reaper, Passing::None, observed)?;
-            duty.command = duty.command.with_variables(source.variables.clone()).with_input(&source.input);
             self.grace = self.grace.max(duty.grace);
             // No job's end is a reason for the others to end.
             let (command, _) = SlotCommand::new(duty, cron.promised.at_most_for);
             let schedule =
                 cron::start(&cron, &timing, &self.node, command).await.map_err(|error| not_run(&error))?;
-            self.running.insert(cron.holding.name, (source, schedule));
+            self.running.insert(cron.holding.name, (definition, schedule));
         }
+        self.observed.set_reload_failed(false);
         tracing::info!(jobs = self.running.len(), "the crontab is loaded");
         systemd::ready(format!("waiting for the slots of {} jobs", self.running.len()));
         Ok(())

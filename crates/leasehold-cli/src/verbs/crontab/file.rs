@@ -1,12 +1,18 @@
-//! Turns a crontab into jobs, each as `cron` would get it from its command line.
+//! Turns the text of crontabs into jobs, each as `cron` would get it from its command line.
 
-use super::line::{self, Line};
-use crate::{
-    child::Variables,
-    cli::{Cron, Crontab},
-    verbs::{cron::warnings, timetable},
+use super::{
+    annotation::{Annotations, is_annotation},
+    fields,
+    line::{self, JobLine, Line},
+    options::JobParser,
+    shell::{Command, Shell},
+    sources::Source,
 };
-use clap::{Args, FromArgMatches};
+use crate::{
+    child::{Account, Order, Variables, shown},
+    cli::{Cron, Crontab},
+    verbs::{cron::missing_program, timetable},
+};
 use leasehold::{
     LeaseName,
     schedule::Timetable,
@@ -16,177 +22,353 @@ use leasehold::{
     },
 };
 use sha2::{Digest, Sha256};
-use std::{
-    collections::HashMap,
-    fs::File,
-    io::{self, Read},
-    sync::Arc,
-};
+use std::{collections::HashMap, sync::Arc};
 
-/// The largest file, in bytes.
-const LARGEST: u64 = 1 << 20;
-/// The most variables. A job that follows an assignment has a list of its own.
-const VARIABLES: usize = 256;
+/// The most variables of a file. A job that follows an assignment has a list of its own.
+const MAX_VARIABLES: usize = 256;
+
+const MISPLACED: &str =
+    "a `# leasehold:` comment at the end of a line has no effect: put it on a line of its own, above the job";
 
 pub(super) struct Job {
+    pub(super) file: Arc<str>,
     pub(super) line: usize,
     pub(super) cron: Cron,
+    /// The options that were given, for `--check`.
+    pub(super) options: Vec<String>,
     pub(super) timing: Timing,
     pub(super) timetable: Timetable,
-    pub(super) source: Source,
+    pub(super) definition: Definition,
 }
 
 /// All that defines a job. If it is the same after a reload, so is the job.
 #[derive(PartialEq)]
-pub(super) struct Source {
+pub(super) struct Definition {
     arguments: Vec<String>,
-    pub(super) variables: Variables,
-    pub(super) input: String,
-}
-
-/// Problems come with the number of their line.
-#[derive(Default)]
-pub(super) struct Contents {
-    pub(super) jobs: Vec<Job>,
-    pub(super) warnings: Vec<(usize, String)>,
-    pub(super) errors: Vec<(usize, String)>,
-}
-
-/// What earlier lines have set.
-struct Reader<'a> {
-    crontab: &'a Crontab,
-    parser: clap::Command,
     variables: Variables,
-    options: Option<(usize, Vec<String>)>,
-    names: HashMap<LeaseName, usize>,
-    contents: Contents,
+    input: String,
+    pub(super) user: Option<Arc<Account>>,
 }
 
-pub(super) fn read(crontab: &Crontab) -> io::Result<Contents> {
-    let mut bytes = Vec::new();
-    File::open(&crontab.files[0])?.take(LARGEST + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > LARGEST {
-        return Err(io::Error::other("a crontab may have at most 1 MiB"));
+impl Job {
+    /// Its command, with its variables, input and user.
+    pub(super) fn order(&self) -> Order {
+        let Definition { variables, input, user, .. } = &self.definition;
+        Order::new(self.cron.command[0].clone(), self.cron.command[1..].to_vec())
+            .with_variables(variables.clone())
+            .with_input(input)
+            .with_user(user.clone())
     }
-    let mut reader = Reader {
-        crontab,
-        parser: Cron::augment_args(clap::Command::new("cron")).no_binary_name(true).disable_help_flag(true),
-        variables: Variables::default(),
-        options: None,
-        names: HashMap::new(),
-        contents: Contents::default(),
-    };
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
-    let end_of_line = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
-    for (number, text) in (1..).zip(bytes.split(|byte| *byte == end_of_line)) {
-        if let Err(error) = reader.take(number, text) {
-            reader.options = None;
-            reader.contents.errors.push((number, masked(&error).into()));
+
+    pub(super) fn error(&self, text: impl ToString) -> Problem {
+        Problem { file: self.file.clone(), ..Problem::new(Severity::Error, self.line, text) }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Severity {
+    Warning,
+    /// The crontab is refused.
+    Error,
+}
+
+pub(super) struct Problem {
+    pub(super) severity: Severity,
+    pub(super) file: Arc<str>,
+    pub(super) line: usize,
+    pub(super) text: String,
+}
+
+impl Problem {
+    /// The reader adds the file.
+    pub(super) fn new(severity: Severity, line: usize, text: impl ToString) -> Self {
+        Self { severity, file: Arc::default(), line, text: masked(&text.to_string()).into() }
+    }
+}
+
+/// Reads files one after another.
+pub(super) struct Reader<'a> {
+    crontab: &'a Crontab,
+    parser: JobParser,
+    /// The options of `--defaults` on the command line.
+    common_defaults: Vec<String>,
+    /// The file and line of each name.
+    names: HashMap<LeaseName, (Arc<str>, usize)>,
+    accounts: HashMap<String, Option<Arc<Account>>>,
+    file: FileState,
+    pub(super) jobs: Vec<Job>,
+    pub(super) problems: Vec<Problem>,
+}
+
+/// What the earlier lines of one file have set.
+#[derive(Default)]
+struct FileState {
+    path: Arc<str>,
+    /// The number of the present line.
+    line: usize,
+    variables: Variables,
+    defaults: Vec<String>,
+    annotations: Annotations,
+}
+
+impl<'a> Reader<'a> {
+    /// Fails if an option of the command line is wrong.
+    pub(super) fn new(crontab: &'a Crontab) -> Result<Self, String> {
+        timetable::of_expression("@daily", crontab.tz.as_deref())?;
+        let mut parser = JobParser::new();
+        let common_defaults = shlex::split(crontab.defaults.as_deref().unwrap_or_default())
+            .ok_or("in --defaults: a quote is not closed")?;
+        parser.defaults(&common_defaults).map_err(|error| format!("in --defaults: {error}"))?;
+        Ok(Self {
+            crontab,
+            parser,
+            common_defaults,
+            names: HashMap::new(),
+            accounts: HashMap::new(),
+            file: FileState::default(),
+            jobs: Vec::new(),
+            problems: Vec::new(),
+        })
+    }
+
+    pub(super) fn read(&mut self, source: &Source) {
+        self.file = FileState { path: source.path.as_str().into(), ..FileState::default() };
+        let earlier = self.problems.len();
+        let bytes = source.bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&source.bytes);
+        let end_of_line = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
+        for text in bytes.split(|byte| *byte == end_of_line) {
+            self.file.line += 1;
+            if let Err(error) = self.read_line(text) {
+                self.file.annotations = Annotations::default();
+                self.problems.push(Problem::new(Severity::Error, self.file.line, error));
+            }
         }
+        self.problems.extend(self.file.annotations.finish());
+        let problems = &mut self.problems[earlier..];
+        problems.iter_mut().for_each(|problem| problem.file = self.file.path.clone());
+        problems.sort_by_key(|problem| problem.line);
     }
-    reader.set_options(None);
-    Ok(reader.contents)
-}
 
-impl Reader<'_> {
-    fn take(&mut self, number: usize, text: &[u8]) -> Result<(), String> {
-        match line::parse(text)? {
-            Line::Blank => {}
-            Line::Disabled => self.options = None,
-            Line::Options(words) => self.set_options(Some((number, words))),
-            Line::Variable(name, value) => self.assign(number, name, value)?,
-            Line::Job { expression, command, input } => {
-                let arguments = self.arguments(&expression, command, &input)?;
-                self.add(number, Source { arguments, variables: self.variables.clone(), input })?;
+    fn warn(&mut self, text: impl ToString) {
+        self.problems.push(Problem::new(Severity::Warning, self.file.line, text));
+    }
+
+    fn read_line(&mut self, text: &[u8]) -> Result<(), String> {
+        let FileState { line, annotations, .. } = &mut self.file;
+        match line::parse(text, self.crontab.system)? {
+            Line::Blank => annotations.blank(),
+            Line::Comment(text) => annotations.comment(*line, &text, &mut self.parser),
+            Line::Annotation(words) => self.problems.extend(annotations.annotation(*line, words)),
+            Line::Defaults(options) => {
+                self.parser.defaults(&options)?;
+                let cron = self.parser.defaults(&[&self.common_defaults[..], &options].concat())?;
+                self.warn_of_unused(&cron, &options);
+                self.file.defaults = options;
+            }
+            Line::Variable(name, value) => self.assign(name, value)?,
+            Line::Job(job) => {
+                let (words, problems) = annotations.take_for(*line, &job);
+                self.problems.extend(problems);
+                self.add(&job, &words)?;
             }
         }
         Ok(())
     }
 
-    fn set_options(&mut self, options: Option<(usize, Vec<String>)>) {
-        if let Some((unused, _)) = std::mem::replace(&mut self.options, options) {
-            self.contents.errors.push((unused, "no job follows this `# leasehold:` comment".to_owned()));
-        }
-    }
-
-    fn assign(&mut self, number: usize, name: &str, value: &str) -> Result<(), String> {
-        let mut warn = |text: &str| self.contents.warnings.push((number, text.to_owned()));
+    fn assign(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let variables = &self.file.variables;
         match name {
-            _ if name.starts_with("LEASEHOLD_") => return Err(format!("{name} cannot be set in a crontab")),
-            _ if self.variables.len() >= VARIABLES && !self.variables.contains_key(name) => {
-                return Err(format!("a crontab may set at most {VARIABLES} variables"));
+            _ if name.starts_with("LEASEHOLD_") => {
+                return Err(format!("{name} cannot be set in a crontab: set it in the environment of leasehold"));
             }
+            _ if variables.len() >= MAX_VARIABLES && !variables.contains_key(name) => {
+                return Err(format!("a crontab may set at most {MAX_VARIABLES} variables"));
+            }
+            _ if value.split(" #").skip(1).any(is_annotation) => return Err(MISPLACED.to_owned()),
             _ if value.is_empty() => {}
             "CRON_TZ" if has_password(value) => {
                 return Err("CRON_TZ contains an address with a password".to_owned());
             }
             "CRON_TZ" => drop(timetable::of_expression("@daily", Some(value))?),
-            "MAILTO" => warn("no mail is sent: commands write to the output of leasehold"),
-            "RANDOM_DELAY" => warn("RANDOM_DELAY has no effect: give a job the option --jitter"),
-            "TZ" if self.crontab.tz.is_none() && !self.variables.contains_key("CRON_TZ") => {
-                warn("TZ is only passed to the commands: CRON_TZ sets the zone of the times");
+            "MAILTO" => self.warn(
+                "no mail is sent: commands write to the output of leasehold, and --on-failure can report a failed job",
+            ),
+            "RANDOM_DELAY" if value != "0" => self.warn("RANDOM_DELAY has no effect: give a job the option --jitter"),
+            "TZ" if self.crontab.tz.is_none() && !variables.contains_key("CRON_TZ") && !is_utc(value) => {
+                self.warn("TZ is only passed to the commands: CRON_TZ sets the zone of the times");
             }
+            "PATH" if value.contains('$') => self.warn("variables are not expanded in a crontab: write out the directories"),
             _ => {}
         }
-        Arc::make_mut(&mut self.variables).insert(name.into(), value.into());
+        Arc::make_mut(&mut self.file.variables).insert(name.into(), value.into());
         Ok(())
     }
 
-    /// The command line of `cron` for a job.
-    fn arguments(&mut self, expression: &str, command: String, input: &str) -> Result<Vec<String>, String> {
-        let mut words = self.options.take().map(|(_, words)| words).unwrap_or_default();
+    /// `words` are those of the job's `# leasehold:` comment.
+    fn add(&mut self, job: &JobLine, words: &[String]) -> Result<(), String> {
+        let in_comment = |error| format!("in the comment above: {error}");
         // The errors of a timetable quote parts of a field, in which no password can be recognised.
-        if has_password(expression) {
+        if has_password(&job.expression) {
             return Err("the time of the job contains an address with a password".to_owned());
         }
-        let of_the_file = ["--", "--schedule", "--every", "--tz", "--drain"];
-        if let Some(option) =
-            words.iter().filter_map(|word| word.split('=').next()).find(|word| of_the_file.contains(word))
-        {
-            return Err(format!("in the comment above: {option} is not an option of a single job"));
-        }
-        let variable =
-            |name| self.variables.get(name).map(|value| &**value).filter(|value| !value.is_empty());
+        JobParser::allows(words).map_err(in_comment)?;
+        let (name, options) = match words.split_first() {
+            Some((name, options)) if !name.starts_with('-') => (Some(name), options),
+            _ => (None, words),
+        };
+        let Some(expression) = self.expression(job, name)? else { return Ok(()) };
+        let variables = self.file.variables.clone();
+        let zone = variables.get("CRON_TZ").map(|zone| &**zone).filter(|zone| !zone.is_empty());
         let is_interval = expression.to_ascii_lowercase().starts_with("@every");
-        let zone = variable("CRON_TZ").or(self.crontab.tz.as_deref()).filter(|_| !is_interval);
-        if words.first().is_none_or(|first| first.starts_with('-')) {
-            words.insert(0, name_of(&timetable::of_expression(expression, zone)?, &command, input));
+        let zone = zone.or(self.crontab.tz.as_deref()).filter(|_| !is_interval);
+        let timetable = timetable::of_expression(&expression, zone)?;
+
+        let (shell, command) = (Shell::new(&variables), Command::scan(&job.command));
+        if command.comment.is_some_and(is_annotation) {
+            return Err(MISPLACED.to_owned());
         }
-        words[0].insert_str(0, &self.crontab.prefix);
-        words.push(format!("--schedule={expression}"));
-        words.extend(zone.map(|zone| format!("--tz={zone}")));
-        words.extend(["--", variable("SHELL").unwrap_or("/bin/sh"), "-c"].map(str::to_owned));
-        words.push(command);
-        Ok(words)
+        let user = match &job.user {
+            Some(user) => Some(self.user(user)?),
+            None => None,
+        };
+        let name = name.cloned().unwrap_or_else(|| default_name(&timetable, job));
+        let mut arguments = vec![format!("{}{name}", self.crontab.prefix)];
+        arguments.extend([&self.common_defaults, &self.file.defaults, options].concat());
+        arguments.push(format!("--schedule={expression}"));
+        arguments.extend(zone.map(|zone| format!("--tz={zone}")));
+        arguments.extend(["--", shell.program(), "-c", &shell.script(&command)].map(str::to_owned));
+        let (cron, shown_options) = self.parser.parse(&arguments).map_err(in_comment)?;
+        let timing = cron.holding.timing().map_err(|error| error.to_string())?;
+
+        self.check_command(job, &shell, &command)?;
+        self.claim_name(&cron)?;
+        self.warn_of_unused(&cron, options);
+        // A schedule that starts logs its ambiguity by itself.
+        let ambiguity = timetable.ambiguity().filter(|_| self.crontab.check).map(str::to_owned);
+        missing_program(&cron).into_iter().chain(ambiguity).for_each(|warning| self.warn(warning));
+        let definition =
+            Definition { arguments, variables, input: job.input.clone().unwrap_or_default(), user };
+        let (file, line) = (self.file.path.clone(), self.file.line);
+        self.jobs.push(Job { file, line, cron, options: shown_options, timing, timetable, definition });
+        Ok(())
     }
 
-    fn add(&mut self, line: usize, source: Source) -> Result<(), String> {
-        let matches = self.parser.try_get_matches_from_mut(&source.arguments);
-        let cron = matches.and_then(|matches| Cron::from_arg_matches(&matches)).map_err(|error| {
-            let error = crate::cli::complaint(error);
-            let problem = error.trim_start_matches("error: ").lines().take_while(|line| !line.is_empty());
-            format!("in the comment above: {}", problem.map(str::trim).collect::<Vec<_>>().join(" "))
-        })?;
-        let (name, timetable) = (&cron.holding.name, timetable::of(&cron.when)?);
-        let timing = cron.holding.timing().map_err(|error| error.to_string())?;
+    /// The time of a job as a timetable reads it. `None`, with a warning, if the job is skipped.
+    fn expression(&mut self, job: &JobLine, name: Option<&String>) -> Result<Option<String>, String> {
+        if line::is_reboot(&job.expression) {
+            self.warn(
+                "@reboot is skipped, because hosts start at different times: leave it to each host's own cron or service \
+                 manager, or keep it running on one host with `leasehold elect`",
+            );
+            return Ok(None);
+        }
+        // By name, so that an edit of the command does not move the slot.
+        let seed = format!("{}{}", self.crontab.prefix, name.unwrap_or(&job.whole_command));
+        let fields::Resolved { expression, warning } = fields::resolve(&job.expression, &seed)?;
+        warning.into_iter().for_each(|warning| self.warn(warning));
+        if fields::is_never_due(&expression) {
+            self.warn(
+                "the job is skipped, because its date never comes: correct it, or comment the line out",
+            );
+            return Ok(None);
+        }
+        Ok(Some(expression))
+    }
+
+    fn account(&mut self, name: &str) -> Result<Option<Arc<Account>>, String> {
+        if !self.accounts.contains_key(name) {
+            let found =
+                Account::named(name).map_err(|error| format!("the users cannot be looked up: {error}"))?;
+            self.accounts.insert(name.to_owned(), found.map(Arc::new));
+        }
+        Ok(self.accounts[name].clone())
+    }
+
+    /// The user of a job in a system crontab.
+    fn user(&mut self, name: &str) -> Result<Arc<Account>, String> {
+        match self.account(name)? {
+            Some(account) if account.is_usable() => Ok(account),
+            Some(_) => Err(format!("the job must run as {name}: start leasehold as that user, or as root")),
+            None => Err(format!(
+                "there is no user {} on this host: create it, or leave out --system if the file has no column of users",
+                shown(name.as_ref())
+            )),
+        }
+    }
+
+    /// Warns of a command that cannot work, and notices a column of users where none is expected.
+    fn check_command(
+        &mut self,
+        job: &JobLine,
+        shell: &Shell<'_>,
+        command: &Command<'_>,
+    ) -> Result<(), String> {
+        let mut words = job.command.split_ascii_whitespace();
+        let (first, second) = (words.next().unwrap_or_default(), words.next().unwrap_or("-"));
+        let may_be_user =
+            job.user.is_none() && !first.contains('/') && !second.starts_with(['-', '>', '&', '|', ';']);
+        if job.user.is_none() && first == "root" || may_be_user && matches!(self.account(first), Ok(Some(_)))
+        {
+            // Accounts such as `backup`, `mail` and `mysql` are also programs, which this host may lack.
+            let is_command = second.contains("bin/") || ["cd", "test", "["].contains(&second);
+            let text = format!(
+                "{first} is a user: add --system if the file has a column of users, or write the program's path"
+            );
+            match shell.can_run(first) {
+                _ if first == "root" => return Err(text),
+                false if is_command || shell.can_run(second) => return Err(text),
+                true if is_command => self.warn(text),
+                _ => {}
+            }
+        }
+        shell.mistake(command, job.input.as_deref()).into_iter().for_each(|mistake| self.warn(mistake));
+        let is_relative =
+            command.program().is_some_and(|program| program.contains('/') && !program.starts_with('/'));
+        if is_relative && job.user.is_none() && self.file.variables.contains_key("HOME") {
+            self.warn("unlike cron, leasehold starts this command in its own directory: write `cd && ` before it for HOME");
+        }
+        Ok(())
+    }
+
+    fn claim_name(&mut self, cron: &Cron) -> Result<(), String> {
+        let name = &cron.holding.name;
         if let last @ 1.. = cron.when.overlap().lanes() - 1 {
             LeaseName::new(format!("{name}~{last}").as_str()).map_err(|error| error.to_string())?;
         }
-        if let Some(first) = self.names.insert(name.clone(), line) {
-            return Err(format!(
-                "the job of line {first} is also named {name}: put `# leasehold: NAME` above one of them"
-            ));
+        let Some((file, line)) = self.names.insert(name.clone(), (self.file.path.clone(), self.file.line))
+        else {
+            return Ok(());
+        };
+        let file = if Arc::ptr_eq(&file, &self.file.path) { String::new() } else { format!(" in {file}") };
+        Err(format!(
+            "the job of line {line}{file} is also named {name}: put `# leasehold: NAME` above one of them"
+        ))
+    }
+
+    /// Warns of options without effect among `own`. That a default does not apply to every job is no mistake.
+    fn warn_of_unused(&mut self, cron: &Cron, own: &[String]) {
+        for warning in [cron.promised.unused(), cron.when.unused()].into_iter().flatten() {
+            // A warning begins with the options that it is about.
+            let unused = warning.split(" have no effect").next().unwrap_or_default();
+            if own
+                .iter()
+                .filter_map(|word| word.split('=').next())
+                .any(|word| word.starts_with("--") && unused.contains(word))
+            {
+                self.warn(warning);
+            }
         }
-        // A schedule that starts logs its ambiguity by itself.
-        let ambiguity = timetable.ambiguity().filter(|_| self.crontab.check).map(str::to_owned);
-        self.contents.warnings.extend(warnings(&cron).chain(ambiguity).map(|warning| (line, warning)));
-        self.contents.jobs.push(Job { line, cron, timing, timetable, source });
-        Ok(())
     }
 }
 
-/// The name of a job that has none: its program, and a hash of its times and command. All hosts and versions must agree about it.
-fn name_of(timetable: &Timetable, command: &str, input: &str) -> String {
+fn is_utc(zone: &str) -> bool {
+    ["UTC", "Etc/UTC"].contains(&zone)
+}
+
+/// The name of a job that has none: its program, and a hash of its times, command and user. All hosts and versions must agree
+/// about it.
+fn default_name(timetable: &Timetable, job: &JobLine) -> String {
+    let JobLine { command, input, user, .. } = job;
     // What follows an assignment may be the rest of a password.
     let program =
         command.split_ascii_whitespace().next().filter(|word| !word.contains('=') && !has_password(word));
@@ -194,7 +376,9 @@ fn name_of(timetable: &Timetable, command: &str, input: &str) -> String {
     let program = program.chars().skip_while(|c| !c.is_alphanumeric());
     let program: String =
         program.take_while(|c| c.is_alphanumeric() || "._-".contains(*c)).take(24).collect();
-    let hash = Sha256::digest(format!("{timetable}\n{command}\n{input}"));
+    // An input ends with a newline, so a user cannot be mistaken for one.
+    let [input, user] = [input, user].map(|text| text.as_deref().unwrap_or_default());
+    let hash = Sha256::digest(format!("{timetable}\n{command}\n{input}{user}"));
     let hash: String = hash[..6].iter().map(|byte| format!("{byte:02x}")).collect();
     format!("{}-{hash}", if program.is_empty() { "job" } else { &program })
 }

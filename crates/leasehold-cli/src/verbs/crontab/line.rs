@@ -1,92 +1,148 @@
 //! The grammar of one line of a crontab.
 
 use leasehold::store::schedule::Timetable;
+use std::borrow::Cow;
 
 pub(super) enum Line<'a> {
-    /// Empty, or an ordinary comment.
     Blank,
-    /// A job that was commented out. Its name and options must not go to the next one.
-    Disabled,
+    /// An ordinary comment, without its first `#`.
+    Comment(Cow<'a, str>),
     /// `# leasehold: NAME --option …`, for the next job.
-    Options(Vec<String>),
+    Annotation(Vec<String>),
+    /// `# leasehold: --defaults --option …`, for all jobs below.
+    Defaults(Vec<String>),
     Variable(&'a str, &'a str),
-    Job {
-        expression: String,
-        command: String,
-        input: String,
-    },
+    Job(JobLine),
+}
+
+pub(super) struct JobLine {
+    pub(super) expression: String,
+    /// Only in a system crontab.
+    pub(super) user: Option<String>,
+    pub(super) command: String,
+    /// What follows the first `%`, if there is one.
+    pub(super) input: Option<String>,
+    /// All that follows the time, as it was written.
+    pub(super) whole_command: String,
 }
 
 /// The longest line, in bytes. The kernel takes no argument or variable of twice this length.
-const LONGEST: usize = 64 * 1024;
+const MAX_LINE: usize = 64 * 1024;
 
-pub(super) fn parse(bytes: &[u8]) -> Result<Line<'_>, &'static str> {
+/// `has_user`: whether jobs have a column of users.
+pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<Line<'_>, &'static str> {
     let bytes = bytes.trim_ascii();
-    let options = bytes.strip_prefix(b"#").map(|comment| comment.trim_ascii().strip_prefix(b"leasehold:"));
-    if bytes.is_empty() || options == Some(None) {
-        return Ok(if is_disabled_job(&String::from_utf8_lossy(bytes)) {
-            Line::Disabled
-        } else {
-            Line::Blank
+    let comment = bytes.strip_prefix(b"#");
+    let annotation = comment.and_then(|comment| comment.trim_ascii().strip_prefix(b"leasehold:"));
+    match comment {
+        None if bytes.is_empty() => return Ok(Line::Blank),
+        Some(comment) if annotation.is_none() => return Ok(Line::Comment(String::from_utf8_lossy(comment))),
+        _ if bytes.len() > MAX_LINE => {
+            return Err("the line is longer than 64 KiB: move its command into a script");
+        }
+        _ => {}
+    }
+    let text = str::from_utf8(annotation.unwrap_or(bytes)).ok().filter(|text| !text.contains('\0'));
+    let text = text.ok_or("the line is not text in UTF-8: convert the file, for example with iconv")?;
+    if annotation.is_some() {
+        let words = shlex::split(text).ok_or("a quote is not closed")?;
+        return Ok(match words.split_first() {
+            Some((first, options)) if first == "--defaults" => Line::Defaults(options.to_vec()),
+            _ => Line::Annotation(words),
         });
     }
-    if bytes.len() > LONGEST {
-        return Err("the line is longer than 64 KiB");
+    if text.strip_prefix("export ").is_some_and(|rest| rest.contains('=')) {
+        return Err("a crontab is no shell script: write NAME=value without `export`");
     }
-    let text = str::from_utf8(options.flatten().unwrap_or(bytes)).ok().filter(|text| !text.contains('\0'));
-    let text = text.ok_or("the line is not text in UTF-8")?;
-    if options.is_some() {
-        return shlex::split(text).map(Line::Options).ok_or("a quote is not closed");
-    }
-    variable(text).map_or_else(|| job(text), Ok)
+    variable(text).map_or_else(|| job(text, has_user).map(Line::Job), Ok)
 }
 
-fn is_disabled_job(comment: &str) -> bool {
-    matches!(job(comment.trim_start_matches('#').trim_ascii()), Ok(Line::Job { expression, .. }) if Timetable::cron(&expression, "UTC").is_ok())
+/// If the text of a comment is a job, all that follows its time. It may have been commented out because its time is wrong.
+pub(super) fn commented_job(text: &str) -> Option<String> {
+    let words: Vec<_> = text.split_ascii_whitespace().take(6).collect();
+    let is_numeric = |word: &&str| word.chars().all(|c| c.is_ascii_digit() || "*,-/~?LW".contains(c));
+    let is_time_of_day = words.len() == 6 && words[..3].iter().all(is_numeric);
+    if !is_time_of_day && !text.starts_with(['@', '-']) {
+        return None;
+    }
+    let has_wildcard = is_time_of_day && words[..5].iter().any(|word| word.starts_with(['*', '~']));
+    match job(text.trim_ascii(), false) {
+        Ok(JobLine { expression, whole_command, .. }) => {
+            (has_wildcard || is_reboot(&expression) || Timetable::cron(&expression, "UTC").is_ok())
+                .then_some(whole_command)
+        }
+        Err(_) => has_wildcard.then(String::new),
+    }
 }
 
+pub(super) fn is_reboot(expression: &str) -> bool {
+    expression.eq_ignore_ascii_case("@reboot")
+}
+
+/// As in cron, a name may have any characters but `=`, and blanks if it is quoted.
 fn variable(text: &str) -> Option<Line<'_>> {
     let (name, value) = text.split_once('=').map(|(name, value)| (name.trim_ascii(), value.trim_ascii()))?;
-    let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-    let is_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    is_name.then(|| Line::Variable(name, unquoted.unwrap_or(value)))
+    let is_word = !name.contains(|c: char| c.is_whitespace() || c.is_control());
+    let name = unquoted(name).or_else(|| is_word.then_some(name)).filter(|name| !name.is_empty())?;
+    Some(Line::Variable(name, unquoted(value).unwrap_or(value)))
 }
 
-fn job(text: &str) -> Result<Line<'_>, &'static str> {
-    let words: Vec<_> = text.split_ascii_whitespace().take(8).collect();
+fn unquoted(text: &str) -> Option<&str> {
+    ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
+}
+
+fn job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
+    // In cronie, a `-` keeps the job out of the system log.
+    let text = text.strip_prefix('-').filter(|rest| !rest.starts_with([' ', '\t'])).unwrap_or(text);
+    let words: Vec<_> = text.split_ascii_whitespace().take(9).collect();
     let fields = match words[..] {
         [first, _, ref more @ ..] if first.eq_ignore_ascii_case("@every") => {
-            2 + more.iter().take_while(|word| is_duration(word)).count()
+            2 + more.iter().take(6).take_while(|word| is_duration(word)).count()
         }
         [first, ..] if first.starts_with('@') => 1,
         [_, _, _, _, _, sixth, seventh, ..] if is_field(sixth) && is_field(seventh) => 7,
+        // A user may be called `mon`.
+        [_, _, _, _, _, sixth, ..] if has_user && sixth.chars().all(|c| c.is_ascii_lowercase()) => 5,
         [_, _, _, _, _, sixth, ..] if is_field(sixth) => {
             return Err(
-                "crons disagree about six fields: write five, or seven with the second in front and * for the year",
+                "crons disagree about six fields: write five, or seven with the second in front and * for the year; if the \
+                 sixth word is the command, write its path",
             );
         }
         _ => 5,
     };
-    match words.get(fields) {
-        None => return Err("expected NAME=value, or five fields of a time and then a command"),
-        Some(&"root") => {
-            return Err("there is no column for users: remove `root`; jobs run as the user of leasehold");
-        }
-        Some(_) => {}
+    if words.len() <= fields + usize::from(has_user) {
+        return Err(match has_user {
+            true => "expected NAME=value, or five fields of a time, a user and then a command",
+            false => "expected NAME=value, or five fields of a time and then a command",
+        });
     }
-    let rest = words[..fields].iter().fold(text, |rest, word| rest[word.len()..].trim_ascii_start());
+    let after =
+        |count| words[..count].iter().fold(text, |rest, word: &&str| rest[word.len()..].trim_ascii_start());
+    let rest = after(fields + usize::from(has_user));
+    // In cronie, `-n` sends mail only after a failure.
+    let rest = rest
+        .strip_prefix("-n")
+        .filter(|rest| rest.starts_with([' ', '\t']))
+        .map_or(rest, str::trim_ascii_start);
     let (command, input) = split_input(rest);
-    Ok(Line::Job { expression: words[..fields].join(" "), command, input })
+    Ok(JobLine {
+        expression: words[..fields].join(" "),
+        user: has_user.then(|| words[fields].to_owned()),
+        command,
+        input,
+        whole_command: after(fields).to_owned(),
+    })
 }
 
-/// Whether a word goes on with an interval, perhaps in a unit that is then refused. `7z` and `2to3` are commands.
+/// Whether a word continues an interval, perhaps in a unit that is then refused. `7z` and `2to3` are commands.
 fn is_duration(word: &str) -> bool {
     word.parse::<u64>().is_ok() || humantime::parse_duration(&word.to_ascii_lowercase()).is_ok()
 }
 
 /// Whether a word is a field of weekdays or years, and no command.
 fn is_field(word: &str) -> bool {
-    word.split([',', '-', '/', '#']).all(|part| {
+    word.split([',', '-', '/', '#', '~']).all(|part| {
         let names = ["*", "?", "SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
         let part = part.trim_start_matches('+').trim_end_matches('L');
         part.parse::<u16>().is_ok() || names.iter().any(|name| name.eq_ignore_ascii_case(part))
@@ -94,7 +150,7 @@ fn is_field(word: &str) -> bool {
 }
 
 /// The first `%` ends the command, and the rest is its input, with a new line for each further one. `\%` is a plain `%`.
-fn split_input(text: &str) -> (String, String) {
+fn split_input(text: &str) -> (String, Option<String>) {
     let (mut lines, mut chars) = (String::new(), text.chars());
     while let Some(c) = chars.next() {
         match c {
@@ -106,6 +162,10 @@ fn split_input(text: &str) -> (String, String) {
             _ => lines.push(c),
         }
     }
-    let (command, input) = lines.split_once('\n').unwrap_or((&lines, ""));
-    (command.to_owned(), input.lines().flat_map(|line| [line, "\n"]).collect())
+    match lines.split_once('\n') {
+        Some((command, input)) => {
+            (command.to_owned(), Some(input.lines().flat_map(|line| [line, "\n"]).collect()))
+        }
+        None => (lines, None),
+    }
 }

@@ -1,5 +1,9 @@
 //! `crontab`: a whole file in one process.
 
+mod jobs;
+mod reading;
+mod reloading;
+
 use super::operating::column;
 use crate::launch::{Running, Store, eventually, in_shell, output};
 use rustix::process::Signal;
@@ -8,7 +12,15 @@ use std::{collections::BTreeSet, fs};
 impl Store {
     fn check(&self, text: impl AsRef<[u8]>) -> (i32, String, String) {
         fs::write(self.path("crontab"), text).unwrap();
-        output(self.leasehold(["crontab", "--check", "--json"]).arg(self.path("crontab")))
+        output(self.leasehold(["crontab", "--check", "--json", "--tz=UTC"]).arg(self.path("crontab")))
+    }
+
+    /// A host with this crontab, which works in the folder of the store.
+    fn host_with(&self, text: &str, options: &[&str]) -> Running {
+        fs::write(self.path("crontab"), text).unwrap();
+        let mut command = self.leasehold(["crontab", "crontab"]);
+        command.args(options).current_dir(self.path(""));
+        Running::start(command)
     }
 
     /// A host that works in the folder of the store, and writes its messages to `log`.
@@ -43,7 +55,7 @@ fn each_bad_line_is_named() {
         ("* * * * *", "command"),
         ("0 2 * * * * true", "six fields"),
         ("0 2 * * * root true", "users"),
-        ("@reboot true", "@reboot"),
+        ("export A=b", "export"),
         ("CRON_TZ=Berlin", "time zone"),
         ("@daily true", ""),
         ("@daily true", "line 7"),

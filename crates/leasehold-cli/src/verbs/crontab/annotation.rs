@@ -1,0 +1,189 @@
+//! Decides which job a `# leasehold:` comment belongs to, and objects where an edit has made that doubtful.
+
+use super::{
+    file::{Problem, Severity},
+    line::{self, JobLine},
+    options::JobParser,
+};
+
+/// The comments since the last job.
+#[derive(Default)]
+pub(super) struct Annotations {
+    pending: Option<Pending>,
+    dropped: Option<Dropped>,
+    near_miss: Option<NearMiss>,
+}
+
+/// A comment that waits for its job.
+struct Pending {
+    line: usize,
+    words: Vec<String>,
+    is_before_blank: bool,
+    /// A later comment that has a job after some words, such as `# OFF 0 1 * * * bill`.
+    marked_job: Option<MarkedJob>,
+}
+
+struct MarkedJob {
+    line: usize,
+    command: String,
+    /// Whether the words say that the job is off. Others may be prose.
+    is_off: bool,
+}
+
+/// A comment whose job was commented out.
+struct Dropped {
+    line: usize,
+    job_line: usize,
+    commands: Vec<String>,
+    is_before_blank: bool,
+}
+
+/// A comment that looks like a misspelled `# leasehold:`.
+struct NearMiss {
+    line: usize,
+    severity: Severity,
+    /// Without options it may be a heading, so it counts only directly above a job.
+    has_options: bool,
+}
+
+impl Annotations {
+    /// Takes a `# leasehold:` comment. Returns the problem of an earlier one that has no job.
+    pub(super) fn annotation(&mut self, line: usize, words: Vec<String>) -> Option<Problem> {
+        let unused = self.finish();
+        self.near_miss.take_if(|miss| !miss.has_options || miss.severity == Severity::Warning);
+        self.dropped = None;
+        self.pending = Some(Pending { line, words, is_before_blank: false, marked_job: None });
+        unused
+    }
+
+    pub(super) fn finish(&mut self) -> Option<Problem> {
+        let text = "no job follows this `# leasehold:` comment: remove it, or join it with the next one";
+        self.pending.take().map(|unused| Problem::new(Severity::Error, unused.line, text))
+    }
+
+    pub(super) fn blank(&mut self) {
+        self.pending.iter_mut().for_each(|pending| pending.is_before_blank = true);
+        self.dropped.iter_mut().for_each(|dropped| dropped.is_before_blank = true);
+        self.near_miss.take_if(|miss| !miss.has_options);
+    }
+
+    /// Takes any other comment, without its first `#`.
+    pub(super) fn comment(&mut self, line: usize, text: &str, parser: &mut JobParser) {
+        if let Some(miss) = near_miss(line, text, parser) {
+            self.near_miss = Some(miss);
+        } else if let Some(command) = line::commented_job(text.trim_start_matches(['#', ' ', '\t'])) {
+            self.near_miss = None;
+            if let Some(pending) = self.pending.take() {
+                let commands = Vec::new();
+                self.dropped =
+                    Some(Dropped { line: pending.line, job_line: line, commands, is_before_blank: false });
+            }
+            if let Some(dropped) = self.dropped.as_mut().filter(|dropped| !dropped.is_before_blank) {
+                dropped.commands.push(command);
+            }
+        } else if let Some(pending) = self.pending.as_mut().filter(|pending| pending.marked_job.is_none()) {
+            pending.marked_job = marked_job(line, text);
+        }
+    }
+
+    /// Returns the words of the comment that belongs to this job, and what is doubtful about the comments above it.
+    pub(super) fn take_for(&mut self, line: usize, job: &JobLine) -> (Vec<String>, Vec<Problem>) {
+        let Self { pending, dropped, near_miss } = std::mem::take(self);
+        let misspelled = near_miss.map(|miss| {
+            let text = format!(
+                "this comment has no effect on the job of line {line}: begin it with exactly `# leasehold:`, or reword it"
+            );
+            Problem::new(miss.severity, miss.line, text)
+        });
+        let problems = [
+            misspelled,
+            dropped.and_then(|dropped| dropped.problem(line, job)),
+            pending.as_ref().and_then(|pending| pending.problem(line, job)),
+        ];
+        (pending.map(|pending| pending.words).unwrap_or_default(), problems.into_iter().flatten().collect())
+    }
+}
+
+impl Pending {
+    fn problem(&self, line: usize, job: &JobLine) -> Option<Problem> {
+        let (severity, gap) =
+            match self.marked_job.as_ref().filter(|marked| marked.command != job.whole_command) {
+                Some(marked) => (
+                    if marked.is_off { Severity::Error } else { Severity::Warning },
+                    format!("what looks like a job in line {}", marked.line),
+                ),
+                None if self.is_before_blank => (Severity::Warning, "an empty line".to_owned()),
+                None => return None,
+            };
+        let text = format!(
+            "this `# leasehold:` comment reaches over {gap} to the job of line {line}: move it directly above its job, or \
+             remove it"
+        );
+        Some(Problem::new(severity, self.line, text))
+    }
+}
+
+impl Dropped {
+    fn problem(&self, line: usize, job: &JobLine) -> Option<Problem> {
+        let is_legend = |command: &str| {
+            let command = command.trim_start_matches(['<', '[']).to_ascii_lowercase();
+            ["command", "command>", "user-name", "command-to-execute"]
+                .contains(&command.split(' ').next().unwrap_or_default())
+                && !command.contains(" -")
+        };
+        let severity = match &self.commands[..] {
+            commands if commands.contains(&job.whole_command) => Severity::Error,
+            [first, ..] if is_legend(first) => Severity::Error,
+            _ if self.is_before_blank => return None,
+            _ => Severity::Warning,
+        };
+        let text = format!(
+            "this `# leasehold:` comment belongs to line {}, which is commented out, so the job of line {line} does not get it: \
+             move it directly above that job, or remove it",
+            self.job_line
+        );
+        Some(Problem::new(severity, self.line, text))
+    }
+}
+
+/// Whether the text after a `#` is meant as a `# leasehold:` comment, however it is spelled.
+pub(super) fn is_annotation(text: &str) -> bool {
+    text.split_once(':').is_some_and(|(keyword, _)| keyword.trim().eq_ignore_ascii_case("leasehold"))
+}
+
+fn near_miss(line: usize, comment: &str, parser: &mut JobParser) -> Option<NearMiss> {
+    let text = comment.trim_start_matches(['#', ' ', '\t']);
+    let (keyword, rest) = text.split_at(text.find([':', ';', '=', ' ', '\t'])?);
+    let keyword = keyword.to_ascii_lowercase();
+    let is_exact = keyword == "leasehold";
+    let is_typo = keyword.starts_with("lea") && (7..=11).contains(&keyword.len());
+    if !is_typo && !keyword.starts_with("leasehold") {
+        return None;
+    }
+    let has_colon = rest.trim_start().starts_with([':', ';', '=']);
+    let words = shlex::split(rest.trim_start_matches([':', ';', '=', ' ', '\t']))?;
+    let options = &words[usize::from(!words.first()?.starts_with('-'))..];
+    let has_options = options.first().is_some_and(|option| option.starts_with("--"));
+    let severity = match &words[..] {
+        _ if has_options && ((is_exact && has_colon) || parser.defaults(options).is_ok()) => Severity::Error,
+        [defaults, ..] if defaults == "--defaults" => Severity::Error,
+        [_] if is_exact && has_colon => Severity::Error,
+        [name] if is_exact && !["crontab", "cron", "jobs"].contains(&name.as_str()) => Severity::Warning,
+        _ => return None,
+    };
+    // A second `#` may be there on purpose.
+    let severity = if comment.trim_start().starts_with('#') { Severity::Warning } else { severity };
+    Some(NearMiss { line, severity, has_options })
+}
+
+fn marked_job(line: usize, comment: &str) -> Option<MarkedJob> {
+    let mut starts = comment.match_indices([' ', '\t', ':', '#']).map(|(at, _)| at + 1).take(12);
+    let (at, command) = starts.find_map(|at| Some((at, line::commented_job(&comment[at..])?)))?;
+    let mut marks = comment[..at].split(|c: char| !c.is_alphabetic());
+    let is_off = marks.any(|word| {
+        ["off", "disabled", "paused", "removed", "inactive"]
+            .iter()
+            .any(|mark| mark.eq_ignore_ascii_case(word))
+    });
+    Some(MarkedJob { line, command, is_off })
+}

@@ -1,0 +1,253 @@
+//! What is known about a command of the shell: its programs, its common mistakes, and how to get its own exit status.
+//!
+//! This is no full parser. Where it is unsure, it neither warns nor changes the command.
+
+use crate::child::{Variables, shown};
+use rustix::fs::{Access, access};
+use std::{
+    env,
+    ffi::OsString,
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// Reserved words and built-in commands of every POSIX shell.
+const BUILTINS: &str = ". : [ alias bg break case cd chdir command continue do done echo elif else esac eval exec exit export \
+    false fc fg fi for getopts hash if jobs kill local printf pwd read readonly return set shift test then times trap true type \
+    ulimit umask unalias unset until wait while";
+/// Those of bash, which dash lacks.
+const BASH_BUILTINS: &str = "[[ bind builtin caller compgen coproc declare dirs disown enable function help history let logout \
+    mapfile popd pushd readarray select shopt source suspend time typeset";
+/// Commands after which the shell has no traps and no functions.
+const PREPARATIONS: [&str; 6] = ["cd", "test", "[", "sleep", "export", "umask"];
+
+/// Lets the shell outlive TERM, which the running command gets too. If that command succeeds, the line goes on; otherwise its
+/// status is the result. A plain `exit` would report success with the rest of the line undone, and an empty action would let
+/// `a; b` hide that `a` was interrupted.
+const OUTLIVE_TERM: &str = "trap '_status=$?; [ $_status = 0 ] || exit $_status' TERM; ";
+
+/// The shell of a job, with the variables of its crontab.
+pub(super) struct Shell<'a> {
+    variables: &'a Variables,
+}
+
+impl<'a> Shell<'a> {
+    pub(super) const fn new(variables: &'a Variables) -> Self {
+        Self { variables }
+    }
+
+    pub(super) fn program(&self) -> &'a str {
+        self.variables.get("SHELL").filter(|shell| !shell.is_empty()).map_or("/bin/sh", |shell| shell)
+    }
+
+    fn is_one_of(&self, names: &[&str]) -> bool {
+        self.program().rsplit('/').next().is_some_and(|name| names.contains(&name))
+    }
+
+    pub(super) fn is_posix(&self) -> bool {
+        self.is_one_of(&["sh", "dash", "ash", "bash", "ksh", "mksh", "zsh"])
+    }
+
+    /// Whether its built-in commands are known, and no startup file can define more.
+    fn is_predictable(&self) -> bool {
+        self.is_one_of(&["sh", "dash", "ash", "bash"]) && self.variable("BASH_ENV").is_none()
+    }
+
+    fn is_dash(&self) -> bool {
+        fs::canonicalize(self.program()).is_ok_and(|path| path.ends_with("dash"))
+    }
+
+    fn variable(&self, name: &str) -> Option<OsString> {
+        self.variables.get(name).map(|value| (**value).into()).or_else(|| env::var_os(name))
+    }
+
+    /// Whether a word names a built-in command or an executable file on this host.
+    pub(super) fn can_run(&self, word: &str) -> bool {
+        let is_executable = |path: PathBuf| path.is_file() && access(&path, Access::EXEC_OK).is_ok();
+        if word.contains('/') {
+            return is_executable(word.into());
+        }
+        let path =
+            self.variable("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin".into());
+        is_in(BUILTINS, word)
+            || (is_in(BASH_BUILTINS, word) && !self.is_dash())
+            || env::split_paths(&path).any(|directory| is_executable(directory.join(word)))
+    }
+
+    /// The text for `-c`, changed so that the shell's status is that of the job, also after TERM or KILL.
+    pub(super) fn script(&self, command: &Command<'_>) -> String {
+        let text = command.text;
+        match command.exec_position().filter(|_| self.is_predictable()) {
+            Some(at) => format!("{}exec {}", &text[..at], &text[at..]),
+            None if self.is_posix() => format!("{OUTLIVE_TERM}{text}"),
+            None => text.to_owned(),
+        }
+    }
+
+    /// Why the command cannot work as it is meant. `input` is what followed a `%`, if the line has one.
+    pub(super) fn mistake(&self, command: &Command<'_>, input: Option<&str>) -> Option<String> {
+        if !self.is_posix() {
+            return None;
+        }
+        let text = if input.is_some_and(|input| command.is_cut_short(input)) {
+            r"a % ends the command here, and the rest becomes its input: write \% for a plain %"
+        } else if command.is_unclosed {
+            "a quote or a bracket of the command is not closed"
+        } else if command.ends_in_backslash {
+            r"a \ does not continue a line of a crontab: write the command on one line"
+        } else if command.ends_in_ampersand && !command.text.contains("setsid") {
+            "the command is put in the background, where it is ended at once, and counts as done: remove the final &"
+        } else if command.redirects_both && self.is_dash() {
+            "this shell reads &> as &, so the command is ended at once: write > FILE 2>&1, or set SHELL=/bin/bash"
+        } else {
+            return self.missing_program(command);
+        };
+        Some(text.to_owned())
+    }
+
+    fn missing_program(&self, command: &Command<'_>) -> Option<String> {
+        let program = command.program().filter(|_| self.is_predictable())?;
+        // A relative path depends on where leasehold is started.
+        if (program.contains('/') && Path::new(program).is_relative()) || self.can_run(program) {
+            return None;
+        }
+        let remedy = match program {
+            _ if is_in(BASH_BUILTINS, program) => "it needs SHELL=/bin/bash",
+            _ if Path::new(program).is_absolute() => "check its path and its mode",
+            _ => "write its path, or set PATH; if it is a user, add --system",
+        };
+        Some(format!("{} is not found or cannot be executed on this host: {remedy}", shown(program.as_ref())))
+    }
+}
+
+fn is_in(list: &str, word: &str) -> bool {
+    list.split(' ').any(|listed| listed == word)
+}
+
+/// A word that the shell takes as it is.
+fn is_literal(word: &str) -> bool {
+    ["[", "[["].contains(&word)
+        || (!word.starts_with('-') && word.chars().all(|c| c.is_alphanumeric() || "_-./+,:@".contains(c)))
+}
+
+/// The structure of a command line, outside of quotes and brackets.
+#[derive(Default)]
+pub(super) struct Command<'a> {
+    text: &'a str,
+    /// The first word of each simple command, with its position.
+    programs: Vec<(usize, &'a str)>,
+    /// Whether it has a pipe, a background job or a `case`.
+    is_compound: bool,
+    is_unclosed: bool,
+    ends_in_backslash: bool,
+    ends_in_ampersand: bool,
+    /// Whether it has `&>`.
+    redirects_both: bool,
+    /// The text after a `#`.
+    pub(super) comment: Option<&'a str>,
+}
+
+impl<'a> Command<'a> {
+    pub(super) fn scan(text: &'a str) -> Self {
+        let mut command = Self { text, ..Self::default() };
+        let (bytes, mut at, mut expects_program) = (text.as_bytes(), 0, true);
+        while at < bytes.len() {
+            let length = match bytes[at..] {
+                [b' ' | b'\t', ..] => 1,
+                [b'#', ..] => {
+                    command.comment = Some(&text[at + 1..]);
+                    break;
+                }
+                [b'&', b'&', ..] | [b'|', b'|', ..] => {
+                    expects_program = true;
+                    2
+                }
+                [operator @ (b';' | b'&' | b'|' | b')'), ..] if !bytes[at..].starts_with(b"&>") => {
+                    expects_program = true;
+                    command.is_compound |= operator != b';';
+                    command.ends_in_ampersand = operator == b'&';
+                    1
+                }
+                _ => {
+                    let end = command.end_of_word(at);
+                    if std::mem::take(&mut expects_program) {
+                        command.programs.push((at, &text[at..end]));
+                    }
+                    command.ends_in_ampersand = false;
+                    end - at
+                }
+            };
+            at += length;
+        }
+        command
+    }
+
+    /// A word includes all that is quoted or in brackets, and the operators of redirections.
+    fn end_of_word(&mut self, start: usize) -> usize {
+        /// Stands for the end of `$'…'`, in which a backslash escapes.
+        const ESCAPING_QUOTE: u8 = b'$';
+        let (bytes, mut at) = (self.text.as_bytes(), start);
+        // The characters that will close what is open.
+        let mut open = Vec::new();
+        while at < bytes.len() {
+            let mut length = 1;
+            match (open.last().copied(), &bytes[at..]) {
+                (Some(b'\'' | ESCAPING_QUOTE), [b'\'', ..]) => _ = open.pop(),
+                (Some(b'\''), _) => {}
+                (_, [b'\\']) => self.ends_in_backslash = true,
+                (_, [b'\\', ..]) => length = 2,
+                (Some(ESCAPING_QUOTE), _) => {}
+                (Some(end), [next, ..]) if end == *next => _ = open.pop(),
+                (Some(b'`'), _) => {}
+                (_, [b'`', ..]) => open.push(b'`'),
+                (_, [b'$', bracket @ (b'(' | b'{'), ..]) => {
+                    open.push(if *bracket == b'(' { b')' } else { b'}' });
+                    length = 2;
+                }
+                (Some(b'"' | b'}'), _) => {}
+                (_, [b'$', b'\'', ..]) => {
+                    open.push(ESCAPING_QUOTE);
+                    length = 2;
+                }
+                (_, [quote @ (b'\'' | b'"'), ..]) => open.push(*quote),
+                (_, [b'(', ..]) => open.push(b')'),
+                (None, [b'&', b'>', ..]) => self.redirects_both = true,
+                (None, [b'>' | b'<', b'&' | b'|', ..]) => length = 2,
+                (None, [b' ' | b'\t' | b';' | b'&' | b'|' | b')', ..]) => break,
+                _ => {}
+            }
+            at += length;
+        }
+        self.is_unclosed = !open.is_empty();
+        at
+    }
+
+    /// The first word, if it is certain to be run as a command.
+    pub(super) fn program(&self) -> Option<&'a str> {
+        let (_, word) = self.programs.first()?;
+        // `name () { … }` defines a function.
+        let is_function = self.text[word.len()..].trim_start().starts_with("()");
+        Some(*word).filter(|word| is_literal(word) && !is_function)
+    }
+
+    /// Where `exec` lets the last program replace the shell, if that changes nothing else.
+    fn exec_position(&self) -> Option<usize> {
+        let (&(at, last), earlier) = self.programs.split_last()?;
+        let is_program = is_literal(last) && !is_in(BUILTINS, last) && !is_in(BASH_BUILTINS, last);
+        // As the leader of its group, `setsid` would fork and return at once.
+        let needs_shell = self.is_compound
+            || self.redirects_both
+            || self.text.contains("setsid")
+            || self.text.contains("()")
+            || earlier.iter().any(|(_, program)| !PREPARATIONS.contains(program));
+        (is_program && !needs_shell).then_some(at)
+    }
+
+    /// Whether the `%` before `input` was meant as a character: in a quote, a format of `date`, or a URL.
+    fn is_cut_short(&self, input: &str) -> bool {
+        let last_word = self.text.rsplit([' ', '\t']).next().unwrap_or_default();
+        let is_encoded = input.as_bytes().get(..2).is_some_and(|code| code.iter().all(u8::is_ascii_hexdigit));
+        self.comment.is_none()
+            && (self.is_unclosed || last_word == "+" || (last_word.contains("://") && is_encoded))
+    }
+}

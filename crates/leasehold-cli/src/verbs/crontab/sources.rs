@@ -1,0 +1,105 @@
+//! Finds and reads the files of a crontab.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+/// The most bytes of all files together.
+const MAX_BYTES: usize = 1 << 20;
+const MAX_FILES: usize = 1000;
+
+/// The text of one file.
+pub(super) struct Source {
+    pub(super) path: String,
+    pub(super) bytes: Vec<u8>,
+}
+
+#[derive(Default)]
+pub(super) struct Sources {
+    pub(super) files: Vec<Source>,
+    pub(super) warnings: Vec<String>,
+    total_bytes: usize,
+}
+
+/// Reads these files, and the crontabs in these directories. An error begins with the path.
+pub(super) fn read(paths: &[PathBuf], is_reload: bool) -> Result<Sources, String> {
+    let mut sources = Sources::default();
+    for path in paths {
+        let failed = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
+        let files = match path.is_dir() {
+            true => sources.list(path).map_err(|error| failed(path, error))?,
+            false => vec![path.clone()],
+        };
+        for file in files {
+            sources.add(&file, is_reload).map_err(|error| failed(&file, error))?;
+        }
+    }
+    Ok(sources)
+}
+
+impl Sources {
+    /// The crontabs of a directory, by name. As in Debian's cron, a dot marks a copy that must not run.
+    fn list(&mut self, directory: &Path) -> io::Result<Vec<PathBuf>> {
+        let entries = fs::read_dir(directory)?.take(10 * MAX_FILES + 1).map(|entry| Ok(entry?.path()));
+        let mut paths = entries.collect::<io::Result<Vec<_>>>()?;
+        if paths.len() > 10 * MAX_FILES {
+            return Err(too_many_files());
+        }
+        paths.sort();
+        paths.retain(|path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            // A link that leads nowhere stays, and fails when it is read: its jobs must not vanish.
+            if is_leftover(&name) || fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+                return false;
+            }
+            let stem = [".cron", ".crontab"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(&name);
+            let is_crontab = stem.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
+            if !is_crontab {
+                self.warnings.push(format!(
+                    "{}: skipped because of its name: use only letters, digits, - and _, or give the file as an argument",
+                    path.display()
+                ));
+            }
+            is_crontab
+        });
+        Ok(paths)
+    }
+
+    fn add(&mut self, path: &Path, is_reload: bool) -> io::Result<()> {
+        if self.files.len() == MAX_FILES {
+            return Err(too_many_files());
+        }
+        let (file, mut bytes) = (File::open(path)?, Vec::new());
+        (&file).take((MAX_BYTES - self.total_bytes) as u64 + 1).read_to_end(&mut bytes)?;
+        self.total_bytes += bytes.len();
+        if self.total_bytes > MAX_BYTES {
+            return Err(io::Error::other("the files of a crontab may have at most 1 MiB in all"));
+        }
+        // A pipe that was read before is empty now. That does not mean that its jobs were removed.
+        if is_reload && bytes.is_empty() && !file.metadata()?.is_file() && path != Path::new("/dev/null") {
+            return Err(io::Error::other(
+                "it is no regular file, and cannot be read again: restart leasehold instead",
+            ));
+        }
+        if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+            return Err(io::Error::other("it is in UTF-16: save it as UTF-8"));
+        }
+        self.files.push(Source { path: path.display().to_string(), bytes });
+        Ok(())
+    }
+}
+
+fn too_many_files() -> io::Error {
+    io::Error::other(format!("a crontab may have at most {MAX_FILES} files"))
+}
+
+/// Hidden files, and what editors and package managers leave behind.
+fn is_leftover(name: &str) -> bool {
+    let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
+    name.starts_with(['.', '#'])
+        || name.ends_with('~')
+        || ["dpkg-", "ucf-", "rpm"].iter().any(|start| extension.starts_with(start))
+        || ["bak", "old", "orig", "swp", "disabled"].contains(&extension)
+}
