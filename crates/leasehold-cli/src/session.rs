@@ -1,4 +1,4 @@
-//! What every verb that uses the store begins with.
+//! The open store, which most verbs begin with.
 
 mod names;
 mod retries;
@@ -8,7 +8,7 @@ use crate::{cli::Common, closing, config, events::Events, exit::Exit, observed::
 use leasehold::{
     Node, ReplicaId, SharedStore, StartError, Stopped, StoreHandle,
     observe::Measurement,
-    store::{StoreError, StoreErrorKind, Verb},
+    store::{MemoryStore, Reach, StoreError, StoreErrorKind, Verb},
 };
 use retries::Retries;
 use std::{
@@ -20,11 +20,14 @@ use std::{
 use tokio::time::{Instant, sleep, timeout};
 
 /// The longest that opening a store may take. Each of its steps has a shorter limit.
-const OPEN_WITHIN: Duration = Duration::from_secs(120);
-/// A renewal that is on its way, the record of a slot, a release, and the withdrawal of a candidate.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
+/// The requests of a shutdown: a renewal in flight, the record of a slot, a release, and the withdrawal of a candidate.
 const REQUESTS_AT_THE_END: u32 = 6;
 
-/// An open store, and who we are at it.
+/// How often `watch` looks for a SQLite file that does not exist yet.
+const CREATION_POLL: Duration = Duration::from_millis(100);
+
+/// An open store, and this process's identity in it.
 #[derive(Debug)]
 pub(crate) struct Session {
     /// The address, secrets included: for the command's environment, never for a message.
@@ -39,13 +42,45 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Opens the store and the events' file. What fails has been said.
+    /// Opens the store and the events file, and reports a failure on stderr.
+    ///
+    /// A SQLite file that does not exist is read as an empty store. If root created it, the service's user would be locked out.
     pub(crate) async fn open(common: Common) -> Result<Self, Exit> {
+        let url = store_of(common.store.clone())?;
+        let absent = is_absent(&url).then(|| {
+            say::to_a_person(format_args!("the store {url} does not exist yet"));
+            Arc::new(MemoryStore::default()) as SharedStore
+        });
+        Self::open_at(url, absent, common, Some(Duration::ZERO)).await
+    }
+
+    /// Like [`open`](Self::open), for a verb that writes even to an empty store.
+    pub(crate) async fn open_or_create(common: Common) -> Result<Self, Exit> {
         Self::open_within(common, Some(Duration::ZERO)).await
     }
 
-    /// The same, for whoever has time: the store may come up after us. `None`: as long as it takes. A signal that asks to end ends
-    /// the waiting.
+    /// If the SQLite file did not exist when it was opened, waits until another process has created it, and opens it.
+    pub(crate) async fn wait_until_created(&mut self) -> Result<(), Exit> {
+        if self.store.capabilities().reach == Reach::Process {
+            while is_absent(&self.url) {
+                sleep(CREATION_POLL).await;
+            }
+            self.store = connect(&self.url, None).await?;
+            self.handle = StoreHandle::new(self.store.clone());
+        }
+        Ok(())
+    }
+
+    /// The address of the store for messages, without secrets.
+    pub(crate) fn address(&self) -> String {
+        match self.store.capabilities().reach {
+            Reach::Process => self.url.clone(),
+            _ => self.store.address().to_string(),
+        }
+    }
+
+    /// Opens or creates the store, and waits at most `at_most` for it to come up; `None` is no limit. A termination signal
+    /// ends the wait.
     pub(crate) async fn wait_for(
         common: Common,
         at_most: Option<Duration>,
@@ -59,13 +94,24 @@ impl Session {
     }
 
     async fn open_within(common: Common, at_most: Option<Duration>) -> Result<Self, Exit> {
-        let url = store_of(common.store)?;
+        Self::open_at(store_of(common.store.clone())?, None, common, at_most).await
+    }
+
+    async fn open_at(
+        url: String,
+        substitute: Option<SharedStore>,
+        common: Common,
+        at_most: Option<Duration>,
+    ) -> Result<Self, Exit> {
         let replica = common.replica.unwrap_or_else(config::default_replica);
         let events = Events::open(common.events.as_deref(), &replica, common.log.level).map_err(|error| {
             say::note(error);
             Exit::Usage
         })?;
-        let store = connect(&url, at_most).await?;
+        let store = match substitute {
+            Some(store) => store,
+            None => connect(&url, at_most).await?,
+        };
         Ok(Self {
             url,
             replica,
@@ -110,16 +156,16 @@ impl Session {
         }
     }
 
-    /// Asks the store within the time limit of `verb`. What fails has been said.
+    /// Runs a request within the time limit of `verb`, and reports a failure on stderr.
     pub(crate) async fn ask<T>(
         &self,
         verb: Verb,
-        question: impl Future<Output = Result<T, StoreError>>,
+        request: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, Exit> {
-        self.handle.ask(verb, || question).await.map_err(|error| store_failed(&error))
+        self.handle.ask(verb, || request).await.map_err(|error| store_failed(&error))
     }
 
-    /// Lets the events be written out, and says how many were not.
+    /// Flushes the events, and reports how many were dropped.
     pub(crate) fn finish(&self) {
         let dropped = self.events.finish(Duration::from_millis(500));
         if dropped > 0 {
@@ -128,7 +174,7 @@ impl Session {
     }
 }
 
-/// The store that was named, or else the one of this host.
+/// The address that was given, or else the default store.
 pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
     match named {
         Some(url) if url.is_empty() => {
@@ -155,29 +201,44 @@ pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
     }
 }
 
+/// Whether a valid address names a SQLite file that does not exist.
+#[cfg(feature = "sqlite")]
+fn is_absent(url: &str) -> bool {
+    url.starts_with("sqlite:")
+        && leasehold_sqlite::Config::parse(url)
+            .is_ok_and(|config| matches!(config.path().try_exists(), Ok(false)))
+}
+
+#[cfg(not(feature = "sqlite"))]
+const fn is_absent(_: &str) -> bool {
+    false
+}
+
 /// Opens a store, and tries again for as long as that can help.
 async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
-    let (mut retries, mut was_said) = (Retries::new(at_most, url.starts_with("sqlite:")), false);
+    let (mut retries, mut was_reported) = (Retries::new(at_most, url.starts_with("sqlite:")), false);
     loop {
         let tried = Instant::now();
-        let error = match timeout(OPEN_WITHIN, leasehold::connect(url)).await {
+        let error = match timeout(OPEN_TIMEOUT, leasehold::connect(url)).await {
             Ok(Ok(store)) => return Ok(store),
             Ok(Err(error)) => error,
-            Err(_) => {
-                StoreError::new(StoreErrorKind::TimedOut(OPEN_WITHIN), Verb::Connect, &*config::redacted(url))
-            }
+            Err(_) => StoreError::new(
+                StoreErrorKind::TimedOut(OPEN_TIMEOUT),
+                Verb::Connect,
+                &*config::redacted(url),
+            ),
         };
         let Some(retry) = retries.after(error.kind(), tried.elapsed()) else {
             return Err(store_failed(&error));
         };
-        if retry.is_waiting && !std::mem::replace(&mut was_said, true) {
+        if retry.is_waiting && !std::mem::replace(&mut was_reported, true) {
             say::note(format_args!("{error}; retrying until the store answers"));
         }
         sleep(retry.pause).await;
     }
 }
 
-/// Says what failed. An address that no store understands is a fault of the command line.
+/// Reports a failure of the store. An invalid address is a usage error.
 pub(crate) fn store_failed(error: &StoreError) -> Exit {
     say::note(error);
     match error.kind() {
@@ -186,7 +247,7 @@ pub(crate) fn store_failed(error: &StoreError) -> Exit {
     }
 }
 
-/// Says that a change failed, and whether it may have been made all the same. `made` completes "it is unknown whether".
+/// Reports a failed change, and whether it may have been made. `made` completes "it is unknown whether".
 pub(crate) fn change_failed(error: &StoreError, made: impl Display) -> Exit {
     let exit = store_failed(error);
     if error.is_unknown() {
@@ -196,7 +257,7 @@ pub(crate) fn change_failed(error: &StoreError, made: impl Display) -> Exit {
     exit
 }
 
-/// Says that a change may have been made.
+/// Reports that a change may have been made.
 pub(crate) fn unknown(made: impl Display) -> Exit {
     say::note(format_args!("it is unknown whether {made}; check with `leasehold status`"));
     Exit::Unknown

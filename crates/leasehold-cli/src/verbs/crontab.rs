@@ -11,11 +11,12 @@ mod sources;
 
 use super::{
     cron, duty, reaper_and_signals, schedule,
-    scheduled::{REAPING, SlotCommand, keeps_promises, not_run, refused},
+    scheduled::{REAP_TIMEOUT, SlotCommand, refused, require_shared_store, schedule_failed},
     status::json,
     timetable,
 };
 use crate::{
+    ancestor,
     child::Reaper,
     cli::{ByHand, Common, Crontab, Losing},
     duty::Duty,
@@ -156,7 +157,7 @@ async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Obse
     // A listener of its own waits for the store, so that a request to reload is kept meanwhile.
     let mut while_waiting = Signals::listen().map_err(|_| Exit::Internal)?;
     let session = Session::wait_for(common, None, &mut while_waiting).await.map_err(Exit::of_service)?;
-    keeps_promises(&session)?;
+    require_shared_store(&session)?;
     let node = session.node(observed).await?;
     let crontab = Arc::new(crontab);
     let mut host = Host {
@@ -172,7 +173,7 @@ async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, observed: &Obse
     let served = host.serve(jobs, &mut signals).await;
     let schedules = host.running.values().map(|(_, schedule)| schedule).chain(&host.draining);
     cron::drain(&crontab.draining, schedules, &mut signals).await;
-    host.session.shut_down(&host.node, host.grace + REAPING).await;
+    host.session.shut_down(&host.node, host.grace + REAP_TIMEOUT).await;
     host.reaper.settle().await;
     host.session.finish();
     served.map(|()| Exit::Done)
@@ -240,7 +241,7 @@ impl Host<'_> {
                 self.observed,
             ) {
                 Ok(duty) => {
-                    let duty = Duty { command: job.order(), output: cron.output, ..duty };
+                    let duty = Duty { command: ancestor::pass_on(job.order()), output: cron.output, ..duty };
                     Ok((job, duty))
                 }
                 Err(exit) => {
@@ -278,8 +279,9 @@ impl Host<'_> {
             self.grace = self.grace.max(duty.grace);
             // No job's end is a reason for the others to end.
             let (command, _) = SlotCommand::new(duty, cron.promised.at_most_for);
-            let schedule =
-                cron::start(&cron, &timing, &self.node, command).await.map_err(|error| not_run(&error))?;
+            let schedule = cron::start(&cron, &timing, &self.node, command)
+                .await
+                .map_err(|error| schedule_failed(&error))?;
             self.running.insert(cron.holding.name, (definition, schedule));
         }
         self.observed.set_reload_failed(false);

@@ -1,7 +1,8 @@
 //! `fence check`: accept or refuse a token for a resource.
 
-use super::reaper_and_signals;
+use super::{reaper_and_signals, status::named::Composite};
 use crate::{
+    ancestor,
     child::{Child, Keeper, Order, Reaper, Terminal},
     cli::{Common, FenceCheck},
     events::Event,
@@ -15,12 +16,12 @@ use leasehold::store::{Admit, BootClock, Clock, GateGuard, Verb};
 use std::{future::pending, io::IsTerminal, pin::pin, time::Duration};
 use tokio::time::timeout;
 
-/// How long what a command leaves behind may take to follow it.
+/// The grace of processes that the command leaves behind.
 const GRACE: Duration = Duration::from_secs(2);
-/// The same once others may be let through soon.
+/// The grace when the gate is about to be lost.
 const LAST_GRACE: Duration = Duration::from_secs(1);
 /// How long a store may take to open a gate at the end. A slow one, whose gates last longer, gets more.
-const OPEN_WITHIN: Duration = Duration::from_secs(3);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 const REMOVED: &str = "the store has lost the gate (by an eviction, a failover or a deletion)";
 
 pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exit> {
@@ -29,8 +30,8 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
     let exit = match Order::of_words(check.command.iter().cloned()) {
         None => admit(&check, &session).await?,
         Some(order) => {
-            // The same lease goes on in the command.
-            let order = order
+            // The command runs under the same lease.
+            let order = ancestor::pass_on_gate(order, &session, &check.resource, &check.lease, check.token)
                 .inheriting()
                 .with("LEASEHOLD_NAME", check.lease.as_str())
                 .with("LEASEHOLD_FENCE", check.token.to_string())
@@ -39,13 +40,18 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
             behind_gate(&check, &session, &order, &reaper, &mut signals).await
         }
     };
+    if exit == Exit::Usage
+        && let Some(composite) = Composite::find(&check.lease, &session).await
+    {
+        say::note(format_args!("{} is {composite}; give --lease the one that issued the token", check.lease));
+    }
     reaper.settle().await;
     session.finish();
     Ok(exit)
 }
 
-/// Tells a person at a terminal what the program is waiting for, after a while.
-async fn patience(check: &FenceCheck) {
+/// After two seconds, reports the wait to a terminal.
+async fn report_wait(check: &FenceCheck) {
     tokio::time::sleep(Duration::from_secs(2)).await;
     if std::io::stderr().is_terminal() {
         say::note(format_args!(
@@ -63,7 +69,7 @@ async fn admit(check: &FenceCheck, session: &Session) -> Result<Exit, Exit> {
     })
 }
 
-/// Runs the command while nobody else is let through the gate.
+/// Runs the command while holding the gate.
 async fn behind_gate(
     check: &FenceCheck,
     session: &Session,
@@ -71,35 +77,44 @@ async fn behind_gate(
     reaper: &Reaper,
     signals: &mut Signals,
 ) -> Exit {
-    // The queue may be long, and is no failure of the store: it is waited in for as long as nobody says otherwise.
+    // A long queue is no failure of the store, so only `--wait` limits it.
     let too_late = async {
         match check.wait {
             Some(at_most) => tokio::time::sleep(at_most).await,
             None => pending().await,
         }
     };
+    let is_nested = ancestor::entered_gate(session, &check.resource, &check.lease);
     let gate = {
         let gate = async {
-            match check.try_once {
+            match check.try_once || is_nested {
                 true => session.store.try_gate(&check.resource, &check.lease, check.token).await,
                 false => session.store.hold_gate(&check.resource, &check.lease, check.token).await.map(Some),
             }
         };
         tokio::pin!(gate, too_late);
-        let mut patience = pin!(patience(check));
-        let mut is_first = true;
+        let mut report_wait = pin!(report_wait(check));
+        let mut is_unreported = true;
         loop {
             tokio::select! {
                 biased;
                 gate = &mut gate => break gate,
                 signal = signals.next_end() => return Exit::Signalled(signal.as_raw()),
                 () = &mut too_late => break Ok(None),
-                () = &mut patience, if is_first => is_first = false,
+                () = &mut report_wait, if is_unreported => is_unreported = false,
             }
         }
     };
     let guard = match gate {
         Ok(Some(guard)) => guard,
+        Ok(None) if is_nested => {
+            say::note(format_args!(
+                "the gate of resource {} is held by the command that started this one, so this one would wait forever: run the \
+                 inner command without `fence check`",
+                check.resource
+            ));
+            return Exit::NotAcquired(check.conflict_exit_code);
+        }
         Ok(None) => {
             say::note(format_args!("the gate of resource {} is held by another command", check.resource));
             return Exit::NotAcquired(check.conflict_exit_code);
@@ -107,8 +122,8 @@ async fn behind_gate(
         Err(refusal) => return refused(check, session, &refusal),
     };
     let exit = run(order, reaper, signals, &guard, check).await;
-    // The next one waits for it, and this program ends. A store that does not answer opens it by time.
-    let within = OPEN_WITHIN.max(guard.trusted_until().since(BootClock.now()) / 3);
+    // Open the gate before exiting, since others wait for it. If the store does not answer, it expires.
+    let within = OPEN_TIMEOUT.max(guard.trusted_until().since(BootClock.now()) / 3);
     if timeout(within, guard.open_checked()).await == Ok(false) && matches!(exit, Exit::Child(_)) {
         say::note(format_args!(
             "{REMOVED}, so another command may have written to resource {} beside this one",
@@ -129,7 +144,7 @@ async fn run(
     if let Some(signal) = signals.pending_end() {
         return Exit::Signalled(signal.as_raw());
     }
-    // Also if this process is paused.
+    // The guard enforces this deadline even if this process is paused.
     let end = || gate.trusted_until().after(LAST_GRACE);
     let keeper = Keeper::without_term(reaper);
     let mut child = match Child::spawn(&keeper, order.clone(), Terminal::of_this_process(), end).await {
@@ -146,23 +161,23 @@ async fn run(
             return error.into();
         }
     };
-    let is_shut = || gate.is_trusted();
+    let is_held = || gate.is_trusted();
     let lost = async {
         gate.lost().await;
         // Another command may be writing already.
         (if gate.is_removed() { Duration::ZERO } else { LAST_GRACE }, ())
     };
-    let telling = child.keep_trusted(end);
+    let guarding = child.keep_trusted(end);
     let Supervised { ended, why, .. } = tokio::select! {
         biased;
-        supervised = supervise(&mut child, signals, Passing::All, GRACE, is_shut, lost) => supervised,
-        never = telling => match never {},
+        supervised = supervise(&mut child, signals, Passing::All, GRACE, is_held, lost) => supervised,
+        never = guarding => match never {},
     };
     if why.is_none() && child.has_lapsed(ended.status) {
         say::note(format_args!("resource {}: {}", check.resource, Child::LAPSED));
         return Exit::Lost(Exit::LOST);
     }
-    if why.is_none() && is_shut() {
+    if why.is_none() && is_held() {
         return Exit::Child(ended.status);
     }
     let cause = match gate.is_removed() {

@@ -2,11 +2,15 @@
 
 use super::{
     duty, reaper_and_signals,
-    run::not_held,
-    scheduled::{Ended, REAPING, SlotCommand, held, keeps_promises, not_run},
+    run::hold_failed,
+    scheduled::{
+        CommandEnd, REAP_TIMEOUT, SlotCommand, ledger_of, require_shared_store, schedule_failed,
+        with_lease_options,
+    },
     timing,
 };
 use crate::{
+    ancestor,
     child::Order,
     cli::{Common, Holding, Losing, Output, Slot},
     exit::Exit,
@@ -24,9 +28,8 @@ use leasehold::{
 use std::{ffi::OsString, time::Duration};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// How long a store is waited for that cannot be reached when the slot is due. Nobody makes up for a slot for which no
-/// host reached the store.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long to wait for an unreachable store. A slot is lost if no host reaches the store.
+const STORE_WAIT: Duration = Duration::from_secs(60);
 
 pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Result<Exit, Exit> {
     slot.promised.unused().into_iter().for_each(say::note);
@@ -40,12 +43,12 @@ pub(super) async fn slot(slot: Slot, common: Common, observed: &Observed) -> Res
         command: &slot.command,
         at_most_for: slot.promised.at_most_for,
         lost: &slot.lost,
-        patience: PATIENCE,
+        is_manual: false,
         output: slot.output,
         order: None,
     };
     let (outcome, exits) = perform(once, common, observed, run).await?;
-    Ok(concluded(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
+    Ok(exit_status(&slot, outcome, exits.last().copied().unwrap_or(Exit::Done)))
 }
 
 /// A process that runs some slots, and exits.
@@ -54,8 +57,8 @@ pub(super) struct Once<'a> {
     pub(super) command: &'a [OsString],
     pub(super) at_most_for: Option<Duration>,
     pub(super) lost: &'a Losing,
-    /// How long a store is waited for that cannot be reached.
-    pub(super) patience: Duration,
+    /// A manual run needs an existing schedule, and does not wait for the store.
+    pub(super) is_manual: bool,
     pub(super) output: Output,
     /// Replaces `command`, for a job of a crontab.
     pub(super) order: Option<Order>,
@@ -70,14 +73,25 @@ pub(super) async fn perform<T>(
 ) -> Result<(T, Vec<Exit>), Exit> {
     let timing = timing(slot.holding)?;
     let (reaper, mut signals) = reaper_and_signals()?;
-    let session = Session::wait_for(common, Some(slot.patience), &mut signals).await?;
-    keeps_promises(&session)?;
+    let session = match slot.is_manual {
+        false => Session::wait_for(common, Some(STORE_WAIT), &mut signals).await?,
+        true => tokio::select! {
+            opened = Session::open(common) => opened?,
+            signal = signals.next_end() => return Err(Exit::Signalled(signal.as_raw())),
+        },
+    };
+    let name = &slot.holding.name;
+    if slot.is_manual {
+        ledger_of(&session, name).await?;
+    }
+    require_shared_store(&session)?;
+    ancestor::refuse_deadlock(&session, [name.clone()], Exit::NOT_ACQUIRED).await?;
     let node = session.node(observed).await?;
     let words = slot.command.to_vec();
     let mut duty = duty(slot.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
     duty.output = slot.output;
-    duty.command = slot.order.unwrap_or(duty.command);
-    let within = duty.grace + REAPING;
+    duty.command = slot.order.map_or(duty.command, ancestor::pass_on);
+    let within = duty.grace + REAP_TIMEOUT;
     let (command, mut ends) = SlotCommand::new(duty, slot.at_most_for);
 
     let mut exits = Vec::new();
@@ -87,7 +101,7 @@ pub(super) async fn perform<T>(
         decided = &mut running => Ok(decided),
         exit = until_asked_to_end(&mut signals, &mut ends, &command, &mut exits) => Err(exit),
     };
-    // What is running ends with the node, and is told to the ledger.
+    // Shutting the node down ends the command, and records its outcome in the ledger.
     let ending = async {
         if decided.is_err() {
             let _ = running.await;
@@ -96,7 +110,7 @@ pub(super) async fn perform<T>(
     tokio::join!(session.shut_down(&node, within), ending);
     reaper.settle().await;
     while let Ok(ended) = ends.try_recv() {
-        if let Ended::With(exit) = ended {
+        if let CommandEnd::Exited(exit) = ended {
             exits.push(exit);
         }
     }
@@ -104,9 +118,9 @@ pub(super) async fn perform<T>(
     match decided? {
         Ok(output) => Ok((output, exits)),
         Err(ScheduleError::Hold(error) | ScheduleError::Incomplete { error, .. }) => {
-            Err(not_held(&error, Exit::NOT_ACQUIRED, Exit::Lost(slot.lost.lost_exit_code)))
+            Err(hold_failed(&error, Exit::NOT_ACQUIRED, Exit::Lost(slot.lost.lost_exit_code)))
         }
-        Err(error) => Err(not_run(&error)),
+        Err(error) => Err(schedule_failed(&error)),
     }
 }
 
@@ -116,15 +130,18 @@ async fn run<P: Promise<Done = ()>>(
     timing: &Timing,
     command: SlotCommand,
 ) -> Result<Option<SlotOutcome>, ScheduleError> {
-    let schedule = slot.wait.into_iter().fold(held(schedule, &slot.holding, timing), ScheduleBuilder::wait);
-    let schedule = slot.promised.retry_pause.into_iter().fold(schedule, ScheduleBuilder::retry_pause);
+    let schedule = slot
+        .wait
+        .into_iter()
+        .fold(with_lease_options(schedule, &slot.holding, timing), ScheduleBuilder::wait);
+    let schedule = command.configure(schedule, &slot.holding.name, &slot.promised);
     schedule.run_slot(slot.at, move |run| command.clone().run(run)).await
 }
 
-/// Waits for a reason to end before the slot is decided, and keeps the status of each try.
+/// Waits for a reason to exit before the slot is decided, and collects the status of each attempt.
 async fn until_asked_to_end(
     signals: &mut Signals,
-    ends: &mut UnboundedReceiver<Ended>,
+    ends: &mut UnboundedReceiver<CommandEnd>,
     command: &SlotCommand,
     exits: &mut Vec<Exit>,
 ) -> Exit {
@@ -132,16 +149,16 @@ async fn until_asked_to_end(
         tokio::select! {
             biased;
             Some(ended) = ends.recv() => match ended {
-                Ended::With(exit) => exits.push(exit),
-                Ended::Hopeless(exit) => return exit,
-                Ended::Signalled(signal) => return Exit::Signalled(signal.as_raw()),
+                CommandEnd::Exited(exit) => exits.push(exit),
+                CommandEnd::CannotStart(exit) => return exit,
+                CommandEnd::Signalled(signal) => return Exit::Signalled(signal.as_raw()),
             },
             signal = signals.next_end_beside(|| command.is_running()) => return Exit::Signalled(signal.as_raw()),
         }
     }
 }
 
-fn concluded(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
+fn exit_status(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
     let (name, at) = (&slot.holding.name, slot.at);
     match outcome {
         None => {
@@ -157,7 +174,7 @@ fn concluded(slot: &Slot, outcome: Option<SlotOutcome>, last: Exit) -> Exit {
             Exit::Done
         }
         Some(SlotOutcome::Failed(why)) if last == Exit::Done => {
-            // No status of the command tells it: it was ended.
+            // The command was ended by leasehold, so it has no status of its own.
             say::note(format_args!("slot {at} of schedule {name} has failed: {why}"));
             Exit::Child(crate::child::ChildStatus::Exited(1))
         }
