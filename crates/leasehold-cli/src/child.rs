@@ -1,16 +1,16 @@
-//! A command in a process group of its own, tied to this process, and ended as a whole.
+//! Runs a command in its own process group, which cannot outlive this process and is ended as a whole.
 //!
-//! * [`Order`]: what to run. [`Reaper`]: starts and reaps. [`Keeper`]: does what blocks. [`Terminal`]: who may read and
-//!   gets Ctrl-C.
-//! * [`Child::event`] tells that the command ended or stopped; what then happens is the caller's choice, for it knows
-//!   whether the lease still stands.
+//! * [`Order`] says what to run. [`Reaper`] starts and reaps processes. [`Keeper`] runs blocking calls. [`Terminal`]
+//!   decides which group is in the foreground.
+//! * [`Child::event`] reports that the command has exited or stopped. The caller decides what follows, because it knows
+//!   whether the lease is still held.
 //! * [`Child::end`] returns when *nothing* of the group is left. Only then may the lease be released.
-//! * If this process itself is killed, so is the command, by the kernel, and its group, by the [`Guard`]. If it is paused
-//!   past the end of trust, so is the group: see [`Child::keep_trusted`].
-//! * Dropping a `Child` kills the group at once, without waiting: the end of trust in a lease.
+//! * If this process is killed, the kernel kills the command, and the [`Guard`] kills its group. The guard also does so if
+//!   this process is paused past the lease's deadline: see [`Child::keep_trusted`].
+//! * Dropping a `Child` kills the group at once, without waiting. That happens when the lease is lost.
 //!
-//! What this does not reach: a process that leaves the group on purpose (`setsid`, a daemon, an interactive shell's
-//! jobs) and what runs on other hosts.
+//! This does not cover processes that leave the group on purpose (`setsid`, a daemon, the jobs of an interactive shell), or
+//! that run on other hosts.
 
 mod account;
 mod cause;
@@ -30,7 +30,7 @@ mod trust;
 
 pub use account::Account;
 pub(crate) use cause::{locate, shown};
-pub use ending::Ended;
+pub use ending::GroupEnd;
 pub use guard::Guard;
 pub use keeper::Keeper;
 pub use order::{Order, Variables};
@@ -44,22 +44,22 @@ pub use terminal::Terminal;
 use group::Group;
 use guard::Guarded;
 use output::Relay;
-use reaper::Life;
+use reaper::ProcessState;
 use rustix::process::Signal;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::timeout};
 
-/// How long a dropped child is waited for at most: what a kernel under load may need to end a large process.
-const DEATH_THROES: Duration = Duration::from_millis(500);
+/// The longest wait for a dropped child. A loaded kernel may need this long to end a large process.
+const KILL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long a command has to stop when it is asked to, before it is looked at.
-const PAUSE: Duration = Duration::from_millis(100);
+/// How long a command has to stop after TSTP, before we check whether it is stuck.
+const STOP_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A running command and its group.
 #[derive(Debug)]
 pub struct Child {
     group: Arc<Group>,
-    life: watch::Receiver<Life>,
+    state: watch::Receiver<ProcessState>,
     keeper: Keeper,
     terminal: Option<Terminal>,
     /// Ends the group if we are killed or paused.
@@ -68,7 +68,7 @@ pub struct Child {
     relay: Option<Relay>,
     /// The stops that were reported.
     stops_seen: u64,
-    /// The INTs that were passed on; the second one is a KILL.
+    /// The number of INTs so far. The second one becomes KILL.
     interrupts: u32,
     /// Whether a TSTP was passed on since the command was last continued.
     pause_asked: bool,
@@ -77,32 +77,32 @@ pub struct Child {
 /// What happened to a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildEvent {
-    /// It ended. Others of its group may still run: [`Child::end`] them.
+    /// It has exited. Other members of its group may still run, until [`Child::end`].
     Exited(ChildStatus),
     /// A signal, by number, stopped it. See [`Child::suspend`].
     Stopped(i32),
 }
 
 impl Child {
-    /// Waits for what happens next. Cancel safe. After [`ChildEvent::Exited`] it says the same again.
+    /// Waits for the next event. Cancel safe. [`ChildEvent::Exited`] is returned again by each later call.
     pub async fn event(&mut self) -> ChildEvent {
         loop {
-            let life = *self.life.borrow_and_update();
-            if let Some(status) = life.ended {
+            let state = *self.state.borrow_and_update();
+            if let Some(status) = state.ended {
                 return ChildEvent::Exited(status);
             }
-            if let Some(signal) = life.stopped.filter(|_| life.stops != self.stops_seen) {
-                self.stops_seen = life.stops;
+            if let Some(signal) = state.stopped.filter(|_| state.stops != self.stops_seen) {
+                self.stops_seen = state.stops;
                 if !self.continued_at_once(signal) {
                     return ChildEvent::Stopped(signal);
                 }
             }
-            let patience = if self.pause_asked { PAUSE } else { Duration::MAX };
-            match timeout(patience, self.life.changed()).await {
+            let patience = if self.pause_asked { STOP_TIMEOUT } else { Duration::MAX };
+            match timeout(patience, self.state.changed()).await {
                 Ok(Ok(())) => {}
-                // The reaper keeps the sender until the end was told: it is gone only with the whole program.
+                // The reaper drops the sender early only when the whole program ends.
                 Ok(Err(_)) => std::future::pending().await,
-                Err(_) => self.insist_on_pause().await,
+                Err(_) => self.repeat_pause().await,
             }
         }
     }
@@ -119,15 +119,15 @@ impl Child {
         self.terminal.as_ref().is_some_and(Terminal::was_lent)
     }
 
-    /// Counts an INT that was answered otherwise than by passing it on: the next one is a KILL all the same.
+    /// Counts an INT that was handled without passing it on, so that the next one becomes KILL.
     pub const fn note_interrupt(&mut self) {
         self.interrupts += 1;
     }
 
-    /// Passes a signal on to the group. The second INT becomes a KILL: who presses Ctrl-C twice has lost patience.
+    /// Passes a signal on to the group. The second INT becomes KILL, so that pressing Ctrl-C twice ends any command.
     ///
-    /// What asks for an end also continues a stopped group, which could not hear it otherwise. CONT is not passed on,
-    /// as only the caller knows whether the command may go on: see [`Self::resume`].
+    /// A signal that asks to end also continues a stopped group, which could not handle it otherwise. CONT is not passed
+    /// on, because only the caller knows whether the command may go on: see [`Self::resume`].
     pub fn pass(&mut self, signal: Signal) {
         match signal {
             Signal::CONT => {}
@@ -147,22 +147,22 @@ impl Child {
 }
 
 impl Drop for Child {
-    /// The worker must not outlive the trust in its lease (I4, I5): whoever drops a child has stopped to wait for it.
+    /// Kills the group, because the worker must not outlive its lease (I4, I5).
     ///
-    /// The keeper waits until the kernel has done what it was told, and the release of the lease waits for the keeper (I6).
+    /// The keeper waits until the group is gone, and the release of the lease waits for the keeper (I6).
     fn drop(&mut self) {
         self.group.signal(Signal::KILL);
         let (group, guard, reaper) = (self.group.clone(), self.guard.clone(), self.keeper.reaper.clone());
         let terminal = self.terminal.take().filter(|_| !group.is_gone());
         self.keeper.post(move || {
-            reaper.bury(&group, DEATH_THROES);
+            reaper.reap_killed(&group, KILL_TIMEOUT);
             if let Some(terminal) = terminal {
                 terminal.take_back();
                 terminal.restore_modes();
             }
-            // What cannot be killed stays guarded until this process ends, and is then killed once more.
+            // A group that cannot be killed keeps its guard, which tries again when this process ends.
             if group.is_gone() {
-                guard.stand_down();
+                guard.dismiss();
             }
         });
     }

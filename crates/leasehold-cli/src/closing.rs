@@ -1,40 +1,42 @@
-//! The end of a node under which nothing runs any more.
+//! Shuts down a node that runs no more work.
 //!
-//! It gives back what a request whose answer was lost may have got, and repeats a release that was not confirmed: worth some
-//! seconds of everybody's time, for others wait up to a ttl without. Not worth it at a store that says nothing at all.
+//! The shutdown releases leases that an unanswered request may have acquired, and repeats unconfirmed releases. That is
+//! worth some seconds, because other replicas would wait for up to a ttl. It is cut short if the store does not answer at
+//! all.
 
 use leasehold::{LeaseName, Node, SharedStore, store::Retry};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// How long the library may take to undo and release when nothing of ours runs any more.
+/// How long the node may take for those releases.
 pub(crate) const WITHIN: Duration = Duration::from_secs(3);
-/// A store that has said nothing for so long is not waited for. Longer than a search for what a request may have got.
-const SILENCE: Duration = Duration::from_millis(500);
-/// Between two questions. An end in order takes less, and asks none.
-const PAUSE: Duration = Duration::from_millis(100);
+/// A store that is silent for this long is not waited for. It is longer than the search for the result of an unanswered
+/// request.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The pause before each probe. A normal shutdown is over before the first.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Lets the node end in order, for as long as its store answers. A store that was slow to open gets more time.
+/// Shuts the node down, for as long as its store answers. A store that was slow to open gets more time.
 pub(crate) async fn close(node: &Node, name: &LeaseName, opened_in: Duration) {
     let extra = if opened_in > WITHIN { node.store().time_limit() } else { Duration::ZERO };
     tokio::select! {
         biased;
         _ = node.shutdown(WITHIN + extra) => {}
-        () = silence(node.store(), name, SILENCE + extra / 3) => {}
+        () = wait_for_silence(node.store(), name, SILENCE_TIMEOUT + extra / 3) => {}
     }
 }
 
-/// Ends when the store has answered nothing for a while.
-async fn silence(store: &SharedStore, name: &LeaseName, patience: Duration) {
-    let mut heard = Instant::now();
+/// Completes when the store has not answered for `patience`.
+async fn wait_for_silence(store: &SharedStore, name: &LeaseName, patience: Duration) {
+    let mut last_answer = Instant::now();
     loop {
-        sleep(PAUSE).await;
-        let enough = heard + patience;
-        match timeout_at(enough, store.inspect(name)).await {
-            Ok(Ok(_)) => heard = Instant::now(),
-            // It is there, and says that it will not.
-            Ok(Err(error)) if error.retry() != Retry::Soon => heard = Instant::now(),
-            Ok(Err(_)) if Instant::now() < enough => {}
+        sleep(PROBE_INTERVAL).await;
+        let deadline = last_answer + patience;
+        match timeout_at(deadline, store.inspect(name)).await {
+            Ok(Ok(_)) => last_answer = Instant::now(),
+            // A refusal is an answer too.
+            Ok(Err(error)) if error.retry() != Retry::Soon => last_answer = Instant::now(),
+            Ok(Err(_)) if Instant::now() < deadline => {}
             _ => return,
         }
     }
@@ -57,7 +59,9 @@ mod tests {
         }
         let (store, name): (SharedStore, _) = (store, LeaseName::new("job").unwrap());
         let begun = Instant::now();
-        let ended = tokio::time::timeout(Duration::from_secs(60), silence(&store, &name, SILENCE)).await;
+        let ended =
+            tokio::time::timeout(Duration::from_secs(60), wait_for_silence(&store, &name, SILENCE_TIMEOUT))
+                .await;
         ended.ok().map(|()| begun.elapsed())
     }
 
@@ -67,7 +71,7 @@ mod tests {
         assert_eq!(ends_after(Some(Fault::Error(StoreErrorKind::Denied))).await, None);
         for silent in [Fault::Hang, Fault::Error(StoreErrorKind::Unreachable)] {
             let after = ends_after(Some(silent)).await.unwrap();
-            assert!(after >= SILENCE && after < SILENCE + PAUSE * 2, "{after:?}");
+            assert!(after >= SILENCE_TIMEOUT && after < SILENCE_TIMEOUT + PROBE_INTERVAL * 2, "{after:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The command under a term of a lease: what `run` and `elect` have in common.
+//! Runs a command during one term of a lease, for all verbs that do so.
 
 mod health;
 
@@ -23,19 +23,19 @@ use std::{
     time::Duration,
 };
 
-/// What is to be done under a lease, and how.
+/// A command, and how it is run under a lease.
 #[derive(Debug, Clone)]
 pub(crate) struct Duty {
     pub(crate) command: Order,
     /// The store, for the command's environment.
     pub(crate) url: String,
     pub(crate) grace: Duration,
-    /// What says whether the command is well.
+    /// The health check of the command.
     pub(crate) health_cmd: Option<Order>,
     pub(crate) health_every: Duration,
     /// The longest that the command may take.
     pub(crate) at_most_for: Option<Duration>,
-    /// Whether it is the job of a schedule. Those come from cron, which lets background work live.
+    /// Whether it is the job of a schedule. Such jobs often come from cron, which leaves background processes alone.
     pub(crate) is_slot: bool,
     /// Its shard, and the number of shards.
     pub(crate) shard: Option<(u32, u32)>,
@@ -53,29 +53,29 @@ pub(crate) enum Done {
     /// The command exited by itself.
     Exited {
         status: ChildStatus,
-        /// Whether a signal to us, or Ctrl-C at its terminal, is what ended it.
+        /// Whether it was ended by a signal that we passed on, or by Ctrl-C at its terminal.
         on_request: bool,
     },
-    /// We ended it, since the lease is to be given up.
+    /// We ended it, because the lease is being given up.
     Ended(ChildStatus),
-    /// We ended it, since it was not well or took too long: why, for people.
+    /// We ended it, because its health check failed or it took too long. The text says which.
     GaveUp(String),
-    /// Its guard killed it while we were paused, though the lease still stands; that was said.
+    /// Its guard killed it while we were paused, although the lease is still held. This has been reported.
     Lapsed,
-    /// It could not be started; why was said.
+    /// It could not be started. The cause has been reported.
     NotStarted(Exit),
     /// We were asked to end before it was started.
     Signalled(Signal),
 }
 
 /// Why a command was ended.
-enum Why {
+enum StopReason {
     Quiesce,
     GaveUp(String),
 }
 
 impl Duty {
-    /// The same for a slot of a schedule, which the command finds in its environment.
+    /// This duty for a slot of a schedule, which the command finds in its environment.
     pub(crate) fn of_slot(mut self, run: &leasehold::schedule::Run) -> Self {
         self.is_slot = true;
         let schedule = run.id().schedule;
@@ -103,7 +103,7 @@ impl Duty {
         self
     }
 
-    /// The same for one of `count` shards. Many such commands run at once, so none gets our input or terminal.
+    /// This duty for one of `count` shards. Many such commands run at once, so none gets our input or terminal.
     pub(crate) fn of_shard(self, shard: u32, count: u32) -> Self {
         Self { shard: Some((shard, count)), command: self.command.with_input(""), ..self }
     }
@@ -128,7 +128,7 @@ impl Duty {
         let start = async {
             let keeper = Keeper::of_term(term, &self.reaper);
             let notes = self.open_notes(term, &keeper).await;
-            let mut command = self.under(term, notes.as_ref(), self.command.clone());
+            let mut command = self.with_term_variables(term, notes.as_ref(), self.command.clone());
             if let Some(notes) = &notes {
                 command = command.with_scratch(notes.directory());
             }
@@ -143,7 +143,7 @@ impl Duty {
             Ok(None) => {
                 span.not_started();
                 self.not_started(term);
-                return lost().await;
+                return wait_to_be_dropped().await;
             }
             Err(error) => {
                 span.not_started();
@@ -155,20 +155,20 @@ impl Duty {
         let may_go_on = || term.check().is_ok();
         let must_end = async {
             tokio::select! {
-                within = term.quiescing() => (share(self.grace, within), Why::Quiesce),
+                within = term.quiescing() => (usable_grace(self.grace, within), StopReason::Quiesce),
                 failure = self.watch_health(term) => self.give_up(term, "health-cmd", failure.to_string()),
-                most = too_long(self.at_most_for) => {
+                most = time_limit(self.at_most_for) => {
                     let most = humantime::format_duration(most);
                     self.give_up(term, "at-most-for", format!("the command took longer than {most}"))
                 }
             }
         };
-        // Beside all of the care, and so until nothing of the command is left.
-        let telling = child.keep_trusted(move || trust.trusted_until());
+        // The guard needs new deadlines until the whole group is gone.
+        let sending_deadlines = child.keep_trusted(move || trust.trusted_until());
         let Supervised { ended, why, passed, left_some } = tokio::select! {
             biased;
             supervised = supervise(&mut child, signals, self.passing, self.grace, may_go_on, must_end) => supervised,
-            never = telling => match never {},
+            never = sending_deadlines => match never {},
         };
         span.ended(ended.status);
         if left_some && self.is_slot {
@@ -187,20 +187,19 @@ impl Duty {
             notes.hand_on(term).await;
         }
         if term.check().is_err() {
-            // The lease was lost, however the command ended: it may have been its guard that ended it, while we were
-            // paused.
-            return lost().await;
+            // The lease was lost, so the status means nothing: the guard may have killed the command while we were paused.
+            return wait_to_be_dropped().await;
         }
         match why {
             _ if has_lapsed => {
                 say::note(format_args!("lease {}: {}", term.name(), Child::LAPSED));
                 Done::Lapsed
             }
-            Some(Why::GaveUp(why)) => Done::GaveUp(why),
-            Some(Why::Quiesce) => Done::Ended(ended.status),
+            Some(StopReason::GaveUp(why)) => Done::GaveUp(why),
+            Some(StopReason::Quiesce) => Done::Ended(ended.status),
             None => Done::Exited {
                 status: ended.status,
-                on_request: by_request(ended.status, passed, child.had_terminal()),
+                on_request: was_requested(ended.status, passed, child.had_terminal()),
             },
         }
     }
@@ -226,15 +225,15 @@ impl Duty {
         term.pass_on();
     }
 
-    fn give_up(&self, term: &Term, by: &str, reason: String) -> (Duration, Why) {
+    fn give_up(&self, term: &Term, by: &str, reason: String) -> (Duration, StopReason) {
         say::note(format_args!("lease {}: {reason}; giving up the lease", term.name()));
         let event = Event::Quiescing { by: by.to_owned(), reason: reason.clone() };
         self.events.put(term.name(), Some(term.fence()), &event);
-        (self.grace, Why::GaveUp(reason))
+        (self.grace, StopReason::GaveUp(reason))
     }
 
-    /// An order with the environment of the term.
-    fn under(&self, term: &Term, notes: Option<&Notes>, order: Order) -> Order {
+    /// Adds the variables of the term to an order.
+    fn with_term_variables(&self, term: &Term, notes: Option<&Notes>, order: Order) -> Order {
         // The address may have a password, which is not for other users.
         let order =
             if order.other_user().is_none() { order.with("LEASEHOLD_STORE", &*self.url) } else { order };
@@ -250,7 +249,7 @@ impl Duty {
             }
             None => order,
         };
-        // What it traces belongs to its term. Without one of ours, that of whoever started us stays.
+        // The command's spans belong to the trace of its term. If the term has none, the inherited one stays.
         let order = match term.trace().traceparent() {
             Some(trace) => order
                 .with("TRACEPARENT", trace)
@@ -270,13 +269,13 @@ impl Duty {
     }
 }
 
-/// Whoever holds the term finds that its lease is lost, too, and drops us.
-async fn lost<T>() -> T {
+/// Never completes. The holder of the term notices the loss too, and drops this future.
+async fn wait_to_be_dropped<T>() -> T {
     std::future::pending().await
 }
 
-/// Ends when a command has taken as long as it may.
-async fn too_long(at_most_for: Option<Duration>) -> Duration {
+/// Completes when a command has reached its time limit.
+async fn time_limit(at_most_for: Option<Duration>) -> Duration {
     match at_most_for {
         Some(most) => {
             tokio::time::sleep(most).await;
@@ -286,14 +285,13 @@ async fn too_long(at_most_for: Option<Duration>) -> Duration {
     }
 }
 
-/// How much of the time in which a duty must end is the command's: a tenth is kept for KILL and for reaping, so that
-/// nothing is left when the time is over (I6).
-fn share(grace: Duration, within: Duration) -> Duration {
+/// The grace that fits into `within`. A tenth is kept for KILL and for reaping, so that the group is gone in time (I6).
+fn usable_grace(grace: Duration, within: Duration) -> Duration {
     grace.min(within.saturating_sub(within / 10))
 }
 
-/// Whether the signal that ended a command is one that somebody sent to it through us, or from its terminal.
-fn by_request(status: ChildStatus, passed: Option<Signal>, had_terminal: bool) -> bool {
+/// Whether the command was ended by a signal that we passed on, or that came from its terminal.
+fn was_requested(status: ChildStatus, passed: Option<Signal>, had_terminal: bool) -> bool {
     let ChildStatus::Signalled(number) = status else { return false };
     let from_terminal = [Signal::INT, Signal::QUIT, Signal::HUP].map(Signal::as_raw).contains(&number);
     passed.is_some_and(|signal| signal.as_raw() == number) || (had_terminal && from_terminal)

@@ -1,5 +1,4 @@
-//! What a collector is told of this run: one trace, and metrics. Without `--otlp` and `--metrics` there is none of it: no
-//! provider, no thread.
+//! The traces and metrics of the program. Without `--otlp` and `--metrics`, no provider and no thread is started.
 
 use crate::{
     child::{self, ChildStatus},
@@ -20,7 +19,7 @@ use leasehold_otel::{
 use std::{env, ffi::OsStr, time::Duration, time::SystemTime};
 
 /// How long the end of the program may wait for a collector. Leases are released by then.
-const FLUSH_WITHIN: Duration = Duration::from_secs(2);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Each of these starts telemetry.
 const ENDPOINTS: [&str; 3] = [
@@ -34,7 +33,7 @@ const ENDPOINTS: [&str; 3] = [
 pub struct Observed(Option<Telemetry>);
 
 impl Observed {
-    /// Begins, if anybody wants to know. What is wrong has been said.
+    /// Starts telemetry, if it is configured. An error has been reported.
     ///
     /// # Errors
     /// [`Exit::Usage`]: nothing was started.
@@ -70,7 +69,7 @@ impl Observed {
         self.0.as_ref()
     }
 
-    /// Has a node tell what happens at it.
+    /// Exports the events and measurements of a node.
     pub(crate) fn observe(&self, node: NodeBuilder) -> NodeBuilder {
         match &self.0 {
             Some(telemetry) => telemetry.observe(node),
@@ -90,12 +89,12 @@ impl Observed {
         Commands(self.0.as_ref().and_then(Telemetry::tracer).cloned())
     }
 
-    /// Begins the span of the whole run, below the one that `TRACEPARENT` names; until its end, all that is done on this
-    /// thread belongs to it. `None`: it only belongs to that other one, for a run without a foreseeable end has no span.
+    /// Begins the span of the whole run, as a child of `TRACEPARENT`, and makes it current on this thread. With `None`,
+    /// only the parent is made current: a run without a foreseeable end has no span.
     pub(crate) fn run(&self, verb: Option<&'static str>) -> Root {
         let [parent, state] = ["TRACEPARENT", "TRACESTATE"].map(|name| env::var(name).unwrap_or_default());
-        let asked = TraceContext::parse(&parent).with_tracestate(&state);
-        let mut context = below(&asked);
+        let inherited = TraceContext::parse(&parent).with_tracestate(&state);
+        let mut context = parent_context(&inherited);
         let tracer = self.0.as_ref().and_then(Telemetry::tracer);
         if let (Some(verb), Some(tracer)) = (verb, tracer) {
             let span = tracer.span_builder(verb).start_with_context(tracer, &context);
@@ -104,10 +103,10 @@ impl Observed {
         Root { has_span: verb.is_some() && tracer.is_some(), _attached: context.clone().attach(), context }
     }
 
-    /// Waits until the collector has everything, but not for long.
+    /// Flushes, for at most 2 s.
     pub(crate) fn finish(self) {
         if let Some(telemetry) = self.0
-            && let Err(error) = telemetry.shutdown_blocking(FLUSH_WITHIN)
+            && let Err(error) = telemetry.shutdown_blocking(FLUSH_TIMEOUT)
         {
             tracing::info!(%error, "telemetry is incomplete");
         }
@@ -128,7 +127,7 @@ impl Root {
         }
         let span = self.context.span();
         span.set_attribute(KeyValue::new("process.exit.code", i64::from(exit.code())));
-        if let Some(kind) = fault(exit) {
+        if let Some(kind) = error_type(exit) {
             span.set_attribute(KeyValue::new("error.type", kind));
             span.set_status(Status::error(kind));
         }
@@ -136,9 +135,8 @@ impl Root {
     }
 }
 
-/// What went wrong with the run itself. That another replica holds the lease is nothing wrong; how a command ended stands in
-/// its own span.
-const fn fault(exit: Exit) -> Option<&'static str> {
+/// The error of the run itself. A lease that another replica holds is no error, and a command's status is in its own span.
+const fn error_type(exit: Exit) -> Option<&'static str> {
     match exit {
         Exit::Unreachable | Exit::Unknown => Some("store-unreachable"),
         Exit::Internal => Some("internal"),
@@ -149,7 +147,7 @@ const fn fault(exit: Exit) -> Option<&'static str> {
     }
 }
 
-/// The trace in which this program does what it does, for a message that asks somebody else to do more.
+/// The current trace, for a request to another replica.
 pub(crate) fn here() -> TraceContext {
     trace_of(Context::current().span().span_context())
 }
@@ -159,36 +157,36 @@ pub(crate) fn here() -> TraceContext {
 pub(crate) struct Commands(Option<SdkTracer>);
 
 impl Commands {
-    /// Notes the beginning of a command.
+    /// Records the start of a command.
     pub(crate) fn begin(&self, program: &OsStr, term: &Term) -> Command {
-        let noted = self.0.clone().map(|tracer| Noted {
+        let pending = self.0.clone().map(|tracer| PendingSpan {
             tracer,
             began: now(),
-            // Not its arguments: they are the command's own, and may be secret.
+            // The arguments are left out, because they may be secret.
             program: child::shown(program).rsplit('/').next().unwrap_or_default().to_owned(),
             term: term.clone(),
         });
-        Command { noted, end: End::Killed }
+        Command { pending, end: Outcome::Killed }
     }
 }
 
-/// A command that runs. Its span is made at its end, with the time at which it began: one that was open for as long as a term
-/// would be lost with its process, and what the command itself traces would hang in the air.
+/// A running command. Its span is created at its end, with the earlier start time, because a span that stayed open for a
+/// whole term would be lost in a crash, and orphan the command's own spans.
 pub(crate) struct Command {
-    noted: Option<Noted>,
-    end: End,
+    pending: Option<PendingSpan>,
+    end: Outcome,
 }
 
 /// How a command ended.
 #[derive(Clone, Copy)]
-enum End {
-    /// It was not waited for: its lease was over.
+enum Outcome {
+    /// It was killed, because its lease was lost.
     Killed,
     NotStarted,
     Exited(ChildStatus),
 }
 
-struct Noted {
+struct PendingSpan {
     tracer: SdkTracer,
     began: SystemTime,
     program: String,
@@ -197,42 +195,42 @@ struct Noted {
 
 impl Command {
     pub(crate) const fn ended(&mut self, status: ChildStatus) {
-        self.end = End::Exited(status);
+        self.end = Outcome::Exited(status);
     }
 
     pub(crate) const fn not_started(&mut self) {
-        self.end = End::NotStarted;
+        self.end = Outcome::NotStarted;
     }
 }
 
 impl Drop for Command {
     fn drop(&mut self) {
-        let Some(Noted { tracer, began, program, term }) = self.noted.take() else { return };
+        let Some(PendingSpan { tracer, began, program, term }) = self.pending.take() else { return };
         let mut attributes = vec![
             KeyValue::new("lease", term.name().to_string()),
             KeyValue::new("fence", i64::try_from(term.fence().get()).unwrap_or(i64::MAX)),
             KeyValue::new("process.executable.name", program),
         ];
-        let fault = match self.end {
-            End::Exited(status) => {
+        let error_type = match self.end {
+            Outcome::Exited(status) => {
                 attributes.push(KeyValue::new("process.exit.code", i64::from(status.code())));
                 (status.code() != 0).then(|| status.code().to_string())
             }
-            End::Killed => Some("killed".to_owned()),
-            End::NotStarted => Some("not-started".to_owned()),
+            Outcome::Killed => Some("killed".to_owned()),
+            Outcome::NotStarted => Some("not-started".to_owned()),
         };
-        attributes.extend(fault.clone().map(|kind| KeyValue::new("error.type", kind)));
+        attributes.extend(error_type.clone().map(|kind| KeyValue::new("error.type", kind)));
         let builder = tracer.span_builder("command").with_start_time(began).with_attributes(attributes);
-        let mut span = builder.start_with_context(&tracer, &below(term.trace()));
-        if let Some(kind) = fault {
+        let mut span = builder.start_with_context(&tracer, &parent_context(term.trace()));
+        if let Some(kind) = error_type {
             span.set_status(Status::error(kind));
         }
         span.end();
     }
 }
 
-/// Below a span of elsewhere, if there is one; else below what surrounds us.
-fn below(trace: &TraceContext) -> Context {
+/// The context of a remote parent span, if there is one; otherwise the current context.
+fn parent_context(trace: &TraceContext) -> Context {
     let context: SpanContext = context_of(trace);
     if context.is_valid() { Context::new().with_remote_span_context(context) } else { Context::current() }
 }

@@ -1,4 +1,4 @@
-//! The signals that concern a command under a lease.
+//! The signals that the program handles while it runs a command.
 
 use crate::child::Terminal;
 use nix::sys::signal::{SigSet, Signal as NixSignal};
@@ -12,8 +12,8 @@ use std::{
 };
 use tokio::signal::unix::{self, SignalKind};
 
-/// Those that go on to the command's group.
-const CONCERNED: [Signal; 9] = [
+/// The signals that can be passed on to the command's group.
+const HANDLED: [Signal; 9] = [
     Signal::INT,
     Signal::TERM,
     Signal::HUP,
@@ -25,10 +25,10 @@ const CONCERNED: [Signal; 9] = [
     Signal::CONT,
 ];
 
-/// Makes this process fit to look after a command. Called first on the main thread, before there are others.
+/// Blocks TTOU. It must be called on the main thread, before other threads exist.
 ///
-/// A background process that writes to a terminal, or gives it to somebody, is stopped by TTOU on some terminals; while
-/// the command is in the foreground, the background process is us, and a wrapper that is stopped renews nothing.
+/// TTOU stops a background process that writes to its terminal or changes the foreground group. We are in the background
+/// while the command has the terminal, and a stopped wrapper renews no lease.
 pub fn prepare() {
     let mut ttou = SigSet::empty();
     ttou.add(NixSignal::SIGTTOU);
@@ -36,11 +36,10 @@ pub fn prepare() {
     ttou.thread_block().ok();
 }
 
-/// A listener to the signals that concern a command. Several may listen; each hears each signal, though two of one
-/// kind in quick succession may become one, as signals do.
+/// A listener for those signals. Each listener gets each signal, but two of one kind in quick succession may be merged.
 #[derive(Debug)]
 pub struct Signals {
-    heard: Vec<(Signal, unix::Signal)>,
+    streams: Vec<(Signal, unix::Signal)>,
     /// Whether a terminal can be hung up.
     has_terminal: bool,
 }
@@ -58,12 +57,12 @@ impl Signals {
         static AT_START: LazyLock<(u64, bool)> =
             LazyLock::new(|| (ignored(), fs::File::open("/dev/tty").is_ok()));
         let (ignored, has_terminal) = *AT_START;
-        let heard = CONCERNED
+        let streams = HANDLED
             .into_iter()
             .filter(|signal| ignored & (1 << (signal.as_raw() - 1)) == 0)
             .map(|signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?)))
             .collect::<io::Result<_>>()?;
-        Ok(Self { heard, has_terminal })
+        Ok(Self { streams, has_terminal })
     }
 
     /// The next signal. Cancel safe.
@@ -71,7 +70,7 @@ impl Signals {
         poll_fn(|context| self.poll(context)).await
     }
 
-    /// The next signal that asks this process to end. Others that come before it are passed over. Cancel safe.
+    /// The next signal that asks this process to end. Other signals are discarded. Cancel safe.
     pub async fn next_end(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
@@ -81,8 +80,8 @@ impl Signals {
         }
     }
 
-    /// The same for a process that runs a command from time to time: INT and TERM always ask it to end, and all other
-    /// signals are the command's while that runs. TSTP pauses the process while it waits. Cancel safe.
+    /// Like [`next_end`](Self::next_end), for a process that runs a command from time to time. INT and TERM always ask it
+    /// to end. Other signals belong to the command while that runs. Between commands, TSTP stops the process. Cancel safe.
     pub async fn next_end_beside(&mut self, is_running: impl Fn() -> bool) -> Signal {
         loop {
             match self.next().await {
@@ -95,7 +94,7 @@ impl Signals {
         }
     }
 
-    /// Takes what has come so far, without waiting: the first signal that asks to end, if any did.
+    /// Consumes the pending signals without waiting, and returns the first that asks to end.
     pub fn pending_end(&mut self) -> Option<Signal> {
         let mut context = Context::from_waker(Waker::noop());
         let mut end = None;
@@ -108,14 +107,14 @@ impl Signals {
     }
 
     /// Waits for one signal and leaves the others for later; returns at once if it is ignored.
-    pub(crate) async fn hear(&mut self, signal: Signal) {
-        if let Some((_, stream)) = self.heard.iter_mut().find(|(heard, _)| *heard == signal) {
+    pub(crate) async fn wait_for(&mut self, signal: Signal) {
+        if let Some((_, stream)) = self.streams.iter_mut().find(|(kind, _)| *kind == signal) {
             stream.recv().await;
         }
     }
 
-    /// Whether a signal asks a process to end that has no command yet: INT, TERM, QUIT, and HUP where a terminal was hung up.
-    /// Otherwise HUP asks all daemons to read their settings again, and who waits has none.
+    /// Whether a signal asks a process without a command to end: INT, TERM, QUIT, and HUP if there is a terminal. Without
+    /// one, HUP is the usual request to daemons to reload their settings.
     #[must_use]
     pub fn asks_to_end(&self, signal: Signal) -> bool {
         [Signal::INT, Signal::TERM, Signal::QUIT].contains(&signal)
@@ -123,7 +122,7 @@ impl Signals {
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Signal> {
-        for (signal, stream) in &mut self.heard {
+        for (signal, stream) in &mut self.streams {
             if let Poll::Ready(Some(())) = stream.poll_recv(context) {
                 return Poll::Ready(*signal);
             }
@@ -139,7 +138,7 @@ pub fn pause() {
     }
 }
 
-/// The mask of ignored signals, bit n-1 for signal n. Where it cannot be known, none.
+/// The mask of ignored signals, with bit n-1 for signal n. Zero if it cannot be read.
 fn ignored() -> u64 {
     fs::read_to_string("/proc/self/status")
         .ok()

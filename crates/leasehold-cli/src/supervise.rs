@@ -1,7 +1,7 @@
-//! Looks after a running command: passes signals on, follows it into stops, and ends it when it must end.
+//! Supervises a running command: passes signals on, handles its stops, and ends it when necessary.
 
 use crate::{
-    child::{Child, ChildEvent, Ended, Suspended},
+    child::{Child, ChildEvent, GroupEnd, Suspended},
     signals::Signals,
 };
 use rustix::process::Signal;
@@ -12,7 +12,7 @@ use std::{future::Future, time::Duration};
 pub enum Passing {
     /// All.
     All,
-    /// All but INT and TERM: somebody else answers these, by an end in good order.
+    /// All but INT and TERM, which the caller answers with a graceful shutdown.
     AllButEnds,
     /// HUP, USR1 and USR2: the command is one of many of the same kind.
     Notices,
@@ -24,7 +24,7 @@ pub enum Passing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Supervised<W> {
     /// How the command and its group ended. Nothing of them is left.
-    pub ended: Ended,
+    pub ended: GroupEnd,
     /// Why we ended it; `None` if it exited by itself.
     pub why: Option<W>,
     /// The last signal that was passed on.
@@ -33,12 +33,12 @@ pub struct Supervised<W> {
     pub left_some: bool,
 }
 
-/// Looks after `child` until nothing of its group is left.
+/// Supervises `child` until its group is empty.
 ///
-/// * If the command exits by itself, what it left in its group has `grace` to follow.
-/// * When `must_end` completes, the command has as long as it says.
-/// * After a stop in which this process may have slept, `may_go_on` decides; if it says no, the command stays stopped
-///   until it is ended: that it must be is the same fact, told by another road.
+/// * If the command exits by itself, the rest of its group has `grace` to end.
+/// * When `must_end` completes, it gives the time that the command has to end.
+/// * After a stop, `may_go_on` decides whether the command is continued. If not, the lease is lost, and the command stays
+///   stopped until the caller ends it.
 pub async fn supervise<W>(
     child: &mut Child,
     signals: &mut Signals,
@@ -51,7 +51,7 @@ pub async fn supervise<W>(
     let mut passed = None;
     let (grace, why) = loop {
         tokio::select! {
-            // An end that is due comes before a signal that would continue the command.
+            // A required end comes before a signal that would continue the command.
             biased;
             (grace, why) = &mut must_end => break (grace, Some(why)),
             event = child.event() => match event {

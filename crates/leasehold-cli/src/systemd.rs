@@ -1,11 +1,11 @@
-//! What systemd is told, if it started us and wants to know.
+//! Notifies systemd, if it has started us with a notification socket.
 
 use sd_notify::NotifyState;
 
-/// Says that this process is ready although its command does not run: a replica that waits is as ready as it gets. Otherwise a unit of
-/// `Type=notify` is ended after a while.
+/// Reports readiness although no command runs. Otherwise systemd would end a waiting replica of `Type=notify` after its
+/// start timeout.
 pub(crate) fn ready(status: String) {
-    // Sending blocks while systemd does not read. Nobody could do anything about a failure.
+    // Sending blocks while systemd does not read. A failure cannot be helped, so it is ignored.
     if std::env::var_os("NOTIFY_SOCKET").is_some() {
         tokio::task::spawn_blocking(move || {
             sd_notify::notify(&[NotifyState::Ready, NotifyState::Status(&status)])

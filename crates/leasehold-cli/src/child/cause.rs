@@ -1,4 +1,4 @@
-//! Why a command was not started, where the system's own words mislead.
+//! Explains why a command was not started, where the error of the system would mislead.
 
 use rustix::io::Errno;
 use std::{
@@ -18,7 +18,7 @@ pub(crate) fn locate(program: &OsStr) -> Option<PathBuf> {
     env::split_paths(&path).map(|folder| folder.join(program)).find(|path| path.is_file())
 }
 
-/// Without the password of an address, and the value of a leading `NAME=VALUE`, which may be a secret.
+/// The program as it may be shown: without the password of an address, or the value of a leading `NAME=VALUE`.
 pub(crate) fn shown(program: &OsStr) -> String {
     let program = program.to_string_lossy();
     let program = leasehold::store::name::masked(&program);
@@ -33,7 +33,7 @@ pub(super) fn cause(program: &OsStr, error: &io::Error) -> String {
         (Some(Errno::NOENT), Some(file)) => {
             let mut head = Vec::new();
             File::open(file).and_then(|file| file.take(256).read_to_end(&mut head)).ok();
-            return missing(&String::from_utf8_lossy(&head));
+            return explain_not_found(&String::from_utf8_lossy(&head));
         }
         (Some(Errno::NOENT), None) if program.to_string_lossy().contains([' ', '|', ';', '=']) => {
             "the command is not read by a shell: write `-- sh -c '…'`, or give each word as an argument of its own"
@@ -55,8 +55,8 @@ pub(super) fn cause(program: &OsStr, error: &io::Error) -> String {
     format!("{error}; {advice}")
 }
 
-/// What is missing for a file that exists, and begins so.
-fn missing(head: &str) -> String {
+/// Explains "not found" for a file that exists, from its first bytes.
+fn explain_not_found(head: &str) -> String {
     match head.strip_prefix("#!").and_then(|rest| rest.split('\n').next()) {
         Some(line) if line.ends_with('\r') => {
             "the script has Windows line ends (CRLF): save it with LF".into()

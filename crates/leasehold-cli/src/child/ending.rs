@@ -6,9 +6,9 @@ use rustix::process::Signal;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How the end of a group went.
+/// How a process group ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ended {
+pub struct GroupEnd {
     /// How the command itself ended.
     pub status: ChildStatus,
     /// Whether the grace passed and KILL was sent.
@@ -16,21 +16,21 @@ pub struct Ended {
 }
 
 impl Child {
-    /// Ends all that is left of the group, and returns when it is gone: reaped to the last process.
+    /// Ends the rest of the group, and returns when its last process is reaped.
     ///
     /// Every member gets TERM, and CONT in case it is stopped; what is left after `grace` gets KILL. A `grace` of zero
     /// is KILL at once. If the command has already exited and left nothing behind, nothing is sent. Signals that arrive
     /// during the grace are passed on.
     ///
-    /// This returns late, or never, for processes that cannot be killed (waiting for a dead disk, or running as another
-    /// user): as long as they live, so does the work, and the lease must not be released (I6).
-    pub async fn end(&mut self, grace: Duration, signals: &mut Signals) -> Ended {
+    /// This returns late, or never, if a process cannot be killed because it waits for a dead disk or runs as another user.
+    /// It may still be working, so the lease must not be released (I6).
+    pub async fn end(&mut self, grace: Duration, signals: &mut Signals) -> GroupEnd {
         let (group, keeper) = (self.group.clone(), self.keeper.clone());
         let mut killed = grace.is_zero();
         if !killed {
             group.signal(Signal::TERM);
             group.signal(Signal::CONT);
-            let gone = timeout(grace, keeper.reaper.gone(&group, &keeper));
+            let gone = timeout(grace, keeper.reaper.wait_until_gone(&group, &keeper));
             tokio::pin!(gone);
             killed = loop {
                 tokio::select! {
@@ -52,7 +52,7 @@ impl Child {
                 terminal.restore_modes();
             }
         }
-        Ended { status, killed }
+        GroupEnd { status, killed }
     }
 
     /// Kills the group at once, and returns when it is gone.
@@ -61,11 +61,11 @@ impl Child {
         self.status().await
     }
 
-    /// The group is gone, so the command was reaped, and its status is known or about to be.
+    /// The status of the command, once its group is gone.
     async fn status(&mut self) -> ChildStatus {
-        match self.life.wait_for(|life| life.ended.is_some()).await.map(|life| life.ended) {
+        match self.state.wait_for(|state| state.ended.is_some()).await.map(|state| state.ended) {
             Ok(Some(status)) => status,
-            // Only if somebody else in this process waited for it: then what is known is that it is gone.
+            // Another part of this process has reaped it, so its status is unknown.
             _ => ChildStatus::Signalled(Signal::KILL.as_raw()),
         }
     }

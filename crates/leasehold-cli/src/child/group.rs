@@ -1,4 +1,4 @@
-//! A process group: all that a command has started and not deliberately sent away.
+//! The process group of a command: all processes that it has started, except those that left on purpose.
 
 use rustix::{
     io::Errno,
@@ -11,18 +11,18 @@ use std::{
 
 /// The group of a child.
 ///
-/// Once it was seen to be gone it is never signalled again, for its number may by then be another group's.
+/// Once it was found empty it is never signalled again, because its id may be reused.
 #[derive(Debug)]
 pub(super) struct Group {
     id: Pid,
     gone: AtomicBool,
-    /// Whether it was said that it cannot be signalled.
-    refusal_told: AtomicBool,
+    /// Whether the warning that it cannot be signalled was logged.
+    has_warned: AtomicBool,
 }
 
 impl Group {
     pub(super) const fn new(id: Pid) -> Self {
-        Self { id, gone: AtomicBool::new(false), refusal_told: AtomicBool::new(false) }
+        Self { id, gone: AtomicBool::new(false), has_warned: AtomicBool::new(false) }
     }
 
     pub(super) const fn id(&self) -> Pid {
@@ -37,7 +37,7 @@ impl Group {
         match kill_process_group(self.id, signal) {
             Ok(()) | Err(Errno::SRCH) => {}
             Err(errno) => {
-                if !self.refusal_told.swap(true, Ordering::Relaxed) {
+                if !self.has_warned.swap(true, Ordering::Relaxed) {
                     tracing::warn!(
                         group = %self.id, %errno,
                         "the command runs as another user and cannot be ended from here: end it by hand, and next time start \
@@ -56,16 +56,16 @@ impl Group {
         self.gone.load(Ordering::Relaxed)
     }
 
-    /// Whether the leader waits for a member that was stopped before it became a program of its own, as far as the kernel
-    /// tells: the one sleeps where no signal wakes it, another one is stopped.
+    /// Whether the leader seems to wait for a member that was stopped between vfork and exec: the leader is in
+    /// uninterruptible sleep, and another member is stopped.
     pub(super) fn waits_in_vfork(&self) -> bool {
         let leader = fs::read_to_string(format!("/proc/{}/stat", self.id.as_raw_pid()));
         leader.ok().and_then(|stat| state_and_group(&stat)).is_some_and(|(state, _)| state == 'D')
             && self.members().any(|state| state == 'T')
     }
 
-    /// Whether all members that are left are zombies of parents outside of the group, who may never reap them. A zombie
-    /// does no work. Reads all of `/proc`: not for a hot loop. False where there is no `/proc`.
+    /// Whether only zombies are left. They do no work, and their parents outside of the group may never reap them. This
+    /// reads all of `/proc`, so it is slow. Without `/proc` it returns false.
     pub(super) fn is_dead(&self) -> bool {
         let mut members = self.members().peekable();
         members.peek().is_some() && members.all(|state| matches!(state, 'Z' | 'X'))

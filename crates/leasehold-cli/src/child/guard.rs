@@ -1,10 +1,9 @@
-//! A second process that ends a command's group when this one is killed, or is not there to do it.
+//! A second process that kills a command's group if this process is killed or paused.
 //!
-//! The parent-death signal reaches the command itself, at once, but not what the command has started: of
-//! `sh -c 'import; publish'` it ends the shell and leaves `import` at work, without a lease, for as long as it likes. And
-//! no signal comes at all if this process is only paused, by STOP or a debugger: the command would work on past the end
-//! of trust, beside the next holder (I4). So this program is started once more, as a guard, with a pipe from us as its
-//! standard input. What it hears, a line each, and no line is longer than what a pipe takes whole:
+//! The parent-death signal reaches only the command itself. In `sh -c 'import; publish'` it kills the shell, and leaves
+//! `import` running without a lease. If this process is only paused, by STOP or a debugger, no signal is sent at all, and
+//! the command would run past the lease's deadline, beside the next holder (I4). So this program is started once more as a
+//! guard, with a pipe from us as its standard input. Each message is one line, short enough to be written atomically:
 //!
 //! | line | means |
 //! |---|---|
@@ -12,13 +11,15 @@
 //! | `group N` | the group to be guarded; the command itself says so, before its program begins |
 //! | empty | the group is gone: the guard may leave |
 //!
-//! It kills the group when the last told end of trust has passed, and when the pipe closes without the empty line,
-//! whatever the reason; then it also removes the directory that was named at its start, if one was. Without an `until` only the pipe counts.
+//! The guard kills the group when the latest deadline has passed, or when the pipe closes without the empty line. In the
+//! second case it also removes the directory in its arguments, if there is one. Without an `until`, there is no deadline.
 //!
-//! Before it kills, it writes a byte to its standard output, another pipe. We may have been paused between a renewal and
-//! telling it, and would then wake with a valid lease and take the kill for the command's own end.
+//! Before it kills, it writes a byte to its standard output, which is another pipe. We may have been paused after a renewal
+//! and before sending the new deadline. Without that byte we would resume with a valid lease, and take the kill for the
+//! command's own exit.
 //!
-//! If both processes are paused (a frozen container, a suspended host), nobody kills: only the fence helps.
+//! If both processes are paused, as in a frozen container or on a suspended host, nothing is killed, and only the fence
+//! protects.
 
 mod guarded;
 mod watchdog;
@@ -43,47 +44,47 @@ use std::{
 /// Our end of the pipe. Clones share it; it closes with the last.
 #[derive(Debug, Clone)]
 pub struct Guard {
-    /// Never blocks: a guard that does not read must not hold up what it guards.
-    tie: Arc<PipeWriter>,
+    /// Non-blocking, so that a guard that does not read cannot block us.
+    input: Arc<PipeWriter>,
     /// Never read: a byte in it says that the guard has killed.
     report: Arc<PipeReader>,
 }
 
 /// The argument that makes the program a guard.
-const WORD: &str = "__guard";
+const ARGUMENT: &str = "__guard";
 
-/// As many unread bytes make a guard that is itself paused: it is told no more ends of trust, so that the smallest of
-/// pipes has room for the last word. Otherwise, when it goes on, it would kill a number that may be another group's.
-const PAUSED: u64 = 1024;
+/// A guard with this many unread bytes is paused, and gets no more deadlines. That leaves room for the empty line even in
+/// the smallest pipe. Without that line, it would later kill a group id that may have been reused.
+const MAX_UNREAD: u64 = 1024;
 
 impl Guard {
     /// Prepares to start a guard; the pipe's other end becomes its standard input.
     /// If this process is killed, the guard also removes `scratch`.
     pub(super) fn prepare(scratch: Option<&Path>) -> io::Result<(Self, Command)> {
-        let (other_end, tie) = io::pipe()?;
-        ioctl_fionbio(&tie, true)?;
+        let (other_end, input) = io::pipe()?;
+        ioctl_fionbio(&input, true)?;
         let (report, reporting) = io::pipe()?;
         let mut command = Command::new(this_program()?);
-        command.arg0("leasehold-guard").arg(WORD).args(scratch).env_clear();
-        // A group of its own: what is sent to ours or to the command's is not meant for it.
+        command.arg0("leasehold-guard").arg(ARGUMENT).args(scratch).env_clear();
+        // In its own group, so that it does not get the signals of ours or the command's.
         command.process_group(0).stdin(other_end).stdout(reporting).stderr(Stdio::null());
-        Ok((Self { tie: Arc::new(tie), report: Arc::new(report) }, command))
+        Ok((Self { input: Arc::new(input), report: Arc::new(report) }, command))
     }
 
-    /// Tells until when the group may work. Whether it could be told: if not, an earlier word stands.
-    pub(super) fn trust(&self, until: Moment) -> bool {
-        ioctl_fionread(&*self.tie).unwrap_or(0) < PAUSED
-            && self.say(format_args!("until {}\n", until.as_nanos()))
+    /// Sends a deadline, and returns whether that succeeded. If not, the earlier one applies.
+    pub(super) fn set_deadline(&self, until: Moment) -> bool {
+        ioctl_fionread(&*self.input).unwrap_or(0) < MAX_UNREAD
+            && self.send(format_args!("until {}\n", until.as_nanos()))
     }
 
-    /// Names the group to be guarded. Async-signal-safe, except that a closed pipe may raise PIPE.
-    pub(super) fn name(&self, group: Pid) {
-        self.say(format_args!("group {}\n", group.as_raw_pid()));
+    /// Sends the id of the group. Async-signal-safe, except that a closed pipe may raise PIPE.
+    pub(super) fn set_group(&self, group: Pid) {
+        self.send(format_args!("group {}\n", group.as_raw_pid()));
     }
 
-    /// Sends the guard away: the group is gone.
-    pub(super) fn stand_down(&self) {
-        self.say(format_args!("\n"));
+    /// Lets the guard exit, because the group is gone.
+    pub(super) fn dismiss(&self) {
+        self.send(format_args!("\n"));
     }
 
     /// Whether the guard has killed the group, or is about to.
@@ -91,29 +92,29 @@ impl Guard {
         ioctl_fionread(&*self.report).is_ok_and(|unread| unread > 0)
     }
 
-    /// Whether the guard itself was killed: nobody reads.
+    /// Whether the guard has exited or was killed.
     pub(super) fn is_gone(&self) -> bool {
         let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-        let mut tie = [PollFd::new(&*self.tie, PollFlags::empty())];
-        poll(&mut tie, Some(&at_once)).is_ok() && tie[0].revents().contains(PollFlags::ERR)
+        let mut input = [PollFd::new(&*self.input, PollFlags::empty())];
+        poll(&mut input, Some(&at_once)).is_ok() && input[0].revents().contains(PollFlags::ERR)
     }
 
-    /// Writes a line, whole or not at all. A guard that is gone cannot be told; the parent-death signal still holds.
-    fn say(&self, line: std::fmt::Arguments<'_>) -> bool {
-        // On the stack, for a forked copy must not allocate.
-        let mut room = [0; 32];
-        let mut rest = &mut room[..];
+    /// Writes a line atomically. If the guard is gone, this fails, and the parent-death signal still applies.
+    fn send(&self, line: std::fmt::Arguments<'_>) -> bool {
+        // On the stack, because a forked child must not allocate.
+        let mut buffer = [0; 32];
+        let mut rest = &mut buffer[..];
         if rest.write_fmt(line).is_err() {
             return false;
         }
         let length = 32 - rest.len();
-        write(&*self.tie, &room[..length]) == Ok(length)
+        write(&*self.input, &buffer[..length]) == Ok(length)
     }
 
-    /// Whether this process is to be a guard.
+    /// Whether this process was started as a guard.
     #[must_use]
     pub fn is_requested(mut arguments: impl Iterator<Item = OsString>) -> bool {
-        arguments.nth(1).is_some_and(|word| word == WORD)
+        arguments.nth(1).is_some_and(|word| word == ARGUMENT)
     }
 
     /// Runs this process as a guard.
@@ -132,31 +133,32 @@ mod tests {
     use super::*;
     use std::io::Read;
 
-    /// What would be lost is not the last word, but news of a trust that the guard is too late for anyway.
+    /// Only deadlines are dropped, which a paused guard could not keep anyway.
     #[test]
-    fn a_guard_that_does_not_read_makes_nobody_wait_and_still_hears_the_last_word() {
-        let (mut other_end, tie) = io::pipe().unwrap();
-        ioctl_fionbio(&tie, true).unwrap();
-        let guard = Guard { tie: Arc::new(tie), report: Arc::new(io::pipe().unwrap().0) };
+    fn a_guard_that_does_not_read_blocks_nothing_and_still_gets_its_dismissal() {
+        let (mut other_end, input) = io::pipe().unwrap();
+        ioctl_fionbio(&input, true).unwrap();
+        let guard = Guard { input: Arc::new(input), report: Arc::new(io::pipe().unwrap().0) };
         assert!(!guard.is_gone());
-        let told = (0..10_000).filter(|nanos| guard.trust(Moment::from_nanos(u64::MAX - nanos))).count();
-        assert!((10..100).contains(&told), "{told}");
-        guard.name(rustix::process::getpid());
-        guard.stand_down();
+        let sent =
+            (0..10_000).filter(|nanos| guard.set_deadline(Moment::from_nanos(u64::MAX - nanos))).count();
+        assert!((10..100).contains(&sent), "{sent}");
+        guard.set_group(rustix::process::getpid());
+        guard.dismiss();
         drop(guard);
-        let mut heard = String::new();
-        other_end.read_to_string(&mut heard).unwrap();
-        assert_eq!(heard.matches("until ").count(), told, "each line is whole");
-        assert!(heard.ends_with(&format!("group {}\n\n", std::process::id())), "{heard}");
+        let mut received = String::new();
+        other_end.read_to_string(&mut received).unwrap();
+        assert_eq!(received.matches("until ").count(), sent, "each line is whole");
+        assert!(received.ends_with(&format!("group {}\n\n", std::process::id())), "{received}");
     }
 
     #[test]
     fn a_guard_that_is_gone_is_no_failure() {
-        let (other_end, tie) = io::pipe().unwrap();
+        let (other_end, input) = io::pipe().unwrap();
         drop(other_end);
-        let guard = Guard { tie: Arc::new(tie), report: Arc::new(io::pipe().unwrap().0) };
+        let guard = Guard { input: Arc::new(input), report: Arc::new(io::pipe().unwrap().0) };
         assert!(guard.is_gone());
-        assert!(!guard.trust(Moment::from_nanos(1)));
-        guard.stand_down();
+        assert!(!guard.set_deadline(Moment::from_nanos(1)));
+        guard.dismiss();
     }
 }

@@ -1,7 +1,7 @@
-//! A thread for each command, which does all that blocks: forks, files, and reading `/proc`.
+//! A thread for each command, for all calls that block: forks, files, and reading `/proc`.
 //!
-//! The runtime's thread renews all leases of this process, so it must never wait for one command. The kernel ties the death of
-//! a child to the *thread* that started it, so this thread stays until the command is gone.
+//! The runtime's thread renews all leases of this process, so it must never wait for one command. The kernel sends the
+//! parent-death signal when the *thread* that started a child ends, so this thread stays until the command is gone.
 
 use super::Reaper;
 use futures_util::FutureExt;

@@ -26,11 +26,11 @@ pub struct Order {
     input: Option<Arc<str>>,
     /// Whether variables of an outer lease stay.
     inherits: bool,
-    /// Whether it gets neither our standard input nor our standard output.
+    /// Whether its standard input and output are the null device.
     apart: bool,
     /// Whether its standard output goes to our standard error.
     output_to_stderr: bool,
-    /// A directory that goes with it.
+    /// A temporary directory that is removed after it.
     scratch: Option<PathBuf>,
     user: Option<Arc<Account>>,
     capture: Capture,
@@ -130,21 +130,21 @@ impl Order {
         Relay::start(&self.capture, self.output_to_stderr, command)
     }
 
-    /// Keeps what was inherited of the lease under which this program itself runs: for a command of the same lease.
+    /// Keeps the variables of the lease under which this program runs, for a command under the same lease.
     #[must_use]
     pub const fn inheriting(mut self) -> Self {
         self.inherits = true;
         self
     }
 
-    /// Gives it the null device as standard input and output, for both belong to another command.
+    /// Gives it the null device as standard input and output, because ours belong to another command.
     #[must_use]
     pub const fn apart(mut self) -> Self {
         self.apart = true;
         self
     }
 
-    /// Has this directory removed if we are killed and cannot do it.
+    /// Lets the guard remove this directory if we are killed.
     #[must_use]
     pub fn with_scratch(mut self, directory: &Path) -> Self {
         self.scratch = Some(directory.to_owned());
@@ -165,8 +165,8 @@ impl Order {
         &self.program
     }
 
-    /// Streams and environment are inherited, except for `LEASEHOLD_…`: what an outer lease said about itself
-    /// (a note, a slot) must not be taken for a word of this one.
+    /// Streams and environment are inherited, except for `LEASEHOLD_…`: the note or slot of an outer lease must not be
+    /// taken for that of this one.
     pub(super) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments);

@@ -1,8 +1,9 @@
-//! What a child does between fork and exec: ties its life to ours, blocks no signal, and names itself to its guard.
+//! What a child does between fork and exec: it changes its user, asks for the parent-death signal, unblocks all signals,
+//! and sends its group to its guard.
 //!
-//! This is the one place of the program that needs `unsafe`: a closure that runs in the forked copy of a process that
-//! may have had other threads, where only async-signal-safe calls are allowed. It makes system calls through rustix and
-//! nix on values of its own stack, and neither allocates nor takes a lock.
+//! This is the only `unsafe` code of the program. The closure runs in the fork of a process with threads, where only
+//! async-signal-safe calls are allowed. It makes system calls through rustix and nix, and neither allocates nor takes a
+//! lock.
 //!
 //! The kernel ties the death signal to the *thread* that forked, not to its process. Therefore only a
 //! [`Keeper`](super::Keeper) spawns, whose thread outlives the child.
@@ -15,12 +16,11 @@ use rustix::{
 };
 use std::{io, os::unix::process::CommandExt, process::Command, sync::Arc};
 
-/// Has the child ended by KILL when the thread that spawns it ends, started with no signal blocked, and named to `guard`.
+/// Makes the child die with the thread that spawns it, start with no signal blocked, and register with `guard`.
 ///
-/// The child names itself since nobody else can in time: this process may be paused, or killed, while the program already
-/// begins.
+/// The child must register itself, because this process may be paused or killed when the program has already begun.
 #[allow(unsafe_code, reason = "pre_exec has no safe equivalent; what the closure may do is stated above")]
-pub(super) fn tie(command: &mut Command, guard: Option<Guard>, user: Option<Arc<Account>>) {
+pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, user: Option<Arc<Account>>) {
     let parent = getpid();
     // SAFETY: the closure only makes async-signal-safe system calls, see the module's text.
     unsafe {
@@ -33,7 +33,7 @@ pub(super) fn tie(command: &mut Command, guard: Option<Guard>, user: Option<Arc<
             // Ours blocks TTOU, see `signals::prepare`, and the standard library passes it on.
             SigSet::empty().thread_set_mask()?;
             if let Some(guard) = &guard {
-                name_to(guard);
+                register_with(guard);
             }
             Ok(())
         });
@@ -47,13 +47,13 @@ fn die_with(parent: Pid) -> io::Result<()> {
     if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
 }
 
-/// The child leads its group by now. A guard that is gone must not end it by PIPE, which the standard library has set
-/// back to what programs expect.
+/// The child leads its group by now. The standard library has reset PIPE to its default, so a guard that is gone would kill
+/// the child.
 #[allow(unsafe_code, reason = "signal(2) is async-signal-safe; no handler of ours is installed")]
-fn name_to(guard: &Guard) {
+fn register_with(guard: &Guard) {
     // SAFETY: only "ignore", and then whatever was there before.
     if let Ok(before) = unsafe { signal(NixSignal::SIGPIPE, SigHandler::SigIgn) } {
-        guard.name(getpid());
+        guard.set_group(getpid());
         // SAFETY: as above.
         unsafe { signal(NixSignal::SIGPIPE, before) }.ok();
     }

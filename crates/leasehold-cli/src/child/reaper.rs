@@ -1,9 +1,9 @@
 //! The one place that waits for processes.
 //!
-//! The program is the *subreaper* of all its descendants: when a member of a command's group loses its parent, it
-//! becomes ours, and so the group can be seen to end. Anything that waits for "any child" takes the status of every
-//! child, so only the main thread does, to which Linux gives orphans. It also does what process 1 of a container must
-//! do. Commands are waited for by their ids. Other children of other threads, such as credential plugins, are left alone.
+//! The program is the *subreaper* of all its descendants: it adopts a process whose parent has died, and so it can see when
+//! a group is empty. It also reaps what process 1 of a container must reap. A wait for any child would take the status of
+//! every child, so only the main thread does that, to which Linux gives the orphans. Commands are waited for by their ids.
+//! Other children of other threads, such as credential plugins, are left alone.
 
 use super::{ChildStatus, Guard, Keeper, group::Group, output};
 use rustix::{
@@ -25,14 +25,14 @@ use tokio::{
 };
 
 /// How long a start keeps the next one waiting.
-const TURN: Duration = Duration::from_secs(1);
-/// How long the end of the program waits for keepers. What they leave undone, the guards do.
-const LAST_JOBS: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the end of the program waits for keepers. The guards do the rest of their work.
+const KEEPER_TIMEOUT: Duration = Duration::from_secs(5);
 const CHANGES: WaitOptions = WaitOptions::NOHANG.union(WaitOptions::UNTRACED).union(WaitOptions::CONTINUED);
 
 /// What is known of a process that we started.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Life {
+pub(super) struct ProcessState {
     /// Set once, when it ended and was reaped.
     pub(super) ended: Option<ChildStatus>,
     /// The signal that stopped it, while it is stopped.
@@ -41,7 +41,7 @@ pub(super) struct Life {
     pub(super) stops: u64,
 }
 
-/// Starts processes and reaps them and what they leave. Cheap to clone.
+/// Starts processes, and reaps them and their orphans. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Reaper {
     shared: Arc<Shared>,
@@ -50,7 +50,7 @@ pub struct Reaper {
 #[derive(Debug, Default)]
 struct Shared {
     /// A plain mutex: never held over an await or a call that blocks.
-    book: Mutex<Book>,
+    registry: Mutex<Registry>,
     /// Notified after each sweep that reaped something.
     reaped: Notify,
     /// Held for the start of a command.
@@ -60,9 +60,9 @@ struct Shared {
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct Registry {
     /// The processes that we started and that have not ended.
-    lives: HashMap<Pid, watch::Sender<Life>>,
+    states: HashMap<Pid, watch::Sender<ProcessState>>,
     /// The groups that may still have members.
     groups: Vec<Arc<Group>>,
 }
@@ -73,7 +73,7 @@ impl Reaper {
     /// # Errors
     /// If the handler for CHLD cannot be installed.
     pub fn start() -> io::Result<Self> {
-        // An inherited "ignore" of CHLD would have the kernel throw statuses away; the handler undoes it.
+        // If CHLD was inherited as ignored, the kernel would discard statuses. The handler undoes that.
         let mut children = signal(SignalKind::child())?;
         #[cfg(target_os = "linux")]
         if let Err(errno) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
@@ -101,55 +101,58 @@ impl Reaper {
         self.shared.keepers.subscribe()
     }
 
-    /// Starts a process that leads a new group. Its status will be told on the receiver. Blocks, and is for keepers only:
-    /// no sweep takes the status of their children before those are in the book.
-    pub(super) fn spawn(&self, command: &mut Command) -> io::Result<(Arc<Group>, watch::Receiver<Life>)> {
-        let (pid, told) = self.start_process(command)?;
+    /// Starts a process that leads a new group, and returns a receiver of its state. It blocks, and only keepers may call
+    /// it: a sweep of the main thread could take the status before the child is registered.
+    pub(super) fn spawn(
+        &self,
+        command: &mut Command,
+    ) -> io::Result<(Arc<Group>, watch::Receiver<ProcessState>)> {
+        let (pid, receiver) = self.start_process(command)?;
         let group = Arc::new(Group::new(pid));
-        let mut book = self.shared.book();
-        book.groups.retain(|group| !group.is_gone());
-        book.groups.push(group.clone());
-        Ok((group, told))
+        let mut registry = self.shared.registry();
+        registry.groups.retain(|group| !group.is_gone());
+        registry.groups.push(group.clone());
+        Ok((group, receiver))
     }
 
-    /// Starts a guard, likewise. Nobody waits for it, except the sweep that reaps it.
-    pub(super) fn post_guard(&self, scratch: Option<&Path>) -> io::Result<Guard> {
+    /// Starts a guard, in the same way. Only a sweep waits for it.
+    pub(super) fn start_guard(&self, scratch: Option<&Path>) -> io::Result<Guard> {
         let (guard, mut command) = Guard::prepare(scratch)?;
         self.start_process(&mut command).map(|_| guard)
     }
 
-    fn start_process(&self, command: &mut Command) -> io::Result<(Pid, watch::Receiver<Life>)> {
+    fn start_process(&self, command: &mut Command) -> io::Result<(Pid, watch::Receiver<ProcessState>)> {
         let pid = Pid::from_child(&command.spawn()?);
-        let (life, told) = watch::channel(Life::default());
-        self.shared.book().lives.insert(pid, life);
+        let (state, receiver) = watch::channel(ProcessState::default());
+        self.shared.registry().states.insert(pid, state);
         // Its CHLD may have come already.
         self.shared.collect(|| waitpid(Some(pid), CHANGES));
-        Ok((pid, told))
+        Ok((pid, receiver))
     }
 
     /// Waits until no member of the group is left.
-    pub(super) async fn gone(&self, group: &Arc<Group>, keeper: &Keeper) {
-        self.watch_over(group, Some(keeper), || {}).await;
+    pub(super) async fn wait_until_gone(&self, group: &Arc<Group>, keeper: &Keeper) {
+        self.poll_until_gone(group, Some(keeper), || {}).await;
     }
 
-    /// Kills what is left of a group, again and again, until nothing is: a member may fork between two checks.
+    /// Kills a group repeatedly until it is empty, because a member may fork between two checks.
     pub(super) async fn kill(&self, group: &Arc<Group>, keeper: Option<&Keeper>) {
-        self.watch_over(group, keeper, || group.signal(rustix::process::Signal::KILL)).await;
+        self.poll_until_gone(group, keeper, || group.signal(rustix::process::Signal::KILL)).await;
     }
 
     /// Kills and reaps whatever is left of all groups, so that nothing that ran under a lease outlives this process.
     /// For the end, when no lease is renewed any more.
     pub async fn settle(&self) {
-        let groups = std::mem::take(&mut self.shared.book().groups);
+        let groups = std::mem::take(&mut self.shared.registry().groups);
         for group in groups {
             self.kill(&group, None).await;
         }
-        timeout(LAST_JOBS, self.shared.keepers.closed()).await.ok();
+        timeout(KEEPER_TIMEOUT, self.shared.keepers.closed()).await.ok();
         output::flush();
     }
 
     /// Blocks until a group that was sent KILL is gone, but not longer than `at_most`.
-    pub(super) fn bury(&self, group: &Group, at_most: Duration) {
+    pub(super) fn reap_killed(&self, group: &Group, at_most: Duration) {
         for _ in 0..at_most.as_millis() {
             if self.reap(group) {
                 return;
@@ -158,7 +161,7 @@ impl Reaper {
         }
     }
 
-    /// Reaps the members of a group that have ended. Whether it is gone.
+    /// Reaps the members of a group that have exited. Returns whether it is empty.
     fn reap(&self, group: &Group) -> bool {
         if !group.is_gone() {
             self.shared.collect(|| waitpgid(group.id(), CHANGES));
@@ -166,12 +169,11 @@ impl Reaper {
         group.is_gone()
     }
 
-    /// Looks after each reaping, and now and then besides: the death of a member whose parent lives outside of the
-    /// group is told to that parent, not to us.
-    async fn watch_over(&self, group: &Arc<Group>, keeper: Option<&Keeper>, mut each: impl FnMut()) {
+    /// Checks after each reaping, and also periodically: we get no CHLD for a member whose parent is outside of the group.
+    async fn poll_until_gone(&self, group: &Arc<Group>, keeper: Option<&Keeper>, mut each: impl FnMut()) {
         let is_dead = |group: Arc<Group>| async move {
             match keeper {
-                _ if self.shared.book().lives.contains_key(&group.id()) => false,
+                _ if self.shared.registry().states.contains_key(&group.id()) => false,
                 Some(keeper) => keeper.call(move || group.is_dead()).await,
                 None => group.is_dead(),
             }
@@ -180,15 +182,15 @@ impl Reaper {
         loop {
             let reaped = self.shared.reaped.notified();
             each();
-            if self.reap(group) || (pause >= Self::SLOWEST && is_dead(group.clone()).await) {
+            if self.reap(group) || (pause >= Self::MAX_POLL_INTERVAL && is_dead(group.clone()).await) {
                 return;
             }
             timeout(pause, reaped).await.ok();
-            pause = (pause * 2).min(Self::SLOWEST);
+            pause = (pause * 2).min(Self::MAX_POLL_INTERVAL);
         }
     }
 
-    const SLOWEST: Duration = Duration::from_millis(50);
+    const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 }
 
 /// The right to start a command.
@@ -198,7 +200,7 @@ impl Turn<'_> {
     /// Runs a start. One that hangs does not keep the turn.
     pub(crate) async fn take<T>(self, start: impl Future<Output = T>) -> T {
         let mut start = std::pin::pin!(start);
-        let in_time = timeout(TURN, &mut start).await;
+        let in_time = timeout(START_TIMEOUT, &mut start).await;
         drop(self.0);
         match in_time {
             Ok(started) => started,
@@ -208,12 +210,12 @@ impl Turn<'_> {
 }
 
 impl Shared {
-    fn book(&self) -> MutexGuard<'_, Book> {
-        // Each change of the book is one call, so that a panic leaves it whole.
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn registry(&self) -> MutexGuard<'_, Registry> {
+        // Each change is one call, so a poisoned lock is harmless.
+        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the changes of all processes that we started or adopted.
+    /// Collects the state changes of all processes that we started or adopted.
     fn sweep(&self) {
         // Elsewhere, no orphans are adopted.
         if cfg!(target_os = "linux") && std::thread::current().name() == Some("main") {
@@ -221,28 +223,28 @@ impl Shared {
             const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
             self.collect(|| rustix::process::wait(CHANGES | OF_THIS_THREAD));
         }
-        let started: Vec<_> = self.book().lives.keys().copied().collect();
+        let started: Vec<_> = self.registry().states.keys().copied().collect();
         for pid in started {
             self.collect(|| waitpid(Some(pid), CHANGES));
         }
     }
 
-    /// Notes the changes that `wait` returns, until there is none.
+    /// Records the changes that `wait` returns, until there is none.
     fn collect(&self, wait: impl Fn() -> Result<Option<(Pid, WaitStatus)>, Errno>) {
-        let mut book = self.book();
+        let mut registry = self.registry();
         let mut any = false;
         loop {
             match wait() {
                 Ok(Some((pid, status))) => {
                     if let Some(status) = ChildStatus::of(status) {
                         any = true;
-                        if let Some(life) = book.lives.remove(&pid) {
-                            life.send_modify(|life| (life.ended, life.stopped) = (Some(status), None));
+                        if let Some(state) = registry.states.remove(&pid) {
+                            state.send_modify(|state| (state.ended, state.stopped) = (Some(status), None));
                         }
-                    } else if let Some(life) = book.lives.get(&pid) {
-                        life.send_modify(|life| {
-                            life.stopped = status.stopping_signal();
-                            life.stops += u64::from(life.stopped.is_some());
+                    } else if let Some(state) = registry.states.get(&pid) {
+                        state.send_modify(|state| {
+                            state.stopped = status.stopping_signal();
+                            state.stops += u64::from(state.stopped.is_some());
                         });
                     }
                 }
@@ -251,7 +253,7 @@ impl Shared {
                 Ok(None) | Err(_) => break,
             }
         }
-        drop(book);
+        drop(registry);
         if any {
             self.reaped.notify_waiters();
         }

@@ -10,13 +10,13 @@ use std::{io, os::unix::process::CommandExt};
 #[error("{text}")]
 pub struct SpawnError {
     text: String,
-    /// What the system said.
+    /// The error of the system.
     pub source: io::Error,
 }
 
 impl Child {
-    /// Starts a command on the thread of `keeper`. `until` gives the end of trust, on [`BootClock`]: once that has passed,
-    /// nothing is started, and the result is `None`. Dropping the future kills what was started.
+    /// Starts a command on the thread of `keeper`. `until` gives the lease's deadline, on [`BootClock`]. If that has
+    /// passed, nothing is started, and the result is `None`. Dropping the future kills what was started.
     ///
     /// # Errors
     /// [`SpawnError`] if it could not be started; then nothing of it is left.
@@ -27,25 +27,25 @@ impl Child {
         until: impl Fn() -> Moment,
     ) -> Result<Option<Self>, SpawnError> {
         let (reaper, scratch) = (keeper.reaper.clone(), order.scratch().map(ToOwned::to_owned));
-        let post = move || reaper.post_guard(scratch.as_deref()).inspect_err(warn_unguarded).ok();
-        // A short check beside the command is not worth a guard.
-        let guard = if order.is_apart() { None } else { keeper.call(post).await };
+        let start_guard = move || reaper.start_guard(scratch.as_deref()).inspect_err(warn_unguarded).ok();
+        // A short health check needs no guard.
+        let guard = if order.is_apart() { None } else { keeper.call(start_guard).await };
         let mut starting = Starting(guard.clone());
-        // Before there is a command: we may be paused at any line.
-        if starting.tell(until()).is_zero() {
-            guard.inspect(Guard::stand_down);
+        // The guard gets its deadline before the command starts, because we may be paused at any point.
+        if starting.send_deadline(until()).is_zero() {
+            guard.inspect(Guard::dismiss);
             return Ok(None);
         }
-        let telling = async {
+        let sending = async {
             loop {
-                tokio::time::sleep(trust::pause(starting.tell(until()))).await;
+                tokio::time::sleep(trust::check_interval(starting.send_deadline(until()))).await;
             }
         };
         let here = keeper.clone();
         let started = tokio::select! {
             biased;
             started = keeper.call(move || Self::fork(here, &order, guard, terminal)) => started,
-            never = telling => never,
+            never = sending => never,
         };
         starting.0 = None;
         started.map(Some)
@@ -58,17 +58,17 @@ impl Child {
         terminal: Option<Terminal>,
     ) -> Result<Self, SpawnError> {
         let mut command = order.command();
-        parent_death::tie(command.process_group(0), guard.clone(), order.other_user().cloned());
-        let guard = Guarded::by(guard, order.scratch());
+        parent_death::prepare_child(command.process_group(0), guard.clone(), order.other_user().cloned());
+        let guard = Guarded::new(guard, order.scratch());
         let failed = |cause: String, source| {
             // The guard may know the group of a fork whose exec failed.
-            guard.stand_down();
+            guard.dismiss();
             SpawnError { text: format!("{}: {cause}", cause::shown(order.program())), source }
         };
         let relay = order
             .connect_streams(&mut command)
             .map_err(|error| failed(format!("its input or output cannot be set up: {error}"), error))?;
-        let (group, life) = keeper.reaper.spawn(&mut command).map_err(|error| {
+        let (group, state) = keeper.reaper.spawn(&mut command).map_err(|error| {
             let cause = match order.other_user() {
                 Some(user) if Errno::from_io_error(&error) != Some(Errno::NOENT) => {
                     format!("it cannot be started as user {}: {error}", user.name)
@@ -79,7 +79,7 @@ impl Child {
         })?;
         Ok(Self {
             group,
-            life,
+            state,
             keeper,
             terminal,
             guard,
@@ -91,14 +91,14 @@ impl Child {
     }
 }
 
-/// The guard of a command that is being started. Only the guard knows the group yet, so only it can kill that.
+/// The guard of a command that is being started. Only the guard knows the group so far, so only it can kill the group.
 struct Starting(Option<Guard>);
 
 impl Starting {
-    /// Tells the end of trust, and returns what is left of it.
-    fn tell(&self, until: Moment) -> std::time::Duration {
+    /// Sends the deadline, and returns the time that is left.
+    fn send_deadline(&self, until: Moment) -> std::time::Duration {
         if let Some(guard) = &self.0 {
-            guard.trust(until);
+            guard.set_deadline(until);
         }
         until.since(BootClock.now())
     }
@@ -106,7 +106,7 @@ impl Starting {
 
 impl Drop for Starting {
     fn drop(&mut self) {
-        self.tell(Moment::from_nanos(0));
+        self.send_deadline(Moment::from_nanos(0));
     }
 }
 

@@ -4,7 +4,7 @@ use nix::sys::signal::Signal;
 use rustix::process::WaitStatus;
 use std::fmt;
 
-/// How the command itself (not what it left behind) ended.
+/// How the command itself ended, whatever happened to the rest of its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildStatus {
     /// It exited with this status.
@@ -40,7 +40,7 @@ impl ChildStatus {
     /// `None` for a process that was only stopped or continued.
     pub(super) fn of(status: WaitStatus) -> Option<Self> {
         match (status.exit_status(), status.terminating_signal()) {
-            // The kernel hands on the low eight bits of what was passed to exit(2).
+            // The kernel keeps only the low eight bits of the argument of exit(2).
             (Some(code), _) => Some(Self::Exited(code as u8)),
             (_, Some(signal)) => Some(Self::Signalled(signal)),
             _ => None,

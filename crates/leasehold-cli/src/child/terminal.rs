@@ -1,12 +1,12 @@
 //! The terminal, if the program was started from one.
 //!
-//! A terminal has one foreground group: the one that gets Ctrl-C and Ctrl-Z and may read. The command runs in a group of
-//! its own, so it is given the terminal when it asks, by reading from it or changing its modes, and the terminal must be back with
-//! our group before a shell looks. Until the command asks, Ctrl-C reaches us, who pass it on: so the second one can end a command
-//! that ignores it, and one that knows what to do with Ctrl-C, an editor or a shell, gets each itself.
+//! A terminal has one foreground group, which gets Ctrl-C and Ctrl-Z and may read. The command runs in its own group, and
+//! gets the terminal when it tries to read from it or to change its modes. We take the terminal back before a shell needs
+//! it. Until the command has it, Ctrl-C reaches us and is passed on, so a second one can kill a command that ignores it. An
+//! editor or a shell takes the terminal, and handles each Ctrl-C itself.
 
-// In a PID namespace, as in a container, the numbers of groups and sessions from outside of it read as 0. That is a number
-// for nix; rustix takes for granted that it never comes.
+// In a PID namespace, as in a container, the ids of groups and sessions outside of it read as 0. nix can return that, while
+// rustix assumes that it never happens.
 use nix::{sys::termios::tcgetsid, unistd};
 use rustix::{
     process::Pid,
@@ -20,15 +20,15 @@ use std::fs;
 pub struct Terminal {
     /// The group in which we were started.
     ours: Pid,
-    /// The modes we found, for after a command that had no chance to restore them.
+    /// The modes at our start, for a command that was killed before it could restore them.
     modes: Option<Termios>,
-    /// The group that has it from us.
+    /// The group to which we gave it.
     lent_to: Option<Pid>,
 }
 
 impl Terminal {
-    /// The terminal, unless standard input is none or is not the one that controls this process, or our own group is out of
-    /// our sight: we could never take the terminal back.
+    /// The terminal. `None` if standard input is not our controlling terminal, or if our group is outside of our PID
+    /// namespace, because we could never take the terminal back.
     #[must_use]
     pub fn of_this_process() -> Option<Self> {
         let ours = Pid::from_raw(unistd::getpgrp().as_raw())?;
@@ -41,7 +41,7 @@ impl Terminal {
         tcgetpgrp(stdin()) == Ok(self.ours)
     }
 
-    /// Gives the terminal to a group; nothing happens unless it is ours to give.
+    /// Gives the terminal to a group, if we are in the foreground.
     pub(super) fn lend(&mut self, group: Pid) -> bool {
         // SIGTTOU is blocked for this whole process (see `signals::prepare`), so that this cannot stop us.
         let lent = self.is_ours() && tcsetpgrp(stdin(), group).is_ok();
@@ -58,12 +58,12 @@ impl Terminal {
         }
     }
 
-    /// Whether some group had it from us.
+    /// Whether we have given it to a group.
     pub(super) const fn was_lent(&self) -> bool {
         self.lent_to.is_some()
     }
 
-    /// Takes the terminal back, unless somebody else has it by now.
+    /// Takes the terminal back, unless a third group has it by now.
     pub(super) fn take_back(&self) {
         if let Some(group) = self.lent_to
             && tcgetpgrp(stdin()) == Ok(group)
@@ -79,11 +79,10 @@ impl Terminal {
         }
     }
 
-    /// Whether a shell watches over our group, that will notice when it stops and can continue it. Without one, who
-    /// stops is stopped for ever.
+    /// Whether a shell would notice that our group stops, and could continue it. Otherwise a stop would last for ever.
     pub(crate) fn has_job_control(&self) -> bool {
         let mut process = rustix::process::getppid();
-        // Up through our own group, as through a script, to who started it.
+        // Skip the ancestors in our own group, such as a script, to find the process that started the group.
         for _ in 0..64 {
             match process {
                 Some(pid) if group_of(pid) == Some(self.ours) => process = parent_of(pid),
@@ -99,7 +98,7 @@ fn for_nix(pid: Pid) -> unistd::Pid {
     unistd::Pid::from_raw(pid.as_raw_pid())
 }
 
-/// None for a group that is out of our sight.
+/// `None` for a group outside of our PID namespace.
 fn group_of(pid: Pid) -> Option<Pid> {
     Pid::from_raw(unistd::getpgid(Some(for_nix(pid))).ok()?.as_raw())
 }

@@ -1,7 +1,7 @@
-//! A check from outside that a command does its work: `--health-cmd`.
+//! `--health-cmd`: a periodic check that a command still works.
 //!
-//! A process that hangs keeps its lease for ever, since its wrapper renews it. Only somebody who knows the work can
-//! tell that it hangs.
+//! A process that hangs would keep its lease for ever, because its wrapper renews it. Only a check that knows the work can
+//! notice that.
 
 use super::Duty;
 use crate::{
@@ -47,24 +47,24 @@ pub(crate) fn health_order(script: &str) -> Result<Order, Exit> {
 }
 
 impl Duty {
-    /// Runs it as often as the lease is renewed; ends only when it fails.
+    /// Runs the check as often as the lease is renewed, and completes only when it fails.
     pub(super) async fn watch_health(&self, term: &Term) -> HealthFailure {
         let Some(order) = self.health_cmd.clone() else { return std::future::pending().await };
-        let order = self.under(term, None, order.with_user(self.command.other_user().cloned()));
-        // Its own, so that a check that hangs in its start does not hold up the end of the command.
+        let order = self.with_term_variables(term, None, order.with_user(self.command.other_user().cloned()));
+        // A keeper of its own, so that a check whose start hangs does not delay the end of the command.
         let keeper = Keeper::of_term(term, &self.reaper);
         loop {
-            // First a pause: a command that is just starting may be excused.
+            // The pause comes first, to give the command time to start.
             sleep(self.health_every).await;
             let start = Child::spawn(&keeper, order.clone(), None, || term.grant().trusted_until());
             let mut check = match timeout(self.health_every, start).await {
                 Ok(Ok(Some(check))) => check,
-                Ok(Ok(None)) => return super::lost().await,
+                Ok(Ok(None)) => return super::wait_to_be_dropped().await,
                 Ok(Err(error)) => return HealthFailure::NotStarted(error),
                 Err(_) => return HealthFailure::Hung(self.health_every),
             };
-            let ended = timeout(self.health_every, ended(&mut check)).await;
-            // What it left behind goes with it.
+            let ended = timeout(self.health_every, wait_for_exit(&mut check)).await;
+            // Also ends the processes that it has left.
             check.kill().await;
             match ended {
                 Ok(ChildStatus::Exited(0)) => {}
@@ -75,8 +75,8 @@ impl Duty {
     }
 }
 
-/// A check that is stopped has not ended.
-async fn ended(check: &mut Child) -> ChildStatus {
+/// Waits for the exit. A stop does not count.
+async fn wait_for_exit(check: &mut Child) -> ChildStatus {
     loop {
         if let ChildEvent::Exited(status) = check.event().await {
             return status;

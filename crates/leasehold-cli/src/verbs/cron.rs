@@ -1,4 +1,4 @@
-//! `cron`: run a command once in each slot of a timetable, over all hosts; end on a signal.
+//! `cron`: runs a command once in each slot of a timetable, on one of the hosts, until a signal ends it.
 
 use super::{
     duty, reaper_and_signals,
@@ -35,7 +35,7 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::of_service)?;
     require_shared_store(&session)?;
     let node = session.node(observed).await?;
-    // TERM and INT are ours to answer: the slot is given up in good order.
+    // We handle TERM and INT ourselves, to give the slot up gracefully.
     let words = cron.command.clone();
     let mut duty = duty(&cron.holding, &timing, words, &session, &reaper, Passing::AllButEnds, observed)?;
     duty.output = cron.output;
@@ -47,7 +47,7 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     systemd::ready(format!("waiting for the slots of {}", cron.holding.name));
     let exit = until_asked_to_end(&mut signals, &mut ends, &command).await;
     drain(&cron.draining, [&schedule], &mut signals).await;
-    // Ends the schedule like every member of the node.
+    // The node's shutdown also stops the schedule.
     session.shut_down(&node, grace + REAP_TIMEOUT).await;
     drop(schedule);
     reaper.settle().await;
@@ -55,7 +55,7 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
     Ok(exit)
 }
 
-/// What is wrong with the timetable is said before the store is asked for anything.
+/// Reports mistakes before the store is opened.
 fn check(cron: &Cron) -> Result<(), Exit> {
     let timetable = timetable::of(&cron.when).map_err(refused)?;
     timetable::unnamed_zone(&cron.when, &timetable).into_iter().for_each(say::note);
@@ -147,7 +147,7 @@ async fn until_asked_to_end(
                 CommandEnd::Exited(_) => {}
                 CommandEnd::CannotStart(exit) => return exit,
                 CommandEnd::Signalled(signal) if signals.asks_to_end(signal) => return Exit::Done,
-                // Meant for the command.
+                // The signal was meant for the command.
                 CommandEnd::Signalled(_) => {}
             },
             _ = signals.next_end_beside(|| command.is_running()) => return Exit::Done,

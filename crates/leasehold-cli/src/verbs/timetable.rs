@@ -30,7 +30,7 @@ fn is_in(timetable: &Timetable, zone: &str) -> bool {
     timetable.to_string().rsplit_once(" in ").is_some_and(|(_, its)| its.eq_ignore_ascii_case(zone))
 }
 
-/// A warning if UTC was not asked for, and the host's own cron would go by other clocks.
+/// A warning if the zone is UTC only by default, and the host's own cron would use another.
 pub(super) fn unnamed_zone(when: &When, timetable: &Timetable) -> Option<String> {
     if when.tz.is_some() || when.schedule.as_ref()?.contains("TZ=") || !is_in(timetable, "UTC") {
         return None;

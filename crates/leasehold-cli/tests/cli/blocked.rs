@@ -65,7 +65,7 @@ fn a_lease_that_is_lost_during_the_start_starts_nothing() {
     assert_eq!(output(&mut store.leasehold(["release", JOB, "--force", "--reason=test"])).0, 0);
     assert_eq!(run.code(), 76);
     script.close_stdin();
-    // Whatever it has started has its output open.
+    // A command that had started would keep this output open.
     assert_eq!(run.stdout(), "");
     assert!(!store.path("ran").exists());
 }
@@ -78,7 +78,7 @@ fn a_reload_that_blocks_holds_up_neither_renewals_nor_the_end() {
     fs::remove_file(&path).unwrap();
     mknodat(CWD, &path, FileType::Fifo, Mode::from_raw_mode(0o600), 0).unwrap();
     host.signal(Signal::HUP);
-    // It opens once there is a reader, who then waits for text that never comes.
+    // This succeeds once the host has opened the FIFO. The host then waits for text that never comes.
     let open =
         || rustix::fs::open(&path, OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty()).ok();
     let _writer = leasehold_testkit::steps::blocking_poll("the crontab is read", open);

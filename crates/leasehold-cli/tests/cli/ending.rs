@@ -55,7 +55,7 @@ fn what_a_command_leaves_behind_ends_before_the_wrapper() {
 #[test]
 fn an_orphan_of_an_orphan_is_ended_and_reaped() {
     let store = Store::new();
-    // The shell in the middle ends at once: its child is ours, the subreaper's.
+    // The shell in the middle exits at once, so the wrapper adopts its child.
     let script = "sh -c 'sleep 100 & echo $!'; echo ready; exec sleep 100";
     let mut running = Running::start(store.elect(&["--grace=20s"], script));
     let orphan = running.pid_line();
@@ -66,7 +66,7 @@ fn an_orphan_of_an_orphan_is_ended_and_reaped() {
 }
 
 #[test]
-fn a_stopped_member_hears_its_term() {
+fn a_stopped_member_gets_its_term() {
     let store = Store::new();
     let script = "trap 'echo term; exit 0' TERM; echo $$; kill -STOP $$; while :; do sleep 0.02; done";
     let mut running = Running::start(store.elect(&["--grace=20s"], script));

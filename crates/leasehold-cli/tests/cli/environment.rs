@@ -48,9 +48,8 @@ fn each_term_has_a_higher_fence_and_knows_how_the_one_before_ended() {
 #[test]
 fn the_command_starts_with_ordinary_signals() {
     let store = Store::new();
-    // SIGPIPE (13) is ignored by every Rust program, SIGTTOU (22) blocked by the wrapper: neither is the command's. 32
-    // and 33 are the C library's own.
-    // No shell in between: it would unblock them all itself.
+    // Every Rust program ignores SIGPIPE (13), and the wrapper blocks SIGTTOU (22). The command must inherit neither. 32
+    // and 33 belong to the C library.
     let command = ["run", JOB, "--", "grep", "-E", "^Sig(Blk|Ign)", "/proc/self/status"];
     let (_, stdout, _) = output(&mut store.leasehold(command));
     let masks: Vec<_> = stdout
@@ -110,7 +109,7 @@ fn a_relative_store_is_the_same_from_every_directory() {
     assert_eq!(output(&mut command).1, "admitted\n");
 }
 
-/// Cron and systemd start programs with next to nothing.
+/// Cron and systemd start programs with an almost empty environment.
 #[test]
 fn an_empty_environment_is_enough() {
     let store = Store::new();

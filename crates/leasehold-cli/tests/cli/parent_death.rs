@@ -14,7 +14,7 @@ fn the_command_dies_with_a_wrapper_that_was_killed() {
     eventually("the command dies", || !runs(command));
 }
 
-/// The parent-death signal reaches only the command. The guard kills the rest of its group.
+/// The parent-death signal reaches only the command, and the guard kills the rest.
 #[test]
 fn what_the_command_has_started_dies_with_a_wrapper_that_was_killed() {
     let script = "trap '' TERM HUP INT; sh -c 'echo $$; while :; do sleep 0.02; done'; true";
@@ -33,7 +33,7 @@ fn what_the_command_has_started_dies_with_a_wrapper_that_was_killed() {
 }
 
 #[test]
-fn the_guard_leaves_with_its_wrapper_and_takes_no_orders_from_others() {
+fn the_guard_exits_with_its_wrapper_and_ignores_signals() {
     let store = Store::new();
     let mut running = Running::with_input(store.run(&[], "echo ready; read end; exit 6"));
     running.expect_line("ready");

@@ -1,4 +1,4 @@
-//! The wrapper alone is paused, by STOP or a debugger: its guard keeps the end of trust (I1, I4).
+//! Only the wrapper is paused, by STOP or a debugger, and its guard enforces the deadline (I1, I4).
 
 use crate::launch::{Running, Store, eventually, in_shell, runs};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
@@ -32,8 +32,8 @@ fn a_killed_guard_is_replaced_as_soon_as_one_can_be_started() {
     assert_eq!(running.code(), 6);
 }
 
-/// The wrapper was paused between a renewal and telling its guard, and wakes with a valid lease. No signal can be timed so well, so
-/// the test gives the guard the outdated deadline.
+/// The wrapper was paused after a renewal and before informing its guard, and resumes with a valid lease. No signal can be
+/// timed so well, so the test gives the guard the outdated deadline.
 #[test]
 fn a_command_that_its_guard_killed_has_lost_its_lease() {
     let store = Store::new();

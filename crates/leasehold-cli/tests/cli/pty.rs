@@ -38,7 +38,7 @@ impl Pty {
         Self::start_through(&["setsid", "--ctty"], command)
     }
 
-    /// Starts a command in such a session within a PID namespace, where the session is from outside, as after `docker exec`.
+    /// Like [`start`](Self::start), in a PID namespace whose shell has a session from outside, as after `docker exec`.
     pub fn start_in_a_container(command: &Command) -> Self {
         let mut through = vec!["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"];
         if !geteuid().is_root() {
@@ -103,7 +103,7 @@ impl Pty {
         tcgetpgrp(&self.keyboard).unwrap()
     }
 
-    /// Waits until a command has the terminal, and waits for what will be typed.
+    /// Waits until a command has the terminal and waits for input.
     ///
     /// The kernel discards a Ctrl-Z that is pressed while a stopped command is being given the terminal, because CONT
     /// follows.

@@ -4,7 +4,7 @@ use crate::launch::{JOB, Running, Store, eventually, in_shell, runs, state};
 use rustix::process::Signal;
 use std::process::{Command, Stdio};
 
-/// Two shells of one group, an outer and an inner one, say which signal they got.
+/// An outer and an inner shell in one group, which print the signal that they get.
 fn two_shells(store: &Store, signal: &str) -> Command {
     let script = format!(
         "trap 'echo outer {signal}' {signal}
@@ -15,7 +15,7 @@ fn two_shells(store: &Store, signal: &str) -> Command {
 }
 
 #[test]
-fn every_concerned_signal_reaches_the_whole_group() {
+fn every_handled_signal_reaches_the_whole_group() {
     let store = Store::new();
     for (name, signal) in [
         ("HUP", Signal::HUP),
@@ -68,7 +68,7 @@ fn a_term_is_answered_in_the_commands_own_time() {
     assert_eq!(running.code(), 0);
 }
 
-/// What `nohup` asks for must hold through the wrapper, for itself and for the command.
+/// What `nohup` ignores must stay ignored, by the wrapper and by the command.
 #[test]
 fn a_signal_that_was_ignored_at_the_start_stays_ignored() {
     let store = Store::new();
@@ -79,7 +79,7 @@ fn a_signal_that_was_ignored_at_the_start_stays_ignored() {
     assert_eq!(mask & 1, 1, "HUP is signal 1: {mask:b}");
     let command = running.pid_line();
     running.signal(Signal::HUP);
-    // Signals of one kind of sender are handled in order: when USR1 has arrived, HUP would have.
+    // Signals are handled in order, so HUP would have arrived before USR1.
     running.signal(Signal::USR1);
     assert_eq!(running.code(), 128 + 10);
     assert!(!runs(command));
@@ -100,8 +100,8 @@ fn a_stopped_command_can_be_asked_to_end_and_to_go_on() {
     assert_eq!(running.code(), 3);
 }
 
-/// As when an ordinary user runs `sudo` under the wrapper. Only root can make such a pair here: a wrapper without the
-/// right to signal others, and a command of another user.
+/// As when an ordinary user runs `sudo` under the wrapper. Only root can set this up: a wrapper that may not signal other
+/// users, and a command of another user.
 #[test]
 #[ignore = "needs root"]
 fn a_command_of_another_user_is_reported_once_and_waited_for() {

@@ -56,7 +56,7 @@ fn closed_streams_are_replaced_by_the_null_device() {
         "for fd in 0 1 2; do readlink /proc/$$/fd/$fd; done > {seen}.tmp; mv {seen}.tmp {seen}; echo lost; exit 4",
         seen = seen.display()
     );
-    // The redirection inside of the command replaces its fd 1 only for the loop, so that 1 is not what is looked at.
+    // The redirection replaces fd 1 only for the loop, so the test looks at another descriptor.
     let wrapper = store.run(&[], &inner);
     let mut shell = in_shell("exec \"$0\" \"$@\" <&- >&- 2>&-", &wrapper);
     assert_eq!(shell.status().unwrap().code(), Some(4));
@@ -89,7 +89,7 @@ fn a_stdout_that_nobody_reads_ends_a_text_quietly() {
     }
 }
 
-/// A script that keeps an answer in a file must not take a part of it for the whole.
+/// A script that saves the output must not take a part of it for the whole.
 #[test]
 #[cfg(target_os = "linux")]
 fn an_unwritable_stdout_is_reported_with_status_70() {

@@ -52,7 +52,7 @@ fn the_command_of_an_election_has_the_terminal_when_it_asks() {
     bracketed(&mut pty);
     pty.press("hello\n");
     pty.expect("read <hello>");
-    // From then on Ctrl-C is the command's, and means the election all the same.
+    // From then on Ctrl-C goes to the command, and still ends the election.
     pty.press("\x03");
     assert_eq!(pty.code(), Some(0));
 }
@@ -86,13 +86,13 @@ fn the_second_ctrl_c_ends_a_command_that_ignores_it() {
     let store = Store::new();
     let mut pty = Pty::start(&store.run(&[], "trap '' INT; echo \"[$$]\"; while :; do sleep 0.02; done"));
     let command = bracketed(&mut pty);
-    // Two in quick succession are one, as signals are.
+    // Two signals in quick succession may be merged.
     pty.press_until_it_ends("\x03", command);
     assert_eq!(pty.code(), Some(128 + 9));
 }
 
 #[test]
-fn ctrl_c_ends_an_election_in_good_order() {
+fn ctrl_c_ends_an_election_gracefully() {
     let store = Store::new();
     let script =
         "trap 'echo int' INT; trap 'echo term; exit 0' TERM; echo \"[$$]\"; while :; do sleep 0.02; done";
@@ -201,10 +201,10 @@ pub fn a_command_whose_lease_was_lost_in_its_stop_is_not_continued(timing: &[&st
     pty.expect("code <76>");
 }
 
-/// Reaches the election, not its command, which does not ask for the terminal. It is most of its time in the middle of
-/// starting programs, where a shell cannot stop, nor be seen not to.
+/// Ctrl-Z reaches the election, because its command does not take the terminal. The command is mostly between vfork and
+/// exec, where a shell cannot stop.
 #[test]
-fn ctrl_z_stops_an_election_whatever_its_command_is_at() {
+fn ctrl_z_stops_an_election_whatever_its_command_is_doing() {
     let store = Store::new();
     let go = store.path("go");
     let mut election =

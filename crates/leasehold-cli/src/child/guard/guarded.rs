@@ -1,4 +1,4 @@
-//! Who guards a command now: its guard, or another one after that was killed.
+//! The present guard of a command. One that was killed is replaced.
 
 use super::{
     super::{Reaper, group::Group},
@@ -13,46 +13,46 @@ use std::{
 /// The guard of a command. `None` inside if none could be started yet, or none is needed.
 #[derive(Debug, Clone)]
 pub(in super::super) struct Guarded {
-    // A std mutex: held to tell something, which never waits.
-    by: Arc<Mutex<Option<Guard>>>,
+    // A std mutex, because it is only held for writes that do not block.
+    guard: Arc<Mutex<Option<Guard>>>,
     scratch: Option<PathBuf>,
 }
 
 impl Guarded {
-    pub(in super::super) fn by(guard: Option<Guard>, scratch: Option<&Path>) -> Self {
-        Self { by: Arc::new(Mutex::new(guard)), scratch: scratch.map(Path::to_owned) }
+    pub(in super::super) fn new(guard: Option<Guard>, scratch: Option<&Path>) -> Self {
+        Self { guard: Arc::new(Mutex::new(guard)), scratch: scratch.map(Path::to_owned) }
     }
 
     fn guard(&self) -> MutexGuard<'_, Option<Guard>> {
-        // Each change is one assignment, so that a panic leaves it whole.
-        self.by.lock().unwrap_or_else(PoisonError::into_inner)
+        // Each change is one assignment, so a poisoned lock is harmless.
+        self.guard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells until when the group may work. Whether it could be told.
-    pub(in super::super) fn trust(&self, until: Moment) -> bool {
-        self.guard().as_ref().is_some_and(|guard| guard.trust(until))
+    /// Sends a deadline, and returns whether that succeeded.
+    pub(in super::super) fn set_deadline(&self, until: Moment) -> bool {
+        self.guard().as_ref().is_some_and(|guard| guard.set_deadline(until))
     }
 
-    /// Whether the group needs another guard: its own was killed or could not be started, as for want of memory.
+    /// Whether the group needs another guard, because its own was killed or could not be started.
     pub(in super::super) fn is_missing(&self, group: &Group) -> bool {
         !group.is_gone() && self.guard().as_ref().is_none_or(|guard| guard.is_gone() && !guard.has_killed())
     }
 
-    /// Tries to start another guard, which knows of no trust yet. Blocks.
-    pub(in super::super) fn relieve(&self, reaper: &Reaper, group: &Group) {
-        let posted = reaper.post_guard(self.scratch.as_deref());
+    /// Tries to start another guard, which has no deadline yet. Blocks.
+    pub(in super::super) fn replace(&self, reaper: &Reaper, group: &Group) {
+        let started = reaper.start_guard(self.scratch.as_deref());
         let mut guard = self.guard();
         if guard.is_some() {
-            // Said once, however often it is tried.
-            let error = posted.as_ref().err().map(tracing::field::display);
+            // Logged once, however often the start fails.
+            let error = started.as_ref().err().map(tracing::field::display);
             tracing::warn!(
                 error,
                 "the guard of the command was killed; another one takes its place as soon as it can be started"
             );
         }
-        *guard = posted.ok();
+        *guard = started.ok();
         if let Some(guard) = &*guard {
-            guard.name(group.id());
+            guard.set_group(group.id());
         }
     }
 
@@ -61,10 +61,10 @@ impl Guarded {
         self.guard().as_ref().is_some_and(Guard::has_killed)
     }
 
-    /// Sends the guard away: the group is gone.
-    pub(in super::super) fn stand_down(&self) {
+    /// Lets the guard exit, because the group is gone.
+    pub(in super::super) fn dismiss(&self) {
         if let Some(guard) = self.guard().take() {
-            guard.stand_down();
+            guard.dismiss();
         }
     }
 }

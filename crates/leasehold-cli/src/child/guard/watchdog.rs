@@ -1,4 +1,4 @@
-//! What the guard does: it listens, looks at the clock, and kills.
+//! The guard process: it reads deadlines, and kills the group when the latest has passed.
 
 use super::super::group::Group;
 use leasehold::store::{BootClock, Clock, Moment};
@@ -11,44 +11,43 @@ use rustix::{
 };
 use std::{path::PathBuf, thread::sleep, time::Duration};
 
-/// Between two checks of a group that was killed, and how often the guard checks before it leaves the rest to the kernel.
-const PAUSE: Duration = Duration::from_millis(5);
+/// The pause between two checks of a killed group, and the number of checks before the guard gives up.
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 const CHECKS: u32 = 2_000;
 
-/// The longest wait without a reading of the clock: what `poll` waits by stands still while the host is suspended.
+/// The longest wait without reading the clock. The timeout of `poll` does not count the time of a suspend.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
-/// What a guard was told.
+/// What the guard has read.
 #[derive(Debug, Default)]
 struct Watchdog {
-    /// The beginning of a line. Only a whole line counts: half a number is another number.
-    begun: Vec<u8>,
+    /// An incomplete line. It is not used yet, because half of a number is another number.
+    partial_line: Vec<u8>,
     group: Option<Pid>,
     until: Option<Moment>,
     end: Option<End>,
 }
 
-/// Why a guard need not listen any more.
+/// Why the guard stops reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     /// The group is gone.
     Dismissed,
-    /// Whoever should have said so is gone.
-    Deserted,
+    /// The pipe was closed without the empty line.
+    ParentGone,
 }
 
-/// Guards what it is told on standard input.
+/// Guards the group that is named on standard input.
 pub(super) fn run(scratch: Option<PathBuf>) {
-    // It ends when it is told to, or when its work is done, and not with whoever it was started by. No signal that
-    // can be blocked is meant for it.
+    // The guard must outlive its parent, so it ignores the signals that end that one.
     SigSet::all().thread_block().ok();
     let mut watchdog = Watchdog::default();
     if let Some(group) = watchdog.watch() {
         write(stdout(), b"!").ok();
         kill(&Group::new(group));
     }
-    if let Some(scratch) = scratch.filter(|_| watchdog.end == Some(End::Deserted)) {
-        // Nobody is left to be told.
+    if let Some(scratch) = scratch.filter(|_| watchdog.end == Some(End::ParentGone)) {
+        // No process is left to report a failure to.
         std::fs::remove_dir_all(scratch).ok();
     }
 }
@@ -59,7 +58,7 @@ fn kill(group: &Group) {
         if group.is_gone() || group.is_dead() {
             break;
         }
-        sleep(PAUSE);
+        sleep(CHECK_INTERVAL);
     }
 }
 
@@ -68,26 +67,26 @@ impl Watchdog {
     fn watch(&mut self) -> Option<Pid> {
         loop {
             let wait = self.wait(BootClock.now());
-            let heard = self.listen(wait);
+            let has_read = self.listen(wait);
             match self.end {
                 Some(End::Dismissed) => return None,
-                Some(End::Deserted) => return self.group,
+                Some(End::ParentGone) => return self.group,
                 None => {}
             }
-            // Only if nothing newer lies in the pipe: this process may have been the one that was paused.
-            if wait == Some(Duration::ZERO) && !heard {
+            // Only if the pipe has no newer deadline: the guard itself may have been paused.
+            if wait == Some(Duration::ZERO) && !has_read {
                 return self.group;
             }
         }
     }
 
-    /// How long nothing can be due: zero if the end of trust has passed, `None` if only a word can change something.
+    /// How long to wait for input: zero if the deadline has passed, `None` without a group or a deadline.
     fn wait(&self, now: Moment) -> Option<Duration> {
         self.group?;
         Some(self.until?.since(now).min(LONGEST_WAIT))
     }
 
-    /// Waits at most `wait` for something to read, and reads it. Whether there was something.
+    /// Waits at most `wait` for input, and reads it. Returns whether there was any.
     fn listen(&mut self, wait: Option<Duration>) -> bool {
         // At most a second: it fits.
         let wait = wait.and_then(|wait| Timespec::try_from(wait).ok());
@@ -95,16 +94,16 @@ impl Watchdog {
             Ok(0) | Err(Errno::INTR) => return false,
             Ok(_) => {}
             Err(_) => {
-                // The host is short of memory. The clock is looked at all the same.
-                sleep(PAUSE);
+                // The host is short of memory. The deadline is still checked.
+                sleep(CHECK_INTERVAL);
                 return false;
             }
         }
-        let mut room = [0; 4096];
-        match read(stdin(), &mut room) {
-            Ok(length) if length > 0 => self.read(&room[..length]),
+        let mut buffer = [0; 4096];
+        match read(stdin(), &mut buffer) {
+            Ok(length) if length > 0 => self.read(&buffer[..length]),
             Err(Errno::INTR | Errno::AGAIN) => {}
-            Ok(_) | Err(_) => self.end = Some(End::Deserted),
+            Ok(_) | Err(_) => self.end = Some(End::ParentGone),
         }
         true
     }
@@ -112,21 +111,21 @@ impl Watchdog {
     fn read(&mut self, bytes: &[u8]) {
         for byte in bytes {
             if *byte == b'\n' {
-                let line = std::mem::take(&mut self.begun);
-                self.obey(&line);
+                let line = std::mem::take(&mut self.partial_line);
+                self.apply(&line);
             } else {
-                self.begun.push(*byte);
+                self.partial_line.push(*byte);
             }
         }
     }
 
-    /// A line that is none of ours changes nothing; what was told before it stands.
-    fn obey(&mut self, line: &[u8]) {
+    /// An unknown line is ignored.
+    fn apply(&mut self, line: &[u8]) {
         let Ok(line) = std::str::from_utf8(line) else { return };
         match line.split_once(' ') {
             None if line.is_empty() => self.end = Some(End::Dismissed),
             Some(("group", id)) => {
-                // 1 would be everybody; see kill(2).
+                // Group 1 would mean all processes; see kill(2).
                 let group = id.parse().ok().filter(|id| *id > 1).and_then(Pid::from_raw);
                 self.group = group.or(self.group);
             }
@@ -151,7 +150,7 @@ mod tests {
     const NOW: Moment = Moment::from_nanos(1_000_000_000);
 
     #[test]
-    fn the_last_told_end_of_trust_counts() {
+    fn the_latest_deadline_counts() {
         let watchdog = after(&["until 1100000000\ngroup 7\n"]);
         assert_eq!(watchdog.wait(NOW), Some(Duration::from_millis(100)));
         let watchdog = after(&["until 1100000000\ngroup 7\nun", "til 12000", "00000\n"]);
@@ -161,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_group_or_an_end_of_trust_only_a_word_counts() {
+    fn without_a_group_or_a_deadline_it_only_waits_for_input() {
         assert_eq!(after(&["until 5\n"]).wait(NOW), None, "nobody to be killed yet");
         assert_eq!(after(&["group 7\n"]).wait(NOW), None, "as for a command without a lease");
     }
@@ -185,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_line_sends_it_away() {
+    fn an_empty_line_dismisses_it() {
         assert_eq!(after(&["group 7\n", "\n"]).end, Some(End::Dismissed));
     }
 }
