@@ -68,7 +68,8 @@ impl Tail {
     pub(crate) fn text(&self, lines: usize) -> Option<String> {
         let raw: Vec<u8> = lock(&self.0).iter().copied().collect();
         // The first word may be the rest of an address, whose password can no longer be recognised.
-        let cut = raw.iter().position(u8::is_ascii_whitespace).filter(|_| raw.len() == RAW_TAIL);
+        let cut =
+            raw.iter().take(MAX_TAIL).position(u8::is_ascii_whitespace).filter(|_| raw.len() == RAW_TAIL);
         let text = plain(&String::from_utf8_lossy(&raw[cut.unwrap_or(0)..]));
         let text = masked(&text);
         // A progress bar overwrites its line after each carriage return.
@@ -375,7 +376,7 @@ mod tests {
 
     #[test]
     fn a_long_tail_keeps_its_end_in_whole_characters() {
-        let text = tail(("€".repeat(50_000) + "end").as_bytes(), 20).unwrap();
+        let text = tail(("€".repeat(50_000) + "end\n").as_bytes(), 20).unwrap();
         assert_eq!(text, "€".repeat(340) + "end");
     }
 }

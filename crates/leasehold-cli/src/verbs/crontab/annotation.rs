@@ -152,8 +152,9 @@ pub(super) fn is_annotation(text: &str) -> bool {
 }
 
 fn near_miss(line: usize, comment: &str, parser: &mut JobParser) -> Option<NearMiss> {
-    let text = comment.trim_start_matches(['#', ' ', '\t']);
-    let (keyword, rest) = text.split_at(text.find([':', ';', '=', ' ', '\t'])?);
+    let text = comment.replace(char::is_whitespace, " ");
+    let text = text.trim_start_matches(['#', ' ']);
+    let (keyword, rest) = text.split_at(text.find([':', ';', '=', ' '])?);
     let keyword = keyword.to_ascii_lowercase();
     let is_exact = keyword == "leasehold";
     let is_typo = keyword.starts_with("lea") && (7..=11).contains(&keyword.len());
@@ -161,7 +162,7 @@ fn near_miss(line: usize, comment: &str, parser: &mut JobParser) -> Option<NearM
         return None;
     }
     let has_colon = rest.trim_start().starts_with([':', ';', '=']);
-    let words = shlex::split(rest.trim_start_matches([':', ';', '=', ' ', '\t']))?;
+    let words = shlex::split(rest.trim_start_matches([':', ';', '=', ' ']))?;
     let options = &words[usize::from(!words.first()?.starts_with('-'))..];
     let has_options = options.first().is_some_and(|option| option.starts_with("--"));
     let severity = match &words[..] {

@@ -46,6 +46,7 @@ pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<Line<'_>, &'static s
     let text = text.ok_or("the line is not text in UTF-8: convert the file, for example with iconv")?;
     if annotation.is_some() {
         let words = shlex::split(text).ok_or("a quote is not closed")?;
+        refuse_no_break_spaces(words.first())?;
         return Ok(match words.split_first() {
             Some((first, options)) if first == "--defaults" => Line::Defaults(options.to_vec()),
             _ => Line::Annotation(words),
@@ -95,6 +96,7 @@ fn job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
     // In cronie, a `-` keeps the job out of the system log.
     let text = text.strip_prefix('-').filter(|rest| !rest.starts_with([' ', '\t'])).unwrap_or(text);
     let words: Vec<_> = text.split_ascii_whitespace().take(9).collect();
+    refuse_no_break_spaces(words.iter().take(if text.starts_with('@') { 1 } else { 5 }))?;
     let fields = match words[..] {
         [first, _, ref more @ ..] if first.eq_ignore_ascii_case("@every") => {
             2 + more.iter().take(6).take_while(|word| is_duration(word)).count()
@@ -133,6 +135,14 @@ fn job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
         input,
         whole_command: after(fields).to_owned(),
     })
+}
+
+/// Text from a web page may have them, and they look like the spaces between words.
+fn refuse_no_break_spaces(words: impl IntoIterator<Item: AsRef<str>>) -> Result<(), &'static str> {
+    match words.into_iter().any(|word| word.as_ref().contains(['\u{a0}', '\u{202f}'])) {
+        true => Err("the line has a no-break space: replace it by a plain one"),
+        false => Ok(()),
+    }
 }
 
 /// Whether a word continues an interval, perhaps in a unit that is then refused. `7z` and `2to3` are commands.

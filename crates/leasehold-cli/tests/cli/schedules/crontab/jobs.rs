@@ -138,6 +138,6 @@ fn a_job_ends_although_nobody_reads_its_standard_error() {
     let mut command = store.slot(SLOT, &["--keep-stderr=1", "--attempts=1"], script);
     command.stdout(Stdio::null()).stderr(writer);
     assert_eq!(Running::start_as_given(command).code(), 3);
-    let history = output(&mut store.leasehold(["schedule", "history", "job", "--json"])).1;
+    let history = output(&mut store.leasehold(["schedule", "history", "job", "--json", "--stderr"])).1;
     assert!(history.contains("\"the reason\""), "{history}");
 }

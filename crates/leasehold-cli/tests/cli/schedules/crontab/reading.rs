@@ -37,6 +37,7 @@ fn a_comment_never_goes_to_the_wrong_job_or_vanishes_in_silence() {
         ("# leasehold invoices --promise at-most-once", 64),
         ("# leashold: --promise at-most-once", 64),
         ("# leasehold-defaults: --promise at-most-once", 64),
+        ("#\u{a0}leasehold:\u{a0}invoices", 64),
         ("# leasehold invoices", 0),
         ("## leasehold: invoices", 0),
     ] {
@@ -66,7 +67,7 @@ fn lines_that_cannot_work_get_a_warning() {
         ("*/90 * * * * true", "@every 90m"),
         ("PATH=$PATH:/opt/bin", "not expanded"),
     ] {
-        assert_problem(&store, line, 0, 1, text);
+        assert_problem(&store, &format!("{line}\n@daily true"), 0, 1, text);
     }
 }
 
@@ -131,6 +132,16 @@ fn the_extensions_of_cronie_are_read() {
     );
     assert_eq!(column(&store.check(file.replacen("true", "false", 2)).1, "due"), column(&stdout, "due"));
     assert_problem(&store, "30~10 * * * * true", 64, 1, "A~B");
+}
+
+#[test]
+fn a_no_break_space_from_a_web_page_is_named() {
+    let store = Store::new();
+    for line in ["0\u{a0}2 * * * true", "@daily\u{a0}true", "# leasehold: a\u{a0}--label-output\n@daily true"]
+    {
+        assert_problem(&store, line, 64, 1, "no-break space");
+    }
+    assert_eq!(store.check("@daily echo 10\u{a0}km").0, 0);
 }
 
 #[test]
