@@ -14,7 +14,6 @@
 
 mod account;
 mod cause;
-mod ending;
 mod group;
 mod guard;
 mod keeper;
@@ -22,32 +21,43 @@ mod order;
 mod output;
 mod parent_death;
 mod reaper;
-mod start;
 mod status;
-mod suspend;
 mod terminal;
-mod trust;
 
 pub use account::Account;
 pub(crate) use cause::{locate, shown};
-pub use ending::GroupEnd;
 pub use guard::Guard;
 pub use keeper::Keeper;
 pub use order::{Order, Variables};
 pub(crate) use output::{Capture, Tail};
 pub use reaper::Reaper;
-pub use start::SpawnError;
 pub use status::ChildStatus;
-pub use suspend::Suspended;
 pub use terminal::Terminal;
 
+use crate::signals::{self, Signals};
 use group::Group;
 use guard::Guarded;
+use leasehold::store::{BootClock, Clock, Moment};
 use output::Relay;
 use reaper::ProcessState;
-use rustix::process::Signal;
-use std::{sync::Arc, time::Duration};
-use tokio::{sync::watch, time::timeout};
+use rustix::{
+    io::Errno,
+    process::{Signal, kill_current_process_group},
+};
+use std::{convert::Infallible, io, os::unix::process::CommandExt, sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+/// What the kernel needs to start a program.
+const EXEC_TIME: Duration = Duration::from_millis(1);
+
+/// The bounds of the time between two readings of the deadline, which is an eighth of the time left. So even a late renewal
+/// reaches the guard before the earlier deadline. The lower bound is the timer's resolution. The upper one is needed
+/// because the timer does not count the time of a suspend.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest wait for a dropped child. A loaded kernel may need this long to end a large process.
 const KILL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -83,7 +93,111 @@ pub enum ChildEvent {
     Stopped(i32),
 }
 
+/// Why a command was not started.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+pub struct SpawnError {
+    text: String,
+    /// The error of the system.
+    pub source: io::Error,
+}
+
+/// What [`Child::suspend`] did about a stopped command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Suspended {
+    /// This process was stopped too, perhaps for long, and has been continued. The command is still stopped: check the
+    /// lease, then [`Child::resume`] or end it.
+    Woken,
+    /// No shell would continue us, so we did not stop. The command stays stopped, and the lease is renewed, until it or
+    /// this process gets CONT.
+    Left,
+}
+
+/// How a process group ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GroupEnd {
+    /// How the command itself ended.
+    pub status: ChildStatus,
+    /// Whether the grace passed and KILL was sent.
+    pub killed: bool,
+}
+
 impl Child {
+    /// Starts a command on the thread of `keeper`. `until` gives the lease's deadline, on [`BootClock`]. If that has
+    /// passed, nothing is started, and the result is `None`. Dropping the future kills what was started.
+    ///
+    /// # Errors
+    /// [`SpawnError`] if it could not be started; then nothing of it is left.
+    pub async fn spawn(
+        keeper: &Keeper,
+        order: Order,
+        terminal: Option<Terminal>,
+        until: impl Fn() -> Moment,
+    ) -> Result<Option<Self>, SpawnError> {
+        let (reaper, scratch) = (keeper.reaper.clone(), order.scratch().map(ToOwned::to_owned));
+        let start_guard = move || reaper.start_guard(scratch.as_deref()).inspect_err(warn_unguarded).ok();
+        // A short health check needs no guard.
+        let guard = if order.is_apart() { None } else { keeper.call(start_guard).await };
+        let mut starting = Starting(guard.clone());
+        // The guard gets its deadline before the command starts, because we may be paused at any point.
+        if starting.send_deadline(until()).is_zero() {
+            guard.inspect(Guard::dismiss);
+            return Ok(None);
+        }
+        let sending = async {
+            loop {
+                sleep(check_interval(starting.send_deadline(until()))).await;
+            }
+        };
+        let here = keeper.clone();
+        let started = tokio::select! {
+            biased;
+            started = keeper.call(move || Self::fork(here, &order, guard, terminal)) => started,
+            never = sending => never,
+        };
+        starting.0 = None;
+        started.map(Some)
+    }
+
+    fn fork(
+        keeper: Keeper,
+        order: &Order,
+        guard: Option<Guard>,
+        terminal: Option<Terminal>,
+    ) -> Result<Self, SpawnError> {
+        let mut command = order.command();
+        parent_death::prepare_child(command.process_group(0), guard.clone(), order.other_user().cloned());
+        let guard = Guarded::new(guard, order.scratch());
+        let failed = |cause: String, source| {
+            // The guard may know the group of a fork whose exec failed.
+            guard.dismiss();
+            SpawnError { text: format!("{}: {cause}", cause::shown(order.program())), source }
+        };
+        let relay = order
+            .connect_streams(&mut command)
+            .map_err(|error| failed(format!("its input or output cannot be set up: {error}"), error))?;
+        let (group, state) = keeper.reaper.spawn(&mut command).map_err(|error| {
+            let cause = match order.other_user() {
+                Some(user) if Errno::from_io_error(&error) != Some(Errno::NOENT) => {
+                    format!("it cannot be started as user {}: {error}", user.name)
+                }
+                _ => cause::cause(order.program(), &error),
+            };
+            failed(cause, error)
+        })?;
+        Ok(Self {
+            group,
+            state,
+            keeper,
+            terminal,
+            guard,
+            relay,
+            stops_seen: 0,
+            interrupts: 0,
+            pause_asked: false,
+        })
+    }
+
     /// Waits for the next event. Cancel safe. [`ChildEvent::Exited`] is returned again by each later call.
     pub async fn event(&mut self) -> ChildEvent {
         loop {
@@ -144,6 +258,166 @@ impl Child {
             }
         }
     }
+
+    /// Stops this process too, if a shell with job control can continue it.
+    ///
+    /// That shell shows its prompt only when *we* stop. Meanwhile the lease is not renewed, so the caller must check it before
+    /// the command is continued.
+    pub async fn suspend(&mut self, listener: &mut Signals) -> Suspended {
+        let Some(terminal) = self.terminal.as_ref().filter(|terminal| terminal.has_job_control()) else {
+            return Suspended::Left;
+        };
+        terminal.take_back();
+        // The other members of our group, such as a script or the rest of a pipeline, missed the Ctrl-Z, because the
+        // command has its own group.
+        if kill_current_process_group(Signal::TSTP).is_ok() {
+            // Consume our own TSTP now, or it would stop the command again after it is continued.
+            timeout(Duration::from_millis(100), listener.wait_for(Signal::TSTP)).await.ok();
+        }
+        // TSTP is handled by us and so did not stop us; STOP does, before this call returns.
+        signals::pause();
+        // Consume the CONT that woke us, or it would undo the next Ctrl-Z.
+        timeout(Duration::from_millis(100), listener.wait_for(Signal::CONT)).await.ok();
+        Suspended::Woken
+    }
+
+    /// Whether TSTP is not passed on. At a terminal without job control, the stop would only be undone.
+    fn ignores_pauses(&self) -> bool {
+        self.terminal.as_ref().is_some_and(|terminal| !terminal.has_job_control())
+    }
+
+    /// Sends TSTP again to a group that is stuck in vfork.
+    ///
+    /// A process that was stopped between vfork and exec keeps its parent waiting in the kernel, where the parent cannot
+    /// stop. So the group is continued for a moment.
+    async fn repeat_pause(&self) {
+        let group = self.group.clone();
+        if self.keeper.call(move || group.waits_in_vfork()).await {
+            self.group.signal(Signal::CONT);
+            // A blocking sleep, so that this future cannot be dropped here and leave the command running.
+            std::thread::sleep(EXEC_TIME);
+            self.group.signal(Signal::TSTP);
+        }
+    }
+
+    /// Continues a stopped command. If it had the terminal, and we have it now, it gets it back.
+    pub fn resume(&mut self) {
+        let group = self.group.id();
+        if let Some(terminal) = &mut self.terminal {
+            terminal.lend_again(group);
+        }
+        self.pause_asked = false;
+        self.group.signal(Signal::CONT);
+    }
+
+    /// Continues a command that stopped to get the terminal, or that no shell could continue. Returns whether it did.
+    fn continued_at_once(&mut self, signal: i32) -> bool {
+        let group = self.group.id();
+        let asks = signal == Signal::TTIN.as_raw() || signal == Signal::TTOU.as_raw();
+        let go_on = match &mut self.terminal {
+            // CONT discards a pending TSTP, so it would undo a Ctrl-Z that came meanwhile. That is only wanted without job
+            // control.
+            Some(terminal) if asks => {
+                !(self.pause_asked && terminal.has_job_control()) && terminal.lend(group)
+            }
+            // The kernel itself ignores Ctrl-Z for groups without a shell above them.
+            Some(terminal) if signal == Signal::TSTP.as_raw() => !terminal.has_job_control(),
+            _ => false,
+        };
+        if go_on {
+            // The request to stop is void, and must not block the next request for the terminal.
+            self.pause_asked = false;
+            self.group.signal(Signal::CONT);
+        }
+        go_on
+    }
+
+    /// What [`Self::has_lapsed`] means, for people.
+    pub(crate) const LAPSED: &str = "this process was paused past its deadline, so the command was killed";
+
+    /// Whether the guard caused `status`, because it did not learn of a renewal in time.
+    pub(crate) fn has_lapsed(&self, status: ChildStatus) -> bool {
+        status.code() == ChildStatus::Signalled(Signal::KILL.as_raw()).code() && self.guard.has_killed()
+    }
+
+    /// Sends the deadline, on [`BootClock`], to the guard whenever it changes. This never completes, and must be polled
+    /// while the command runs. If this process is paused, the guard uses the last deadline that it got.
+    ///
+    /// A failed write is repeated at the next reading. A guard that was killed is replaced.
+    pub fn keep_trusted<F: Fn() -> Moment>(&self, until: F) -> impl Future<Output = Infallible> + use<F> {
+        let (guard, keeper, group) = (self.guard.clone(), self.keeper.clone(), self.group.clone());
+        async move {
+            let mut sent = None;
+            loop {
+                // After the deadline, the guard exits by itself, and needs no replacement.
+                if until() > BootClock.now() && guard.is_missing(&group) {
+                    let (guard, reaper, group) = (guard.clone(), keeper.reaper.clone(), group.clone());
+                    keeper.call(move || guard.replace(&reaper, &group)).await;
+                    sent = None;
+                }
+                let until = until();
+                let left = until.since(BootClock.now());
+                if sent != Some(until) && guard.set_deadline(until) {
+                    sent = Some(until);
+                }
+                sleep(check_interval(left)).await;
+            }
+        }
+    }
+
+    /// Ends the rest of the group, and returns when its last process is reaped.
+    ///
+    /// Every member gets TERM, and CONT in case it is stopped; what is left after `grace` gets KILL. A `grace` of zero
+    /// is KILL at once. If the command has already exited and left nothing behind, nothing is sent. Signals that arrive
+    /// during the grace are passed on.
+    ///
+    /// This returns late, or never, if a process cannot be killed because it waits for a dead disk or runs as another user.
+    /// It may still be working, so the lease must not be released (I6).
+    pub async fn end(&mut self, grace: Duration, signals: &mut Signals) -> GroupEnd {
+        let (group, keeper) = (self.group.clone(), self.keeper.clone());
+        let mut killed = grace.is_zero();
+        if !killed {
+            group.signal(Signal::TERM);
+            group.signal(Signal::CONT);
+            let gone = timeout(grace, keeper.reaper.wait_until_gone(&group, &keeper));
+            tokio::pin!(gone);
+            killed = loop {
+                tokio::select! {
+                    in_time = &mut gone => break in_time.is_err(),
+                    signal = signals.next() => self.pass(signal),
+                }
+            };
+        }
+        if killed {
+            keeper.reaper.kill(&group, Some(&keeper)).await;
+        }
+        let status = self.status().await;
+        if let Some(relay) = self.relay.take() {
+            relay.finish().await;
+        }
+        if let Some(terminal) = &self.terminal {
+            terminal.take_back();
+            if killed || matches!(status, ChildStatus::Signalled(_)) {
+                terminal.restore_modes();
+            }
+        }
+        GroupEnd { status, killed }
+    }
+
+    /// Kills the group at once, and returns when it is gone.
+    pub async fn kill(&mut self) -> ChildStatus {
+        self.keeper.reaper.kill(&self.group, Some(&self.keeper)).await;
+        self.status().await
+    }
+
+    /// The status of the command, once its group is gone.
+    async fn status(&mut self) -> ChildStatus {
+        match self.state.wait_for(|state| state.ended.is_some()).await.map(|state| state.ended) {
+            Ok(Some(status)) => status,
+            // Another part of this process has reaped it, so its status is unknown.
+            _ => ChildStatus::Signalled(Signal::KILL.as_raw()),
+        }
+    }
 }
 
 impl Drop for Child {
@@ -165,5 +439,49 @@ impl Drop for Child {
                 guard.dismiss();
             }
         });
+    }
+}
+
+/// The guard of a command that is being started. Only the guard knows the group so far, so only it can kill the group.
+struct Starting(Option<Guard>);
+
+impl Starting {
+    /// Sends the deadline, and returns the time that is left.
+    fn send_deadline(&self, until: Moment) -> Duration {
+        if let Some(guard) = &self.0 {
+            guard.set_deadline(until);
+        }
+        until.since(BootClock.now())
+    }
+}
+
+impl Drop for Starting {
+    fn drop(&mut self) {
+        self.send_deadline(Moment::from_nanos(0));
+    }
+}
+
+fn warn_unguarded(error: &io::Error) {
+    tracing::warn!(%error, "no guard could be started: until one is, what the command starts will not be ended if this process is killed");
+}
+
+fn check_interval(left: Duration) -> Duration {
+    (left / 8).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If a renewal comes more than one tick before the deadline, there is a reading in between.
+    #[test]
+    fn however_late_a_renewal_comes_there_is_a_reading_before_the_deadline() {
+        let mut left = Duration::from_secs(3600);
+        let mut readings = 0;
+        while left > MIN_CHECK_INTERVAL * 2 {
+            left -= check_interval(left);
+            readings += 1;
+        }
+        assert!(left >= MIN_CHECK_INTERVAL && readings < 3700, "{left:?} left after {readings} readings");
     }
 }
