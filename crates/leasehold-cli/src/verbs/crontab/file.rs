@@ -309,14 +309,16 @@ impl<'a> Reader<'a> {
             job.user.is_none() && !first.contains('/') && !second.starts_with(['-', '>', '&', '|', ';']);
         if job.user.is_none() && first == "root" || may_be_user && matches!(self.account(first), Ok(Some(_)))
         {
-            // Accounts such as `backup`, `mail` and `mysql` are also programs, which this host may lack.
+            // Every system has these accounts, also one that only checks the file and lacks the programs of the same name.
+            let may_be_program =
+                ["backup", "ftp", "list", "lp", "mail", "man", "news", "proxy"].contains(&first);
             let is_command = second.contains("bin/") || ["cd", "test", "["].contains(&second);
             let text = format!(
                 "{first} is a user: add --system if the file has a column of users, or write the program's path"
             );
             match shell.can_run(first) {
                 _ if first == "root" => return Err(text),
-                false if is_command || shell.can_run(second) => return Err(text),
+                false if !may_be_program || is_command || shell.can_run(second) => return Err(text),
                 true if is_command => self.warn(text),
                 _ => {}
             }

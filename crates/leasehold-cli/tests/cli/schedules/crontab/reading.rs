@@ -147,8 +147,12 @@ fn a_no_break_space_from_a_web_page_is_named() {
 #[test]
 fn a_column_of_users_is_noticed_for_any_account() {
     let store = Store::new();
-    for line in ["0 2 * * * nobody /usr/bin/report", "@daily daemon cd /srv && report", "@daily root report"]
-    {
+    for line in [
+        "0 2 * * * nobody /usr/bin/report",
+        "@daily daemon cd /srv && report",
+        "@daily root report",
+        "@daily nobody $HOME/report",
+    ] {
         assert_problem(&store, line, 64, 1, "add --system");
     }
     fs::write(store.path("crontab"), "@daily /bin/echo hi\n@daily root\n").unwrap();
