@@ -50,7 +50,8 @@ impl<'a> Shell<'a> {
 
     /// Whether its built-in commands are known, and no startup file can define more.
     fn is_predictable(&self) -> bool {
-        self.is_one_of(&["sh", "dash", "ash", "bash"]) && self.variable("BASH_ENV").is_none()
+        self.is_one_of(&["sh", "dash", "ash"])
+            || (self.is_one_of(&["bash"]) && self.variable("BASH_ENV").is_none())
     }
 
     fn is_dash(&self) -> bool {

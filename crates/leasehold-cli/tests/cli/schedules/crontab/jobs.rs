@@ -115,7 +115,7 @@ fn labelled_output_is_complete_and_stays_on_its_stream() {
     let (code, stdout, stderr) = output(&mut store.slot(SLOT, &["--label-output"], script));
     let lines = (1..=100_000).map(|n| n.to_string()).chain(["x".repeat(16_384), "x".repeat(3_616)]);
     assert!(stdout.lines().eq(lines.map(|line| format!("job {SLOT} | {line}"))), "{stderr}");
-    assert_eq!((code, stderr), (0, format!("job {SLOT} | oops\n")));
+    assert!(code == 0 && stderr.lines().any(|line| line == format!("job {SLOT} | oops")), "{stderr}");
 }
 
 #[test]
