@@ -1,20 +1,19 @@
-//! A command in a process group of its own, tied to this process, and ended as a whole.
+//! Runs a command in its own process group, which cannot outlive this process and is ended as a whole.
 //!
-//! * [`Order`]: what to run. [`Reaper`]: starts and reaps. [`Keeper`]: does what blocks. [`Terminal`]: who may read and
-//!   gets Ctrl-C.
-//! * [`Child::event`] tells that the command ended or stopped; what then happens is the caller's choice, for it knows
-//!   whether the lease still stands.
+//! * [`Order`] says what to run. [`Reaper`] starts and reaps processes. [`Keeper`] runs blocking calls. [`Terminal`]
+//!   decides which group is in the foreground.
+//! * [`Child::event`] reports that the command has exited or stopped. The caller decides what follows, because it knows
+//!   whether the lease is still held.
 //! * [`Child::end`] returns when *nothing* of the group is left. Only then may the lease be released.
-//! * If this process itself is killed, so is the command, by the kernel, and its group, by the [`Guard`]. If it is paused
-//!   past the end of trust, so is the group: see [`Child::keep_trusted`].
-//! * Dropping a `Child` kills the group at once, without waiting: the end of trust in a lease.
+//! * If this process is killed, the kernel kills the command, and the [`Guard`] kills its group. The guard also does so if
+//!   this process is paused past the lease's deadline: see [`Child::keep_trusted`].
+//! * Dropping a `Child` kills the group at once, without waiting. That happens when the lease is lost.
 //!
-//! What this does not reach: a process that leaves the group on purpose (`setsid`, a daemon, an interactive shell's
-//! jobs) and what runs on other hosts.
+//! This does not cover processes that leave the group on purpose (`setsid`, a daemon, the jobs of an interactive shell), or
+//! that run on other hosts.
 
 mod account;
 mod cause;
-mod ending;
 mod group;
 mod guard;
 mod keeper;
@@ -22,44 +21,55 @@ mod order;
 mod output;
 mod parent_death;
 mod reaper;
-mod start;
 mod status;
-mod suspend;
 mod terminal;
-mod trust;
 
 pub use account::Account;
 pub(crate) use cause::{locate, shown};
-pub use ending::Ended;
 pub use guard::Guard;
 pub use keeper::Keeper;
 pub use order::{Order, Variables};
 pub(crate) use output::{Capture, Tail};
 pub use reaper::Reaper;
-pub use start::SpawnError;
 pub use status::ChildStatus;
-pub use suspend::Suspended;
 pub use terminal::Terminal;
 
+use crate::signals::{self, Signals};
 use group::Group;
 use guard::Guarded;
+use leasehold::store::{BootClock, Clock, Moment};
 use output::Relay;
-use reaper::Life;
-use rustix::process::Signal;
-use std::{sync::Arc, time::Duration};
-use tokio::{sync::watch, time::timeout};
+use reaper::ProcessState;
+use rustix::{
+    io::Errno,
+    process::{Signal, kill_current_process_group},
+};
+use std::{convert::Infallible, io, os::unix::process::CommandExt, sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
-/// How long a dropped child is waited for at most: what a kernel under load may need to end a large process.
-const DEATH_THROES: Duration = Duration::from_millis(500);
+/// What the kernel needs to start a program.
+const EXEC_TIME: Duration = Duration::from_millis(1);
 
-/// How long a command has to stop when it is asked to, before it is looked at.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The bounds of the time between two readings of the deadline, which is an eighth of the time left. So even a late renewal
+/// reaches the guard before the earlier deadline. The lower bound is the timer's resolution. The upper one is needed
+/// because the timer does not count the time of a suspend.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest wait for a dropped child. A loaded kernel may need this long to end a large process.
+const KILL_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How long a command has to stop after TSTP, before we check whether it is stuck.
+const STOP_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A running command and its group.
 #[derive(Debug)]
 pub struct Child {
     group: Arc<Group>,
-    life: watch::Receiver<Life>,
+    state: watch::Receiver<ProcessState>,
     keeper: Keeper,
     terminal: Option<Terminal>,
     /// Ends the group if we are killed or paused.
@@ -68,7 +78,7 @@ pub struct Child {
     relay: Option<Relay>,
     /// The stops that were reported.
     stops_seen: u64,
-    /// The INTs that were passed on; the second one is a KILL.
+    /// The number of INTs so far. The second one becomes KILL.
     interrupts: u32,
     /// Whether a TSTP was passed on since the command was last continued.
     pause_asked: bool,
@@ -77,32 +87,136 @@ pub struct Child {
 /// What happened to a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildEvent {
-    /// It ended. Others of its group may still run: [`Child::end`] them.
+    /// It has exited. Other members of its group may still run, until [`Child::end`].
     Exited(ChildStatus),
     /// A signal, by number, stopped it. See [`Child::suspend`].
     Stopped(i32),
 }
 
+/// Why a command was not started.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+pub struct SpawnError {
+    text: String,
+    /// The error of the system.
+    pub source: io::Error,
+}
+
+/// What [`Child::suspend`] did about a stopped command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Suspended {
+    /// This process was stopped too, perhaps for long, and has been continued. The command is still stopped: check the
+    /// lease, then [`Child::resume`] or end it.
+    Woken,
+    /// No shell would continue us, so we did not stop. The command stays stopped, and the lease is renewed, until it or
+    /// this process gets CONT.
+    Left,
+}
+
+/// How a process group ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GroupEnd {
+    /// How the command itself ended.
+    pub status: ChildStatus,
+    /// Whether the grace passed and KILL was sent.
+    pub killed: bool,
+}
+
 impl Child {
-    /// Waits for what happens next. Cancel safe. After [`ChildEvent::Exited`] it says the same again.
+    /// Starts a command on the thread of `keeper`. `until` gives the lease's deadline, on [`BootClock`]. If that has
+    /// passed, nothing is started, and the result is `None`. Dropping the future kills what was started.
+    ///
+    /// # Errors
+    /// [`SpawnError`] if it could not be started; then nothing of it is left.
+    pub async fn spawn(
+        keeper: &Keeper,
+        order: Order,
+        terminal: Option<Terminal>,
+        until: impl Fn() -> Moment,
+    ) -> Result<Option<Self>, SpawnError> {
+        let (reaper, scratch) = (keeper.reaper.clone(), order.scratch().map(ToOwned::to_owned));
+        let start_guard = move || reaper.start_guard(scratch.as_deref()).inspect_err(warn_unguarded).ok();
+        // A short health check needs no guard.
+        let guard = if order.is_apart() { None } else { keeper.call(start_guard).await };
+        let mut starting = Starting(guard.clone());
+        // The guard gets its deadline before the command starts, because we may be paused at any point.
+        if starting.send_deadline(until()).is_zero() {
+            guard.inspect(Guard::dismiss);
+            return Ok(None);
+        }
+        let sending = async {
+            loop {
+                sleep(check_interval(starting.send_deadline(until()))).await;
+            }
+        };
+        let here = keeper.clone();
+        let started = tokio::select! {
+            biased;
+            started = keeper.call(move || Self::fork(here, &order, guard, terminal)) => started,
+            never = sending => never,
+        };
+        starting.0 = None;
+        started.map(Some)
+    }
+
+    fn fork(
+        keeper: Keeper,
+        order: &Order,
+        guard: Option<Guard>,
+        terminal: Option<Terminal>,
+    ) -> Result<Self, SpawnError> {
+        let mut command = order.command();
+        parent_death::prepare_child(command.process_group(0), guard.clone(), order.other_user().cloned());
+        let guard = Guarded::new(guard, order.scratch());
+        let failed = |cause: String, source| {
+            // The guard may know the group of a fork whose exec failed.
+            guard.dismiss();
+            SpawnError { text: format!("{}: {cause}", cause::shown(order.program())), source }
+        };
+        let relay = order
+            .connect_streams(&mut command)
+            .map_err(|error| failed(format!("its input or output cannot be set up: {error}"), error))?;
+        let (group, state) = keeper.reaper.spawn(&mut command).map_err(|error| {
+            let cause = match order.other_user() {
+                Some(user) if Errno::from_io_error(&error) != Some(Errno::NOENT) => {
+                    format!("it cannot be started as user {}: {error}", user.name)
+                }
+                _ => cause::cause(order.program(), &error),
+            };
+            failed(cause, error)
+        })?;
+        Ok(Self {
+            group,
+            state,
+            keeper,
+            terminal,
+            guard,
+            relay,
+            stops_seen: 0,
+            interrupts: 0,
+            pause_asked: false,
+        })
+    }
+
+    /// Waits for the next event. Cancel safe. [`ChildEvent::Exited`] is returned again by each later call.
     pub async fn event(&mut self) -> ChildEvent {
         loop {
-            let life = *self.life.borrow_and_update();
-            if let Some(status) = life.ended {
+            let state = *self.state.borrow_and_update();
+            if let Some(status) = state.ended {
                 return ChildEvent::Exited(status);
             }
-            if let Some(signal) = life.stopped.filter(|_| life.stops != self.stops_seen) {
-                self.stops_seen = life.stops;
+            if let Some(signal) = state.stopped.filter(|_| state.stops != self.stops_seen) {
+                self.stops_seen = state.stops;
                 if !self.continued_at_once(signal) {
                     return ChildEvent::Stopped(signal);
                 }
             }
-            let patience = if self.pause_asked { PAUSE } else { Duration::MAX };
-            match timeout(patience, self.life.changed()).await {
+            let patience = if self.pause_asked { STOP_TIMEOUT } else { Duration::MAX };
+            match timeout(patience, self.state.changed()).await {
                 Ok(Ok(())) => {}
-                // The reaper keeps the sender until the end was told: it is gone only with the whole program.
+                // The reaper drops the sender early only when the whole program ends.
                 Ok(Err(_)) => std::future::pending().await,
-                Err(_) => self.insist_on_pause().await,
+                Err(_) => self.repeat_pause().await,
             }
         }
     }
@@ -119,15 +233,15 @@ impl Child {
         self.terminal.as_ref().is_some_and(Terminal::was_lent)
     }
 
-    /// Counts an INT that was answered otherwise than by passing it on: the next one is a KILL all the same.
+    /// Counts an INT that was handled without passing it on, so that the next one becomes KILL.
     pub const fn note_interrupt(&mut self) {
         self.interrupts += 1;
     }
 
-    /// Passes a signal on to the group. The second INT becomes a KILL: who presses Ctrl-C twice has lost patience.
+    /// Passes a signal on to the group. The second INT becomes KILL, so that pressing Ctrl-C twice ends any command.
     ///
-    /// What asks for an end also continues a stopped group, which could not hear it otherwise. CONT is not passed on,
-    /// as only the caller knows whether the command may go on: see [`Self::resume`].
+    /// A signal that asks to end also continues a stopped group, which could not handle it otherwise. CONT is not passed
+    /// on, because only the caller knows whether the command may go on: see [`Self::resume`].
     pub fn pass(&mut self, signal: Signal) {
         match signal {
             Signal::CONT => {}
@@ -144,26 +258,230 @@ impl Child {
             }
         }
     }
+
+    /// Stops this process too, if a shell with job control can continue it.
+    ///
+    /// That shell shows its prompt only when *we* stop. Meanwhile the lease is not renewed, so the caller must check it before
+    /// the command is continued.
+    pub async fn suspend(&mut self, listener: &mut Signals) -> Suspended {
+        let Some(terminal) = self.terminal.as_ref().filter(|terminal| terminal.has_job_control()) else {
+            return Suspended::Left;
+        };
+        terminal.take_back();
+        // The other members of our group, such as a script or the rest of a pipeline, missed the Ctrl-Z, because the
+        // command has its own group.
+        if kill_current_process_group(Signal::TSTP).is_ok() {
+            // Consume our own TSTP now, or it would stop the command again after it is continued.
+            timeout(Duration::from_millis(100), listener.wait_for(Signal::TSTP)).await.ok();
+        }
+        // TSTP is handled by us and so did not stop us; STOP does, before this call returns.
+        signals::pause();
+        // Consume the CONT that woke us, or it would undo the next Ctrl-Z.
+        timeout(Duration::from_millis(100), listener.wait_for(Signal::CONT)).await.ok();
+        Suspended::Woken
+    }
+
+    /// Whether TSTP is not passed on. At a terminal without job control, the stop would only be undone.
+    fn ignores_pauses(&self) -> bool {
+        self.terminal.as_ref().is_some_and(|terminal| !terminal.has_job_control())
+    }
+
+    /// Sends TSTP again to a group that is stuck in vfork.
+    ///
+    /// A process that was stopped between vfork and exec keeps its parent waiting in the kernel, where the parent cannot
+    /// stop. So the group is continued for a moment.
+    async fn repeat_pause(&self) {
+        let group = self.group.clone();
+        if self.keeper.call(move || group.waits_in_vfork()).await {
+            self.group.signal(Signal::CONT);
+            // A blocking sleep, so that this future cannot be dropped here and leave the command running.
+            std::thread::sleep(EXEC_TIME);
+            self.group.signal(Signal::TSTP);
+        }
+    }
+
+    /// Continues a stopped command. If it had the terminal, and we have it now, it gets it back.
+    pub fn resume(&mut self) {
+        let group = self.group.id();
+        if let Some(terminal) = &mut self.terminal {
+            terminal.lend_again(group);
+        }
+        self.pause_asked = false;
+        self.group.signal(Signal::CONT);
+    }
+
+    /// Continues a command that stopped to get the terminal, or that no shell could continue. Returns whether it did.
+    fn continued_at_once(&mut self, signal: i32) -> bool {
+        let group = self.group.id();
+        let asks = signal == Signal::TTIN.as_raw() || signal == Signal::TTOU.as_raw();
+        let go_on = match &mut self.terminal {
+            // CONT discards a pending TSTP, so it would undo a Ctrl-Z that came meanwhile. That is only wanted without job
+            // control.
+            Some(terminal) if asks => {
+                !(self.pause_asked && terminal.has_job_control()) && terminal.lend(group)
+            }
+            // The kernel itself ignores Ctrl-Z for groups without a shell above them.
+            Some(terminal) if signal == Signal::TSTP.as_raw() => !terminal.has_job_control(),
+            _ => false,
+        };
+        if go_on {
+            // The request to stop is void, and must not block the next request for the terminal.
+            self.pause_asked = false;
+            self.group.signal(Signal::CONT);
+        }
+        go_on
+    }
+
+    /// What [`Self::has_lapsed`] means, for people.
+    pub(crate) const LAPSED: &str = "this process was paused past its deadline, so the command was killed";
+
+    /// Whether the guard caused `status`, because it did not learn of a renewal in time.
+    pub(crate) fn has_lapsed(&self, status: ChildStatus) -> bool {
+        status.code() == ChildStatus::Signalled(Signal::KILL.as_raw()).code() && self.guard.has_killed()
+    }
+
+    /// Sends the deadline, on [`BootClock`], to the guard whenever it changes. This never completes, and must be polled
+    /// while the command runs. If this process is paused, the guard uses the last deadline that it got.
+    ///
+    /// A failed write is repeated at the next reading. A guard that was killed is replaced.
+    pub fn keep_trusted<F: Fn() -> Moment>(&self, until: F) -> impl Future<Output = Infallible> + use<F> {
+        let (guard, keeper, group) = (self.guard.clone(), self.keeper.clone(), self.group.clone());
+        async move {
+            let mut sent = None;
+            loop {
+                // After the deadline, the guard exits by itself, and needs no replacement.
+                if until() > BootClock.now() && guard.is_missing(&group) {
+                    let (guard, reaper, group) = (guard.clone(), keeper.reaper.clone(), group.clone());
+                    keeper.call(move || guard.replace(&reaper, &group)).await;
+                    sent = None;
+                }
+                let until = until();
+                let left = until.since(BootClock.now());
+                if sent != Some(until) && guard.set_deadline(until) {
+                    sent = Some(until);
+                }
+                sleep(check_interval(left)).await;
+            }
+        }
+    }
+
+    /// Ends the rest of the group, and returns when its last process is reaped.
+    ///
+    /// Every member gets TERM, and CONT in case it is stopped; what is left after `grace` gets KILL. A `grace` of zero
+    /// is KILL at once. If the command has already exited and left nothing behind, nothing is sent. Signals that arrive
+    /// during the grace are passed on.
+    ///
+    /// This returns late, or never, if a process cannot be killed because it waits for a dead disk or runs as another user.
+    /// It may still be working, so the lease must not be released (I6).
+    pub async fn end(&mut self, grace: Duration, signals: &mut Signals) -> GroupEnd {
+        let (group, keeper) = (self.group.clone(), self.keeper.clone());
+        let mut killed = grace.is_zero();
+        if !killed {
+            group.signal(Signal::TERM);
+            group.signal(Signal::CONT);
+            let gone = timeout(grace, keeper.reaper.wait_until_gone(&group, &keeper));
+            tokio::pin!(gone);
+            killed = loop {
+                tokio::select! {
+                    in_time = &mut gone => break in_time.is_err(),
+                    signal = signals.next() => self.pass(signal),
+                }
+            };
+        }
+        if killed {
+            keeper.reaper.kill(&group, Some(&keeper)).await;
+        }
+        let status = self.status().await;
+        if let Some(relay) = self.relay.take() {
+            relay.finish().await;
+        }
+        if let Some(terminal) = &self.terminal {
+            terminal.take_back();
+            if killed || matches!(status, ChildStatus::Signalled(_)) {
+                terminal.restore_modes();
+            }
+        }
+        GroupEnd { status, killed }
+    }
+
+    /// Kills the group at once, and returns when it is gone.
+    pub async fn kill(&mut self) -> ChildStatus {
+        self.keeper.reaper.kill(&self.group, Some(&self.keeper)).await;
+        self.status().await
+    }
+
+    /// The status of the command, once its group is gone.
+    async fn status(&mut self) -> ChildStatus {
+        match self.state.wait_for(|state| state.ended.is_some()).await.map(|state| state.ended) {
+            Ok(Some(status)) => status,
+            // Another part of this process has reaped it, so its status is unknown.
+            _ => ChildStatus::Signalled(Signal::KILL.as_raw()),
+        }
+    }
 }
 
 impl Drop for Child {
-    /// The worker must not outlive the trust in its lease (I4, I5): whoever drops a child has stopped to wait for it.
+    /// Kills the group, because the worker must not outlive its lease (I4, I5).
     ///
-    /// The keeper waits until the kernel has done what it was told, and the release of the lease waits for the keeper (I6).
+    /// The keeper waits until the group is gone, and the release of the lease waits for the keeper (I6).
     fn drop(&mut self) {
         self.group.signal(Signal::KILL);
         let (group, guard, reaper) = (self.group.clone(), self.guard.clone(), self.keeper.reaper.clone());
         let terminal = self.terminal.take().filter(|_| !group.is_gone());
         self.keeper.post(move || {
-            reaper.bury(&group, DEATH_THROES);
+            reaper.reap_killed(&group, KILL_TIMEOUT);
             if let Some(terminal) = terminal {
                 terminal.take_back();
                 terminal.restore_modes();
             }
-            // What cannot be killed stays guarded until this process ends, and is then killed once more.
+            // A group that cannot be killed keeps its guard, which tries again when this process ends.
             if group.is_gone() {
-                guard.stand_down();
+                guard.dismiss();
             }
         });
+    }
+}
+
+/// The guard of a command that is being started. Only the guard knows the group so far, so only it can kill the group.
+struct Starting(Option<Guard>);
+
+impl Starting {
+    /// Sends the deadline, and returns the time that is left.
+    fn send_deadline(&self, until: Moment) -> Duration {
+        if let Some(guard) = &self.0 {
+            guard.set_deadline(until);
+        }
+        until.since(BootClock.now())
+    }
+}
+
+impl Drop for Starting {
+    fn drop(&mut self) {
+        self.send_deadline(Moment::from_nanos(0));
+    }
+}
+
+fn warn_unguarded(error: &io::Error) {
+    tracing::warn!(%error, "no guard could be started: until one is, what the command starts will not be ended if this process is killed");
+}
+
+fn check_interval(left: Duration) -> Duration {
+    (left / 8).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If a renewal comes more than one tick before the deadline, there is a reading in between.
+    #[test]
+    fn however_late_a_renewal_comes_there_is_a_reading_before_the_deadline() {
+        let mut left = Duration::from_secs(3600);
+        let mut readings = 0;
+        while left > MIN_CHECK_INTERVAL * 2 {
+            left -= check_interval(left);
+            readings += 1;
+        }
+        assert!(left >= MIN_CHECK_INTERVAL && readings < 3700, "{left:?} left after {readings} readings");
     }
 }
