@@ -291,7 +291,9 @@ impl Candidate {
             priority: self.options.priority,
         };
         let me = self.me.clone();
-        let announced = Announced::Rank(Callback::new(move |rank| me.call(CampaignMsg::Ranked(rank))));
+        let ranked = Callback::new(move |rank| me.call(CampaignMsg::Ranked(rank)));
+        let is_shard = self.options.pacer.is_some();
+        let announced = if is_shard { Announced::RankUntilFirst(ranked) } else { Announced::Rank(ranked) };
         let ttl = self.options.timing.ttl();
         let _ = self.ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, announced });
         let me = self.me.clone();

@@ -37,6 +37,8 @@ pub(super) struct Candidacies {
 pub(crate) enum Announced {
     /// The roster is read for its position.
     Rank(Callback<Rank>),
+    /// The same, until it is the first. For the standby of a shard: all have one priority, so none can pass it.
+    RankUntilFirst(Callback<Rank>),
     /// Only this call, for a queue, which reads the roster when it needs it.
     Tell(Callback<()>),
 }
@@ -46,6 +48,7 @@ struct Present {
     every: Duration,
     announced: Announced,
     state: State,
+    is_first: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -80,7 +83,8 @@ impl Candidacies {
     /// Adds a candidacy. `ttl` is the lease's.
     pub(super) fn enter(&mut self, candidacy: Candidacy, ttl: Duration, announced: Announced) {
         let (id, every) = (candidacy.id, (ttl * 2).clamp(SHORTEST_REFRESH, LONGEST_REFRESH));
-        self.present.insert(id, Present { candidacy, every, announced, state: State::Fresh });
+        self.present
+            .insert(id, Present { candidacy, every, announced, state: State::Fresh, is_first: false });
         self.announce(id);
     }
 
@@ -122,7 +126,11 @@ impl Candidacies {
     }
 
     pub(super) fn wants_rank(&self, id: AttemptId) -> bool {
-        self.present.get(&id).is_some_and(|present| matches!(present.announced, Announced::Rank(_)))
+        self.present.get(&id).is_some_and(|present| match present.announced {
+            Announced::Rank(_) => true,
+            Announced::RankUntilFirst(_) => !present.is_first,
+            Announced::Tell(_) => false,
+        })
     }
 
     /// The candidacies to announce now, each with its ttl: twice the refresh interval, so that one refresh may fail.
@@ -142,9 +150,12 @@ impl Candidacies {
     }
 
     /// The positions were read.
-    pub(super) fn ranked(&self, places: Vec<(AttemptId, Rank)>) {
+    pub(super) fn ranked(&mut self, places: Vec<(AttemptId, Rank)>) {
         for (id, before) in places {
-            if let Some(Present { announced: Announced::Rank(ranked), .. }) = self.present.get(&id) {
+            if let Some(present) = self.present.get_mut(&id)
+                && let Announced::Rank(ranked) | Announced::RankUntilFirst(ranked) = &present.announced
+            {
+                present.is_first = before.get() == 0;
                 ranked.call(before);
             }
         }
@@ -153,10 +164,11 @@ impl Candidacies {
     /// An announcement has finished, successfully or not. Returns the candidacies to withdraw.
     pub(super) fn announced(&mut self, batch: u64) -> Vec<Candidacy> {
         let Some(Batch { ids, left, .. }) = self.batches.remove(&batch) else { return Vec::new() };
-        let now = Instant::now();
+        // One jitter for the batch. With one for each, the earliest of many would always decide.
+        let (now, early) = (Instant::now(), self.spread.jitter(Duration::from_millis(500)).as_secs_f64());
         for id in ids {
             if let Some(present) = self.present.get_mut(&id) {
-                let at = now + present.every - self.spread.jitter(present.every / 2);
+                let at = now + present.every.mul_f64(1.0 - early);
                 present.state = State::Due(at);
                 self.due.insert((at, id));
                 if let Announced::Tell(tell) = &present.announced {
