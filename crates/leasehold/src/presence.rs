@@ -3,6 +3,7 @@
 //! | roster | `replica` | `priority` |
 //! |---|---|---|
 //! | `GROUP/members` | a member | its weight, negated in quarantine; or `i32::MIN` while the group has just started |
+//! | `holdings~HASH` | a member of a large group, under the id of its entry in `GROUP/members` | the digest of its shards |
 //! | `leasehold/address/REPLICA` | the URL of a process | 0 |
 //! | `definition~HASH` | a replica with that definition of a schedule | 0; or -1 for the marker that outlives it |
 //! | `starts~HASH` | a member of a group, once for each process that has not left it in order | 0 |

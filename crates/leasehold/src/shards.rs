@@ -18,6 +18,46 @@
 //! There is no coordinator. Each replica computes the same assignment from the group's members and the shards' holders. It
 //! campaigns for the shards that it should lead or stand by for, and hands over those that another replica should lead. The
 //! leases exclude each other as always, so replicas whose views differ lose only time.
+//!
+//! Join a group once on each node. Its members need different replica ids, as the default gives them.
+//!
+//! # When shards move
+//!
+//! At rest, each replica is within one shard of its share, which includes a shard that keeps failing.
+//!
+//! | event | what happens |
+//! |---|---|
+//! | the group starts | its replicas wait 0.3 s for each other; with more than 64 shards, up to 5 s while more arrive. For the first [settle time](ShardsBuilder::settle), shards are balanced a second after each join |
+//! | a replica joins or restarts, or a weight changes | after the settle time, as few shards as possible move by handoff, at most 8 at a time from each replica |
+//! | a replica gets weight 0 | it hands over at once. It keeps the shards that no other replica takes, and takes no vacant one |
+//! | a replica shuts down | it hands over 32 shards at a time, or more, so that all have begun after a quarter of its time |
+//! | a replica crashes, is paused or is cut off | the standbys take over after the ttl; after a crash with a crash witness, at once |
+//! | a standby is gone too | with a crash witness, others take over at once. Otherwise it takes up to 1⅓ ttls, and up to three on a store without a clock |
+//! | a worker fails or returns | the standby takes over. After a failure, the shard is not moved for balance for 30 s. A shard that fails everywhere is retried by each replica after pauses of up to 60 s, and displaces no other |
+//! | three times, a shard fails on a replica within 30 s and then works elsewhere | the replica is in *quarantine* for 1 minute, doubling up to 16: it keeps its shards, and gets no more unless no other replica takes any |
+//! | a replica has crashed twice in a row under one id | it starts in quarantine, which doubles with each further crash. A crash counts for 20 to 30 minutes, or until the replica leaves the group in order |
+//! | an operator hands a shard over | it can go only to its standby, and the group then restores its balance |
+//!
+//! Moves need a store that answers within well under 2 s. They do not count as flapping. A worker that cannot begin can call
+//! [`Term::pass_on`](crate::Term::pass_on), so that its note is not lost.
+//!
+//! # Large groups
+//!
+//! With more than 64 shards and more than four members, a replica watches only the shards that it leads, should lead or stands
+//! by for, and one of each other member. It learns of other changes within about a third of the ttl, and its count of vacant
+//! shards may be that old. While replicas of 0.1.3 are members, it also watches all of their shards.
+//!
+//! # If the store loses its data
+//!
+//! The running members store their count again. The first start of a group gives them 0.5 s for that, and up to 4 s on a store that
+//! is polled. If they are cut off for longer, another count can start. It is revoked when they return: its replicas drop their
+//! workers and leave the group, and [`Shards::failed`] resolves. Replicas of 0.1.3 neither revoke nor stop, and refuse both counts
+//! after a revocation.
+//!
+//! # Names
+//!
+//! `GROUP/shard/…`, `GROUP/partition/…`, `GROUP/members`, `GROUP/layout` and `GROUP/layout/…` belong to the group; do not use them
+//! for anything else. A lease that is named just `GROUP` is unrelated, and excludes no shard. A group's name has at most 181 bytes.
 
 mod assignment;
 mod builder;
@@ -30,6 +70,7 @@ mod marker;
 mod membership;
 mod message;
 mod quarantine;
+mod reconciler;
 mod requests;
 mod sources;
 mod starts;

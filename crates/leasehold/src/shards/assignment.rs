@@ -43,6 +43,16 @@ pub(super) const fn score(shard: u64, member: u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
+/// What a shard adds to the digest of its holder, which is the wrapping sum. Digests are stored, so this never changes.
+pub(super) const fn digest(shard: u64, stickiness: Stickiness) -> i32 {
+    let salt = match stickiness {
+        Stickiness::Failed => 1,
+        Stickiness::Released => 2,
+        Stickiness::Full => 3,
+    };
+    score(shard, salt) as i32
+}
+
 /// The member that should lead each shard; `None` only if there are no members.
 pub(super) fn targets(members: &[Member], shards: &[Shard]) -> Vec<Option<usize>> {
     let mut held = by_member(members, shards.iter().map(|shard| shard.owner));

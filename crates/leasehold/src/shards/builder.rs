@@ -9,10 +9,11 @@ use super::{
     membership::Membership,
     message::GroupMsg,
     quarantine::Quarantine,
+    reconciler::Reconciler,
     requests::retried,
     sources::{Presence, leases_of},
     starts::Start,
-    view::View,
+    view::{SMALL, View},
 };
 use crate::{
     election::{ElectionBuilder, Pacer, WarmUp},
@@ -31,6 +32,8 @@ use tokio::{sync::watch, time::Instant};
 const MEMBER_TTL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
 /// How long the replicas of an idle group wait for each other before they claim shards.
 const GATHERING: Duration = Duration::from_millis(300);
+/// How long they wait at most in a large group, while more of them arrive.
+const LONGEST_GATHERING: Duration = Duration::from_secs(5);
 
 /// A group before this replica joins it. Created by [`Node::shards`] and [`Node::partitions`].
 #[must_use = "a replica joins the group only once `lead` or `lead_actor` is called"]
@@ -72,6 +75,8 @@ impl Node {
 
     /// Like [`shards`](Self::shards), for a set of names that changes, such as tenants. Give every replica the same set; they may
     /// differ for a while. The worker of a removed name is asked to stop. If the sender is dropped, the last set stays.
+    /// While the sets differ, a new name may wait for a few ttls, and a removed name runs until all replicas have removed it. Its
+    /// note stays in the store.
     ///
     /// A partition's lease is `GROUP/partition/NAME`. If that is no valid [`LeaseName`], an error is logged, and the
     /// partition gets no worker. A set of more than [`MAX_SHARDS`](super::MAX_SHARDS) names is refused at the start; later,
@@ -259,7 +264,10 @@ impl Plain {
 
         // A live scope, because one of fixed names would read each lease in each ttl, on each replica (G15).
         let (store, watched) = (node.store_handle(), NameSet::default());
-        leases.iter().for_each(|lease| _ = watched.insert(lease.clone()));
+        let is_small = leases.len() <= SMALL;
+        if is_small {
+            leases.iter().for_each(|lease| _ = watched.insert(lease.clone()));
+        }
         let watch = retried(|| store.watch(Scope::Live(watched.clone()))).await?;
         let records = retried(|| store.list(&names.prefix)).await?;
         let is_idle = records.iter().flatten().all(|record| record.claim().is_none());
@@ -280,7 +288,7 @@ impl Plain {
         let mut view = View::new(names.group.clone(), me.clone(), Membership::new(ttl, settle, now), ttl / 2);
         view.membership.read(&roster, me, now);
         view.set_leases(leases, now);
-        records.iter().flatten().for_each(|record| _ = view.observe(record, now));
+        records.iter().flatten().for_each(|record| _ = view.on_read(record, now));
         let elect = {
             let (node, names, health) = (node.clone(), names.clone(), health.clone());
             let pacer = Pacer::new(node.context().store_client.clone());
@@ -299,10 +307,12 @@ impl Plain {
             })
         };
         let begin_at = if is_idle { now + GATHERING } else { now };
+        let begin_by = if is_idle && !is_small { now + LONGEST_GATHERING } else { begin_at };
+        let reconciler = Reconciler::new(&node, &names.group, presence.id(), ttl);
         let report = watch::Sender::new(Report::default());
         let settings =
-            Settings { node, names, elect, weight, health, move_within, begin_at, watched, report };
-        Ok(GroupArgs { settings, view, presence, marker, start, quarantine, watch, partitions })
+            Settings { node, names, elect, weight, health, move_within, begin_at, begin_by, watched, report };
+        Ok(GroupArgs { settings, view, reconciler, presence, marker, start, quarantine, watch, partitions })
     }
 }
 

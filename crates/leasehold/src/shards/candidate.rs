@@ -32,6 +32,8 @@ pub(super) struct Candidate {
     pub(super) is_moving: bool,
     pub(super) is_stopping: bool,
     has_failed: bool,
+    /// Whether its last term ended by a move. The end of that term may be reported after the move's.
+    has_moved: bool,
     kept_until: Instant,
     retry_at: Instant,
     pause: Duration,
@@ -61,6 +63,7 @@ impl Candidate {
             is_moving: false,
             is_stopping: false,
             has_failed: false,
+            has_moved: false,
             kept_until: now,
             retry_at: now,
             pause: Duration::ZERO,
@@ -70,7 +73,9 @@ impl Candidate {
     pub(super) fn is_at(&mut self, position: &Position, now: Instant) {
         self.leads = matches!(position, Position::Leading(_));
         self.has_failed = matches!(position, Position::Failed(_));
+        self.has_moved &= !self.leads;
         if !self.is_moving
+            && !self.has_moved
             && matches!(position, Position::Resting { last: Some(end) } if *end != WorkerOutcome::Killed)
         {
             self.kept_until = now + KEPT_AFTER_END;
@@ -79,6 +84,7 @@ impl Candidate {
 
     pub(super) fn moved(&mut self, is_done: bool, now: Instant) {
         self.pause = if is_done { Duration::ZERO } else { (self.pause * 2).clamp(RETRY.0, RETRY.1) };
+        self.has_moved = is_done;
         (self.is_moving, self.retry_at, self.kept_until) = (false, now + self.pause, now);
     }
 

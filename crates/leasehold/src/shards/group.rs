@@ -8,6 +8,7 @@ use super::{
     marker::Marker,
     message::{GroupMsg, News},
     quarantine::Quarantine,
+    reconciler::Reconciler,
     sources::{self, Presence},
     starts::Start,
     view::View,
@@ -23,8 +24,8 @@ use crate::{
     support::{alarm::Alarm, ended::ended},
 };
 use leasehold_core::{
-    Candidacy, LeaseName, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind, Verb,
-    campaign::Defeat, timing::MAX_TTL,
+    Candidacy, LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind,
+    Verb, campaign::Defeat, timing::MAX_TTL,
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
@@ -43,6 +44,8 @@ use tokio::{
 const DEBOUNCE: Duration = Duration::from_millis(5);
 /// How long after a change standbys follow it. Takeovers go first, and passing states cost no requests.
 const STANDBYS_AFTER: Duration = Duration::from_millis(500);
+/// How long a large group that has not begun waits for a further member after each.
+const NEXT_MEMBER_WITHIN: Duration = Duration::from_millis(600);
 
 /// What the handle sees.
 #[derive(Debug, Default)]
@@ -65,6 +68,8 @@ pub(super) struct Settings {
     pub(super) move_within: Duration,
     /// Nothing is claimed before this, so that replicas that start together see each other first.
     pub(super) begin_at: Instant,
+    /// Further members delay the beginning, but not beyond this.
+    pub(super) begin_by: Instant,
     pub(super) watched: NameSet,
     pub(super) report: watch::Sender<Report>,
 }
@@ -72,6 +77,7 @@ pub(super) struct Settings {
 pub(super) struct GroupArgs {
     pub(super) settings: Settings,
     pub(super) view: View,
+    pub(super) reconciler: Reconciler,
     pub(super) presence: Presence,
     pub(super) marker: Marker,
     pub(super) start: Start,
@@ -86,6 +92,7 @@ pub(super) struct Group {
     me: ActorRef<GroupMsg>,
     settings: Settings,
     view: View,
+    reconciler: Reconciler,
     candidates: BTreeMap<LeaseName, Candidate>,
     /// The moves that were due at the last steering, by destination.
     due: BTreeMap<ReplicaId, VecDeque<LeaseName>>,
@@ -116,7 +123,8 @@ impl Actor for GroupActor {
         me: ActorRef<GroupMsg>,
         args: Box<GroupArgs>,
     ) -> Result<Box<Group>, ActorProcessingErr> {
-        let GroupArgs { settings, view, presence, marker, start, quarantine, watch, partitions } = *args;
+        let GroupArgs { settings, view, reconciler, presence, marker, start, quarantine, watch, partitions } =
+            *args;
         let (share, announced) =
             watch::channel(Share::new(settings.weight, quarantine.is_on(Instant::now())));
         let mut sources = JoinSet::new();
@@ -137,6 +145,7 @@ impl Actor for GroupActor {
             standbys_at: Some(settings.begin_at),
             settings,
             view,
+            reconciler,
             candidates: BTreeMap::new(),
             due: BTreeMap::new(),
             moving: BTreeMap::new(),
@@ -185,18 +194,37 @@ impl Group {
                         .iter()
                         .any(|entry| entry.replica == *me && Share::of(entry) == Some(Share::Draining));
                 }
-                if self.view.membership.read(&roster, me, now) {
+                let has_changed = self.view.membership.read(&roster, me, now);
+                self.reconciler.on_roster(has_changed, now);
+                if has_changed {
                     self.due.clear();
+                    self.delay_beginning(now);
                 } else {
                     // No takeover has to go first, so one steering is enough.
                     self.standbys_at.get_or_insert(now);
                 }
             }
             GroupMsg::Observed(record) => {
-                self.settings.node.context().floors.raise(&record.name, record.counter);
-                // After a loss of data, each shard has a first term again.
-                if self.view.observe(&record, now) && record.predecessor == Predecessor::None {
-                    self.layout_doubt.notify_one();
+                let is_news = self.view.on_event(&record, now);
+                if is_news && !self.view.is_planned() {
+                    self.reconciler.on_surprise(now);
+                }
+                self.on_record(&record, is_news);
+            }
+            GroupMsg::Digests(digests) => {
+                if !self.reconciler.on_digests(&mut self.view, digests.as_deref(), now) {
+                    return;
+                }
+            }
+            GroupMsg::Read(answers) => {
+                self.reconciler.on_read(&answers, now);
+                for (name, record) in answers {
+                    if let Some(record) = record {
+                        let is_news = self.view.on_read(&record, now);
+                        self.on_record(&record, is_news);
+                    } else {
+                        self.view.on_read_failed(&name, now);
+                    }
                 }
             }
             GroupMsg::Leases(leases) => {
@@ -206,7 +234,6 @@ impl Group {
                     .keys()
                     .filter(|name| !leases.contains(name))
                     .for_each(|name| _ = watched.remove(name));
-                leases.iter().for_each(|name| _ = watched.insert(name.clone()));
                 self.view.set_leases(leases, now);
             }
             GroupMsg::Candidate(name, news) => self.heard(&name, *news, now),
@@ -228,6 +255,23 @@ impl Group {
         }
         self.standbys_at.get_or_insert(now + STANDBYS_AFTER);
         self.steer_at(now + self.debounce());
+    }
+
+    fn on_record(&self, record: &LeaseRecord, is_news: bool) {
+        self.settings.node.context().floors.raise(&record.name, record.counter);
+        // After a loss of data, each shard has a first term again.
+        if is_news && record.predecessor == Predecessor::None {
+            self.layout_doubt.notify_one();
+        }
+    }
+
+    /// Members are still arriving. The first of a hundred would claim all shards, only to hand them over again.
+    fn delay_beginning(&mut self, now: Instant) {
+        let Settings { begin_at, begin_by, .. } = &mut self.settings;
+        if now < *begin_at && *begin_at < *begin_by {
+            *begin_at = (now + NEXT_MEMBER_WITHIN).min(*begin_by);
+            self.view.restart_vacancies(now);
+        }
     }
 
     /// A member that cannot dial its own address is in quarantine until another process gets through. No caller would try,

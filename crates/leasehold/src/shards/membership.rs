@@ -78,8 +78,14 @@ impl Membership {
         (!self.is_stale(now) && now >= self.doubt_until).then_some(self.doubt_until)
     }
 
-    pub(super) fn crashed(&mut self, replica: &ReplicaId, now: Instant) {
-        self.crashed.insert(replica.clone(), now);
+    /// Returns whether this is news.
+    pub(super) fn crashed(&mut self, replica: &ReplicaId, now: Instant) -> bool {
+        self.crashed.insert(replica.clone(), now).is_none()
+    }
+
+    /// The members, with the ids of their entries.
+    pub(super) fn processes(&self) -> impl Iterator<Item = (&ReplicaId, AttemptId)> {
+        self.entries.iter().map(|(replica, (id, _))| (replica, *id))
     }
 
     /// The living members and their shares. `holds` tells whether a replica holds a shard, which shows that it lives.

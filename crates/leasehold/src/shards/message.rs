@@ -7,6 +7,10 @@ use std::{collections::BTreeSet, time::Duration};
 pub(super) enum GroupMsg {
     Roster(Vec<Candidacy>),
     Observed(Box<LeaseRecord>),
+    /// The digests of the members; `None` if they could not be read.
+    Digests(Option<Vec<Candidacy>>),
+    /// Shards that were read, each with its record unless that failed.
+    Read(Vec<(LeaseName, Option<LeaseRecord>)>),
     Leases(BTreeSet<LeaseName>),
     Candidate(LeaseName, Box<News>),
     Weight(u16),

@@ -22,7 +22,7 @@ use tracing::{error, warn};
 
 /// The kind of message that makes a member read the roster now.
 const MEMBERS_CHANGED: &str = "members-changed";
-/// The shortest time between two reads of the roster.
+/// The shortest time between two reads of the roster, for each eight members. When many start, each tells all others.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 
 /// This replica in the roster of its group.
@@ -58,6 +58,10 @@ impl Presence {
         Ok((presence, roster))
     }
 
+    pub(super) const fn id(&self) -> AttemptId {
+        self.own.id
+    }
+
     fn is_twin(&self, entry: &Candidacy) -> bool {
         entry.replica == self.own.replica && entry.id != self.own.id && Share::of(entry).is_some()
     }
@@ -91,9 +95,12 @@ impl Presence {
     async fn read(&self, share: &watch::Receiver<Share>, changed: &Notify, group: &ActorRef<GroupMsg>) {
         let (store, name) = (self.node.store_handle().with_min_limit(self.ttl), &self.own.name);
         let (mut told, mut had_twin, mut retry) = (None, false, SHORTEST_PAUSE);
+        let mut shortest = SHORTEST_PAUSE;
         loop {
             match store.candidates(name).await {
                 Ok(roster) => {
+                    let members = roster.iter().filter_map(Share::of).count();
+                    shortest = (SHORTEST_PAUSE * members.div_ceil(8).max(1) as u32).min(self.ttl / 3);
                     let shown = roster.iter().find(|entry| entry.id == self.own.id).and_then(Share::of);
                     // Others are told only of what they can read.
                     if std::mem::replace(&mut told, shown) != shown && shown.is_some() {
@@ -110,7 +117,7 @@ impl Presence {
             let is_shown = told == Some(*share.borrow());
             let pause = if is_shown { self.ttl / 3 } else { retry };
             retry = if is_shown { SHORTEST_PAUSE } else { (retry * 2).min(self.ttl / 3) };
-            let _ = tokio::join!(sleep(SHORTEST_PAUSE), timeout(pause, changed.notified()));
+            let _ = tokio::join!(sleep(shortest), timeout(pause, changed.notified()));
         }
     }
 

@@ -140,3 +140,11 @@ fn the_score_is_frozen() {
     assert_eq!(score(0x9e37_79b9_7f4a_7c15, 0), 0xe220_a839_7b1d_cdaf, "G16");
     assert_eq!(score(0x3c6e_f372_fe94_f8d5, 0xff), 0x6e78_9e6a_a1b9_65f4, "G16");
 }
+
+#[test]
+fn the_digest_is_frozen() {
+    // The low half of the first output of SplitMix64 from the seed 0.
+    for (salt, stickiness) in [(1, Stickiness::Failed), (2, Stickiness::Released), (3, Stickiness::Full)] {
+        assert_eq!(digest(0x9e37_79b9_7f4a_7c15 ^ salt, stickiness), 0x7b1d_cdaf);
+    }
+}

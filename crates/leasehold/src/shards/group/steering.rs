@@ -49,18 +49,34 @@ impl Group {
         self.view.plan(share, with_standbys, now);
         let vacant = self.view.shards.values().filter(|shard| shard.is_vacant()).count();
         self.measure(vacant, now);
+        if with_standbys {
+            self.reconciler.publish(&self.view);
+        }
         if self.leaving.is_some() {
+            self.follow_shards(now);
             return self.leave(now);
         }
         if now < self.settings.begin_at {
+            self.standbys_at = Some(self.settings.begin_at);
             return self.steer_at(self.settings.begin_at);
         }
         self.campaign(with_standbys, now);
+        self.follow_shards(now);
         if !self.balance(now) || vacant > 0 {
             self.steer_at(now + TICK.max(self.debounce()));
         }
         if let Some(at) = self.standbys_at {
             self.steer_at(at);
+        }
+    }
+
+    /// Watches the shards that concern this replica, and reads those of the others that may have changed.
+    fn follow_shards(&mut self, now: Instant) {
+        self.view.choose_watched(&self.settings.watched, |name| self.candidates.contains_key(name), now);
+        let digests_at = self.reconciler.read_digests(&self.view, &self.me, now);
+        let shards_at = self.reconciler.read_shards(&mut self.view, &self.me, now);
+        if let Some(at) = digests_at.into_iter().chain(shards_at).min() {
+            self.steer_at(at.max(now + self.debounce()));
         }
     }
 

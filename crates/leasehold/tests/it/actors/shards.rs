@@ -3,7 +3,9 @@
 mod balance;
 mod failures;
 mod fleet;
+mod large;
 mod layouts;
+mod metered;
 mod partitions;
 mod saturation;
 mod simulation;

@@ -15,6 +15,11 @@ fn every_shard_is_led_again_and_moves_stop_when_membership_does() {
 }
 
 #[test]
+fn so_it_is_where_replicas_watch_only_some_shards() {
+    simulate_seeds(8, 66, 1);
+}
+
+#[test]
 #[ignore = "takes long"]
 fn extended_every_shard_is_led_again_and_moves_stop_when_membership_does() {
     let size = std::env::var("LEASEHOLD_SHARDS_SIMULATION").unwrap_or_else(|_| "6,12,3".into());

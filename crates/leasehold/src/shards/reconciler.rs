@@ -1,0 +1,155 @@
+//! The requests that keep a partial [`View`] up to date: digests, and reads of shards that are not watched.
+
+use super::{layout::hash, message::GroupMsg, view::View};
+use crate::{
+    node::Node,
+    observe::telemetry,
+    presence::{Refresh, RosterEntry},
+};
+use futures_util::FutureExt;
+use leasehold_core::{AttemptId, Candidacy, LeaseName, LeaseRecord, Verb};
+use ractor::ActorRef;
+use std::time::Duration;
+use tokio::{task::JoinSet, time::Instant};
+
+/// How many shards are read at once.
+const MAX_READ: usize = 1_024;
+/// The pause after a read, for each of its shards. All members read after the same changes, and renewals must get through.
+const PAUSE_PER_SHARD: Duration = Duration::from_millis(1);
+/// How long after a change the digests should show it.
+const PUBLISHED_WITHIN: Duration = Duration::from_millis(750);
+/// The pause after a read that failed.
+const RETRY: Duration = Duration::from_secs(1);
+
+pub(super) struct Reconciler {
+    node: Node,
+    /// This replica's digest. It has a roster of its own, because 0.1.3 takes every entry of `GROUP/members` for a member.
+    digest: Candidacy,
+    ttl: Duration,
+    /// Set once the view was partial.
+    published: Option<RosterEntry>,
+    is_reading_digests: bool,
+    /// When the digests are read next.
+    digests_at: Option<Instant>,
+    /// Set after a change of the members, which needs the changes that the digests do not show yet too.
+    reads_twice: bool,
+    /// When the next read of shards may begin; `None` while one is in flight.
+    may_read_at: Option<Instant>,
+    tasks: JoinSet<()>,
+}
+
+impl Reconciler {
+    /// `member` and `ttl` are those of this replica's entry in the roster of the group.
+    pub(super) fn new(node: &Node, group: &LeaseName, member: AttemptId, ttl: Duration) -> Self {
+        let name = LeaseName::new(format!("holdings~{:016x}", hash(group.as_str()))).expect("a short name");
+        Self {
+            node: node.clone(),
+            digest: Candidacy { name, replica: node.replica().clone(), id: member, priority: 0 },
+            ttl,
+            published: None,
+            is_reading_digests: false,
+            digests_at: None,
+            reads_twice: false,
+            may_read_at: Some(Instant::now()),
+            tasks: JoinSet::new(),
+        }
+    }
+
+    /// Publishes this replica's digest, if it has changed and others need it.
+    pub(super) fn publish(&mut self, view: &View) {
+        if self.published.is_none() && !view.is_partial() {
+            return;
+        }
+        let before = std::mem::replace(&mut self.digest.priority, view.own_digest());
+        match &self.published {
+            Some(entry) if before != self.digest.priority => entry.set_priority(self.digest.priority),
+            Some(_) => {}
+            None => {
+                let refresh = Refresh { ttl: self.ttl, longest: self.ttl, times: 3, marker: None };
+                let (ctx, digest) = (self.node.context(), self.digest.clone());
+                self.published = Some(RosterEntry::keep(ctx, digest, Duration::ZERO, refresh));
+            }
+        }
+    }
+
+    /// The digests are read after each read of the members.
+    pub(super) const fn on_roster(&mut self, has_changed: bool, now: Instant) {
+        self.digests_at = Some(now);
+        self.reads_twice |= has_changed;
+    }
+
+    /// A shard has changed against the plan. Others may have too, and the moves that repair it need views that agree.
+    pub(super) fn on_surprise(&mut self, now: Instant) {
+        self.digests_at.get_or_insert(now + PUBLISHED_WITHIN);
+    }
+
+    /// Reads the digests if that is due. Returns when to call it again.
+    pub(super) fn read_digests(
+        &mut self,
+        view: &View,
+        group: &ActorRef<GroupMsg>,
+        now: Instant,
+    ) -> Option<Instant> {
+        let is_due = self.digests_at.take_if(|at| *at <= now || !view.is_partial()).is_some();
+        if is_due && view.is_partial() && !std::mem::replace(&mut self.is_reading_digests, true) {
+            self.digests_at = std::mem::take(&mut self.reads_twice).then(|| now + PUBLISHED_WITHIN);
+            let (store, name) = (self.node.store_handle().with_min_limit(self.ttl), self.digest.name.clone());
+            self.spawn(group, async move {
+                let digests = store.candidates(&name).await;
+                GroupMsg::Digests(digests.inspect_err(|error| telemetry::roster_troubled(&name, error)).ok())
+            });
+        }
+        self.digests_at
+    }
+
+    /// Returns whether the group must be steered.
+    pub(super) fn on_digests(
+        &mut self,
+        view: &mut View,
+        digests: Option<&[Candidacy]>,
+        now: Instant,
+    ) -> bool {
+        self.is_reading_digests = false;
+        digests.is_some_and(|digests| view.on_digests(digests, now))
+    }
+
+    /// Reads the shards that are due. Returns when to call it again, unless an answer is awaited.
+    pub(super) fn read_shards(
+        &mut self,
+        view: &mut View,
+        group: &ActorRef<GroupMsg>,
+        now: Instant,
+    ) -> Option<Instant> {
+        let at = self.may_read_at?.max(view.next_read()?);
+        if now < at {
+            return Some(at);
+        }
+        self.may_read_at = None;
+        let (store, names) = (self.node.store_handle().clone(), view.take_reads(MAX_READ, now));
+        self.spawn(group, async move {
+            let reading = store.ask(Verb::Inspect, || store.shared().inspect_all(&names).map(Ok));
+            // The reads of the roster report a store that fails.
+            let mut records = reading.await.unwrap_or_default().into_iter();
+            GroupMsg::Read(
+                names.into_iter().map(|name| (name, records.next().and_then(Result::ok))).collect(),
+            )
+        });
+        None
+    }
+
+    pub(super) fn on_read(&mut self, answers: &[(LeaseName, Option<LeaseRecord>)], now: Instant) {
+        let has_failed = answers.iter().all(|(_, record)| record.is_none());
+        self.may_read_at =
+            Some(now + if has_failed { RETRY } else { PAUSE_PER_SHARD * answers.len() as u32 });
+    }
+
+    fn spawn(
+        &mut self,
+        group: &ActorRef<GroupMsg>,
+        request: impl Future<Output = GroupMsg> + Send + 'static,
+    ) {
+        while self.tasks.try_join_next().is_some() {}
+        let group = group.clone();
+        self.tasks.spawn(async move { drop(group.cast(request.await)) });
+    }
+}

@@ -1,0 +1,170 @@
+//! The driver in memory, with a count of what it is asked and what it reports.
+
+use super::fleet::Fleet;
+use crate::actors::stage::MS;
+use leasehold::{
+    SharedStore,
+    store::{
+        Capabilities, DriverStore, Finding,
+        driver::{
+            Collection, Driver, DriverError, Event, Found, Key, Listed, Selection, Subscription, Swap,
+            Swapped, Topic, Write,
+        },
+        memory::{MemoryDriver, MemorySubscription},
+    },
+};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep_until};
+
+/// Clones share the counts and the queue.
+#[derive(Debug, Clone)]
+pub(super) struct Metered {
+    driver: MemoryDriver,
+    counts: Counter,
+    /// Set if requests take time. A request costs its time also if the caller stops waiting.
+    busy_until: Option<Arc<Mutex<Instant>>>,
+    has_digests: bool,
+}
+
+/// The number of entries, by verb and collection, such as `get lease`; and of the topics under `subscribe`.
+#[derive(Debug, Default)]
+pub(super) struct Counts(BTreeMap<String, usize>);
+
+impl Counts {
+    pub(super) fn of(&self, what: &str) -> usize {
+        self.0.get(what).copied().unwrap_or(0)
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+struct Counter(Arc<Mutex<Counts>>);
+
+impl Counter {
+    fn add(&self, what: String) {
+        *self.0.lock().unwrap().0.entry(what).or_default() += 1;
+    }
+
+    fn entry(&self, verb: &str, collection: Collection) {
+        self.add(format!("{verb} {}", collection.as_str()));
+    }
+}
+
+impl Metered {
+    pub(super) fn new(fleet: &Fleet) -> Self {
+        Self {
+            driver: fleet.stage.memory.driver().clone(),
+            counts: Counter::default(),
+            busy_until: None,
+            has_digests: true,
+        }
+    }
+
+    /// Serves one request at a time, and takes its time for each.
+    pub(super) fn queued(self) -> Self {
+        Self { busy_until: Some(Arc::new(Instant::now().into())), ..self }
+    }
+
+    /// Neither stores nor finds digests. So its replica publishes none and watches all shards, as releases up to 0.1.3 do.
+    pub(super) fn without_digests(self) -> Self {
+        Self { has_digests: false, ..self }
+    }
+
+    fn hides(&self, group: &str) -> bool {
+        !self.has_digests && group.starts_with("holdings~")
+    }
+
+    /// A connection for one replica.
+    pub(super) fn store(&self) -> SharedStore {
+        Arc::new(DriverStore::on(self.clone()))
+    }
+
+    /// The counts since the last call.
+    pub(super) fn take_counts(&self) -> Counts {
+        std::mem::take(&mut self.counts.0.lock().unwrap())
+    }
+
+    pub(super) async fn occupy(&self, cost: Duration) {
+        let Some(busy_until) = &self.busy_until else { return };
+        let until = {
+            let mut until = busy_until.lock().unwrap();
+            *until = Instant::now().max(*until) + cost;
+            *until
+        };
+        sleep_until(until).await;
+    }
+}
+
+impl Driver for Metered {
+    type Subscription = MeteredSubscription;
+
+    fn address(&self) -> &str {
+        self.driver.address()
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        self.driver.capabilities()
+    }
+
+    fn time(&self) -> Option<u64> {
+        self.driver.time()
+    }
+
+    async fn get(&self, keys: &[Key]) -> Vec<Found> {
+        keys.iter().for_each(|key| self.counts.entry("get", key.collection));
+        self.occupy(MS).await;
+        self.driver.get(keys).await
+    }
+
+    async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
+        self.driver.attachment(key).await
+    }
+
+    /// Only grants are confirmed.
+    async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        for swap in swaps {
+            self.counts
+                .entry(if swap.write == Write::Extend { "extend" } else { "write" }, swap.key.collection);
+        }
+        self.occupy(swaps.iter().map(|swap| if swap.confirmed { 150 * MS } else { 5 * MS }).sum()).await;
+        let expired =
+            |swap: &Swap| Swap { ttl: swap.ttl.filter(|_| !self.hides(&swap.key.group)), ..swap.clone() };
+        self.driver.compare_and_swap(&swaps.iter().map(expired).collect::<Vec<_>>()).await
+    }
+
+    async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
+        self.counts.entry("list", collection);
+        self.occupy(MS).await;
+        let mut listed = self.driver.list(collection, selection).await?;
+        listed.retain(|(key, _)| !self.hides(&key.group));
+        Ok(listed)
+    }
+
+    async fn subscribe(&self) -> Result<MeteredSubscription, DriverError> {
+        Ok(MeteredSubscription(self.driver.subscribe().await?, self.counts.clone()))
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
+        self.driver.diagnose().await
+    }
+}
+
+pub(super) struct MeteredSubscription(MemorySubscription, Counter);
+
+impl Subscription for MeteredSubscription {
+    async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
+        add.iter().for_each(|_| self.1.add("subscribe".into()));
+        self.0.update(add, remove).await
+    }
+
+    async fn next(&mut self) -> Result<Event, DriverError> {
+        let event = self.0.next().await?;
+        if let Event::Changed(key, _) = &event {
+            self.1.entry("hear", key.collection);
+        }
+        Ok(event)
+    }
+}
