@@ -4,107 +4,83 @@ mod fleet;
 
 pub(crate) use fleet::member;
 
-use crate::table::{Table, median, ms};
+use crate::table::{Figure, Table};
 use anyhow::Context as _;
 use fleet::Fleet;
 use leasehold_testkit::redis::{Redis, RedisServer};
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
-const KILLS: usize = 3;
+/// The default, which the replicas use.
+const TTL: Duration = Duration::from_secs(10);
+/// Three times the mean time between two refreshes of a standby, which is the slowest timer that counts.
+const IDLE: Duration = Duration::from_secs(45);
 
-async fn start(count: usize, replicas: usize) -> anyhow::Result<(Fleet, fleet::Rest, RedisServer)> {
+async fn empty(count: usize) -> anyhow::Result<(Fleet, RedisServer)> {
     let server = Redis::new().start().await?;
     // A hundred replicas that start on a few cores keep each other waiting.
-    let mut fleet = Fleet::new(format!("{}?timeout=20s&response_timeout=20s", server.url()), count);
+    Ok((Fleet::new(format!("{}?timeout=20s&response_timeout=20s", server.url()), count), server))
+}
+
+/// A group at rest.
+async fn start(count: usize, replicas: usize) -> anyhow::Result<(Fleet, RedisServer)> {
+    let (mut fleet, server) = empty(count).await?;
     fleet.join(replicas).await?;
-    let rest = fleet.rest().await?;
-    Ok((fleet, rest, server))
+    fleet.rest().await?;
+    Ok((fleet, server))
 }
 
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
-    for (small, large) in growth(256).await?.into_iter().zip(growth(2_560).await?) {
-        table.row(small.0, small.1, format!("2,560 shards: {}", large.1), 1);
-    }
-
-    let (mut fleet, _, _server) = start(256, 10).await?;
-    for _ in 0..10 {
-        fleet.exit().await?;
-        fleet.join(1).await?;
-    }
-    let stop_first = fleet.rest().await?.moves;
-    for _ in 0..10 {
-        fleet.join(1).await?;
-        fleet.exit().await?;
-    }
-    let start_first = format!("if its replacement starts first: {}", fleet.rest().await?.moves);
-    table.row(
-        "moves in a rolling restart of 10 replicas, each stopped first",
-        stop_first.to_string(),
-        start_first,
-        1,
-    );
+    let (mut fleet, _server) = start(256, 3).await?;
+    fleet.join(1).await?;
+    let grown = fleet.rest().await?;
+    table.figure(format!("a fourth replica gets {} of 256 shards", grown.moves), Figure::Time(grown.took));
+    table.figure("all are led after SIGKILL of one replica", Figure::Time(fleet.kill(1).await?));
     drop(fleet);
 
-    for (killed, replicas) in [(1, 3), (2, 6)] {
-        let mut took = Vec::new();
-        for _ in 0..KILLS {
-            let (mut fleet, _, _server) = start(256, replicas).await?;
-            took.push(fleet.kill(killed).await?);
-        }
-        let what = format!("all are led after SIGKILL of {killed} of {replicas} replicas");
-        table.row(what, ms(median(&mut took)), format!("longest: {}", ms(took[KILLS - 1])), KILLS);
+    let (mut fleet, _server) = start(256, 10).await?;
+    for _ in 0..10 {
+        fleet.join(1).await?;
+        fleet.exit().await?;
     }
-    Ok(())
+    table
+        .figure("moves in a rolling restart of 10 replicas", Figure::Count(fleet.rest().await?.moves as f64));
+    drop(fleet);
+
+    crowd(table, "1,024 shards on 50 processes", 1_024, 50).await
 }
 
 #[tokio::main]
 pub(crate) async fn large(table: &mut Table) -> anyhow::Result<()> {
-    let (mut fleet, started, _server) = start(4_096, 100).await?;
-    let loads = format!("{} to {} each", started.loads[0], started.loads[99]);
-    table.row(
-        "4,096 shards on 100 replicas",
-        loads,
-        format!("{} terms in {}", started.moves, ms(started.took)),
-        1,
-    );
-    let took = fleet.kill(2).await?;
-    let moves = format!("{} moves", fleet.rest().await?.moves);
-    table.row("all of them are led after SIGKILL of 2", ms(took), moves, 1);
-    Ok(())
+    crowd(table, "4,096 shards on 100 processes", 4_096, 100).await
 }
 
-async fn growth(count: usize) -> anyhow::Result<[(&'static str, String); 4]> {
-    let (mut fleet, started, _server) = start(count, 3).await?;
-    let memory = fleet.memory()? as f64 / 3e6;
-    fleet.join(1).await?;
-    let grown = fleet.rest().await?;
-    Ok([
-        ("shards on 3 replicas at rest", format!("{:?}", started.loads).replace(['[', ']'], "")),
-        ("their start, from the first worker to the last", ms(started.took)),
-        ("resident memory of each of them", format!("{memory:.1} MB")),
-        ("a fourth replica joins", format!("{} moves in {}", grown.moves, ms(grown.took))),
-    ])
+/// Starts all processes at once, and keeps them for a ttl after they have reached balance.
+async fn crowd(table: &mut Table, what: &str, count: usize, replicas: usize) -> anyhow::Result<()> {
+    let (mut fleet, _server) = empty(count).await?;
+    let begun = Instant::now();
+    fleet.join(replicas).await?;
+    fleet.balance().await?;
+    table.figure(format!("{what}: start until balance"), Figure::Time(begun.elapsed()));
+    sleep(TTL).await;
+    let terms = fleet.rest().await?.moves;
+    table.figure(format!("leases lost in these {terms} terms"), Figure::Count(fleet.lost() as f64));
+    table.figure("resident memory of each process", Figure::Bytes(fleet.memory()? as f64 / replicas as f64));
+    Ok(())
 }
 
 #[tokio::main]
 pub(crate) async fn idle(table: &mut Table) -> anyhow::Result<()> {
-    let (three, ten) = tokio::try_join!(Box::pin(idle_minute(3)), Box::pin(idle_minute(10)))?;
-    for (what, at) in [("Redis commands, with those in scripts,", 0), ("scripts called", 1)] {
-        let beside = format!("10 replicas: {} ({:.2} times)", ten[at], ten[at] as f64 / three[at] as f64);
-        table.row(format!("{what} in an idle minute, 3 replicas"), three[at].to_string(), beside, 1);
-    }
-    Ok(())
-}
-
-async fn idle_minute(replicas: usize) -> anyhow::Result<[u64; 2]> {
-    let (_fleet, _, server) = start(256, replicas).await?;
-    // Until all timers have run once.
-    tokio::time::sleep(Duration::from_secs(10)).await;
+    let (_fleet, server) = start(256, 3).await?;
     server.cli(&["CONFIG", "RESETSTAT"]);
-    tokio::time::sleep(Duration::from_secs(60)).await;
-    let info = server.cli(&["INFO", "all"]).text();
-    let number = |after| info.split_once(after)?.1.split([',', '\r']).next()?.parse::<u64>().ok();
-    let numbers = number("total_commands_processed:").zip(number("cmdstat_evalsha:calls="));
-    numbers.map(Into::into).context("INFO does not count commands")
+    sleep(IDLE).await;
+    let info = server.cli(&["INFO", "commandstats"]).text();
+    let calls = info.split_once("cmdstat_evalsha:calls=").and_then(|(_, rest)| rest.split(',').next());
+    let calls: f64 = calls.context("INFO does not count scripts")?.parse()?;
+    table.figure(
+        "scripts a minute, 256 idle shards, 3 replicas",
+        Figure::Count(calls * 60.0 / IDLE.as_secs_f64()),
+    );
+    Ok(())
 }

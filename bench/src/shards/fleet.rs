@@ -3,7 +3,7 @@
 use crate::memory::resident_of;
 use anyhow::{Context as _, ensure};
 use leasehold::{
-    Node,
+    Happening, Node,
     store::{BootClock, Clock, Moment},
 };
 use leasehold_testkit::process::{Process, Signal};
@@ -22,7 +22,12 @@ const SETTLE: Duration = Duration::from_secs(2);
 /// One replica, until its standard input ends.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn member(url: &str, count: &str) -> anyhow::Result<()> {
-    let node = Node::connect(url).await?;
+    let node = Node::builder(leasehold::connect(url).await?).observe(|event| {
+        if matches!(&event.what, Happening::Lost { cause } if !cause.is_voluntary()) {
+            println!("lost");
+        }
+    });
+    let node = node.start().await?;
     let group = node.shards("bench", count.parse()?).settle(SETTLE).crash_witness(true);
     let group = group.warm_up(|_| async { println!("{}", BootClock.now().as_nanos()) });
     let joined = group.lead(|shard, term| async move {
@@ -50,6 +55,7 @@ struct Terms {
     /// When workers began since the last rest.
     begun: Vec<Moment>,
     first_warm_up: Option<Moment>,
+    lost: usize,
 }
 
 /// What happened until a group came to rest.
@@ -57,7 +63,6 @@ pub(super) struct Rest {
     pub(super) moves: usize,
     /// From the first warm-up, or else the first new worker, to the last worker.
     pub(super) took: Duration,
-    pub(super) loads: Vec<usize>,
 }
 
 impl Fleet {
@@ -77,14 +82,14 @@ impl Fleet {
             tokio::spawn(async move {
                 while let Some(line) = lines.next_line().await {
                     let numbers: Vec<u64> = line.split(' ').flat_map(str::parse).collect();
-                    terms.send_modify(|Terms { last, begun, first_warm_up }| match numbers[..] {
+                    terms.send_modify(|Terms { last, begun, first_warm_up, lost }| match numbers[..] {
                         [shard, at] => {
                             let term = (Moment::from_nanos(at), id);
                             last.entry(shard).and_modify(|last| *last = term.max(*last)).or_insert(term);
                             begun.push(term.0);
                         }
                         [at] => _ = first_warm_up.get_or_insert(Moment::from_nanos(at)),
-                        _ => {}
+                        _ => *lost += usize::from(line == "lost"),
                     });
                 }
             });
@@ -112,7 +117,7 @@ impl Fleet {
     }
 
     /// Waits until all shards are led, and the numbers of shards on the replicas fit.
-    async fn until(&self, fit: impl Fn(&[usize]) -> bool) -> anyhow::Result<Vec<usize>> {
+    async fn until(&self, fit: impl Fn(&[usize]) -> bool) -> anyhow::Result<()> {
         let waiting = async {
             loop {
                 let mut led = HashMap::new();
@@ -121,7 +126,7 @@ impl Fleet {
                 let mut loads: Vec<_> = self.members.iter().map(load).collect();
                 loads.sort_unstable();
                 if loads.iter().sum::<usize>() == self.count && fit(&loads) {
-                    return loads;
+                    return;
                 }
                 sleep(Duration::from_millis(100)).await;
             }
@@ -129,8 +134,17 @@ impl Fleet {
         timeout(Duration::from_secs(180), waiting).await.context("the group is not led in balance")
     }
 
+    pub(super) async fn balance(&self) -> anyhow::Result<()> {
+        self.until(|loads| loads[loads.len() - 1] - loads[0] <= 1).await
+    }
+
+    /// How many leases the replicas have lost against their will.
+    pub(super) fn lost(&self) -> usize {
+        self.terms.borrow().lost
+    }
+
     pub(super) async fn rest(&self) -> anyhow::Result<Rest> {
-        self.until(|loads| loads[loads.len() - 1] - loads[0] <= 1).await?;
+        self.balance().await?;
         let mut terms = self.terms.subscribe();
         while timeout(SETTLE * 9 / 8, terms.changed()).await.is_ok() {}
         let (mut begun, mut warm_up) = (Vec::new(), None);
@@ -139,7 +153,7 @@ impl Fleet {
         });
         let (first, last) =
             begun.iter().chain(&warm_up).min().zip(begun.iter().max()).context("nothing moved")?;
-        Ok(Rest { moves: begun.len(), took: last.since(*first), loads: self.until(|_| true).await? })
+        Ok(Rest { moves: begun.len(), took: last.since(*first) })
     }
 
     /// The resident memory of all replicas, in bytes.
