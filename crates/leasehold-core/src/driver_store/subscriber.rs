@@ -5,27 +5,24 @@
 //! watch, inbox ── requests ──► Subscriber   one task
 //!                              ├─ subscription   the driver's stream of events
 //!                              ├─ watches        the watched leases, and the state that was last reported of each
-//!                              ├─ inboxes        the replicas that receive messages
-//!                              └─ reading        reads leases and messages that may have changed
+//!                              └─ inboxes        the replicas that receive messages
 //! ```
 //!
 //! Subscribing and reading fail independently, and each is retried by itself. An unreadable lease does not affect the
 //! watches of other leases.
 
-mod events;
 mod inboxes;
-mod reading;
 mod requests;
 mod topics;
 mod watches;
 
 pub(super) use requests::Subscribers;
 
-use super::Shared;
+use super::{Shared, known::Seen};
 use crate::{
-    LeaseName, ReplicaId, Verb,
+    LeaseName, LeaseState, ReplicaId, Verb,
     backoff::{Retry, until},
-    driver::{Driver, DriverError, Event, Subscription},
+    driver::{Collection, Driver, DriverError, Entry, Event, Key, Liveness, SessionId, Subscription},
 };
 use inboxes::Inboxes;
 use requests::{Request, Requests};
@@ -60,7 +57,7 @@ struct Subscriber<D: Driver> {
     retry: Retry,
 }
 
-struct Settled {
+struct SyncResult {
     subscribed: Result<(), DriverError>,
     watched: Result<(), DriverError>,
     fetched: Result<(), DriverError>,
@@ -91,11 +88,11 @@ impl<D: Driver> Subscriber<D> {
             let is_subscribed = self.subscription.is_some();
             tokio::select! {
                 () = requests.receive(&mut batch, BATCH) => self.serve(batch.drain(..)).await,
-                () = watcher_left.notified() => if self.is_left() && requests.end() { return },
-                () = reader_left.notified() => if self.is_left() && requests.end() { return },
-                event = next(&mut self.subscription) => self.notified(event).await,
-                () = until(retry) => drop(self.settle().await),
-                () = until(expiry) => self.expired().await,
+                () = watcher_left.notified() => if self.sweep_to_empty() && requests.end() { return },
+                () = reader_left.notified() => if self.sweep_to_empty() && requests.end() { return },
+                event = next(&mut self.subscription) => self.on_events(event).await,
+                () = until(retry) => drop(self.sync().await),
+                () = until(expiry) => self.on_expiry().await,
                 _ = checks.tick(), if is_subscribed => {
                     self.check().await;
                     // On a slow server the next check would be due at once, and keep events waiting.
@@ -106,9 +103,9 @@ impl<D: Driver> Subscriber<D> {
     }
 
     /// Removes dropped watches and inboxes. Returns whether none are left.
-    fn is_left(&mut self) -> bool {
+    fn sweep_to_empty(&mut self) -> bool {
         if self.watches.sweep() | self.inboxes.sweep() {
-            self.topics.changed();
+            self.topics.invalidate();
         }
         self.watches.is_empty() && self.inboxes.is_empty()
     }
@@ -125,8 +122,8 @@ impl<D: Driver> Subscriber<D> {
                 }
             }
         }
-        self.topics.changed();
-        let Settled { subscribed, watched, .. } = self.settle().await;
+        self.topics.invalidate();
+        let SyncResult { subscribed, watched, .. } = self.sync().await;
         // If a caller has stopped waiting, its watch or inbox is dropped here, and swept later.
         for (answer, scope, watch) in watchers {
             let read = if self.watches.is_unread(&scope) { watched.clone() } else { Ok(()) };
@@ -139,25 +136,25 @@ impl<D: Driver> Subscriber<D> {
     }
 
     /// Brings the subscription up to date, and reads what may have changed. Failures are retried later.
-    async fn settle(&mut self) -> Settled {
+    async fn sync(&mut self) -> SyncResult {
         if self.watches.follow() {
-            self.topics.changed();
+            self.topics.invalidate();
         }
         let subscribed = self.subscribe().await;
         let (watched, fetched) = match &subscribed {
             Ok(()) => self.read().await,
             Err(error) => {
-                self.tell(error.clone());
+                self.report_failure(error.clone());
                 (Err(error.clone()), Err(error.clone()))
             }
         };
-        let settled = Settled { subscribed, watched, fetched };
-        if settled.is_whole() {
+        let result = SyncResult { subscribed, watched, fetched };
+        if result.is_ok() {
             self.retry.done();
         } else {
             self.retry.failed();
         }
-        settled
+        result
     }
 
     /// Opens the subscription if it is needed, and sets its topics to exactly what is watched.
@@ -188,7 +185,7 @@ impl<D: Driver> Subscriber<D> {
         let watched = self.read_leases().await;
         let fetched = self.read_messages().await;
         if let Err(error) = &watched {
-            self.tell(error.clone());
+            self.report_failure(error.clone());
         }
         // The leases may end with sessions that were not known before.
         if let Some(subscription) = &mut self.subscription
@@ -200,34 +197,195 @@ impl<D: Driver> Subscriber<D> {
     }
 
     async fn check(&mut self) {
-        let mut was_well = true;
+        let mut was_connected = true;
         if let Some(subscription) = &mut self.subscription
             && let Err(error) = subscription.check().await
         {
-            was_well = false;
-            self.lost(error);
+            was_connected = false;
+            self.on_disconnect(error);
         }
         self.watches.reread_damaged();
         std::mem::take(&mut self.orphaned).into_iter().for_each(|name| self.watches.reread(name));
-        if self.settle().await.is_whole() && was_well {
+        if self.sync().await.is_ok() && was_connected {
             self.retry.lasted();
         }
     }
 
-    fn lost(&mut self, error: DriverError) {
+    fn on_disconnect(&mut self, error: DriverError) {
         self.subscription = None;
-        self.tell(error);
+        self.report_failure(error);
         self.retry.lost(false);
     }
 
     /// Reports the failure to all watches.
-    fn tell(&self, error: DriverError) {
+    fn report_failure(&self, error: DriverError) {
         self.watches.trouble(&self.shared.error(error, Verb::Watch, None));
+    }
+
+    async fn on_events(&mut self, event: Result<Event, DriverError>) {
+        // Handles all events that are ready, so that everything that must be read is read together.
+        let mut next_event = Some(event);
+        let mut messages: BTreeMap<ReplicaId, Vec<(Key, Entry)>> = BTreeMap::new();
+        while let Some(event) = next_event {
+            match event {
+                Ok(event) => self.apply_event(event, &mut messages),
+                Err(error) => return self.on_disconnect(error),
+            }
+            next_event = ready(&mut self.subscription).await;
+        }
+        for (me, waiting) in messages {
+            match self.shared.take(&me, &self.inboxes.interest(&me), waiting).await {
+                Ok(taken) => self.inboxes.deliver(&me, taken),
+                Err(_) => self.inboxes.reread(me),
+            }
+        }
+        self.read_again().await;
+    }
+
+    fn apply_event(&mut self, event: Event, messages: &mut BTreeMap<ReplicaId, Vec<(Key, Entry)>>) {
+        match event {
+            Event::Changed(key, entry) if key.collection == Collection::Message => {
+                if let Ok(me) = ReplicaId::from_stored(key.group.clone()) {
+                    messages.entry(me).or_default().push((key, entry));
+                }
+            }
+            Event::Changed(key, entry) => self.on_change(&key, entry),
+            Event::Touched(key) if key.collection == Collection::Message => {
+                if let Ok(me) = ReplicaId::from_stored(key.group) {
+                    self.inboxes.reread(me);
+                }
+            }
+            Event::Touched(key) => {
+                if let Ok(name) = LeaseName::from_stored(key.group) {
+                    self.watches.reread(name);
+                }
+            }
+            Event::SessionEnded(session) => self.watches.reread_held_by(&session),
+            Event::Missed => self.read_all(),
+        }
+    }
+
+    /// Reports the state in an event, unless a newer one was reported already.
+    fn on_change(&mut self, key: &Key, entry: Entry) {
+        let Ok(name) = LeaseName::from_stored(key.group.clone()) else { return };
+        if !self.watches.watches(&name) {
+            return;
+        }
+        match self.shared.read(key, Some(&entry)) {
+            Ok(seen) if self.watches.is_news(&self.shared.shown(&name, &seen)) => {
+                self.show(&name, seen, entry.session);
+            }
+            Ok(_) | Err(_) => self.watches.reread(name),
+        }
+    }
+
+    /// Some watched leases may have expired.
+    async fn on_expiry(&mut self) {
+        let later = self.expiring.split_off(&(now() + EXPIRIES_WITHIN));
+        for name in std::mem::replace(&mut self.expiring, later).into_values().flatten() {
+            if self.watches.watches(&name) {
+                self.watches.reread(name);
+            }
+        }
+        self.read_again().await;
+    }
+
+    async fn read_again(&mut self) {
+        if let (Err(_), _) | (_, Err(_)) = self.read().await {
+            self.retry.failed();
+        }
+    }
+
+    async fn read_leases(&mut self) -> Result<(), DriverError> {
+        let mut done = Ok(());
+        let mut listed = BTreeSet::new();
+        if self.watches.is_unlisted() {
+            match self.shared.whole(Collection::Lease, "").await {
+                Ok(entries) => {
+                    self.watches.on_listed([]);
+                    for (key, entry) in entries {
+                        if let Ok(name) = LeaseName::from_stored(key.group.clone()) {
+                            self.on_read(&name, &key, entry.map(Some), &mut done);
+                            listed.insert(name);
+                        }
+                    }
+                }
+                // Leases that are watched by name are still read.
+                Err(error) => done = Err(error),
+            }
+        }
+        let unread: Vec<_> = self.watches.take_unread().into_iter().filter(|n| !listed.contains(n)).collect();
+        if unread.is_empty() {
+            return done;
+        }
+        let keys: Vec<Key> = unread.iter().map(Key::lease).collect();
+        let found = self.shared.driver.get(&keys).await;
+        for ((name, key), found) in unread.iter().zip(&keys).zip(found) {
+            self.on_read(name, key, found, &mut done);
+        }
+        done
+    }
+
+    /// A lease was read. This state is newer than any that was reported before.
+    fn on_read(
+        &mut self,
+        name: &LeaseName,
+        key: &Key,
+        found: Result<Option<Entry>, DriverError>,
+        done: &mut Result<(), DriverError>,
+    ) {
+        match found.and_then(|entry| Ok((self.shared.read(key, entry.as_ref())?, entry))) {
+            Ok((seen, entry)) => self.show(name, seen, entry.and_then(|entry| entry.session)),
+            Err(error) if error.is_unreadable() => {
+                self.watches.report_damage(name, &self.shared.error(error, Verb::Watch, Some(name)));
+            }
+            Err(error) => {
+                self.watches.reread(name.clone());
+                *done = Err(error);
+            }
+        }
+    }
+
+    fn show(&mut self, name: &LeaseName, seen: Seen, session: Option<SessionId>) {
+        let record = self.shared.shown(name, &seen);
+        match seen.liveness {
+            Liveness::Live(left) if self.watches.needs_expiry(name) => {
+                // Leases that expire at nearly the same time are read together.
+                let end = now() + left.max(EXPIRIES_WITHIN);
+                self.expiring.entry(end).or_default().insert(name.clone());
+            }
+            Liveness::Orphaned => _ = self.orphaned.insert(name.clone()),
+            Liveness::Live(_) | Liveness::Expired => {}
+        }
+        let session = session.filter(|_| matches!(record.state, LeaseState::Held { .. }));
+        self.shared.known.remember(name, seen);
+        self.watches.show(record, session);
+    }
+
+    async fn read_messages(&mut self) -> Result<(), DriverError> {
+        let mut done = Ok(());
+        for me in self.inboxes.take_unread() {
+            self.unreadable.remove(&me);
+            match self.shared.fetch(&me, &self.inboxes.interest(&me)).await {
+                Ok(messages) => self.inboxes.deliver(&me, messages),
+                Err(error) => {
+                    if error.is_unreadable() {
+                        // Reading them again would fail again, and messages only speed things up.
+                        tracing::warn!(replica = %me, error = %error.kind(), "its messages cannot be read");
+                    } else {
+                        self.inboxes.reread(me.clone());
+                        done = Err(error.clone());
+                    }
+                    self.unreadable.insert(me, error);
+                }
+            }
+        }
+        done
     }
 }
 
-impl Settled {
-    const fn is_whole(&self) -> bool {
+impl SyncResult {
+    const fn is_ok(&self) -> bool {
         self.subscribed.is_ok() && self.watched.is_ok() && self.fetched.is_ok()
     }
 }
@@ -236,6 +394,15 @@ async fn next<S: Subscription>(subscription: &mut Option<S>) -> Result<Event, Dr
     match subscription {
         Some(subscription) => subscription.next().await,
         None => std::future::pending().await,
+    }
+}
+
+/// The next event, if it is ready.
+async fn ready<S: Subscription>(subscription: &mut Option<S>) -> Option<Result<Event, DriverError>> {
+    tokio::select! {
+        biased;
+        event = next(subscription) => Some(event),
+        () = std::future::ready(()) => None,
     }
 }
 

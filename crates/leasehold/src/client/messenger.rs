@@ -112,7 +112,7 @@ impl Actor for Messenger {
         Ok(Messaging {
             candidacies: Candidacies::new(me.clone()),
             me,
-            store: args.store.with_min_limit(QUESTION),
+            store: args.store.with_min_limit(MIN_TIMEOUT),
             replica: args.replica,
             readers: Readers::default(),
             calls: Calls::default(),
@@ -135,9 +135,9 @@ impl Actor for Messenger {
             }
             MessengerMsg::Announce => messaging.announce(),
             MessengerMsg::Refresh => messaging.candidacies.refresh(),
-            MessengerMsg::Ranked(places) => messaging.candidacies.ranked(places),
+            MessengerMsg::Ranked(places) => messaging.candidacies.on_ranks(places),
             MessengerMsg::Announced { batch } => {
-                for left in messaging.candidacies.announced(batch) {
+                for left in messaging.candidacies.on_announced(batch) {
                     messaging.withdraw(left);
                 }
             }
@@ -151,10 +151,10 @@ impl Actor for Messenger {
                 messaging.listen();
             }
             MessengerMsg::Unsubscribe { name, id } => messaging.readers.remove(&name, id),
-            MessengerMsg::Received(message) => messaging.message(&message),
+            MessengerMsg::Received(message) => messaging.on_message(&message),
             MessengerMsg::Send { to, message } => messaging.send(to, message),
             MessengerMsg::Candidates { name, done } => messaging.candidates(name, done),
-            MessengerMsg::TaskEnded => messaging.task_ended(),
+            MessengerMsg::TaskEnded => messaging.on_task_ended(),
             MessengerMsg::Close { done } => messaging.close(done),
         }
         Ok(())
@@ -191,25 +191,26 @@ impl Messaging {
         {
             names.entry(candidacy.name.clone()).or_default().push(candidacy.id);
         }
-        let task = self.task(async move {
+        let task = self.spawn(async move {
             if let Some((first, _)) = fresh.first()
                 && let Err(error) = store.announce(&fresh).await
             {
                 telemetry::roster_troubled(&first.name, &error);
             }
             let (store, me) = (&store, &me);
-            let reading = stream::iter(names).for_each_concurrent(READINGS, |(name, ids)| async move {
-                let _ = me.cast(MessengerMsg::Ranked(places(store, &name, ids).await));
-            });
+            let reading =
+                stream::iter(names).for_each_concurrent(CONCURRENT_READS, |(name, ids)| async move {
+                    let _ = me.cast(MessengerMsg::Ranked(read_ranks(store, &name, ids).await));
+                });
             reading.await;
             let _ = me.cast(MessengerMsg::Announced { batch });
         });
-        self.candidacies.announcing(batch, task);
+        self.candidacies.start_batch(batch, task);
     }
 
     fn withdraw(&mut self, candidacy: Candidacy) {
         let store = self.store.clone();
-        self.task(async move {
+        self.spawn(async move {
             // An entry that could not be withdrawn expires.
             if let Err(error) = store.withdraw(&candidacy).await {
                 telemetry::roster_troubled(&candidacy.name, &error);
@@ -217,7 +218,7 @@ impl Messaging {
         });
     }
 
-    fn message(&mut self, message: &Message) {
+    fn on_message(&mut self, message: &Message) {
         if self.readers.deliver(message) {
             return;
         }
@@ -235,7 +236,7 @@ impl Messaging {
 
     fn send(&mut self, to: ReplicaId, message: Message) {
         let store = self.store.clone();
-        self.task(async move {
+        self.spawn(async move {
             if let Err(error) = store.send(&to, &message).await {
                 telemetry::message_lost(&message, &to, &error);
             }
@@ -244,7 +245,7 @@ impl Messaging {
 
     fn candidates(&mut self, name: LeaseName, done: Reply<Option<Vec<Candidacy>>>) {
         let store = self.store.clone();
-        self.task(async move {
+        self.spawn(async move {
             let line = store.candidates(&name).await;
             done.send(match line {
                 Ok(line) => Some(line),
@@ -256,17 +257,17 @@ impl Messaging {
         });
     }
 
-    fn task(&mut self, call: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+    fn spawn(&mut self, call: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let me = self.me.clone();
         self.calls.start(call, move || drop(me.cast(MessengerMsg::TaskEnded)))
     }
 
-    fn task_ended(&mut self) {
+    fn on_task_ended(&mut self) {
         self.calls.one_ended();
-        self.tidy();
+        self.finish_closing();
     }
 
-    fn tidy(&mut self) {
+    fn finish_closing(&mut self) {
         if self.calls.are_over() {
             self.closing.drain(..).for_each(|done| done.send(()));
         }
@@ -278,7 +279,7 @@ impl Messaging {
             self.withdraw(candidacy);
         }
         self.closing.push(done);
-        self.tidy();
+        self.finish_closing();
     }
 
     fn stop_listening(&self) {
@@ -301,11 +302,11 @@ impl Drop for Messaging {
 }
 
 /// The least timeout of a request. Candidates wait for these, so they are given up sooner than others.
-const QUESTION: Duration = Duration::from_secs(5);
+const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The candidates before each of ours. If the roster cannot be read, the order is unknown, and the positions are
 /// random, so that the candidates do not all ask at once.
-async fn places(store: &StoreHandle, name: &LeaseName, ours: Vec<AttemptId>) -> Vec<(AttemptId, Rank)> {
+async fn read_ranks(store: &StoreHandle, name: &LeaseName, ours: Vec<AttemptId>) -> Vec<(AttemptId, Rank)> {
     match store.candidates(name).await {
         Ok(line) => {
             let places: HashMap<_, _> = line.iter().enumerate().map(|(place, c)| (c.id, place)).collect();
@@ -317,13 +318,13 @@ async fn places(store: &StoreHandle, name: &LeaseName, ours: Vec<AttemptId>) -> 
         Err(error) => {
             telemetry::roster_troubled(name, &error);
             ours.into_iter()
-                .map(|id| (id, Rank::new(Arc::default(), usize::from(id.as_bytes()[0]) % LOTS)))
+                .map(|id| (id, Rank::new(Arc::default(), usize::from(id.as_bytes()[0]) % RANDOM_RANKS)))
                 .collect()
         }
     }
 }
 
 /// How many rosters are read at once.
-const READINGS: usize = 64;
+const CONCURRENT_READS: usize = 64;
 /// The number of random positions.
-const LOTS: usize = 16;
+const RANDOM_RANKS: usize = 16;

@@ -104,7 +104,7 @@ impl Actor for Watcher {
                     }),
                 });
                 if let Some((record, seen)) = &subscription.last {
-                    subscriber.call(aged(record, seen.elapsed()));
+                    subscriber.call(with_age(record, seen.elapsed()));
                 }
                 subscription.subscribers.insert(id, subscriber);
             }
@@ -134,7 +134,7 @@ impl Actor for Watcher {
             }
             WatcherMsg::Hold { claim, holder } => state.holdings.add(claim, holder, &state.store, &me),
             WatcherMsg::LetGo { name, attempt } => state.holdings.remove(&name, attempt),
-            WatcherMsg::ObservedHeld(record) => state.holdings.observed(&record),
+            WatcherMsg::ObservedHeld(record) => state.holdings.on_record(&record),
             WatcherMsg::Close { done } => {
                 state.clear();
                 done.send(());
@@ -180,7 +180,7 @@ fn listen(
 }
 
 /// The record, with its remaining time reduced by its age.
-fn aged(record: &LeaseRecord, by: Duration) -> LeaseRecord {
+fn with_age(record: &LeaseRecord, by: Duration) -> LeaseRecord {
     let mut record = record.clone();
     if let LeaseState::Held { remaining, .. } | LeaseState::Reserved { remaining, .. } = &mut record.state {
         *remaining = remaining.saturating_sub(by);

@@ -15,13 +15,13 @@ pub(super) struct Members(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    roll: Mutex<Roll>,
+    registry: Mutex<Registry>,
     /// Notified when a start has completed or failed.
-    arrived: Notify,
+    start_ended: Notify,
 }
 
 #[derive(Default)]
-struct Roll {
+struct Registry {
     list: HashMap<ActorId, Member>,
     // Starts in progress. Such an actor may already run, but is not in the list yet.
     starting: usize,
@@ -46,52 +46,53 @@ impl Members {
     /// Reserves a place; `None` once the shutdown has begun. Both are decided under one lock, so a shutdown either
     /// prevents a start or waits for it.
     pub(super) fn place(&self) -> Option<Place> {
-        let mut roll = self.roll();
-        if roll.closed {
+        let mut registry = self.registry();
+        if registry.closed {
             return None;
         }
-        roll.starting += 1;
+        registry.starting += 1;
         Some(Place(self.clone()))
     }
 
     /// Refuses all later starts. Returns whether this was the first call.
     pub(super) fn close(&self) -> bool {
-        !std::mem::replace(&mut self.roll().closed, true)
+        !std::mem::replace(&mut self.registry().closed, true)
     }
 
     /// Waits until there are actors to stop, or no start is in progress. Returns the actors; none if all have ended.
     /// They stay in the list, so that two concurrent shutdowns both wait for all of them.
     pub(super) async fn alive(&self) -> Vec<Member> {
         loop {
-            let mut arrived = std::pin::pin!(self.0.arrived.notified());
+            let mut start_ended = std::pin::pin!(self.0.start_ended.notified());
             // Registered before the list is read, so that no arrival in between is missed.
-            arrived.as_mut().enable();
+            start_ended.as_mut().enable();
             {
-                let roll = self.roll();
-                let alive: Vec<_> = roll.list.values().filter(|member| member.is_alive()).cloned().collect();
-                if !alive.is_empty() || roll.starting == 0 {
+                let registry = self.registry();
+                let alive: Vec<_> =
+                    registry.list.values().filter(|member| member.is_alive()).cloned().collect();
+                if !alive.is_empty() || registry.starting == 0 {
                     return alive;
                 }
             }
-            arrived.await;
+            start_ended.await;
         }
     }
 
     /// An actor below the root has ended.
     pub(super) fn ended(&self, id: ActorId) {
-        let mut roll = self.roll();
-        if roll.list.remove(&id).is_none() && roll.starting > 0 {
-            roll.ended_early.insert(id);
+        let mut registry = self.registry();
+        if registry.list.remove(&id).is_none() && registry.starting > 0 {
+            registry.ended_early.insert(id);
         }
     }
 
     /// Records the result of the first shutdown, and returns it to all others, because a node ends only once.
     pub(super) fn settle(&self, outcome: Stopped) -> Stopped {
-        *self.roll().outcome.get_or_insert(outcome)
+        *self.registry().outcome.get_or_insert(outcome)
     }
 
-    fn roll(&self) -> MutexGuard<'_, Roll> {
-        self.0.roll.lock().unwrap_or_else(PoisonError::into_inner)
+    fn registry(&self) -> MutexGuard<'_, Registry> {
+        self.0.registry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -104,21 +105,21 @@ impl Member {
 impl Place {
     /// The actor has started. It is added to the list before its reservation ends.
     pub(super) fn fill(self, member: Member) {
-        let (mut roll, id) = (self.0.roll(), member.cell.get_id());
-        if !roll.ended_early.remove(&id) {
-            roll.list.insert(id, member);
+        let (mut registry, id) = (self.0.registry(), member.cell.get_id());
+        if !registry.ended_early.remove(&id) {
+            registry.list.insert(id, member);
         }
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let mut roll = self.0.roll();
-        roll.starting -= 1;
-        if roll.starting == 0 {
-            roll.ended_early.clear();
+        let mut registry = self.0.registry();
+        registry.starting -= 1;
+        if registry.starting == 0 {
+            registry.ended_early.clear();
         }
-        drop(roll);
-        self.0.0.arrived.notify_waiters();
+        drop(registry);
+        self.0.0.start_ended.notify_waiters();
     }
 }

@@ -10,7 +10,7 @@ use super::{
     message::GroupMsg,
     quarantine::Quarantine,
     reconciler::Reconciler,
-    requests::retried,
+    requests::with_retries,
     sources::{Presence, leases_of},
     starts::Start,
     view::{SMALL, View},
@@ -31,20 +31,20 @@ use tokio::{sync::watch, time::Instant};
 /// The range of the ttl of a member's entry. Within it, it is that of the leases.
 const MEMBER_TTL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
 /// How long the replicas of an idle group wait for each other before they claim shards.
-const GATHERING: Duration = Duration::from_millis(300);
+const START_DELAY: Duration = Duration::from_millis(300);
 /// How long they wait at most in a large group, while more of them arrive.
-const LONGEST_GATHERING: Duration = Duration::from_secs(5);
+const LONGEST_START_DELAY: Duration = Duration::from_secs(5);
 
 /// A group before this replica joins it. Created by [`Node::shards`] and [`Node::partitions`].
 #[must_use = "a replica joins the group only once `lead` or `lead_actor` is called"]
 pub struct ShardsBuilder<K = u32> {
-    plain: Plain,
+    untyped: Untyped,
     key: fn(&str) -> K,
     keeps_note: bool,
 }
 
 /// The part that is compiled once, whatever the types of keys and workers.
-struct Plain {
+struct Untyped {
     node: Node,
     group: String,
     keys: Keys,
@@ -94,7 +94,7 @@ macro_rules! election_setters {
     ($($name:ident: $type:ty),*) => {$(
         #[doc = concat!("[`ElectionBuilder::", stringify!($name), "`] for each shard.")]
         pub fn $name(mut self, $name: $type) -> Self {
-            self.plain.options.$name = $name.into();
+            self.untyped.options.$name = $name.into();
             self
         }
     )*};
@@ -105,18 +105,18 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     #[doc(hidden)]
     #[must_use]
     pub const fn count(&self) -> Option<u32> {
-        if let Keys::Count(count) = self.plain.keys { Some(count) } else { None }
+        if let Keys::Count(count) = self.untyped.keys { Some(count) } else { None }
     }
 
     /// The node, for `leasehold-service`.
     #[doc(hidden)]
     #[must_use]
     pub const fn node(&self) -> &Node {
-        &self.plain.node
+        &self.untyped.node
     }
 
     fn new(node: &Node, group: &str, keys: Keys, key: fn(&str) -> K) -> Self {
-        let plain = Plain {
+        let untyped = Untyped {
             node: node.clone(),
             group: group.to_owned(),
             keys,
@@ -127,7 +127,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
             warm_up: None,
             health: None,
         };
-        Self { plain, key, keeps_note: false }
+        Self { untyped, key, keeps_note: false }
     }
 
     election_setters!(
@@ -137,7 +137,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
 
     /// This replica's share of the shards, relative to the weights of the others. With zero, it takes none. Default 1.
     pub const fn weight(mut self, weight: u16) -> Self {
-        self.plain.weight = weight;
+        self.untyped.weight = weight;
         self
     }
 
@@ -146,14 +146,14 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///
     /// Vacant shards and those of a leaving replica do not wait. For this long after a group has started, a second is enough.
     pub fn settle(mut self, settle: Duration) -> Self {
-        self.plain.settle = settle.min(MAX_TTL);
+        self.untyped.settle = settle.min(MAX_TTL);
         self
     }
 
     /// The time for one move: at most half of it for the warm-up, and the rest for the old worker to finish, which is then
     /// dropped. It also applies to the worker of a removed partition. Default 30 s; less than 1 s counts as 1 s.
     pub fn move_within(mut self, within: Duration) -> Self {
-        self.plain.move_within = within.max(Duration::from_secs(1));
+        self.untyped.move_within = within.max(Duration::from_secs(1));
         self
     }
 
@@ -168,7 +168,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// For `leasehold-service`: whether this replica can serve.
     #[doc(hidden)]
     pub fn health(mut self, health: Health) -> Self {
-        self.plain.health = Some(health);
+        self.untyped.health = Some(health);
         self
     }
 
@@ -180,7 +180,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         Fut: Future<Output: WorkResult<Output: Send + 'static>> + Send + 'static,
     {
         let (warm_up, key) = (Arc::new(warm_up), self.key);
-        self.plain.warm_up = Some(Box::new(move |shard| {
+        self.untyped.warm_up = Some(Box::new(move |shard| {
             let (warm_up, shard) = (warm_up.clone(), key(shard));
             WarmUp::new(move || warm_up(shard.clone()))
         }));
@@ -226,12 +226,12 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     #[doc(hidden)]
     #[must_use]
     pub fn group(&self) -> &str {
-        &self.plain.group
+        &self.untyped.group
     }
 
     fn start(self, lead: Box<Lead>) -> BoxFuture<'static, Result<Shards<K>, ShardsError>> {
         Box::pin(async move {
-            let args = Box::new(self.plain.join(lead).await?);
+            let args = Box::new(self.untyped.join(lead).await?);
             let Settings { node, names, report, .. } = &args.settings;
             let (node, names, report) = (node.clone(), names.clone(), report.subscribe());
             let failures = node.context().failures.clone();
@@ -243,7 +243,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     }
 }
 
-impl Plain {
+impl Untyped {
     async fn join(self, lead: Box<Lead>) -> Result<GroupArgs, ShardsError> {
         let Self { node, group, keys, options, weight, settle, move_within, warm_up, health } = self;
         let (names, leases, partitions) = match keys {
@@ -260,7 +260,7 @@ impl Plain {
         };
         options.settings(node.context())?;
         let marker = Marker::new(&node, &names, options.ttl);
-        retried(|| marker.establish()).await?;
+        with_retries(|| marker.establish()).await?;
 
         // A live scope, because one of fixed names would read each lease in each ttl, on each replica (G15).
         let (store, watched) = (node.store_handle(), NameSet::default());
@@ -268,25 +268,26 @@ impl Plain {
         if is_small {
             leases.iter().for_each(|lease| _ = watched.insert(lease.clone()));
         }
-        let watch = retried(|| store.watch(Scope::Live(watched.clone()))).await?;
-        let records = retried(|| store.list(&names.prefix)).await?;
+        let watch = with_retries(|| store.watch(Scope::Live(watched.clone()))).await?;
+        let records = with_retries(|| store.list(&names.prefix)).await?;
         let is_idle = records.iter().flatten().all(|record| record.claim().is_none());
         let shortest = store.capabilities().min_ttl;
         let ttl = options.ttl.clamp(MEMBER_TTL.0, MEMBER_TTL.1).max(shortest);
         let starting = is_idle.then(|| settle.max(shortest));
         let process = AttemptId::random();
-        let start = retried(|| Start::record(&node, &names.group, process)).await?;
+        let start = with_retries(|| Start::record(&node, &names.group, process)).await?;
         let quarantine = Quarantine::after(start.crashes(), Instant::now());
         let is_quarantined = quarantine.is_on(Instant::now());
         if is_quarantined {
             tracing::warn!(group = %names.group, crashes = start.crashes(), "this replica keeps crashing; it takes no shards for a while");
         }
         let share = Share::new(weight, is_quarantined);
-        let (presence, roster) = retried(|| Presence::enter(&node, &names, share, ttl, starting)).await?;
+        let (presence, roster) =
+            with_retries(|| Presence::enter(&node, &names, share, ttl, starting)).await?;
 
         let (me, now) = (node.replica(), Instant::now());
         let mut view = View::new(names.group.clone(), me.clone(), Membership::new(ttl, settle, now), ttl / 2);
-        view.membership.read(&roster, me, now);
+        view.membership.on_roster(&roster, me, now);
         view.set_leases(leases, now);
         records.iter().flatten().for_each(|record| _ = view.on_read(record, now));
         let elect = {
@@ -306,8 +307,8 @@ impl Plain {
                 )
             })
         };
-        let begin_at = if is_idle { now + GATHERING } else { now };
-        let begin_by = if is_idle && !is_small { now + LONGEST_GATHERING } else { begin_at };
+        let begin_at = if is_idle { now + START_DELAY } else { now };
+        let begin_by = if is_idle && !is_small { now + LONGEST_START_DELAY } else { begin_at };
         let reconciler = Reconciler::new(&node, &names.group, presence.id(), ttl);
         let report = watch::Sender::new(Report::default());
         let settings =
@@ -318,6 +319,6 @@ impl Plain {
 
 impl<K> fmt::Debug for ShardsBuilder<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ShardsBuilder({:?} on {:?})", self.plain.group, self.plain.node)
+        write!(f, "ShardsBuilder({:?} on {:?})", self.untyped.group, self.untyped.node)
     }
 }

@@ -70,7 +70,7 @@ impl Candidate {
         }
     }
 
-    pub(super) fn is_at(&mut self, position: &Position, now: Instant) {
+    pub(super) fn set_position(&mut self, position: &Position, now: Instant) {
         self.leads = matches!(position, Position::Leading(_));
         self.has_failed = matches!(position, Position::Failed(_));
         self.has_moved &= !self.leads;
@@ -82,7 +82,7 @@ impl Candidate {
         }
     }
 
-    pub(super) fn moved(&mut self, is_done: bool, now: Instant) {
+    pub(super) fn on_move_ended(&mut self, is_done: bool, now: Instant) {
         self.pause = if is_done { Duration::ZERO } else { (self.pause * 2).clamp(RETRY.0, RETRY.1) };
         self.has_moved = is_done;
         (self.is_moving, self.retry_at, self.kept_until) = (false, now + self.pause, now);

@@ -98,7 +98,7 @@ impl Marker {
             // Members without a marker are about to restore it.
             let roster = store.candidates(&self.names.members).await?;
             if !roster.iter().any(|entry| Share::of(entry).is_some()) || Instant::now() >= patience {
-                return self.locked(self.clone().create()).await;
+                return self.with_lock(self.clone().create()).await;
             }
             sleep(RETRY).await;
         }
@@ -155,7 +155,7 @@ impl Marker {
             self.write().await?;
         }
         if *is_restoring {
-            self.locked(self.clone().revoke_others()).await?;
+            self.with_lock(self.clone().revoke_others()).await?;
             *is_restoring = false;
         }
         Ok(())
@@ -182,7 +182,7 @@ impl Marker {
         Box::pin(holding).await.map(drop).map_err(ShardsError::not_created)
     }
 
-    async fn locked(
+    async fn with_lock(
         &self,
         work: impl Future<Output = Result<(), ShardsError>> + Send + 'static,
     ) -> Result<(), ShardsError> {

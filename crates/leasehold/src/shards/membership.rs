@@ -40,7 +40,7 @@ impl Membership {
     }
 
     /// Returns whether the roster differs from the known members.
-    pub(super) fn read(&mut self, roster: &[Candidacy], me: &ReplicaId, now: Instant) -> bool {
+    pub(super) fn on_roster(&mut self, roster: &[Candidacy], me: &ReplicaId, now: Instant) -> bool {
         self.is_starting = roster.iter().any(Share::is_starting);
         let member = |entry: &Candidacy| Some((entry.replica.clone(), (entry.id, Share::of(entry)?)));
         let entries: BTreeMap<_, _> = roster.iter().rev().filter_map(member).collect();
@@ -59,7 +59,7 @@ impl Membership {
             matches!(share, Share::Active(_)) && self.entries.get(replica).is_some_and(|(old, _)| old != id)
         };
         if entries.iter().any(is_new) {
-            self.changed(now);
+            self.record_change(now);
         }
         let differs = entries != self.entries;
         if now >= self.doubt_until {
@@ -79,7 +79,7 @@ impl Membership {
     }
 
     /// Returns whether this is news.
-    pub(super) fn crashed(&mut self, replica: &ReplicaId, now: Instant) -> bool {
+    pub(super) fn record_crash(&mut self, replica: &ReplicaId, now: Instant) -> bool {
         self.crashed.insert(replica.clone(), now).is_none()
     }
 
@@ -89,7 +89,7 @@ impl Membership {
     }
 
     /// The living members and their shares. `holds` tells whether a replica holds a shard, which shows that it lives.
-    pub(super) fn living(
+    pub(super) fn living_members(
         &self,
         me: &ReplicaId,
         holds: impl Fn(&ReplicaId) -> bool,
@@ -102,7 +102,7 @@ impl Membership {
     }
 
     /// The members, their weights or the partitions have changed.
-    pub(super) fn changed(&mut self, now: Instant) {
+    pub(super) fn record_change(&mut self, now: Instant) {
         self.changes = Some((self.changes.map_or(now, |(first, _)| first), now));
     }
 

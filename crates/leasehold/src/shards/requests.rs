@@ -5,7 +5,7 @@ use leasehold_core::StoreErrorKind;
 use std::time::Duration;
 
 /// Tries a step of joining three times. A store is busiest just when the replicas of a large group start.
-pub(super) async fn retried<T, E, F>(step: impl Fn() -> F) -> Result<T, ShardsError>
+pub(super) async fn with_retries<T, E, F>(step: impl Fn() -> F) -> Result<T, ShardsError>
 where
     F: Future<Output = Result<T, E>>,
     E: Into<ShardsError>,

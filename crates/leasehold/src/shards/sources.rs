@@ -104,7 +104,7 @@ impl Presence {
                     let shown = roster.iter().find(|entry| entry.id == self.own.id).and_then(Share::of);
                     // Others are told only of what they can read.
                     if std::mem::replace(&mut told, shown) != shown && shown.is_some() {
-                        self.tell(&roster);
+                        self.notify_members(&roster);
                     }
                     let has_twin = roster.iter().any(|entry| self.is_twin(entry));
                     if !std::mem::replace(&mut had_twin, has_twin) && has_twin {
@@ -121,7 +121,7 @@ impl Presence {
         }
     }
 
-    fn tell(&self, roster: &[Candidacy]) {
+    fn notify_members(&self, roster: &[Candidacy]) {
         let Candidacy { name, replica, .. } = &self.own;
         let message = Message {
             from: replica.clone(),

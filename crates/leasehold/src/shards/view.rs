@@ -181,7 +181,7 @@ impl View {
                 .entry(name)
                 .or_insert_with_key(|name| Shard { outdated_since, ..Shard::new(name, now) });
         }
-        self.membership.changed(now);
+        self.membership.record_change(now);
         self.has_targets = false;
     }
 
@@ -235,7 +235,7 @@ impl View {
             self.avoided.extend(pause.map(|pause| (ended.replica.clone(), now + pause)));
             let is_recent = was_held || !is_taken && ended.replica != self.me;
             if matches!(record.predecessor, Predecessor::Crashed(_)) && is_recent {
-                crashed = self.membership.crashed(&ended.replica, now).then_some(&ended.replica);
+                crashed = self.membership.record_crash(&ended.replica, now).then_some(&ended.replica);
             }
         }
         if is_taken
@@ -268,7 +268,7 @@ impl View {
     /// Brings members and targets up to date, and the standbys if they are asked for. `share` is this replica's.
     pub(super) fn plan(&mut self, share: Share, with_standbys: bool, now: Instant) {
         let holds = |replica: &_| self.shards.values().any(|shard| shard.holder() == Some(replica));
-        let mut members = self.membership.living(&self.me, holds);
+        let mut members = self.membership.living_members(&self.me, holds);
         members.insert(self.me.clone(), share);
         if members != self.members {
             self.set_members(members, now);
@@ -301,7 +301,7 @@ impl View {
         });
         let takers: Vec<_> = takers.collect();
         if takers != self.takers {
-            self.membership.changed(now);
+            self.membership.record_change(now);
             self.has_replanned = self.has_replanned.map(|_| true);
             // It did not matter for the old plan which of its moves were done, but it does for the new one.
             self.mark_outdated(now, |shard| {
@@ -355,14 +355,14 @@ impl View {
             None if stands_by && shard.owner == shard.target => Role::Standby,
             None => Role::None,
             Some(_) if stands_by && shard.stickiness == Stickiness::Failed => Role::Standby,
-            Some(since) if self.steps_in(shard, taker, since, now) => Role::Claim,
+            Some(since) if self.should_step_in(shard, taker, since, now) => Role::Claim,
             Some(_) => Role::Stay,
         }
     }
 
     /// The target of a shard that stays vacant may be cut off, or may not know the partition. So two more members campaign,
     /// then four, and so on. All at once would overload a store that is only slow.
-    fn steps_in(&self, shard: &Shard, me: Member, vacant_since: Instant, now: Instant) -> bool {
+    fn should_step_in(&self, shard: &Shard, me: Member, vacant_since: Instant, now: Instant) -> bool {
         let Some(reliable) = self.membership.reliable_since(now) else { return false };
         if shard.target.as_ref().is_some_and(|target| self.claiming.contains_key(target)) {
             return false;

@@ -47,7 +47,7 @@ impl Difference {
 
 impl Topics {
     /// The needed topics may have changed.
-    pub(super) const fn changed(&mut self) {
+    pub(super) const fn invalidate(&mut self) {
         self.is_settled = false;
     }
 

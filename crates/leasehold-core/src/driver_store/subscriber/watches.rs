@@ -71,18 +71,18 @@ impl Watches {
     /// Updates the names of [live](Scope::Live) scopes. Returns whether they have changed. New names must be read, because
     /// changes before the subscription were missed.
     pub(super) fn follow(&mut self) -> bool {
-        let Changes { came, went } = self.audience.follow();
-        let is_changed = !came.is_empty() || !went.is_empty();
-        went.iter().for_each(|name| self.forget(name));
-        self.unread.extend(came);
+        let Changes { added, removed } = self.audience.follow();
+        let is_changed = !added.is_empty() || !removed.is_empty();
+        removed.iter().for_each(|name| self.forget(name));
+        self.unread.extend(added);
         is_changed
     }
 
     /// Removes the watches that were dropped. Returns whether there were any.
     pub(super) fn sweep(&mut self) -> bool {
         let watched_all = self.audience.watches_all();
-        let Some(went) = self.audience.sweep() else { return false };
-        went.iter().for_each(|name| self.forget(name));
+        let Some(removed) = self.audience.sweep() else { return false };
+        removed.iter().for_each(|name| self.forget(name));
         if watched_all && !self.audience.watches_all() {
             self.is_unlisted = false;
             let known = self.shown.keys().chain(&self.unread).chain(self.damaged.keys());
@@ -123,8 +123,8 @@ impl Watches {
     }
 
     /// Whether a watch of this lease needs more than the store's events, such as its expiry.
-    pub(super) fn is_attended(&self, name: &LeaseName) -> bool {
-        self.audience.is_attended(name)
+    pub(super) fn needs_expiry(&self, name: &LeaseName) -> bool {
+        self.audience.needs_expiry(name)
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &LeaseName> {
@@ -169,7 +169,7 @@ impl Watches {
         self.by_session.keys()
     }
 
-    /// Whether all leases must be listed; see [`listed`](Self::listed).
+    /// Whether all leases must be listed; see [`on_listed`](Self::on_listed).
     pub(super) const fn is_unlisted(&self) -> bool {
         self.is_unlisted
     }
@@ -184,7 +184,7 @@ impl Watches {
     }
 
     /// All leases were listed, and these must be read.
-    pub(super) fn listed(&mut self, names: impl IntoIterator<Item = LeaseName>) {
+    pub(super) fn on_listed(&mut self, names: impl IntoIterator<Item = LeaseName>) {
         self.is_unlisted = false;
         self.unread.extend(names);
     }
@@ -233,7 +233,7 @@ impl Watches {
     }
 
     /// Reports a damaged lease to its watches, once. Other leases are not affected.
-    pub(super) fn damage(&mut self, name: &LeaseName, error: &StoreError) {
+    pub(super) fn report_damage(&mut self, name: &LeaseName, error: &StoreError) {
         if self.damaged.insert(name.clone(), error.kind().clone()).as_ref() != Some(error.kind()) {
             self.audience.feeds_of(name).for_each(|feed| feed.trouble(error.clone()));
         }

@@ -20,7 +20,7 @@ const LONGEST_REFRESH: Duration = Duration::from_secs(600);
 
 pub(super) struct Candidacies {
     me: ActorRef<MessengerMsg>,
-    present: HashMap<AttemptId, Present>,
+    entries: HashMap<AttemptId, Entry>,
     /// The candidacies to announce now.
     fresh: Vec<AttemptId>,
     /// When each candidacy must be refreshed.
@@ -43,7 +43,7 @@ pub(crate) enum Announced {
     Tell(Callback<()>),
 }
 
-struct Present {
+struct Entry {
     candidacy: Candidacy,
     every: Duration,
     announced: Announced,
@@ -69,7 +69,7 @@ impl Candidacies {
     pub(super) fn new(me: ActorRef<MessengerMsg>) -> Self {
         Self {
             me: me.clone(),
-            present: HashMap::new(),
+            entries: HashMap::new(),
             fresh: Vec::new(),
             due: BTreeSet::new(),
             batches: HashMap::new(),
@@ -83,8 +83,7 @@ impl Candidacies {
     /// Adds a candidacy. `ttl` is the lease's.
     pub(super) fn enter(&mut self, candidacy: Candidacy, ttl: Duration, announced: Announced) {
         let (id, every) = (candidacy.id, (ttl * 2).clamp(SHORTEST_REFRESH, LONGEST_REFRESH));
-        self.present
-            .insert(id, Present { candidacy, every, announced, state: State::Fresh, is_first: false });
+        self.entries.insert(id, Entry { candidacy, every, announced, state: State::Fresh, is_first: false });
         self.announce(id);
     }
 
@@ -98,7 +97,7 @@ impl Candidacies {
 
     /// Removes a candidacy and returns it, if the caller must withdraw it from the store now.
     pub(super) fn leave(&mut self, id: AttemptId) -> Option<Candidacy> {
-        let Present { candidacy, state, .. } = self.present.remove(&id)?;
+        let Entry { candidacy, state, .. } = self.entries.remove(&id)?;
         match state {
             State::Fresh => self.fresh.retain(|fresh| *fresh != id),
             State::Due(at) => _ = self.due.remove(&(at, id)),
@@ -115,7 +114,7 @@ impl Candidacies {
 
     /// Removes all candidacies, and returns them. Announcements are cut off, because a shutdown has little time.
     pub(super) fn close(&mut self) -> Vec<Candidacy> {
-        let mut all: Vec<_> = self.present.drain().map(|(_, present)| present.candidacy).collect();
+        let mut all: Vec<_> = self.entries.drain().map(|(_, entry)| entry.candidacy).collect();
         for (_, Batch { task, left, .. }) in self.batches.drain() {
             task.abort();
             all.extend(left);
@@ -126,9 +125,9 @@ impl Candidacies {
     }
 
     pub(super) fn wants_rank(&self, id: AttemptId) -> bool {
-        self.present.get(&id).is_some_and(|present| match present.announced {
+        self.entries.get(&id).is_some_and(|entry| match entry.announced {
             Announced::Rank(_) => true,
-            Announced::RankUntilFirst(_) => !present.is_first,
+            Announced::RankUntilFirst(_) => !entry.is_first,
             Announced::Tell(_) => false,
         })
     }
@@ -138,40 +137,40 @@ impl Candidacies {
         self.last_batch += 1;
         let batch = self.last_batch;
         let fresh = self.fresh.iter().filter_map(|id| {
-            let present = self.present.get_mut(id)?;
-            present.state = State::Announcing(batch);
-            Some((present.candidacy.clone(), present.every * 2))
+            let entry = self.entries.get_mut(id)?;
+            entry.state = State::Announcing(batch);
+            Some((entry.candidacy.clone(), entry.every * 2))
         });
         (batch, fresh.collect())
     }
 
-    pub(super) fn announcing(&mut self, batch: u64, task: AbortHandle) {
+    pub(super) fn start_batch(&mut self, batch: u64, task: AbortHandle) {
         self.batches.insert(batch, Batch { ids: std::mem::take(&mut self.fresh), left: Vec::new(), task });
     }
 
     /// The positions were read.
-    pub(super) fn ranked(&mut self, places: Vec<(AttemptId, Rank)>) {
+    pub(super) fn on_ranks(&mut self, places: Vec<(AttemptId, Rank)>) {
         for (id, before) in places {
-            if let Some(present) = self.present.get_mut(&id)
-                && let Announced::Rank(ranked) | Announced::RankUntilFirst(ranked) = &present.announced
+            if let Some(entry) = self.entries.get_mut(&id)
+                && let Announced::Rank(ranked) | Announced::RankUntilFirst(ranked) = &entry.announced
             {
-                present.is_first = before.get() == 0;
+                entry.is_first = before.get() == 0;
                 ranked.call(before);
             }
         }
     }
 
     /// An announcement has finished, successfully or not. Returns the candidacies to withdraw.
-    pub(super) fn announced(&mut self, batch: u64) -> Vec<Candidacy> {
+    pub(super) fn on_announced(&mut self, batch: u64) -> Vec<Candidacy> {
         let Some(Batch { ids, left, .. }) = self.batches.remove(&batch) else { return Vec::new() };
         // One jitter for the batch. With one for each, the earliest of many would always decide.
         let (now, early) = (Instant::now(), self.spread.jitter(Duration::from_millis(500)).as_secs_f64());
         for id in ids {
-            if let Some(present) = self.present.get_mut(&id) {
-                let at = now + present.every.mul_f64(1.0 - early);
-                present.state = State::Due(at);
+            if let Some(entry) = self.entries.get_mut(&id) {
+                let at = now + entry.every.mul_f64(1.0 - early);
+                entry.state = State::Due(at);
                 self.due.insert((at, id));
-                if let Announced::Tell(tell) = &present.announced {
+                if let Announced::Tell(tell) = &entry.announced {
                     tell.call(());
                 }
             }
@@ -186,11 +185,11 @@ impl Candidacies {
         let now = Instant::now();
         if self.due.first().is_some_and(|(at, _)| *at <= now) {
             while let Some((at, id)) = self.due.first().copied()
-                && let Some(present) = self.present.get_mut(&id)
-                && at <= now + present.every / 2
+                && let Some(entry) = self.entries.get_mut(&id)
+                && at <= now + entry.every / 2
             {
                 self.due.pop_first();
-                present.state = State::Fresh;
+                entry.state = State::Fresh;
                 self.announce(id);
             }
         }

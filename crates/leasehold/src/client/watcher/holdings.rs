@@ -56,7 +56,7 @@ impl Holdings {
         }
     }
 
-    pub(super) fn observed(&self, record: &LeaseRecord) {
+    pub(super) fn on_record(&self, record: &LeaseRecord) {
         if let Some(holding) =
             self.held.get(&record.name).filter(|holding| holding.is_contradicted_by(record))
         {

@@ -28,8 +28,8 @@ pub(super) struct Audience {
 /// Names whose watches have begun or ended.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    pub(super) came: Vec<LeaseName>,
-    pub(super) went: Vec<LeaseName>,
+    pub(super) added: Vec<LeaseName>,
+    pub(super) removed: Vec<LeaseName>,
 }
 
 impl Audience {
@@ -42,7 +42,7 @@ impl Audience {
             Scope::All => _ = self.all.insert(id),
             Scope::Names(names) => {
                 for name in names {
-                    self.come(name, id);
+                    self.add_name(name, id);
                 }
             }
             Scope::Live(_) => _ = self.live.insert(id, None),
@@ -69,11 +69,11 @@ impl Audience {
             let since = since.unwrap_or_else(|| [self.names_of(id), names.to_vec()].concat());
             for name in since {
                 if names.contains(&name) {
-                    if self.come(&name, id) || have_changed {
-                        changes.came.push(name);
+                    if self.add_name(&name, id) || have_changed {
+                        changes.added.push(name);
                     }
-                } else if self.leave(&name, id) {
-                    changes.went.push(name);
+                } else if self.remove_name(&name, id) {
+                    changes.removed.push(name);
                 }
             }
         }
@@ -83,7 +83,7 @@ impl Audience {
     /// Removes the watches that were dropped, and returns their names; `None` if there were none.
     pub(super) fn sweep(&mut self) -> Option<Vec<LeaseName>> {
         let gone = std::mem::take(&mut *self.dropped.lock().unwrap_or_else(PoisonError::into_inner));
-        let mut went = Vec::new();
+        let mut removed = Vec::new();
         for id in &gone {
             let names = match self.feeds.remove(id) {
                 Some((Scope::Names(names), _)) => names,
@@ -92,10 +92,10 @@ impl Audience {
             };
             self.all.remove(id);
             self.live.remove(id);
-            names.iter().for_each(|name| _ = self.leave(name, *id));
-            went.extend(names);
+            names.iter().for_each(|name| _ = self.remove_name(name, *id));
+            removed.extend(names);
         }
-        (!gone.is_empty()).then_some(went)
+        (!gone.is_empty()).then_some(removed)
     }
 
     fn names_of(&self, id: u64) -> Vec<LeaseName> {
@@ -104,7 +104,7 @@ impl Audience {
     }
 
     /// Adds a watch of a lease. Returns whether it is new.
-    fn come(&mut self, name: &LeaseName, id: u64) -> bool {
+    fn add_name(&mut self, name: &LeaseName, id: u64) -> bool {
         if let Some(ids) = self.by_name.get_mut(name) {
             let is_new = !ids.contains(&id);
             if is_new {
@@ -118,7 +118,7 @@ impl Audience {
     }
 
     /// Removes a watch of a lease. Returns whether it existed.
-    fn leave(&mut self, name: &LeaseName, id: u64) -> bool {
+    fn remove_name(&mut self, name: &LeaseName, id: u64) -> bool {
         let Some(ids) = self.by_name.get_mut(name) else { return false };
         let before = ids.len();
         ids.retain(|other| *other != id);
@@ -143,7 +143,7 @@ impl Audience {
     }
 
     /// Whether it is watched by a scope that does not change.
-    pub(super) fn is_attended(&self, name: &LeaseName) -> bool {
+    pub(super) fn needs_expiry(&self, name: &LeaseName) -> bool {
         let named = self.by_name.get(name).into_iter().flatten();
         self.watches_all() || named.into_iter().any(|id| !self.live.contains_key(id))
     }

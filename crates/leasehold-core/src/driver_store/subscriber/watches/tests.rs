@@ -81,7 +81,7 @@ fn a_lease_is_known_until_the_last_watch_of_it_ends() {
     let mut watches = Watches::default();
     let (everything, one) = (watches.add(Scope::All), watches.add(Scope::Names(vec![name("one")])));
     assert!(watches.is_unlisted());
-    watches.listed([name("one"), name("two"), name("three")]);
+    watches.on_listed([name("one"), name("two"), name("three")]);
     assert!(!watches.is_unlisted());
     watches.show(held("one", 1), None);
     watches.show(held("two", 1), None);
@@ -107,9 +107,9 @@ async fn what_is_older_than_what_was_shown_is_no_news_and_damage_is_told_once() 
 
     let corrupt = StoreErrorKind::Corrupt { key: "there".into(), problem: "unreadable".into() };
     let error = StoreError::new(corrupt, Verb::Watch, "store");
-    watches.damage(&name("two"), &error);
+    watches.report_damage(&name("two"), &error);
     assert!(matches!(watch.next().await, Some(WatchEvent::Trouble(_))));
-    watches.damage(&name("two"), &error);
+    watches.report_damage(&name("two"), &error);
     watches.show(held("one", 3), None);
     assert_eq!(watch.next().await, Some(WatchEvent::State(held("one", 3))), "and not the same trouble again");
     watches.take_unread();
