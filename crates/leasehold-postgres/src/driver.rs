@@ -2,6 +2,7 @@
 
 use crate::{
     PostgresSubscription,
+    batch::{Get, List},
     config::Config,
     connection::Values,
     diagnose,
@@ -17,8 +18,8 @@ use futures_util::future::join_all;
 use leasehold_core::{
     BootClock, Capabilities, Clock, DriverStore, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
-        Collection, Connect, Driver, DriverError, Found, Key, Listed, PAGE, Pages, Selection, Swap, Swapped,
-        Write, link::Limits, pages_by_cursor,
+        Collection, Condition, Connect, Driver, DriverError, Found, Key, Listed, PAGE, Pages, Selection,
+        Swap, Swapped, Write, link::Limits, pages_by_cursor,
     },
 };
 use std::{
@@ -61,8 +62,17 @@ impl PostgresDriver {
     /// Reads entries as they are stored, with one answer for each, in order.
     pub(crate) async fn read(&self, keys: &[Key]) -> Vec<Result<Option<Stored>, DriverError>> {
         let mut found: Vec<_> = keys.iter().map(|_| Ok(None)).collect();
-        let Keys { collections, names, items } = keys.iter().collect();
         let asked = BootClock.now();
+        let caller = self.pool.batchers.gets.enter();
+        if let [key] = keys
+            && let Some(answer) = self.pool.ask_in_batch(&caller, || Get(key.clone())).await
+        {
+            let stored = |row| Ok(self.stored(key.collection, row, asked)?);
+            let rows =
+                answer.as_ref().map(|answer| &answer.rows).map_err(|error| error.clone().with_unknown(false));
+            return vec![rows.and_then(|rows| rows.first().map_or(Ok(None), stored))];
+        }
+        let Keys { collections, names, items } = keys.iter().collect();
         match self.rows(&self.pool.server.statements.get, &[&collections, &names, &items]).await {
             Ok(rows) => {
                 for row in &rows {
@@ -84,9 +94,28 @@ impl PostgresDriver {
         values: Values<'_>,
     ) -> Result<Listed, DriverError> {
         let asked = BootClock.now();
-        let rows = self.rows(statement, values).await?;
+        self.entries(collection, &self.rows(statement, values).await?, asked)
+    }
+
+    async fn list_group(&self, collection: Collection, group: &str) -> Result<Listed, DriverError> {
+        let (asked, caller) = (BootClock.now(), self.pool.batchers.lists.enter());
+        let statement = &self.pool.server.statements.list_group;
+        match self.pool.ask_in_batch(&caller, || List(Key::new(collection, group, ""))).await {
+            Some(answer) => {
+                self.entries(collection, &answer.map_err(|error| error.with_unknown(false))?.rows, asked)
+            }
+            None => self.listed(collection, statement, &[&collection.as_str(), &group]).await,
+        }
+    }
+
+    fn entries(
+        &self,
+        collection: Collection,
+        rows: &[tokio_postgres::Row],
+        asked: Moment,
+    ) -> Result<Listed, DriverError> {
         let mut listed = Vec::with_capacity(rows.len());
-        for row in &rows {
+        for row in rows {
             let (name, item) = (row.try_get(7).map_err(Fault::from)?, row.try_get(8).map_err(Fault::from)?);
             let stored = self.stored(collection, row, asked).map_err(DriverError::from).transpose();
             listed
@@ -96,7 +125,7 @@ impl PostgresDriver {
     }
 
     /// An expired entry counts as missing, whether it was removed or not.
-    fn stored(
+    pub(crate) fn stored(
         &self,
         collection: Collection,
         row: &tokio_postgres::Row,
@@ -173,6 +202,9 @@ impl Driver for PostgresDriver {
         let parts = parts.map(async |part| {
             let statement = match part {
                 [Swap { write: Write::Put(value), .. }] => return vec![self.put(&part[0], value).await],
+                [Swap { write: Write::Delete, condition: Condition::Always, .. }] => {
+                    return self.delete(&part[0]).await;
+                }
                 [Swap { write: Write::Extend, .. }, ..] => &statements.extend,
                 [Swap { write: Write::Delete, .. }, ..] => &statements.delete,
                 many => {
@@ -183,7 +215,7 @@ impl Driver for PostgresDriver {
                     return join_all(puts).await;
                 }
             };
-            self.batch(statement, &part.iter().collect::<Vec<_>>()).await
+            self.change_all(statement, &part.iter().collect::<Vec<_>>()).await
         });
         join_all(parts).await.into_iter().flatten().collect()
     }
@@ -194,11 +226,12 @@ impl Driver for PostgresDriver {
         if selection == Selection::Prefix("") && collection == Collection::Gate {
             sweep(&self.pool).await;
         }
-        let (statement, name) = match selection {
-            Selection::Group(group) => (&statements.list_group, group),
-            Selection::Prefix(prefix) => (&statements.list_prefix, prefix),
-        };
-        self.listed(collection, statement, &[&collection.as_str(), &name]).await
+        match selection {
+            Selection::Group(group) => self.list_group(collection, group).await,
+            Selection::Prefix(prefix) => {
+                self.listed(collection, &statements.list_prefix, &[&collection.as_str(), &prefix]).await
+            }
+        }
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {

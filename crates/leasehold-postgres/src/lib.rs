@@ -21,6 +21,7 @@
 //! ```text
 //! driver          PostgresDriver: what leasehold-core asks of a place that keeps entries
 //! ├─ swap         changes of entries: one row is one entry, one statement is one change
+//! ├─ batch        requests of many callers in one statement
 //! ├─ session      the advisory lock that falls with this process: the crash witness
 //! ├─ subscription changes that others made, by NOTIFY, and by looking where that does not do
 //! │  └─ channel   which changes go by which channel, and as which text
@@ -32,6 +33,7 @@
 //!    └─ config, error
 //! ```
 
+mod batch;
 mod channel;
 #[doc(hidden)]
 mod compat;

@@ -5,6 +5,7 @@
 //! to a second, and are used once there are leases to renew. Each connection is opened when it is needed.
 
 use crate::{
+    batch::Batchers,
     connection::{Backend, Connection, Values},
     error::{Fault, LOCK_TIMEOUT},
     server::Server,
@@ -41,6 +42,7 @@ type Connecting = Shared<BoxFuture<'static, Result<Arc<Connection>, DriverError>
 /// The connections of a store.
 pub(crate) struct Pool {
     pub(crate) server: Arc<Server>,
+    pub(crate) batchers: Batchers,
     slots: Box<[Slot]>,
     /// Whether there are leases to renew.
     renews: AtomicBool,
@@ -52,6 +54,14 @@ pub(crate) struct Pool {
 pub(crate) struct Slot {
     // A std mutex, because it is never held across an await.
     present: Mutex<Present>,
+    /// Each statement that may wait for a lock holds a clone.
+    blocking: Arc<()>,
+}
+
+/// The right to send a statement on a connection.
+pub(crate) struct Seat<'a> {
+    pub(crate) slot: &'a Slot,
+    _turn: Option<tokio::sync::MutexGuard<'a, ()>>,
 }
 
 struct Present {
@@ -71,7 +81,8 @@ pub(crate) struct Answer {
 impl Pool {
     pub(crate) fn new(server: Arc<Server>) -> Self {
         let slots = (0..server.config.connections).map(|_| Slot::new()).collect();
-        Self { slots, server, renews: AtomicBool::new(false), guest: tokio::sync::Mutex::default() }
+        let batchers = Batchers::new(server.config.connections);
+        Self { slots, server, batchers, renews: AtomicBool::new(false), guest: tokio::sync::Mutex::default() }
     }
 
     /// For requests that wait for no lock.
@@ -79,15 +90,20 @@ impl Pool {
         &self.slots[0]
     }
 
+    /// Whether so many changes may use the first connection. A process that only campaigns needs no second one, because it has no
+    /// renewals to delay. Hundreds of hosts may do so in the same second.
+    fn may_share(&self, changes: usize) -> bool {
+        !self.renews.load(Ordering::Relaxed) && self.quick().unanswered() + changes <= FEW
+    }
+
     /// For requests that may wait for a lock: the least busy connection.
     fn blocking(&self) -> &Slot {
-        let quick = self.quick();
-        // A process that only campaigns needs no second connection, because it has no renewals to delay. Hundreds of
-        // hosts may do so in the same second.
-        if !self.renews.load(Ordering::Relaxed) && quick.unanswered() < FEW {
-            return quick;
-        }
-        self.slots.iter().skip(1).min_by_key(|slot| slot.unanswered()).unwrap_or(quick)
+        if self.may_share(1) { self.quick() } else { self.least_busy(1).unwrap_or_else(|| self.quick()) }
+    }
+
+    /// The best connection from the one at this index on: first of all, one on which nothing may be waiting for a lock.
+    fn least_busy(&self, first: usize) -> Option<&Slot> {
+        self.slots.iter().skip(first).min_by_key(|slot| (slot.may_be_blocked(), slot.unanswered()))
     }
 
     /// Runs a statement that may wait for a lock.
@@ -96,21 +112,56 @@ impl Pool {
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
-        let slot = self.blocking();
+        self.block(self.blocking(), statement, values).await
+    }
+
+    /// Runs a statement whose row was just found locked. It leaves one connection for other changes free.
+    pub(crate) async fn ask_locked(
+        &self,
+        statement: &Statement,
+        values: Values<'_>,
+    ) -> Result<Answer, DriverError> {
+        let slot = self.least_busy(2).or_else(|| self.least_busy(1));
+        self.block(slot.unwrap_or_else(|| self.quick()), statement, values).await
+    }
+
+    async fn block(
+        &self,
+        slot: &Slot,
+        statement: &Statement,
+        values: Values<'_>,
+    ) -> Result<Answer, DriverError> {
+        let seat = self.seat(slot).await?;
+        let _blocking = seat.slot.blocking.clone();
+        self.ask(seat.slot, statement, values).await
+    }
+
+    /// An open connection for a statement with so many requests.
+    pub(crate) async fn seat_for_batch(
+        &self,
+        statement: &Statement,
+        size: usize,
+    ) -> Result<Seat<'_>, DriverError> {
+        let quick = self.quick();
+        let is_quick = statement.effect == Effect::None || self.may_share(size) && !quick.may_be_blocked();
+        self.seat(if is_quick { quick } else { self.least_busy(1).unwrap_or(quick) }).await
+    }
+
+    /// Opens this connection, or borrows that of the renewals if the login is slow.
+    async fn seat<'a>(&'a self, slot: &'a Slot) -> Result<Seat<'a>, DriverError> {
         // A login to a slow server takes many round trips: longer than one such statement could delay a renewal.
         let turn = async {
             sleep(LOCK_TIMEOUT).await;
             self.guest.lock().await
         };
-        let (slot, _turn) = tokio::select! {
+        tokio::select! {
             biased;
             connected = slot.connection(&self.server) => {
                 connected.map_err(|error| error.with_unknown(false))?;
-                (slot, None)
+                Ok(Seat { slot, _turn: None })
             }
-            turn = turn, if !std::ptr::eq(slot, self.quick()) => (self.quick(), Some(turn)),
-        };
-        self.ask(slot, statement, values).await
+            turn = turn, if !std::ptr::eq(slot, self.quick()) => Ok(Seat { slot: self.quick(), _turn: Some(turn) }),
+        }
     }
 
     /// Runs one statement. If the connection ends, the statement is sent once more, unless that could carry it out
@@ -174,7 +225,14 @@ impl Pool {
 impl Slot {
     fn new() -> Self {
         let backoff = backoff(PAUSES.0, PAUSES.1);
-        Self { present: Mutex::new(Present { connecting: None, ghost: None, backoff }) }
+        Self {
+            present: Mutex::new(Present { connecting: None, ghost: None, backoff }),
+            blocking: Arc::default(),
+        }
+    }
+
+    fn may_be_blocked(&self) -> bool {
+        Arc::strong_count(&self.blocking) > 1
     }
 
     fn present(&self) -> std::sync::MutexGuard<'_, Present> {

@@ -6,7 +6,10 @@ use leasehold_core::driver::PAGE;
 use tokio_postgres::types::Type;
 
 /// The number of statements that are prepared where possible: the frequent ones.
-pub(crate) const COUNT: usize = 10;
+pub(crate) const COUNT: usize = 12;
+
+/// How long a batch waits for a transaction that is inserting one of its keys, which it cannot skip. It is then taken apart.
+const BATCH_LOCK_TIMEOUT: &str = "20ms";
 
 /// A statement, and the types of its parameters.
 #[derive(Clone)]
@@ -35,6 +38,8 @@ pub(crate) struct Statements {
     pub(crate) get: Statement,
     pub(crate) attachment: Statement,
     pub(crate) list_group: Statement,
+    /// `$1`, `$2`: collections, names.
+    pub(crate) list_groups: Statement,
     pub(crate) list_prefix: Statement,
     /// A page of the entries after the name `$2` and the item `$3`, or from that name on if `$3` is null.
     pub(crate) page: Statement,
@@ -44,6 +49,11 @@ pub(crate) struct Statements {
     pub(crate) create: Statement,
     /// The same for a message. It is not repeated, because it may have been read and removed already.
     pub(crate) send: Statement,
+    /// Writes many entries; see [`Put`](crate::batch::Put) for the parameters. An entry that was written has a row without a value,
+    /// whose last column says whether there are listeners, or is null if that is unknown. Any other has the row that `get` returns.
+    ///
+    /// Two of these cannot deadlock. Each first inserts, in the order of the keys, and then updates the rows that are not locked.
+    pub(crate) put_all: Statement,
     /// Extends entries. Skips those that another transaction has locked.
     pub(crate) extend: Statement,
     /// Removes entries. Skips those that another transaction has locked.
@@ -51,6 +61,7 @@ pub(crate) struct Statements {
     /// Writes an entry again as it is, if it has the stamp `$4`. This commit waits for the standbys, and they get all
     /// earlier commits before it.
     pub(crate) confirm: Statement,
+    /// `$1`, `$2`: channels, payloads.
     pub(crate) notify: Statement,
     /// How full the notification queue is, from 0 to 1. Like all reads of entries, it fails on a former primary.
     pub(crate) check: Statement,
@@ -184,6 +195,15 @@ impl Statements {
                 ),
                 &keys[..2],
             ),
+            list_groups: often(
+                Effect::None,
+                format!(
+                    "SELECT a.place, {columns}, e.name, e.item FROM unnest($1, $2) WITH ORDINALITY AS a (collection, name, place), \
+                       LATERAL (SELECT * FROM {table} e WHERE e.collection {eq} a.collection AND e.name {eq} a.name OFFSET 0) e \
+                     WHERE {primary} ORDER BY e.created"
+                ),
+                &many[..2],
+            ),
             list_prefix: often(
                 Effect::None,
                 format!(
@@ -218,6 +238,47 @@ impl Statements {
             ),
             send: Statement { effect: Effect::Once, ..create.clone() },
             create,
+            // `OFFSET 0` makes the planner look up each key, even if it planned for an empty table. Batches overlap on most channels,
+            // so the lock of a channel is tried again in shared mode, which tells a listener from another writer.
+            put_all: often(
+                Effect::Same,
+                format!(
+                    "WITH a AS MATERIALIZED (SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) WITH ORDINALITY \
+                       AS a (collection, name, item, value, stamp, ttl, session, keeps, channel, version, live, always, permanent, place) \
+                       WHERE {brief} AND {warned}), \
+                     inserted AS (INSERT INTO {table} AS e (collection, name, item, value, stamp, expires_at, session) \
+                       SELECT a.collection, a.name, a.item, a.value, a.stamp, {expiry}, a.session FROM a \
+                       WHERE a.version IS NULL AND NOT EXISTS (SELECT FROM {table} e WHERE {asked} OFFSET 0) AND {is_seen} \
+                       ORDER BY a.collection, a.name COLLATE pg_catalog.\"C\", a.item COLLATE pg_catalog.\"C\" \
+                       ON CONFLICT DO NOTHING RETURNING pg_catalog.array_position($5, e.stamp) AS place, e.version), \
+                     free AS MATERIALIZED (SELECT a.* FROM a, LATERAL (SELECT FROM {table} e WHERE {asked} \
+                         AND CASE WHEN a.always THEN a.permanent OR {live} ELSE e.version {eq} a.version AND {live} {eq} a.live END \
+                         FOR NO KEY UPDATE SKIP LOCKED) e \
+                       WHERE (a.always OR a.version IS NOT NULL) AND {is_seen}), \
+                     updated AS (UPDATE {table} e SET value = a.value, stamp = a.stamp, expires_at = {end}, session = a.session, \
+                         attachment = CASE WHEN a.keeps THEN e.attachment END \
+                       FROM free a WHERE {asked} RETURNING a.place, e.version), \
+                     written AS MATERIALIZED (SELECT * FROM inserted UNION ALL SELECT * FROM updated) \
+                     SELECT w.place, w.version, NULL, NULL, NULL, NULL, NULL, \
+                       CASE WHEN pg_catalog.pg_try_advisory_xact_lock({class}, $9[w.place]) IS NOT FALSE THEN false \
+                         WHEN pg_catalog.pg_try_advisory_xact_lock_shared({class}, $9[w.place]) THEN true END FROM written w \
+                     UNION ALL SELECT a.place, {columns}, NULL FROM a, LATERAL (SELECT * FROM {table} e WHERE {asked} OFFSET 0) e \
+                       WHERE a.place {ne} ALL (ARRAY(SELECT place FROM written))",
+                    brief = set("lock_timeout", BATCH_LOCK_TIMEOUT),
+                    asked = same("a"),
+                    is_seen = seen("a.session"),
+                    expiry = after("a.ttl"),
+                    end = after(&format!(
+                        "COALESCE(a.ttl, CASE WHEN a.collection {eq} 'lease' AND NOT a.always THEN 0 END)"
+                    )),
+                ),
+                &[
+                    &many[..3],
+                    &[Type::TEXT_ARRAY, Type::INT8_ARRAY, Type::FLOAT8_ARRAY, Type::INT8_ARRAY, Type::BOOL_ARRAY],
+                    &[Type::INT4_ARRAY, Type::INT8_ARRAY, Type::BOOL_ARRAY, Type::BOOL_ARRAY, Type::BOOL_ARRAY],
+                ]
+                .concat(),
+            ),
             extend: often(
                 Effect::Same,
                 format!(
@@ -248,9 +309,10 @@ impl Statements {
             notify: often(
                 Effect::Same,
                 "SELECT pg_catalog.set_config('synchronous_commit', 'off', true), \
-                   pg_catalog.set_config('lock_timeout', '100', true), pg_catalog.pg_notify($1, $2)"
+                   pg_catalog.set_config('lock_timeout', '100', true), pg_catalog.pg_notify(a.channel, a.payload) \
+                 FROM unnest($1, $2) AS a (channel, payload)"
                     .to_owned(),
-                &keys[..2],
+                &many[..2],
             ),
             ended_sessions: often(
                 Effect::None,

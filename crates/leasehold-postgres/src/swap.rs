@@ -3,9 +3,10 @@
 //! A write is one `UPDATE` or `INSERT` whose condition compares the version, and whether the entry is live. If another
 //! transaction has locked the row, the write waits for at most a second, and PostgreSQL then compares again. Entries
 //! are extended and removed in groups. These statements never wait, but skip locked rows, so one row does not delay the
-//! others.
+//! others. The writes of a crowd of callers are first tried in the same way; see [`batch`](crate::batch).
 
 use crate::{
+    batch::{Delete, Notify, Put},
     channel,
     driver::PostgresDriver,
     entry::{Keys, Stored, place, random},
@@ -14,14 +15,17 @@ use crate::{
     statements::Statement,
 };
 use leasehold_core::{
-    StoreErrorKind,
+    BootClock, Clock, Moment, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, DriverError, Entry, Liveness, Swap, Swapped, Version, Write,
         renewal_patience,
     },
 };
 use std::{sync::Arc, time::Duration};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
 use tokio_postgres::{Row, types::ToSql};
 
 /// How often a write is repeated if the entry had changed, but then matches again: another process changed it back and
@@ -35,22 +39,83 @@ const NOTIFY_WITHIN: Duration = Duration::from_millis(200);
 type Answers = Vec<Result<Swapped, DriverError>>;
 
 impl PostgresDriver {
-    /// Writes one value.
+    /// Writes one value, in a batch if there are other callers.
     pub(crate) async fn put(&self, swap: &Swap, value: &Arc<str>) -> Result<Swapped, DriverError> {
-        let session = if swap.ephemeral { Some(self.session.connected().await?) } else { None };
-        let stamp = random();
-        let ttl = swap.ttl.map(|ttl| ttl.as_secs_f64());
-        let (keeps, attached) = match &swap.attachment {
-            Attachment::Keep => (true, None),
-            Attachment::Put(bytes) => (false, Some(&**bytes)),
-            Attachment::Delete => (false, None),
+        let put = Put {
+            key: swap.key.clone(),
+            value: value.clone(),
+            stamp: random(),
+            ttl: swap.ttl.map(|ttl| ttl.as_secs_f64()),
+            session: if swap.ephemeral { Some(self.session.connected().await?) } else { None },
+            keeps_attachment: swap.attachment == Attachment::Keep,
+            channel: channel::of(swap.key.collection, &swap.key.group),
+            seen: match &swap.condition {
+                Condition::Unchanged { version, live } => Some((number(version)?, *live)),
+                Condition::Absent | Condition::Always => None,
+            },
+            always: swap.condition == Condition::Always,
         };
-        let channel = channel::of(swap.key.collection, &swap.key.group);
-        let (always, permanent) = (swap.condition == Condition::Always, swap.key.collection.is_permanent());
-        let (seen, live) = match &swap.condition {
-            Condition::Unchanged { version, live } => (Some(number(version)?), *live),
-            Condition::Absent | Condition::Always => (None, false),
+        // A batch may be sent twice, which a message must not be. A large attachment would delay the others.
+        let fits =
+            swap.key.collection != Collection::Message && !matches!(swap.attachment, Attachment::Put(_));
+        let caller = fits.then(|| self.pool.batchers.puts.enter());
+        let Some(caller) = caller.as_ref().filter(|caller| caller.has_company()) else {
+            return self.put_alone(swap, &put, false).await;
         };
+        let asked = BootClock.now();
+        let mut outcome = self.pool.ask_in_batch(caller, || put.clone()).await;
+        if outcome.is_none() {
+            // The batch may have failed for another entry, behind which this one must not wait.
+            outcome = self.pool.ask_apart(put.clone()).await;
+        }
+        if let Some(answer) = outcome
+            && let Some(swapped) = self.batched(swap, &put, answer?, asked).await?
+        {
+            return Ok(swapped);
+        }
+        self.put_alone(swap, &put, true).await
+    }
+
+    /// The result of a write that was part of a batch; `None` if the batch has skipped it.
+    async fn batched(
+        &self,
+        swap: &Swap,
+        put: &Put,
+        answer: Answer,
+        asked: Moment,
+    ) -> Result<Option<Swapped>, DriverError> {
+        let row = answer.rows.first();
+        if let Some(row) = row.filter(|row| matches!(row.try_get::<_, Option<&str>>(2), Ok(None))) {
+            let version = version(row, 1)?;
+            match row.try_get(7).map_err(Fault::from)? {
+                Some(false) => {}
+                Some(true) => self.notify(swap, put, &version).await,
+                // Another writer had the channel's lock, so nobody listened. But somebody may have begun before our commit.
+                None => drop(self.start_notifying(swap, put, &version)),
+            }
+            return Ok(Some(Swapped::Done(version)));
+        }
+        if answer.earlier.is_some() {
+            let swapped = self.unwritten(swap, put.stamp, answer.earlier).await?;
+            if let Some(Swapped::Done(version)) = &swapped {
+                self.notify(swap, put, version).await;
+            }
+            return Ok(swapped);
+        }
+        let found = row.map_or(Ok(None), |row| self.stored(swap.key.collection, row, asked))?;
+        let entry = found.map(|found| found.entry);
+        Ok((!swap.condition.holds(entry.as_ref())).then_some(Swapped::Conflict(entry)))
+    }
+
+    /// Writes one value with a statement of its own, which waits for a locked row.
+    async fn put_alone(&self, swap: &Swap, put: &Put, was_skipped: bool) -> Result<Swapped, DriverError> {
+        let Put { ref value, stamp, ttl, session, keeps_attachment: keeps, channel, always, .. } = *put;
+        let attached = match &swap.attachment {
+            Attachment::Put(bytes) => Some(&**bytes),
+            Attachment::Keep | Attachment::Delete => None,
+        };
+        let (seen, live) = put.seen.unzip();
+        let permanent = swap.key.collection.is_permanent();
         let statements = &self.pool.server.statements;
         let is_message = swap.key.collection == Collection::Message;
         let (statement, last): (&Statement, [&(dyn ToSql + Sync); 2]) = match &seen {
@@ -74,7 +139,11 @@ impl PostgresDriver {
             last[1],
         ];
         for _ in 0..TRIES {
-            let answer = match self.pool.ask_blocking(statement, &values).await {
+            let answer = match was_skipped {
+                true => self.pool.ask_locked(statement, &values).await,
+                false => self.pool.ask_blocking(statement, &values).await,
+            };
+            let answer = match answer {
                 // If it is there, its receiver must still be notified.
                 Err(lost)
                     if is_message && lost.is_unknown() && *lost.kind() == StoreErrorKind::Unreachable =>
@@ -90,11 +159,7 @@ impl PostgresDriver {
             match done {
                 Some(Swapped::Done(version)) => {
                     if is_heard {
-                        let liveness = swap.ttl.map_or(Liveness::Expired, Liveness::Live);
-                        let session = session.map(|session| session.to_string().into());
-                        let entry =
-                            Entry { version: version.clone(), value: value.clone(), liveness, session };
-                        self.notify(swap, entry).await;
+                        self.notify(swap, put, &version).await;
                     }
                     return Ok(Swapped::Done(version));
                 }
@@ -134,23 +199,50 @@ impl PostgresDriver {
     }
 
     /// Notifies listeners. If that fails, they find the change later by themselves.
-    async fn notify(&self, swap: &Swap, entry: Entry) {
-        let Some(channel) = channel::of(swap.key.collection, &swap.key.group) else { return };
-        let (pool, text) = (self.pool.clone(), channel::write(&swap.key, &entry));
-        // A task of its own: if the caller stops waiting, the change was still made, and must be announced.
-        let notifying = self.pool.server.runtime.spawn(async move {
-            let name = channel::name(pool.server.config.schema(), channel);
-            let told = pool.ask_blocking(&pool.server.statements.notify, &[&name, &text]).await;
-            if let Err(error) = told {
-                tracing::debug!(error = %error.kind(), "could not notify other replicas of a change");
+    async fn notify(&self, swap: &Swap, put: &Put, version: &Version) {
+        if let Some(notifying) = self.start_notifying(swap, put, version) {
+            // Wait for it, because a process may end right after its last release.
+            timeout(NOTIFY_WITHIN, notifying).await.ok();
+        }
+    }
+
+    /// In a task of its own: if the caller stops waiting, the change was still made, and must be announced.
+    fn start_notifying(&self, swap: &Swap, put: &Put, version: &Version) -> Option<JoinHandle<()>> {
+        let channel = channel::name(self.pool.server.config.schema(), put.channel?);
+        let entry = Entry {
+            version: version.clone(),
+            value: put.value.clone(),
+            liveness: swap.ttl.map_or(Liveness::Expired, Liveness::Live),
+            session: put.session.map(|session| session.to_string().into()),
+        };
+        let (pool, notify) = (self.pool.clone(), Notify { channel, text: channel::write(&swap.key, &entry) });
+        Some(self.pool.server.runtime.spawn(async move {
+            let caller = pool.batchers.notifications.enter();
+            let mut outcome = pool.ask_in_batch(&caller, || notify.clone()).await;
+            if !caller.has_company() {
+                outcome = pool.ask_apart(notify).await;
             }
-        });
-        // Wait for it, because a process may end right after its last release.
-        timeout(NOTIFY_WITHIN, notifying).await.ok();
+            if !matches!(outcome, Some(Ok(_))) {
+                let error = outcome.and_then(Result::err).map(|error| error.kind().to_string());
+                tracing::debug!(error, "could not notify other replicas of a change");
+            }
+        }))
+    }
+
+    /// Removes one entry whatever its version, in a batch if there are other callers.
+    pub(crate) async fn delete(&self, swap: &Swap) -> Answers {
+        let caller = self.pool.batchers.deletes.enter();
+        match self.pool.ask_in_batch(&caller, || Delete(swap.key.clone())).await {
+            Some(Err(error)) => vec![Err(error)],
+            Some(Ok(Answer { rows, .. })) if !rows.is_empty() => {
+                vec![version(&rows[0], 1).map(Swapped::Done)]
+            }
+            _ => self.change_all(&self.pool.server.statements.delete, &[swap]).await,
+        }
     }
 
     /// Extends or removes entries, all in one statement.
-    pub(crate) async fn batch(&self, statement: &Statement, swaps: &[&Swap]) -> Answers {
+    pub(crate) async fn change_all(&self, statement: &Statement, swaps: &[&Swap]) -> Answers {
         let mut answers: Vec<Option<Result<Swapped, DriverError>>> = vec![None; swaps.len()];
         let mut open: Vec<usize> = (0..swaps.len()).collect();
         // Whether an attempt may have been carried out unseen. Its own session may still have the rows locked.
@@ -160,7 +252,7 @@ impl PostgresDriver {
                 sleep(Duration::from_millis(pause)).await;
             }
             let part: Vec<&Swap> = open.iter().map(|at| swaps[*at]).collect();
-            match self.try_batch(statement, &part, &mut is_lost).await {
+            match self.try_all(statement, &part, &mut is_lost).await {
                 Ok(done) => open.iter().zip(done).for_each(|(at, answer)| answers[*at] = answer),
                 Err(error) => open.iter().for_each(|at| answers[*at] = Some(Err(error.clone()))),
             }
@@ -176,7 +268,7 @@ impl PostgresDriver {
     }
 
     /// One answer for each entry that was not skipped because of a lock.
-    async fn try_batch(
+    async fn try_all(
         &self,
         statement: &Statement,
         swaps: &[&Swap],

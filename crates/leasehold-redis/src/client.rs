@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! ask ── connection ──► the one that there is, or a task that makes one: whoever asks meanwhile waits for the same
+//!        ├─ batch        calls of scripts that wait together
 //!        ├─ connection   to one server, or to a Cluster
 //!        ├─ cluster      what is followed there
 //!        ├─ replicas     connections that are kept waiting for replicas
@@ -12,6 +13,7 @@
 //! A request continues after its caller has stopped waiting. So a silent connection is noticed even if every caller is
 //! in a hurry.
 
+mod batch;
 mod cluster;
 mod connection;
 mod replicas;
@@ -30,7 +32,7 @@ use futures_util::future::{FutureExt, Shared as SharedFuture, join_all};
 use leasehold_core::{
     AttemptId, BootClock, BoxFuture, Clock, StoreErrorKind,
     backoff::{Retry, until},
-    driver::{DriverError, ServerClock, address::Host, or_doubt},
+    driver::{DriverError, ServerClock, address::Host, link::Batcher, or_doubt},
 };
 use redis::{ErrorKind, FromRedisValue, RedisError, Value, aio::PubSub};
 use replicas::Replicas;
@@ -59,6 +61,7 @@ struct Inner {
     names: Names,
     servers: Servers,
     clock: ServerClock,
+    batcher: Batcher<Arc<Request>, batch::Outcome>,
     replicas: Replicas,
     sentinels: watch::Sender<Sentinels>,
     /// Whether the server has refused keys of several slots in one request.
@@ -88,6 +91,7 @@ type Attempt = SharedFuture<BoxFuture<'static, Result<Connected, oneshot::error:
 type Connected = Result<(Connection, u64), DriverError>;
 
 /// What a server answered.
+#[derive(Clone)]
 pub(crate) struct Answer {
     pub(crate) value: Value,
     /// Whether the same request may have been carried out before: the connection had ended or the primary was
@@ -134,6 +138,7 @@ impl Client {
             names: Names::new(config.prefix.clone(), config.database),
             servers: Servers::new(config)?,
             clock: ServerClock::default(),
+            batcher: Batcher::default(),
             replicas: Replicas::default(),
             sentinels: Sentinels::of(&config.target),
             has_slots: AtomicBool::new(false),
@@ -211,8 +216,7 @@ impl Client {
     /// Sends a request to the server in charge, or to the server of a Cluster that has the slot. Repeats it once if the
     /// connection had ended, because servers close idle connections, which shows only at the next request, and once if
     /// the sentinels have replaced the server that answered.
-    pub(crate) async fn ask(&self, request: impl Into<Request>) -> Result<Answer, DriverError> {
-        let request = Arc::new(request.into());
+    async fn ask_alone(&self, request: Arc<Request>) -> Result<Answer, DriverError> {
         // The connection of a Cluster leads to all its nodes. One silent node must not affect the leases on the others.
         let patience = request.patience.filter(|_| !self.is_to_a_cluster());
         let mut tries = Tries::default();

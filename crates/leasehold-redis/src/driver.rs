@@ -165,6 +165,11 @@ impl RedisDriver {
         {
             return vec![self.swap(swap).await];
         }
+        let _many = swaps
+            .iter()
+            .skip(1)
+            .any(|swap| Kind::of(swap) != Kind::Extension)
+            .then(|| self.client.expect_many());
         // Splits changes into runs that one script can carry out: renewals of leases with the same ttl, and expiring
         // entries of one group.
         let alike = swaps.chunk_by(|a, b| match (Kind::of(a), Kind::of(b)) {
@@ -184,7 +189,8 @@ impl RedisDriver {
             Kind::Field => self.swap_fields(swaps).await,
             Kind::Other => join_all(swaps.iter().map(|swap| self.swap(swap))).await,
         });
-        join_all(changes).await.into_iter().flatten().collect()
+        // Without a known length, `join_all` would allocate for many futures, and yield even for one.
+        join_all(changes.collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }
 
     async fn get_strings(&self, keys: &[Key]) -> Vec<Shown> {

@@ -8,24 +8,50 @@ use std::{sync::LazyLock, time::Duration};
 pub(crate) struct Script {
     text: &'static str,
     hash: String,
+    /// Its number in [`BATCH`].
+    number: Option<u8>,
 }
 
 macro_rules! script {
-    ($name:ident, $file:literal) => {
-        pub(crate) static $name: LazyLock<Script> =
-            LazyLock::new(|| Script::new(concat!(include_str!("scripts/entry.lua"), include_str!($file))));
+    ($name:ident, $file:literal, $number:expr) => {
+        pub(crate) static $name: LazyLock<Script> = LazyLock::new(|| {
+            Script::new(concat!(include_str!("scripts/entry.lua"), include_str!($file)), $number)
+        });
     };
 }
-script!(SWAP, "scripts/swap.lua");
-script!(EXTEND, "scripts/extend.lua");
-script!(FIELD, "scripts/field.lua");
-script!(GET, "scripts/get.lua");
-script!(MIGRATE, "scripts/migrate.lua");
-script!(LIST, "scripts/list.lua");
+script!(SWAP, "scripts/swap.lua", Some(1));
+script!(FIELD, "scripts/field.lua", Some(2));
+script!(GET, "scripts/get.lua", Some(3));
+script!(LIST, "scripts/list.lua", Some(4));
+// A renewal never waits for a batch.
+script!(EXTEND, "scripts/extend.lua", None);
+script!(MIGRATE, "scripts/migrate.lua", None);
+
+/// Has the scripts with a number as functions, in that order.
+static BATCH: LazyLock<Script> = LazyLock::new(|| {
+    let text = concat!(
+        "local protect, FIELD = pcall, 2\n",
+        include_str!("scripts/entry.lua"),
+        "local scripts = {function(KEYS, ARGV)\n",
+        include_str!("scripts/swap.lua"),
+        "end, function(KEYS, ARGV)\n",
+        include_str!("scripts/field.lua"),
+        "end, function(KEYS, ARGV)\n",
+        include_str!("scripts/get.lua"),
+        "end, function(KEYS, ARGV)\n",
+        include_str!("scripts/list.lua"),
+        "end}\n",
+        include_str!("scripts/batch.lua"),
+    );
+    Script::new(text, None)
+});
+
+/// The most keys and arguments, and their bytes, of a call in a batch. A larger call gains little there, and would delay the others.
+const SMALL: (usize, usize) = (16, 4_096);
 
 impl Script {
-    fn new(text: &'static str) -> Self {
-        Self { text, hash: redis::Script::new(text).get_hash().to_owned() }
+    fn new(text: &'static str, number: Option<u8>) -> Self {
+        Self { text, hash: redis::Script::new(text).get_hash().to_owned(), number }
     }
 
     /// A call of the script, to which the arguments are added. All keys have the same hash tag; a Cluster finds the
@@ -37,7 +63,7 @@ impl Script {
         for key in keys {
             cmd.arg(key);
         }
-        Request { cmd, script: Some(self), patience: None }
+        Request { cmd, script: Some(self), keys: keys.len(), deletes: false, patience: None }
     }
 }
 
@@ -46,6 +72,10 @@ impl Script {
 pub(crate) struct Request {
     pub(crate) cmd: Cmd,
     script: Option<&'static Script>,
+    /// The number of the script's keys.
+    keys: usize,
+    /// Whether it deletes an entry.
+    pub(crate) deletes: bool,
     /// How long to wait for an answer before the connection is considered silent.
     pub(crate) patience: Option<Duration>,
 }
@@ -53,7 +83,7 @@ pub(crate) struct Request {
 impl From<&mut Cmd> for Request {
     /// Wraps a command that was built with `redis::cmd(…).arg(…)`.
     fn from(cmd: &mut Cmd) -> Self {
-        Self { cmd: std::mem::take(cmd), script: None, patience: None }
+        Self { cmd: std::mem::take(cmd), script: None, keys: 0, deletes: false, patience: None }
     }
 }
 
@@ -69,12 +99,42 @@ impl Request {
         let Some(script) = self.script else { return self.cmd.clone() };
         let mut cmd = redis::cmd("EVAL");
         cmd.arg(script.text);
-        for arg in self.cmd.args_iter().skip(2) {
-            if let Arg::Simple(bytes) = arg {
-                cmd.arg(bytes);
-            }
+        cmd.arg(self.keys);
+        for word in self.words() {
+            cmd.arg(word);
         }
         cmd
+    }
+
+    /// The keys of a script, and then its arguments.
+    fn words(&self) -> impl Iterator<Item = &[u8]> {
+        self.cmd.args_iter().skip(3).filter_map(|arg| match arg {
+            Arg::Simple(bytes) => Some(bytes),
+            _ => None,
+        })
+    }
+
+    /// Whether it may be a part of a [`batch`](Self::batch).
+    pub(crate) fn fits_a_batch(&self) -> bool {
+        self.script.is_some_and(|script| script.number.is_some())
+            && self.words().count() <= SMALL.0
+            && self.words().map(<[u8]>::len).sum::<usize>() <= SMALL.1
+    }
+
+    /// One call that runs all of these, and answers with a list of their answers.
+    #[expect(clippy::cast_possible_truncation, reason = "a call that fits a batch has few words")]
+    pub(crate) fn batch<'a>(calls: impl Iterator<Item = &'a Self> + Clone) -> Self {
+        let keys: Vec<_> = calls.clone().flat_map(|call| call.words().take(call.keys)).collect();
+        let plan = calls.clone().flat_map(|call| {
+            let number = call.script.and_then(|script| script.number).unwrap_or_default();
+            [number, call.keys as u8, (call.words().count() - call.keys) as u8]
+        });
+        let mut batch = BATCH.call(&keys);
+        batch.arg(plan.collect::<Vec<u8>>());
+        for argument in calls.flat_map(|call| call.words().skip(call.keys)) {
+            batch.arg(argument);
+        }
+        batch
     }
 
     /// Whether it is a script. All reads and changes of entries are.

@@ -1,7 +1,8 @@
-//! What the drivers of servers share: time limits, hedged requests, pools of connections, and credentials.
+//! What the drivers of servers share: time limits, batches, hedged requests, pools of connections, and credentials.
 //!
 //! Not part of the stable API.
 
+mod batch;
 mod credentials;
 mod hedge;
 mod limits;
@@ -9,6 +10,7 @@ mod pool;
 #[cfg(test)]
 mod tests;
 
+pub use batch::{Batch, Batcher, Caller};
 pub use credentials::{Credentials, LOGIN};
 pub use hedge::first_ok;
 pub use limits::Limits;

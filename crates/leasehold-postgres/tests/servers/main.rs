@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
 mod answers;
+mod batches;
 mod common;
 mod compat;
 mod conformance;

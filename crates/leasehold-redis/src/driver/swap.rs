@@ -70,6 +70,7 @@ impl RedisDriver {
         }
         keys.extend(index.into_iter().flatten().chain(self.declared(old.as_ref())));
         let mut request = SWAP.call(&keys);
+        request.deletes = swap.write == Write::Delete;
         match &swap.condition {
             Condition::Always => request.arg("*"),
             Condition::Absent => request.arg("-"),
@@ -114,6 +115,7 @@ impl RedisDriver {
         };
         let versions: Vec<Version> = swaps.iter().map(|_| new_version()).collect();
         let mut request = FIELD.call(&[&name]);
+        request.deletes = swaps.iter().any(|swap| swap.write == Write::Delete);
         for (swap, version) in swaps.iter().zip(&versions) {
             request.arg(&*swap.key.item);
             match &swap.condition {

@@ -2,6 +2,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+mod batches;
 mod candidates;
 mod cluster;
 mod common;

@@ -1,0 +1,218 @@
+//! Lets requests of different callers that wait at the same time share one request to the server.
+//!
+//! A batch is not held open for company. It takes what the tasks that are ready to run add to it, and leaves without waiting for
+//! the answers to earlier batches. With few callers there is no batch at all.
+//!
+//! A driver uses this for one round trip that waits for nothing at the server. Whatever else an entry needs, such as a wait for a
+//! locked row, its caller does afterwards, so it delays nobody else. Renewals are never passed through here.
+
+use crate::{StoreErrorKind, driver::DriverError};
+use std::{
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    task::yield_now,
+    time::timeout,
+};
+
+/// This many callers at a time send their requests themselves. One operation may have two requests in flight.
+const ALONE: usize = 2;
+/// The largest number of requests in a batch. A renewal may follow it on the same connection.
+const MOST: usize = 128;
+/// The longest time that a batch waits for a busy server. A distant or stalled server only seems busy.
+const HELD_BACK: Duration = Duration::from_millis(1);
+
+type Request<R, A> = (R, oneshot::Sender<A>);
+
+/// Collects requests `R`, which have answers `A`.
+#[derive(Debug)]
+pub struct Batcher<R, A> {
+    callers: AtomicUsize,
+    /// Leads to the latest batch, which may be full or gone.
+    open: Mutex<Option<mpsc::Sender<Request<R, A>>>>,
+    capacity: Option<Arc<Semaphore>>,
+}
+
+impl<R, A> Default for Batcher<R, A> {
+    fn default() -> Self {
+        Self { callers: AtomicUsize::new(0), open: Mutex::default(), capacity: None }
+    }
+}
+
+impl<R, A> Batcher<R, A> {
+    /// For a server that is busy with so many batches, because each costs it a commit. A further one would only queue there, so it
+    /// stays open until one is answered, but for no more than a tick of the clock.
+    #[must_use]
+    pub fn busy_with(batches: usize) -> Self {
+        Self { capacity: Some(Arc::new(Semaphore::new(batches))), ..Self::default() }
+    }
+
+    /// Counts a caller until the result is dropped. Keep it while the request is in flight, in a batch or alone.
+    pub fn enter(&self) -> Caller<'_, R, A> {
+        Caller { batcher: self, has_company: self.callers.fetch_add(1, Relaxed) >= ALONE }
+    }
+
+    /// Until the result is dropped, every caller has company. For an operation that is about to make many requests.
+    pub fn expect_many(&self) -> [Caller<'_, R, A>; ALONE] {
+        std::array::from_fn(|_| self.enter())
+    }
+}
+
+/// A caller with a request in progress.
+#[derive(Debug)]
+pub struct Caller<'a, R, A> {
+    batcher: &'a Batcher<R, A>,
+    has_company: bool,
+}
+
+impl<R, A> Caller<'_, R, A> {
+    /// Whether there are enough other callers for a batch to pay. Otherwise the caller sends its request itself.
+    #[must_use]
+    pub const fn has_company(&self) -> bool {
+        self.has_company
+    }
+
+    /// Adds a request to the open batch. If there is none, `spawn` gets a new one, and must send it from a task of its own, so that
+    /// it depends on no caller. A request whose caller is dropped before the batch closes is not sent.
+    ///
+    /// # Errors
+    /// [`StoreErrorKind::Closed`], with an unknown outcome, if the batch was dropped without an answer.
+    pub async fn join(&self, request: R, spawn: impl FnOnce(Batch<R, A>)) -> Result<A, DriverError> {
+        let (reply, answer) = oneshot::channel();
+        if let Some(requests) = self.add((request, reply)) {
+            spawn(Batch { requests, capacity: self.batcher.capacity.clone(), permit: None });
+        }
+        answer.await.map_err(|_| DriverError::unknown(StoreErrorKind::Closed))
+    }
+
+    /// Returns a new batch if the request is its first.
+    fn add(&self, request: Request<R, A>) -> Option<mpsc::Receiver<Request<R, A>>> {
+        let mut open = self.batcher.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let request = match &*open {
+            Some(batch) => batch.try_send(request).err()?.into_inner(),
+            None => request,
+        };
+        let (batch, requests) = mpsc::channel(MOST);
+        open.insert(batch).try_send(request).ok();
+        Some(requests)
+    }
+}
+
+impl<R, A> Drop for Caller<'_, R, A> {
+    fn drop(&mut self) {
+        self.batcher.callers.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Requests that travel together.
+#[derive(Debug)]
+pub struct Batch<R, A> {
+    requests: mpsc::Receiver<Request<R, A>>,
+    capacity: Option<Arc<Semaphore>>,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl<R, A> Batch<R, A> {
+    /// Lets the tasks that are ready add their requests. Returns how many there are so far.
+    pub async fn gather(&mut self) -> usize {
+        yield_now().await;
+        if let Some(capacity) = self.capacity.take() {
+            self.permit = timeout(HELD_BACK, capacity.acquire_owned()).await.ok().and_then(Result::ok);
+        }
+        self.requests.len()
+    }
+
+    /// Closes the batch, and gives each caller the answer at the place of its request. Call it when a connection is ready: what is
+    /// closed is sent, even if its caller gives up.
+    pub async fn send<F: Future<Output = Vec<A>>>(mut self, send: impl FnOnce(Vec<R>) -> F) {
+        self.requests.close();
+        let (mut requests, mut replies) = (Vec::new(), Vec::new());
+        while let Some((request, reply)) = self.requests.recv().await {
+            if !reply.is_closed() {
+                requests.push(request);
+                replies.push(reply);
+            }
+        }
+        if !requests.is_empty() {
+            for (reply, answer) in replies.into_iter().zip(send(requests).await) {
+                reply.send(answer).ok();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::{FutureExt, future::join_all};
+    use std::{future::pending, pin::pin};
+    use tokio::time::Instant;
+
+    /// Doubles numbers, and never answers a batch that has a zero.
+    #[derive(Default)]
+    struct Server {
+        batcher: Batcher<usize, usize>,
+        batches: Arc<Mutex<Vec<Vec<usize>>>>,
+    }
+
+    impl Server {
+        async fn double(&self, number: usize) -> usize {
+            let batches = self.batches.clone();
+            let send = async move |numbers: Vec<usize>| {
+                batches.lock().unwrap().push(numbers.clone());
+                if numbers.contains(&0) { pending().await } else { numbers.iter().map(|n| n * 2).collect() }
+            };
+            let spawn = |mut batch: Batch<_, _>| {
+                tokio::spawn(async move {
+                    batch.gather().await;
+                    batch.send(send).await;
+                });
+            };
+            self.batcher.enter().join(number, spawn).await.unwrap()
+        }
+
+        fn batches(&self) -> Vec<Vec<usize>> {
+            self.batches.lock().unwrap().clone()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_crowd_is_sent_at_once_in_batches_of_limited_size_and_each_gets_its_own_answer() {
+        let (server, start) = (Server::default(), Instant::now());
+        let answers = join_all((1..=300).map(|n| tokio::task::unconstrained(server.double(n)))).await;
+        assert!(answers.into_iter().eq((1..=300).map(|n| n * 2)));
+        assert_eq!(server.batches().iter().map(Vec::len).max(), Some(MOST));
+        assert_eq!((server.batches().len(), start.elapsed()), (3, Duration::ZERO));
+    }
+
+    #[tokio::test]
+    async fn the_request_of_a_caller_that_gave_up_is_not_sent_and_the_others_are() {
+        let server = Server::default();
+        assert_eq!(server.double(1).now_or_never(), None);
+        assert_eq!(server.double(2).await, 4);
+        assert_eq!(server.batches(), [[2]]);
+        assert!(!server.batcher.enter().has_company());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_without_an_answer_does_not_stall_later_ones() {
+        for (batcher, delay) in [(Batcher::default(), Duration::ZERO), (Batcher::busy_with(1), HELD_BACK)] {
+            let server = Server { batcher, ..Server::default() };
+            timeout(Duration::from_secs(1), pin!(server.double(0))).await.unwrap_err();
+            let start = Instant::now();
+            assert_eq!((server.double(1).await, start.elapsed()), (2, delay));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_batch_whose_task_has_ended_fails_its_callers_and_no_later_ones() {
+        let server = Server::default();
+        assert!(server.batcher.enter().join(1, drop).await.unwrap_err().is_unknown());
+        assert_eq!(server.double(2).await, 4);
+    }
+}

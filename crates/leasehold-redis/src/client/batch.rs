@@ -1,0 +1,82 @@
+//! Calls of scripts that wait together are sent as one script.
+
+use super::{Answer, Client};
+use crate::script::Request;
+use leasehold_core::{
+    StoreErrorKind,
+    driver::{DriverError, link::Batch},
+};
+use redis::Value;
+use std::sync::Arc;
+
+/// `None` if the request was not carried out, and is to be sent alone.
+pub(super) type Outcome = Option<Result<Answer, DriverError>>;
+
+impl Client {
+    /// Sends a request, with those of other callers if it can. See [`ask_alone`](Self::ask_alone) for repetitions.
+    pub(crate) async fn ask(&self, request: impl Into<Request>) -> Result<Answer, DriverError> {
+        let request = Arc::new(request.into());
+        // With shards, the keys of a script must be in one slot.
+        let caller = (request.fits_a_batch() && !self.is_sharded()).then(|| self.0.batcher.enter());
+        if let Some(caller) = caller.as_ref().filter(|caller| caller.has_company()) {
+            let spawn = |batch| drop(self.spawn(self.clone().send_batch(batch)));
+            if let Some(answer) = caller.join(request.clone(), spawn).await? {
+                return answer;
+            }
+        }
+        self.ask_alone(request).await
+    }
+
+    /// Until the result is dropped, no call goes alone that could join a batch.
+    pub(crate) fn expect_many(&self) -> impl Sized + Send {
+        self.0.batcher.expect_many()
+    }
+
+    async fn send_batch(self, mut batch: Batch<Arc<Request>, Outcome>) {
+        batch.gather().await;
+        let connected = self.connection().await.map(drop);
+        let send = async |requests: Vec<Arc<Request>>| match (connected, &requests[..]) {
+            (Err(error), _) => vec![Some(Err(error.with_unknown(false))); requests.len()],
+            (Ok(()), [request]) => vec![Some(self.ask_alone(request.clone()).await)],
+            (Ok(()), _) => self.ask_together(&requests).await,
+        };
+        batch.send(send).await;
+    }
+
+    async fn ask_together(&self, requests: &[Arc<Request>]) -> Vec<Outcome> {
+        // A full server accepts a deletion, and after it every write of the same script.
+        let mut order: Vec<usize> = (0..requests.len()).collect();
+        order.sort_by_key(|at| requests[*at].deletes);
+        let batch = Request::batch(order.iter().map(|at| &*requests[*at]));
+        let (values, is_repeated) = match self.ask_alone(batch.into()).await {
+            Ok(Answer { value: Value::Array(values), is_repeated }) => (values, is_repeated),
+            Ok(_) => {
+                let error = DriverError::unknown(StoreErrorKind::Other);
+                return vec![
+                    Some(Err(error.because("the answer is not that of the script")));
+                    requests.len()
+                ];
+            }
+            Err(error) => return vec![failed(error); requests.len()],
+        };
+        let not_run = || failed(DriverError::refused(StoreErrorKind::Full).with_unknown(is_repeated));
+        let (mut outcomes, mut values) = (vec![None; requests.len()], values.into_iter());
+        for at in order {
+            outcomes[at] = match values.next() {
+                Some(Value::ServerError(error)) => {
+                    let error = self.refused(&error.into(), &requests[at], is_repeated);
+                    error.is_unknown().then_some(Err(error))
+                }
+                Some(value) => Some(Ok(Answer { value, is_repeated })),
+                None => not_run(),
+            };
+        }
+        outcomes
+    }
+}
+
+/// A refusal may concern only one request of the batch, for example a key that the user has no right to.
+fn failed(error: DriverError) -> Outcome {
+    let is_of_the_server = matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_));
+    (error.is_unknown() || is_of_the_server).then_some(Err(error))
+}

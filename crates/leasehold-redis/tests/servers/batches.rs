@@ -1,0 +1,125 @@
+//! Requests that wait together travel together, and each still has an outcome of its own.
+
+use crate::common::{TTL, calls, exists, lease, open, refused, release, replica, request, win_all, won};
+use futures_util::future::join_all;
+use leasehold_core::{Acquire, AttemptId, Candidacy, LeaseStore, Predecessor, Roster, StoreErrorKind};
+use leasehold_redis::RedisStore;
+use leasehold_testkit::{
+    faults::{Framing, Proxy},
+    redis::{Flavour, Redis, RedisServer},
+};
+
+crate::common::on_each_version!(
+    a_crowd_shares_its_scripts,
+    a_bad_entry_fails_no_other,
+    a_full_server_grants_nothing_in_a_batch
+);
+
+fn names(prefix: &str) -> Vec<String> {
+    (0..50).map(|n| format!("{prefix} {n}")).collect()
+}
+
+fn candidacy(name: &str) -> Candidacy {
+    Candidacy { name: lease(name), replica: replica("me"), id: AttemptId::random(), priority: 0 }
+}
+
+async fn acquire_all(store: &RedisStore, names: &[String]) -> Vec<Acquire> {
+    join_all(names.iter().map(async |name| store.acquire(&request(name, "me")).await)).await
+}
+
+/// The first two callers of a crowd go alone.
+async fn in_three_scripts<T>(server: &RedisServer, crowd: impl Future<Output = T>) -> T {
+    let before = calls(server, "evalsha");
+    let answers = crowd.await;
+    assert_eq!(calls(server, "evalsha") - before, 3, "{}", std::any::type_name::<T>());
+    answers
+}
+
+async fn a_crowd_shares_its_scripts(flavour: Flavour) {
+    let server = Redis::new().flavour(flavour).start().await.unwrap();
+    let (store, names) = (open(&server.url()).await, names("order"));
+    let held = in_three_scripts(&server, win_all(&store, &names)).await;
+    let reads = join_all(held.iter().map(|held| store.inspect(&held.claim.name)));
+    for (record, held) in in_three_scripts(&server, reads).await.into_iter().zip(&held) {
+        assert_eq!(record.unwrap().claim(), Some(&held.claim));
+    }
+    let waiters: Vec<_> = names.iter().map(|name| (candidacy(name), TTL)).collect();
+    let before = calls(&server, "evalsha");
+    store.announce_all(&waiters).await.unwrap();
+    assert_eq!(calls(&server, "evalsha") - before, 1);
+    let lists = join_all(waiters.iter().map(|(waiter, _)| store.candidates(&waiter.name)));
+    for (listed, (waiter, _)) in in_three_scripts(&server, lists).await.into_iter().zip(&waiters) {
+        assert_eq!(listed.unwrap(), std::slice::from_ref(waiter));
+    }
+    in_three_scripts(&server, join_all(waiters.iter().map(|(waiter, _)| store.withdraw(waiter)))).await;
+    in_three_scripts(&server, join_all(held.iter().map(|held| release(&store, &held.claim)))).await;
+    assert_eq!(store.candidates(&lease("order 49")).await.unwrap(), []);
+    assert_eq!(store.inspect(&lease("order 49")).await.unwrap().claim(), None);
+}
+
+async fn a_bad_entry_fails_no_other(flavour: Flavour) {
+    let server = Redis::new().flavour(flavour).start().await.unwrap();
+    server.cli(&["HSET", "leasehold:{typed 7}:lease", "a", "b"]);
+    server.cli(&["SET", "leasehold:{garbled 7}:lease", "garbage"]);
+    let rights = ["~leasehold:[^{]*", "~leasehold:{[^d]*", "~leasehold:{denied?[^7]*", "&*", "+@all"];
+    server.cli(&[&["ACL", "SETUSER", "lh", "on", ">pw"], &rights[..]].concat());
+    let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
+    for prefix in ["typed", "garbled", "denied"] {
+        let mut answers = acquire_all(&store, &names(prefix)).await;
+        match refused(answers.remove(7)) {
+            StoreErrorKind::Corrupt { key, .. } => {
+                assert_eq!(*key, format!("leasehold:{{{prefix} 7}}:lease"));
+            }
+            kind => assert_eq!((prefix, kind), ("denied", StoreErrorKind::Denied)),
+        }
+        assert!(answers.iter().all(|answer| matches!(answer, Acquire::Granted(_))), "{answers:?}");
+    }
+}
+
+/// A release and a deletion succeed there, and after them the server would accept any write of the same script.
+async fn a_full_server_grants_nothing_in_a_batch(flavour: Flavour) {
+    let server = Redis::new().flavour(flavour).start().await.unwrap();
+    let (store, new) = (open(&server.url()).await, names("new"));
+    let held = win_all(&store, &names("held")).await;
+    let waiters: Vec<_> = new.iter().map(|name| (candidacy(name), TTL)).collect();
+    store.announce_all(&waiters).await.unwrap();
+    server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
+    let releases = join_all(held.iter().map(|held| release(&store, &held.claim)));
+    let (_, after_releases) = tokio::join!(releases, acquire_all(&store, &new));
+    let withdrawals = join_all(waiters.iter().map(async |(waiter, _)| store.withdraw(waiter).await.unwrap()));
+    let (_, after_withdrawals) = tokio::join!(withdrawals, acquire_all(&store, &new));
+    for answer in after_releases.into_iter().chain(after_withdrawals) {
+        assert_eq!(refused(answer), StoreErrorKind::Full);
+    }
+}
+
+#[tokio::test]
+async fn a_batch_whose_reply_is_lost_grants_each_lease_once() {
+    let server = Redis::new().start().await.unwrap();
+    let proxy = Proxy::framed(server.addr(), Framing::Resp).await.unwrap();
+    let store = open(&format!("redis://{}", proxy.addr())).await;
+    win_all(&store, &names("first")).await;
+    win_all(&open(&server.url()).await, &["order 7".to_owned()]).await;
+    proxy.lose_reply_to(1, "order 49");
+    let mut answers = acquire_all(&store, &names("order")).await;
+    assert_eq!(proxy.broken(), 1);
+    // It cannot tell whether its first try was granted, and then taken over.
+    assert!(matches!(answers.remove(7), Acquire::Unknown(_)), "I7");
+    for answer in answers {
+        assert_eq!(won(answer).predecessor, Predecessor::None);
+    }
+}
+
+#[tokio::test]
+async fn the_caller_that_began_a_batch_may_give_up() {
+    let server = Redis::new().start().await.unwrap();
+    let store = open(&server.url()).await;
+    let requests: Vec<_> = names("order").iter().map(|name| request(name, "me")).collect();
+    let mut asking: Vec<_> = requests.iter().map(|request| store.acquire(request)).collect();
+    for acquire in &mut asking {
+        assert!(futures_util::FutureExt::now_or_never(acquire).is_none());
+    }
+    drop(asking.remove(2));
+    join_all(asking).await.into_iter().for_each(|answer| drop(won(answer)));
+    assert!(!exists(&server, "leasehold:{order 2}:lease"));
+}
