@@ -27,7 +27,7 @@
 //!
 //! | event | what happens |
 //! |---|---|
-//! | the group starts | its replicas wait 0.3 s for each other; with more than 64 shards, up to 5 s while more arrive. For the first [settle time](ShardsBuilder::settle), shards are balanced a second after each join |
+//! | the group starts | its replicas wait 0.3 s for each other; with more than 64 shards, until none has arrived for 1 s, and at most 10 s. For the first [settle time](ShardsBuilder::settle), shards are balanced a second after each join |
 //! | a replica joins or restarts, or a weight changes | after the settle time, as few shards as possible move by handoff, at most 8 at a time from each replica |
 //! | a replica gets weight 0 | it hands over at once. It keeps the shards that no other replica takes, and takes no vacant one |
 //! | a replica shuts down | it hands over 32 shards at a time, or more, so that all have begun after a quarter of its time |

@@ -3,7 +3,7 @@
 use super::{
     Layout, Shards, ShardsError,
     candidate::Starting,
-    group::{GroupActor, GroupArgs, Report, Settings},
+    group::{GroupActor, GroupArgs, NEXT_MEMBER_WITHIN, Report, Settings},
     layout::Names,
     marker::Marker,
     membership::Membership,
@@ -30,10 +30,10 @@ use tokio::{sync::watch, time::Instant};
 
 /// The range of the ttl of a member's entry. Within it, it is that of the leases.
 const MEMBER_TTL: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
-/// How long the replicas of an idle group wait for each other before they claim shards.
+/// How long the replicas of a small, idle group wait for each other before they claim shards.
 const START_DELAY: Duration = Duration::from_millis(300);
 /// How long they wait at most in a large group, while more of them arrive.
-const LONGEST_START_DELAY: Duration = Duration::from_secs(5);
+const LONGEST_START_DELAY: Duration = Duration::from_secs(10);
 
 /// A group before this replica joins it. Created by [`Node::shards`] and [`Node::partitions`].
 #[must_use = "a replica joins the group only once `lead` or `lead_actor` is called"]
@@ -307,8 +307,11 @@ impl Untyped {
                 )
             })
         };
-        let begin_at = if is_idle { now + START_DELAY } else { now };
-        let begin_by = if is_idle && !is_small { now + LONGEST_START_DELAY } else { begin_at };
+        let (begin_at, begin_by) = match (is_idle, is_small) {
+            (false, _) => (now, now),
+            (true, true) => (now + START_DELAY, now + START_DELAY),
+            (true, false) => (now + NEXT_MEMBER_WITHIN, now + LONGEST_START_DELAY),
+        };
         let reconciler = Reconciler::new(&node, &names.group, presence.id(), ttl);
         let report = watch::Sender::new(Report::default());
         let settings =

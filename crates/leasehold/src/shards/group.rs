@@ -43,7 +43,7 @@ const DEBOUNCE: Duration = Duration::from_millis(5);
 /// How long after a change standbys follow it. Takeovers go first, and passing states cost no requests.
 const STANDBYS_AFTER: Duration = Duration::from_millis(500);
 /// How long a large group that has not begun waits for a further member after each.
-const NEXT_MEMBER_WITHIN: Duration = Duration::from_millis(600);
+pub(super) const NEXT_MEMBER_WITHIN: Duration = Duration::from_secs(1);
 /// How many shards a replica moves at once for balance.
 const MOVES: usize = 8;
 /// How many shards all owners together move to one replica at once, roughly. Its inbox holds 256 messages.
@@ -378,19 +378,20 @@ impl Group {
         self.alarm.clear();
         let with_standbys = self.standbys_at.take_if(|at| *at <= now).is_some();
         let share = self.announce(now);
-        self.view.plan(share, with_standbys, now);
+        self.view.update(share, now);
         let vacant = self.view.shards.values().filter(|shard| shard.is_vacant()).count();
         self.measure(vacant, now);
         if with_standbys {
             self.reconciler.publish(&self.view);
         }
+        if now < self.settings.begin_at && self.leaving.is_none() {
+            self.standbys_at = Some(self.settings.begin_at);
+            return self.steer_at(self.settings.begin_at);
+        }
+        self.view.plan(with_standbys);
         if self.leaving.is_some() {
             self.follow_shards(now);
             return self.leave(now);
-        }
-        if now < self.settings.begin_at {
-            self.standbys_at = Some(self.settings.begin_at);
-            return self.steer_at(self.settings.begin_at);
         }
         self.campaign(with_standbys, now);
         self.follow_shards(now);

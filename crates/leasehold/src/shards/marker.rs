@@ -97,10 +97,13 @@ impl Marker {
             }
             // Members without a marker are about to restore it.
             let roster = store.candidates(&self.names.members).await?;
-            if !roster.iter().any(|entry| Share::of(entry).is_some()) || Instant::now() >= patience {
+            let has_members = roster.iter().any(|entry| Share::of(entry).is_some());
+            // So is the holder of the lock. A hundred replicas that queued for it would join one after the other.
+            let is_awaited = has_members || store.inspect(&self.names.lock).await?.claim().is_some();
+            if !is_awaited || Instant::now() >= patience {
                 return self.with_lock(self.clone().create()).await;
             }
-            sleep(RETRY).await;
+            sleep(if has_members { RETRY } else { PAUSE * 2 }).await;
         }
     }
 

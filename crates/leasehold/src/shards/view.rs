@@ -265,8 +265,8 @@ impl View {
         proven.filter_map(|shard| shard.trial.take()).count()
     }
 
-    /// Brings members and targets up to date, and the standbys if they are asked for. `share` is this replica's.
-    pub(super) fn plan(&mut self, share: Share, with_standbys: bool, now: Instant) {
+    /// Brings the members and the vacancies up to date. `share` is this replica's.
+    pub(super) fn update(&mut self, share: Share, now: Instant) {
         let holds = |replica: &_| self.shards.values().any(|shard| shard.holder() == Some(replica));
         let mut members = self.membership.living_members(&self.me, holds);
         members.insert(self.me.clone(), share);
@@ -280,6 +280,10 @@ impl View {
             shard.vacant_since = (!is_led).then(|| shard.vacant_since.unwrap_or(now));
             shard.was_led |= is_led;
         }
+    }
+
+    /// Brings the targets up to date, and the standbys if they are asked for.
+    pub(super) fn plan(&mut self, with_standbys: bool) {
         if !self.has_targets || with_standbys && !self.has_standbys {
             self.assign(with_standbys);
         }
