@@ -20,6 +20,7 @@
 //! # Map
 //! ```text
 //! driver, swap               PostgresDriver: one row for each entry, and one statement for each change
+//! batch                      the requests of many callers in one statement
 //! layout, statements, entry  the schema, the statements, and their rows
 //! session                    the crash witness: an advisory lock that ends with this process
 //! subscription, channel      notifications, by NOTIFY or by polling
@@ -29,6 +30,7 @@
 //! config, error              the address; failures, and whether a request may have taken effect
 //! ```
 
+mod batch;
 mod channel;
 #[doc(hidden)]
 mod compat;

@@ -1,6 +1,5 @@
-//! The actor of a group on one replica. It supervises the elections of its shards.
-
-mod steering;
+//! The actor of a group on one replica. It starts and stops the elections of its shards, and moves shards, so that the
+//! group approaches its plan.
 
 use super::{
     candidate::{Candidate, Starting},
@@ -8,9 +7,10 @@ use super::{
     marker::Marker,
     message::{GroupMsg, News},
     quarantine::Quarantine,
+    reconciler::Reconciler,
     sources::{self, Presence},
     starts::Start,
-    view::View,
+    view::{Role, View},
 };
 use crate::{
     client::handle::Subscription,
@@ -23,8 +23,8 @@ use crate::{
     support::{alarm::Alarm, ended::ended},
 };
 use leasehold_core::{
-    Candidacy, LeaseName, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind, Verb,
-    campaign::Defeat, timing::MAX_TTL,
+    Candidacy, LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind,
+    Verb, campaign::Defeat, timing::MAX_TTL,
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
@@ -32,7 +32,6 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use steering::Leaving;
 use tokio::{
     sync::{Notify, watch},
     task::JoinSet,
@@ -43,6 +42,16 @@ use tokio::{
 const DEBOUNCE: Duration = Duration::from_millis(5);
 /// How long after a change standbys follow it. Takeovers go first, and passing states cost no requests.
 const STANDBYS_AFTER: Duration = Duration::from_millis(500);
+/// How long a large group that has not begun waits for a further member after each.
+pub(super) const NEXT_MEMBER_WITHIN: Duration = Duration::from_secs(1);
+/// How many shards a replica moves at once for balance.
+const MOVES: usize = 8;
+/// How many shards all owners together move to one replica at once, roughly. Its inbox holds 256 messages.
+const ARRIVALS: usize = 32;
+/// How many shards a leaving replica hands over at once, while it has time.
+const DEPARTURES: usize = 32;
+/// How often the group is steered while something waits for its time.
+const TICK: Duration = Duration::from_millis(250);
 
 /// What the handle sees.
 #[derive(Debug, Default)]
@@ -65,6 +74,8 @@ pub(super) struct Settings {
     pub(super) move_within: Duration,
     /// Nothing is claimed before this, so that replicas that start together see each other first.
     pub(super) begin_at: Instant,
+    /// Further members delay the beginning, but not beyond this.
+    pub(super) begin_by: Instant,
     pub(super) watched: NameSet,
     pub(super) report: watch::Sender<Report>,
 }
@@ -72,6 +83,7 @@ pub(super) struct Settings {
 pub(super) struct GroupArgs {
     pub(super) settings: Settings,
     pub(super) view: View,
+    pub(super) reconciler: Reconciler,
     pub(super) presence: Presence,
     pub(super) marker: Marker,
     pub(super) start: Start,
@@ -86,6 +98,7 @@ pub(super) struct Group {
     me: ActorRef<GroupMsg>,
     settings: Settings,
     view: View,
+    reconciler: Reconciler,
     candidates: BTreeMap<LeaseName, Candidate>,
     /// The moves that were due at the last steering, by destination.
     due: BTreeMap<ReplicaId, VecDeque<LeaseName>>,
@@ -101,8 +114,34 @@ pub(super) struct Group {
     standbys_at: Option<Instant>,
     alarm: Alarm<Instant>,
     /// The tries to reach the members in quarantine.
-    knocks: JoinSet<()>,
+    probes: JoinSet<()>,
     _sources: JoinSet<()>,
+}
+
+struct Leaving {
+    since: Instant,
+    until: Instant,
+    /// Whether the others can read that this replica leaves.
+    is_announced: bool,
+    /// The shards whose handoffs have begun.
+    begun: BTreeSet<LeaseName>,
+    worst: Stopped,
+}
+
+impl Leaving {
+    fn new(now: Instant, within: Duration) -> Self {
+        Self {
+            since: now,
+            until: now + within,
+            is_announced: false,
+            begun: BTreeSet::new(),
+            worst: Stopped::Clean,
+        }
+    }
+
+    fn hurry(&mut self, until: Instant) {
+        self.until = self.until.min(until);
+    }
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -116,7 +155,8 @@ impl Actor for GroupActor {
         me: ActorRef<GroupMsg>,
         args: Box<GroupArgs>,
     ) -> Result<Box<Group>, ActorProcessingErr> {
-        let GroupArgs { settings, view, presence, marker, start, quarantine, watch, partitions } = *args;
+        let GroupArgs { settings, view, reconciler, presence, marker, start, quarantine, watch, partitions } =
+            *args;
         let (share, announced) =
             watch::channel(Share::new(settings.weight, quarantine.is_on(Instant::now())));
         let mut sources = JoinSet::new();
@@ -137,6 +177,7 @@ impl Actor for GroupActor {
             standbys_at: Some(settings.begin_at),
             settings,
             view,
+            reconciler,
             candidates: BTreeMap::new(),
             due: BTreeMap::new(),
             moving: BTreeMap::new(),
@@ -146,7 +187,7 @@ impl Actor for GroupActor {
             share: Some(share),
             leaving: None,
             alarm: Alarm::calling(move || drop(me.cast(GroupMsg::Steer))),
-            knocks: JoinSet::new(),
+            probes: JoinSet::new(),
             _sources: sources,
         }))
     }
@@ -178,25 +219,44 @@ impl Group {
         match msg {
             GroupMsg::Steer => return self.steer(now),
             GroupMsg::Roster(roster) => {
-                self.knock(&roster);
+                self.probe_quarantined(&roster);
                 let me = self.settings.node.replica();
                 if let Some(leaving) = &mut self.leaving {
                     leaving.is_announced |= roster
                         .iter()
                         .any(|entry| entry.replica == *me && Share::of(entry) == Some(Share::Draining));
                 }
-                if self.view.membership.read(&roster, me, now) {
+                let has_changed = self.view.membership.on_roster(&roster, me, now);
+                self.reconciler.on_roster(has_changed, now);
+                if has_changed {
                     self.due.clear();
+                    self.delay_beginning(now);
                 } else {
                     // No takeover has to go first, so one steering is enough.
                     self.standbys_at.get_or_insert(now);
                 }
             }
             GroupMsg::Observed(record) => {
-                self.settings.node.context().floors.raise(&record.name, record.counter);
-                // After a loss of data, each shard has a first term again.
-                if self.view.observe(&record, now) && record.predecessor == Predecessor::None {
-                    self.layout_doubt.notify_one();
+                let is_news = self.view.on_event(&record, now);
+                if is_news && !self.view.is_planned() {
+                    self.reconciler.on_surprise(now);
+                }
+                self.on_record(&record, is_news);
+            }
+            GroupMsg::Digests(digests) => {
+                if !self.reconciler.on_digests(&mut self.view, digests.as_deref(), now) {
+                    return;
+                }
+            }
+            GroupMsg::Read(answers) => {
+                self.reconciler.on_read(&answers, now);
+                for (name, record) in answers {
+                    if let Some(record) = record {
+                        let is_news = self.view.on_read(&record, now);
+                        self.on_record(&record, is_news);
+                    } else {
+                        self.view.on_read_failed(&name, now);
+                    }
                 }
             }
             GroupMsg::Leases(leases) => {
@@ -206,10 +266,9 @@ impl Group {
                     .keys()
                     .filter(|name| !leases.contains(name))
                     .for_each(|name| _ = watched.remove(name));
-                leases.iter().for_each(|name| _ = watched.insert(name.clone()));
                 self.view.set_leases(leases, now);
             }
-            GroupMsg::Candidate(name, news) => self.heard(&name, *news, now),
+            GroupMsg::Candidate(name, news) => self.on_news(&name, *news, now),
             GroupMsg::Weight(weight) => {
                 self.settings.weight = weight;
                 self.due.clear();
@@ -230,15 +289,32 @@ impl Group {
         self.steer_at(now + self.debounce());
     }
 
+    fn on_record(&self, record: &LeaseRecord, is_news: bool) {
+        self.settings.node.context().floors.raise(&record.name, record.counter);
+        // After a loss of data, each shard has a first term again.
+        if is_news && record.predecessor == Predecessor::None {
+            self.layout_doubt.notify_one();
+        }
+    }
+
+    /// Members are still arriving. The first of a hundred would claim all shards, only to hand them over again.
+    fn delay_beginning(&mut self, now: Instant) {
+        let Settings { begin_at, begin_by, .. } = &mut self.settings;
+        if now < *begin_at && *begin_at < *begin_by {
+            *begin_at = (now + NEXT_MEMBER_WITHIN).min(*begin_by);
+            self.view.restart_vacancies(now);
+        }
+    }
+
     /// A member that cannot dial its own address is in quarantine until another process gets through. No caller would try,
     /// because it has no shards.
-    fn knock(&mut self, roster: &[Candidacy]) {
-        while self.knocks.try_join_next().is_some() {}
-        let Some(health) = self.settings.health.as_ref().filter(|_| self.knocks.is_empty()) else { return };
+    fn probe_quarantined(&mut self, roster: &[Candidacy]) {
+        while self.probes.try_join_next().is_some() {}
+        let Some(health) = self.settings.health.as_ref().filter(|_| self.probes.is_empty()) else { return };
         for entry in roster.iter().filter(|entry| entry.replica != *self.settings.node.replica()) {
             if matches!(Share::of(entry), Some(Share::Quarantined(_))) {
                 let reaching = health.reach(&entry.replica);
-                self.knocks.spawn(async move { drop(reaching.await) });
+                self.probes.spawn(async move { drop(reaching.await) });
             }
         }
     }
@@ -261,17 +337,17 @@ impl Group {
         (DEBOUNCE * size.div_ceil(256).max(1) as u32).min(STANDBYS_AFTER)
     }
 
-    fn heard(&mut self, name: &LeaseName, news: News, now: Instant) {
+    fn on_news(&mut self, name: &LeaseName, news: News, now: Instant) {
         let Some(candidate) = self.candidates.get_mut(name) else { return };
         match news {
             News::Position(position) => {
-                candidate.is_at(&position, now);
+                candidate.set_position(&position, now);
                 if let Position::Failed(Defeat::Store(error)) = position {
                     self.settings.report.send_modify(|report| report.failure = Some(error));
                 }
             }
             News::Moved(moved) => {
-                candidate.moved(moved.is_ok(), now);
+                candidate.on_move_ended(moved.is_ok(), now);
                 if let Err(why) = moved {
                     tracing::warn!(lease = %name, why, "a shard was not moved; if this repeats, check the log and the warm-up of its destination, that this replica can reach it, and that all members have the same partitions and different replica ids");
                 }
@@ -283,7 +359,7 @@ impl Group {
                 self.moving.remove(name);
                 if let Some(leaving) = &mut self.leaving {
                     leaving.worst = leaving.worst.max(stopped);
-                    self.departed(name, now);
+                    self.on_departure(name, now);
                 }
             }
         }
@@ -296,6 +372,194 @@ impl Group {
     /// Makes sure that the group is steered no later than `at`.
     fn steer_at(&mut self, at: Instant) {
         self.alarm.set_by(at, at - Instant::now());
+    }
+
+    fn steer(&mut self, now: Instant) {
+        self.alarm.clear();
+        let with_standbys = self.standbys_at.take_if(|at| *at <= now).is_some();
+        let share = self.announce(now);
+        self.view.update(share, now);
+        let vacant = self.view.shards.values().filter(|shard| shard.is_vacant()).count();
+        self.measure(vacant, now);
+        if with_standbys {
+            self.reconciler.publish(&self.view);
+        }
+        if now < self.settings.begin_at && self.leaving.is_none() {
+            self.standbys_at = Some(self.settings.begin_at);
+            return self.steer_at(self.settings.begin_at);
+        }
+        self.view.plan(with_standbys);
+        if self.leaving.is_some() {
+            self.follow_shards(now);
+            return self.leave(now);
+        }
+        self.campaign(with_standbys, now);
+        self.follow_shards(now);
+        if !self.balance(now) || vacant > 0 {
+            self.steer_at(now + TICK.max(self.debounce()));
+        }
+        if let Some(at) = self.standbys_at {
+            self.steer_at(at);
+        }
+    }
+
+    /// Watches the shards that concern this replica, and reads those of the others that may have changed.
+    fn follow_shards(&mut self, now: Instant) {
+        self.view.choose_watched(&self.settings.watched, |name| self.candidates.contains_key(name), now);
+        let digests_at = self.reconciler.read_digests(&self.view, &self.me, now);
+        let shards_at = self.reconciler.read_shards(&mut self.view, &self.me, now);
+        if let Some(at) = digests_at.into_iter().chain(shards_at).min() {
+            self.steer_at(at.max(now + self.debounce()));
+        }
+    }
+
+    /// Returns this replica's share.
+    fn announce(&mut self, now: Instant) -> Share {
+        for _ in 0..self.view.take_strikes(now) {
+            if let Some(pause) = self.quarantine.strike(now) {
+                let group = &self.settings.names.group;
+                tracing::warn!(%group, ?pause, "shards fail here that work on other replicas; this one takes no more for a while");
+            }
+        }
+        let weight = if self.leaving.is_some() { 0 } else { self.settings.weight };
+        let is_unfit = self.settings.health.as_ref().is_some_and(|health| !health.is_fit());
+        let share = Share::new(weight, is_unfit || self.quarantine.is_on(now));
+        if let Some(announced) = &self.share {
+            announced.send_if_modified(|announced| std::mem::replace(announced, share) != share);
+        }
+        share
+    }
+
+    fn measure(&self, vacant: usize, now: Instant) {
+        let Settings { node, names, report, .. } = &self.settings;
+        let led = report.borrow().leading.len();
+        let count = self.view.shards.len();
+        // Without the store, nothing is known of the others.
+        let vacant = if self.view.membership.is_stale(now) { count.saturating_sub(led) } else { vacant };
+        node.context().meters.record(&Measurement::Shards {
+            group: &names.group,
+            replica: node.replica(),
+            prefix: &names.prefix,
+            count,
+            led,
+            vacant,
+            quarantined: self.quarantine.is_on(now),
+        });
+    }
+
+    fn campaign(&mut self, with_standbys: bool, now: Instant) {
+        let (view, taker) = (&self.view, self.view.taker());
+        let role = |shard| taker.map_or(Role::None, |taker| view.role(shard, taker, now));
+        for (name, candidate) in &mut self.candidates {
+            let is_needless = view.shards.get(name).is_none_or(|shard| {
+                let is_due = taker.is_none() || with_standbys && !candidate.is_kept(now);
+                is_due && !candidate.leads && !candidate.is_moving && role(shard) == Role::None
+            });
+            if is_needless {
+                candidate.stop(None, self.settings.move_within);
+            }
+        }
+        for (name, shard) in &view.shards {
+            let role = role(shard);
+            if (role == Role::Claim || role == Role::Standby && with_standbys)
+                && !self.candidates.contains_key(name)
+            {
+                let starting = (self.settings.elect)(name, self.me.get_cell());
+                self.candidates
+                    .insert(name.clone(), Candidate::start(name.clone(), starting, self.me.clone(), now));
+            }
+        }
+    }
+
+    /// Begins the moves that are due. Returns whether this replica leads only shards that it should.
+    fn balance(&mut self, now: Instant) -> bool {
+        self.due.clear();
+        for (name, _) in self.candidates.iter().filter(|(_, candidate)| candidate.leads) {
+            if let Some(to) = self.view.shards.get(name).and_then(|shard| self.view.destination(shard)) {
+                self.due.entry(to.clone()).or_default().push_back(name.clone());
+            }
+        }
+        let is_balanced = self.due.is_empty();
+        if !self.view.membership.is_settled(now, is_balanced) && self.settings.weight > 0 {
+            self.due.clear();
+        }
+        self.begin_moves(now);
+        is_balanced
+    }
+
+    /// Also called when a move has ended, so that the next one need not wait for a visit of all shards.
+    fn begin_moves(&mut self, now: Instant) {
+        let (view, drains) = (&self.view, self.settings.weight == 0);
+        if self.leaving.is_some() || !view.is_planned() {
+            return;
+        }
+        let to_each = if drains { MOVES } else { (ARRIVALS / view.members.len()).max(1) };
+        for (to, names) in &mut self.due {
+            while self.moving.len() < MOVES
+                && self.moving.values().filter(|other| *other == to).count() < to_each
+                && let Some(name) = names.pop_front()
+            {
+                if let Some(candidate) = self.candidates.get_mut(&name)
+                    && candidate.leads
+                    && candidate.can_move(now)
+                    && (drains || view.may_move(&view.shards[&name], to, now))
+                {
+                    candidate.move_to(to.clone(), self.settings.move_within);
+                    self.moving.insert(name, to.clone());
+                }
+            }
+        }
+    }
+
+    /// An election of a leaving replica has ended. If it has handed over, the next one begins to.
+    fn on_departure(&mut self, name: &LeaseName, now: Instant) {
+        let Some(leaving) = &mut self.leaving else { return };
+        if self.candidates.is_empty() {
+            self.leave(now);
+        } else if leaving.begun.contains(name)
+            && let Some(last) = leaving.begun.last()
+            && let Some((next, candidate)) =
+                self.candidates.range_mut::<LeaseName, _>(last..).find(|(_, next)| !next.is_stopping)
+        {
+            let successor = self.view.shards.get(next).and_then(|shard| self.view.destination(shard));
+            candidate.stop(successor.cloned(), leaving.until - now);
+            leaving.begun.insert(next.clone());
+        }
+    }
+
+    /// Hands over a few shards at a time. But all handoffs begin in the first quarter of the time, so that slow workers do
+    /// not use up the time of others.
+    fn leave(&mut self, now: Instant) {
+        let Some(leaving) = &mut self.leaving else { return };
+        if self.candidates.is_empty() {
+            self.settings.report.send_modify(|report| report.stopped = Some(leaving.worst));
+            self.share = None;
+            return;
+        }
+        let (ramp, elapsed) = ((leaving.until - leaving.since) / 4, now - leaving.since);
+        let led = self.candidates.values().filter(|candidate| candidate.leads);
+        let under_way = led.clone().filter(|candidate| candidate.is_stopping).count();
+        let waiting = led.count() - under_way;
+        let mut allowed = if elapsed >= ramp {
+            waiting
+        } else if leaving.is_announced || elapsed >= (ramp / 2).min(Duration::from_secs(1)) {
+            let due = ((leaving.begun.len() + waiting) as f64 * elapsed.div_duration_f64(ramp)) as usize;
+            DEPARTURES.saturating_sub(under_way).max(due.saturating_sub(leaving.begun.len()))
+        } else {
+            0
+        };
+        for (name, candidate) in self.candidates.iter_mut().filter(|(_, candidate)| !candidate.is_stopping) {
+            if candidate.leads {
+                let Some(left) = allowed.checked_sub(1) else { continue };
+                allowed = left;
+                leaving.begun.insert(name.clone());
+            }
+            let successor = self.view.shards.get(name).and_then(|shard| self.view.destination(shard));
+            candidate.stop(successor.cloned(), leaving.until - now);
+        }
+        if elapsed < ramp {
+            self.steer_at(now + (ramp / 8).min(TICK));
+        }
     }
 }
 

@@ -97,10 +97,13 @@ impl Marker {
             }
             // Members without a marker are about to restore it.
             let roster = store.candidates(&self.names.members).await?;
-            if !roster.iter().any(|entry| Share::of(entry).is_some()) || Instant::now() >= patience {
-                return self.locked(self.clone().create()).await;
+            let has_members = roster.iter().any(|entry| Share::of(entry).is_some());
+            // So is the holder of the lock. A hundred replicas that queued for it would join one after the other.
+            let is_awaited = has_members || store.inspect(&self.names.lock).await?.claim().is_some();
+            if !is_awaited || Instant::now() >= patience {
+                return self.with_lock(self.clone().create()).await;
             }
-            sleep(RETRY).await;
+            sleep(if has_members { RETRY } else { PAUSE * 2 }).await;
         }
     }
 
@@ -155,7 +158,7 @@ impl Marker {
             self.write().await?;
         }
         if *is_restoring {
-            self.locked(self.clone().revoke_others()).await?;
+            self.with_lock(self.clone().revoke_others()).await?;
             *is_restoring = false;
         }
         Ok(())
@@ -182,7 +185,7 @@ impl Marker {
         Box::pin(holding).await.map(drop).map_err(ShardsError::not_created)
     }
 
-    async fn locked(
+    async fn with_lock(
         &self,
         work: impl Future<Output = Result<(), ShardsError>> + Send + 'static,
     ) -> Result<(), ShardsError> {
