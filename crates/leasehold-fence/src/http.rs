@@ -60,6 +60,20 @@
 //! * [`InProcess`], the default, covers only one process, and is lost when that ends. For several replicas, or for lasting marks, pass a
 //!   leasehold store to [`FenceLayer::marks`], or compare again where the data is stored.
 //! * A token does not authenticate its sender. Every client that may send requests can also send a high token.
+//!
+//! # With several replicas, and under faults
+//! | when | then |
+//! |---|---|
+//! | requests have the same token | they run concurrently, on up to 100 replicas of the service |
+//! | a higher token comes | lower ones are refused from then on, and it waits for their running handlers. After 30 s, the answer is `503` |
+//! | a client disconnects | its handler runs to its end, and keeps the successor out until then |
+//! | an upload stalls while a higher token waits | its body fails, and the answer is `409`: at once, or within 2 s with marks in a store. On plain hyper, add `interruptible` |
+//! | the store of the marks is not reached for 8 s, or loses the gate (noticed within 2 s) | the handler is dropped, and the answer is `503` |
+//! | a replica of the service crashes | a higher token waits for up to 10 s |
+//!
+//! If the handler was stopped, the answer has the header `Fence-Outcome: unknown`, which `is_unknown` reads.
+//! A statement that a dropped or crashed handler has sent can still take effect. So put timeout layers outside of the fence layer. If
+//! the data is in a database, also compare the token there: handlers get it as `Extension<Fence>`.
 
 mod in_process;
 mod marks;

@@ -31,6 +31,15 @@
 //! | `object` | an object in S3, Google Cloud Storage or Azure | in the conditional put that replaces it | |
 //! | `http` | a service of your own | before its handlers, which wait for handlers under lower fences | |
 //! | `idempotent` | an external service that supports idempotency keys | | with the same key for each repetition |
+//!
+//! A term or a permit of another lease is refused (`OtherLease`); a bare token does not say where it is from.
+//!
+//! Marks in PostgreSQL, SQLite and Redis can be removed without letting a former holder write: see `Retirement`.
+//!
+//! # If a lease is deleted by hand
+//! SQLite and etcd continue above the marks that the store has for it, or else at 1. The other stores continue by their clock. Consul,
+//! Kubernetes and S3 report whole seconds, so there a token can repeat if the last one is less than two seconds old and the hosts' clocks
+//! are not synchronised. `leasehold prune` has no such window.
 
 #[cfg(any(feature = "http", feature = "object", feature = "redis"))]
 mod deadline;
@@ -48,9 +57,13 @@ pub mod object;
 pub mod postgres;
 #[cfg(feature = "redis")]
 pub mod redis;
+#[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
+mod retirement;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 #[cfg(feature = "sqlx")]
 pub mod sqlx;
 
-pub use leasehold_core::{Fence, FencedError, Mark, Writer};
+pub use leasehold_core::{Fence, FencedError, Mark, ResourceName, Writer};
+#[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
+pub use retirement::Retirement;

@@ -22,6 +22,30 @@
 //! * If the work between two statements takes longer than the lease can be trusted, the server also ends the transaction. Do such work
 //!   before the transaction.
 //! * If the mark is lost with the database, or restored to an earlier state, fences that were refused before are accepted again.
+//!
+//! # If the old holder is in the way
+//! | after | the new holder |
+//! |---|---|
+//! | 5 s | ends the sessions of those transactions, in whatever state they are. The role may end its own sessions, and with `pg_signal_backend` those of other roles. |
+//! | 30 s | fails with SQLSTATE `55P03`. The error names the process, user, application and state of each session in its way, or the prepared transaction. The state of another role's session needs `pg_read_all_stats`. |
+//!
+//! Your own `lock_timeout` replaces the 30 s, and so do nine tenths of a shorter `statement_timeout`. The 5 s are at most a
+//! third of that limit. Only a transaction that has presented a lower token to this mark is ended. Others are only named,
+//! such as that of an operator who has locked the mark's row.
+//!
+//! Without `::varchar`, and in triggers, sessions are ended with the rights of the functions' owner instead of the caller's.
+//! Schemas of release 0.1.3 and earlier wait without a limit until you run `--migrate` again.
+//!
+//! # Isolation, and other programs
+//! Above `READ COMMITTED`, a transaction fails with a serialization failure if the mark was raised since its snapshot. Repeat it, and it
+//! is accepted or fails as stale. A process remembers for each `Mark` that it has raised it, so give the resources of different databases
+//! different names.
+//!
+//! A table with a [`FenceTrigger`] also refuses stale tokens if a program sets `leasehold.fence` without calling `fenced` first. But its
+//! first write and the reads before it can then miss the old holder's last commit. If that write has to wait for the old holder, it fails
+//! with a serialization failure (`40001`).
+//!
+//! What `is_unknown` says about a transaction is described in [`leasehold_postgres_locks`].
 
 mod column;
 pub(crate) mod holders;
@@ -35,7 +59,7 @@ pub(crate) mod trigger;
 
 pub use column::FenceColumn;
 pub use install::install_marks;
-pub use marks::{Marks, accept, write};
+pub use marks::{Marks, accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
 pub use refused::{commit, refused, sql_state};
 #[allow(deprecated, reason = "it stays for those who use it")]
@@ -66,6 +90,10 @@ pub fn grants_sql(schema: &Identifier, role: &str) -> String {
          GRANT EXECUTE ON FUNCTION {schema}.fenced(text, text, bigint) TO {role};\n\
          GRANT SELECT, INSERT, DELETE ON {schema}.slot_mark TO {role};\n"
     )
+}
+
+pub(crate) fn retire_sql(quoted_schema: &str) -> String {
+    format!("SELECT {quoted_schema}.retire_marks($1, $2, $3)")
 }
 
 /// A fence as the server stores it.

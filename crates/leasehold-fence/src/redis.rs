@@ -24,13 +24,15 @@
 
 mod answer;
 mod error;
+mod retire;
 mod script;
 
+pub use retire::retire;
 pub use script::FencedScript;
 
 use crate::deadline;
 use ::redis::{Cmd, ToRedisArgs, Value, aio::ConnectionLike};
-use leasehold_core::{FencedError, Mark, Writer, fenced::MAX_JUMP};
+use leasehold_core::{FencedError, Mark, ResourceName, Writer, fenced::MAX_JUMP};
 use std::time::Duration;
 
 /// Data in Redis that is written under one lease.
@@ -49,7 +51,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// same slot: use the same hash tag in its keys, such as `{prices}:all` for the resource `prices`.
     #[must_use]
     pub fn new(connection: C, mark: Mark) -> Self {
-        let key = key(&mark);
+        let key = floor_key(&mark.resource) + mark.lease.as_str();
         Self { connection, mark, key }
     }
 
@@ -208,8 +210,8 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     }
 }
 
-/// The default key of a mark. The resource is the hash tag, which ends at the first closing brace.
-fn key(mark: &Mark) -> String {
-    let resource = mark.resource.as_str().replace('%', "%25").replace('}', "%7D");
-    format!("{{{resource}}}:fence:{}", mark.lease.as_str())
+/// The key of a resource's floors, with which the default keys of its marks begin. The resource is the hash tag, which ends at the
+/// first closing brace.
+fn floor_key(resource: &ResourceName) -> String {
+    format!("{{{}}}:fence:", resource.as_str().replace('%', "%25").replace('}', "%7D"))
 }

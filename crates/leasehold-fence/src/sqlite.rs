@@ -31,5 +31,5 @@ mod marks;
 mod once;
 mod work;
 
-pub use marks::{accept, write};
+pub use marks::{accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};

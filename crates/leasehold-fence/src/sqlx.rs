@@ -2,6 +2,20 @@
 //!
 //! The marks, statements and locks are those of [`postgres`](crate::postgres), and so are the guarantees and their limits. Programs
 //! with either client can share one database.
+//!
+//! | for | use |
+//! |---|---|
+//! | a fence in your own transaction | `db.accept(&mut tx, &mark, &term)`, as its first statement |
+//! | a table with a `FenceTrigger` | `write` or `accept`: both present the token to it |
+//! | a shared lock, or another wait than 30 s | `db.locked(&TransactionLock::shared(key).within(wait), work)` |
+//! | another schema, or how long slots stay marked | `.in_schema(…)`, `.keep_for(…)` |
+//!
+//! - `write` fails with `FencedError`, the other two with `TransactionError<E>`.
+//! - The check of the work's transaction costs one round trip before the commit.
+//! - A dropped call closes its connection, so no open transaction returns to the pool. Its wait for the lock of `exclusive`
+//!   is cancelled, through one more connection. Another statement is not: it counts against the pool until it ends, for at most a minute.
+//! - The calls work behind PgBouncer in transaction mode. sqlx itself needs `ignore_startup_parameters = extra_float_digits` there.
+//! - The feature also builds tokio-postgres. Fence columns, session locks and row claims need that client.
 
 mod error;
 mod lock;
@@ -12,8 +26,8 @@ pub use error::{TransactionError, refused, sql_state};
 pub use leasehold_postgres_locks::{Identifier, Key, TransactionLock};
 
 use crate::{
-    keep,
-    postgres::{SCHEMA, idle, install, trigger::present_sql},
+    Retirement, keep,
+    postgres::{SCHEMA, idle, install, retire_sql, trigger::present_sql},
 };
 use leasehold_core::{FencedError, Mark, Writer};
 use leasehold_postgres_locks::work::SAVEPOINT;
@@ -60,6 +74,21 @@ impl Database {
         let installed =
             self.install_in(&mut tx).await.map_err(|error| TransactionError::Work(refused(error)));
         let done = finish(tx, installed).await;
+        lent.give_back();
+        done.map_err(TransactionError::into_fenced)
+    }
+
+    /// Removes the selected marks, and returns how many. It needs the same rights as [`Marks::retire`](crate::postgres::Marks::retire).
+    ///
+    /// # Errors
+    /// [`FencedError`] with what the server said. The call can be repeated.
+    pub async fn retire(&self, marks: &Retirement) -> Result<u64, FencedError> {
+        let mut lent = Lent::from(&self.pool).await.map_err(refused)?;
+        let mut tx = lent.begin(READ_COMMITTED).await.map_err(refused)?;
+        let (prefix, (lowest, highest)) = (marks.prefix.as_str(), marks.tokens);
+        let call = statement(AssertSqlSafe(retire_sql(&self.schema))).bind(prefix).bind(lowest).bind(highest);
+        let removed = tx.fetch_one(call).await.and_then(|row| row.try_get(0)).map(i64::unsigned_abs);
+        let done = finish(tx, removed.map_err(|error| TransactionError::Work(refused(error)))).await;
         lent.give_back();
         done.map_err(TransactionError::into_fenced)
     }

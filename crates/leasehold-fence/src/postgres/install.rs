@@ -48,10 +48,16 @@ pub(crate) const ARE_CURRENT: &str =
 const COMPAT: &str = include_str!("compat.sql");
 
 pub(crate) fn objects(quoted_schema: &str) -> String {
-    [include_str!("marks.sql"), include_str!("queue.sql"), include_str!("slot_mark.sql"), COMPAT]
-        .concat()
-        .replace("@holders@", &holders("l.virtualtransaction = ANY (xacts)"))
-        .replace("@schema@", quoted_schema)
+    [
+        include_str!("marks.sql"),
+        include_str!("queue.sql"),
+        include_str!("retire.sql"),
+        include_str!("slot_mark.sql"),
+        COMPAT,
+    ]
+    .concat()
+    .replace("@holders@", &holders("l.virtualtransaction = ANY (xacts)"))
+    .replace("@schema@", quoted_schema)
 }
 
 /// Those of release 0.1.3, which come last.

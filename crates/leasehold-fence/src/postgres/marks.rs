@@ -5,8 +5,10 @@ use super::{
     idle::{IDLE, idle, keep_lower},
     number,
     raised::Raised,
-    refused::{not_committed, refused},
+    refused::{commit, not_committed, refused, refused_with, retire_advice},
+    retire_sql,
 };
+use crate::Retirement;
 use leasehold_core::{FencedError, Mark, Writer};
 use leasehold_postgres_locks::work::{self, SAVEPOINT};
 use std::{error::Error, pin::pin};
@@ -56,6 +58,14 @@ where
     C: GenericClient + Sync,
 {
     Marks::default().accept(tx, mark, writer).await
+}
+
+/// Removes the selected marks, and returns how many. Short for [`Marks::retire`] with the schema `leasehold`.
+///
+/// # Errors
+/// Like [`Marks::retire`].
+pub async fn retire(client: &mut Client, marks: &Retirement) -> Result<u64, FencedError> {
+    Marks::default().retire(client, marks).await
 }
 
 /// The fence marks in one schema, in the same database as the data.
@@ -183,6 +193,36 @@ impl Marks {
         C: GenericClient + Sync,
     {
         self.check(tx, mark, writer).await.map(drop)
+    }
+
+    /// Removes the selected marks of all resources in one transaction, and returns how many. [`Retirement`] says how former holders
+    /// stay refused. The server checks that, so it also holds for programs of earlier releases.
+    ///
+    /// The marks must have been [installed](super::install_marks) by release 0.1.4 or later. A role that does not own them needs
+    /// `GRANT EXECUTE ON FUNCTION leasehold.retire_marks`. Above `READ COMMITTED`, the first write under a new name fails with a
+    /// serialization failure if marks were removed since its snapshot.
+    ///
+    /// The first call adds a trigger to the table of the marks. It waits up to 5 s for transactions that are raising a mark, and
+    /// keeps further ones waiting until it ends.
+    ///
+    /// # Errors
+    /// [`FencedError`] with what the server said. The call can be repeated.
+    pub async fn retire(&self, client: &mut Client, marks: &Retirement) -> Result<u64, FencedError> {
+        let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
+        let tx = begin.await.map_err(refused)?;
+        let (prefix, (lowest, highest)) = (marks.prefix.as_str(), marks.tokens);
+        let rows = tx
+            .query_typed(
+                &retire_sql(&self.schema),
+                &[(&prefix, Type::TEXT), (&lowest, Type::INT8), (&highest, Type::INT8)],
+            )
+            .await
+            .map_err(|error| {
+                let advice = retire_advice(error.code());
+                refused_with(error, advice.to_owned())
+            })?;
+        let removed: i64 = rows.first().map_or(Ok(0), |row| row.try_get(0)).map_err(refused)?;
+        commit(tx).await.map(|()| removed.unsigned_abs())
     }
 
     /// Returns whether it [`RAISED`] the mark.

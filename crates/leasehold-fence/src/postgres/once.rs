@@ -38,6 +38,21 @@ use tokio_postgres::{
 /// # }
 /// ```
 ///
+/// # With another client
+/// Insert the mark first, in the transaction of the effect. If no row is inserted, the effect was committed before: change
+/// nothing, and return `Committed::earlier(id)`. Otherwise return `Committed::new(id)` after the commit.
+///
+/// ```sql
+/// INSERT INTO leasehold.slot_mark (schedule, slot) VALUES ('invoices', '2026-03-01T02:00:00Z') ON CONFLICT DO NOTHING;
+/// ```
+///
+/// - Return the error if a statement fails. PostgreSQL then answers the commit with a rollback, and most drivers report
+///   that as success.
+/// - Above `READ COMMITTED`, a mark that was committed since the snapshot causes an error, SQLSTATE `40001`. Repeat the
+///   transaction.
+/// - Remove old marks now and then, outside of that transaction:
+///   `DELETE FROM leasehold.slot_mark WHERE expires_at < now()`.
+///
 /// # Errors
 /// Like [`SlotTransaction::run`].
 pub async fn exactly_once<T, E, F>(

@@ -28,6 +28,10 @@ pub(super) fn read(
         "stale" => Stale { presented, highest: highest()? }.logged(&mark.resource).into(),
         "stray" => FencedError::Stray { presented, highest: highest()? },
         "unreadable" => FencedError::unreadable(mark, format!("the value of key {key} is not a fence token")),
+        "floor" => {
+            let key = super::floor_key(&mark.resource);
+            FencedError::unreadable(mark, format!("key {key} does not contain the floors of retired marks"))
+        }
         "mark" if refused.is_wrong_type() => {
             FencedError::unreadable(mark, format!("key {key} has another type of value"))
         }

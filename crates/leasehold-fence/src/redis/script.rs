@@ -14,6 +14,17 @@ if mark and not (string.find(mark, '^[1-9]%d*$') and #mark <= 16 and tonumber(ma
 end
 if mark and tonumber(ARGV[1]) < tonumber(mark) then return {'stale', mark} end
 if mark and tonumber(ARGV[1]) - tonumber(mark) > tonumber(ARGV[2]) then return {'stray', mark} end
+local floors, lease = string.match(mark and '' or KEYS[1], '^({[^}]*}:fence:)(.+)$')
+-- The key is not declared, and a refusal to read it is ignored: a user who retires no marks needs no right to it.
+floors = floors and redis.pcall('GET', floors)
+if type(floors) == 'table' and string.find(floors.err, 'WRONGTYPE', 1, true) then return {'floor'} end
+local floor = '0'
+for line in string.gmatch(type(floors) == 'string' and floors or '', '[^\\n]+') do
+  local token, prefix = string.match(line, '^(%d+) (.+)$')
+  if not token then return {'floor'} end
+  if string.sub(lease, 1, #prefix) == prefix and tonumber(token) > tonumber(floor) then floor = token end
+end
+if tonumber(ARGV[1]) < tonumber(floor) then return {'stale', floor} end
 if mark ~= ARGV[1] then
   local kept = redis.pcall('SET', KEYS[1], ARGV[1])
   if kept.err then return {'mark', kept.err} end

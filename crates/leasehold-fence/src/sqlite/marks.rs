@@ -1,8 +1,12 @@
 //! The marks of a file, and transactions that check them.
 
 use super::work::{self, ENDED};
+use crate::Retirement;
 use leasehold_core::{Fence, FencedError, Mark, Writer};
-use rusqlite::{Connection, ErrorCode, OptionalExtension, Transaction, TransactionBehavior, types::Value};
+use rusqlite::{
+    Connection, ErrorCode, OptionalExtension, Transaction, TransactionBehavior,
+    ffi::SQLITE_CONSTRAINT_TRIGGER, types::Value,
+};
 use std::error::Error;
 
 /// SQLite's error, and what to do.
@@ -41,10 +45,38 @@ where
     }
     let worked = worked
         .map_err(|error| error.downcast::<FencedError>().map_or_else(FencedError::failed, |known| *known))?;
-    tx.commit().map_err(|error| {
-        if work::is_unknown(&error) { FencedError::unknown(error) } else { refused(error) }
-    })?;
-    Ok(worked)
+    commit(tx).map(|()| worked)
+}
+
+fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
+    tx.commit().map_err(
+        |error| {
+            if work::is_unknown(&error) { FencedError::unknown(error) } else { refused(error) }
+        },
+    )
+}
+
+/// Removes the selected marks of all resources in one transaction, and returns how many. [`Retirement`] says how former holders stay
+/// refused.
+///
+/// It adds the table `leasehold_fence_floor` and a trigger to the file. The trigger also refuses programs of earlier releases, which
+/// report that as [`FencedError::Failed`]. A connection that has turned triggers off is not refused.
+///
+/// # Errors
+/// [`FencedError`] with what SQLite said. The call can be repeated.
+pub fn retire(db: &mut Connection, marks: &Retirement) -> Result<u64, FencedError> {
+    const SELECTED: &str = "FROM main.leasehold_fence_mark \
+        WHERE substr(lease, 1, length(?1)) = ?1 AND typeof(fence) = 'integer' AND fence BETWEEN ?2 AND ?3";
+    let tx = db.transaction_with_behavior(TransactionBehavior::Immediate).map_err(refused)?;
+    tx.execute_batch(concat!(include_str!("fence_mark.sql"), include_str!("floor.sql"))).map_err(refused)?;
+    let selection = (marks.prefix.as_str(), marks.tokens.0, marks.tokens.1);
+    let raise = format!(
+        "INSERT INTO main.leasehold_fence_floor SELECT ?1, max(fence) {SELECTED} GROUP BY ?1 \
+         ON CONFLICT DO UPDATE SET fence = max(fence, excluded.fence)"
+    );
+    tx.execute(&raise, selection).map_err(refused)?;
+    let removed = tx.execute(&format!("DELETE {SELECTED}"), selection).map_err(refused)?;
+    commit(tx).map(|()| removed as u64)
 }
 
 /// Accepts and remembers the writer's fence, or fails. Call this in your own transaction, before its writes.
@@ -67,7 +99,14 @@ pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<
     // work.
     let raise = "INSERT INTO main.leasehold_fence_mark VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET fence = excluded.fence";
     let mut raise = tx.prepare_cached(raise).map_err(refused)?;
-    raise.execute((names.0, names.1, i64::from(presented))).map(drop).map_err(refused)
+    let Err(error) = raise.execute((names.0, names.1, i64::from(presented))) else { return Ok(()) };
+    if error.sqlite_error().is_some_and(|error| error.extended_code.get() == SQLITE_CONSTRAINT_TRIGGER) {
+        let floor =
+            "SELECT max(fence) FROM main.leasehold_fence_floor WHERE substr(?1, 1, length(prefix)) = prefix";
+        let floor = tx.query_row(floor, [names.1], |row| row.get::<_, i64>(0)).ok();
+        mark.admit(floor.and_then(|floor| Fence::try_from(floor).ok()), presented)?;
+    }
+    Err(refused(error))
 }
 
 /// A SQLite column can contain a value of any type.

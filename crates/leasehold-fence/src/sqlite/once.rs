@@ -29,6 +29,23 @@ use std::time::Duration;
 /// }
 /// ```
 ///
+/// # With another client
+/// Create the table yourself, begin the transaction of the effect with `BEGIN IMMEDIATE`, and insert the mark first. If no row is inserted,
+/// the effect was committed before: change nothing, and return `Committed::earlier(id)`. Otherwise return `Committed::new(id)` after the
+/// commit.
+///
+/// ```sql
+/// CREATE TABLE IF NOT EXISTS leasehold_slot_mark (
+///   schedule   TEXT NOT NULL,
+///   slot       TEXT NOT NULL CHECK (slot IS strftime('%Y-%m-%dT%H:%M:%SZ', slot)),
+///   marked_at  TEXT NOT NULL DEFAULT (datetime('now')),
+///   expires_at TEXT NOT NULL DEFAULT (datetime('now', '+90 days')),
+///   PRIMARY KEY (schedule, slot)
+/// ) WITHOUT ROWID;
+///
+/// INSERT INTO leasehold_slot_mark (schedule, slot) VALUES ('invoices', '2026-03-01T02:00:00Z') ON CONFLICT DO NOTHING;
+/// ```
+///
 /// # Errors
 /// Like [`SlotTransaction::run`].
 pub fn exactly_once<T, E, F>(db: &mut Connection, id: &SlotId, effect: F) -> Result<Committed, OnceError<E>>

@@ -40,5 +40,7 @@ mod paused;
 mod postgres;
 #[cfg(feature = "redis")]
 mod redis;
+#[cfg(all(feature = "postgres", feature = "redis", feature = "sqlite"))]
+mod retire;
 #[cfg(feature = "sqlite")]
 mod sqlite;

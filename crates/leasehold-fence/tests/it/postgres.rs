@@ -6,7 +6,7 @@ mod once;
 mod outcomes;
 #[cfg(feature = "sqlx")]
 mod sqlx;
-mod support;
+pub(crate) mod support;
 mod takeover;
 mod triggers;
-mod upgrade;
+pub(crate) mod upgrade;

@@ -14,7 +14,7 @@ use tokio_postgres::types::Type;
 
 const UPGRADED: &str = "SELECT to_regproc('leasehold.lock_mark') IS NOT NULL";
 
-fn stored(release: &str) -> String {
+pub(crate) fn stored(release: &str) -> String {
     let path = format!("{}/../leasehold-cli/tests/stored/{release}/postgres.sql", env!("CARGO_MANIFEST_DIR"));
     std::fs::read_to_string(path).unwrap()
 }
