@@ -91,7 +91,7 @@ impl TransactionLock {
         self
     }
 
-    /// Asks once, without waiting.
+    /// Asks once, without waiting. Waiting transactions are served in order, and this does not overtake them.
     pub const fn try_once(mut self) -> Self {
         self.wait = None;
         self

@@ -12,6 +12,25 @@
 //! connector, pooler  how a session reaches the server, and whether it is its own
 //! key, identifier    keys of locks; names of tables and columns
 //! ```
+//!
+//! # What an error says
+//!
+//! `Ok` means committed. Every error of a transaction has the method `is_unknown()`. If it is false, nothing was written.
+//! The exception is work that sends `COMMIT` itself and then loses its connection: that commit cannot be noticed.
+//!
+//! | what happened | `is_unknown()` |
+//! |---|---|
+//! | The work failed, or the server refused a statement or the commit. | false |
+//! | The work ignored a failed statement (`Aborted`). A plain `COMMIT` would roll back, and report success. | false |
+//! | The connection or a pooler failed during the commit (`Unknown`). | true |
+//! | The work sent `COMMIT` or `ROLLBACK` itself (`Ended`). A transaction that it then began, as with `AND CHAIN`, is rolled back. Statements outside of a transaction cannot be. | true |
+//!
+//! To notice the last case, the work runs after a savepoint. A dropped future, as after a timeout, is rolled back unless its
+//! commit was already sent, so treat it as unknown. For your own transaction, `leasehold_fence::postgres::commit(tx)` tells
+//! the first three cases apart.
+//!
+//! If an operator cancels a commit's wait for a synchronous standby, the result is `Ok`, although only the primary has the
+//! transaction. PostgreSQL reports this only in a warning to the task that drives your connection.
 
 mod claims;
 mod commit;

@@ -55,6 +55,11 @@ const PROOF: &str = "SELECT pg_backend_pid(), EXISTS (
 ///   old one notices: for the time of one packet or, if the network fails at the same moment, for `silence`. Send the fence
 ///   with each write.
 /// * After a failover, the new primary does not know the old one's locks.
+///
+/// # Where it works
+/// It needs PostgreSQL 14 or later. Standbys are refused, because their advisory locks have no effect on the primary. So are poolers
+/// in transaction or statement mode, which are detected when the lock is taken. A pooler in session mode works, if it resets its
+/// sessions between clients, as PgBouncer does by default.
 pub struct SessionLock {
     opened: Opened,
     key: Key,

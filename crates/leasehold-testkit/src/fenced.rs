@@ -42,6 +42,12 @@
 //!
 //! What the suite cannot see: what a mark survives, and what is known after an answer was lost. Test that with the real server and the
 //! [`faults`](crate::faults).
+//!
+//! # What an adapter does
+//! 1. It gets the token from the writer with `mark.present`, which fails if the term is over or of another lease, and returns how
+//!    long the write may take.
+//! 2. It compares the token with the mark, raises the mark, and writes, all in one atomic step of the resource.
+//! 3. If the write fails, it returns `Failed` only if certainly nothing was written, and `Unknown` otherwise.
 
 #[doc(hidden)]
 pub mod cases;
