@@ -1,5 +1,8 @@
 //! `hold`, `hold_scoped` and semaphores as a service calls them, beside another lock on the same server.
 
+mod relay;
+pub(crate) mod round_trips;
+
 use crate::{
     cores::Cores,
     table::{Table, median, ms},
@@ -119,6 +122,14 @@ fn one_name(_: usize) -> String {
     "order".to_owned()
 }
 
+fn own_name(caller: usize) -> String {
+    format!("order/{caller}")
+}
+
+fn new_name(_: usize) -> String {
+    AttemptId::random().to_hex()
+}
+
 pub(crate) fn run(table: &mut Table) -> Result<()> {
     let cores = Cores::share_out()?;
     tokio::runtime::Runtime::new()?.block_on(async {
@@ -133,8 +144,8 @@ async fn measure(table: &mut Table, store: &str, peer: &str, url: &str) -> Resul
     let locks = try_join_all(["hold", "scoped", peer, "store"].map(|kind| Lock::open(kind, url))).await?;
     for (what, callers, times, name, work) in [
         ("one caller, no work", 1, 500, one_name as fn(usize) -> String, Duration::ZERO),
-        ("one caller, a new name each time", 1, 200, |_| AttemptId::random().to_hex(), Duration::ZERO),
-        ("50 callers of 50 names, no work", 50, 40, |caller| format!("order/{caller}"), Duration::ZERO),
+        ("one caller, a new name each time", 1, 200, new_name, Duration::ZERO),
+        ("50 callers of 50 names, no work", 50, 40, own_name, Duration::ZERO),
         ("50 callers of one name, 1 ms of work", 50, 1, one_name, WORK),
     ] {
         let mut took = [const { Vec::new() }; 4];

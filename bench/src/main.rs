@@ -12,7 +12,7 @@
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
 //! | `takeover` | how long nobody leads, after a release, a kill and an expiry; beside a polling coordinator |
 //! | `handoff` | how long nobody leads when leadership is handed over; beside three other ways to move it |
-//! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks |
+//! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `idle` | what a waiting candidate writes |
 //! | `memory` | what a held lease weighs |
@@ -138,6 +138,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "listing" => status::run(&mut table, None)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,
+            "round-trips" => holds::round_trips::run(&mut table)?,
             "idle" => idle::run(&mut table)?,
             "takeover" => takeover::run(&mut table, None)?,
             "takeover-sqlite" => takeover::run(&mut table, Some("sqlite"))?,

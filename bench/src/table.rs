@@ -13,6 +13,8 @@ struct Row {
     what: String,
     ours: String,
     beside: String,
+    /// Our speed over that of the other.
+    ratio: Option<f64>,
     samples: usize,
 }
 
@@ -25,16 +27,30 @@ impl Table {
         beside: impl Into<String>,
         samples: usize,
     ) {
-        let row = Row { what: what.into(), ours: ours.into(), beside: beside.into(), samples };
+        let row = Row { what: what.into(), ours: ours.into(), beside: beside.into(), ratio: None, samples };
         eprintln!("{}: {} ({})", row.what, row.ours, row.beside);
         self.rows.push(row);
     }
 
+    /// Adds a row of two rates, each in operations a second, and their ratio.
+    pub(crate) fn ratio(&mut self, what: String, ours: f64, other: f64, samples: usize) {
+        let (ratio, ours, beside) = (ours / other, format!("{ours:.0}"), format!("{other:.0}"));
+        eprintln!("{what}: {ours} beside {beside} ({ratio:.2}×)");
+        self.rows.push(Row { what, ours, beside, ratio: Some(ratio), samples });
+    }
+
     pub(crate) fn markdown(&self) -> String {
-        let mut table =
-            String::from("| what | leasehold | beside it, in the same run | samples |\n|---|---|---|---|\n");
-        for Row { what, ours, beside, samples } in &self.rows {
-            let _ = writeln!(table, "| {what} | {ours} | {beside} | {samples} |");
+        let has_ratios = self.rows.iter().any(|row| row.ratio.is_some());
+        let mut table = String::from(match has_ratios {
+            true => {
+                "| what | leasehold | beside it, in the same run | ratio | samples |\n|---|---|---|---|---|\n"
+            }
+            false => "| what | leasehold | beside it, in the same run | samples |\n|---|---|---|---|\n",
+        });
+        for Row { what, ours, beside, ratio, samples } in &self.rows {
+            let ratio =
+                ratio.map_or_else(|| " |".repeat(has_ratios.into()), |ratio| format!(" {ratio:.2} |"));
+            let _ = writeln!(table, "| {what} | {ours} | {beside} |{ratio} {samples} |");
         }
         table
     }
