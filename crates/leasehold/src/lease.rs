@@ -25,7 +25,7 @@ use crate::{
 use inbox::{Inbox, Msg};
 use leasehold_core::{LeaseName, Lost, Standing, campaign::Patience};
 use std::{sync::Arc, time::Duration};
-use task::{Outcome, Runs};
+use task::{Outcome, WorkSite};
 use tokio::{sync::oneshot, task::JoinHandle};
 use tracing::Instrument;
 
@@ -141,7 +141,7 @@ impl Lease {
     {
         let _keeps_node = self.node.clone();
         let (lend, lent) = oneshot::channel();
-        let holding = self.begin(Runs::Scoped(lend))?;
+        let holding = self.begin(WorkSite::Caller(lend))?;
         let returned = match lent.await {
             Ok(lent) => lent.run(work).await,
             Err(_) => None,
@@ -163,16 +163,17 @@ impl Lease {
         Fut: Future<Output = R> + Send + 'static,
     {
         let returned = Returned::new();
-        let holding = self.begin(Runs::AsWorker(Arc::new(TaskFactory::new(once(work, &returned)))))?;
+        let holding = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(once(work, &returned)))))?;
         begun(&holding.stop);
         conclude(holding.ended().await?, returned.take())
     }
 
     /// Starts the task of the hold. It does not depend on its caller, so that a dropped call is still settled.
-    fn begin(self, runs: Runs) -> Result<Holding, HoldError> {
+    fn begin(self, site: WorkSite) -> Result<HoldTask, HoldError> {
         let (wanted, ctx) = (self.wanted?, self.node.context());
         let name = wanted.name.clone();
-        let settings = Settings { is_quiet: matches!(runs, Runs::Scoped(_)), ..self.options.settings(ctx)? };
+        let settings =
+            Settings { is_quiet: matches!(site, WorkSite::Caller(_)), ..self.options.settings(ctx)? };
         let (patience, wait) = match self.wait {
             Wait::Forever => (Patience::Forever, Some(Duration::MAX)),
             Wait::Not | Wait::For(Duration::ZERO) => (Patience::Try, None),
@@ -196,9 +197,9 @@ impl Lease {
             let (queues, turn) = (self.node.queues(), inbox.address(Msg::Turn));
             Ticket::take(ctx, queues, &wanted, options.priority, options.timing.ttl(), wait, turn)
         });
-        let task = task::run(inbox, ticket, wanted, options, settings, standings, runs);
+        let task = task::run(inbox, ticket, wanted, options, settings, standings, site);
         let task = ctx.own.spawn(task.in_current_span());
-        Ok(Holding { name, task, stood, stop })
+        Ok(HoldTask { name, task, stood, stop })
     }
 }
 
@@ -211,17 +212,17 @@ impl Node {
 }
 
 /// What the caller of [`Lease::hold`] waits for.
-struct Holding {
+struct HoldTask {
     name: LeaseName,
     task: JoinHandle<Outcome>,
     stood: Standings,
     stop: StopHandle,
 }
 
-type Ended = (LeaseName, TermReport, Vec<Stood>);
+type HoldReport = (LeaseName, TermReport, Vec<Stood>);
 
-impl Holding {
-    async fn ended(mut self) -> Result<Ended, HoldError> {
+impl HoldTask {
+    async fn ended(mut self) -> Result<HoldReport, HoldError> {
         let (name, report) = match (&mut self.task).await {
             Ok(Some(Ok(held))) => held,
             Ok(Some(Err(defeat))) => return Err(HoldError::not_acquired(self.name.clone(), defeat)),
@@ -240,14 +241,14 @@ impl Holding {
 }
 
 /// The caller has dropped its future. The result is not needed any more, so the work gets no time.
-impl Drop for Holding {
+impl Drop for HoldTask {
     fn drop(&mut self) {
         self.stop.stop(Duration::ZERO, "its caller", "the future that waited for the work was dropped");
     }
 }
 
 fn conclude<T>(
-    (name, report, standings): Ended,
+    (name, report, standings): HoldReport,
     returned: Option<Result<T, SharedError>>,
 ) -> Result<Finished<T>, HoldError> {
     let TermReport { fence, worker, cause, release, .. } = report;

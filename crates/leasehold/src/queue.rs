@@ -30,7 +30,7 @@ use std::{
 use turns::{Action, Key, Turns};
 
 /// At least this many queues are kept while unused, for what they know of their rosters.
-const KEPT: usize = 1_024;
+const MIN_KEPT: usize = 1_024;
 
 /// Leases of which a caller wants any one.
 #[derive(Debug, Clone)]
@@ -49,10 +49,10 @@ impl From<LeaseName> for Wanted {
 
 /// The queues of a node. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Queues(Arc<Mutex<Kept>>);
+pub(crate) struct Queues(Arc<Mutex<QueueMap>>);
 
 #[derive(Debug, Default)]
-struct Kept {
+struct QueueMap {
     /// By roster and last place, because callers of one semaphore may have different limits.
     all: HashMap<(LeaseName, Option<LeaseName>), Arc<Mutex<Queue>>>,
     sweep_at: usize,
@@ -143,9 +143,9 @@ impl Drop for Ticket {
     }
 }
 
-impl Kept {
+impl QueueMap {
     fn get(&mut self, ctx: &Context, wanted: &Wanted) -> Arc<Mutex<Queue>> {
-        if self.all.len() >= self.sweep_at.max(KEPT) {
+        if self.all.len() >= self.sweep_at.max(MIN_KEPT) {
             self.all.retain(|_, queue| Arc::strong_count(queue) > 1);
             self.sweep_at = self.all.len() * 2;
         }

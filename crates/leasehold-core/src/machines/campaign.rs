@@ -54,9 +54,9 @@ pub struct Campaign {
     backoff: Backoff,
     // When the store last asked for a repair. A grant to another replica does not clear it: the store may revoke that grant for
     // the same reason.
-    impaired: Option<Moment>,
+    repair_needed_at: Option<Moment>,
     // After the store repeatedly answered "held" with almost no time left.
-    calm: Backoff,
+    expiry_backoff: Backoff,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -85,7 +85,7 @@ enum Phase {
 }
 
 /// A store that has not asked for a repair for this long counts as repaired.
-const MENDED_AFTER: Duration = Duration::from_secs(30);
+const REPAIRED_AFTER: Duration = Duration::from_secs(30);
 /// How long a single try repeats a request whose answer was lost: enough to connect again, not to wait for an outage to end.
 const SETTLE_WITHIN: Duration = Duration::from_secs(5);
 /// Candidates of a higher rank share one time window, so that a vacancy does not stay open only to keep the order.
@@ -111,8 +111,8 @@ impl Campaign {
             enlisted: false,
             last: None,
             backoff: Backoff::new(base, Duration::from_secs(5).max(base), seed),
-            impaired: None,
-            calm: Backoff::new(Duration::from_millis(1), Duration::from_secs(1), !seed),
+            repair_needed_at: None,
+            expiry_backoff: Backoff::new(Duration::from_millis(1), Duration::from_secs(1), !seed),
         };
         let mut todo = vec![Action::Acquire { fresh: true, floor }];
         campaign.arm(&mut todo);
@@ -185,7 +185,7 @@ impl Campaign {
                 }
             }
             Acquire::Held(held) => {
-                if self.impaired.is_none_or(|at| now.since(at) > MENDED_AFTER) {
+                if self.repair_needed_at.is_none_or(|at| now.since(at) > REPAIRED_AFTER) {
                     self.backoff.reset();
                 }
                 self.seen(held.fence);
@@ -222,7 +222,7 @@ impl Campaign {
         let error = if unsettled { error.with_unknown(true) } else { error };
         self.last = Some(Obstacle::Store(error.clone()));
         if error.retry() == Retry::AfterRepair {
-            self.impaired = Some(now);
+            self.repair_needed_at = Some(now);
         }
         if error.retry() == Retry::Never || (self.once && !unsettled) {
             if unsettled {
@@ -315,10 +315,10 @@ impl Campaign {
     /// grows. The first few delays are tiny, so that a lease about to expire is still taken promptly.
     fn expiry(&mut self, now: Moment, remaining: Duration) -> Moment {
         if remaining >= Duration::from_millis(100).min(self.timing.ttl() / 4) {
-            self.calm.reset();
+            self.expiry_backoff.reset();
             return now.after(remaining);
         }
-        now.after(remaining.max(self.calm.next_delay()))
+        now.after(remaining.max(self.expiry_backoff.next_delay()))
     }
 
     /// How long to let the candidates before us go first.

@@ -233,7 +233,7 @@ impl StoreHandle {
 
     fn keep_open(&self, scope: Scope, watch: Option<Watch>) -> Subscription {
         let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5), seed::fresh());
-        let watching = Watching { store: self.clone(), scope, watch, backoff, pause: None, reported: None };
+        let watching = WatchState { store: self.clone(), scope, watch, backoff, pause: None, reported: None };
         let events =
             stream::unfold(watching, |mut watching| async { Some((watching.next().await, watching)) });
         Subscription(events.boxed())
@@ -261,7 +261,7 @@ impl fmt::Debug for Subscription {
     }
 }
 
-struct Watching {
+struct WatchState {
     store: StoreHandle,
     scope: Scope,
     watch: Option<Watch>,
@@ -271,7 +271,7 @@ struct Watching {
     reported: Option<StoreError>,
 }
 
-impl Watching {
+impl WatchState {
     async fn next(&mut self) -> WatchEvent {
         loop {
             let event = match &mut self.watch {

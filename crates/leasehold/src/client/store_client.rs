@@ -5,8 +5,8 @@
 //! exactly one answer.
 
 mod in_flight;
-mod measured;
 mod overdue;
+mod renewal_meters;
 mod renewals;
 mod settle;
 

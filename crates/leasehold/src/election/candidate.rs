@@ -1,8 +1,8 @@
 //! One campaign: runs the state machine [`Campaign`].
 
-mod trouble;
+mod obstacle_log;
 
-pub(super) use trouble::given_up;
+pub(super) use obstacle_log::given_up;
 
 use super::{Health, Pacer};
 use crate::{
@@ -22,8 +22,8 @@ use leasehold_core::{
     Moment, StoreError, Timing, TraceContext,
     campaign::{Action, Campaign, Config, Defeat, Event, Obstacle, Patience},
 };
+use obstacle_log::ObstacleLog;
 use std::{sync::Arc, time::Duration};
-use trouble::Trouble;
 
 #[derive(Debug)]
 pub(crate) enum CampaignMsg {
@@ -87,7 +87,7 @@ pub(crate) struct Candidate {
     is_queued: bool,
     rank: Rank,
     pub(crate) alarm: Alarm,
-    trouble: Trouble,
+    obstacle_log: ObstacleLog,
     health: Option<Health>,
     /// The request of an unfit replica, while the others have their head start.
     held_back: Option<Box<(StoreClientMsg, Alarm)>>,
@@ -137,7 +137,7 @@ impl Candidate {
             is_queued: waiter.is_some(),
             rank: Rank::default(),
             alarm,
-            trouble: Trouble::default(),
+            obstacle_log: ObstacleLog::default(),
             health,
             held_back: None,
         };
@@ -199,12 +199,12 @@ impl Candidate {
         match &verdict {
             // A single try ends soon, and its caller is told the cause.
             None if self.options.patience == Patience::Try => {}
-            None => self.trouble.check(ctx, name, self.campaign.obstacle()),
+            None => self.obstacle_log.check(ctx, name, self.campaign.obstacle()),
             Some(Verdict::Defeated(Defeat::Store(error)))
                 if self.options.patience == Patience::Forever && !self.is_queued =>
             {
-                self.trouble.end(ctx, name);
-                trouble::report(ctx, name, Some(&Obstacle::Store(error.clone())));
+                self.obstacle_log.end(ctx, name);
+                obstacle_log::report(ctx, name, Some(&Obstacle::Store(error.clone())));
             }
             Some(_) => {}
         }
@@ -339,7 +339,7 @@ impl Drop for Candidate {
     fn drop(&mut self) {
         let is_cancelled = self.options.pacer.as_ref().is_some_and(|pacer| pacer.cancel(self.id));
         let is_unsent = (is_cancelled || self.held_back.is_some()) && self.is_fresh;
-        self.trouble.end(&self.ctx, &self.options.name);
+        self.obstacle_log.end(&self.ctx, &self.options.name);
         // A settled attempt has left nothing in the store, so this saves a request.
         if self.campaign.is_unsettled() && !is_unsent {
             self.undo();

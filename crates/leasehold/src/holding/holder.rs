@@ -4,9 +4,7 @@
 //! It never waits for I/O: it sends requests to the store client, and receives the answers as messages. It releases the lease
 //! only after the worker and every task of the term have been joined (I6).
 
-mod followers;
 mod handoff;
-mod held;
 mod observers;
 mod report;
 mod settings;
@@ -26,7 +24,7 @@ use crate::{
 use leasehold_core::{
     LeaseRecord, Release, ReplicaId, StoreError, TraceContext,
     handoff::{Ask, HandoffMessage},
-    term_end::{Event, Phase},
+    term_end::Phase,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
@@ -128,33 +126,5 @@ impl Actor for LeaseHolder {
 fn stop_if_over(me: &ActorRef<HolderMsg>, term: &HeldTerm) {
     if term.end.phase() == Phase::Over {
         me.stop(None);
-    }
-}
-
-impl HeldTerm {
-    pub(crate) fn on(&mut self, msg: HolderMsg) {
-        match msg {
-            HolderMsg::Renewer(news) => match news {
-                RenewerNews::WorkerSpawned { notify } => self.worker_spawned(notify),
-                RenewerNews::WorkerEnded(outcome) => self.worker_ended(outcome),
-                RenewerNews::WorkerJoined { not_started } => self.worker_joined(not_started),
-                RenewerNews::Stood(standing) => self.stood(standing),
-                RenewerNews::LastCall { within } => self.last_call(within),
-            },
-            HolderMsg::TaskPanicked { message } => self.task_panicked(message),
-            HolderMsg::Resumed => self.step(Event::Resumed),
-            HolderMsg::LeaseChanged(record) => self.lease_changed(record.as_deref()),
-            HolderMsg::Leave { within, by, reason, trace } => self.leave(within, by, reason, trace),
-            HolderMsg::HandOff { ask, asker } => self.hand_off(*ask, asker),
-            HolderMsg::Message { from, message } => self.message(from, *message),
-            HolderMsg::Reached { to, proposal, result } => self.reached(to, *proposal, result),
-            HolderMsg::Followed { who, asker } => self.observers.followers.add(who, asker),
-            HolderMsg::Candidates(line) => self.step(Event::Candidates(line)),
-            HolderMsg::Inspected(Ok(record)) => self.observed(&record),
-            // The deadline for the successor applies.
-            HolderMsg::Inspected(Err(_)) => {}
-            HolderMsg::Released(answer) => self.released(answer),
-            HolderMsg::Wake => self.step(Event::Wake),
-        }
     }
 }

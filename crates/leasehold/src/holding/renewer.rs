@@ -76,7 +76,7 @@ pub(crate) struct Renewer {
     pub(super) factory: Arc<dyn WorkerFactory>,
 }
 
-pub(crate) struct Renewing {
+pub(crate) struct RenewerState {
     args: RenewerArgs,
     me: Callback<RenewerMsg>,
     pub(crate) alarm: Alarm,
@@ -87,21 +87,25 @@ pub(crate) struct Renewing {
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for Renewer {
     type Msg = RenewerMsg;
-    type State = Renewing;
+    type State = RenewerState;
     type Arguments = RenewerArgs;
 
     async fn pre_start(
         &self,
         me: ActorRef<RenewerMsg>,
         args: RenewerArgs,
-    ) -> Result<Renewing, ActorProcessingErr> {
+    ) -> Result<RenewerState, ActorProcessingErr> {
         args.scope.belongings.supervised_by(me.get_cell());
         let me = Callback::new(move |msg| drop(me.cast(msg)));
-        Ok(Renewing::new(me.clone(), Alarm::calling(move || me.call(RenewerMsg::Guard)), args))
+        Ok(RenewerState::new(me.clone(), Alarm::calling(move || me.call(RenewerMsg::Guard)), args))
     }
 
     /// The worker is spawned here and not in `pre_start`, which runs even if the renewer's own spawn is refused.
-    async fn post_start(&self, me: ActorRef<RenewerMsg>, s: &mut Renewing) -> Result<(), ActorProcessingErr> {
+    async fn post_start(
+        &self,
+        me: ActorRef<RenewerMsg>,
+        s: &mut RenewerState,
+    ) -> Result<(), ActorProcessingErr> {
         s.begin(|args| self.spawn_worker(me.get_cell(), args))
     }
 
@@ -109,7 +113,7 @@ impl Actor for Renewer {
         &self,
         _: ActorRef<RenewerMsg>,
         msg: RenewerMsg,
-        s: &mut Renewing,
+        s: &mut RenewerState,
     ) -> Result<(), ActorProcessingErr> {
         s.on(msg)
     }
@@ -118,7 +122,7 @@ impl Actor for Renewer {
         &self,
         _: ActorRef<RenewerMsg>,
         event: SupervisionEvent,
-        s: &mut Renewing,
+        s: &mut RenewerState,
     ) -> Result<(), ActorProcessingErr> {
         match outcome_of(event) {
             Some((child, outcome)) if self.guard.kills(&child) => {
@@ -162,7 +166,7 @@ impl Renewer {
     }
 }
 
-impl Renewing {
+impl RenewerState {
     /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`RenewerMsg::Guard`].
     pub(crate) fn new(me: Callback<RenewerMsg>, alarm: Alarm, args: RenewerArgs) -> Self {
         let (renewer, ctx, claim) = (me.clone(), args.ctx.clone(), args.scope.grant.claim().clone());
@@ -286,7 +290,7 @@ impl Renewing {
     }
 }
 
-impl Drop for Renewing {
+impl Drop for RenewerState {
     fn drop(&mut self) {
         let attempt = self.args.scope.grant.claim().attempt;
         let _ = self.args.ctx.store_client.cast(StoreClientMsg::Forget { attempt });

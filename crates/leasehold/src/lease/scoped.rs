@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use std::{panic::AssertUnwindSafe, sync::Arc};
 
 /// A term in the hands of its caller. Only its drop lets the lease be released (I6).
-pub(super) struct Lent {
+pub(super) struct ScopedTerm {
     ctx: Context,
     scope: Arc<Scope>,
     slot: Arc<WorkerCell>,
@@ -20,7 +20,7 @@ pub(super) struct Lent {
     outcome: WorkerOutcome,
 }
 
-impl Lent {
+impl ScopedTerm {
     pub(super) fn new(
         ctx: Context,
         scope: Arc<Scope>,
@@ -70,7 +70,7 @@ impl Lent {
     }
 }
 
-impl Drop for Lent {
+impl Drop for ScopedTerm {
     fn drop(&mut self) {
         self.holder.call(RenewerNews::WorkerEnded(self.outcome.clone()));
         let (scope, holder) = (self.scope.clone(), self.holder.clone());

@@ -2,14 +2,14 @@
 
 use super::{
     inbox::{Inbox, Msg},
-    scoped::Lent,
+    scoped::ScopedTerm,
     waiting,
 };
 use crate::{
     election::{CampaignOptions, Win},
     holding::{
         holder::{HeldTerm, HolderArgs, HolderMsg, Settings, TermNews, TermReport},
-        renewer::{KillOnDrop, Order, RenewerMsg, Renewing},
+        renewer::{KillOnDrop, Order, RenewerMsg, RenewerState},
     },
     observe::{event::Happening, measurement::Measurement, standing::StandingFeed},
     queue::{Ticket, Wanted},
@@ -24,11 +24,11 @@ use tokio::sync::oneshot;
 const WATCH_AFTER: Duration = Duration::from_millis(100);
 
 /// Where the work runs.
-pub(super) enum Runs {
+pub(super) enum WorkSite {
     /// As the child of a renewer.
-    AsWorker(Arc<dyn WorkerFactory>),
+    Worker(Arc<dyn WorkerFactory>),
     /// In the caller's task.
-    Scoped(oneshot::Sender<Lent>),
+    Caller(oneshot::Sender<ScopedTerm>),
 }
 
 /// The lease that was held, and how. `None` if the hold was stopped before it had one, or ended with its node.
@@ -41,7 +41,7 @@ pub(super) async fn run(
     options: CampaignOptions,
     settings: Settings,
     standings: StandingFeed,
-    runs: Runs,
+    site: WorkSite,
 ) -> Outcome {
     let ctx = inbox.ctx.clone();
     let left = |lease: &LeaseName| ctx.meters.record(&Measurement::Left { lease, replica: &ctx.replica });
@@ -50,7 +50,7 @@ pub(super) async fn run(
     let outcome = match Box::pin(waiting::acquire(&mut inbox, ticket, &wanted, options)).await {
         Some(Ok((win, _ticket))) => {
             let name = win.scope.grant.name().clone();
-            let report = Box::pin(hold(&mut inbox, win, settings, standings, runs)).await;
+            let report = Box::pin(hold(&mut inbox, win, settings, standings, site)).await;
             if name != wanted.name {
                 left(&name);
             }
@@ -68,27 +68,27 @@ async fn hold(
     win: Win,
     settings: Settings,
     standings: StandingFeed,
-    runs: Runs,
+    site: WorkSite,
 ) -> Option<Box<TermReport>> {
     let (ctx, Win { sent, remaining, scope }) = (inbox.ctx.clone(), win);
     let owner = inbox.address(Msg::Term);
     let args = HolderArgs { ctx: ctx.clone(), settings, scope, standings, sent, remaining, owner };
     let mut term = HeldTerm::new(inbox.address(Msg::Holder), Alarm::default(), args);
     // Dropping it ends scoped work, as the end of the actor ends a worker.
-    let mut renewer: Option<(KillOnDrop, Renewing)> = None;
+    let mut renewer: Option<(KillOnDrop, RenewerState)> = None;
     let mut renews = true;
-    match runs {
-        Runs::AsWorker(factory) => {
+    match site {
+        WorkSite::Worker(factory) => {
             inbox.renewer = Some(term.start_renewer(factory, ctx.root.clone()).await.ok()?);
         }
-        Runs::Scoped(caller) => {
+        WorkSite::Caller(caller) => {
             let (guard, args) = term.renewer_at(inbox.address(Msg::Order));
             let (slot, scope, holder) = (term.worker_cell(), args.scope.clone(), args.holder.clone());
-            let mut renewing = Renewing::new(inbox.address(Msg::Renewer), Alarm::default(), args);
+            let mut renewing = RenewerState::new(inbox.address(Msg::Renewer), Alarm::default(), args);
             let mut lent = None;
             renews = renewing
                 .begin(|_| {
-                    let work = lent.insert(Lent::new(ctx.clone(), scope, slot, holder));
+                    let work = lent.insert(ScopedTerm::new(ctx.clone(), scope, slot, holder));
                     Some(work.notices())
                 })
                 .is_ok();

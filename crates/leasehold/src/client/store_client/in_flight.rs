@@ -2,9 +2,9 @@
 
 use super::{
     Acquired, StoreClientArgs, StoreClientMsg,
-    overdue::{End, Overdue},
-    renewals::{Due, Renewals},
-    settle::{self, Absence, QUESTION},
+    overdue::{OverdueOutcome, OverdueRelease},
+    renewals::{DueRenewal, Renewals},
+    settle::{self, Absence, MIN_TIMEOUT},
 };
 use crate::{
     client::{calls::Calls, handle::StoreHandle, watcher::WatcherMsg},
@@ -47,7 +47,7 @@ pub(crate) struct InFlight {
     traces: Traces,
     watcher: ActorRef<WatcherMsg>,
     calls: Calls,
-    acquiring: HashMap<AttemptId, Acquiring>,
+    acquiring: HashMap<AttemptId, PendingAcquire>,
     renewals: Renewals,
     /// The callers that wait for each record.
     inspecting: HashMap<LeaseName, Vec<Reply<Result<LeaseRecord, StoreError>>>>,
@@ -55,11 +55,11 @@ pub(crate) struct InFlight {
     /// Set if a release was still unconfirmed after closing had begun.
     unconfirmed: Arc<AtomicBool>,
     /// Set when closing begins: searches are cut short, and overdue releases are repeated at once.
-    hurry: watch::Sender<bool>,
+    is_closing: watch::Sender<bool>,
 }
 
 /// A request without an answer yet.
-struct Acquiring {
+struct PendingAcquire {
     request: AcquireRequest,
     done: Option<Reply<Acquired>>,
 }
@@ -82,7 +82,7 @@ impl InFlight {
             inspecting: HashMap::new(),
             closing: Vec::new(),
             unconfirmed: Arc::default(),
-            hurry: watch::Sender::new(false),
+            is_closing: watch::Sender::new(false),
         }
     }
 
@@ -97,7 +97,7 @@ impl InFlight {
             // The record stores the acquire's own context, so that a successor can link to it.
             sent_request.trace = own;
         }
-        self.acquiring.insert(request.attempt, Acquiring { request, done: Some(done) });
+        self.acquiring.insert(request.attempt, PendingAcquire { request, done: Some(done) });
         self.task(
             async move {
                 let mut sent = clock.now();
@@ -145,7 +145,7 @@ impl InFlight {
                     self.settle(acquiring.request.name, attempt, acquiring.request.ttl, Absence::Proves);
                 }
                 Acquire::Unknown(_) => {
-                    let absence = Absence::MustLast(self.hurry.subscribe());
+                    let absence = Absence::MustLast(self.is_closing.subscribe());
                     self.settle(acquiring.request.name, attempt, acquiring.request.ttl, absence);
                 }
                 Acquire::Held(_) | Acquire::Refused(_) => {}
@@ -160,14 +160,14 @@ impl InFlight {
                 drop(acquiring.done.take());
                 Absence::Proves
             }
-            None => Absence::MustLast(self.hurry.subscribe()),
+            None => Absence::MustLast(self.is_closing.subscribe()),
         };
         // Search now too: the claim may already exist, and the answer may take long.
         self.settle(name, attempt, ttl, absence);
     }
 
     fn settle(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration, absence: Absence) {
-        let store = self.store.with_min_limit(QUESTION);
+        let store = self.store.with_min_limit(MIN_TIMEOUT);
         self.task(async move { settle::undo(&store, &name, attempt, ttl, absence).await });
     }
 
@@ -191,7 +191,7 @@ impl InFlight {
         }
     }
 
-    fn send_batch(&mut self, batch: Vec<Due>) {
+    fn send_batch(&mut self, batch: Vec<DueRenewal>) {
         let (store, me) = (self.store.clone(), self.me.clone());
         let span = self.traces.renew_batch(batch.len());
         self.task(
@@ -217,9 +217,9 @@ impl InFlight {
         done: Reply<Release>,
     ) {
         let until = Instant::now() + lives;
-        let (store, events) = (self.store.with_min_limit(QUESTION), self.events.clone());
+        let (store, events) = (self.store.with_min_limit(MIN_TIMEOUT), self.events.clone());
         let floor = self.floors.get(&claim.name).filter(|floor| *floor > claim.fence);
-        let (closing, unconfirmed) = (self.hurry.subscribe(), self.unconfirmed.clone());
+        let (closing, unconfirmed) = (self.is_closing.subscribe(), self.unconfirmed.clone());
         let span = self.traces.release(&claim, &options.trace);
         let own = self.traces.of(&span);
         if own.traceparent().is_some() {
@@ -240,8 +240,8 @@ impl InFlight {
             };
             done.send(answer);
             if let Some(error) = open {
-                let overdue = Overdue { claim: claim.clone(), options, floor, error, until };
-                if overdue.settle(&store, &events, closing.clone()).await != End::Over {
+                let overdue = OverdueRelease { claim: claim.clone(), options, floor, error, until };
+                if overdue.settle(&store, &events, closing.clone()).await != OverdueOutcome::Over {
                     unconfirmed.fetch_or(*closing.borrow(), Ordering::Relaxed);
                     return;
                 }
@@ -254,7 +254,7 @@ impl InFlight {
 
     pub(super) fn outranked(&mut self, claim: Claim) {
         let Some(floor) = self.floors.get(&claim.name) else { return };
-        let store = self.store.with_min_limit(QUESTION);
+        let store = self.store.with_min_limit(MIN_TIMEOUT);
         self.task(async move { settle::raise_counter(&store, &claim, floor).await });
     }
 
@@ -296,10 +296,10 @@ impl InFlight {
 
     pub(super) fn task_ended(&mut self) {
         self.calls.one_ended();
-        self.tidy();
+        self.reply_if_closed();
     }
 
-    fn tidy(&mut self) {
+    fn reply_if_closed(&mut self) {
         if self.calls.are_over() && self.acquiring.is_empty() && !self.renewals.is_due() {
             let settled = !self.unconfirmed.load(Ordering::Relaxed);
             self.closing.drain(..).for_each(|done| done.send(settled));
@@ -308,8 +308,8 @@ impl InFlight {
 
     pub(super) fn close(&mut self, done: Reply<bool>) {
         self.closing.push(done);
-        self.hurry.send_replace(true);
-        self.tidy();
+        self.is_closing.send_replace(true);
+        self.reply_if_closed();
     }
 
     pub(super) fn abort(&mut self) {

@@ -28,7 +28,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// A release that was not confirmed.
-pub(super) struct Overdue {
+pub(super) struct OverdueRelease {
     pub(super) claim: Claim,
     pub(super) options: ReleaseOptions,
     pub(super) floor: Option<Fence>,
@@ -38,7 +38,7 @@ pub(super) struct Overdue {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum OverdueOutcome {
     /// The store confirmed that the claim is over.
     Over,
     /// Unconfirmed, but the claim has expired by now.
@@ -47,7 +47,7 @@ pub(super) enum End {
     GivenUp,
 }
 
-impl Overdue {
+impl OverdueRelease {
     /// Repeats the release until the store confirms that the claim is over, or the claim has expired. When `closing` is set, it
     /// is repeated at once.
     pub(super) async fn settle(
@@ -55,14 +55,14 @@ impl Overdue {
         store: &StoreHandle,
         events: &Events,
         mut closing: watch::Receiver<bool>,
-    ) -> End {
+    ) -> OverdueOutcome {
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE, seed::of(self.claim.attempt));
         let mut repeats = 0;
         loop {
             let pause = match self.error.retry() {
                 Retry::Soon => backoff.next_delay(),
                 // An operator must repair the store first, and a shutdown does not wait for that.
-                Retry::AfterRepair | Retry::Never if *closing.borrow() => return End::GivenUp,
+                Retry::AfterRepair | Retry::Never if *closing.borrow() => return OverdueOutcome::GivenUp,
                 Retry::AfterRepair => backoff.next_delay(),
                 Retry::Never => self.left(),
             };
@@ -77,13 +77,13 @@ impl Overdue {
             }
             if self.left().is_zero() {
                 telemetry::release_expired(&self.claim, repeats);
-                return End::Expired;
+                return OverdueOutcome::Expired;
             }
             if self.error.retry() != Retry::Never {
                 repeats += 1;
                 if let Some(answer) = self.repeat(store).await {
                     self.emit(events, &answer, repeats);
-                    return End::Over;
+                    return OverdueOutcome::Over;
                 }
             }
         }

@@ -6,7 +6,7 @@
 
 use super::{
     StoreClientArgs, StoreClientMsg,
-    measured::{Measured, RenewalMeters},
+    renewal_meters::{RenewalMeters, RenewalSample},
 };
 use crate::{
     observe::{
@@ -76,7 +76,7 @@ pub(crate) enum News {
     Happened(Vec<Action>),
 }
 
-pub(super) struct Due {
+pub(super) struct DueRenewal {
     pub(super) attempt: AttemptId,
     pub(super) sent: Moment,
     /// The time until the end of trust, because a late success still counts from its sending.
@@ -88,19 +88,19 @@ pub(super) struct Renewals {
     clock: Arc<dyn Clock>,
     meters: Option<RenewalMeters>,
     traces: Traces,
-    kept: HashMap<AttemptId, Kept>,
+    kept: HashMap<AttemptId, TrackedClaim>,
     /// When each claim needs attention, the next one first.
     schedule: BTreeSet<(Moment, AttemptId)>,
     /// The renewals to send now.
-    due: Vec<Due>,
+    due: Vec<DueRenewal>,
     pub(super) alarm: Alarm,
 }
 
-struct Kept {
+struct TrackedClaim {
     keep: Box<Keep>,
     wake_at: Moment,
     /// Whether the renewer was told of a failure, but not yet of a success after it.
-    is_troubled: bool,
+    is_in_jeopardy: bool,
 }
 
 impl Renewals {
@@ -119,7 +119,7 @@ impl Renewals {
     /// Renews a claim from now on. `begun` are the first actions of its tenure.
     pub(super) fn keep(&mut self, keep: Box<Keep>, begun: Vec<Action>) {
         let (attempt, now) = (keep.scope.grant.claim().attempt, self.clock.now());
-        self.kept.insert(attempt, Kept { keep, wake_at: now, is_troubled: false });
+        self.kept.insert(attempt, TrackedClaim { keep, wake_at: now, is_in_jeopardy: false });
         self.perform(attempt, now, begun);
         self.set_timer(now);
     }
@@ -162,7 +162,7 @@ impl Renewals {
     }
 
     fn renew_or_end(&mut self, attempt: AttemptId, now: Moment, event: Event) {
-        let Some(Kept { keep, .. }) = self.kept.get_mut(&attempt) else { return };
+        let Some(TrackedClaim { keep, .. }) = self.kept.get_mut(&attempt) else { return };
         // A renewer checks in once per ttl. If it hangs, it cannot end its worker, so the claim is no longer renewed, and
         // expires.
         let is_trusted = now < keep.tenure.trusted_until();
@@ -177,7 +177,7 @@ impl Renewals {
     pub(super) fn answered(&mut self, answers: Vec<(AttemptId, Moment, Renew)>) {
         let now = self.clock.now();
         for (attempt, sent, answer) in answers {
-            let Some(Kept { keep, .. }) = self.kept.get_mut(&attempt) else { continue };
+            let Some(TrackedClaim { keep, .. }) = self.kept.get_mut(&attempt) else { continue };
             keep.measure(now, sent, &answer, self.meters.as_ref(), &self.traces);
             let answer = match answer {
                 Renew::Renewed { remaining } => Answer::Renewed { remaining },
@@ -198,14 +198,16 @@ impl Renewals {
     }
 
     fn perform(&mut self, attempt: AttemptId, now: Moment, todo: Vec<Action>) {
-        let Some(Kept { keep, wake_at, is_troubled }) = self.kept.get_mut(&attempt) else { return };
+        let Some(TrackedClaim { keep, wake_at, is_in_jeopardy }) = self.kept.get_mut(&attempt) else {
+            return;
+        };
         let grant = &keep.scope.grant;
         let mut happened = Vec::new();
         for action in todo {
             match action {
                 // The tenure limits an attempt so that there is time for the next one. The request itself may continue until
                 // the end of trust.
-                Action::Renew { sent, .. } => self.due.push(Due {
+                Action::Renew { sent, .. } => self.due.push(DueRenewal {
                     attempt,
                     sent,
                     within: keep.tenure.trusted_until().since(now),
@@ -217,12 +219,12 @@ impl Renewals {
                     self.schedule.insert((at, attempt));
                     *wake_at = at;
                 }
-                Action::Announce(Standing::Held { until }) if !*is_troubled => {
+                Action::Announce(Standing::Held { until }) if !*is_in_jeopardy => {
                     keep.news.call(News::Renewed(until));
                 }
                 action => {
                     if let Action::Announce(standing) = &action {
-                        *is_troubled = matches!(standing, Standing::Jeopardy { .. });
+                        *is_in_jeopardy = matches!(standing, Standing::Jeopardy { .. });
                     }
                     if let Action::End(cause) = &action {
                         // All checks fail from now on, even before the renewer has handled this.
@@ -242,7 +244,7 @@ impl Renewals {
     }
 
     /// Takes the renewals to send now.
-    pub(super) fn take_due(&mut self) -> Vec<Due> {
+    pub(super) fn take_due(&mut self) -> Vec<DueRenewal> {
         std::mem::take(&mut self.due)
     }
 
@@ -282,7 +284,13 @@ impl Keep {
             traces.renewed(claim, answer, took, &self.scope.acquired_in);
         }
         if let Some(meters) = meters {
-            meters.record(Measured { lease: claim.name.clone(), outcome: answer.as_str(), took, gap, ttl });
+            meters.record(RenewalSample {
+                lease: claim.name.clone(),
+                outcome: answer.as_str(),
+                took,
+                gap,
+                ttl,
+            });
         }
     }
 }

@@ -15,13 +15,13 @@ use tokio::{
 };
 
 /// The least timeout of one request. It is short, because all of them are repeated.
-pub(super) const QUESTION: Duration = Duration::from_secs(2);
+pub(super) const MIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A slow release is awaited for longer, but one that keeps failing is left to the background.
 const REPEATED_FOR: Duration = Duration::from_secs(5);
 
 /// How long to look for a missing claim. Its request may still be on the network, or in a store that waits for its
 /// disk.
-const SEARCH: Duration = QUESTION;
+const SEARCH: Duration = MIN_TIMEOUT;
 /// The same, if the store client is closing.
 const LAST_SEARCH: Duration = Duration::from_millis(250);
 
@@ -51,9 +51,9 @@ pub(super) async fn undo(
         let Ok(seen) = timeout_at(end, find_and_release(store, name, attempt)).await else { return };
         let again = Instant::now() + backoff.next_delay();
         match (seen, &mut absence) {
-            (Seen::Released, _) | (Seen::Absent, Absence::Proves) => return,
-            (Seen::Nothing, _) => sleep_until(again.min(end)).await,
-            (Seen::Absent, Absence::MustLast(closing)) => {
+            (SearchResult::Released, _) | (SearchResult::Absent, Absence::Proves) => return,
+            (SearchResult::Unknown, _) => sleep_until(again.min(end)).await,
+            (SearchResult::Absent, Absence::MustLast(closing)) => {
                 // A claim that was missing earlier may still appear, so the last search begins after this time.
                 let enough = begun + ttl.min(if *closing.borrow() { LAST_SEARCH } else { SEARCH });
                 if asked >= enough {
@@ -72,22 +72,24 @@ pub(super) async fn undo(
 }
 
 /// The result of one search.
-enum Seen {
+enum SearchResult {
     /// The claim existed, and has been released.
     Released,
     /// The claim does not exist.
     Absent,
     /// The store gave no certain answer.
-    Nothing,
+    Unknown,
 }
 
-async fn find_and_release(store: &StoreHandle, name: &LeaseName, attempt: AttemptId) -> Seen {
-    let Ok(record) = store.inspect(name).await else { return Seen::Nothing };
-    let Some(claim) = record.claim().filter(|claim| claim.attempt == attempt) else { return Seen::Absent };
+async fn find_and_release(store: &StoreHandle, name: &LeaseName, attempt: AttemptId) -> SearchResult {
+    let Ok(record) = store.inspect(name).await else { return SearchResult::Unknown };
+    let Some(claim) = record.claim().filter(|claim| claim.attempt == attempt) else {
+        return SearchResult::Absent;
+    };
     let nothing = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
     match store.release(claim, &nothing, None, Duration::MAX).await {
-        Release::Released | Release::NotHolder(_) => Seen::Released,
-        Release::Refused(_) | Release::Unknown(_) => Seen::Nothing,
+        Release::Released | Release::NotHolder(_) => SearchResult::Released,
+        Release::Refused(_) | Release::Unknown(_) => SearchResult::Unknown,
     }
 }
 

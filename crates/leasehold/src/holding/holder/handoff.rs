@@ -1,14 +1,22 @@
-//! Handing the term over: its requesters, and the requests to the store.
+//! Handing the term over: its requesters, the requests to the store, and the reports to observers.
 
-use super::{HolderMsg, held::Asked, observers::HandoffObservers, term::HeldTerm};
+use super::{
+    HolderMsg,
+    observers::HandoffObservers,
+    term::{HeldTerm, StopRequest},
+};
 use crate::{
     client::{messenger::MessengerMsg, store_client::StoreClientMsg},
-    handoff::{Asker, Progress},
+    handoff::{Asker, Handover, Progress},
+    observe::{
+        event::Happening,
+        telemetry::{Traces, integer},
+    },
     support::reply::Reply,
 };
 use leasehold_core::{
-    Candidacy, LeaseRecord, LostCause, ReplicaId, StoreError, TraceContext, WorkEnd,
-    handoff::{Ask, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, wire},
+    Candidacy, LeaseRecord, LostCause, ReplicaId, Standing, StoreError, TraceContext, WorkEnd,
+    handoff::{Ask, Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, wire},
     term_end::{Event, Phase},
 };
 use std::{sync::Arc, time::Duration};
@@ -30,11 +38,11 @@ impl HeldTerm {
         }
         if self.observers.handoff.is_none() && self.end.phase() == Phase::Working {
             let (by, reason) = (ask.by.clone(), ask.reason.clone());
-            self.asked = Some(Asked { by, reason, cause: LostCause::Released });
+            self.stop_request = Some(StopRequest { by, reason, cause: LostCause::Released });
             self.observers.handoff = Some(Box::new(HandoffObservers::new(&self.ctx, self.claim(), id, &ask)));
         }
-        if self.asked_in == TraceContext::NONE {
-            self.asked_in = ask.trace.clone();
+        if self.stop_trace == TraceContext::NONE {
+            self.stop_trace = ask.trace.clone();
         }
         if let Some(handoff) = &self.observers.handoff {
             // The following steps belong to the handoff's trace, here and at the successor.
@@ -78,7 +86,12 @@ impl HeldTerm {
         });
     }
 
-    pub(super) fn reached(&mut self, to: ReplicaId, proposal: HandoffMessage, result: Result<(), Arc<str>>) {
+    pub(super) fn reachability_checked(
+        &mut self,
+        to: ReplicaId,
+        proposal: HandoffMessage,
+        result: Result<(), Arc<str>>,
+    ) {
         if self.end.phase() != Phase::Working || self.end.handoff() != Some(proposal.handoff) {
             return;
         }
@@ -115,7 +128,7 @@ impl HeldTerm {
         let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within, done });
     }
 
-    pub(super) fn observed(&mut self, record: &LeaseRecord) {
+    pub(super) fn record_observed(&mut self, record: &LeaseRecord) {
         let ours = self.claim().fence;
         // The new leader's term may be over already. Then the record names it as the predecessor.
         let gone = || record.predecessor.ended().filter(|last| last.fence > ours);
@@ -126,5 +139,95 @@ impl HeldTerm {
             self.end.observed_failure(failed.fence);
         }
         self.step(Event::Observed(holder));
+    }
+
+    pub(super) fn report_step(&mut self, step: &Step) {
+        let now = self.ctx.now();
+        let Some(handoff) = &mut self.observers.handoff else { return };
+        match step {
+            Step::Asked(_) if handoff.quiet => return,
+            // There is a candidate, so the handoff is reported from now on.
+            Step::Proposed(_) if std::mem::take(&mut handoff.quiet) => {
+                let asked = Step::Asked(handoff.to.clone());
+                self.report_step(&asked);
+            }
+            _ => {}
+        }
+        let Some(handoff) = &mut self.observers.handoff else { return };
+        let elapsed = now.since(handoff.begun);
+        let next = match step {
+            Step::Quiescing => Some(handoff.quiesce_span()),
+            // The wait for the successor continues.
+            Step::Starting(_) => handoff.step.take(),
+            _ => {
+                handoff.quiesce = None;
+                Traces::handoff_step(&handoff.span, step)
+            }
+        };
+        if let Some(before) = std::mem::replace(&mut handoff.step, next) {
+            before.record("outcome", step.as_str());
+            if let Step::Released(Some(successor)) = step {
+                before.record("successor", successor.as_str()).record("heir", successor.as_str());
+            }
+        }
+        if *step == Step::Joined {
+            handoff.joined = Some(now);
+            // The release belongs to the commit, which begins with this step.
+            let commit = handoff.step.as_ref().map(|commit| self.ctx.traces.of(commit));
+            if let Some(commit) = commit.filter(|commit| commit.traceparent().is_some()) {
+                self.stop_trace = commit;
+            }
+        }
+        let (id, quiet) = (handoff.id, handoff.quiet);
+        let progress = Progress::Step { id, step: step.clone(), elapsed };
+        self.observers.askers.iter().for_each(|asker| asker.progress.call(progress.clone()));
+        if quiet {
+            return;
+        }
+        self.observers.followers.notify(&progress);
+        if self.cause.is_none() {
+            let grant = &self.scope.grant;
+            let standing = Standing::HandingOver { until: grant.trusted_until(), step: step.clone() };
+            self.observers.standings.send(grant.fence(), standing);
+        }
+        self.event(Happening::Handoff { id, step: step.clone(), elapsed, gap: None });
+    }
+
+    pub(super) fn handoff_ended(&mut self, ending: Ending) {
+        let now = self.ctx.now();
+        let Some(handoff) = &mut self.observers.handoff else { return };
+        let took = now.since(handoff.begun);
+        let joined = handoff.joined.filter(|_| matches!(ending, Ending::Done { .. }) && !handoff.is_starting);
+        let gap = joined.map(|joined| now.since(joined));
+        handoff.quiesce = None;
+        if let Some(last) = handoff.step.take() {
+            last.record("outcome", ending.as_str());
+        }
+        handoff.span.record("outcome", ending.as_str());
+        if let Ending::Done { to, .. } = &ending {
+            handoff.span.record("to", to.as_str());
+        }
+        if let Some(gap) = gap {
+            handoff.span.record("gap_us", integer(gap.as_micros()));
+        }
+        handoff.ending = Some(ending.clone());
+        let (id, quiet) = (handoff.id, handoff.quiet);
+        let progress = Progress::Ended(Handover { id, ending: ending.clone(), took, gap });
+        self.observers.answered.clear();
+        for asker in self.observers.askers.drain(..) {
+            asker.progress.call(progress.clone());
+            self.observers.answered.push((asker.id, progress.clone()));
+        }
+        if !quiet {
+            self.observers.followers.notify(&progress);
+            let step = Step::Ended(ending.clone());
+            self.event(Happening::Handoff { id, step, elapsed: took, gap });
+        }
+        if matches!(ending, Ending::Aborted(_)) {
+            // The term continues, and may be handed over later.
+            self.observers.handoff = None;
+            self.stop_request = None;
+            self.stop_trace = TraceContext::NONE;
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The observers of a term. No decision depends on them.
 
-use super::{TermNews, followers::Followers};
+use super::TermNews;
 use crate::{
     context::Context,
     handoff::{Asker, Progress},
@@ -8,7 +8,7 @@ use crate::{
     support::reply::Callback,
 };
 use leasehold_core::{
-    Claim, Moment,
+    Claim, Moment, ReplicaId,
     handoff::{Ask, Ending, HandoffId, Otherwise, To},
 };
 use tracing::Span;
@@ -73,5 +73,26 @@ impl HandoffObservers {
 
     pub(super) fn quiesce_span(&mut self) -> Span {
         self.quiesce.get_or_insert_with(|| Traces::quiesce(&self.span)).clone()
+    }
+}
+
+/// Beyond this number, the oldest are dropped, because each one costs a message per step.
+const MAX_FOLLOWERS: usize = 16;
+
+/// Other processes that follow every handoff of one term. A follower subscribes again with each new leader.
+#[derive(Default)]
+pub(super) struct Followers(Vec<(ReplicaId, Asker)>);
+
+impl Followers {
+    pub(super) fn add(&mut self, who: ReplicaId, asker: Asker) {
+        self.0.retain(|(known, _)| *known != who);
+        if self.0.len() >= MAX_FOLLOWERS {
+            self.0.remove(0);
+        }
+        self.0.push((who, asker));
+    }
+
+    pub(super) fn notify(&self, progress: &Progress) {
+        self.0.iter().for_each(|(_, asker)| asker.progress.call(progress.clone()));
     }
 }

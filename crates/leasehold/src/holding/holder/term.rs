@@ -1,42 +1,40 @@
-//! The holder's state. It passes events to the state machine, and carries out its actions.
-//!
-//! * `worker`: asking the worker to finish or to resume, killing and joining it. * `release`: what a term leaves, and its release.
-//!   * `handoff`: reporting a handoff to observers.
+//! The holder's state. It passes events to the state machine, and carries out its actions. Those of a handoff are in `handoff`.
 
-mod handoff;
-mod release;
-mod worker;
-
-use super::{
-    HolderArgs, HolderMsg, Settings, TermNews, TermReport,
-    held::{Asked, HeldWorker, Leaving},
-    observers::Observers,
-};
+use super::{HolderArgs, HolderMsg, Settings, TermNews, TermReport, observers::Observers};
 use crate::{
-    client::{messenger::MessengerMsg, watcher::WatcherMsg},
+    client::{messenger::MessengerMsg, store_client::StoreClientMsg, watcher::WatcherMsg},
     context::Context,
     extension::Health,
-    holding::renewer::{KillOnDrop, Order, Renewer, RenewerArgs, RenewerMsg, WorkerCell},
-    observe::event::{Happening, WorkerOutcome},
+    holding::renewer::{KillOnDrop, Order, Renewer, RenewerArgs, RenewerMsg, RenewerNews, WorkerCell},
+    observe::{
+        event::{Happening, WorkerOutcome},
+        measurement::Measurement,
+        telemetry,
+    },
     stopped::Stopped,
     support::{alarm::Alarm, reply::Callback},
     term::Scope,
-    worker::WorkerFactory,
+    worker::{Notice, WorkerFactory},
 };
 use leasehold_core::{
-    Claim, LeaseRecord, LostCause, Moment, Standing, TraceContext,
+    Claim, LeaseRecord, LostCause, Moment, Note, Release, ReleaseOptions, ReplicaId, Standing, StoreError,
+    StoreErrorKind, TraceContext, Verb,
     term_end::{Action, Event, Phase, TermEnd},
 };
-use ractor::{Actor, ActorCell, SpawnErr};
-use std::{sync::Arc, time::Duration};
-use tokio::task::JoinHandle;
+use ractor::{Actor, ActorCell, RpcReplyPort, SpawnErr};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+use tokio::{sync::oneshot, task::JoinHandle};
+use tracing::Span;
 
 pub(crate) struct HeldTerm {
     pub(super) me: Callback<HolderMsg>,
     pub(super) ctx: Context,
     pub(super) settings: Settings,
     pub(super) scope: Arc<Scope>,
-    begun: Moment,
+    acquired_at: Moment,
     /// When the granted request was sent, and the time that the store reported.
     granted: (Moment, Duration),
     /// Decides when the lease may be released.
@@ -49,28 +47,54 @@ pub(crate) struct HeldTerm {
     pub(super) health: Option<Health>,
     /// Set while the renewer runs.
     renewer: Option<Callback<Order>>,
-    pub(super) worker: HeldWorker,
-    pub(super) asked: Option<Asked>,
+    worker: HeldWorker,
+    pub(super) stop_request: Option<StopRequest>,
     /// The trace of the request to end the term, which the release belongs to.
-    pub(super) asked_in: TraceContext,
+    pub(super) stop_trace: TraceContext,
     /// Why the term is over, once that is decided.
     pub(super) cause: Option<LostCause>,
-    pub(super) leaving: Option<Leaving>,
+    release: Option<ReleaseState>,
     pub(super) observers: Observers,
+}
+
+#[derive(Default)]
+struct HeldWorker {
+    slot: Arc<WorkerCell>,
+    /// Set once the worker has started.
+    notify: Option<Callback<Notice>>,
+    /// Receives the note of a worker that was asked to finish.
+    note: Option<oneshot::Receiver<Option<Vec<u8>>>>,
+    /// When the worker was asked to end, or ended.
+    stopping: Option<Moment>,
+    outcome: Option<WorkerOutcome>,
+}
+
+/// The request to end the term.
+pub(super) struct StopRequest {
+    pub(super) by: Arc<str>,
+    pub(super) reason: Arc<str>,
+    /// Why the term will be over, unless something else ends it first.
+    pub(super) cause: LostCause,
+}
+
+/// The release, after the worker and the renewer have ended.
+struct ReleaseState {
+    options: ReleaseOptions,
+    answer: Option<Release>,
 }
 
 impl HeldTerm {
     /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`HolderMsg::Wake`].
     pub(crate) fn new(me: Callback<HolderMsg>, alarm: Alarm, args: HolderArgs) -> Self {
         let HolderArgs { ctx, settings, scope, standings, owner, sent, remaining } = args;
-        let (end, begun) = (settings.term_end(scope.grant.claim(), Duration::ZERO, false), ctx.now());
-        scope.set_latency(begun.since(sent));
+        let (end, acquired_at) = (settings.term_end(scope.grant.claim(), Duration::ZERO, false), ctx.now());
+        scope.set_latency(acquired_at.since(sent));
         scope.belongings.traced_by(ctx.traces.clone());
         let holder = me.clone();
         scope.belongings.on_panic(move |message| holder.call(HolderMsg::TaskPanicked { message }));
         Self {
             me,
-            begun,
+            acquired_at,
             granted: (sent, remaining),
             ctx,
             settings,
@@ -82,10 +106,10 @@ impl HeldTerm {
             health: None,
             renewer: None,
             worker: HeldWorker::default(),
-            asked: None,
-            asked_in: TraceContext::NONE,
+            stop_request: None,
+            stop_trace: TraceContext::NONE,
             cause: None,
-            leaving: None,
+            release: None,
             observers: Observers::new(owner, standings),
         }
     }
@@ -144,7 +168,7 @@ impl HeldTerm {
         self.worker.slot.clone()
     }
 
-    pub(super) fn order(&self, order: Order) {
+    fn order(&self, order: Order) {
         if let Some(renewer) = &self.renewer {
             renewer.call(order);
         }
@@ -161,6 +185,32 @@ impl HeldTerm {
         );
         let Claim { name, fence, .. } = self.claim();
         self.ctx.events.emit_routine(name, Some(*fence), what, is_routine && self.settings.is_quiet);
+    }
+
+    pub(crate) fn on(&mut self, msg: HolderMsg) {
+        match msg {
+            HolderMsg::Renewer(news) => match news {
+                RenewerNews::WorkerSpawned { notify } => self.worker_spawned(notify),
+                RenewerNews::WorkerEnded(outcome) => self.worker_ended(outcome),
+                RenewerNews::WorkerJoined { not_started } => self.worker_joined(not_started),
+                RenewerNews::Stood(standing) => self.standing_changed(standing),
+                RenewerNews::LastCall { within } => self.last_call(within),
+            },
+            HolderMsg::TaskPanicked { message } => self.task_panicked(message),
+            HolderMsg::Resumed => self.step(Event::Resumed),
+            HolderMsg::LeaseChanged(record) => self.lease_changed(record.as_deref()),
+            HolderMsg::Leave { within, by, reason, trace } => self.leave(within, by, reason, trace),
+            HolderMsg::HandOff { ask, asker } => self.hand_off(*ask, asker),
+            HolderMsg::Message { from, message } => self.message(from, *message),
+            HolderMsg::Reached { to, proposal, result } => self.reachability_checked(to, *proposal, result),
+            HolderMsg::Followed { who, asker } => self.observers.followers.add(who, asker),
+            HolderMsg::Candidates(line) => self.step(Event::Candidates(line)),
+            HolderMsg::Inspected(Ok(record)) => self.record_observed(&record),
+            // The deadline for the successor applies.
+            HolderMsg::Inspected(Err(_)) => {}
+            HolderMsg::Released(answer) => self.release_answered(answer),
+            HolderMsg::Wake => self.step(Event::Wake),
+        }
     }
 
     /// Passes an event to the state machine, and carries out its actions.
@@ -195,7 +245,7 @@ impl HeldTerm {
         None
     }
 
-    pub(super) fn stood(&mut self, standing: Standing) {
+    fn standing_changed(&mut self, standing: Standing) {
         if self.cause.is_some() {
             // The end was already reported. This standing was overtaken, and is outdated.
             return;
@@ -213,7 +263,7 @@ impl HeldTerm {
             // The holder sends this standing itself.
             Standing::HandingOver { .. } => {}
             Standing::Lost { cause } => {
-                self.over(cause.clone());
+                self.record_end(cause.clone());
                 return self.step(Event::Lost);
             }
         }
@@ -222,9 +272,9 @@ impl HeldTerm {
 
     /// Asks the store at once, so that a forced release, or a new holder after a false crash report, is noticed before the next
     /// renewal. An observation does not end the term, because it may be outdated.
-    pub(super) fn lease_changed(&mut self, record: Option<&LeaseRecord>) {
+    fn lease_changed(&mut self, record: Option<&LeaseRecord>) {
         if let Some(record) = record {
-            self.observed(record);
+            self.record_observed(record);
         }
         self.order(Order::Recheck);
     }
@@ -234,7 +284,7 @@ impl HeldTerm {
         self.renewer = None;
         let cause = self.scope.grant.cause().cloned().unwrap_or(LostCause::RenewerEnded);
         if !cause.is_voluntary() {
-            self.over(cause);
+            self.record_end(cause);
         }
         self.step(Event::RenewerEnded);
         if !self.worker.slot.is_taken() {
@@ -244,7 +294,7 @@ impl HeldTerm {
     }
 
     /// Records why the term is over, unless that is known, and reports it at once.
-    pub(super) fn over(&mut self, cause: LostCause) {
+    fn record_end(&mut self, cause: LostCause) {
         if self.cause.is_some() {
             return;
         }
@@ -258,28 +308,240 @@ impl HeldTerm {
     }
 
     /// Why the term will be over, if nothing else ends it first.
-    pub(super) fn expected_cause(&self) -> LostCause {
-        let asked = self.asked.as_ref().map(|asked| &asked.cause);
+    fn expected_cause(&self) -> LostCause {
+        let asked = self.stop_request.as_ref().map(|asked| &asked.cause);
         self.cause.as_ref().or(asked).cloned().unwrap_or(LostCause::Released)
     }
 
     /// Reports that the term is ending, so that `position` no longer says `Leading`, however long the worker takes to end.
-    pub(super) fn emit_ending(&self) {
+    fn emit_ending(&self) {
         self.observers.owner.call(TermNews::Ending(self.claim().fence));
+    }
+
+    fn last_call(&mut self, within: Duration) {
+        if self.end.phase() == Phase::Working {
+            // However the worker reacts, this term ends because its renewals failed.
+            let (by, reason) = ("the end of trust".into(), "renewals fail".into());
+            self.stop_request = Some(StopRequest { by, reason, cause: LostCause::LastCall });
+            self.step(Event::Leave { within });
+        }
+    }
+
+    fn leave(&mut self, within: Duration, by: Arc<str>, reason: Arc<str>, trace: TraceContext) {
+        if self.stop_trace == TraceContext::NONE {
+            self.stop_trace = trace;
+        }
+        self.stop_request.get_or_insert(StopRequest { by, reason, cause: LostCause::Released });
+        self.step(Event::Leave { within });
+    }
+
+    /// Tells the election when the worker has started.
+    pub(super) fn report_start(&self) {
+        let (owner, fence) = (self.observers.owner.clone(), self.claim().fence);
+        self.scope.on_started(move || owner.call(TermNews::Started(fence)));
+    }
+
+    fn worker_spawned(&mut self, notify: Callback<Notice>) {
+        self.worker.notify = Some(notify);
+        self.step(Event::WorkerStarted);
+    }
+
+    fn quiesce(&mut self, within: Duration) {
+        if self.worker.stopping.is_none() {
+            self.worker.stopping = Some(self.ctx.now());
+            if let Some(asked) = &self.stop_request {
+                self.event(Happening::Quiescing { by: asked.by.clone(), reason: asked.reason.clone() });
+            }
+        }
+        if let Some(notify) = &self.worker.notify
+            && !within.is_zero()
+        {
+            let (port, note) = oneshot::channel();
+            self.worker.note = Some(note);
+            let done: RpcReplyPort<Option<Vec<u8>>> = port.into();
+            // ractor runs the handler in the span in which its message was sent.
+            let span = self.observers.handoff.as_mut().map(|handoff| handoff.quiesce_span());
+            let _entered = span.as_ref().map(Span::enter);
+            notify.call(Notice::Quiesce { within, done });
+        }
+    }
+
+    fn resume(&mut self) -> Option<Event> {
+        self.worker.stopping = None;
+        self.worker.note = None;
+        // The worker has not started, so it was never asked to end.
+        let Some(notify) = &self.worker.notify else { return Some(Event::Resumed) };
+        let (done, resumed) = oneshot::channel();
+        notify.call(Notice::Resume { done: done.into() });
+        let me = self.me.clone();
+        self.ctx.own.spawn(async move {
+            if resumed.await.is_ok() {
+                me.call(HolderMsg::Resumed);
+            }
+        });
+        None
+    }
+
+    fn kill_worker(&mut self) {
+        self.worker.stopping.get_or_insert_with(|| self.ctx.now());
+        if self.worker.outcome.is_none() {
+            // The worker's time or its term is over, so the kill breaks no promise (I4).
+            self.scope.grant.end(self.expected_cause());
+        }
+        self.emit_ending();
+        self.scope.abort_tasks();
+        self.worker.slot.kill();
+    }
+
+    fn overrun(&mut self, waited: Duration) {
+        self.event(Happening::Overrun { waited });
+        if self.settings.abort_on_overrun {
+            // The user chose this: no process is better than one that works without its lease.
+            std::process::abort();
+        }
+        self.record_end(LostCause::Overrun);
+        // The lease is not released before the worker is joined (I6), and not renewed for a worker that does not end,
+        // so it expires. Killing the renewer is safe, because the worker was killed already.
+        self.order(Order::Kill);
+    }
+
+    fn worker_ended(&mut self, outcome: WorkerOutcome) {
+        self.worker.outcome.get_or_insert(outcome);
+        // The worker may have noticed the loss first: its own check failed, and it gave up before the renewer's timer
+        // fired.
+        let lost = match self.scope.grant.cause().cloned() {
+            Some(cause) => Some(cause).filter(|cause| !cause.is_voluntary()),
+            None => self.scope.grant.remaining().is_zero().then_some(LostCause::Expired),
+        };
+        if let Some(cause) = lost {
+            self.record_end(cause);
+            self.step(Event::Lost);
+        }
+        self.step(Event::WorkerEnded);
+    }
+
+    /// Without this task, the work of the term is incomplete, so the term ends as if the worker itself had panicked.
+    fn task_panicked(&mut self, message: Arc<str>) {
+        if self.end.phase() <= Phase::Quiescing {
+            self.worker.outcome.get_or_insert(WorkerOutcome::Failed(message));
+            self.step(Event::WorkerEnded);
+        }
+    }
+
+    fn worker_joined(&mut self, not_started: Option<Arc<str>>) {
+        if let Some(reason) = not_started {
+            self.worker.outcome.get_or_insert(WorkerOutcome::NotStarted(reason));
+            // The worker's parent will not report its end.
+            self.step(Event::WorkerEnded);
+        } else {
+            let took = self.worker.stopping.map_or(Duration::ZERO, |since| self.ctx.now().since(since));
+            self.ctx.meters.record(&Measurement::WorkerStop { lease: &self.claim().name, took });
+        }
+        self.step(Event::WorkerJoined);
+    }
+
+    fn stop_renewer(&self) {
+        self.scope.grant.end(self.expected_cause());
+        // The worker has been joined, so the renewer has nothing left to end (I6).
+        self.order(Order::Stop);
+    }
+
+    /// Releases the lease. Called again while the answer is unknown, always with the same options.
+    fn release(&mut self, successor: Option<(ReplicaId, Duration)>) -> Option<Event> {
+        let options = match &self.release {
+            Some(release) => release.options.clone(),
+            None => self.release_options(successor),
+        };
+        if let Some(LostCause::NotHolder(over)) = &self.cause {
+            // The store has already reported that the claim is over.
+            return Some(Event::Released(Release::NotHolder(over.clone())));
+        }
+        let message = StoreClientMsg::Release {
+            claim: self.claim().clone(),
+            options,
+            within: self.settings.release_within,
+            lives: self.settings.timing.ttl(),
+            done: self.me.reply(HolderMsg::Released),
+        };
+        let asked = self.ctx.store_client.cast(message).is_ok();
+        (!asked).then(|| {
+            let error = StoreError::new(StoreErrorKind::Closed, Verb::Release, self.ctx.store.address());
+            Event::Released(Release::Refused(error))
+        })
+    }
+
+    /// Collects what the term leaves. The worker and all tasks of the term have ended.
+    fn release_options(&mut self, successor: Option<(ReplicaId, Duration)>) -> ReleaseOptions {
+        let cause = self.expected_cause();
+        if cause == LostCause::LastCall {
+            self.record_end(LostCause::LastCall);
+        }
+        let outcome = self.worker.outcome.get_or_insert(WorkerOutcome::Killed).clone();
+        let work = if outcome == WorkerOutcome::Finished { self.scope.work_end() } else { outcome.end() };
+        let unused = self.scope.is_unused();
+        if self.worker.notify.is_none() || self.scope.is_starting.load(Ordering::Relaxed) {
+            let why = match &outcome {
+                WorkerOutcome::Failed(why) | WorkerOutcome::NotStarted(why) => why.clone(),
+                WorkerOutcome::Finished | WorkerOutcome::Killed => "its term ended first".into(),
+            };
+            self.observers.owner.call(TermNews::NotStarted(why));
+        }
+        self.event(Happening::WorkerEnded { outcome });
+        self.scope.grant.end(cause);
+        let asked = [&self.stop_trace, &self.scope.acquired_in];
+        let trace =
+            asked.into_iter().find(|trace| **trace != TraceContext::NONE).cloned().unwrap_or_default();
+        let note = self.note().or_else(|| self.scope.kept_note(work));
+        let options = ReleaseOptions { successor, note, work, unused, trace };
+        self.release = Some(ReleaseState { options: options.clone(), answer: None });
+        options
+    }
+
+    /// The note that the worker returned, or else the one that it left in its term.
+    fn note(&mut self) -> Option<Note> {
+        let answered = self.worker.note.take().and_then(|mut note| note.try_recv().ok()).flatten();
+        let note = |bytes| Note::new(self.claim().fence, bytes)?.within(self.scope.max_note);
+        match answered.map(note) {
+            Some(Ok(note)) => Some(note),
+            Some(Err(error)) => {
+                telemetry::note_dropped(self.claim(), &error);
+                self.scope.take_note()
+            }
+            None => self.scope.take_note(),
+        }
+    }
+
+    fn release_answered(&mut self, answer: Release) {
+        match &answer {
+            Release::Released => {
+                let successor = self.release.as_ref().and_then(|release| release.options.successor.as_ref());
+                self.event(Happening::Released {
+                    successor: successor.map(|(successor, _)| successor.clone()),
+                });
+                // The successor's takeover is reported once it is known.
+                self.record_end(LostCause::Released);
+            }
+            // The worker finished, but the lease was lost before, so its last steps were not covered by it.
+            Release::NotHolder(over) => self.record_end(LostCause::NotHolder(over.clone())),
+            Release::Refused(_) | Release::Unknown(_) => {}
+        }
+        if let Some(release) = &mut self.release {
+            release.answer = Some(answer.clone());
+        }
+        self.step(Event::Released(answer));
     }
 
     /// The term is over, and nothing is left to do.
     fn report(&mut self) {
-        self.over(LostCause::Released);
+        self.record_end(LostCause::Released);
         let worker = self.worker.outcome.clone().unwrap_or(WorkerOutcome::Killed);
         let report = TermReport {
             fence: self.claim().fence,
-            is_interrupted: worker == WorkerOutcome::Killed
-                || self.scope.interrupted.load(std::sync::atomic::Ordering::Relaxed),
+            is_interrupted: worker == WorkerOutcome::Killed || self.scope.interrupted.load(Ordering::Relaxed),
             worker,
             cause: self.cause.clone().unwrap_or(LostCause::Released),
-            release: self.leaving.take().and_then(|leaving| leaving.answer),
-            lasted: self.ctx.now().since(self.begun),
+            release: self.release.take().and_then(|release| release.answer),
+            lasted: self.ctx.now().since(self.acquired_at),
             handed: self.observers.handoff.as_ref().and_then(|handoff| handoff.ending.clone()),
         };
         if report.release.is_none() && !report.confirmed() {
@@ -301,6 +563,6 @@ impl Drop for HeldTerm {
         // The holder was killed with its supervision tree, or panicked. The worker is killed by the supervision tree (I5), the
         // lease expires, and the observers learn that the term is over.
         let joined = self.end.phase() >= Phase::Joined;
-        self.over(if joined { LostCause::Released } else { LostCause::RenewerEnded });
+        self.record_end(if joined { LostCause::Released } else { LostCause::RenewerEnded });
     }
 }

@@ -1,7 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
 
 use super::*;
-use crate::{client::store_client::settle::QUESTION, observe::event::Event};
+use crate::{client::store_client::settle::MIN_TIMEOUT, observe::event::Event};
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, LeaseName, MemoryStore, ReplicaId, SharedStore, StoreErrorKind,
     TokioClock, TraceContext, Verb,
@@ -37,18 +37,18 @@ impl InFlight {
         Self { store, faults, claim, closing, events: Arc::default(), begun }
     }
 
-    async fn settle(&self, kind: StoreErrorKind) -> End {
+    async fn settle(&self, kind: StoreErrorKind) -> OverdueOutcome {
         let released = self.events.clone();
         let observer = move |event: &Event| released.lock().unwrap().push(event.clone());
         let events = Events::new(self.claim.replica.clone(), vec![Box::new(observer)]);
-        let overdue = Overdue {
+        let overdue = OverdueRelease {
             claim: self.claim.clone(),
             options: ReleaseOptions::default(),
             floor: None,
             error: StoreError::new(kind, Verb::Release, "memory:"),
             until: self.begun + TTL,
         };
-        let store = StoreHandle::new(self.store.clone()).with_min_limit(QUESTION);
+        let store = StoreHandle::new(self.store.clone()).with_min_limit(MIN_TIMEOUT);
         overdue.settle(&store, &events, self.closing.subscribe()).await
     }
 
@@ -88,7 +88,7 @@ async fn it_is_repeated_until_the_store_confirms_it() {
     for fault in [Fault::LoseRequest, Fault::Hang, Fault::Panic, Fault::Error(StoreErrorKind::Full)] {
         let in_flight = InFlight::new().await;
         in_flight.faults.next(Verb::Release, vec![fault.clone(); 4]);
-        assert_eq!(in_flight.settle(StoreErrorKind::Unreachable).await, End::Over, "{fault:?}");
+        assert_eq!(in_flight.settle(StoreErrorKind::Unreachable).await, OverdueOutcome::Over, "{fault:?}");
         assert_eq!(
             (in_flight.asked(), in_flight.released(), in_flight.holder().await),
             (5, vec![1], None),
@@ -103,7 +103,7 @@ async fn it_is_repeated_until_the_store_confirms_it() {
 async fn one_that_was_carried_out_unheard_is_told_as_a_release() {
     let in_flight = InFlight::new().await;
     in_flight.faults.next(Verb::Release, [Fault::LoseReply]);
-    assert_eq!(in_flight.settle(StoreErrorKind::Unreachable).await, End::Over);
+    assert_eq!(in_flight.settle(StoreErrorKind::Unreachable).await, OverdueOutcome::Over);
     assert_eq!((in_flight.asked(), in_flight.released()), (2, vec![1]));
 }
 
@@ -129,7 +129,7 @@ async fn a_late_one_harms_no_next_holder() {
             next
         };
         let (end, next) = tokio::join!(in_flight.settle(StoreErrorKind::Unreachable), next);
-        assert_eq!(end, End::Over);
+        assert_eq!(end, OverdueOutcome::Over);
         sleep(40 * SECOND).await;
         assert_eq!(in_flight.holder().await, Some(next.replica), "straggles {straggles}");
         assert_eq!(in_flight.released(), [0; 0], "straggles {straggles}");
@@ -142,7 +142,7 @@ async fn it_ends_with_the_ttl_and_costs_few_questions() {
     for (fault, most) in [(Fault::Hang, 20), (Fault::LoseRequest, 65)] {
         let in_flight = InFlight::new().await;
         in_flight.faults.always(Verb::Release, fault.clone());
-        assert_eq!(in_flight.settle(StoreErrorKind::Unreachable).await, End::Expired);
+        assert_eq!(in_flight.settle(StoreErrorKind::Unreachable).await, OverdueOutcome::Expired);
         let took = in_flight.begun.elapsed();
         assert!(took >= TTL && took <= TTL + 2 * MS, "{fault:?}: {took:?}");
         assert!((15..=most).contains(&in_flight.asked()), "{fault:?}: {} questions", in_flight.asked());
@@ -154,9 +154,9 @@ async fn it_ends_with_the_ttl_and_costs_few_questions() {
 #[tokio::test(start_paused = true)]
 async fn a_store_client_that_is_to_close_waits_for_what_passes_and_not_for_repairs() {
     let kinds = [
-        (StoreErrorKind::Unreachable, End::Expired, 10),
-        (StoreErrorKind::ReadOnly, End::GivenUp, 1),
-        (StoreErrorKind::Closed, End::GivenUp, 0),
+        (StoreErrorKind::Unreachable, OverdueOutcome::Expired, 10),
+        (StoreErrorKind::ReadOnly, OverdueOutcome::GivenUp, 1),
+        (StoreErrorKind::Closed, OverdueOutcome::GivenUp, 0),
     ];
     for (kind, expected, least) in kinds {
         let in_flight = InFlight::new().await;
@@ -173,7 +173,12 @@ async fn a_store_client_that_is_to_close_waits_for_what_passes_and_not_for_repai
         assert_eq!(end, expected, "{kind:?}");
         assert!(in_flight.asked() - asked >= least, "{kind:?}: {} questions", in_flight.asked() - asked);
         let ended_at_once = in_flight.begun.elapsed() <= 10 * SECOND + 2 * MS;
-        assert_eq!(ended_at_once, expected == End::GivenUp, "{kind:?}: {:?}", in_flight.begun.elapsed());
+        assert_eq!(
+            ended_at_once,
+            expected == OverdueOutcome::GivenUp,
+            "{kind:?}: {:?}",
+            in_flight.begun.elapsed()
+        );
     }
 }
 
@@ -181,6 +186,6 @@ async fn a_store_client_that_is_to_close_waits_for_what_passes_and_not_for_repai
 #[tokio::test(start_paused = true)]
 async fn a_hopeless_one_is_left_to_expire() {
     let in_flight = InFlight::new().await;
-    assert_eq!(in_flight.settle(StoreErrorKind::Closed).await, End::Expired);
+    assert_eq!(in_flight.settle(StoreErrorKind::Closed).await, OverdueOutcome::Expired);
     assert_eq!((in_flight.asked(), in_flight.begun.elapsed() >= TTL), (0, true));
 }

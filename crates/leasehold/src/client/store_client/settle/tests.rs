@@ -9,7 +9,7 @@ const MS: Duration = Duration::from_millis(1);
 const TTL: Duration = Duration::from_secs(30);
 
 fn handle(store: SharedStore) -> StoreHandle {
-    StoreHandle::new(store).with_min_limit(QUESTION)
+    StoreHandle::new(store).with_min_limit(MIN_TIMEOUT)
 }
 
 fn request() -> AcquireRequest {
@@ -27,9 +27,9 @@ fn request() -> AcquireRequest {
 /// I7: a request that arrives after somebody looked for it in vain is still found.
 #[tokio::test(start_paused = true)]
 async fn a_request_that_arrives_after_a_search_in_vain_is_undone() {
-    for (late, hurry) in [(1, false), (700, false), (1_900, false), (1, true), (240, true)] {
+    for (late, is_closing) in [(1, false), (700, false), (1_900, false), (1, true), (240, true)] {
         let (store, faults) = FaultyStore::new(Arc::new(MemoryStore::new(Arc::new(TokioClock::new()))));
-        let (wanted, closing) = (request(), watch::Sender::new(hurry));
+        let (wanted, closing) = (request(), watch::Sender::new(is_closing));
         faults.next(Verb::Acquire, [Fault::Slow(late * MS)]);
         let absence = Absence::MustLast(closing.subscribe());
         let store_handle = handle(store.clone());
@@ -39,7 +39,7 @@ async fn a_request_that_arrives_after_a_search_in_vain_is_undone() {
         );
         assert!(matches!(arrived, Acquire::Granted(_)), "{arrived:?}");
         let record = store.inspect(&wanted.name).await.unwrap();
-        assert_eq!(record.claim(), None, "{late} ms late, hurry {hurry}");
+        assert_eq!(record.claim(), None, "{late} ms late, is_closing {is_closing}");
     }
 }
 

@@ -15,12 +15,12 @@ const AGAIN: Duration = Duration::from_mins(1);
 
 /// The problem that a campaign has had, if any.
 #[derive(Debug, Default)]
-pub(super) struct Trouble {
+pub(super) struct ObstacleLog {
     since: Option<Moment>,
     logged_at: Option<Moment>,
 }
 
-impl Trouble {
+impl ObstacleLog {
     /// Returns whether the present obstacle should be logged now.
     fn is_due(&mut self, now: Moment, obstacle: Option<&Obstacle>) -> bool {
         let passes = match obstacle {
@@ -86,9 +86,9 @@ mod tests {
             remaining: Duration::ZERO,
             reserved: false,
         }));
-        let mut trouble = Trouble::default();
+        let mut obstacle_log = ObstacleLog::default();
         let mut logs = |seconds: u64, obstacle: &Option<Obstacle>| {
-            trouble.is_due(Moment::from_nanos((100 + seconds) * 1_000_000_000), obstacle.as_ref())
+            obstacle_log.is_due(Moment::from_nanos((100 + seconds) * 1_000_000_000), obstacle.as_ref())
         };
         assert!(!logs(0, &None) && !logs(0, &held));
         assert!(logs(1, &full) && !logs(2, &full) && !logs(60, &full));

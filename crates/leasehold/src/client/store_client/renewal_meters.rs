@@ -10,7 +10,7 @@ use std::{
 /// Further measurements are dropped while this many wait for a meter.
 const MAX_BACKLOG: usize = 65_536;
 
-pub(super) struct Measured {
+pub(super) struct RenewalSample {
     pub(super) lease: LeaseName,
     pub(super) outcome: &'static str,
     pub(super) took: Duration,
@@ -22,7 +22,7 @@ pub(super) struct Measured {
 pub(super) struct RenewalMeters {
     meters: Meters,
     /// Set while a thread passes them on.
-    backlog: Arc<Mutex<Option<Vec<Measured>>>>,
+    backlog: Arc<Mutex<Option<Vec<RenewalSample>>>>,
 }
 
 impl RenewalMeters {
@@ -31,7 +31,7 @@ impl RenewalMeters {
         Some(Self { meters: meters?, backlog: Arc::default() })
     }
 
-    pub(super) fn record(&self, measured: Measured) {
+    pub(super) fn record(&self, measured: RenewalSample) {
         match &mut *self.backlog() {
             Some(backlog) if backlog.len() < MAX_BACKLOG => backlog.push(measured),
             Some(_) => {}
@@ -45,19 +45,19 @@ impl RenewalMeters {
 
     fn drain(&self) {
         while let Some(batch) = self.take() {
-            for Measured { lease, outcome, took, gap, ttl } in batch {
+            for RenewalSample { lease, outcome, took, gap, ttl } in batch {
                 self.meters.record(&Measurement::Renewal { lease: &lease, outcome, took, gap, ttl });
             }
         }
     }
 
-    fn take(&self) -> Option<Vec<Measured>> {
+    fn take(&self) -> Option<Vec<RenewalSample>> {
         let mut backlog = self.backlog();
         backlog.take_if(|backlog| backlog.is_empty());
         backlog.as_mut().map(std::mem::take)
     }
 
-    fn backlog(&self) -> MutexGuard<'_, Option<Vec<Measured>>> {
+    fn backlog(&self) -> MutexGuard<'_, Option<Vec<RenewalSample>>> {
         self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
