@@ -39,7 +39,7 @@ async fn a_request_that_arrives_after_a_search_in_vain_is_undone() {
         );
         assert!(matches!(arrived, Acquire::Granted(_)), "{arrived:?}");
         let record = store.inspect(&wanted.name).await.unwrap();
-        assert_eq!(record.claim(), None, "{late} ms late, is_closing {is_closing}");
+        assert_eq!(record.claim(), None, "{late} ms late, closing: {is_closing}");
     }
 }
 
