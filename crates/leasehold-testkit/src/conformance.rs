@@ -56,6 +56,7 @@ mod passing;
 mod predecessor;
 mod promises;
 mod roster;
+mod shortcuts;
 mod subject;
 mod ttl;
 mod watching;

@@ -1,6 +1,7 @@
 //! A lease that is held once, while one future runs.
 
 mod inbox;
+mod nesting;
 mod scoped;
 mod task;
 mod waiting;
@@ -24,6 +25,7 @@ use crate::{
 };
 use inbox::{Inbox, Msg};
 use leasehold_core::{LeaseName, Lost, Standing, campaign::Patience};
+use nesting::Nesting;
 use std::{sync::Arc, time::Duration};
 use task::{Outcome, WorkSite};
 use tokio::{sync::oneshot, task::JoinHandle};
@@ -32,6 +34,9 @@ use tracing::Instrument;
 /// A lease before it is acquired. Created by [`Node::lease`].
 ///
 /// Callers that wait are served by [priority](Self::priority), and then in the order of their arrival, on all replicas together.
+///
+/// A lease is not reentrant: work that asks for its own lease waits for itself, which is logged as a warning at once. Any wait of
+/// 30 s is logged once with the holder: as a warning if that is this replica, otherwise at level info.
 #[derive(Debug)]
 #[must_use = "a lease is acquired only once `hold` is called"]
 pub struct Lease {
@@ -141,9 +146,10 @@ impl Lease {
     {
         let _keeps_node = self.node.clone();
         let (lend, lent) = oneshot::channel();
+        let nesting = self.nesting();
         let holding = self.begin(WorkSite::Caller(lend))?;
         let returned = match lent.await {
-            Ok(lent) => lent.run(work).await,
+            Ok(lent) => lent.run(|term| nesting.enclose(term, work)).await,
             Err(_) => None,
         };
         let ended = holding.ended().await;
@@ -162,10 +168,22 @@ impl Lease {
         F: FnOnce(Term) -> Fut + Send + 'static,
         Fut: Future<Output = R> + Send + 'static,
     {
-        let returned = Returned::new();
+        let (returned, nesting) = (Returned::new(), self.nesting());
+        let work = move |term| nesting.enclose(term, work);
         let holding = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(once(work, &returned)))))?;
         begun(&holding.stop);
         conclude(holding.ended().await?, returned.take())
+    }
+
+    /// The terms around this call. Logs if the call would wait for one of them.
+    fn nesting(&self) -> Nesting {
+        let nesting = Nesting::here(self.node.context());
+        if let Ok(wanted) = &self.wanted
+            && !matches!(self.wait, Wait::Not | Wait::For(Duration::ZERO))
+        {
+            nesting.check(wanted);
+        }
+        nesting
     }
 
     /// Starts the task of the hold. It does not depend on its caller, so that a dropped call is still settled.

@@ -2,6 +2,9 @@
 //!
 //! Each waiter has an entry in the roster, which orders the waiters of all nodes. Only the waiter whose turn it is asks for a lease.
 //! The order grants nothing, so a wrong view of it costs fairness or time, never exclusion.
+//!
+//! Two cases need one round trip less. A lease that may be new is asked for without the roster, on the condition that it is new. And if
+//! the next turn belongs to a caller of this node, its request carries the release of the caller before it.
 
 mod place;
 mod roster;
@@ -10,7 +13,7 @@ mod turns;
 use crate::{
     client::{
         messenger::{Announced, MessengerMsg},
-        store_client::{READ_WITHIN, StoreClientMsg},
+        store_client::{AcquireMode, PendingRelease, READ_WITHIN, ReleaseRequest, StoreClientMsg},
         watcher::WatcherMsg,
     },
     context::Context,
@@ -24,9 +27,13 @@ use leasehold_core::{AttemptId, Candidacy, Fence, Held, LeaseName, LeaseRecord, 
 use roster::{QUEUE_BYTES, WAITER_BYTES, id_under};
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
+use tokio::sync::oneshot;
 use turns::{Action, Key, Turns};
 
 /// At least this many queues are kept while unused, for what they know of their rosters.
@@ -56,18 +63,29 @@ struct QueueMap {
     /// By roster and last place, because callers of one semaphore may have different limits.
     all: HashMap<(LeaseName, Option<LeaseName>), Arc<Mutex<Queue>>>,
     sweep_at: usize,
+    /// Whether the last lease that this node had not seen before was new.
+    expects_new: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]
 struct Queue {
     wanted: Wanted,
     turns: Turns,
-    callers: HashMap<Key, (AttemptId, Callback<usize>)>,
+    callers: HashMap<Key, (AttemptId, Callback<Turn>)>,
+    /// See [`QueueMap::expects_new`]. Set until the first answer, if the lease may be new.
+    expects_new: Option<Arc<AtomicBool>>,
     /// The callers that have no entry in the roster yet, with their ttls.
     unlisted: BTreeMap<Key, Duration>,
     is_watching: bool,
     /// Set while somebody waits.
     alarm: Option<Alarm>,
+}
+
+/// A caller may ask for the place with this index.
+#[derive(Debug)]
+pub(crate) struct Turn {
+    pub(crate) place: usize,
+    pub(crate) mode: AcquireMode,
 }
 
 /// A caller's position in a queue, and then its place. Dropping it lets the next one ask.
@@ -76,6 +94,8 @@ pub(crate) struct Ticket {
     key: Key,
     pub(crate) id: AttemptId,
     won: Option<(usize, Fence)>,
+    /// The caller that took the lease with the release gets its answer when this is dropped.
+    successor: Option<oneshot::Sender<()>>,
 }
 
 /// A fresh attempt of the waiter with this id.
@@ -84,7 +104,7 @@ pub(crate) fn attempt_of(waiter: AttemptId) -> AttemptId {
 }
 
 impl Ticket {
-    /// Joins the queue for at most `wait`. `turn` receives the index of the place to ask for.
+    /// Joins the queue for at most `wait`.
     pub(crate) fn take(
         ctx: &Context,
         queues: &Queues,
@@ -92,7 +112,7 @@ impl Ticket {
         priority: i32,
         ttl: Duration,
         wait: Duration,
-        turn: Callback<usize>,
+        turn: Callback<Turn>,
     ) -> Self {
         let queue = queues.0.lock().unwrap_or_else(PoisonError::into_inner).get(ctx, wanted);
         let handle = Handle { ctx: ctx.clone(), queue };
@@ -103,19 +123,37 @@ impl Ticket {
             queue.unlisted.insert(key, ttl);
             (key, id)
         });
-        Self { handle, key, id, won: None }
+        Self { handle, key, id, won: None, successor: None }
     }
 
-    /// The place was taken. The caller keeps its position, and gets another turn.
-    pub(crate) fn refused(&self, held: Held) {
-        self.handle.change(|queue, now| queue.turns.answered(now, self.key, Some(held)));
+    /// The place was taken, or with `None`, it was not new. The caller keeps its position, and gets another turn.
+    pub(crate) fn refused(&self, held: Option<Held>) {
+        self.handle.change(|queue, now| {
+            queue.record_first_answer(false);
+            queue.turns.answered(now, self.key, held);
+        });
     }
 
     pub(crate) fn won(&mut self, place: usize, fence: Fence, remaining: Duration) {
         self.won = Some((place, fence));
         self.handle.change(|queue, now| {
+            queue.record_first_answer(true);
             queue.turns.won(now, self.key, place, fence, remaining);
             queue.leave(&self.handle.ctx, now, self.key);
+        });
+    }
+
+    /// Sends the release of the place that was won: with the request of this node's next caller, if the turn is its own.
+    pub(crate) fn release(&mut self, request: ReleaseRequest) {
+        let ctx = &self.handle.ctx;
+        let won = self.won.filter(|_| ctx.stop_holds.borrow().is_none());
+        let Some((place, fence)) = won else { return request.send(ctx) };
+        self.handle.change(|queue, now| {
+            let Some(next) = queue.turns.pass_on(now, place, fence) else { return request.send(ctx) };
+            let (successor, reported) = oneshot::channel();
+            self.successor = Some(successor);
+            let mode = AcquireMode::After(Box::new(PendingRelease::new(ctx.clone(), request)), reported);
+            queue.callers[&next].1.call(Turn { place, mode });
         });
     }
 
@@ -152,9 +190,18 @@ impl QueueMap {
         let queue =
             self.all.entry((wanted.roster.clone(), wanted.places.last().cloned())).or_insert_with(|| {
                 let stride = ctx.store.capabilities().wake_up * 2;
+                // The places of a semaphore share their waiters, so a new place may have some.
+                let may_be_new = matches!(&*wanted.places, [only] if ctx.floors.get(only).is_none());
                 Arc::new(Mutex::new(Queue {
                     wanted: wanted.clone(),
-                    turns: Turns::new(ctx.now(), ctx.replica.clone(), wanted.places.len(), stride),
+                    turns: Turns::new(
+                        ctx.now(),
+                        ctx.replica.clone(),
+                        wanted.places.len(),
+                        stride,
+                        may_be_new,
+                    ),
+                    expects_new: may_be_new.then(|| self.expects_new.clone()),
                     callers: HashMap::new(),
                     unlisted: BTreeMap::new(),
                     is_watching: false,
@@ -166,6 +213,12 @@ impl QueueMap {
 }
 
 impl Queue {
+    fn record_first_answer(&mut self, is_new: bool) {
+        if let Some(expects_new) = self.expects_new.take() {
+            expects_new.store(is_new, Ordering::Relaxed);
+        }
+    }
+
     fn leave(&mut self, ctx: &Context, now: Moment, key: Key) {
         self.turns.leave(now, key);
         if let (Some((id, _)), None) = (self.callers.remove(&key), self.unlisted.remove(&key)) {
@@ -200,9 +253,15 @@ impl Handle {
     }
 
     fn advance(&self, queue: &mut Queue, now: Moment) {
-        for action in queue.turns.advance(now) {
+        let expects_new = queue.expects_new.as_ref().is_some_and(|expects| expects.load(Ordering::Relaxed));
+        for action in queue.turns.advance(now, expects_new) {
             match action {
-                Action::Ask(key, place) => queue.callers[&key].1.call(place),
+                Action::Ask(key, place) => {
+                    queue.callers[&key].1.call(Turn { place, mode: AcquireMode::Plain });
+                }
+                Action::AskIfNew(key) => {
+                    queue.callers[&key].1.call(Turn { place: 0, mode: AcquireMode::IfNew });
+                }
                 Action::Enlist => self.enlist(queue),
                 Action::Watch => self.watch(queue),
                 Action::ReadRoster => {

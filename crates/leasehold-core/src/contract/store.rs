@@ -97,6 +97,14 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     /// Acquires a lease. Rules 1, 2, 4, 5, 6.
     fn acquire<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Acquire>;
 
+    /// Like [`acquire`](Self::acquire), for a caller that has not read the roster. It grants only the first term of a lease, for
+    /// which nobody waits yet. `None` if nothing was changed, and the caller must use `acquire`: the lease is free, but was held
+    /// before. That is also the default.
+    #[doc(hidden)]
+    fn acquire_new<'a>(&'a self, _request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// Renews claims: one answer for each, in the same order. Rule 3.
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Renew>>;
 
@@ -112,6 +120,19 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
         _floor: Fence,
     ) -> BoxFuture<'a, Release> {
         self.release(claim, options)
+    }
+
+    /// A [`release`](Self::release) and then an [`acquire`](Self::acquire) of the same lease, as one atomic step, with the answers
+    /// to both. An unknown outcome is settled by those two verbs. `None` if nothing was changed, and the caller must use them,
+    /// which also report the reason. That is the default.
+    #[doc(hidden)]
+    fn release_and_acquire<'a>(
+        &'a self,
+        _claim: &'a Claim,
+        _options: &'a ReleaseOptions,
+        _request: &'a AcquireRequest,
+    ) -> BoxFuture<'a, Option<(Release, Acquire)>> {
+        Box::pin(std::future::ready(None))
     }
 
     /// Ends the claim of another replica. The next term is told the reason, and which replica forced the release. `reason` has at most

@@ -2,9 +2,9 @@
 
 use super::{DriverStore, Shared, known::Seen, outcome::Outcome};
 use crate::{
-    Acquire, AcquireRequest, BoxFuture, Capabilities, Claim, Fence, Finding, Force, LeaseName, LeaseRecord,
-    LeaseStore, Note, Reach, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope, Severity, StoreError,
-    StoreErrorKind, Verb, Watch, bounds,
+    Acquire, AcquireRequest, BoxFuture, Capabilities, Claim, Fence, Finding, Force, Granted, LeaseName,
+    LeaseRecord, LeaseStore, Note, Reach, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope,
+    Severity, StoreError, StoreErrorKind, Verb, Watch, bounds,
     driver::{
         Collection, Condition, Driver, DriverError, Entry, Key, Liveness, Swap, Swapped, Version, Write,
         link::Limits,
@@ -144,7 +144,8 @@ impl<D: Driver> Shared<D> {
         Ok(bounds::ttl_within(ttl, min_ttl..=max_ttl)?)
     }
 
-    async fn acquire(&self, request: &AcquireRequest) -> Result<Acquire, DriverError> {
+    /// Checks a request, and adds what this store knows.
+    fn prepare(&self, request: &AcquireRequest) -> Result<AcquireRequest, DriverError> {
         self.check_ttl(request.ttl)?;
         if let Some(limits) = self.driver.limits() {
             limits.follow(request.ttl);
@@ -153,13 +154,71 @@ impl<D: Driver> Shared<D> {
         // Memory helps to repair a store that was emptied (I2): the server's clock alone cannot distinguish two terms within one
         // millisecond.
         let remembered = self.known.recall(&request.name).lease.fence;
-        let request = AcquireRequest {
+        Ok(AcquireRequest {
             crash_witness,
             floor: request.floor.max(self.past()).max(remembered),
             ..request.clone()
-        };
+        })
+    }
+
+    async fn acquire(&self, request: &AcquireRequest) -> Result<Acquire, DriverError> {
+        let request = self.prepare(request)?;
         let decide = |lease: &Lease, liveness| lease.acquire(liveness, self.driver.time(), &request);
-        let mut answer = self.try_to_change(&request.name, Verb::Acquire, decide).await?;
+        let answer = self.try_to_change(&request.name, Verb::Acquire, decide).await?;
+        self.with_note(answer).await
+    }
+
+    async fn acquire_new(&self, request: &AcquireRequest) -> Result<Option<Acquire>, DriverError> {
+        let request = self.prepare(request)?;
+        let decide = |lease: &Lease, liveness| lease.acquire_new(liveness, self.driver.time(), &request);
+        match self.try_to_change(&request.name, Verb::Acquire, decide).await? {
+            Some(answer) => self.with_note(answer).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// One swap on the last known state. Whatever is unusual is left to the two separate operations.
+    async fn release_and_acquire(
+        &self,
+        claim: &Claim,
+        options: &ReleaseOptions,
+        request: &AcquireRequest,
+    ) -> Option<(Release, Acquire)> {
+        let (name, key, request) = (&claim.name, Key::lease(&claim.name), self.prepare(request).ok()?);
+        let seen = self.known.recall(name);
+        let (released, next, granted) =
+            seen.lease.release_and_acquire(seen.liveness, self.driver.time(), (claim, options), &request)?;
+        let acquired = match self.swap(written(&key, &seen, &next)).await {
+            Ok(Swapped::Done(version)) => {
+                let seen = Seen::new(Arc::new(next.lease), Some(version), Liveness::Live(request.ttl));
+                self.known.remember(name, seen.into_ours());
+                match options.note.clone() {
+                    Some(note) => Ok(Acquire::Granted(Granted { inherited: Some(note), ..granted })),
+                    None => self.with_note(Acquire::Granted(granted)).await,
+                }
+            }
+            // Only the grant needs copies, so the release stays.
+            Ok(Swapped::Unconfirmed(version, kind)) => {
+                self.known.forget(name);
+                let released = Seen::new(Arc::new(released), None, Liveness::Expired);
+                Err(self.take_back(&key, &released, version, next.lease.fence, kind).await)
+            }
+            Ok(Swapped::Conflict(entry)) => {
+                self.known.remember(name, self.read(&key, entry.as_ref()).ok()?);
+                return None;
+            }
+            Err(error) if error.is_unknown() => {
+                self.known.forget(name);
+                let release = self.failed(error.clone(), Verb::Release, name);
+                return Some((release, self.failed(error, Verb::Acquire, name)));
+            }
+            Err(_) => return None,
+        };
+        Some((Release::Released, acquired.unwrap_or_else(|error| self.failed(error, Verb::Acquire, name))))
+    }
+
+    /// Adds the inherited note to a grant.
+    async fn with_note(&self, mut answer: Acquire) -> Result<Acquire, DriverError> {
         if let Acquire::Granted(granted) = &mut answer {
             // The lease is already granted, so the outcome is unknown, and the caller repeats the same attempt.
             granted.inherited =
@@ -304,6 +363,13 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
         })
     }
 
+    fn acquire_new<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
+        Box::pin(async move {
+            let answer = self.shared.acquire_new(request).await;
+            answer.unwrap_or_else(|error| Some(self.shared.failed(error, Verb::Acquire, &request.name)))
+        })
+    }
+
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Renew>> {
         Box::pin(self.shared.renew(renewals))
     }
@@ -327,6 +393,15 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
             decision
         };
         Box::pin(self.shared.change(&claim.name, Verb::Release, decide))
+    }
+
+    fn release_and_acquire<'a>(
+        &'a self,
+        claim: &'a Claim,
+        options: &'a ReleaseOptions,
+        request: &'a AcquireRequest,
+    ) -> BoxFuture<'a, Option<(Release, Acquire)>> {
+        Box::pin(self.shared.release_and_acquire(claim, options, request))
     }
 
     fn force_release<'a>(

@@ -80,6 +80,23 @@ impl Lease {
         self.becomes(next, Some(request.ttl), Attachment::Keep, answer)
     }
 
+    /// Like [`acquire`](Self::acquire), but answers `None` instead of beginning any term after the first.
+    pub(crate) fn acquire_new(
+        &self,
+        liveness: Liveness,
+        now: Option<u64>,
+        request: &AcquireRequest,
+    ) -> Decision<Option<Acquire>> {
+        let is_repeated = self.holder().is_some_and(|holder| holder.attempt == request.attempt);
+        match self.acquire(liveness, now, request) {
+            Decision::Write(..) if self.fence.is_some() && !is_repeated => Decision::Answer(None),
+            Decision::Write(next, answer) => Decision::Write(next, Some(answer)),
+            Decision::Answer(answer) => Decision::Answer(Some(answer)),
+            Decision::Extend(ttl, answer) => Decision::Extend(ttl, Some(answer)),
+            Decision::Refuse(kind) => Decision::Refuse(kind),
+        }
+    }
+
     /// Decides a renewal, by rule 3.
     pub fn renew(&self, liveness: Liveness, claim: &Claim, ttl: Duration) -> Decision<Renew> {
         match liveness {
@@ -118,6 +135,26 @@ impl Lease {
             *window
         });
         self.becomes(next, ttl, attachment, Release::Released)
+    }
+
+    /// Decides a release and the next acquire request as one change. Returns the state between the two, which is not stored, the
+    /// state after both, and the grant. `None` unless both succeed.
+    pub(crate) fn release_and_acquire(
+        &self,
+        liveness: Liveness,
+        now: Option<u64>,
+        (claim, options): (&Claim, &ReleaseOptions),
+        request: &AcquireRequest,
+    ) -> Option<(Self, Next, Granted)> {
+        let Decision::Write(released, _) = self.release(liveness, claim, options) else { return None };
+        let Next { lease: released, ttl: None, attachment } = *released else { return None };
+        match released.acquire(Liveness::Expired, now, request) {
+            // A grant keeps the note of a released lease, so only the release changes the attachment.
+            Decision::Write(next, Acquire::Granted(granted)) if request.name == claim.name => {
+                Some((released, Next { attachment, ..*next }, granted))
+            }
+            _ => None,
+        }
     }
 
     /// Ends the present claim. A lease that is reserved for a successor has no claim, and stays as it is.

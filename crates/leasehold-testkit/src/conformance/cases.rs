@@ -37,6 +37,11 @@ macro_rules! __leasehold_cases {
             predecessor::rule_06_a_note_passed_over_by_an_expiry_is_gone
             predecessor::rule_06_the_trace_of_the_last_step_is_kept
             predecessor::rule_06_force_needs_somebody_and_a_short_reason
+            shortcuts::a_request_for_a_new_lease_begins_no_later_term
+            shortcuts::a_release_with_the_next_request_is_the_same_as_both_apart
+            shortcuts::the_next_request_brings_its_own_ttl
+            shortcuts::the_next_request_brings_its_own_crash_witness
+            shortcuts::a_late_release_with_the_next_request_leaves_the_holder_alone
             watching::rule_07_the_present_states_come_first
             watching::rule_07_every_change_is_told_vacancy_too
             watching::rule_07_a_watch_sees_its_names_only

@@ -87,6 +87,13 @@ impl Faults {
         self.plan().met
     }
 
+    /// Whether a request of `verb` would meet no planned fault, or the same as one of `other`.
+    pub(super) fn is_covered_by(&self, verb: Verb, other: Verb) -> bool {
+        let plan = self.plan();
+        plan.scripts.get(&verb).is_none_or(VecDeque::is_empty)
+            && plan.always.get(&verb).is_none_or(|fault| plan.always.get(&other) == Some(fault))
+    }
+
     /// Counts a request, and decides what happens to it.
     pub(super) fn draw(&self, verb: Verb) -> Fault {
         let mut plan = self.plan();

@@ -1,6 +1,7 @@
 //! A store behind faults.
 
 use super::{Fault, Faults};
+use futures_util::FutureExt;
 use leasehold_core::{
     Acquire, AcquireRequest, Admit, BoxFuture, Candidacy, Capabilities, Claim, Fence, FenceChecks, Finding,
     Force, GateGuard, Inbox, LeaseName, LeaseRecord, LeaseStore, Message, Messages, NameSet, Release,
@@ -108,6 +109,17 @@ impl FaultyStore {
         (answer, fault)
     }
 
+    async fn ask(&self, request: &AcquireRequest, if_new: bool) -> Option<Acquire> {
+        let failed = |error, perhaps| Some(acquire_failed(error, perhaps));
+        let (store, same) = (self.store.clone(), request.clone());
+        let later = async move { drop(acquire_as(&store, &same, if_new).await) };
+        let acquire = || acquire_as(&self.store, request, if_new);
+        let (mut answer, fault) =
+            self.around_or_later(Verb::Acquire, Some(&request.name), acquire, later, failed).await;
+        answer.iter_mut().for_each(|answer| skew_answer(answer, &fault));
+        answer
+    }
+
     async fn plainly<'f, T>(
         &'f self,
         verb: Verb,
@@ -142,6 +154,26 @@ fn skew(remaining: &mut Duration, fault: &Fault) {
     }
 }
 
+fn acquire_as<'a>(
+    store: &'a SharedStore,
+    request: &'a AcquireRequest,
+    if_new: bool,
+) -> BoxFuture<'a, Option<Acquire>> {
+    if if_new { store.acquire_new(request) } else { Box::pin(store.acquire(request).map(Some)) }
+}
+
+fn skew_answer(answer: &mut Acquire, fault: &Fault) {
+    match answer {
+        Acquire::Granted(granted) => skew(&mut granted.remaining, fault),
+        Acquire::Held(held) => skew(&mut held.remaining, fault),
+        Acquire::Refused(_) | Acquire::Unknown(_) => {}
+    }
+}
+
+fn acquire_failed(error: StoreError, perhaps: bool) -> Acquire {
+    if perhaps { Acquire::Unknown(error) } else { Acquire::Refused(error) }
+}
+
 impl LeaseStore for FaultyStore {
     fn address(&self) -> &str {
         self.store.address()
@@ -152,22 +184,11 @@ impl LeaseStore for FaultyStore {
     }
 
     fn acquire<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Acquire> {
-        Box::pin(async move {
-            let failed = |error, perhaps| {
-                if perhaps { Acquire::Unknown(error) } else { Acquire::Refused(error) }
-            };
-            let acquire = || self.store.acquire(request);
-            let (store, same) = (self.store.clone(), request.clone());
-            let later = async move { drop(store.acquire(&same).await) };
-            let (mut answer, fault) =
-                self.around_or_later(Verb::Acquire, Some(&request.name), acquire, later, failed).await;
-            match &mut answer {
-                Acquire::Granted(granted) => skew(&mut granted.remaining, &fault),
-                Acquire::Held(held) => skew(&mut held.remaining, &fault),
-                Acquire::Refused(_) | Acquire::Unknown(_) => {}
-            }
-            answer
-        })
+        Box::pin(async move { self.ask(request, false).await.expect("only a new lease is deferred") })
+    }
+
+    fn acquire_new<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
+        Box::pin(self.ask(request, true))
     }
 
     fn renew<'a>(&'a self, renewals: &'a [Renewal]) -> BoxFuture<'a, Vec<Renew>> {
@@ -201,6 +222,30 @@ impl LeaseStore for FaultyStore {
             let (store, same, left) = (self.store.clone(), claim.clone(), options.clone());
             let later = async move { drop(store.release(&same, &left).await) };
             self.around_or_later(Verb::Release, Some(&claim.name), request, later, failed).await.0
+        })
+    }
+
+    /// Counts as a release, and meets its faults. While other faults await acquire requests, the two are sent apart.
+    fn release_and_acquire<'a>(
+        &'a self,
+        claim: &'a Claim,
+        options: &'a ReleaseOptions,
+        next: &'a AcquireRequest,
+    ) -> BoxFuture<'a, Option<(Release, Acquire)>> {
+        Box::pin(async move {
+            if !self.faults.is_covered_by(Verb::Acquire, Verb::Release) {
+                return None;
+            }
+            let failed = |error: StoreError, perhaps: bool| {
+                perhaps.then(|| (Release::Unknown(error.clone()), Acquire::Unknown(error)))
+            };
+            let request = || self.store.release_and_acquire(claim, options, next);
+            let (store, same) = (self.store.clone(), (claim.clone(), options.clone(), next.clone()));
+            let later = async move { drop(store.release_and_acquire(&same.0, &same.1, &same.2).await) };
+            let (mut answers, fault) =
+                self.around_or_later(Verb::Release, Some(&claim.name), request, later, failed).await;
+            answers.iter_mut().for_each(|(_, answer)| skew_answer(answer, &fault));
+            answers
         })
     }
 

@@ -135,11 +135,32 @@ impl StoreHandle {
     /// `within` is the time for which a grant could be trusted, at most.
     pub(crate) async fn acquire(&self, request: &AcquireRequest, within: Duration) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
-        match self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request)).await {
-            Ok(answer) => answer,
-            Err(error) if error.is_unknown() => Acquire::Unknown(error),
-            Err(error) => Acquire::Refused(error),
-        }
+        let answer = self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request));
+        answer.await.unwrap_or_else(acquire_failed)
+    }
+
+    /// Like [`acquire`](Self::acquire), but `None` for a free lease that was held before.
+    pub(crate) async fn acquire_new(&self, request: &AcquireRequest, within: Duration) -> Option<Acquire> {
+        let within = within.min(self.limit(Verb::Acquire));
+        let answer =
+            self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire_new(request));
+        answer.await.unwrap_or_else(|error| Some(acquire_failed(error)))
+    }
+
+    /// Has the precedence and the limit of a release. `None` if nothing was changed.
+    pub(crate) async fn release_and_acquire(
+        &self,
+        claim: &Claim,
+        options: &ReleaseOptions,
+        request: &AcquireRequest,
+        left: Duration,
+    ) -> Option<(Release, Acquire)> {
+        let (within, both) =
+            (left.min(self.limit(Verb::Release)), || self.store.release_and_acquire(claim, options, request));
+        self.call(Verb::Release, Some(&claim.name), within, both).await.unwrap_or_else(|error| {
+            let acquire = StoreError::new(error.kind().clone(), Verb::Acquire, self.address());
+            Some((Release::Unknown(error), Acquire::Unknown(acquire.on(&claim.name).with_unknown(true))))
+        })
     }
 
     /// One answer for each renewal. Only the end of trust limits them, because a late success still counts.
@@ -238,6 +259,10 @@ impl StoreHandle {
             stream::unfold(watching, |mut watching| async { Some((watching.next().await, watching)) });
         Subscription(events.boxed())
     }
+}
+
+fn acquire_failed(error: StoreError) -> Acquire {
+    if error.is_unknown() { Acquire::Unknown(error) } else { Acquire::Refused(error) }
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -4,12 +4,16 @@
 //! store, and the store client finds that out. Every call runs in its own task, has the caller's timeout, and returns
 //! exactly one answer.
 
+mod acquire;
 mod in_flight;
 mod overdue;
+mod release;
 mod renewal_meters;
 mod renewals;
 mod settle;
 
+pub(crate) use acquire::{AcquireMode, Acquired};
+pub(crate) use release::{PendingRelease, ReleaseRequest};
 pub(crate) use renewals::{Keep, LastSeen, News};
 
 use crate::{
@@ -20,8 +24,8 @@ use crate::{
 };
 use in_flight::InFlight;
 use leasehold_core::{
-    Acquire, AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, Moment, Release,
-    ReleaseOptions, Renew, StoreError, TraceContext, tenure::Action,
+    AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, Moment, Renew, StoreError,
+    tenure::Action,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use renewals::Renewals;
@@ -30,52 +34,68 @@ use std::{sync::Arc, time::Duration};
 /// The least timeout of a waiter for reading a lease.
 pub(crate) const READ_WITHIN: Duration = Duration::from_secs(5);
 
-/// The answer to an acquire request, and when the request was sent, because trust is counted from then.
-#[derive(Debug)]
-pub(crate) struct Acquired {
-    pub(crate) sent: Moment,
-    pub(crate) answer: Acquire,
-    /// The trace context of the acquire. Everything later in the term belongs or links to it.
-    pub(crate) trace: TraceContext,
-}
-
 #[derive(Debug)]
 pub(crate) enum StoreClientMsg {
-    /// Acquire a lease.
-    Acquire { request: AcquireRequest, within: Duration, done: Reply<Acquired> },
+    /// Acquire a lease. The answer is `None` only for [`AcquireMode::IfNew`].
+    Acquire {
+        request: AcquireRequest,
+        mode: AcquireMode,
+        within: Duration,
+        done: Reply<Option<Acquired>>,
+    },
     /// The task of an acquire has ended.
-    AcquireDone { attempt: AttemptId, acquired: Acquired },
+    AcquireDone {
+        attempt: AttemptId,
+        acquired: Option<Acquired>,
+    },
     /// The result of this attempt is not needed: if it was granted, or is granted later, release it in the background (I7). After an
     /// unknown outcome, the claim is looked for during 2 s, because the request may arrive late.
-    Undo { name: LeaseName, attempt: AttemptId, ttl: Duration },
+    Undo {
+        name: LeaseName,
+        attempt: AttemptId,
+        ttl: Duration,
+    },
     /// Renew a claim until its tenure is over, or until `Forget`. `begun` are the first actions of the tenure.
-    Keep { keep: Box<Keep>, begun: Vec<Action> },
+    Keep {
+        keep: Box<Keep>,
+        begun: Vec<Action>,
+    },
     /// The renewer of a claim has ended.
-    Forget { attempt: AttemptId },
+    Forget {
+        attempt: AttemptId,
+    },
     /// A claim is in doubt: ask the store now.
-    Recheck { attempt: AttemptId },
+    Recheck {
+        attempt: AttemptId,
+    },
     /// Renewals may be due.
     RenewalsDue,
     /// Send the due renewals.
     SendRenewals,
     /// The store's answers to renewals, with the times at which they were sent.
     Renewed(Vec<(AttemptId, Moment, Renew)>),
-    /// Release a claim. The caller has joined its worker (I6). The answer comes within `within`. If the store has not
-    /// confirmed the release by then, it is repeated in the background while the claim may be live, at most `lives` from
-    /// now.
-    Release { claim: Claim, options: ReleaseOptions, within: Duration, lives: Duration, done: Reply<Release> },
+    Release(ReleaseRequest),
     /// A resource has refused the fence of this claim, which may be over. Its release raises the store's counter, or else this does.
     Outranked(Claim),
     /// Read a record. `within` is the least timeout; a slow server gets longer.
-    Inspect { name: LeaseName, within: Duration, done: Reply<Result<LeaseRecord, StoreError>> },
+    Inspect {
+        name: LeaseName,
+        within: Duration,
+        done: Reply<Result<LeaseRecord, StoreError>>,
+    },
     /// The answer to `Inspect`.
-    Inspected { name: LeaseName, answer: Result<LeaseRecord, StoreError> },
+    Inspected {
+        name: LeaseName,
+        answer: Result<LeaseRecord, StoreError>,
+    },
     /// A task has ended.
     TaskEnded,
     /// Accept no more requests, and reply when the last one has ended. Undone attempts are checked a last time, at least 250
     /// ms after they were given up. Overdue releases are repeated at once, and then for as long as that can help. The reply
     /// says whether the store has confirmed every release.
-    Close { done: Reply<bool> },
+    Close {
+        done: Reply<bool>,
+    },
 }
 
 #[cfg(feature = "cluster")]
@@ -115,7 +135,9 @@ impl Actor for StoreClient {
         in_flight: &mut InFlight,
     ) -> Result<(), ActorProcessingErr> {
         match msg {
-            StoreClientMsg::Acquire { request, within, done } => in_flight.acquire(request, within, done),
+            StoreClientMsg::Acquire { request, mode, within, done } => {
+                in_flight.acquire(request, mode, within, done);
+            }
             StoreClientMsg::AcquireDone { attempt, acquired } => in_flight.acquire_done(attempt, acquired),
             StoreClientMsg::Undo { name, attempt, ttl } => in_flight.undo(name, attempt, ttl),
             StoreClientMsg::Keep { keep, begun } => in_flight.renew(|renewals| renewals.keep(keep, begun)),
@@ -124,9 +146,7 @@ impl Actor for StoreClient {
             StoreClientMsg::RenewalsDue => in_flight.renew(Renewals::wake),
             StoreClientMsg::Renewed(answers) => in_flight.renew(|renewals| renewals.answered(answers)),
             StoreClientMsg::SendRenewals => in_flight.send_renewals(),
-            StoreClientMsg::Release { claim, options, within, lives, done } => {
-                in_flight.release(claim, options, within, lives, done);
-            }
+            StoreClientMsg::Release(request) => in_flight.release(request),
             StoreClientMsg::Outranked(claim) => in_flight.outranked(claim),
             StoreClientMsg::Inspect { name, within, done } => in_flight.inspect(name, within, done),
             StoreClientMsg::Inspected { name, answer } => in_flight.inspected(&name, &answer),

@@ -8,7 +8,7 @@ use super::{Health, Pacer};
 use crate::{
     client::{
         messenger::{Announced, MessengerMsg, Rank},
-        store_client::{Acquired, READ_WITHIN, StoreClientMsg},
+        store_client::{AcquireMode, Acquired, READ_WITHIN, StoreClientMsg},
         watcher::WatcherMsg,
     },
     context::Context,
@@ -29,6 +29,8 @@ use std::{sync::Arc, time::Duration};
 pub(crate) enum CampaignMsg {
     Wake,
     Answered(Acquired),
+    /// The answer to [`AcquireMode::IfNew`] for a free lease that is not new. The caller ends the campaign with [`Candidate::defer`].
+    Deferred,
     Observed(LeaseRecord),
     Inspected(Result<LeaseRecord, StoreError>),
     Ranked(Rank),
@@ -81,6 +83,10 @@ pub(crate) struct Candidate {
     attempt: Option<AttemptId>,
     /// Whether the last request is the first of its attempt.
     is_fresh: bool,
+    /// How the next request is sent.
+    mode: AcquireMode,
+    /// The term whose release was sent with the first request.
+    follows: Option<Fence>,
     /// The trace context of the last answered request.
     acquired_in: TraceContext,
     enlisted: bool,
@@ -101,8 +107,9 @@ impl Candidate {
         alarm: Alarm,
         options: CampaignOptions,
         waiter: Option<AttemptId>,
+        mode: AcquireMode,
     ) -> Self {
-        Self::begin_checked(ctx, me, alarm, options, waiter, None)
+        Self::start(ctx, me, alarm, options, waiter, None, mode)
     }
 
     /// While `health` says that this replica is unfit, it gets only a lease that no other candidate takes.
@@ -113,6 +120,18 @@ impl Candidate {
         options: CampaignOptions,
         waiter: Option<AttemptId>,
         health: Option<Health>,
+    ) -> Self {
+        Self::start(ctx, me, alarm, options, waiter, health, AcquireMode::Plain)
+    }
+
+    fn start(
+        ctx: Context,
+        me: Callback<CampaignMsg>,
+        alarm: Alarm,
+        options: CampaignOptions,
+        waiter: Option<AttemptId>,
+        health: Option<Health>,
+        mode: AcquireMode,
     ) -> Self {
         let id = waiter.unwrap_or_else(AttemptId::random);
         let (campaign, todo) = Campaign::begin(Config {
@@ -132,6 +151,8 @@ impl Candidate {
             campaign,
             attempt: None,
             is_fresh: false,
+            follows: if let AcquireMode::After(release, _) = &mode { release.fence() } else { None },
+            mode,
             acquired_in: TraceContext::NONE,
             enlisted: false,
             is_queued: waiter.is_some(),
@@ -153,11 +174,28 @@ impl Candidate {
         self.campaign.timed_out()
     }
 
+    /// Ends a campaign whose request has left nothing in the store.
+    pub(crate) fn defer(mut self) {
+        self.attempt = None;
+    }
+
+    /// While the term that this campaign follows is held, the request that ends it may still arrive, and grant the attempt (I7).
+    fn unless_in_doubt(&self, answer: Acquire) -> Acquire {
+        match (&answer, self.obstacle()) {
+            (Acquire::Held(held), Some(Obstacle::Store(error)))
+                if Some(held.fence) == self.follows && error.is_unknown() =>
+            {
+                Acquire::Unknown(error.clone())
+            }
+            _ => answer,
+        }
+    }
+
     pub(crate) fn on(&mut self, msg: CampaignMsg) -> Option<Verdict> {
         let mut todo = Vec::new();
         let is_invited = matches!(msg, CampaignMsg::Invited(_));
         let event = match msg {
-            CampaignMsg::Wake => Event::Wake,
+            CampaignMsg::Wake | CampaignMsg::Deferred => Event::Wake,
             CampaignMsg::Waited => {
                 self.send_held_back();
                 Event::Wake
@@ -167,7 +205,7 @@ impl Candidate {
                     pacer.answered(self.id, matches!(answer, Acquire::Refused(_) | Acquire::Unknown(_)));
                 }
                 self.acquired_in = trace;
-                Event::Answered { sent, answer }
+                Event::Answered { sent, answer: self.unless_in_doubt(answer) }
             }
             CampaignMsg::Observed(record) | CampaignMsg::Inspected(Ok(record)) => {
                 self.ctx.origins.remember_ended(&record.name, &record.predecessor);
@@ -256,8 +294,14 @@ impl Candidate {
             trace: self.options.trace.clone(),
         };
         let within = self.options.timing.trust();
-        let done = self.me.reply(CampaignMsg::Answered);
-        let request = StoreClientMsg::Acquire { request, within, done };
+        let done =
+            self.me.reply(|answer: Option<_>| answer.map_or(CampaignMsg::Deferred, CampaignMsg::Answered));
+        // A repetition must not pass waiters either, but a release is sent only once.
+        let mode = match self.mode {
+            AcquireMode::IfNew => AcquireMode::IfNew,
+            _ => std::mem::take(&mut self.mode),
+        };
+        let request = StoreClientMsg::Acquire { request, mode, within, done };
         if !fresh || self.health.as_ref().is_none_or(Health::is_fit) {
             return self.send(request);
         }

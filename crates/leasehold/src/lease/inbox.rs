@@ -7,6 +7,7 @@ use crate::{
         holder::{HolderMsg, TermNews},
         renewer::{Order, RenewerMsg},
     },
+    queue::Turn,
     support::reply::Callback,
 };
 use futures_util::future::OptionFuture;
@@ -20,8 +21,7 @@ use tokio::{
 
 #[derive(Debug)]
 pub(super) enum Msg {
-    /// It is this caller's turn to ask for this place.
-    Turn(usize),
+    Turn(Turn),
     Campaign(Box<CampaignMsg>),
     Holder(HolderMsg),
     Term(TermNews),

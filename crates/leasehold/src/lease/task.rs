@@ -47,33 +47,37 @@ pub(super) async fn run(
     let left = |lease: &LeaseName| ctx.meters.record(&Measurement::Left { lease, replica: &ctx.replica });
     ctx.events.emit_routine(&wanted.name, None, Happening::Campaigning, options.is_quiet);
     // Boxed, so that a waiter does not carry the memory of a holder, and the reverse.
-    let outcome = match Box::pin(waiting::acquire(&mut inbox, ticket, &wanted, options)).await {
-        Some(Ok((win, _ticket))) => {
+    let (outcome, ticket) = match Box::pin(waiting::acquire(&mut inbox, ticket, &wanted, options)).await {
+        Some(Ok((win, ticket))) => {
             let name = win.scope.grant.name().clone();
-            let report = Box::pin(hold(&mut inbox, win, settings, standings, site)).await;
+            let held = Box::pin(hold(&mut inbox, win, ticket, settings, standings, site)).await;
             if name != wanted.name {
                 left(&name);
             }
-            report.map(|report| Ok((name, report)))
+            held.map(|(report, ticket)| (Ok((name, report)), ticket)).unzip()
         }
-        Some(Err(defeat)) => Some(Err(defeat)),
-        None => None,
+        Some(Err(defeat)) => (Some(Err(defeat)), None),
+        None => (None, None),
     };
     left(&wanted.name);
+    // Last, because the next caller may hold the lease already, and begins now.
+    drop(ticket);
     outcome
 }
 
 async fn hold(
     inbox: &mut Inbox,
     win: Win,
+    ticket: Option<Ticket>,
     settings: Settings,
     standings: StandingFeed,
     site: WorkSite,
-) -> Option<Box<TermReport>> {
+) -> Option<(Box<TermReport>, Option<Box<Ticket>>)> {
     let (ctx, Win { sent, remaining, scope }) = (inbox.ctx.clone(), win);
     let owner = inbox.address(Msg::Term);
     let args = HolderArgs { ctx: ctx.clone(), settings, scope, standings, sent, remaining, owner };
     let mut term = HeldTerm::new(inbox.address(Msg::Holder), Alarm::default(), args);
+    term.ticket = ticket.map(Box::new);
     // Dropping it ends scoped work, as the end of the actor ends a worker.
     let mut renewer: Option<(KillOnDrop, RenewerState)> = None;
     let mut renews = true;
@@ -108,7 +112,7 @@ async fn hold(
         let mut for_renewer = None;
         match inbox.next([watch_at, term.alarm.at(), guard_at].into_iter().flatten().min()).await? {
             Msg::Holder(msg) => term.on(msg),
-            Msg::Term(TermNews::Ended(report)) => return Some(report),
+            Msg::Term(TermNews::Ended(report)) => return Some((report, term.ticket.take())),
             Msg::Renewer(msg) => for_renewer = Some(msg),
             Msg::Order(Order::Recheck) => for_renewer = Some(RenewerMsg::Recheck),
             Msg::Order(Order::Stop | Order::Kill) => renews = false,

@@ -60,6 +60,11 @@ impl Place {
         self.asker.is_some() || self.ours.is_some_and(|ours| self.progress == (Some(ours), 0))
     }
 
+    /// Whether the latest known term is this one of our own, and no waiter asks for the next one yet.
+    pub(super) fn can_pass_on(&self, fence: Fence) -> bool {
+        self.asker.is_none() && self.ours == Some(fence) && self.progress == (Some(fence), 0)
+    }
+
     pub(super) const fn ask(&mut self, waiter: AttemptId) {
         self.asker = Some((waiter, self.progress));
     }

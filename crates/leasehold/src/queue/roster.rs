@@ -113,6 +113,12 @@ impl Roster {
         ahead
     }
 
+    /// Whether no other node is before this node's next waiter. Ignored ones count, because they can only take a lease that is free.
+    pub(super) fn is_first(&self, priority: i32, asking: usize) -> bool {
+        let entries = self.entries.iter().take_while(|entry| entry.candidacy.priority >= priority);
+        entries.take(asking + 1).all(|entry| self.is_ours(entry.candidacy.id))
+    }
+
     /// An attempt was granted. Its waiter is ignored until `until`, and so are those that have now been passed `passes` times.
     pub(super) fn served(&mut self, attempt: AttemptId, passes: usize, until: Moment) {
         if !self.is_ours(attempt) {

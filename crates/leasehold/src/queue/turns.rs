@@ -12,6 +12,8 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 /// How long a reading of the roster is relied on. So a caller in a loop pays for one reading in this time, and can only pass
 /// waiters that have come since.
 const FRESH: Duration = Duration::from_millis(50);
+/// An older reading is renewed beside a turn, so that the next turn need not wait for it.
+const AGING: Duration = Duration::from_millis(25);
 /// The least time that a node has to take its turn before it is passed.
 const TURN: Duration = Duration::from_millis(100);
 /// For how many turns a node that missed one is passed without a wait.
@@ -28,6 +30,8 @@ pub(super) type Key = (Reverse<i32>, u64);
 pub(super) enum Action {
     /// This waiter may ask for this place.
     Ask(Key, usize),
+    /// This waiter may ask for the only place, on the condition that it was never held.
+    AskIfNew(Key),
     /// Somebody has to wait: enter all waiters in the roster.
     Enlist,
     /// Another node has a lease or comes first, so only the store can tell when that ends.
@@ -58,14 +62,16 @@ pub(super) struct Turns {
     read: Option<(Moment, u64)>,
     /// The same for the request in flight.
     reading: Option<(Moment, u64)>,
-    /// Whether the roster is known to have changed.
+    /// Whether the roster is known to have changed, or will be needed soon.
     is_outdated: bool,
+    /// Whether there is one place, which this node has neither seen nor asked for.
+    may_be_new: bool,
     /// What a waiter is told if its time runs out.
     pub(super) obstacle: Option<Obstacle>,
 }
 
 impl Turns {
-    pub(super) fn new(now: Moment, me: ReplicaId, places: usize, stride: Duration) -> Self {
+    pub(super) fn new(now: Moment, me: ReplicaId, places: usize, stride: Duration, may_be_new: bool) -> Self {
         Self {
             me,
             stride,
@@ -76,6 +82,7 @@ impl Turns {
             read: None,
             reading: None,
             is_outdated: false,
+            may_be_new,
             obstacle: None,
         }
     }
@@ -187,16 +194,54 @@ impl Turns {
         self.waiters.iter().find(|(_, waiter)| !waiter.is_asking).map(|(key, waiter)| (*key, *waiter))
     }
 
-    /// What to do after any change.
-    pub(super) fn advance(&mut self, now: Moment) -> Vec<Action> {
+    /// What to do after any change. `expects_new` says that a lease which may be new probably is.
+    pub(super) fn advance(&mut self, now: Moment, expects_new: bool) -> Vec<Action> {
         let mut todo = Vec::new();
         while let Some((key, waiter)) = self.next() {
+            if std::mem::take(&mut self.may_be_new) {
+                self.ask(key, waiter, 0);
+                todo.push(Action::AskIfNew(key));
+                // The roster is needed only if the lease exists.
+                if !expects_new {
+                    self.read_roster(now, &mut todo);
+                }
+                continue;
+            }
             let Some(place) = self.turn(now, key, waiter, &mut todo) else { break };
-            self.places[place].ask(waiter.id);
-            self.waiters.insert(key, Waiter { is_asking: true, ..waiter });
+            self.ask(key, waiter, place);
             todo.push(Action::Ask(key, place));
         }
         todo
+    }
+
+    /// This node is about to release its term. Returns the waiter that may ask for the place in the same step.
+    pub(super) fn pass_on(&mut self, now: Moment, place: usize, fence: Fence) -> Option<Key> {
+        let (key, waiter) = self.next()?;
+        let age = self.age_of_roster(now, key);
+        let is_first = self.roster.is_first(key.0.0, self.listed_before(key));
+        // The roster is then read beside the release.
+        self.is_outdated |= is_first && age >= AGING && self.reading.is_none();
+        (is_first && age < FRESH && self.places[place].can_pass_on(fence)).then(|| {
+            self.ask(key, waiter, place);
+            key
+        })
+    }
+
+    fn ask(&mut self, key: Key, waiter: Waiter, place: usize) {
+        self.places[place].ask(waiter.id);
+        self.waiters.insert(key, Waiter { is_asking: true, ..waiter });
+    }
+
+    /// How many of this node's waiters before this one are in the roster.
+    fn listed_before(&self, key: Key) -> usize {
+        self.waiters.range(..key).filter(|(_, waiter)| self.roster.lists(waiter.id)).count()
+    }
+
+    /// The age of the last reading, or `Duration::MAX` if there is none that this waiter can rely on.
+    fn age_of_roster(&self, now: Moment, key: Key) -> Duration {
+        // A reading from before the waiter's arrival may lack others that came before it.
+        let read = self.read.filter(|(_, arrivals)| key.1 <= *arrivals || !self.roster.is_contended);
+        read.map_or(Duration::MAX, |(at, _)| now.since(at))
     }
 
     /// The place that this node's next waiter may ask for now. The k-th waiter of all nodes has the k-th free place.
@@ -204,10 +249,8 @@ impl Turns {
         let places = self.places.iter().enumerate();
         let mut free: Vec<(Moment, usize)> =
             places.filter_map(|(at, place)| Some((place.free_since()?, at))).collect();
-        let asking = self.waiters.range(..key).filter(|(_, waiter)| self.roster.lists(waiter.id)).count();
-        let ahead = self.roster.ahead(key.0.0, asking, free.len());
-        // A reading from before the waiter's arrival may lack others that came before it.
-        let is_known = self.read.is_some_and(|(_, arrivals)| key.1 <= arrivals || !self.roster.is_contended);
+        let ahead = self.roster.ahead(key.0.0, self.listed_before(key), free.len());
+        let age = self.age_of_roster(now, key);
         let mut place = free.get(ahead.waiters).map(|(_, place)| *place);
         free.sort_unstable();
         if let (None, Some(&(since, longest_free))) = (place, free.first()) {
@@ -219,7 +262,10 @@ impl Turns {
             }
         }
         if place.is_some() {
-            if is_known && self.read.is_some_and(|(at, _)| now.since(at) < FRESH) {
+            if age < FRESH {
+                if age >= AGING && !self.roster.is_contended {
+                    self.read_roster(now, todo);
+                }
                 return place;
             }
             let within = ROSTER_WITHIN.max(self.stride).min(waiter.patience);
@@ -230,7 +276,7 @@ impl Turns {
         if !self.places.iter().all(Place::is_local) {
             todo.push(Action::Watch);
         }
-        if self.is_outdated || (self.read.is_some() && !is_known) {
+        if self.is_outdated || (self.read.is_some() && age == Duration::MAX) {
             self.read_roster(now, todo);
         }
         for (at, place) in self.places.iter_mut().enumerate() {

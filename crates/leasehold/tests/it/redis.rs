@@ -3,7 +3,9 @@
 use leasehold::{
     Fence, Node,
     shards::{Shards, ShardsError},
-    store::Stale,
+    store::{
+        Acquire, AcquireRequest, AttemptId, EndReason, Note, Release, ReleaseOptions, Stale, TraceContext,
+    },
 };
 use leasehold_testkit::{
     faults::{Direction, Proxy},
@@ -67,4 +69,52 @@ async fn a_wait_shorter_than_a_round_trip_gets_a_free_lease() {
     proxy.latency(Direction::Both, Duration::from_millis(20));
     let held = node.lease("l").ttl(TTL).wait(Duration::from_millis(10)).hold(|_| async {}).await;
     assert!(held.is_ok(), "{held:?}");
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_release_stays_if_the_grant_beside_it_reaches_too_few_replicas() {
+    let server = server().await;
+    let plain = leasehold::connect(&server.url()).await.unwrap();
+    let careful = leasehold::connect(&format!("{}?wait=1&wait_timeout=50ms", server.url())).await.unwrap();
+    let request = || AcquireRequest {
+        name: "l".try_into().unwrap(),
+        replica: "a".try_into().unwrap(),
+        attempt: AttemptId::random(),
+        ttl: TTL,
+        floor: None,
+        crash_witness: false,
+        trace: TraceContext::NONE,
+    };
+    let Acquire::Granted(first) = plain.acquire(&request()).await else { panic!("it is free") };
+    careful.inspect(&first.claim.name).await.unwrap();
+    let note = Some(Note::new(first.claim.fence, *b"state").unwrap());
+    let options = ReleaseOptions { note: note.clone(), ..ReleaseOptions::default() };
+    let answers = careful.release_and_acquire(&first.claim, &options, &request()).await;
+    assert!(matches!(answers, Some((Release::Released, Acquire::Refused(_)))), "{answers:?}");
+    let Acquire::Granted(next) = plain.acquire(&request()).await else { panic!("it was released") };
+    assert_eq!((next.predecessor.end_reason(), next.inherited), (EndReason::Released, note));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
+async fn callers_that_pass_a_lease_on_never_overlap_and_have_rising_tokens() {
+    let server = server().await;
+    let last = std::sync::Arc::new(tokio::sync::Mutex::new(None));
+    let mut calls = Vec::new();
+    for callers in [40, 10] {
+        let node = Node::connect(&server.url()).await.unwrap();
+        for _ in 0..callers {
+            let last = last.clone();
+            calls.push(tokio::spawn(node.lease("l").ttl(TTL).hold(async move |term: leasehold::Term| {
+                let mut last = last.try_lock().expect("one holder at a time");
+                assert_eq!(term.predecessor().fence(), *last);
+                assert!(last.replace(term.fence()) < Some(term.fence()), "I2");
+                tokio::task::yield_now().await;
+            })));
+        }
+    }
+    for call in calls {
+        assert_eq!(within(call).await.unwrap().unwrap().lost, None);
+    }
 }

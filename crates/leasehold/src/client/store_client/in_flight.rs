@@ -1,25 +1,17 @@
 //! The store client's state: the requests in flight.
 
 use super::{
-    Acquired, StoreClientArgs, StoreClientMsg,
-    overdue::{OverdueOutcome, OverdueRelease},
+    AcquireMode, Acquired, ReleaseRequest, StoreClientArgs, StoreClientMsg, acquire, release,
     renewals::{DueRenewal, Renewals},
     settle::{self, Absence, MIN_TIMEOUT},
 };
 use crate::{
     client::{calls::Calls, handle::StoreHandle, watcher::WatcherMsg},
     context::Floors,
-    observe::{
-        event::Events,
-        measurement::{Measurement, Meters},
-        telemetry::{self, Traces},
-    },
+    observe::{event::Events, measurement::Meters, telemetry::Traces},
     support::reply::Reply,
 };
-use leasehold_core::{
-    Acquire, AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, Release, ReleaseOptions, Renew,
-    Renewal, StoreError,
-};
+use leasehold_core::{Acquire, AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, StoreError};
 use ractor::ActorRef;
 use std::{
     collections::HashMap,
@@ -29,22 +21,31 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{sync::watch, time::Instant};
+use tokio::sync::watch;
 use tracing::Instrument;
 
 /// The largest number of renewals in one request.
 const BATCH: usize = 512;
-/// A quicker grant is never renewed before its work begins.
-const SLOW_GRANT: Duration = Duration::from_secs(3);
+
+/// What the tasks of all requests share.
+pub(super) struct Shared {
+    pub(super) store: StoreHandle,
+    /// The same store with a short timeout, for requests that are repeated.
+    pub(super) retried_store: StoreHandle,
+    pub(super) floors: Floors,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) events: Events,
+    pub(super) meters: Meters,
+    pub(super) traces: Traces,
+    /// Set if a release was still unconfirmed after closing had begun.
+    pub(super) unconfirmed: AtomicBool,
+    /// Set when closing begins: searches are cut short, and overdue releases are repeated at once.
+    pub(super) is_closing: watch::Sender<bool>,
+}
 
 pub(crate) struct InFlight {
     me: ActorRef<StoreClientMsg>,
-    store: StoreHandle,
-    floors: Floors,
-    clock: Arc<dyn Clock>,
-    events: Events,
-    meters: Meters,
-    traces: Traces,
+    shared: Arc<Shared>,
     watcher: ActorRef<WatcherMsg>,
     calls: Calls,
     acquiring: HashMap<AttemptId, PendingAcquire>,
@@ -52,104 +53,67 @@ pub(crate) struct InFlight {
     /// The callers that wait for each record.
     inspecting: HashMap<LeaseName, Vec<Reply<Result<LeaseRecord, StoreError>>>>,
     closing: Vec<Reply<bool>>,
-    /// Set if a release was still unconfirmed after closing had begun.
-    unconfirmed: Arc<AtomicBool>,
-    /// Set when closing begins: searches are cut short, and overdue releases are repeated at once.
-    is_closing: watch::Sender<bool>,
 }
 
 /// A request without an answer yet.
 struct PendingAcquire {
-    request: AcquireRequest,
-    done: Option<Reply<Acquired>>,
+    name: LeaseName,
+    ttl: Duration,
+    done: Option<Reply<Option<Acquired>>>,
 }
 
 impl InFlight {
     pub(super) fn new(me: ActorRef<StoreClientMsg>, args: StoreClientArgs) -> Self {
         let renewals = Renewals::new(me.clone(), &args);
-        Self {
-            me,
+        let shared = Shared {
+            retried_store: args.store.with_min_limit(MIN_TIMEOUT),
             store: args.store,
             floors: args.floors,
             clock: args.clock,
             events: args.events,
             meters: args.meters,
             traces: args.traces,
+            unconfirmed: AtomicBool::new(false),
+            is_closing: watch::Sender::new(false),
+        };
+        Self {
+            me,
+            shared: Arc::new(shared),
             watcher: args.watcher,
             calls: Calls::default(),
             acquiring: HashMap::new(),
             renewals,
             inspecting: HashMap::new(),
             closing: Vec::new(),
-            unconfirmed: Arc::default(),
-            is_closing: watch::Sender::new(false),
         }
     }
 
-    pub(super) fn acquire(&mut self, request: AcquireRequest, within: Duration, done: Reply<Acquired>) {
-        let (store, clock, me) = (self.store.clone(), self.clock.clone(), self.me.clone());
-        let meters = self.meters.clone();
-        let span = self.traces.acquire(&request.name, &request.replica, &request.trace);
-        let (traces, at_span) = (self.traces.clone(), span.clone());
-        let mut sent_request = request.clone();
-        let own = traces.of(&span);
-        if own.traceparent().is_some() {
-            // The record stores the acquire's own context, so that a successor can link to it.
-            sent_request.trace = own;
+    pub(super) fn acquire(
+        &mut self,
+        request: AcquireRequest,
+        mode: AcquireMode,
+        within: Duration,
+        done: Reply<Option<Acquired>>,
+    ) {
+        let (shared, me, attempt) = (self.shared.clone(), self.me.clone(), request.attempt);
+        let pending = PendingAcquire { name: request.name.clone(), ttl: request.ttl, done: Some(done) };
+        self.acquiring.insert(attempt, pending);
+        let done = move |acquired| drop(me.cast(StoreClientMsg::AcquireDone { attempt, acquired }));
+        self.task(async move { acquire::run(&shared, request, mode, within, done).await });
+    }
+
+    pub(super) fn acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
+        let Some(PendingAcquire { name, ttl, done }) = self.acquiring.remove(&attempt) else { return };
+        if let Some(done) = done {
+            return done.send(acquired);
         }
-        self.acquiring.insert(request.attempt, PendingAcquire { request, done: Some(done) });
-        self.task(
-            async move {
-                let mut sent = clock.now();
-                let mut answer = store.acquire(&sent_request, within).await;
-                let (outcome, took) = (answer.as_str(), clock.now().since(sent));
-                // A slow server needs several round trips for a grant, and too little trust may be left for the first renewal.
-                if let Acquire::Granted(granted) = &mut answer
-                    && took > SLOW_GRANT.max(sent_request.ttl / 3)
-                    && !store.time_limit().is_zero()
-                {
-                    let (again, ttl) = (clock.now(), sent_request.ttl);
-                    let renewal = [Renewal { claim: granted.claim.clone(), ttl }];
-                    if let [Renew::Renewed { remaining }] = &store.renew(&renewal, ttl / 3).await[..] {
-                        (sent, granted.remaining) = (again, *remaining);
-                    }
-                }
-                meters.record(&Measurement::Acquire { lease: &sent_request.name, outcome, took });
-                at_span.record("outcome", outcome);
-                if let Acquire::Refused(error) | Acquire::Unknown(error) = &answer {
-                    telemetry::failed(&at_span, error.kind().as_str());
-                }
-                if let Acquire::Granted(granted) = &answer {
-                    at_span.record("fence", granted.claim.fence.get().cast_signed());
-                    at_span.record("predecessor", granted.predecessor.end_reason().as_str());
-                    if let Some(ended) = granted.predecessor.ended() {
-                        traces.link(&at_span, &ended.trace);
-                    }
-                }
-                let _ = me.cast(StoreClientMsg::AcquireDone {
-                    attempt: sent_request.attempt,
-                    acquired: Acquired { sent, answer, trace: sent_request.trace },
-                });
+        // It was undone while in flight. Only these answers may have left something in the store.
+        match acquired.map(|acquired| acquired.answer) {
+            Some(Acquire::Granted(_)) => self.settle(name, attempt, ttl, Absence::Proves),
+            Some(Acquire::Unknown(_)) => {
+                self.settle(name, attempt, ttl, Absence::MustLast(self.shared.is_closing.subscribe()));
             }
-            .instrument(span),
-        );
-    }
-
-    pub(super) fn acquire_done(&mut self, attempt: AttemptId, acquired: Acquired) {
-        let Some(acquiring) = self.acquiring.remove(&attempt) else { return };
-        match acquiring.done {
-            Some(done) => done.send(acquired),
-            // It was undone while in flight. `Held` and `Refused` left nothing in the store; the others may have.
-            None => match acquired.answer {
-                Acquire::Granted(_) => {
-                    self.settle(acquiring.request.name, attempt, acquiring.request.ttl, Absence::Proves);
-                }
-                Acquire::Unknown(_) => {
-                    let absence = Absence::MustLast(self.is_closing.subscribe());
-                    self.settle(acquiring.request.name, attempt, acquiring.request.ttl, absence);
-                }
-                Acquire::Held(_) | Acquire::Refused(_) => {}
-            },
+            Some(Acquire::Held(_) | Acquire::Refused(_)) | None => {}
         }
     }
 
@@ -160,14 +124,14 @@ impl InFlight {
                 drop(acquiring.done.take());
                 Absence::Proves
             }
-            None => Absence::MustLast(self.is_closing.subscribe()),
+            None => Absence::MustLast(self.shared.is_closing.subscribe()),
         };
         // Search now too: the claim may already exist, and the answer may take long.
         self.settle(name, attempt, ttl, absence);
     }
 
     fn settle(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration, absence: Absence) {
-        let store = self.store.with_min_limit(MIN_TIMEOUT);
+        let store = self.shared.retried_store.clone();
         self.task(async move { settle::undo(&store, &name, attempt, ttl, absence).await });
     }
 
@@ -192,8 +156,8 @@ impl InFlight {
     }
 
     fn send_batch(&mut self, batch: Vec<DueRenewal>) {
-        let (store, me) = (self.store.clone(), self.me.clone());
-        let span = self.traces.renew_batch(batch.len());
+        let (store, me) = (self.shared.store.clone(), self.me.clone());
+        let span = self.shared.traces.renew_batch(batch.len());
         self.task(
             async move {
                 // Each tenure limits its own attempt. The request may take until the end of trust of the last claim.
@@ -208,53 +172,14 @@ impl InFlight {
         );
     }
 
-    pub(super) fn release(
-        &mut self,
-        claim: Claim,
-        mut options: ReleaseOptions,
-        within: Duration,
-        lives: Duration,
-        done: Reply<Release>,
-    ) {
-        let until = Instant::now() + lives;
-        let (store, events) = (self.store.with_min_limit(MIN_TIMEOUT), self.events.clone());
-        let floor = self.floors.get(&claim.name).filter(|floor| *floor > claim.fence);
-        let (closing, unconfirmed) = (self.is_closing.subscribe(), self.unconfirmed.clone());
-        let span = self.traces.release(&claim, &options.trace);
-        let own = self.traces.of(&span);
-        if own.traceparent().is_some() {
-            options.trace = own;
-        }
-        self.task(async move {
-            let answer =
-                settle::release(&store, &claim, &options, floor, within).instrument(span.clone()).await;
-            span.record("outcome", answer.as_str());
-            if let Release::Refused(error) | Release::Unknown(error) = &answer {
-                telemetry::failed(&span, error.kind().as_str());
-            }
-            // Dropped now, because a span is exported when it ends, and the rest may take up to a ttl.
-            drop(span);
-            let open = match &answer {
-                Release::Unknown(error) | Release::Refused(error) => Some(error.clone()),
-                Release::Released | Release::NotHolder(_) => None,
-            };
-            done.send(answer);
-            if let Some(error) = open {
-                let overdue = OverdueRelease { claim: claim.clone(), options, floor, error, until };
-                if overdue.settle(&store, &events, closing.clone()).await != OverdueOutcome::Over {
-                    unconfirmed.fetch_or(*closing.borrow(), Ordering::Relaxed);
-                    return;
-                }
-            }
-            if let Some(floor) = floor {
-                settle::raise_counter(&store, &claim, floor).await;
-            }
-        });
+    pub(super) fn release(&mut self, request: ReleaseRequest) {
+        let shared = self.shared.clone();
+        self.task(async move { release::run(&shared, request).await });
     }
 
     pub(super) fn outranked(&mut self, claim: Claim) {
-        let Some(floor) = self.floors.get(&claim.name) else { return };
-        let store = self.store.with_min_limit(MIN_TIMEOUT);
+        let Some(floor) = self.shared.floors.get(&claim.name) else { return };
+        let store = self.shared.retried_store.clone();
         self.task(async move { settle::raise_counter(&store, &claim, floor).await });
     }
 
@@ -271,7 +196,7 @@ impl InFlight {
             // The watch reports later changes.
             return;
         }
-        let (store, me) = (self.store.with_min_limit(within), self.me.clone());
+        let (store, me) = (self.shared.store.with_min_limit(within), self.me.clone());
         self.task(async move {
             let answer = store.inspect(&name).await;
             let _ = me.cast(StoreClientMsg::Inspected { name, answer });
@@ -301,14 +226,14 @@ impl InFlight {
 
     fn reply_if_closed(&mut self) {
         if self.calls.are_over() && self.acquiring.is_empty() && !self.renewals.is_due() {
-            let settled = !self.unconfirmed.load(Ordering::Relaxed);
+            let settled = !self.shared.unconfirmed.load(Ordering::Relaxed);
             self.closing.drain(..).for_each(|done| done.send(settled));
         }
     }
 
     pub(super) fn close(&mut self, done: Reply<bool>) {
         self.closing.push(done);
-        self.is_closing.send_replace(true);
+        self.shared.is_closing.send_replace(true);
         self.reply_if_closed();
     }
 

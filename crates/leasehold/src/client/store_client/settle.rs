@@ -110,16 +110,17 @@ pub(super) async fn raise_counter(store: &StoreHandle, outranked: &Claim, floor:
 }
 
 /// Releases a claim. Repeats it while the outcome is unknown and time is left, because a repeated release does no harm.
+/// `open` is the error of an earlier request that may have released it.
 pub(super) async fn release(
     store: &StoreHandle,
     claim: &Claim,
     options: &ReleaseOptions,
     floor: Option<Fence>,
     within: Duration,
+    mut open: Option<StoreError>,
 ) -> Release {
     let (end, last_repeat) = (Instant::now() + within, Instant::now() + within.min(REPEATED_FOR));
     let mut backoff = backoff(claim.attempt);
-    let mut open: Option<StoreError> = None;
     loop {
         let left = end.saturating_duration_since(Instant::now());
         let error = match store.release(claim, options, floor, left).await {

@@ -2,7 +2,7 @@
 
 use super::{HolderArgs, HolderMsg, Settings, TermNews, TermReport, observers::Observers};
 use crate::{
-    client::{messenger::MessengerMsg, store_client::StoreClientMsg, watcher::WatcherMsg},
+    client::{messenger::MessengerMsg, store_client::ReleaseRequest, watcher::WatcherMsg},
     context::Context,
     extension::Health,
     holding::renewer::{KillOnDrop, Order, Renewer, RenewerArgs, RenewerMsg, RenewerNews, WorkerCell},
@@ -11,14 +11,14 @@ use crate::{
         measurement::Measurement,
         telemetry,
     },
+    queue::Ticket,
     stopped::Stopped,
     support::{alarm::Alarm, reply::Callback},
     term::Scope,
     worker::{Notice, WorkerFactory},
 };
 use leasehold_core::{
-    Claim, LeaseRecord, LostCause, Moment, Note, Release, ReleaseOptions, ReplicaId, Standing, StoreError,
-    StoreErrorKind, TraceContext, Verb,
+    Claim, LeaseRecord, LostCause, Moment, Note, Release, ReleaseOptions, ReplicaId, Standing, TraceContext,
     term_end::{Action, Event, Phase, TermEnd},
 };
 use ractor::{Actor, ActorCell, RpcReplyPort, SpawnErr};
@@ -45,6 +45,8 @@ pub(crate) struct HeldTerm {
     pub(super) skips_search: bool,
     /// Set for a service, whose successor must be reachable.
     pub(super) health: Option<Health>,
+    /// Set for a hold that has waited in a queue, whose next caller may take the lease with the release.
+    pub(crate) ticket: Option<Box<Ticket>>,
     /// Set while the renewer runs.
     renewer: Option<Callback<Order>>,
     worker: HeldWorker,
@@ -104,6 +106,7 @@ impl HeldTerm {
             is_watched: false,
             skips_search: false,
             health: None,
+            ticket: None,
             renewer: None,
             worker: HeldWorker::default(),
             stop_request: None,
@@ -456,18 +459,20 @@ impl HeldTerm {
             // The store has already reported that the claim is over.
             return Some(Event::Released(Release::NotHolder(over.clone())));
         }
-        let message = StoreClientMsg::Release {
+        let request = ReleaseRequest {
             claim: self.claim().clone(),
             options,
             within: self.settings.release_within,
             lives: self.settings.timing.ttl(),
             done: self.me.reply(HolderMsg::Released),
         };
-        let asked = self.ctx.store_client.cast(message).is_ok();
-        (!asked).then(|| {
-            let error = StoreError::new(StoreErrorKind::Closed, Verb::Release, self.ctx.store.address());
-            Event::Released(Release::Refused(error))
-        })
+        // After a loss, the lease is probably not ours to pass on.
+        let is_held = self.cause.as_ref().is_none_or(LostCause::is_voluntary);
+        match &mut self.ticket {
+            Some(ticket) if is_held => ticket.release(request),
+            _ => request.send(&self.ctx),
+        }
+        None
     }
 
     /// Collects what the term leaves. The worker and all tasks of the term have ended.

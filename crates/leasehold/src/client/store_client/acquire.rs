@@ -1,0 +1,127 @@
+//! The task of an acquire request.
+
+use super::{PendingRelease, in_flight::Shared, release::ReleaseTask};
+use crate::observe::{measurement::Measurement, telemetry};
+use futures_util::future::join;
+use leasehold_core::{Acquire, AcquireRequest, Moment, Renew, Renewal, TraceContext};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tracing::{Instrument, Span};
+
+/// A quicker grant is never renewed before its work begins.
+const SLOW_GRANT: Duration = Duration::from_secs(3);
+
+/// How a lease is asked for.
+#[derive(Debug, Default)]
+pub(crate) enum AcquireMode {
+    #[default]
+    Plain,
+    /// By a caller that has not read the roster, and so may only begin the first term of the lease.
+    IfNew,
+    /// In one step with the release of the previous caller. The answer is held back until that caller has closed the channel, so
+    /// that its events come before those of the next term.
+    After(Box<PendingRelease>, oneshot::Receiver<()>),
+}
+
+/// The answer to an acquire request, and when the request was sent, because trust is counted from then.
+#[derive(Debug)]
+pub(crate) struct Acquired {
+    pub(crate) sent: Moment,
+    pub(crate) answer: Acquire,
+    /// The trace context of the acquire. Everything later in the term belongs or links to it.
+    pub(crate) trace: TraceContext,
+}
+
+pub(super) async fn run(
+    shared: &Shared,
+    mut request: AcquireRequest,
+    mode: AcquireMode,
+    within: Duration,
+    done: impl FnOnce(Option<Acquired>),
+) {
+    let span = shared.traces.acquire(&request.name, &request.replica, &request.trace);
+    let own = shared.traces.of(&span);
+    if own.traceparent().is_some() {
+        // The record stores the acquire's own context, so that a successor can link to it.
+        request.trace = own;
+    }
+    let task = AcquireTask { shared, request, within, span };
+    match mode {
+        AcquireMode::Plain => done(task.send(false).await),
+        AcquireMode::IfNew => done(task.send(true).await),
+        AcquireMode::After(release, reported) => Box::pin(task.send_after(*release, reported, done)).await,
+    }
+}
+
+struct AcquireTask<'a> {
+    shared: &'a Shared,
+    request: AcquireRequest,
+    within: Duration,
+    span: Span,
+}
+
+impl AcquireTask<'_> {
+    async fn send(self, if_new: bool) -> Option<Acquired> {
+        let (store, sent) = (&self.shared.store, self.shared.clock.now());
+        let answer = async {
+            match if_new {
+                true => store.acquire_new(&self.request, self.within).await,
+                false => Some(store.acquire(&self.request, self.within).await),
+            }
+        };
+        let Some(answer) = answer.instrument(self.span.clone()).await else {
+            self.span.record("outcome", "deferred");
+            return None;
+        };
+        Some(self.finish(sent, answer).await)
+    }
+
+    async fn send_after(
+        self,
+        release: PendingRelease,
+        reported: oneshot::Receiver<()>,
+        done: impl FnOnce(Option<Acquired>),
+    ) {
+        let mut release = ReleaseTask::new(self.shared, release.into_request());
+        let sent = self.shared.clock.now();
+        let (released, answer) = release.send_with(&self.request).instrument(self.span.clone()).await;
+        let acquire = async {
+            let _ = reported.await;
+            done(match answer {
+                Some(answer) => Some(self.finish(sent, answer).await),
+                None => self.send(false).await,
+            });
+        };
+        join(release.finish(released), acquire).await;
+    }
+
+    async fn finish(self, mut sent: Moment, mut answer: Acquire) -> Acquired {
+        let Self { shared: Shared { store, clock, meters, traces, .. }, request, span, .. } = self;
+        let (outcome, took) = (answer.as_str(), clock.now().since(sent));
+        // A slow server needs several round trips for a grant, and too little trust may be left for the first renewal.
+        if let Acquire::Granted(granted) = &mut answer
+            && took > SLOW_GRANT.max(request.ttl / 3)
+            && !store.time_limit().is_zero()
+        {
+            let (again, ttl) = (clock.now(), request.ttl);
+            let renewal = [Renewal { claim: granted.claim.clone(), ttl }];
+            let renewed = Box::pin(store.renew(&renewal, ttl / 3).instrument(span.clone())).await;
+            if let [Renew::Renewed { remaining }] = &renewed[..] {
+                (sent, granted.remaining) = (again, *remaining);
+            }
+        }
+        span.in_scope(|| meters.record(&Measurement::Acquire { lease: &request.name, outcome, took }));
+        span.record("outcome", outcome);
+        if let Acquire::Refused(error) | Acquire::Unknown(error) = &answer {
+            telemetry::failed(&span, error.kind().as_str());
+        }
+        if let Acquire::Granted(granted) = &answer {
+            span.record("fence", granted.claim.fence.get().cast_signed());
+            span.record("predecessor", granted.predecessor.end_reason().as_str());
+            if let Some(ended) = granted.predecessor.ended() {
+                traces.link(&span, &ended.trace);
+            }
+        }
+        Acquired { sent, answer, trace: request.trace }
+    }
+}

@@ -1,0 +1,150 @@
+//! The task of a release.
+
+use super::{
+    StoreClientMsg,
+    in_flight::Shared,
+    overdue::{OverdueOutcome, OverdueRelease},
+    settle,
+};
+use crate::{context::Context, observe::telemetry, support::reply::Reply};
+use leasehold_core::{
+    Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, StoreError, StoreErrorKind, Verb,
+};
+use std::{sync::atomic::Ordering, time::Duration};
+use tokio::time::Instant;
+use tracing::{Instrument, Span};
+
+/// The release of a claim whose worker has been joined (I6).
+#[derive(Debug)]
+pub(crate) struct ReleaseRequest {
+    pub(crate) claim: Claim,
+    pub(crate) options: ReleaseOptions,
+    /// The answer comes within this time.
+    pub(crate) within: Duration,
+    /// How long the claim may be live. A release that is not confirmed in time is repeated in the background until then.
+    pub(crate) lives: Duration,
+    pub(crate) done: Reply<Release>,
+}
+
+impl ReleaseRequest {
+    pub(crate) fn send(self, ctx: &Context) {
+        if let Err(ractor::MessagingErr::SendErr(StoreClientMsg::Release(request))) =
+            ctx.store_client.cast(StoreClientMsg::Release(self))
+        {
+            let error = StoreError::new(StoreErrorKind::Closed, Verb::Release, ctx.store.address());
+            request.done.send(Release::Refused(error));
+        }
+    }
+}
+
+/// A release that the next caller sends with its own request. If that caller drops it, it is sent alone.
+#[derive(Debug)]
+pub(crate) struct PendingRelease {
+    ctx: Context,
+    request: Option<ReleaseRequest>,
+}
+
+impl PendingRelease {
+    pub(crate) const fn new(ctx: Context, request: ReleaseRequest) -> Self {
+        Self { ctx, request: Some(request) }
+    }
+
+    pub(crate) fn fence(&self) -> Option<Fence> {
+        self.request.as_ref().map(|request| request.claim.fence)
+    }
+
+    pub(super) fn into_request(mut self) -> ReleaseRequest {
+        self.request.take().expect("only this function and the drop take it")
+    }
+}
+
+impl Drop for PendingRelease {
+    fn drop(&mut self) {
+        if let Some(request) = self.request.take() {
+            request.send(&self.ctx);
+        }
+    }
+}
+
+pub(super) async fn run(shared: &Shared, request: ReleaseRequest) {
+    let mut task = ReleaseTask::new(shared, request);
+    let answer = task.send(None).await;
+    task.finish(answer).await;
+}
+
+pub(super) struct ReleaseTask<'a> {
+    shared: &'a Shared,
+    request: ReleaseRequest,
+    begun: Instant,
+    /// Set if a resource has accepted a higher fence, to which the release raises the counter.
+    floor: Option<Fence>,
+    span: Span,
+}
+
+impl<'a> ReleaseTask<'a> {
+    pub(super) fn new(shared: &'a Shared, mut request: ReleaseRequest) -> Self {
+        let ReleaseRequest { claim, options, .. } = &mut request;
+        let floor = shared.floors.get(&claim.name).filter(|floor| *floor > claim.fence);
+        let span = shared.traces.release(claim, &options.trace);
+        let own = shared.traces.of(&span);
+        if own.traceparent().is_some() {
+            options.trace = own;
+        }
+        Self { shared, request, begun: Instant::now(), floor, span }
+    }
+
+    /// `open` is the error of an earlier request that may have released the claim.
+    async fn send(&mut self, open: Option<StoreError>) -> Release {
+        let ReleaseRequest { claim, options, within, .. } = &self.request;
+        let left = within.saturating_sub(self.begun.elapsed());
+        let release = settle::release(&self.shared.retried_store, claim, options, self.floor, left, open);
+        release.instrument(self.span.clone()).await
+    }
+
+    /// Releases the claim, if possible in one step with the next request. Without an answer to that, it was not carried out.
+    pub(super) async fn send_with(&mut self, next: &AcquireRequest) -> (Release, Option<Acquire>) {
+        let ReleaseRequest { claim, options, within, .. } = &self.request;
+        let both = match self.floor {
+            None => self.shared.retried_store.release_and_acquire(claim, options, next, *within).await,
+            Some(_) => None,
+        };
+        match both {
+            // Settled before the next term begins, because its end would erase the evidence of this release.
+            Some((Release::Unknown(error), acquire)) => (self.send(Some(error)).await, Some(acquire)),
+            Some((release, acquire)) => (release, Some(acquire)),
+            None => (self.send(None).await, None),
+        }
+    }
+
+    /// Answers the holder. An unconfirmed release is then repeated.
+    pub(super) async fn finish(self, answer: Release) {
+        let Self { shared, request, begun, floor, span } = self;
+        let ReleaseRequest { claim, options, lives, done, .. } = request;
+        span.record("outcome", answer.as_str());
+        let open = match &answer {
+            Release::Unknown(error) | Release::Refused(error) => Some(error.clone()),
+            Release::Released | Release::NotHolder(_) => None,
+        };
+        if let Some(error) = &open {
+            telemetry::failed(&span, error.kind().as_str());
+        }
+        // Dropped now, because a span is exported when it ends, and the rest may take up to a ttl.
+        drop(span);
+        done.send(answer);
+        // The rare steps are boxed, because a task reserves memory for its largest future.
+        let store = &shared.retried_store;
+        if let Some(error) = open {
+            let overdue =
+                OverdueRelease { claim: claim.clone(), options, floor, error, until: begun + lives };
+            let outcome =
+                Box::pin(overdue.settle(store, &shared.events, shared.is_closing.subscribe())).await;
+            if outcome != OverdueOutcome::Over {
+                shared.unconfirmed.fetch_or(*shared.is_closing.borrow(), Ordering::Relaxed);
+                return;
+            }
+        }
+        if let Some(floor) = floor {
+            Box::pin(settle::raise_counter(store, &claim, floor)).await;
+        }
+    }
+}
