@@ -41,6 +41,8 @@ struct Entry {
     passed: usize,
     /// Until when nobody waits for it. Not for ever, or a waiter that was slow once would starve.
     ignored: Option<Moment>,
+    /// The number of the reading since which this node waits for it.
+    known_since: u64,
 }
 
 #[derive(Debug)]
@@ -53,12 +55,23 @@ pub(super) struct Roster {
     served: HashMap<[u8; WAITER_BYTES], Moment>,
     /// Whether another node has shown interest in the lease.
     pub(super) is_contended: bool,
+    readings: u64,
+    /// The number of the reading on which this node's last turn was given.
+    turn_reading: u64,
 }
 
 impl Roster {
     pub(super) fn new() -> Self {
         let (entries, listed, served) = Default::default();
-        Self { id: AttemptId::random(), entries, listed, served, is_contended: false }
+        Self {
+            id: AttemptId::random(),
+            entries,
+            listed,
+            served,
+            is_contended: false,
+            readings: 0,
+            turn_reading: 0,
+        }
     }
 
     fn is_ours(&self, id: AttemptId) -> bool {
@@ -79,12 +92,19 @@ impl Roster {
         });
         self.listed = entries.iter().map(|entry| entry.id).filter(|id| self.is_ours(*id)).collect();
         let known = self.entries.drain(..).filter(|entry| entry.ignored.is_none_or(|until| now < until));
-        let known: HashMap<_, _> =
-            known.map(|entry| (entry.candidacy.id, (entry.passed, entry.ignored))).collect();
+        let mut known: HashMap<_, _> = known.map(|entry| (entry.candidacy.id, entry)).collect();
+        self.readings += 1;
         for candidacy in entries {
-            let (passed, ignored) = known.get(&candidacy.id).copied().unwrap_or_default();
-            self.entries.push_back(Entry { candidacy, passed, ignored });
+            self.entries.push_back(match known.remove(&candidacy.id) {
+                Some(entry) => Entry { candidacy, ..entry },
+                None => Entry { candidacy, passed: 0, ignored: None, known_since: self.readings },
+            });
         }
+    }
+
+    /// One of this queue's waiters asks for the lease now.
+    pub(super) const fn turn_given(&mut self) {
+        self.turn_reading = self.readings;
     }
 
     /// Who is before this node's next waiter, if `asking` of its waiters already have their turn. Counts at least to `enough`.
@@ -130,7 +150,9 @@ impl Roster {
         // A winner from behind this node's own waiter did not keep the order, so it says nothing about the others.
         let before = first.filter(|first| queue_of(self.entries[*first].candidacy.id) == queue_of(attempt));
         self.entries.remove(at);
-        for entry in self.entries.range_mut(..before.unwrap_or(0)) {
+        // A waiter that this node learned of during its request has not missed a turn.
+        let last = if self.is_ours(attempt) { self.turn_reading } else { self.readings };
+        for entry in self.entries.range_mut(..before.unwrap_or(0)).filter(|entry| entry.known_since <= last) {
             entry.passed += 1;
             if entry.passed >= passes {
                 entry.ignored.get_or_insert(until);

@@ -229,6 +229,7 @@ impl Turns {
 
     fn ask(&mut self, key: Key, waiter: Waiter, place: usize) {
         self.places[place].ask(waiter.id);
+        self.roster.turn_given();
         self.waiters.insert(key, Waiter { is_asking: true, ..waiter });
     }
 

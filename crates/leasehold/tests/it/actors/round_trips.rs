@@ -148,7 +148,7 @@ async fn another_node_gets_its_turn_from_callers_that_never_leave_the_lease_free
     }
     for _ in 0..10 {
         sleep(333 * MS).await;
-        let waited = round_trips(b.lease("l")).await;
+        let waited = round_trips(b.lease("l").wait(SECOND)).await;
         assert!(waited <= 50 + 5 * 2 + 5, "{waited} ms");
     }
 }
