@@ -10,8 +10,14 @@
 //! | `check` | a grant's check, beside one reading of the clock |
 //! | `fenced` | a write to a fenced actor, beside a bare ractor call |
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
+<<<<<<< HEAD
 //! | `takeover`, `handoff` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks |
+=======
+//! | `takeover` | how long nobody leads, after a release, a kill and an expiry; beside a polling coordinator |
+//! | `handoff` | how long nobody leads when leadership is handed over; beside three other ways to move it |
+//! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
+>>>>>>> b01c1ebc5b03ee4bd65997e00836333a713aca5c
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `idle` | what a waiting candidate writes |
 //! | `scale` | what it costs one process to hold a hundred thousand leases |
@@ -140,6 +146,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "stores" => stores::run(&mut table, None)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,
+            "round-trips" => holds::round_trips::run(&mut table)?,
             "idle" => idle::run(&mut table)?,
             "takeover" => takeover::run(&mut table)?,
             "services" => services::run(&mut table)?,

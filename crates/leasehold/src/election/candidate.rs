@@ -1,14 +1,14 @@
 //! One campaign: runs the state machine [`Campaign`].
 
-mod trouble;
+mod obstacle_log;
 
-pub(super) use trouble::given_up;
+pub(super) use obstacle_log::given_up;
 
 use super::{Health, Pacer};
 use crate::{
     client::{
         messenger::{Announced, MessengerMsg, Rank},
-        store_client::{Acquired, READ_WITHIN, StoreClientMsg},
+        store_client::{AcquireMode, Acquired, READ_WITHIN, StoreClientMsg},
         watcher::WatcherMsg,
     },
     context::Context,
@@ -22,13 +22,15 @@ use leasehold_core::{
     Moment, StoreError, Timing, TraceContext,
     campaign::{Action, Campaign, Config, Defeat, Event, Obstacle, Patience},
 };
+use obstacle_log::ObstacleLog;
 use std::{sync::Arc, time::Duration};
-use trouble::Trouble;
 
 #[derive(Debug)]
 pub(crate) enum CampaignMsg {
     Wake,
     Answered(Acquired),
+    /// The answer to [`AcquireMode::IfNew`] for a free lease that is not new. The caller ends the campaign with [`Candidate::defer`].
+    Deferred,
     Observed(LeaseRecord),
     Inspected(Result<LeaseRecord, StoreError>),
     Ranked(Rank),
@@ -81,13 +83,17 @@ pub(crate) struct Candidate {
     attempt: Option<AttemptId>,
     /// Whether the last request is the first of its attempt.
     is_fresh: bool,
+    /// How the next request is sent.
+    mode: AcquireMode,
+    /// The term whose release was sent with the first request.
+    follows: Option<Fence>,
     /// The trace context of the last answered request.
     acquired_in: TraceContext,
     enlisted: bool,
     is_queued: bool,
     rank: Rank,
     pub(crate) alarm: Alarm,
-    trouble: Trouble,
+    obstacle_log: ObstacleLog,
     health: Option<Health>,
     /// The request of an unfit replica, while the others have their head start.
     held_back: Option<Box<(StoreClientMsg, Alarm)>>,
@@ -101,8 +107,9 @@ impl Candidate {
         alarm: Alarm,
         options: CampaignOptions,
         waiter: Option<AttemptId>,
+        mode: AcquireMode,
     ) -> Self {
-        Self::begin_checked(ctx, me, alarm, options, waiter, None)
+        Self::start(ctx, me, alarm, options, waiter, None, mode)
     }
 
     /// While `health` says that this replica is unfit, it gets only a lease that no other candidate takes.
@@ -113,6 +120,18 @@ impl Candidate {
         options: CampaignOptions,
         waiter: Option<AttemptId>,
         health: Option<Health>,
+    ) -> Self {
+        Self::start(ctx, me, alarm, options, waiter, health, AcquireMode::Plain)
+    }
+
+    fn start(
+        ctx: Context,
+        me: Callback<CampaignMsg>,
+        alarm: Alarm,
+        options: CampaignOptions,
+        waiter: Option<AttemptId>,
+        health: Option<Health>,
+        mode: AcquireMode,
     ) -> Self {
         let id = waiter.unwrap_or_else(AttemptId::random);
         let (campaign, todo) = Campaign::begin(Config {
@@ -132,12 +151,14 @@ impl Candidate {
             campaign,
             attempt: None,
             is_fresh: false,
+            follows: if let AcquireMode::After(release, _) = &mode { release.fence() } else { None },
+            mode,
             acquired_in: TraceContext::NONE,
             enlisted: false,
             is_queued: waiter.is_some(),
             rank: Rank::default(),
             alarm,
-            trouble: Trouble::default(),
+            obstacle_log: ObstacleLog::default(),
             health,
             held_back: None,
         };
@@ -153,11 +174,28 @@ impl Candidate {
         self.campaign.timed_out()
     }
 
+    /// Ends a campaign whose request has left nothing in the store.
+    pub(crate) fn defer(mut self) {
+        self.attempt = None;
+    }
+
+    /// While the term that this campaign follows is held, the request that ends it may still arrive, and grant the attempt (I7).
+    fn unless_in_doubt(&self, answer: Acquire) -> Acquire {
+        match (&answer, self.obstacle()) {
+            (Acquire::Held(held), Some(Obstacle::Store(error)))
+                if Some(held.fence) == self.follows && error.is_unknown() =>
+            {
+                Acquire::Unknown(error.clone())
+            }
+            _ => answer,
+        }
+    }
+
     pub(crate) fn on(&mut self, msg: CampaignMsg) -> Option<Verdict> {
         let mut todo = Vec::new();
         let is_invited = matches!(msg, CampaignMsg::Invited(_));
         let event = match msg {
-            CampaignMsg::Wake => Event::Wake,
+            CampaignMsg::Wake | CampaignMsg::Deferred => Event::Wake,
             CampaignMsg::Waited => {
                 self.send_held_back();
                 Event::Wake
@@ -167,7 +205,7 @@ impl Candidate {
                     pacer.answered(self.id, matches!(answer, Acquire::Refused(_) | Acquire::Unknown(_)));
                 }
                 self.acquired_in = trace;
-                Event::Answered { sent, answer }
+                Event::Answered { sent, answer: self.unless_in_doubt(answer) }
             }
             CampaignMsg::Observed(record) | CampaignMsg::Inspected(Ok(record)) => {
                 self.ctx.origins.remember_ended(&record.name, &record.predecessor);
@@ -199,12 +237,12 @@ impl Candidate {
         match &verdict {
             // A single try ends soon, and its caller is told the cause.
             None if self.options.patience == Patience::Try => {}
-            None => self.trouble.check(ctx, name, self.campaign.obstacle()),
+            None => self.obstacle_log.check(ctx, name, self.campaign.obstacle()),
             Some(Verdict::Defeated(Defeat::Store(error)))
                 if self.options.patience == Patience::Forever && !self.is_queued =>
             {
-                self.trouble.end(ctx, name);
-                trouble::report(ctx, name, Some(&Obstacle::Store(error.clone())));
+                self.obstacle_log.end(ctx, name);
+                obstacle_log::report(ctx, name, Some(&Obstacle::Store(error.clone())));
             }
             Some(_) => {}
         }
@@ -256,8 +294,14 @@ impl Candidate {
             trace: self.options.trace.clone(),
         };
         let within = self.options.timing.trust();
-        let done = self.me.reply(CampaignMsg::Answered);
-        let request = StoreClientMsg::Acquire { request, within, done };
+        let done =
+            self.me.reply(|answer: Option<_>| answer.map_or(CampaignMsg::Deferred, CampaignMsg::Answered));
+        // A repetition must not pass waiters either, but a release is sent only once.
+        let mode = match self.mode {
+            AcquireMode::IfNew => AcquireMode::IfNew,
+            _ => std::mem::take(&mut self.mode),
+        };
+        let request = StoreClientMsg::Acquire { request, mode, within, done };
         if !fresh || self.health.as_ref().is_none_or(Health::is_fit) {
             return self.send(request);
         }
@@ -339,7 +383,7 @@ impl Drop for Candidate {
     fn drop(&mut self) {
         let is_cancelled = self.options.pacer.as_ref().is_some_and(|pacer| pacer.cancel(self.id));
         let is_unsent = (is_cancelled || self.held_back.is_some()) && self.is_fresh;
-        self.trouble.end(&self.ctx, &self.options.name);
+        self.obstacle_log.end(&self.ctx, &self.options.name);
         // A settled attempt has left nothing in the store, so this saves a request.
         if self.campaign.is_unsettled() && !is_unsent {
             self.undo();
