@@ -10,14 +10,8 @@
 //! | `check` | a grant's check, beside one reading of the clock |
 //! | `fenced` | a write to a fenced actor, beside a bare ractor call |
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
-<<<<<<< HEAD
 //! | `takeover`, `handoff` | how long nobody leads, beside polling and the elections of etcd |
-//! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks |
-=======
-//! | `takeover` | how long nobody leads, after a release, a kill and an expiry; beside a polling coordinator |
-//! | `handoff` | how long nobody leads when leadership is handed over; beside three other ways to move it |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
->>>>>>> b01c1ebc5b03ee4bd65997e00836333a713aca5c
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `idle` | what a waiting candidate writes |
 //! | `scale` | what it costs one process to hold a hundred thousand leases |

@@ -64,13 +64,9 @@ pub mod sqlite;
 #[cfg(feature = "sqlx")]
 pub mod sqlx;
 
-<<<<<<< HEAD
-pub use leasehold_core::{Fence, FencedError, Mark, ResourceName, Writer};
-#[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
-pub use retirement::Retirement;
-=======
 pub use leasehold_core::{
-    Fence, FencedError, LeaseName, Lost, Mark, Stale, Writer,
+    Fence, FencedError, LeaseName, Lost, Mark, ResourceName, Stale, Writer,
     schedule::{Committed, SlotId},
 };
->>>>>>> b01c1ebc5b03ee4bd65997e00836333a713aca5c
+#[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
+pub use retirement::Retirement;
