@@ -1,14 +1,17 @@
 //! `hold`, `hold_scoped` and semaphores as a service calls them, beside another lock on the same server.
 
+mod relay;
+pub(crate) mod round_trips;
+
 use crate::{
     cores::Cores,
-    table::{Table, median, ms},
+    table::{Figure, Table, median},
 };
 use anyhow::{Context as _, Result};
 use futures_util::future::try_join_all;
 use leasehold::{
     Node,
-    store::{Acquire, AcquireRequest, AttemptId, BootClock, Clock, Release, ReleaseOptions, TraceContext},
+    store::{AttemptId, BootClock, Clock},
 };
 use leasehold_testkit::{postgres::Postgres, redis::Redis};
 use sqlx::postgres::{PgAdvisoryLock, PgPool};
@@ -19,14 +22,12 @@ use tokio::{
 };
 
 const WORK: Duration = Duration::from_millis(1);
-const ROUNDS: usize = 9;
+const ROUNDS: usize = 7;
 
 #[derive(Clone)]
 enum Lock {
     Hold(Node),
     Scoped(Node),
-    /// The two requests of a hold, which bound its speed.
-    Store(Node),
     Rslock(rslock::LockManager),
     Advisory(PgPool),
 }
@@ -36,7 +37,6 @@ impl Lock {
         Ok(match kind {
             "hold" => Self::Hold(Node::connect(url).await?),
             "scoped" => Self::Scoped(Node::connect(url).await?),
-            "store" => Self::Store(Node::connect(url).await?),
             "rslock" => {
                 let mut locks = rslock::LockManager::new(vec![url]);
                 locks.set_retry(u32::MAX, Duration::from_millis(20));
@@ -56,24 +56,6 @@ impl Lock {
         match self {
             Self::Hold(node) => node.lease(name).hold(|_| work).await?.output,
             Self::Scoped(node) => node.lease(name).hold_scoped(|_| work).await?.output?,
-            Self::Store(node) => {
-                let request = AcquireRequest {
-                    name: name.try_into()?,
-                    replica: node.replica().clone(),
-                    attempt: AttemptId::random(),
-                    ttl: Duration::from_secs(10),
-                    floor: None,
-                    crash_witness: false,
-                    trace: TraceContext::NONE,
-                };
-                let Acquire::Granted(granted) = node.store().acquire(&request).await else {
-                    anyhow::bail!("it is held")
-                };
-                anyhow::ensure!(
-                    node.store().release(&granted.claim, &ReleaseOptions::default()).await
-                        == Release::Released
-                );
-            }
             Self::Rslock(locks) => {
                 let lock = locks
                     .lock(name, Duration::from_secs(10))
@@ -119,68 +101,94 @@ fn one_name(_: usize) -> String {
     "order".to_owned()
 }
 
+fn own_name(caller: usize) -> String {
+    format!("order/{caller}")
+}
+
+fn new_name(_: usize) -> String {
+    AttemptId::random().to_hex()
+}
+
+/// What the callers do in one round.
+struct Load {
+    what: &'static str,
+    callers: usize,
+    times: usize,
+    name: fn(usize) -> String,
+    work: Duration,
+}
+
+impl Load {
+    const fn new(what: &'static str, callers: usize, times: usize, name: fn(usize) -> String) -> Self {
+        Self { what, callers, times, name, work: Duration::ZERO }
+    }
+}
+
+/// The two kinds of lock take turns, so that a busy moment meets both.
+async fn compare(table: &mut Table, kind: &str, peer: &str, url: &str, loads: &[Load]) -> Result<()> {
+    let locks = [Lock::open(kind, url).await?, Lock::open(peer, url).await?];
+    for &Load { what, callers, times, name, work } in loads {
+        let mut took = [const { Vec::new() }; 2];
+        for _ in 0..ROUNDS {
+            for (lock, took) in locks.iter().zip(&mut took) {
+                took.push(lock.time(callers, times, name, work).await?);
+            }
+        }
+        let [ours, other] = took.map(|mut took| (callers * times) as f64 / median(&mut took).as_secs_f64());
+        table.compare(what, Figure::Rate(ours), peer, Figure::Rate(other));
+    }
+    Ok(())
+}
+
 pub(crate) fn run(table: &mut Table) -> Result<()> {
     let cores = Cores::share_out()?;
     tokio::runtime::Runtime::new()?.block_on(async {
         let redis = cores.server(Redis::new().start()).await??;
-        measure(table, "Redis", "rslock", &redis.url()).await?;
+        let loads = [
+            Load::new("Redis, `hold`: one caller, one name", 1, 500, one_name),
+            Load::new("Redis, `hold`: 50 callers of 50 names", 50, 40, own_name),
+        ];
+        compare(table, "hold", "rslock", &redis.url(), &loads).await?;
+        contention(table, &redis.url()).await?;
+
         let postgres = cores.server(Postgres::new().start()).await??;
-        measure(table, "PostgreSQL", "advisory lock", &format!("{}?migrate=yes", postgres.url())).await
+        let loads = [
+            Load::new("PostgreSQL: one caller, one name", 1, 500, one_name),
+            Load::new("PostgreSQL: one caller, new names", 1, 200, new_name),
+            Load::new("PostgreSQL: 50 callers of 50 names", 50, 40, own_name),
+            Load {
+                work: WORK,
+                ..Load::new("PostgreSQL: 50 callers of one name, 1 ms of work", 50, 1, one_name)
+            },
+        ];
+        compare(table, "scoped", "advisory lock", &format!("{}?migrate=yes", postgres.url()), &loads).await
     })
 }
 
-async fn measure(table: &mut Table, store: &str, peer: &str, url: &str) -> Result<()> {
-    let locks = try_join_all(["hold", "scoped", peer, "store"].map(|kind| Lock::open(kind, url))).await?;
-    for (what, callers, times, name, work) in [
-        ("one caller, no work", 1, 500, one_name as fn(usize) -> String, Duration::ZERO),
-        ("one caller, a new name each time", 1, 200, |_| AttemptId::random().to_hex(), Duration::ZERO),
-        ("50 callers of 50 names, no work", 50, 40, |caller| format!("order/{caller}"), Duration::ZERO),
-        ("50 callers of one name, 1 ms of work", 50, 1, one_name, WORK),
-    ] {
-        let mut took = [const { Vec::new() }; 4];
-        for _ in 0..ROUNDS {
-            for (lock, took) in locks.iter().zip(&mut took).take(if work.is_zero() { 4 } else { 3 }) {
-                took.push(lock.time(callers, times, name, work).await?);
-            }
-        }
-        let [hold, scoped, other, bare] =
-            took.map(|mut took| (callers * times) as f64 / median(&mut took).as_secs_f64());
-        let bare =
-            if work.is_zero() { format!("; the two store calls alone: {bare:.0}") } else { String::new() };
-        table.row(
-            format!("{what}: holds a second ({store})"),
-            format!("`hold` {hold:.0}; `hold_scoped` {scoped:.0}"),
-            format!("{peer}: {other:.0} ({:.2}×; {:.2}×){bare}", hold / other, scoped / other),
-            ROUNDS * callers * times,
-        );
-    }
-    let (ours, other) = (in_processes("hold", url).await?, in_processes(peer, url).await?);
-    let beside = format!("{peer}: {} ({:.2}× as fast)", ms(other), other.div_duration_f64(ours));
-    table.row(format!("50 callers of one name in three processes: time ({store})"), ms(ours), beside, ROUNDS);
+async fn contention(table: &mut Table, url: &str) -> Result<()> {
+    let (ours, other) = (in_processes("hold", url).await?, in_processes("rslock", url).await?);
+    let what = "Redis: 50 callers of one name in three processes";
+    table.compare(what, Figure::Time(ours), "rslock", Figure::Time(other));
 
-    let (few, many) =
-        (locks[0].time(50, 1, one_name, WORK).await?, locks[0].time(500, 1, one_name, WORK).await?);
-    let beside = format!("50 callers: {} ({:.1}×)", ms(few), many.div_duration_f64(few));
-    table.row(format!("500 callers of one name: time ({store})"), ms(many), beside, 1);
+    let lock = Lock::open("hold", url).await?;
+    let (few, many) = (lock.time(50, 1, one_name, WORK).await?, lock.time(500, 1, one_name, WORK).await?);
+    let what = "Redis: a turn among 500 callers of one name";
+    table.compare(what, Figure::Time(many / 500), "among 50", Figure::Time(few / 50));
 
     let nodes = try_join_all([url; 3].map(Node::connect)).await?;
-    shares(table, store, &nodes).await?;
+    shares(table, &nodes).await?;
     let (begun, job) = (BootClock.now(), Duration::from_millis(300));
     try_join_all((0..60).map(|at| nodes[at % 3].semaphore("exports", 3).hold(move |_, _| sleep(job))))
         .await?;
-    let took = BootClock.now().since(begun);
-    let beside = format!("ideal: {} ({:.2}×)", ms(job * 20), took.div_duration_f64(job * 20));
-    table.row(
-        format!("60 jobs of 300 ms of three nodes on three places: time ({store})"),
-        ms(took),
-        beside,
-        1,
-    );
+    let (what, took) = ("Redis: 60 jobs of 300 ms on three places", BootClock.now().since(begun));
+    table.compare(what, Figure::Time(took), "ideal", Figure::Time(job * 20));
     Ok(())
 }
 
-async fn shares(table: &mut Table, store: &str, nodes: &[Node]) -> Result<()> {
-    let end = BootClock.now().after(Duration::from_secs(10));
+/// 48, 1 and 1 callers on three nodes hold one name in a loop.
+async fn shares(table: &mut Table, nodes: &[Node]) -> Result<()> {
+    let time = Duration::from_secs(10);
+    let end = BootClock.now().after(time);
     let callers = (0..50).map(async |caller: usize| {
         let (lock, mut turns) = (Lock::Hold(nodes[caller.min(2)].clone()), 0_usize);
         while BootClock.now() < end {
@@ -191,8 +199,9 @@ async fn shares(table: &mut Table, store: &str, nodes: &[Node]) -> Result<()> {
     });
     let turns = try_join_all(callers).await?;
     let (fewest, all) = (turns.iter().min().context("no caller")?, turns.iter().sum::<usize>());
-    let what = format!("48, 1 and 1 callers on three nodes, in a loop for 10 s: fewest turns ({store})");
-    table.row(what, fewest.to_string(), format!("an equal share: {}", all / turns.len()), all);
+    let rate = |turns: f64| Figure::Rate(turns / time.as_secs_f64());
+    let what = "Redis: the caller with the fewest turns, of 48, 1 and 1 on three nodes";
+    table.compare(what, rate(*fewest as f64), "an equal share", rate(all as f64 / turns.len() as f64));
     Ok(())
 }
 

@@ -11,7 +11,7 @@
 //! | `fenced` | a write to a fenced actor, beside a bare ractor call |
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
 //! | `takeover`, `handoff` | how long nobody leads, beside polling and the elections of etcd |
-//! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks |
+//! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `entities` | durable calls on PostgreSQL, beside row locks; their takeover and their memory |
 //! | `idle` | what a waiting candidate writes |
@@ -145,6 +145,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "stores" => stores::run(&mut table, None)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,
+            "round-trips" => holds::round_trips::run(&mut table)?,
             "idle" => idle::run(&mut table)?,
             "takeover" => takeover::run(&mut table)?,
             "services" => services::run(&mut table)?,
