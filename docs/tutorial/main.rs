@@ -68,7 +68,7 @@ async fn main() -> Result<(), BoxError> {
     let carts = Entities::<Msg>::new(&network, "carts", 16)?;
     let app = Router::new().route("/carts/{customer}", post(add)).with_state(carts);
     let listener = tokio::net::TcpListener::bind(format!("127.0.0.1:{port}")).await?;
-    println!("process {} listens on {}", std::process::id(), listener.local_addr()?);
+    println!("{name} listens on {}", listener.local_addr()?);
     axum::serve(listener, app).with_graceful_shutdown(async move { signals.wait().await }).await?;
 
     println!("stopped: {:?}", node.shutdown(Duration::from_secs(20)).await);
