@@ -8,6 +8,7 @@ macro_rules! pages {
 
 pages! {
     readme = "../README.md";
+    entities = "guide/entities.md";
     leases = "guide/leases.md";
     elections = "guide/elections.md";
     handoff = "handoff.md";

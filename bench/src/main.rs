@@ -63,11 +63,13 @@ use std::{fs, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has.
-const TOPICS: [(&str, &[&str]); 9] = [
+const TOPICS: [(&str, &[&str]); 11] = [
     ("Stores compared", &["stores"]),
     ("Takeover", &["takeover"]),
-    ("Short holds", &["holds"]),
+    ("Entities", &["entities"]),
     ("Services", &["services"]),
+    ("Round trips", &["round-trips"]),
+    ("Short holds", &["holds"]),
     ("Shards", &["shards", "shards-idle"]),
     ("Checks and fenced writes", &["check", "fenced", "fences", "telemetry"]),
     ("Store calls", &["pairs", "postgres", "renewals", "idle", "waiters"]),

@@ -84,18 +84,6 @@ impl Table {
         self.push([what.into(), ours.to_string(), yardstick.to_owned(), theirs.to_string(), ratio]);
     }
 
-    /// Adds a row of text.
-    pub(crate) fn row(
-        &mut self,
-        what: impl Into<String>,
-        ours: impl Into<String>,
-        beside: impl Into<String>,
-        samples: usize,
-    ) {
-        eprintln!("samples: {samples}");
-        self.push([what.into(), ours.into(), beside.into(), String::new(), String::new()]);
-    }
-
     /// Also prints the row on stderr, since a run takes minutes.
     pub(crate) fn push(&mut self, row: [String; 5]) {
         eprintln!("{}", row.join("  ").trim_end());
@@ -143,9 +131,4 @@ pub(crate) fn median(samples: &mut [Duration]) -> Duration {
 /// The value below which 99 of 100 samples lie; of sorted samples.
 pub(crate) fn p99(sorted: &[Duration]) -> Duration {
     sorted.get((sorted.len() * 99 / 100).min(sorted.len().saturating_sub(1))).copied().unwrap_or_default()
-}
-
-/// Milliseconds with one decimal.
-pub(crate) fn ms(d: Duration) -> String {
-    format!("{:.1} ms", d.as_secs_f64() * 1e3)
 }
