@@ -39,7 +39,8 @@ macro_rules! holds {
 macro_rules! holds_on_both {
     ($engine:ident) => {
         holds!($engine:
-            a_kill_before_or_after_a_commit_loses_and_doubles_nothing,
+            a_call_that_is_killed_before_its_commit_takes_effect_once,
+            a_call_that_is_killed_after_its_commit_takes_effect_once,
             a_batch_of_a_paused_owner_is_refused,
             a_former_owner_cannot_write_behind_the_read_of_its_successor,
             a_former_owner_cannot_answer_a_read,
@@ -93,9 +94,9 @@ mod without {
         the_sequence_number_postgres_loses_a_change:
             Postgres, Sequence, a_late_duplicate_of_a_batch_writes_nothing => Lost(3);
         receipts_postgres_doubles_a_change:
-            Postgres, Receipts, a_kill_before_or_after_a_commit_loses_and_doubles_nothing => Doubled(2);
+            Postgres, Receipts, a_call_that_is_killed_after_its_commit_takes_effect_once => Doubled(2);
         receipts_sqlite_doubles_a_change:
-            Sqlite, Receipts, a_kill_before_or_after_a_commit_loses_and_doubles_nothing => Doubled(2);
+            Sqlite, Receipts, a_call_that_is_killed_after_its_commit_takes_effect_once => Doubled(2);
         the_check_of_reads_postgres_answers_from_the_past:
             Postgres, ReadCheck, a_former_owner_cannot_answer_a_read => OutOfOrder(3);
         the_check_of_loads_postgres_loses_a_change:

@@ -3,6 +3,7 @@
 use super::{
     callers::{Caller, KEY, Request},
     fleet::Fleet,
+    history::CallId,
     replica::{Group, Point, Replica},
 };
 use leasehold_service::{CallError, Reason};
@@ -31,20 +32,25 @@ async fn succeeds<T>(call: JoinHandle<Result<T, CallError>>) {
     within(call).await.unwrap().unwrap();
 }
 
-pub(super) async fn a_kill_before_or_after_a_commit_loses_and_doubles_nothing(fleet: &mut Fleet) {
+pub(super) async fn a_call_that_is_killed_before_its_commit_takes_effect_once(fleet: &mut Fleet) {
+    kill(fleet, Point::BeforeCommit, &[1]).await;
+}
+
+pub(super) async fn a_call_that_is_killed_after_its_commit_takes_effect_once(fleet: &mut Fleet) {
+    kill(fleet, Point::AfterCommit, &[1, 2]).await;
+}
+
+async fn kill(fleet: &mut Fleet, point: Point, row_at_the_kill: &[CallId]) {
     let (mut owner, caller) = first_owner(fleet).await;
-    for point in [Point::AfterCommit, Point::BeforeCommit] {
-        let (successor, before) = (fleet.replica().await, fleet.database.rows()[KEY].len());
-        owner.set_trap(point).await;
-        let call = caller.spawn(Request::Append);
-        owner.says("trapped").await;
-        assert_eq!(fleet.database.rows()[KEY].len() - before, usize::from(point == Point::AfterCommit));
-        owner.kill().await;
-        succeeds(call).await;
-        caller.append().await;
-        owner = successor;
-    }
-    fleet.survivors.push(owner);
+    let successor = fleet.replica().await;
+    owner.set_trap(point).await;
+    let call = caller.spawn(Request::Append);
+    owner.says("trapped").await;
+    assert_eq!(fleet.database.rows()[KEY], row_at_the_kill);
+    owner.kill().await;
+    succeeds(call).await;
+    caller.append().await;
+    fleet.survivors.push(successor);
 }
 
 pub(super) async fn a_batch_of_a_paused_owner_is_refused(fleet: &mut Fleet) {
@@ -222,9 +228,11 @@ pub(super) async fn a_failover_that_leaves_the_former_server_running_loses_nothi
 /// SQLite runs in the replica, so this is the crash of its database.
 pub(super) async fn a_crash_within_a_transaction_leaves_nothing_of_it(fleet: &mut Fleet) {
     let (mut owner, caller) = first_owner(fleet).await;
-    // The ballast does not fit the cache, so the transaction has written to the log when it hangs.
+    let successor = fleet.replica().await;
+    // The ballast does not fit the cache, so the transaction has written to the log when it hangs. The next term is spared.
     let hang = "CREATE TABLE ballast (bytes);
-        CREATE TRIGGER hang AFTER UPDATE ON leasehold_entity_state BEGIN
+        CREATE TABLE doomed AS SELECT fence FROM leasehold_entity_owner;
+        CREATE TRIGGER hang AFTER UPDATE ON leasehold_entity_state WHEN (SELECT fence FROM leasehold_entity_owner) IN doomed BEGIN
             INSERT INTO ballast VALUES (zeroblob(16000000));
             SELECT (WITH RECURSIVE endless(n) AS (SELECT 1 UNION ALL SELECT n FROM endless) SELECT count(*) FROM endless);
         END";
@@ -232,12 +240,10 @@ pub(super) async fn a_crash_within_a_transaction_leaves_nothing_of_it(fleet: &mu
     let (call, log) = (caller.spawn(Request::Append), fleet.database.file().with_extension("db-wal"));
     eventually("the log has grown", async || log.metadata().unwrap().len() > 8_000_000).await;
     owner.kill().await;
-
-    assert_eq!(fleet.database.rows()[KEY], [1]);
-    fleet.database.sqlite().execute_batch("DROP TRIGGER hang").unwrap();
-    let successor = fleet.replica().await;
     succeeds(call).await;
     caller.append().await;
+    assert!(!successor.has_said(FROM_RECEIPT));
+    assert!(!fleet.database.sqlite().prepare("SELECT 1 FROM ballast").unwrap().exists(()).unwrap());
     fleet.survivors.push(successor);
 }
 
