@@ -14,7 +14,7 @@ use crate::{
         Table, median, p99,
     },
 };
-use account::{Account, CACHED, GROUP, Msg, Replica, SHARDS};
+use account::{Account, CACHED, GROUP, Msg, Replica, SHARDS, TTL};
 use anyhow::{Result, ensure};
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use leasehold::{Node, shards::Layout};
@@ -147,16 +147,22 @@ impl Bench {
             former.process.close_input();
             former.process.wait().await;
         };
-        self.longest_call(KEYS, leave).await
+        self.longest_call(KEYS, Duration::ZERO, leave).await
     }
 
     async fn crashes(&mut self, keys: u32) -> Result<Duration> {
-        self.longest_call(keys, async |former: &mut Replica| former.process.signal(Signal::KILL)).await
+        // Until a crashed replica has left the roster, one that starts later takes it for the standby of half the shards.
+        self.longest_call(keys, TTL, async |former: &mut Replica| former.process.signal(Signal::KILL)).await
     }
 
     /// Replaces the replica under load, several times. Returns the median of the longest calls. The leases have a crash
     /// witness, so none waits for an expiry.
-    async fn longest_call(&mut self, keys: u32, end: impl AsyncFn(&mut Replica)) -> Result<Duration> {
+    async fn longest_call(
+        &mut self,
+        keys: u32,
+        rest: Duration,
+        end: impl AsyncFn(&mut Replica),
+    ) -> Result<Duration> {
         let (layout, side) = (Layout::new(GROUP, SHARDS)?, Side::Entities(self.accounts.clone()));
         let key_of = |shard| (0..KEYS).map(load::key).find(|key| layout.shard_of(key) == shard);
         let one_of_each: Vec<_> = (0..SHARDS).filter_map(key_of).map(|key| self.accounts.key(key)).collect();
@@ -164,12 +170,14 @@ impl Bench {
         for _ in 0..MOVES {
             let mut former = std::mem::replace(&mut self.replica, Replica::start(&self.url).await?);
             let replace = async {
-                sleep(ROUND / 4).await;
+                // The successor becomes the standby meanwhile.
+                sleep(ROUND * 3 / 4).await;
                 end(&mut former).await;
                 try_join_all(one_of_each.iter().map(|account| account.ask(Msg::Balance))).await?;
                 Ok(())
             };
             longest.extend(calls_during(&side, 64, keys, replace).await?.times.into_iter().max());
+            sleep(rest).await;
         }
         Ok(median(&mut longest))
     }

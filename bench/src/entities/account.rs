@@ -14,6 +14,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 
 pub(super) const GROUP: &str = "accounts";
 pub(super) const SHARDS: u32 = 64;
+pub(super) const TTL: Duration = Duration::from_secs(4);
 /// The default.
 pub(super) const CACHED: u32 = 100_000;
 
@@ -67,7 +68,7 @@ pub(crate) async fn replica(url: &str) -> Result<()> {
     let node = Node::builder(leasehold::connect(url).await?).measure(count).start().await?;
     let network = Network::builder(&node, Transport::loopback()).listen("127.0.0.1:0").start().await?;
     let host = Storage::connect(url).await?.host::<Account>(()).max_cached(CACHED as usize);
-    let _shards = host.serve(&network, node.shards(GROUP, SHARDS).crash_witness(true)).await?;
+    let _shards = host.serve(&network, node.shards(GROUP, SHARDS).ttl(TTL).crash_witness(true)).await?;
     println!("joined");
     let mut input = BufReader::new(stdin()).lines();
     while input.next_line().await?.is_some() {
