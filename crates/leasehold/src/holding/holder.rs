@@ -15,8 +15,8 @@ pub(crate) use settings::{HolderArgs, Settings};
 pub(crate) use term::HeldTerm;
 
 use crate::{
-    extension::Health,
     handoff::Asker,
+    health::Health,
     holding::renewer::RenewerNews,
     support::{alarm::Alarm, ended::ended, reply::Callback},
     worker::WorkerFactory,

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     election::{ElectionBuilder, Pacer, WarmUp},
-    extension::Health,
+    health::Health,
     lease_options::LeaseOptions,
     node::Node,
     presence::Share,

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     client::handle::Subscription,
     election::Position,
-    extension::Health,
+    health::Health,
     node::Node,
     observe::measurement::Measurement,
     presence::Share,

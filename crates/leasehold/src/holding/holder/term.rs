@@ -4,7 +4,7 @@ use super::{HolderArgs, HolderMsg, Settings, TermNews, TermReport, observers::Ob
 use crate::{
     client::{messenger::MessengerMsg, store_client::ReleaseRequest, watcher::WatcherMsg},
     context::Context,
-    extension::Health,
+    health::Health,
     holding::renewer::{KillOnDrop, Order, Renewer, RenewerArgs, RenewerMsg, RenewerNews, WorkerCell},
     observe::{
         event::{Happening, WorkerOutcome},
