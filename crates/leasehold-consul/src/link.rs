@@ -199,7 +199,6 @@ impl Link {
 impl Connections {
     fn new(config: &Config) -> Result<Self, StoreErrorKind> {
         let mut http = HttpConnector::new();
-        http.set_nodelay(true);
         http.set_connect_timeout(Some(config.limits.connect(1)));
         http.set_keepalive(Some(KEEPALIVE));
         http.set_keepalive_interval(Some(config.limits.patience()));

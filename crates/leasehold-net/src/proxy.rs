@@ -43,6 +43,7 @@ const HEAD_START: Duration = Duration::from_millis(750);
 /// As [`TlsClient::config`].
 pub fn connector(mut tcp: HttpConnector, tls: Option<&TlsClient>) -> Result<Connector, StoreErrorKind> {
     tcp.enforce_http(false);
+    tcp.set_nodelay(true);
     let get = |name: &str| variable(name).or_else(|| variable(&name.to_lowercase())).unwrap_or_default();
     // Under CGI, the header `Proxy` of any request sets this variable.
     let http = if variable("REQUEST_METHOD").is_some() { String::new() } else { get("HTTP_PROXY") };

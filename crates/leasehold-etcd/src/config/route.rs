@@ -27,9 +27,7 @@ impl Route {
         if let Some(tls) = &mut tls {
             tls.protocol = Some("h2");
         }
-        let mut tcp = HttpConnector::new();
-        tcp.set_nodelay(true);
-        let connector = leasehold_net::connector(tcp, tls.as_ref())?;
+        let connector = leasehold_net::connector(HttpConnector::new(), tls.as_ref())?;
         Ok(Self { endpoint: Endpoint::from(plain).origin(uri.clone()), connector, uri })
     }
 

@@ -14,6 +14,7 @@ use redis::{
     IntoConnectionInfo, RedisConnectionInfo, RedisError, TlsCertificates, TlsMode, Value,
     aio::PubSub,
     cluster::{ClusterClient, ClusterConfig},
+    io::tcp::TcpSettings,
 };
 use std::{
     sync::{Arc, PoisonError},
@@ -234,7 +235,12 @@ fn info(address: ConnectionAddr, config: &Config) -> Result<ConnectionInfo, Redi
     if let Some(password) = &config.login.password {
         settings = settings.set_password(&*password.reveal());
     }
-    Ok(address.into_connection_info()?.set_redis_settings(settings))
+    Ok(address.into_connection_info()?.set_redis_settings(settings).set_tcp_settings(tcp()))
+}
+
+/// Callers share a connection. With Nagle's algorithm, a request would wait for the answer to the one before it.
+fn tcp() -> TcpSettings {
+    TcpSettings::default().set_nodelay(true)
 }
 
 fn client(address: ConnectionAddr, config: &Config) -> Result<Client, RedisError> {
@@ -250,9 +256,17 @@ fn cluster(nodes: &[Host], config: &Config) -> Result<ClusterClient, RedisError>
         nodes.iter().map(|node| info(address(node, config), config)).collect::<Result<Vec<_>, _>>()?;
     let mut builder = ClusterClient::builder(nodes)
         // See `super::cluster`.
-        .retries(0);
+        .retries(0)
+        .tcp_settings(tcp());
     if let Some(certificates) = certificates(config) {
         builder = builder.tls(tls_mode(config)).certs(certificates);
     }
     builder.build()
+}
+
+#[test]
+fn requests_are_sent_without_waiting_for_earlier_answers() {
+    let config = Config::parse("redis://localhost").unwrap();
+    let client = client(ConnectionAddr::Tcp("localhost".into(), 6379), &config).unwrap();
+    assert!(client.get_connection_info().tcp_settings().nodelay());
 }
