@@ -32,7 +32,7 @@ pub(crate) trait Database: Send + Sync {
     /// Without user and password.
     fn address(&self) -> &str;
 
-    /// The random id that the tables got when they were made.
+    /// The random id that the tables got when they were made, and what tells them from a copy on the same server or host.
     fn id(&self) -> Answer<'_, String>;
 
     /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of the kind's group.

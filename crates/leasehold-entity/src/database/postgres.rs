@@ -78,7 +78,13 @@ impl Postgres {
             commits: session()?,
             reads: session()?,
             background,
-            id: Query::new(format!("SELECT id FROM \"{schema}\".layout"), &[], None),
+            id: Query::new(
+                format!(
+                    "SELECT pg_catalog.md5(pg_catalog.concat(id, pg_catalog.current_database())) FROM \"{schema}\".layout"
+                ),
+                &[],
+                None,
+            ),
             assign: function("assign", None, &[&[Type::TEXT, Type::TEXT, TEXTS, Type::TEXT]]),
             commit: function("commit_batch", Some(0), &commit),
             read: function("read_batch", Some(0), &[&[TEXTS; 4]]),

@@ -18,6 +18,7 @@ use rusqlite::{
 };
 use std::{
     collections::HashSet,
+    os::unix::fs::MetadataExt,
     path::Path,
     sync::{Arc, Mutex},
     time::{Duration, SystemTime},
@@ -139,7 +140,10 @@ impl Database for Sqlite {
 
     fn id(&self) -> Answer<'_, String> {
         self.transaction(false, |db, _| {
-            db.query_row("SELECT id FROM leasehold_entity_layout", (), |row| row.get(0))
+            let id: String = db.query_row("SELECT id FROM leasehold_entity_layout", (), |row| row.get(0))?;
+            // Not the path, which can differ between containers.
+            let file = db.path().and_then(|path| std::fs::metadata(path).ok());
+            Ok(format!("{id}-{}", file.map_or(0, |file| file.ino())))
         })
     }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 on_both!(
     several_processes_install_at_once_and_the_leases_can_share_the_database,
     the_tables_of_a_later_release_are_refused,
+    a_replica_with_a_copy_of_the_database_is_refused,
 );
 
 async fn refusal(url: &str) -> String {
@@ -40,6 +41,24 @@ async fn the_tables_of_a_later_release_are_refused(cluster: Cluster) {
     cluster.sql("UPDATE @layout SET version = 2");
     let error = Storage::install(&cluster.url()).await.unwrap_err().to_string();
     assert!(error.contains("layout 2") && error.contains("upgrade this program"), "{error}");
+}
+
+async fn a_replica_with_a_copy_of_the_database_is_refused(cluster: Cluster) {
+    drop(cluster.storage().await);
+    let copy = if let Database::Sqlite(dir) = &cluster.database {
+        let file = dir.path().join("copy.db").display().to_string();
+        cluster.sql(&format!("VACUUM INTO '{file}'"));
+        format!("sqlite:{file}")
+    } else {
+        // A template must have no sessions.
+        let copied = async || cluster.server().try_sql("CREATE DATABASE copy TEMPLATE postgres").is_ok();
+        eventually("the database is copied", copied).await;
+        format!("{}/copy", cluster.url().rsplit_once('/').unwrap().0)
+    };
+    let (a, node) = (cluster.replica("a").await, cluster.node("b").await);
+    let host = Storage::connect(&copy).await.unwrap().host::<Cart>((cluster.probe.clone(), a.carts.clone()));
+    let error = host.serve(&network(&node).await, group(&node, "carts", 2)).await.unwrap_err().to_string();
+    assert!(error.contains("in another database"), "{error}");
 }
 
 #[tokio::test]
