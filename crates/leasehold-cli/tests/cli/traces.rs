@@ -23,7 +23,9 @@ fn export_to(command: &mut Command, collector: &Collector) {
 /// The trace of a run, which must have a single root.
 #[track_caller]
 fn whole(collector: &Collector, names: &[&str]) -> Vec<Span> {
-    let spans = collector.spans();
+    let mut spans = collector.spans();
+    // A lease that is not new is asked for twice.
+    spans.retain(|span| span.attributes.get("outcome").is_none_or(|outcome| outcome != "deferred"));
     let ids: HashSet<_> = spans.iter().map(|span| &*span.id).collect();
     let roots: Vec<_> = spans.iter().filter(|span| span.parent.is_empty()).map(|span| &*span.name).collect();
     assert_eq!(roots, ["leasehold run"], "{spans:#?}");
