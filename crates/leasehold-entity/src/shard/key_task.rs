@@ -249,7 +249,7 @@ impl KeyTask {
                 for job in std::mem::take(&mut active.queue) {
                     match job {
                         Job::Call(call) if let Some(reason) = self.refusal(&call) => {
-                            call.inner.refuse(reason)
+                            call.inner.refuse(reason);
                         }
                         job => active.queue.push_back(job),
                     }
