@@ -36,7 +36,7 @@ pub struct Crontab {
     /// Run this job once, on this host, with its variables, shell and input, and exit with its status.
     ///
     /// This is `schedule run` with the command of the file: it waits until no other run of the job is in progress, and the
-    /// history shows it. A host must have loaded the job before.
+    /// history shows it once it has ended. A host must have loaded the job before: give the same --prefix as there.
     #[arg(long, value_name = "JOB", conflicts_with_all = ["check", "drain"])]
     pub run: Option<String>,
     /// With `--run`: the slot to run, such as 2026-03-01T02:00Z [default: none; the job runs for the present time].
@@ -69,7 +69,8 @@ pub(super) const FILE_FORMAT: &str = r"Lines of a file (at most 64 KiB each, and
   # leasehold: NAME OPTIONS
                            the name of the job directly below, its options of `cron`, or both
   # leasehold: --defaults OPTIONS
-                           options for all jobs below, until the next such comment
+                           options for all jobs below. Such comments add up, to at most 256
+                           words, and the later one wins. One without options clears them
   @reboot COMMAND          skipped with a warning, as is a date that never comes
   A - before the time and a -n before the command, which cronie has for its log and mail, are
   ignored. A byte order mark, CRLF, tabs and a missing final newline change nothing.";

@@ -26,6 +26,8 @@ use std::{collections::HashMap, sync::Arc};
 
 /// The most variables of a file. A job that follows an assignment has a list of its own.
 const MAX_VARIABLES: usize = 256;
+/// The most words of the defaults in force, which are parsed again for each job.
+const MAX_DEFAULTS: usize = 256;
 
 const MISPLACED: &str =
     "a `# leasehold:` comment at the end of a line has no effect: put it on a line of its own, above the job";
@@ -159,12 +161,8 @@ impl<'a> Reader<'a> {
             Line::Blank => annotations.blank(),
             Line::Comment(text) => annotations.comment(*line, &text, &mut self.parser),
             Line::Annotation(words) => self.problems.extend(annotations.annotation(*line, words)),
-            Line::Defaults(options) => {
-                self.parser.defaults(&options)?;
-                let cron = self.parser.defaults(&[&self.common_defaults[..], &options].concat())?;
-                self.warn_of_unused(&cron, &options);
-                self.file.defaults = options;
-            }
+            Line::Defaults(options) if options.is_empty() => self.file.defaults.clear(),
+            Line::Defaults(options) => self.add_defaults(&options)?,
             Line::Variable(name, value) => self.assign(name, value)?,
             Line::Job(job) => {
                 let (words, problems) = annotations.take_for(*line, &job);
@@ -172,6 +170,19 @@ impl<'a> Reader<'a> {
                 self.add(&job, &words)?;
             }
         }
+        Ok(())
+    }
+
+    fn add_defaults(&mut self, options: &[String]) -> Result<(), String> {
+        if self.file.defaults.len() + options.len() > MAX_DEFAULTS {
+            return Err(format!(
+                "the defaults may add up to at most {MAX_DEFAULTS} words: clear them with `# leasehold: --defaults` alone"
+            ));
+        }
+        self.parser.defaults(options)?;
+        let cron = self.parser.defaults(&[&self.common_defaults, &self.file.defaults, options].concat())?;
+        self.warn_of_unused(&cron, options);
+        self.file.defaults.extend_from_slice(options);
         Ok(())
     }
 
@@ -216,6 +227,11 @@ impl<'a> Reader<'a> {
             Some((name, options)) if !name.starts_with('-') => (Some(name), options),
             _ => (None, words),
         };
+        if options.first().is_some_and(|word| !word.starts_with('-')) {
+            return Err(in_comment(
+                "`# leasehold:` takes a name of one word, and then options: if this is a remark, remove `leasehold:`".to_owned(),
+            ));
+        }
         let Some(expression) = self.expression(job, name)? else { return Ok(()) };
         let variables = self.file.variables.clone();
         let zone = variables.get("CRON_TZ").map(|zone| &**zone).filter(|zone| !zone.is_empty());

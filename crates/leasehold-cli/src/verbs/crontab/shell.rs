@@ -101,7 +101,7 @@ impl<'a> Shell<'a> {
         } else if command.redirects_both && self.is_dash() {
             "this shell reads &> as &, so the command is ended at once: write > FILE 2>&1, or set SHELL=/bin/bash"
         } else {
-            return self.missing_program(command);
+            return self.missing_program(command).or_else(|| missing_directory(command));
         };
         Some(text.to_owned())
     }
@@ -119,6 +119,16 @@ impl<'a> Shell<'a> {
         };
         Some(format!("{} is not found or cannot be executed on this host: {remedy}", shown(program.as_ref())))
     }
+}
+
+fn missing_directory(command: &Command<'_>) -> Option<String> {
+    // Shells make up some paths below `/dev`.
+    let file = command.first_output().filter(|file| file.is_absolute() && !file.starts_with("/dev"))?;
+    let directory = file.parent().filter(|directory| matches!(directory.try_exists(), Ok(false)))?;
+    Some(format!(
+        "the directory {} does not exist on this host, so the output cannot be redirected: create it",
+        shown(directory.as_os_str())
+    ))
 }
 
 fn is_in(list: &str, word: &str) -> bool {
@@ -229,6 +239,15 @@ impl<'a> Command<'a> {
         // `name () { … }` defines a function.
         let is_function = self.text[word.len()..].trim_start().starts_with("()");
         Some(*word).filter(|word| is_literal(word) && !is_function)
+    }
+
+    /// The file to which the first program's output goes, if only plain words come before it. The directory of a later one may
+    /// be created by the line itself.
+    fn first_output(&self) -> Option<&'a Path> {
+        let (before, after) = self.text.split_once('>')?;
+        let file = after.trim_start_matches('>').split_ascii_whitespace().next()?;
+        let is_plain = |word: &str| word.split(['-', '=']).all(is_literal) && word != "[[";
+        (before.split_ascii_whitespace().all(is_plain) && is_literal(file)).then(|| Path::new(file))
     }
 
     /// Where `exec` lets the last program replace the shell, if that changes nothing else.

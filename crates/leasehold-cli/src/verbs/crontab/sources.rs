@@ -50,8 +50,12 @@ impl Sources {
         paths.sort();
         paths.retain(|path| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            // A link that leads nowhere stays, and fails when it is read: its jobs must not vanish.
             if is_leftover(&name) || fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+                return false;
+            }
+            // After any other error the file stays, and fails when it is read: its jobs must not vanish.
+            if path.is_symlink() && matches!(path.try_exists(), Ok(false)) {
+                self.warnings.push(format!("{}: skipped, because it is a link to nothing", path.display()));
                 return false;
             }
             let stem = [".cron", ".crontab"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(&name);

@@ -62,6 +62,8 @@ fn lines_that_cannot_work_get_a_warning() {
         ("@daily sleep 5 > log 2>&1 & # why", "final &"),
         ("@daily /no/such/program", "not found"),
         ("@daily no-such-user /bin/true", "--system"),
+        ("@daily echo a >> /no/such/log 2>&1", "directory /no/such does not exist"),
+        ("@daily sync 2>/no/such/log", "directory /no/such does not exist"),
         ("@reboot true", "@reboot is skipped"),
         ("0 0 31 2 * true", "never comes"),
         ("*/90 * * * * true", "@every 90m"),
@@ -109,9 +111,13 @@ NOTE=between
 0 10 * * * [ -e /x ] && echo "`echo ")"`" '# leasehold: no'
 0 11 * * * f() { echo; }; f
 0 12 * * * $HOME/bin/job ~/file
+0 13 * * * mkdir -p /no/such && echo > /no/such/log
+0 14 * * * echo '> /no/such/log' \> /no/such/log > /new.log # > /no/such/log
+0 15 * * * echo > /dev/tcp/localhost/9
+0 16 * * * echo > /tmp/$USER/log
 "#;
     let (code, stdout, stderr) = Store::new().check(text);
-    assert_eq!((code, stdout.lines().count(), &*stderr), (0, 9, ""));
+    assert_eq!((code, stdout.lines().count(), &*stderr), (0, 13, ""));
     assert_eq!(column(&stdout, "schedule")[0], "once");
 }
 
@@ -197,6 +203,36 @@ fn defaults_apply_to_the_jobs_below_and_are_listed() {
 }
 
 #[test]
+fn defaults_add_up_and_the_later_one_wins() {
+    let (code, stdout, stderr) = Store::new().check(
+        "# leasehold: --defaults --promise at-most-once --missed skip
+        # leasehold: --defaults --label-output --missed catch-up
+        @daily true",
+    );
+    assert_eq!((code, &*stderr), (0, ""));
+    assert_eq!(column(&stdout, "promise"), ["at-most-once"]);
+    assert_eq!(column(&stdout, "options"), [json!(["--label-output", "--missed=catch-up"])]);
+    assert_problem(
+        &Store::new(),
+        &"# leasehold: --defaults --label-output\n".repeat(257),
+        64,
+        257,
+        "256 words",
+    );
+}
+
+#[test]
+fn a_remark_that_begins_like_a_comment_of_ours_is_explained() {
+    assert_problem(
+        &Store::new(),
+        "# leasehold: runs the nightly backup\n@daily true",
+        64,
+        2,
+        "remove `leasehold:`",
+    );
+}
+
+#[test]
 fn several_files_and_directories_are_read_each_with_its_own_variables() {
     let store = Store::new();
     fs::create_dir_all(store.path("cron.d/below")).unwrap();
@@ -217,6 +253,10 @@ fn several_files_and_directories_are_read_each_with_its_own_variables() {
     assert!(stderr.contains("cron.d/notes.txt: skipped"), "{stderr}");
     assert_eq!(column(&stdout, "file"), ["main", "cron.d/a.cron", "cron.d/b"]);
     assert_eq!(column(&stdout, "due"), ["@daily in Asia/Tokyo", "@daily in UTC", "@daily in UTC"]);
+
+    std::os::unix::fs::symlink("nowhere", store.path("cron.d/link")).unwrap();
+    let (code, with_link, stderr) = check();
+    assert_eq!((code, with_link, stderr.contains("cron.d/link: skipped")), (0, stdout, true), "{stderr}");
 
     fs::write(store.path("cron.d/c"), job("main")).unwrap();
     let (code, _, stderr) = check();
