@@ -135,7 +135,8 @@ impl Schedule {
     /// Replicas that still have the schedule go on. If none has, the schedule is not overdue, and a replica that starts it
     /// again does not run the slots in between. A slot that waits for a retry stays open.
     ///
-    /// This is recorded in the ledger. If the store fails, a warning is logged, and the slots count as missed.
+    /// This is recorded in the ledger. If the store fails, a warning is logged, and the node tries again in the background. If
+    /// it ends before that succeeds, the slots count as missed.
     pub async fn retire(&self) {
         self.send_and_wait(ScheduleMsg::Retire).await;
     }

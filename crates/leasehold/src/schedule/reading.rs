@@ -1,12 +1,16 @@
 //! What a replica changes in the ledger without a lease: the definition, retirement, and the report of an overdue slot.
 
 use super::{Failure, roster, settings::Settings};
-use crate::observe::telemetry;
+use crate::{observe::telemetry, support::seed};
 use leasehold_core::{
     StoreError, Verb,
+    backoff::Backoff,
     schedule::{Definition, LATE, Ledger, Slot, SlotReport, StoredLedger},
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+
+/// The first and the longest pause between attempts to record a retirement.
+const RETIRE_PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
 
 /// The result of reading the ledger.
 #[derive(Debug)]
@@ -89,13 +93,37 @@ fn define(
     }
 }
 
-/// Marks the schedule as retired, and notifies its other replicas, which remove the mark.
+/// Records the retirement. If the store fails, a task goes on trying for as long as the node lives, so that no drain waits for
+/// the end of an outage.
 pub(super) async fn retire(settings: Arc<Settings>) {
-    let mark = |ledger: &mut Ledger, now| (ledger.retire(&settings.ctx.replica, now), Vec::new());
-    match settings.ask(Verb::WriteSchedule, settings.change(None, None, mark)).await {
-        Ok(((), stored)) => roster::notify(&settings, &stored.ledger.definition).await,
-        Err(error) => {
-            tracing::warn!(schedule = %settings.name, %error, "the removal of the schedule was not recorded, so its slots count as missed");
+    let Err(error) = mark_retired(&settings).await else { return };
+    tracing::warn!(schedule = %settings.name, %error, "the removal of the schedule is not recorded yet; retrying");
+    tokio::spawn(async move {
+        let mut backoff = Backoff::new(RETIRE_PAUSES.0, RETIRE_PAUSES.1, seed::fresh());
+        let retry = async {
+            loop {
+                tokio::time::sleep(backoff.next_delay()).await;
+                if mark_retired(&settings).await.is_ok() {
+                    break;
+                }
+            }
+        };
+        // The messenger ends with its node.
+        let messenger = settings.ctx.messenger.get_cell();
+        tokio::select! {
+            biased;
+            _ = messenger.wait(None) => {
+                tracing::warn!(schedule = %settings.name, "the removal of the schedule was not recorded, so its slots count as missed");
+            }
+            () = retry => {}
         }
-    }
+    });
+}
+
+/// Marks the schedule as retired, and notifies its other replicas, which remove the mark. So does a successor on this node.
+async fn mark_retired(settings: &Settings) -> Result<(), StoreError> {
+    let mark = |ledger: &mut Ledger, now| (ledger.retire(&settings.ctx.replica, now), Vec::new());
+    let ((), stored) = settings.ask(Verb::WriteSchedule, settings.change(None, None, mark)).await?;
+    roster::notify(settings, &stored.ledger.definition).await;
+    Ok(())
 }

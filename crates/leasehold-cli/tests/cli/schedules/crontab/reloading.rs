@@ -117,3 +117,20 @@ fn a_line_that_comes_back_does_not_make_up_for_the_time_without_it() {
     let in_between = removed.as_second() + 1..restored.as_second();
     assert_eq!(slots().find(|slot| in_between.contains(&slot.as_second())), None);
 }
+
+#[test]
+fn a_job_that_is_removed_during_an_outage_is_retired_after_it() {
+    let store = Store::new();
+    fs::write(store.path("crontab"), "# leasehold: job\n@yearly true").unwrap();
+    let mut command = on(&format!("sqlite:{}", store.path("leases.db").display()), &["crontab"]);
+    command.arg(store.path("crontab"));
+    let mut host = Running::start(command);
+    host.wait_until_it_handles_signals();
+    eventually("the job is known", || !store.schedule().is_null());
+    let outage = store.lock();
+    fs::write(store.path("crontab"), "").unwrap();
+    host.signal(Signal::HUP);
+    host.expect_error("the removal of the schedule");
+    drop(outage);
+    eventually("the job is retired", || store.is_retired());
+}
