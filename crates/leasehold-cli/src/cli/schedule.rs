@@ -11,9 +11,10 @@ use std::{ffi::OsString, time::Duration};
 pub enum Schedule {
     /// Print one line for each schedule: its state, its next slot and its last success.
     ///
-    /// The states are ok, running, retrying, paused, failed (the last slot was given up), overdue (a slot should have begun or
-    /// ended more than a minute ago), ahead (the ledger is ahead of this clock) and retired (removed from its crontab). Lines
-    /// have at most 100 characters; --json shortens nothing.
+    /// The states are ok, running, retrying, paused, failed (the last slot was given up, and no manual run of it has
+    /// succeeded), overdue (a slot should have begun or ended more than a minute ago), ahead (the ledger is ahead of this
+    /// clock) and retired (removed from its crontab). Lines are shortened to 100 columns, unless names would then look alike;
+    /// --json shortens nothing.
     #[command(after_help = exit::OF_LIST)]
     List(ListSchedules),
     /// Print the next slots of a schedule, or of a cron expression, which needs no store.
@@ -29,6 +30,9 @@ pub enum Schedule {
     /// It waits until no other run is in progress, and works while the schedule is paused. Each slot is tried once, even if
     /// it has run before. The command gets the same variables as under `cron`. The exit status is that of the last run that
     /// failed, or 0; those of leasehold itself are as for `slot`.
+    ///
+    /// The history shows a manual run once it has ended, and never if leasehold is killed during it. While it runs, `leasehold
+    /// status NAME` shows who holds the lease.
     ///
     /// The next slot covers the time of a manual run again. A run for a slot that waits for a retry replaces that retry if it
     /// succeeds, but a slot that no host has begun stays due. Times are written as 2026-03-01T02:00Z,

@@ -12,13 +12,19 @@ use crate::{
         timetable::now,
     },
 };
-use leasehold::{LeaseName, schedule::Slot, store::schedule::Ledger};
+use leasehold::{
+    LeaseName,
+    schedule::{PastRun, Slot, SlotOutcome},
+    store::schedule::Ledger,
+};
 use serde::Serialize;
+use std::collections::HashMap;
+use unicode_width::UnicodeWidthStr;
 
 const HEADINGS: [&str; 5] = ["SCHEDULE", "STATE", "DUE", "NEXT", "SUCCEEDED"];
-/// The most characters in a line.
+/// The most columns of a line.
 const WIDTH: usize = 100;
-/// Timetables are shortened before names are, down to this many characters.
+/// Timetables are shortened before names are, down to this many columns.
 const MIN_DUE_WIDTH: usize = 16;
 
 /// A schedule as `--json` shows it: as in `status`, with two more fields.
@@ -62,7 +68,22 @@ pub(super) async fn list(asked: ListSchedules, common: Common) -> Result<Exit, E
 
 fn needs_attention(ledger: &Ledger, now: Slot) -> bool {
     ledger.retired_at().is_none()
-        && (ledger.failures > 0 || ledger.overdue(now).is_some() || ledger.is_ahead(now))
+        && (has_failed(ledger) || ledger.overdue(now).is_some() || ledger.is_ahead(now))
+}
+
+/// Whether the last slot was given up, and no manual run of that slot has succeeded since.
+fn has_failed(ledger: &Ledger) -> bool {
+    let is_given_up = |run: &&PastRun| {
+        !run.is_manual() && matches!(run.outcome, SlotOutcome::Failed(_) | SlotOutcome::Crashed)
+    };
+    // A long backfill pushes the failure out of the history.
+    let last_slot = || ledger.definition.timetable.latest(Slot::from_unix(i64::MIN), ledger.through);
+    let is_made_up = |slot| {
+        let mut since = ledger.finished().take_while(|run| !is_given_up(run));
+        since.any(|run| run.slot == slot && run.outcome == SlotOutcome::Done)
+    };
+    ledger.failures > 0
+        && !ledger.finished().find(is_given_up).map(|run| run.slot).or_else(last_slot).is_some_and(is_made_up)
 }
 
 fn state(ledger: &Ledger, now: Slot) -> &'static str {
@@ -71,7 +92,7 @@ fn state(ledger: &Ledger, now: Slot) -> &'static str {
         (ledger.is_ahead(now), "ahead"),
         (ledger.paused.is_some(), "paused"),
         (ledger.overdue(now).is_some(), "overdue"),
-        (ledger.failures > 0, "failed"),
+        (has_failed(ledger), "failed"),
         (ledger.runs.iter().any(|run| run.retry_at.is_none()), "running"),
         (!ledger.runs.is_empty(), "retrying"),
     ];
@@ -104,23 +125,55 @@ fn between(from: Slot, to: Slot) -> String {
 /// The table, with timetables and names shortened as far as [`WIDTH`] requires.
 fn fitted(mut lines: Vec<[String; HEADINGS.len()]>) -> String {
     let [name, state, due, next, succeeded] = std::array::from_fn(|column| {
-        lines.iter().map(|line| line[column].chars().count()).fold(HEADINGS[column].len(), usize::max)
+        lines.iter().map(|line| line[column].width()).fold(HEADINGS[column].len(), usize::max)
     });
     let room = WIDTH - 2 * (HEADINGS.len() - 1) - state - next - succeeded;
     let due = due.min(room.saturating_sub(name).max(MIN_DUE_WIDTH));
-    for line in &mut lines {
-        // The end of a generated name tells it from its neighbours.
-        line[0] = shortened(&line[0], room - due, (room - due) / 2);
+    let names = distinct(&Vec::from_iter(lines.iter().map(|line| &*line[0])), room - due);
+    for (line, name) in lines.iter_mut().zip(names) {
+        line[0] = name;
         line[2] = shortened(&line[2], due, 0);
     }
     table::aligned(HEADINGS, lines.into_iter())
 }
 
-/// At most `width` characters of a text, of which `tail` are from its end.
+/// Shortens names to `width` columns. Those that would look alike show where they begin to differ, or else stay whole.
+fn distinct(names: &[&str], width: usize) -> Vec<String> {
+    // The end of a generated name tells it from its neighbours.
+    let mut short: Vec<_> = names.iter().map(|name| shortened(name, width, width / 2)).collect();
+    for group in alike(&short) {
+        let first = names[group[0]];
+        let shared = |at: &usize| first.bytes().zip(names[*at].bytes()).take_while(|(a, b)| a == b).count();
+        let common = group.iter().map(shared).min().unwrap_or(0);
+        let (head, rest) = (width / 3, width - width / 3);
+        // A few bytes before the difference make it readable.
+        let from = first.floor_char_boundary(common.saturating_sub(4));
+        for at in group {
+            short[at] = shortened(names[at], head, 0) + &shortened(&names[at][from..], rest, rest / 3);
+        }
+    }
+    for at in alike(&short).into_iter().flatten() {
+        names[at].clone_into(&mut short[at]);
+    }
+    short
+}
+
+/// The positions of each text that occurs more than once.
+fn alike(texts: &[String]) -> Vec<Vec<usize>> {
+    let mut positions = HashMap::<_, Vec<_>>::new();
+    for (at, text) in texts.iter().enumerate() {
+        positions.entry(text).or_default().push(at);
+    }
+    positions.into_values().filter(|group| group.len() > 1).collect()
+}
+
+/// At most `width` columns of a text, of which up to `tail` are from its end.
 fn shortened(text: &str, width: usize, tail: usize) -> String {
-    let length = text.chars().count();
-    if length <= width {
+    if text.width() <= width {
         return text.to_owned();
     }
-    text.chars().take(width - tail - 1).chain(['…']).chain(text.chars().skip(length - tail)).collect()
+    let cuts = || text.char_indices().map(|(at, _)| at);
+    let head = cuts().map(|at| &text[..at]).take_while(|head| head.width() < width - tail).last();
+    let tail = cuts().rev().map(|at| &text[at..]).take_while(|end| end.width() <= tail).last();
+    format!("{}…{}", head.unwrap_or_default(), tail.unwrap_or_default())
 }

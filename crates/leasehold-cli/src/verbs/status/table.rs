@@ -3,6 +3,7 @@
 use super::Row;
 use crate::escape;
 use std::time::Duration;
+use unicode_width::UnicodeWidthStr;
 
 const HEADINGS: [&str; 8] =
     ["LEASE", "STATE", "FENCE", "REPLICA", "REMAINING", "HELD FOR", "BEFORE", "CANDIDATES"];
@@ -44,13 +45,13 @@ fn columns<const N: usize>(
             if !cell.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
                 *cell = escape::line(cell);
             }
-            *width = cell.chars().count().max(*width);
+            *width = cell.width().max(*width);
         }
     }
     let (mut text, blanks) = (String::new(), " ".repeat(widths.iter().sum::<usize>() + 2));
     for line in &lines {
         for (cell, width) in line.iter().zip(*widths) {
-            text.extend([cell, &blanks[..width + 2 - cell.chars().count()]]);
+            text.extend([cell, &blanks[..width + 2 - cell.width()]]);
         }
         text.truncate(text.trim_end_matches(' ').len());
         text.push('\n');

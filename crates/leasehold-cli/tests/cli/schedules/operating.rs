@@ -228,3 +228,34 @@ fn the_list_fits_a_terminal_and_tells_monitoring_of_failures() {
         assert_eq!(list(&["--check", "--failed", prefix]).0, code, "{prefix}");
     }
 }
+
+#[test]
+fn the_list_tells_long_names_apart_and_counts_wide_characters_twice() {
+    let store = Store::new();
+    let (narrow, wide) = ("x".repeat(70), "日".repeat(25));
+    for (side, middle) in [(&narrow, "east"), (&narrow, "west"), (&wide, "north"), (&wide, "south")] {
+        block_on(add_nightly(&store, &format!("{side}{middle}{side}"), "2026-03-01T00:00Z"));
+    }
+    let table = output(&mut store.leasehold(["schedule", "list"])).1;
+    let columns = |text: &str| text.chars().count() + text.matches('日').count();
+    assert_eq!(table.lines().count(), 5, "{table}");
+    for (line, middle) in table.lines().skip(1).zip(["east", "west", "north", "south"]) {
+        assert!(line.contains(middle) && columns(line) <= 100, "{table}");
+        assert_eq!(line.split_once("overdue").map(|(name, _)| columns(name)), table.find("STATE"), "{table}");
+    }
+}
+
+#[test]
+fn a_failed_slot_needs_no_attention_once_it_was_repeated_with_success() {
+    let store = Store::new();
+    let check = || output(&mut store.leasehold(["schedule", "list", "--check"])).0;
+    assert_eq!(output(&mut store.slot(TWO_O_CLOCK, &["--attempts=1"], "false")).0, 1);
+    for (at, command, expected) in
+        [("2026-02-01T02:00Z", "true", 1), (TWO_O_CLOCK, "false", 1), (TWO_O_CLOCK, "true", 0)]
+    {
+        output(&mut store.leasehold(["schedule", "run", JOB, "--at", at, "--", command]));
+        assert_eq!(check(), expected, "{at} {command}");
+    }
+    assert_eq!(output(&mut store.slot("2026-03-02T02:00Z", &["--attempts=1"], "false")).0, 1);
+    assert_eq!(check(), 1);
+}
