@@ -1,6 +1,6 @@
 //! `release --force`: end somebody's claim.
 
-use super::status::named::Composite;
+use super::{scheduled::refused, status::named::Composite};
 use crate::{
     cli::{Common, Release},
     events::Event,
@@ -8,7 +8,10 @@ use crate::{
     say,
     session::{Session, change_failed},
 };
-use leasehold::store::{Force, LeaseState, StoreError, Verb};
+use leasehold::{
+    LeaseName,
+    store::{Force, LeaseState, StoreError, Verb},
+};
 use std::time::Duration;
 
 pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Exit> {
@@ -26,27 +29,31 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
                 .ok();
             Exit::Done
         }
-        // What was wanted holds already.
-        Force::Vacant => {
-            // The reading only adds a hint.
-            let kept = match session.handle.inspect(&name).await.map(|record| record.state) {
-                Ok(LeaseState::Reserved { successor, remaining }) => {
-                    let left = humantime::format_duration(Duration::from_secs(remaining.as_secs() + 1));
-                    format!(
-                        "; it is reserved for replica {successor}, to which it was handed over, for at most {left}"
-                    )
-                }
-                _ => Composite::find(&name, &session)
-                    .await
-                    .map(|composite| format!("; this is {composite}"))
-                    .unwrap_or_default(),
-            };
-            say::out(&format!("lease {name}: no replica holds it{kept}\n")).ok();
-            Exit::Done
-        }
+        Force::Vacant => vacant(&name, &session).await,
         Force::Refused(error) => failed(error.with_unknown(false)),
         Force::Unknown(error) => failed(error.with_unknown(true)),
     };
     session.finish();
     Ok(exit)
+}
+
+/// No replica holds the lease itself. That is what was wanted, unless the name stands for other leases.
+async fn vacant(name: &LeaseName, session: &Session) -> Exit {
+    let hint = match session.handle.inspect(name).await.map(|record| record.state) {
+        Ok(LeaseState::Reserved { successor, remaining }) => {
+            let left = humantime::format_duration(Duration::from_secs(remaining.as_secs() + 1));
+            format!(
+                "; it is reserved for replica {successor}, to which it was handed over, for at most {left}"
+            )
+        }
+        _ => match Composite::find(name, session).await {
+            None => String::new(),
+            Some(idle) if matches!(&idle, Composite::Semaphore(_, held) if held.is_empty()) => {
+                format!("; this is {idle}")
+            }
+            Some(composite) => return refused(format_args!("nothing was released: {name} is {composite}")),
+        },
+    };
+    say::out(&format!("lease {name}: no replica holds it{hint}\n")).ok();
+    Exit::Done
 }
