@@ -8,7 +8,7 @@ use crate::{cli::Common, closing, config, events::Events, exit::Exit, observed::
 use leasehold::{
     Node, ReplicaId, SharedStore, StartError, Stopped, StoreHandle,
     observe::Measurement,
-    store::{MemoryStore, Reach, StoreError, StoreErrorKind, Verb},
+    store::{MemoryStore, Reach, StoreError, StoreErrorKind, Verb, driver::address::Parameters},
 };
 use retries::Retries;
 use rustix::fs::{Access, access};
@@ -28,6 +28,8 @@ const REQUESTS_AT_THE_END: u32 = 6;
 
 /// How often `watch` looks for a SQLite file that does not exist yet.
 const CREATION_POLL: Duration = Duration::from_millis(100);
+/// How often it looks for a schema of PostgreSQL, which costs a connection.
+const SCHEMA_POLL: Duration = Duration::from_secs(1);
 
 /// An open store, and this process's identity in it.
 #[derive(Debug)]
@@ -47,10 +49,18 @@ impl Session {
     /// Opens the store and the events file, and reports a failure on stderr.
     ///
     /// A SQLite file that does not exist is read as an empty store. If root created it, the service's user would be locked out.
+    /// So is a PostgreSQL database without the schema that `migrate=yes` would create.
     pub(crate) async fn open(common: Common) -> Result<Self, Exit> {
         let url = store_of(common.store.clone())?;
-        let empty = absent_file(&url).map(|path| empty_store(&path)).transpose()?;
-        Self::open_at(url, empty, common, Some(Duration::ZERO)).await
+        let store = match (absent_file(&url), without_migration(&url)) {
+            (Some(path), _) => Some(empty_store(&path)?),
+            (None, Some(url)) => Some(connect_if_laid_out(&url).await?.unwrap_or_else(|| {
+                say::to_a_person("the store's schema does not exist yet");
+                Arc::new(MemoryStore::default())
+            })),
+            (None, None) => None,
+        };
+        Self::open_at(url, store, common, Some(Duration::ZERO)).await
     }
 
     /// Like [`open`](Self::open), for a verb that writes even to an empty store.
@@ -58,13 +68,21 @@ impl Session {
         Self::open_within(common, Some(Duration::ZERO)).await
     }
 
-    /// If the SQLite file did not exist when it was opened, waits until another process has created it, and opens it.
+    /// If the store did not exist when it was opened, waits until another process has created it, and opens it.
     pub(crate) async fn wait_until_created(&mut self) -> Result<(), Exit> {
         if self.store.capabilities().reach == Reach::Process {
             while absent_file(&self.url).is_some() {
                 sleep(CREATION_POLL).await;
             }
-            self.store = connect(&self.url, None).await?;
+            self.store = match without_migration(&self.url) {
+                None => connect(&self.url, None).await.map_err(|error| store_failed(&error))?,
+                Some(url) => loop {
+                    match connect(&url, None).await {
+                        Err(error) if lacks_schema(&error) => sleep(SCHEMA_POLL).await,
+                        opened => break opened.map_err(|error| store_failed(&error))?,
+                    }
+                },
+            };
             self.handle = StoreHandle::new(self.store.clone());
         }
         Ok(())
@@ -73,7 +91,7 @@ impl Session {
     /// The address of the store for messages, without secrets.
     pub(crate) fn address(&self) -> String {
         match self.store.capabilities().reach {
-            Reach::Process => self.url.clone(),
+            Reach::Process => config::redacted(&self.url).to_string(),
             _ => self.store.address().to_string(),
         }
     }
@@ -109,7 +127,7 @@ impl Session {
         })?;
         let store = match substitute {
             Some(store) => store,
-            None => connect(&url, at_most).await?,
+            None => connect(&url, at_most).await.map_err(|error| store_failed(&error))?,
         };
         Ok(Self {
             url,
@@ -228,8 +246,30 @@ fn empty_store(path: &Path) -> Result<SharedStore, Exit> {
     Ok(Arc::new(MemoryStore::default()))
 }
 
+/// The address of a PostgreSQL database without its `migrate=yes`, if it has that.
+pub(crate) fn without_migration(url: &str) -> Option<String> {
+    let (database, query) = url.split_once('?').filter(|_| url.starts_with("postgres"))?;
+    let migrates = |pair: &&str| {
+        Parameters::read("", pair).is_ok_and(|mut pair| matches!(pair.flag("migrate"), Ok(Some(true))))
+    };
+    let (removed, kept): (Vec<_>, Vec<_>) = query.split('&').partition(migrates);
+    (removed.len() == 1).then(|| format!("{database}?{}", kept.join("&")))
+}
+
+/// Only the text tells this from an earlier layout, which has leases and so must not look empty.
+fn lacks_schema(error: &StoreError) -> bool {
+    matches!(error.kind(), StoreErrorKind::NotLaidOut(why) if why.contains("schema does not exist"))
+}
+
+async fn connect_if_laid_out(url: &str) -> Result<Option<SharedStore>, Exit> {
+    match connect(url, Some(Duration::ZERO)).await {
+        Err(error) if lacks_schema(&error) => Ok(None),
+        opened => opened.map(Some).map_err(|error| store_failed(&error)),
+    }
+}
+
 /// Opens a store, and tries again for as long as that can help.
-async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
+async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, StoreError> {
     let (mut retries, mut was_reported) = (Retries::new(at_most, url.starts_with("sqlite:")), false);
     loop {
         let tried = Instant::now();
@@ -243,7 +283,7 @@ async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Ex
             ),
         };
         let Some(retry) = retries.after(error.kind(), tried.elapsed()) else {
-            return Err(store_failed(&error));
+            return Err(error);
         };
         if retry.is_waiting && !std::mem::replace(&mut was_reported, true) {
             say::note(format_args!("{error}; retrying until the store answers"));

@@ -23,7 +23,7 @@ use crate::{
     exit::Exit,
     observed::Observed,
     say,
-    session::Session,
+    session::{Session, without_migration},
     signals::{self, Signals},
     supervise::Passing,
     systemd,
@@ -111,6 +111,7 @@ async fn check(crontab: &Crontab, jobs: &[Job], common: Common) -> Result<Exit, 
     // SQLite supports every option, and opening it would create its file.
     let store = common.store.filter(|url| depends_on_store && !url.is_empty() && !url.starts_with("sqlite:"));
     if let Some(url) = store {
+        let url = without_migration(&url).unwrap_or(url);
         match timeout(CHECK_TIMEOUT, leasehold::connect(&url)).await {
             Ok(Ok(store)) => report(&unsupported(jobs, store.capabilities()), crontab)?,
             Ok(Err(error)) => {
@@ -132,7 +133,7 @@ async fn run_by_hand(
     let position = |name: &str| jobs.iter().position(|job| job.cron.holding.name.as_str() == name);
     let Some(found) = position(&format!("{}{name}", crontab.prefix)).or_else(|| position(name)) else {
         return Err(refused(format_args!(
-            "the crontab has no job {}: --check lists the names",
+            "the crontab has no job {}: --check lists the names; give the same --prefix as on the hosts",
             masked(name)
         )));
     };
