@@ -20,7 +20,11 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use tokio::task::AbortHandle;
+use tokio::{
+    sync::oneshot::{self, error::TryRecvError},
+    task::AbortHandle,
+    time::timeout,
+};
 
 use candidacies::Candidacies;
 use futures_util::{StreamExt, stream};
@@ -95,6 +99,8 @@ pub(crate) struct Messaging {
     calls: Calls,
     /// Reads messages, once there may be some. A replica that has only asked for a lease receives none.
     reader: Option<AbortHandle>,
+    /// For each requester of a handoff, a channel that closes when the latest news for it was sent.
+    last_news: HashMap<ReplicaId, oneshot::Receiver<()>>,
     closing: Vec<Reply<()>>,
 }
 
@@ -117,6 +123,7 @@ impl Actor for Messenger {
             readers: Readers::default(),
             calls: Calls::default(),
             reader: None,
+            last_news: HashMap::new(),
             closing: Vec::new(),
         })
     }
@@ -235,8 +242,18 @@ impl Messaging {
     }
 
     fn send(&mut self, to: ReplicaId, message: Message) {
-        let store = self.store.clone();
+        let (store, (sending, sent)) = (self.store.clone(), oneshot::channel());
+        // The steps of a handoff must arrive in order. Other messages do not wait, because the handoff itself would.
+        let mut previous = None;
+        if &*message.kind == request::NEWS {
+            self.last_news.retain(|_, sent| sent.try_recv() == Err(TryRecvError::Empty));
+            previous = self.last_news.insert(to.clone(), sent);
+        }
         self.spawn(async move {
+            let _sending = sending;
+            if let Some(previous) = previous {
+                let _ = timeout(NEWS_WAIT, previous).await;
+            }
             if let Err(error) = store.send(&to, &message).await {
                 telemetry::message_lost(&message, &to, &error);
             }
@@ -300,6 +317,9 @@ impl Drop for Messaging {
         self.end();
     }
 }
+
+/// How long news of a handoff waits for earlier news, whose request may hang.
+const NEWS_WAIT: Duration = Duration::from_secs(2);
 
 /// The least timeout of a request. Candidates wait for these, so they are given up sooner than others.
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -111,3 +111,17 @@ async fn messages_of_strangers_change_nothing() {
     let handover = first.hand_off(To::Anyone, 10 * SECOND, "testing").await.unwrap();
     assert!(matches!(handover.ending, Ending::Done { .. }), "{handover:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_steps_arrive_in_order_although_earlier_messages_are_slower() {
+    let mut orders = Vec::new();
+    for delay in [0, 100] {
+        let stage = Stage::new();
+        let (players, _elections) = two(&stage).await;
+        let slow = (1..=5).rev().map(|turn| leasehold_testkit::Fault::Slow(SECOND * delay * turn / 1000));
+        players[0].faults.next(leasehold_core::Verb::Send, slow);
+        orders.push(Vec::from_iter(asked_by_message(&stage, "a").await.into_iter().map(|news| news.step)));
+    }
+    assert!(orders[0].windows(2).any(|steps| steps == ["ready", "quiescing"]), "{orders:?}");
+    assert_eq!(orders[0], orders[1]);
+}
