@@ -1,7 +1,11 @@
 //! The user account under which a command runs.
 
 use nix::unistd::{Gid, Uid, User, geteuid, setgid, setuid};
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    os::{fd::AsFd, unix::fs::fchown},
+    path::PathBuf,
+};
 
 /// An entry of the user database, with its groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +43,11 @@ impl Account {
     #[must_use]
     pub fn is_usable(&self) -> bool {
         self.is_current() || (cfg!(target_os = "linux") && geteuid().is_root())
+    }
+
+    /// Makes the user the owner of an open file.
+    pub(super) fn take_ownership(&self, file: impl AsFd) -> io::Result<()> {
+        fchown(file, Some(self.uid.as_raw()), None)
     }
 
     /// Makes this process the user's, for good. It does not allocate, so it may run between fork and exec.

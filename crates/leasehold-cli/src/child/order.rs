@@ -127,7 +127,7 @@ impl Order {
                 command.stdin(file);
             }
         }
-        Relay::start(&self.capture, self.output_to_stderr, command)
+        Relay::start(&self.capture, self.output_to_stderr, self.other_user().map(|user| &**user), command)
     }
 
     /// Keeps the variables of the lease under which this program runs, for a command under the same lease.

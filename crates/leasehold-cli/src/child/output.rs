@@ -4,6 +4,7 @@
 //! is used. A slow reader of our streams slows the command, as it would without the pipes. One that has stopped reading does
 //! not: its output is dropped.
 
+use super::Account;
 use leasehold::store::name::masked;
 use rustix::{
     event::{PollFd, PollFlags, poll},
@@ -114,6 +115,7 @@ impl Relay {
     pub(super) fn start(
         capture: &Capture,
         stdout_to_stderr: bool,
+        user: Option<&Account>,
         command: &mut Command,
     ) -> io::Result<Option<Self>> {
         if capture.label.is_none() && capture.tail.is_none() {
@@ -124,6 +126,10 @@ impl Relay {
         let mut open = |sink: &'static Sink, tail| {
             sink.start()?;
             let (pipe, writer) = io::pipe()?;
+            if let Some(user) = user {
+                // Only its owner can open a pipe again, as `>/dev/stderr` does. Other writes work without this.
+                user.take_ownership(&writer).ok();
+            }
             let (label, has_ended) = (capture.label.clone(), has_ended.clone());
             streams.push(Stream { pipe, sink, label, tail, line: Vec::new(), has_ended });
             io::Result::Ok(writer)

@@ -14,9 +14,16 @@ pub enum ChildStatus {
 }
 
 impl fmt::Display for ChildStatus {
-    /// Writes `status 7` or `signal KILL`.
+    /// Writes `status 7` or `signal KILL`, and explains a status that may stand for a signal.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
+            Self::Exited(code @ 129..=159) => {
+                write!(
+                    f,
+                    "status {code}, which is how a shell reports {}",
+                    Self::Signalled(i32::from(code) - 128)
+                )
+            }
             Self::Exited(code) => write!(f, "status {code}"),
             Self::Signalled(number) => match Signal::try_from(number) {
                 Ok(signal) => write!(f, "signal {}", signal.as_str().trim_start_matches("SIG")),

@@ -41,8 +41,8 @@ pub struct Promised {
     ///
     /// It gets LEASEHOLD_NAME, LEASEHOLD_SLOT, LEASEHOLD_FAILURE (failed, crashed, interrupted or overdue) and
     /// LEASEHOLD_REASON, and unless overdue also LEASEHOLD_ATTEMPT and LEASEHOLD_FAILED_REPLICA. Its standard input has the
-    /// lines of --keep-stderr. It runs without the lease, is not repeated, and is killed after a minute or when leasehold
-    /// stops. Give all hosts the same command.
+    /// lines of --keep-stderr. It runs without the lease, is not repeated, and is killed after a minute. When
+    /// leasehold stops, it has the grace and a few seconds more to finish. Give all hosts the same command.
     #[arg(long, value_name = "CMD", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub on_failure: Option<String>,
 }

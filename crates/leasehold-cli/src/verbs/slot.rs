@@ -82,7 +82,13 @@ pub(super) async fn perform<T>(
     };
     let name = &slot.holding.name;
     if slot.is_manual {
-        ledger_of(&session, name).await?;
+        ledger_of(&session, name).await.inspect_err(|exit| {
+            if *exit == Exit::Usage && slot.order.is_some() {
+                say::note(
+                    "a host must have loaded the job before: give the same --prefix and --store as there",
+                );
+            }
+        })?;
     }
     require_shared_store(&session)?;
     ancestor::refuse_deadlock(&session, [name.clone()], Exit::NOT_ACQUIRED).await?;

@@ -41,11 +41,15 @@ fn after_term_the_result_is_that_of_the_job_and_not_of_its_shell() {
 
 #[test]
 fn the_history_names_the_signal_that_ended_a_job() {
-    let store = Store::new();
-    let _host =
-        store.host_with(&format!("{NAMED} --attempts 1\n@every 1s cd . && sh -c 'kill -KILL $$'"), &[]);
-    let why = blocking_poll("the job fails", || store.first_run("why").filter(Value::is_string));
-    assert!(why.as_str().unwrap().contains("KILL"), "{why}");
+    for (rest, expected) in
+        [("", "signal KILL"), ("; exit $?", "status 137, which is how a shell reports signal KILL")]
+    {
+        let store = Store::new();
+        let text = format!("{NAMED} --attempts 1\n@every 1s cd . && sh -c 'kill -KILL $$'{rest}");
+        let _host = store.host_with(&text, &[]);
+        let why = blocking_poll("the job fails", || store.first_run("why").filter(Value::is_string));
+        assert_eq!(why, format!("the command ended with {expected}"));
+    }
 }
 
 #[test]
@@ -72,6 +76,9 @@ fn a_job_is_run_by_hand_with_its_variables_and_input() {
     assert_eq!(store.first_run("manual").unwrap(), true);
     let (code, _, stderr) = run("other");
     assert!(code == 64 && stderr.contains("no job other"), "{stderr}");
+    let (code, _, stderr) =
+        output(store.leasehold(["crontab", "--run=job", "--prefix=other/"]).arg(store.path("crontab")));
+    assert!(code == 64 && stderr.contains("same --prefix"), "{stderr}");
 }
 
 #[test]
@@ -106,6 +113,16 @@ fn a_system_job_runs_as_its_user_or_not_at_all() {
     with_env_of(&mut command, &store.leasehold(["crontab"]));
     let (code, _, stderr) = output(&mut command);
     assert!(code == 64 && stderr.contains("crontab:1: the job must run as root"), "{stderr}");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_job_of_another_user_may_open_its_captured_streams_by_name() {
+    needs::root();
+    let store = Store::new();
+    let text = format!("{NAMED} --label-output\n@every 1s nobody echo x >/dev/stderr && echo y >/dev/stdout");
+    let line = store.host_with(&text, &["--system"]).line();
+    assert!(line.ends_with(" | y"), "{line}");
 }
 
 #[test]
