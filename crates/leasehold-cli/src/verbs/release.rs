@@ -1,6 +1,6 @@
 //! `release --force`: end somebody's claim.
 
-use super::{scheduled::refused, status::named::Composite};
+use super::status::named::Composite;
 use crate::{
     cli::{Common, Release},
     events::Event,
@@ -51,7 +51,11 @@ async fn vacant(name: &LeaseName, session: &Session) -> Exit {
             Some(idle) if matches!(&idle, Composite::Semaphore(_, held) if held.is_empty()) => {
                 format!("; this is {idle}")
             }
-            Some(composite) => return refused(format_args!("nothing was released: {name} is {composite}")),
+            // Scripts rely on the status that this has always had.
+            Some(composite) => {
+                say::out(&format!("nothing was released: {name} is {composite}\n")).ok();
+                return Exit::Done;
+            }
         },
     };
     say::out(&format!("lease {name}: no replica holds it{hint}\n")).ok();

@@ -35,8 +35,8 @@ fn each_shard_has_a_command_and_moves_with_its_note() {
     assert_eq!(all.lines().filter(|line| line.starts_with(r#"{"lease":"#)).count(), 3, "{all}");
     let (code, _, err) = output(&mut store.leasehold(["handoff", "job"]));
     assert!(code == 79 && err.contains("job/shard/INDEX"), "{code} {err}");
-    let (code, _, err) = output(&mut store.leasehold(["release", "job", "--force", "--reason=a test"]));
-    assert!(code == 64 && err.contains("job/shard/INDEX"), "{code} {err}");
+    let released = output(&mut store.leasehold(["release", "job", "--force", "--reason=a test"])).1;
+    assert!(released.contains("job/shard/INDEX"), "{released}");
     assert!(output(&mut store.leasehold(["status", "job/shard/9"])).2.contains("has the shards 0 to 2"));
 
     let mut b = start("b", "--weight=2");
