@@ -11,6 +11,7 @@ mod release;
 mod renewal_meters;
 mod renewals;
 mod settle;
+mod urgent;
 
 pub(crate) use acquire::{AcquireMode, Acquired};
 pub(crate) use release::{PendingRelease, ReleaseRequest};
@@ -24,11 +25,9 @@ use crate::{
 };
 use in_flight::InFlight;
 use leasehold_core::{
-    AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, Moment, Renew, StoreError,
-    tenure::Action,
+    AcquireRequest, AttemptId, Claim, Clock, LeaseName, LeaseRecord, StoreError, tenure::Action,
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
-use renewals::Renewals;
 use std::{sync::Arc, time::Duration};
 
 /// The least timeout of a waiter for reading a lease.
@@ -68,12 +67,10 @@ pub(crate) enum StoreClientMsg {
     Recheck {
         attempt: AttemptId,
     },
-    /// Renewals may be due.
-    RenewalsDue,
+    /// Wakes an idle store client for an [`Urgent`](urgent::Urgent) message.
+    Urgent,
     /// Send the due renewals.
     SendRenewals,
-    /// The store's answers to renewals, with the times at which they were sent.
-    Renewed(Vec<(AttemptId, Moment, Renew)>),
     Release(ReleaseRequest),
     /// A resource has refused the fence of this claim, which may be over. Its release raises the store's counter, or else this does.
     Outranked(Claim),
@@ -134,6 +131,7 @@ impl Actor for StoreClient {
         msg: StoreClientMsg,
         in_flight: &mut InFlight,
     ) -> Result<(), ActorProcessingErr> {
+        in_flight.handle_urgent();
         match msg {
             StoreClientMsg::Acquire { request, mode, within, done } => {
                 in_flight.acquire(request, mode, within, done);
@@ -143,8 +141,7 @@ impl Actor for StoreClient {
             StoreClientMsg::Keep { keep, begun } => in_flight.renew(|renewals| renewals.keep(keep, begun)),
             StoreClientMsg::Forget { attempt } => in_flight.renew(|renewals| renewals.forget(attempt)),
             StoreClientMsg::Recheck { attempt } => in_flight.renew(|renewals| renewals.recheck(attempt)),
-            StoreClientMsg::RenewalsDue => in_flight.renew(Renewals::wake),
-            StoreClientMsg::Renewed(answers) => in_flight.renew(|renewals| renewals.answered(answers)),
+            StoreClientMsg::Urgent => {}
             StoreClientMsg::SendRenewals => in_flight.send_renewals(),
             StoreClientMsg::Release(request) => in_flight.release(request),
             StoreClientMsg::Outranked(claim) => in_flight.outranked(claim),

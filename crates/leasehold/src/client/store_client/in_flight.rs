@@ -4,6 +4,7 @@ use super::{
     AcquireMode, Acquired, ReleaseRequest, StoreClientArgs, StoreClientMsg, acquire, release,
     renewals::{DueRenewal, Renewals},
     settle::{self, Absence, MIN_TIMEOUT},
+    urgent::{self, Urgent, UrgentSender},
 };
 use crate::{
     client::{calls::Calls, handle::StoreHandle, watcher::WatcherMsg},
@@ -21,7 +22,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::watch;
+use tokio::sync::{mpsc::UnboundedReceiver, watch};
 use tracing::Instrument;
 
 /// The largest number of renewals in one request.
@@ -50,6 +51,8 @@ pub(crate) struct InFlight {
     calls: Calls,
     acquiring: HashMap<AttemptId, PendingAcquire>,
     renewals: Renewals,
+    urgent: UnboundedReceiver<Urgent>,
+    to_urgent: UrgentSender,
     /// The callers that wait for each record.
     inspecting: HashMap<LeaseName, Vec<Reply<Result<LeaseRecord, StoreError>>>>,
     closing: Vec<Reply<bool>>,
@@ -64,7 +67,8 @@ struct PendingAcquire {
 
 impl InFlight {
     pub(super) fn new(me: ActorRef<StoreClientMsg>, args: StoreClientArgs) -> Self {
-        let renewals = Renewals::new(me.clone(), &args);
+        let (to_urgent, urgent) = urgent::channel(me.clone());
+        let renewals = Renewals::new(to_urgent.clone(), &args);
         let shared = Shared {
             retried_store: args.store.with_min_limit(MIN_TIMEOUT),
             store: args.store,
@@ -83,6 +87,8 @@ impl InFlight {
             calls: Calls::default(),
             acquiring: HashMap::new(),
             renewals,
+            urgent,
+            to_urgent,
             inspecting: HashMap::new(),
             closing: Vec::new(),
         }
@@ -135,6 +141,16 @@ impl InFlight {
         self.task(async move { settle::undo(&store, &name, attempt, ttl, absence).await });
     }
 
+    pub(super) fn handle_urgent(&mut self) {
+        while let Ok(msg) = self.urgent.try_recv() {
+            match msg {
+                Urgent::RenewalsDue => self.renewals.wake(),
+                Urgent::Renewed(answers) => self.renewals.answered(answers),
+            }
+            self.send_renewals();
+        }
+    }
+
     /// Changes the kept claims, then schedules the sending of renewals that are due.
     pub(super) fn renew(&mut self, act: impl FnOnce(&mut Renewals)) {
         let was_due = self.renewals.is_due();
@@ -156,7 +172,7 @@ impl InFlight {
     }
 
     fn send_batch(&mut self, batch: Vec<DueRenewal>) {
-        let (store, me) = (self.shared.store.clone(), self.me.clone());
+        let (store, urgent) = (self.shared.store.clone(), self.to_urgent.clone());
         let span = self.shared.traces.renew_batch(batch.len());
         self.task(
             async move {
@@ -166,7 +182,7 @@ impl InFlight {
                     batch.into_iter().map(|due| ((due.attempt, due.sent), due.renewal)).unzip();
                 let answers = sent.into_iter().zip(store.renew(&renewals, within).await);
                 let answered = answers.map(|((attempt, sent), answer)| (attempt, sent, answer));
-                let _ = me.cast(StoreClientMsg::Renewed(answered.collect()));
+                urgent.send(Urgent::Renewed(answered.collect()));
             }
             .instrument(span),
         );

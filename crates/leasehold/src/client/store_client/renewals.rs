@@ -5,8 +5,9 @@
 //! supervises the worker.
 
 use super::{
-    StoreClientArgs, StoreClientMsg,
+    StoreClientArgs,
     renewal_meters::{RenewalMeters, RenewalSample},
+    urgent::{Urgent, UrgentSender},
 };
 use crate::{
     observe::{
@@ -20,7 +21,6 @@ use leasehold_core::{
     AttemptId, Clock, Moment, Renew, Renewal, Standing, Timing,
     tenure::{Action, Answer, Event, Tenure},
 };
-use ractor::ActorRef;
 use std::{
     collections::{BTreeSet, HashMap},
     fmt,
@@ -104,7 +104,7 @@ struct TrackedClaim {
 }
 
 impl Renewals {
-    pub(super) fn new(me: ActorRef<StoreClientMsg>, args: &StoreClientArgs) -> Self {
+    pub(super) fn new(urgent: UrgentSender, args: &StoreClientArgs) -> Self {
         Self {
             clock: args.clock.clone(),
             meters: RenewalMeters::new(args.is_metered.then(|| args.meters.clone())),
@@ -112,7 +112,7 @@ impl Renewals {
             kept: HashMap::new(),
             schedule: BTreeSet::new(),
             due: Vec::new(),
-            alarm: Alarm::calling(move || drop(me.cast(StoreClientMsg::RenewalsDue))),
+            alarm: Alarm::calling(move || urgent.send(Urgent::RenewalsDue)),
         }
     }
 

@@ -13,8 +13,8 @@ use leasehold::{
 use leasehold_testkit::Fault;
 use std::time::Duration;
 use tokio::{
-    task::JoinHandle,
-    time::{Instant, sleep},
+    task::{JoinHandle, yield_now},
+    time::{Instant, advance, sleep},
 };
 
 fn far_stage() -> Stage {
@@ -246,4 +246,28 @@ async fn a_lease_that_was_lost_unnoticed_is_not_passed_on() {
     let between = finish(call(other.lease("l").try_once(), SECOND)).await;
     assert!(matches!(finish(first).await.lost, Some(LostCause::NotHolder(_))));
     assert!(finish(second).await.output.at >= between.output.at + SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_and_its_answer_overtake_a_burst_of_callers() {
+    const BURST: u64 = 3_000;
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let long = node.lease("long").hold_scoped(async |term| {
+        sleep(SECOND).await;
+        let calls: Vec<_> = (0..BURST).map(|n| call(node.lease(format!("order/{n}")), MS)).collect();
+        while stage.faults.count(Verb::Acquire) == 1 {
+            yield_now().await;
+        }
+        advance(TTL / 3).await;
+        while term.remaining() < TRUST {
+            yield_now().await;
+        }
+        let asked = stage.faults.count(Verb::Acquire);
+        assert!(asked < BURST / 2, "the renewal waited for {asked} requests");
+        Ok::<_, ()>(calls)
+    });
+    for call in long.await.unwrap().output.unwrap() {
+        assert_eq!(finish(call).await.lost, None);
+    }
 }

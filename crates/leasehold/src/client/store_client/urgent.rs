@@ -1,0 +1,34 @@
+//! The messages that overtake the store client's mailbox.
+//!
+//! A burst of callers puts thousands of messages into the mailbox. Behind them, a renewal or its answer would come too late.
+
+use super::StoreClientMsg;
+use leasehold_core::{AttemptId, Moment, Renew};
+use ractor::ActorRef;
+use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+
+/// Handled before the next message of the mailbox.
+pub(super) enum Urgent {
+    /// Renewals may be due.
+    RenewalsDue,
+    /// The store's answers to renewals, with the times at which they were sent.
+    Renewed(Vec<(AttemptId, Moment, Renew)>),
+}
+
+#[derive(Clone)]
+pub(super) struct UrgentSender {
+    sender: UnboundedSender<Urgent>,
+    client: ActorRef<StoreClientMsg>,
+}
+
+pub(super) fn channel(client: ActorRef<StoreClientMsg>) -> (UrgentSender, UnboundedReceiver<Urgent>) {
+    let (sender, receiver) = mpsc::unbounded_channel();
+    (UrgentSender { sender, client }, receiver)
+}
+
+impl UrgentSender {
+    pub(super) fn send(&self, msg: Urgent) {
+        let _ = self.sender.send(msg);
+        let _ = self.client.cast(StoreClientMsg::Urgent);
+    }
+}
