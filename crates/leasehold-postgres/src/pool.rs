@@ -2,7 +2,8 @@
 //!
 //! Requests on one connection are answered in order, so a request that waits for a row delays those after it. Requests
 //! that never wait (renewals, reads) share a connection of their own. The others are for requests that may wait for up
-//! to a second, and are used once there are leases to renew. Each connection is opened when it is needed.
+//! to a second, and are used once there are leases to renew. One of them is left to the changes that skip locked rows.
+//! Each connection is opened when it is needed.
 
 use crate::{
     batch::Batchers,
@@ -48,6 +49,8 @@ pub(crate) struct Pool {
     renews: AtomicBool,
     /// Held by the one statement that may wait for a lock on the connection of the renewals.
     guest: tokio::sync::Mutex<()>,
+    /// Held while a connection is chosen and reserved, so that two callers do not take the last two.
+    choosing: Mutex<()>,
 }
 
 /// A slot for one connection.
@@ -62,6 +65,12 @@ pub(crate) struct Slot {
 pub(crate) struct Seat<'a> {
     pub(crate) slot: &'a Slot,
     _turn: Option<tokio::sync::MutexGuard<'a, ()>>,
+}
+
+/// A connection that was chosen for a statement that may wait for a lock. Other changes avoid it from then on.
+pub(crate) struct Reserved<'a> {
+    slot: &'a Slot,
+    _blocking: Arc<()>,
 }
 
 struct Present {
@@ -82,7 +91,14 @@ impl Pool {
     pub(crate) fn new(server: Arc<Server>) -> Self {
         let slots = (0..server.config.connections).map(|_| Slot::new()).collect();
         let batchers = Batchers::new(server.config.connections);
-        Self { slots, server, batchers, renews: AtomicBool::new(false), guest: tokio::sync::Mutex::default() }
+        Self {
+            slots,
+            server,
+            batchers,
+            renews: AtomicBool::new(false),
+            guest: tokio::sync::Mutex::default(),
+            choosing: Mutex::default(),
+        }
     }
 
     /// For requests that wait for no lock.
@@ -91,9 +107,12 @@ impl Pool {
     }
 
     /// Whether so many changes may use the first connection. A process that only campaigns needs no second one, because it has no
-    /// renewals to delay. Hundreds of hosts may do so in the same second.
+    /// renewals to delay. Hundreds of hosts may do so in the same second. Once a second one is open, sharing saves nothing, and a
+    /// locked row would delay reads.
     fn may_share(&self, changes: usize) -> bool {
-        !self.renews.load(Ordering::Relaxed) && self.quick().unanswered() + changes <= FEW
+        !self.renews.load(Ordering::Relaxed)
+            && self.quick().unanswered() + changes <= FEW
+            && !self.slots.get(1).is_some_and(Slot::is_open)
     }
 
     /// For requests that may wait for a lock: the least busy connection.
@@ -106,32 +125,44 @@ impl Pool {
         self.slots.iter().skip(first).min_by_key(|slot| (slot.may_be_blocked(), slot.unanswered()))
     }
 
+    /// Whether there are several connections for changes, and all but one may be waiting for locks.
+    fn is_one_left(&self) -> bool {
+        self.slots.len() > 2 && self.slots[1..].iter().filter(|slot| !slot.may_be_blocked()).count() <= 1
+    }
+
+    /// A connection for a change whose row may be locked, unless that could block the last free one.
+    pub(crate) fn try_reserve(&self) -> Option<Reserved<'_>> {
+        let _choosing = self.choosing.lock().unwrap_or_else(PoisonError::into_inner);
+        (self.may_share(1) || !self.is_one_left()).then(|| self.blocking().reserve())
+    }
+
+    /// A connection for a change whose row was just found locked. It queues behind other such changes rather than take the last
+    /// free one.
+    pub(crate) fn reserve_for_locked(&self) -> Reserved<'_> {
+        let _choosing = self.choosing.lock().unwrap_or_else(PoisonError::into_inner);
+        let blocked = self.slots.iter().skip(1).filter(|slot| slot.may_be_blocked());
+        let shared = blocked.min_by_key(|slot| slot.unanswered()).filter(|_| self.is_one_left());
+        let slot = shared.or_else(|| self.least_busy(2)).or_else(|| self.least_busy(1));
+        slot.unwrap_or_else(|| self.quick()).reserve()
+    }
+
     /// Runs a statement that may wait for a lock.
     pub(crate) async fn ask_blocking(
         &self,
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
-        self.block(self.blocking(), statement, values).await
+        self.ask_reserved(self.blocking().reserve(), statement, values).await
     }
 
-    /// Runs a statement whose row was just found locked. It leaves one connection for other changes free.
-    pub(crate) async fn ask_locked(
+    /// The same on a connection that is already chosen.
+    pub(crate) async fn ask_reserved(
         &self,
+        reserved: Reserved<'_>,
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
-        let slot = self.least_busy(2).or_else(|| self.least_busy(1));
-        self.block(slot.unwrap_or_else(|| self.quick()), statement, values).await
-    }
-
-    async fn block(
-        &self,
-        slot: &Slot,
-        statement: &Statement,
-        values: Values<'_>,
-    ) -> Result<Answer, DriverError> {
-        let seat = self.seat(slot).await?;
+        let seat = self.seat(reserved.slot).await?;
         let _blocking = seat.slot.blocking.clone();
         self.ask(seat.slot, statement, values).await
     }
@@ -231,6 +262,10 @@ impl Slot {
         }
     }
 
+    fn reserve(&self) -> Reserved<'_> {
+        Reserved { slot: self, _blocking: self.blocking.clone() }
+    }
+
     fn may_be_blocked(&self) -> bool {
         Arc::strong_count(&self.blocking) > 1
     }
@@ -238,6 +273,10 @@ impl Slot {
     fn present(&self) -> std::sync::MutexGuard<'_, Present> {
         // Each change is one assignment, so the value is consistent after a panic.
         self.present.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_open(&self) -> bool {
+        matches!(self.present().connecting.as_ref().and_then(Shared::peek), Some(Ok(one)) if one.is_usable())
     }
 
     fn unanswered(&self) -> usize {

@@ -11,7 +11,7 @@ use crate::{
     driver::PostgresDriver,
     entry::{Keys, Stored, place, random},
     error::Fault,
-    pool::Answer,
+    pool::{Answer, Reserved},
     statements::Statement,
 };
 use leasehold_core::{
@@ -59,13 +59,16 @@ impl PostgresDriver {
         let fits =
             swap.key.collection != Collection::Message && !matches!(swap.attachment, Attachment::Put(_));
         let caller = fits.then(|| self.pool.batchers.puts.enter());
-        let Some(caller) = caller.as_ref().filter(|caller| caller.has_company()) else {
-            return self.put_alone(swap, &put, false).await;
-        };
+        let Some(caller) = &caller else { return self.put_alone(swap, &put, None).await };
+        if !caller.has_company()
+            && let Some(reserved) = self.pool.try_reserve()
+        {
+            return self.put_alone(swap, &put, Some(reserved)).await;
+        }
         let asked = BootClock.now();
         let mut outcome = self.pool.ask_in_batch(caller, || put.clone()).await;
         if outcome.is_none() {
-            // The batch may have failed for another entry, behind which this one must not wait.
+            // There was no batch, or it failed for another entry. This one must not wait behind a locked row.
             outcome = self.pool.ask_apart(put.clone()).await;
         }
         if let Some(answer) = outcome
@@ -73,7 +76,7 @@ impl PostgresDriver {
         {
             return Ok(swapped);
         }
-        self.put_alone(swap, &put, true).await
+        self.put_alone(swap, &put, Some(self.pool.reserve_for_locked())).await
     }
 
     /// The result of a write that was part of a batch; `None` if the batch has skipped it.
@@ -108,7 +111,12 @@ impl PostgresDriver {
     }
 
     /// Writes one value with a statement of its own, which waits for a locked row.
-    async fn put_alone(&self, swap: &Swap, put: &Put, was_skipped: bool) -> Result<Swapped, DriverError> {
+    async fn put_alone(
+        &self,
+        swap: &Swap,
+        put: &Put,
+        mut reserved: Option<Reserved<'_>>,
+    ) -> Result<Swapped, DriverError> {
         let Put { ref value, stamp, ttl, session, keeps_attachment: keeps, channel, always, .. } = *put;
         let attached = match &swap.attachment {
             Attachment::Put(bytes) => Some(&**bytes),
@@ -139,9 +147,9 @@ impl PostgresDriver {
             last[1],
         ];
         for _ in 0..TRIES {
-            let answer = match was_skipped {
-                true => self.pool.ask_locked(statement, &values).await,
-                false => self.pool.ask_blocking(statement, &values).await,
+            let answer = match reserved.take() {
+                Some(reserved) => self.pool.ask_reserved(reserved, statement, &values).await,
+                None => self.pool.ask_blocking(statement, &values).await,
             };
             let answer = match answer {
                 // If it is there, its receiver must still be notified.

@@ -19,6 +19,7 @@ async fn every_case_holds() {
         a_crowd_shares_its_statements(fresh(&server).await),
         a_refused_row_fails_no_other(fresh(&server).await),
         a_locked_row_stalls_no_other(fresh(&server).await),
+        several_locked_rows_leave_a_connection_to_the_others(fresh(&server).await),
         batches_that_cross_grant_each_lease_once(fresh(&server).await),
         a_batch_whose_answer_is_lost_grants_each_lease_once(fresh(&server).await),
         the_changes_of_a_batch_are_announced(fresh(&server).await),
@@ -85,9 +86,8 @@ async fn a_refused_row_fails_no_other(server: &PostgresServer) {
     answers.into_iter().for_each(|answer| drop(won(answer)));
 }
 
-async fn a_locked_row_stalls_no_other(server: &PostgresServer) {
-    let (store, blocker) = (open(&server.url()).await, client(server).await);
-    let claims = win_all(&store, "order").await;
+/// Until this client is dropped.
+async fn make_single_updates_wait(blocker: &tokio_postgres::Client) {
     // The wait for a locked row would end after a second. This one lasts until the test ends it.
     let block = "CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
                    IF current_query() LIKE 'UPDATE%' THEN
@@ -96,6 +96,12 @@ async fn a_locked_row_stalls_no_other(server: &PostgresServer) {
                  CREATE TRIGGER wait BEFORE UPDATE ON leasehold.entry EXECUTE FUNCTION wait();
                  SELECT pg_advisory_lock(1)";
     blocker.batch_execute(block).await.unwrap();
+}
+
+async fn a_locked_row_stalls_no_other(server: &PostgresServer) {
+    let (store, blocker) = (open(&server.url()).await, client(server).await);
+    let claims = win_all(&store, "order").await;
+    make_single_updates_wait(&blocker).await;
     blocker
         .batch_execute("BEGIN; SELECT FROM leasehold.entry WHERE name = 'order 7' FOR UPDATE")
         .await
@@ -114,6 +120,25 @@ async fn a_locked_row_stalls_no_other(server: &PostgresServer) {
         drop(blocker);
     };
     tokio::join!(release(&store, &claims[7]), others);
+}
+
+async fn several_locked_rows_leave_a_connection_to_the_others(server: &PostgresServer) {
+    let (store, blocker) = (open(&server.url()).await, client(server).await);
+    let claims = win_all(&store, "order").await;
+    keep(&store, &claims[49]).await;
+    make_single_updates_wait(&blocker).await;
+    let lock = "BEGIN; SELECT FROM leasehold.entry WHERE name ~ '^order [0-4]$' FOR UPDATE";
+    blocker.batch_execute(lock).await.unwrap();
+    let others = async {
+        for claim in &claims[5..15] {
+            release(&store, claim).await;
+        }
+        server.until("SELECT count(*) > 0 FROM pg_locks WHERE NOT granted", "t").await;
+        release(&store, &claims[15]).await;
+        drop(blocker);
+    };
+    // The first two have no company, and the other three are skipped by their batch.
+    tokio::join!(biased; join_all(claims[..5].iter().map(|claim| release(&store, claim))), others);
 }
 
 async fn batches_that_cross_grant_each_lease_once(server: &PostgresServer) {
