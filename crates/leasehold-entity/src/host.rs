@@ -1,14 +1,13 @@
 //! Serving one kind of entity.
 
 use crate::{
-    Entity, ServeError, Storage, StorageError, alarms,
-    cache::{Cache, CacheLimits},
+    Entity, ServeError, Storage, StorageError,
+    cache::CacheLimits,
     check_name,
-    database::{CHECKPOINT, SLOTS},
-    lock,
+    database::CHECKPOINT,
     proxy::check_count,
-    shard::Shard,
-    turn::{Runner, RunnerOf},
+    shard::{KEEP_RECEIPT, Kind, Settings, Shard},
+    turn::RunnerOf,
 };
 use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry,
@@ -17,23 +16,11 @@ use leasehold::{
     store::{AttemptId, Candidacy},
 };
 use leasehold_service::{Network, NetworkError, extension};
-use std::{
-    collections::HashMap,
-    fmt,
-    sync::{
-        Arc, Mutex, Once, Weak,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
-};
-use tokio::time::sleep;
+use std::{fmt, sync::Arc, time::Duration};
 
-/// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept.
-pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
 const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
 /// How long the database of a replica that has crashed still counts as that of its group.
 const DATABASE_TTL: Duration = Duration::from_secs(15);
-const TRIM_CACHE_EVERY: Duration = Duration::from_secs(1);
 
 /// The settings for one kind of entity on this replica. Created by [`Storage::host`].
 #[must_use = "nothing happens until `serve` is called"]
@@ -41,14 +28,6 @@ pub struct Host<E: Entity> {
     storage: Storage,
     shared: E::Shared,
     settings: Settings,
-}
-
-#[derive(Debug)]
-pub(crate) struct Settings {
-    cache: CacheLimits,
-    pub(crate) turn_timeout: Duration,
-    pub(crate) keep_receipts: Duration,
-    replacing: Option<String>,
 }
 
 impl Storage {
@@ -122,22 +101,9 @@ impl<E: Entity> Host<E> {
         layout.check(shards.node().store()).await?;
         let announced = announce_database(&storage, shards.node(), &layout).await?;
         assign(&storage, E::KIND, &layout, settings.replacing.as_deref()).await?;
-        let kind = Arc::new(Kind {
-            name: E::KIND.into(),
-            slots: Layout::new("slots", SLOTS)?,
-            layout,
-            runner: Box::new(RunnerOf::<E>(Arc::new(shared))),
-            instruments: Instruments::of(shards.node()),
-            cache: Mutex::new(Cache::new(settings.cache)),
-            loads: AtomicU64::new(0),
-            shards: Mutex::default(),
-            retirement: Once::new(),
-            _database: announced,
-            storage: storage.clone(),
-            settings,
-        });
-        tokio::spawn(alarms::poll(Arc::downgrade(&kind)));
-        tokio::spawn(trim_cache(Arc::downgrade(&kind), kind.instruments.clone(), kind.layout.clone()));
+        let runner = Box::new(RunnerOf::<E>(Arc::new(shared)));
+        let instruments = Instruments::of(shards.node());
+        let kind = Kind::start(E::KIND, storage.clone(), settings, layout, runner, instruments, announced);
 
         let unfit = storage.0.health.unfit.subscribe();
         let shards = shards.warm_up(move |_| {
@@ -217,42 +183,6 @@ async fn assign(
         )));
     }
     Ok(())
-}
-
-/// What the shards of one kind share in this process. It lives as long as this replica is in the group.
-pub(crate) struct Kind {
-    pub(crate) name: Arc<str>,
-    pub(crate) storage: Storage,
-    pub(crate) settings: Settings,
-    pub(crate) layout: Layout,
-    /// Maps a key to its slot.
-    pub(crate) slots: Layout,
-    pub(crate) runner: Box<dyn Runner>,
-    pub(crate) instruments: Instruments,
-    pub(crate) cache: Mutex<Cache>,
-    /// Since the last report.
-    pub(crate) loads: AtomicU64,
-    /// Those that have claimed their rows.
-    pub(crate) shards: Mutex<HashMap<u32, Weak<Shard>>>,
-    /// Logs that the group was replaced.
-    pub(crate) retirement: Once,
-    _database: RosterEntry,
-}
-
-/// Passivates idle entities, and reports the size of the cache.
-async fn trim_cache(kind: Weak<Kind>, instruments: Instruments, layout: Layout) {
-    let mut reported = (0, 0);
-    loop {
-        sleep(TRIM_CACHE_EVERY).await;
-        let trimmed = kind.upgrade().map(|kind| (lock(&kind.cache).expire(), kind.loads.swap(0, Relaxed)));
-        let ((entities, bytes), loads) = trimmed.unwrap_or_default();
-        let size = (entities as i64, bytes as i64);
-        instruments.entity_cache(layout.name(), size.0 - reported.0, size.1 - reported.1, loads);
-        reported = size;
-        if trimmed.is_none() {
-            return;
-        }
-    }
 }
 
 impl<E: Entity> fmt::Debug for Host<E> {

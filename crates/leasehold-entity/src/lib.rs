@@ -52,7 +52,6 @@
 // Without a database, nothing reads a batch.
 #![cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code))]
 
-mod alarms;
 mod cache;
 mod checkpoint;
 mod committer;

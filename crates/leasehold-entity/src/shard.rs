@@ -7,17 +7,20 @@
 //! A key with queued work has a task, which runs its turns in order. The next turn does not wait for the commit of the one before.
 //! A key is *active* until its last turn is committed. Then only its state is kept, in the cache.
 
+mod alarms;
 mod key_task;
+mod kind;
+
+pub(crate) use kind::{KEEP_RECEIPT, Kind, Settings};
 
 use crate::{
     MAX_CALLS_OF_KEY, StorageError, TARGET,
-    alarms::RunningAlarm,
     committer::{Lineage, Owner},
     database::{Receipt, State},
-    host::{KEEP_RECEIPT, Kind},
     lock,
     proxy::{Attempt, Header},
 };
+use alarms::RunningAlarm;
 use futures_util::future::BoxFuture;
 use hashlink::LinkedHashMap;
 use key_task::KeyTask;
@@ -105,7 +108,7 @@ impl Shard {
     }
 
     /// Why no turn may begin.
-    pub(crate) fn refusal(&self) -> Option<Reason> {
+    fn refusal(&self) -> Option<Reason> {
         match self.owner.check() {
             Err(error) if self.owner.is_retired() => Some(Reason::Layout(error.to_string())),
             Ok(()) if !self.outlet.is_closed() => None,
@@ -113,7 +116,7 @@ impl Shard {
         }
     }
 
-    pub(crate) fn queue_alarm(self: &Arc<Self>, alarm: RunningAlarm) {
+    fn queue_alarm(self: &Arc<Self>, alarm: RunningAlarm) {
         self.queue(alarm.key.clone(), Job::Alarm(alarm));
     }
 

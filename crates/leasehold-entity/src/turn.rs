@@ -7,13 +7,13 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use leasehold::store::causes;
+use leasehold::{extension::panic_text, store::causes};
 use leasehold_service::{
     Reason,
     extension::{KeyedCall, decode},
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::{any::Any, error::Error, fmt::Display, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{error::Error, fmt::Display, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 const MAX_EVENT_BYTES: usize = 1 << 20;
 /// Each event is sent with its key.
@@ -79,7 +79,7 @@ pub(crate) struct RunnerOf<E: Entity>(pub(crate) Arc<E::Shared>);
 impl<E: Entity> Runner for RunnerOf<E> {
     fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Reason>> {
         let caught = AssertUnwindSafe(run::<E>(&self.0, input)).catch_unwind();
-        caught.map(|ran| ran.unwrap_or_else(|panic| Err(panicked(&*panic)))).boxed()
+        caught.map(|ran| ran.unwrap_or_else(|panic| Err(failed(panic_text("the handler", &*panic))))).boxed()
     }
 }
 
@@ -176,9 +176,4 @@ fn with_causes(error: &(dyn Error + 'static)) -> String {
     let text = error.to_string();
     let causes = error.source().map(|source| causes(&text, source));
     text + &causes.unwrap_or_default()
-}
-
-fn panicked(panic: &(dyn Any + Send)) -> Reason {
-    let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref().map(String::as_str));
-    failed(format_args!("the handler panicked: {}", text.unwrap_or("without a message")))
 }

@@ -16,6 +16,7 @@ mod error;
 #[doc(hidden)]
 pub mod extension;
 mod health;
+mod keyed;
 mod limits;
 mod method;
 mod network;

@@ -23,7 +23,7 @@ pub use subscription::{Credit, Event, Subscription};
 use crate::{
     CallError::{self, NotDelivered, Unknown},
     Protocol, Reason, Reply, TARGET,
-    extension::Header,
+    keyed::Header,
     limits::Limits,
     method::Descriptor,
     wire::{self, Envelope, Metadata},

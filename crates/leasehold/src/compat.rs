@@ -10,7 +10,7 @@ use crate::{
 pub use crate::{
     handoff::{Ending, HandOffError, HandoffId, Handover, Kept, Preference, Step, To, Vacated},
     observe::{Event, Happening, Measurement, Propagator, Standings, Stood, WorkerOutcome},
-    worker::Pulse,
+    term::Pulse,
 };
 pub use ::leasehold_core::{
     self, Acquire, Admit, AttemptId, Bid, BootClock, BoxFuture, Candidacy, Claim, Clock, Durability, Ended,

@@ -2,25 +2,16 @@
 
 use crate::{
     client::{
-        handle::StoreHandle, messenger::MessengerMsg, store_client::StoreClientMsg, watcher::WatcherMsg,
+        floors::Floors, handle::StoreHandle, messenger::MessengerMsg, store_client::StoreClientMsg,
+        watcher::WatcherMsg,
     },
-    observe::{
-        event::Events,
-        measurement::Meters,
-        origins::{Origins, REMEMBERED},
-        probe::Probe,
-        telemetry::Traces,
-    },
+    observe::{event::Events, measurement::Meters, origins::Origins, probe::Probe, telemetry::Traces},
     stopped::Worst,
+    support::alarm::Alarm,
 };
-use leasehold_core::{Claim, Clock, Fence, LeaseName, Moment, ReplicaId, Stale, WallClock, fenced::MAX_JUMP};
+use leasehold_core::{Claim, Clock, Moment, ReplicaId, Stale, WallClock, fenced::MAX_JUMP};
 use ractor::{ActorCell, ActorId, ActorRef};
-use std::{
-    collections::HashMap,
-    ops::Deref,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{ops::Deref, sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::watch};
 
 /// The state that all actors of a node share. Cloning it copies one pointer, because every actor of every term has one.
@@ -87,6 +78,11 @@ impl Context {
     pub(crate) fn until(&self, at: Moment) -> Duration {
         at.since(self.now())
     }
+
+    /// Replaces the deadline of `alarm`.
+    pub(crate) fn set_alarm(&self, alarm: &mut Alarm, at: Moment) {
+        alarm.set_on(&self.own, at, self.until(at));
+    }
 }
 
 /// Lets other crates finish their work at the end of a shutdown.
@@ -102,25 +98,5 @@ impl ShutdownHooks {
     pub(crate) async fn run(&self) {
         self.0.send_replace(true);
         self.0.closed().await;
-    }
-}
-
-/// The highest fence that this process has seen of each name. It repairs a store that has lost its counter.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Floors(Arc<Mutex<HashMap<LeaseName, Fence>>>);
-
-impl Floors {
-    pub(crate) fn get(&self, name: &LeaseName) -> Option<Fence> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name).copied()
-    }
-
-    pub(crate) fn raise(&self, name: &LeaseName, fence: Option<Fence>) {
-        let Some(fence) = fence else { return };
-        let mut floors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if floors.len() >= REMEMBERED && !floors.contains_key(name) {
-            floors.clear();
-        }
-        let floor = floors.entry(name.clone()).or_insert(fence);
-        *floor = fence.max(*floor);
     }
 }

@@ -35,7 +35,7 @@ use crate::{
         standing::StandingFeed,
     },
     stopped::{Stopped, Worst},
-    support::{alarm::Alarm, ended::ended, reply::Callback, seed},
+    support::{alarm::Alarm, reply::Callback, seed, supervision::ended_child},
     worker::WorkerFactory,
 };
 use candidate::given_up;
@@ -256,7 +256,7 @@ impl Actor for ElectionActor {
         event: SupervisionEvent,
         _: &mut Electing,
     ) -> Result<(), ActorProcessingErr> {
-        if let Some(holder) = ended(event) {
+        if let Some(holder) = ended_child(event) {
             // Supervision events overtake messages. Without this detour, the holder's end would be handled before its
             // report.
             me.cast(ElectionMsg::HolderEnded(holder))?;
@@ -423,7 +423,7 @@ impl Electing {
         if rest > SHORTEST_REST {
             self.following = Some(Following::begin(&self.args.ctx, &self.args.options.name, me));
         }
-        self.rest_alarm.set(&self.args.ctx, self.args.ctx.now().after(rest));
+        self.args.ctx.set_alarm(&mut self.rest_alarm, self.args.ctx.now().after(rest));
     }
 
     /// How long to rest after a term before the next campaign.

@@ -5,7 +5,7 @@ mod plain;
 
 pub use crate::{
     health::{Health, Unfit},
-    term::{Gate, Intercepted},
+    term::{Gate, Intercepted, panic_text},
 };
 pub use entities::{Handler, HandlerActor, Input};
 pub use plain::{Notices, Plain};

@@ -103,5 +103,5 @@ pub use presence::RosterEntry;
 pub use ractor;
 pub use semaphore::Semaphore;
 pub use stopped::Stopped;
-pub use term::Term;
-pub use worker::{BoxError, Notice, WorkResult, Worker};
+pub use term::{Notice, Term};
+pub use worker::{BoxError, WorkResult, Worker};

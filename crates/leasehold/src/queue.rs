@@ -146,13 +146,17 @@ impl Ticket {
     /// Sends the release of the place that was won: with the request of this node's next caller, if the turn is its own.
     pub(crate) fn release(&mut self, request: ReleaseRequest) {
         let ctx = &self.handle.ctx;
+        let (client, store) = (&ctx.store_client, &ctx.store);
         let won = self.won.filter(|_| ctx.stop_holds.borrow().is_none());
-        let Some((place, fence)) = won else { return request.send(ctx) };
+        let Some((place, fence)) = won else { return request.send(client, store) };
         self.handle.change(|queue, now| {
-            let Some(next) = queue.turns.pass_on(now, place, fence) else { return request.send(ctx) };
+            let Some(next) = queue.turns.pass_on(now, place, fence) else {
+                return request.send(client, store);
+            };
             let (successor, reported) = oneshot::channel();
             self.successor = Some(successor);
-            let mode = AcquireMode::After(Box::new(PendingRelease::new(ctx.clone(), request)), reported);
+            let release = PendingRelease::new(client.clone(), store.clone(), request);
+            let mode = AcquireMode::After(Box::new(release), reported);
             queue.callers[&next].1.call(Turn { place, mode });
         });
     }
@@ -289,7 +293,7 @@ impl Handle {
                         Alarm::calling(move || handle.change(|queue, _| queue.alarm = None))
                     });
                     if alarm.at().is_none_or(|set| at < set) {
-                        alarm.set(&self.ctx, at);
+                        self.ctx.set_alarm(alarm, at);
                     }
                 }
             }

@@ -1,6 +1,6 @@
 //! Small tools of the actors.
 
 pub(crate) mod alarm;
-pub(crate) mod ended;
 pub(crate) mod reply;
 pub(crate) mod seed;
+pub(crate) mod supervision;

@@ -2,10 +2,12 @@
 
 mod belongings;
 mod interception;
+mod notice;
 mod progress;
 mod scope;
 
 pub use interception::{Gate, Intercepted};
+pub use notice::{Notice, Pulse};
 pub(crate) use scope::{Scope, Warmed};
 
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};
@@ -17,10 +19,11 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::{any::Any, fmt, sync::Arc, time::Duration};
 
 /// The message of a panic, if it is a string.
-pub(crate) fn panic_text(whose: &str, panic: &(dyn Any + Send)) -> Arc<str> {
+#[must_use]
+pub fn panic_text(whose: &str, panic: &(dyn Any + Send)) -> Arc<str> {
     let words =
         panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("{whose} panicked: {}", words.unwrap_or("without words")).into()
+    format!("{whose} panicked: {}", words.unwrap_or("without a message")).into()
 }
 
 /// The time during which this replica holds a lease without a break, under one fence token. Each worker is given its

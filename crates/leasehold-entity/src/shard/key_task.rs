@@ -1,12 +1,10 @@
 //! Runs the turns of one key, until its queue is empty.
 
-use super::{Active, Call, Job, Shard};
+use super::{Active, Call, Job, KEEP_RECEIPT, Shard, alarms::RunningAlarm};
 use crate::{
     StorageError, TARGET,
-    alarms::RunningAlarm,
     committer::{Lineage, Writes},
     database::{Alarm, Found, Receipt, State, Table},
-    host::KEEP_RECEIPT,
     proxy::Attempt,
     turn::{Input, Outcome, failed, shortened},
 };

@@ -2,7 +2,7 @@
 
 use crate::{
     Reason, Reply, Service, ServiceMessage,
-    extension::KeyedCall,
+    keyed::KeyedCall,
     reply::{self, Port},
 };
 use leasehold::{

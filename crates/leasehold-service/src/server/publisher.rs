@@ -1,7 +1,7 @@
 //! How an actor publishes.
 
 use super::admission::Admission;
-use crate::{Protocol, PublishError, extension::key_prefix, wire};
+use crate::{Protocol, PublishError, keyed::key_prefix, wire};
 use bytes::Bytes;
 use std::{
     fmt,

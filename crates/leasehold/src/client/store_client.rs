@@ -18,8 +18,7 @@ pub(crate) use release::{PendingRelease, ReleaseRequest};
 pub(crate) use renewals::{Keep, LastSeen, News};
 
 use crate::{
-    client::{handle::StoreHandle, watcher::WatcherMsg},
-    context::Floors,
+    client::{floors::Floors, handle::StoreHandle, watcher::WatcherMsg},
     observe::{event::Events, measurement::Meters, telemetry::Traces},
     support::reply::Reply,
 };

@@ -269,7 +269,7 @@ impl Candidate {
                         verdict = Some(Verdict::Defeated(Defeat::Busy(held.clone())));
                     }
                 }
-                Action::WakeAt(at) => self.alarm.set(&self.ctx, at),
+                Action::WakeAt(at) => self.ctx.set_alarm(&mut self.alarm, at),
                 Action::Undo => self.undo(),
                 Action::Won { sent, granted } => verdict = Some(Verdict::Won(self.won(sent, granted))),
                 Action::GiveUp(defeat) => verdict = Some(Verdict::Defeated(defeat)),
@@ -309,7 +309,7 @@ impl Candidate {
         let mut alarm = Alarm::calling(move || me.call(CampaignMsg::Waited));
         // The others ask one after the other, and an unfit replica may be ahead of them in line.
         let head_start = HEAD_START.max(self.ctx.store.capabilities().wake_up * 8);
-        alarm.set(&self.ctx, self.ctx.now().after(head_start));
+        self.ctx.set_alarm(&mut alarm, self.ctx.now().after(head_start));
         self.held_back = Some(Box::new((request, alarm)));
     }
 

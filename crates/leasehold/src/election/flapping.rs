@@ -3,7 +3,7 @@
 use leasehold_core::{EndReason, Fence, Moment};
 use std::{collections::VecDeque, time::Duration};
 
-/// More changes than this within [`WINDOW`] count as flapping, as in the alert of the same name.
+/// More changes than this within [`WINDOW`] count as flapping.
 const MAX_CHANGES: usize = 4;
 const WINDOW: Duration = Duration::from_mins(10);
 

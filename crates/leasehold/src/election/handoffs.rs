@@ -141,7 +141,7 @@ impl Electing {
         self.preference_check = self.args.preference.map(|preference| {
             let (every, mut alarm) = (preference.read_every(), alarm(me, || ElectionMsg::ReadRoster));
             let preferring = Preferring::begin(preference, self.args.options.priority, now);
-            alarm.set(&self.args.ctx, now.after(every));
+            self.args.ctx.set_alarm(&mut alarm, now.after(every));
             PreferenceCheck { preferring, every, alarm }
         });
         self.apply_stay();
@@ -165,7 +165,9 @@ impl Electing {
 
     pub(super) fn on_roster(&mut self, roster: Option<Vec<Candidacy>>) {
         let Some(preference_check) = &mut self.preference_check else { return };
-        preference_check.alarm.set(&self.args.ctx, self.args.ctx.now().after(preference_check.every));
+        self.args
+            .ctx
+            .set_alarm(&mut preference_check.alarm, self.args.ctx.now().after(preference_check.every));
         let Some(roster) = roster else { return };
         let preferred = preference_check.preferring.preferred(self.args.ctx.now(), &roster);
         if let Some(preferred) = preferred.filter(|_| matches!(self.phase, Phase::Leading(_))) {

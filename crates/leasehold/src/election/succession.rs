@@ -214,7 +214,7 @@ impl Succession {
                     Action::Acquire => request = true,
                     Action::Stay { at_least } => self.stay = at_least,
                     Action::Send { to, message } => self.send(to, message),
-                    Action::WakeAt(at) => self.alarm.set(&self.ctx, at),
+                    Action::WakeAt(at) => self.ctx.set_alarm(&mut self.alarm, at),
                 }
             }
             todo = more;

@@ -18,7 +18,7 @@ use crate::{
     handoff::Asker,
     health::Health,
     holding::renewer::RenewerNews,
-    support::{alarm::Alarm, ended::ended, reply::Callback},
+    support::{alarm::Alarm, reply::Callback, supervision::ended_child},
     worker::WorkerFactory,
 };
 use leasehold_core::{
@@ -114,7 +114,7 @@ impl Actor for LeaseHolder {
         event: SupervisionEvent,
         term: &mut HeldTerm,
     ) -> Result<(), ActorProcessingErr> {
-        if ended(event).is_some() {
+        if ended_child(event).is_some() {
             // The renewer is the only child.
             term.renewer_ended();
             stop_if_over(&me, term);

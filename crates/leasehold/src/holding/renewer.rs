@@ -21,9 +21,14 @@ use crate::{
         probe::Probing,
         standing::StandingFeed,
     },
-    support::{alarm::Alarm, reply::Callback, seed},
-    term::{Scope, Term},
-    worker::{Notice, SpawnedWorker, WorkerFactory, joined, outcome_of, start_failure},
+    support::{
+        alarm::Alarm,
+        reply::Callback,
+        seed,
+        supervision::{join_actor, outcome_of, start_failure},
+    },
+    term::{Notice, Scope, Term},
+    worker::{SpawnedWorker, WorkerFactory},
 };
 use leasehold_core::{
     Lost, LostCause, Moment, Stale, Standing, Timing,
@@ -151,7 +156,7 @@ impl Renewer {
                 let scope = scope.clone();
                 // Spawned outside of the supervision tree, so that the end of the worker is reported even if the tree is killed.
                 ctx.own.spawn(async move {
-                    let not_started = joined(join).await;
+                    let not_started = join_actor(join).await;
                     scope.join_tasks().await;
                     holder.call(RenewerNews::WorkerJoined { not_started });
                 });
@@ -250,7 +255,7 @@ impl RenewerState {
         if now >= end && !has_ended {
             return self.end(LostCause::Expired);
         }
-        self.alarm.set(ctx, if has_ended { now.after(timing.ttl()) } else { end });
+        ctx.set_alarm(&mut self.alarm, if has_ended { now.after(timing.ttl()) } else { end });
         Ok(())
     }
 

@@ -5,8 +5,7 @@ use crate::{
     holding::renewer::{RenewerNews, WorkerCell},
     observe::event::WorkerOutcome,
     support::reply::Callback,
-    term::{Scope, Term, panic_text},
-    worker::Notice,
+    term::{Notice, Scope, Term, panic_text},
 };
 use futures_util::FutureExt;
 use std::{panic::AssertUnwindSafe, sync::Arc};

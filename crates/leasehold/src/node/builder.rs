@@ -6,8 +6,8 @@ use super::{
     root::{Root, RootArgs},
 };
 use crate::{
-    client::handle::StoreHandle,
-    context::{Context, Floors, Shared},
+    client::{floors::Floors, handle::StoreHandle},
+    context::{Context, Shared},
     error::StartError,
     observe::{
         event::{Event, Events, Observer},

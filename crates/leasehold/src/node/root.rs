@@ -3,14 +3,14 @@
 use super::members::Members;
 use crate::{
     client::{
+        floors::Floors,
         handle::StoreHandle,
         messenger::{Messenger, MessengerArgs, MessengerMsg},
         store_client::{StoreClient, StoreClientArgs, StoreClientMsg},
         watcher::{Watcher, WatcherMsg},
     },
-    context::Floors,
     observe::{event::Events, measurement::Meters, telemetry::Traces},
-    support::ended::ended,
+    support::supervision::ended_child,
 };
 use leasehold_core::{Clock, ReplicaId};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SupervisionEvent};
@@ -103,7 +103,7 @@ impl Actor for Root {
         event: SupervisionEvent,
         state: &mut RootState,
     ) -> Result<(), ActorProcessingErr> {
-        let Some(ended) = ended(event) else { return Ok(()) };
+        let Some(ended) = ended_child(event) else { return Ok(()) };
         state.args.members.ended(ended);
         // Elections and holders may end at any time. But without any one of these three actors, no lease can be
         // renewed or released. So the whole node ends now, which kills every worker.

@@ -20,7 +20,7 @@ use crate::{
     observe::measurement::Measurement,
     presence::Share,
     stopped::Stopped,
-    support::{alarm::Alarm, ended::ended},
+    support::{alarm::Alarm, supervision::ended_child},
 };
 use leasehold_core::{
     Candidacy, LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind,
@@ -209,7 +209,7 @@ impl Actor for GroupActor {
         _: &mut Box<Group>,
     ) -> Result<(), ActorProcessingErr> {
         // Its candidate reports the end of an election.
-        ended(event);
+        ended_child(event);
         Ok(())
     }
 }

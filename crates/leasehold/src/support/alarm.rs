@@ -1,7 +1,6 @@
 //! The one deadline of a state machine.
 
 use super::reply::Callback;
-use crate::context::Context;
 use leasehold_core::Moment;
 use std::time::Duration;
 use tokio::{runtime::Handle, task::AbortHandle};
@@ -20,13 +19,6 @@ impl Default for Alarm {
     }
 }
 
-impl Alarm {
-    /// Replaces the deadline.
-    pub(crate) fn set(&mut self, ctx: &Context, at: Moment) {
-        self.set_on(&ctx.own, at, ctx.until(at));
-    }
-}
-
 impl<T: Copy + Ord> Alarm<T> {
     /// An alarm for an actor, which only a message can wake.
     pub(crate) fn calling(ring: impl Fn() + Send + Sync + 'static) -> Self {
@@ -37,14 +29,15 @@ impl<T: Copy + Ord> Alarm<T> {
         self.at
     }
 
-    /// Brings the deadline forward to `at`, which comes after `wait`. An earlier one stays. For callers without a [`Context`].
+    /// Brings the deadline forward to `at`, which comes after `wait`. An earlier one stays.
     pub(crate) fn set_by(&mut self, at: T, wait: Duration) {
         if self.at.is_none_or(|set| at < set) {
             self.set_on(&Handle::current(), at, wait);
         }
     }
 
-    fn set_on(&mut self, runtime: &Handle, at: T, wait: Duration) {
+    /// Replaces the deadline by `at`, which comes after `wait`.
+    pub(crate) fn set_on(&mut self, runtime: &Handle, at: T, wait: Duration) {
         self.clear();
         self.at = Some(at);
         if let Some(ring) = self.ring.clone() {

@@ -8,8 +8,10 @@ use crate::{
         event::WorkerOutcome,
         telemetry::{self, Traces},
     },
-    support::reply::{Callback, Reply},
-    worker::joined,
+    support::{
+        reply::{Callback, Reply},
+        supervision::join_actor,
+    },
 };
 use futures_util::FutureExt;
 use ractor::{Actor, ActorCell, ActorId, ActorRef, ActorRuntime, SpawnErr};
@@ -142,7 +144,7 @@ impl Belongings {
         started.actors.insert(id, actor.get_cell());
         started.on_end.extend(on_end.map(|on_end| (id, on_end)));
         started.tasks.spawn(async move {
-            let not_started = joined(starting).await;
+            let not_started = join_actor(starting).await;
             let Some(shared) = shared.upgrade() else { return };
             shared.lock().actors.remove(&id);
             // ractor tells a parent only of actors that have started.

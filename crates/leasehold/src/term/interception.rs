@@ -1,6 +1,6 @@
 //! The hooks by which a service stands between a term and its actor.
 
-use crate::worker::Notice;
+use super::Notice;
 use ractor::ActorCell;
 use std::any::Any;
 

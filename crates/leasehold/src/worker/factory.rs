@@ -1,13 +1,16 @@
 //! Starts workers without exposing their types to the rest of the crate.
 
 use super::{LocalWorker, Notice, Worker, started::Startup, watched::Watched};
-use crate::{support::reply::Callback, term::Term};
+use crate::{
+    support::{reply::Callback, supervision::StartTask},
+    term::Term,
+};
 use ractor::{Actor, ActorCell, ActorRef, ActorRuntime, SpawnErr};
 use std::{
     marker::PhantomData,
     sync::{Arc, atomic::Ordering},
 };
-use tokio::{runtime::Handle, task::JoinHandle};
+use tokio::runtime::Handle;
 
 /// Starts a worker for each term.
 pub(crate) trait WorkerFactory: Send + Sync + 'static {
@@ -21,12 +24,9 @@ pub(crate) trait WorkerFactory: Send + Sync + 'static {
     }
 }
 
-/// Resolves when the actor's `pre_start` has returned. The inner handle resolves when the actor has ended.
-pub(crate) type Starting = JoinHandle<Result<JoinHandle<()>, SpawnErr>>;
-
 pub(crate) struct SpawnedWorker {
     pub(crate) cell: ActorCell,
-    pub(crate) join: Starting,
+    pub(crate) join: StartTask,
     pub(crate) notify: Callback<Notice>,
 }
 
@@ -36,7 +36,7 @@ pub(super) fn start<A: Actor>(
     args: A::Arguments,
     renewer: ActorCell,
     app: &Handle,
-) -> Result<(ActorRef<A::Msg>, Starting), SpawnErr> {
+) -> Result<(ActorRef<A::Msg>, StartTask), SpawnErr> {
     let _on_app = app.enter();
     ActorRuntime::spawn_linked_instant(None, actor, args, renewer)
 }

@@ -7,8 +7,7 @@ use super::{
     urgent::{self, Urgent, UrgentSender},
 };
 use crate::{
-    client::{calls::Calls, handle::StoreHandle, watcher::WatcherMsg},
-    context::Floors,
+    client::{calls::Calls, floors::Floors, handle::StoreHandle, watcher::WatcherMsg},
     observe::{event::Events, measurement::Meters, telemetry::Traces},
     support::reply::Reply,
 };

@@ -6,10 +6,11 @@ use super::{
     overdue::{OverdueOutcome, OverdueRelease},
     settle,
 };
-use crate::{context::Context, observe::telemetry, support::reply::Reply};
+use crate::{client::handle::StoreHandle, observe::telemetry, support::reply::Reply};
 use leasehold_core::{
     Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, StoreError, StoreErrorKind, Verb,
 };
+use ractor::ActorRef;
 use std::{sync::atomic::Ordering, time::Duration};
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
@@ -27,11 +28,11 @@ pub(crate) struct ReleaseRequest {
 }
 
 impl ReleaseRequest {
-    pub(crate) fn send(self, ctx: &Context) {
+    pub(crate) fn send(self, client: &ActorRef<StoreClientMsg>, store: &StoreHandle) {
         if let Err(ractor::MessagingErr::SendErr(StoreClientMsg::Release(request))) =
-            ctx.store_client.cast(StoreClientMsg::Release(self))
+            client.cast(StoreClientMsg::Release(self))
         {
-            let error = StoreError::new(StoreErrorKind::Closed, Verb::Release, ctx.store.address());
+            let error = StoreError::new(StoreErrorKind::Closed, Verb::Release, store.address());
             request.done.send(Release::Refused(error));
         }
     }
@@ -40,13 +41,18 @@ impl ReleaseRequest {
 /// A release that the next caller sends with its own request. If that caller drops it, it is sent alone.
 #[derive(Debug)]
 pub(crate) struct PendingRelease {
-    ctx: Context,
+    client: ActorRef<StoreClientMsg>,
+    store: StoreHandle,
     request: Option<ReleaseRequest>,
 }
 
 impl PendingRelease {
-    pub(crate) const fn new(ctx: Context, request: ReleaseRequest) -> Self {
-        Self { ctx, request: Some(request) }
+    pub(crate) const fn new(
+        client: ActorRef<StoreClientMsg>,
+        store: StoreHandle,
+        request: ReleaseRequest,
+    ) -> Self {
+        Self { client, store, request: Some(request) }
     }
 
     pub(crate) fn fence(&self) -> Option<Fence> {
@@ -61,7 +67,7 @@ impl PendingRelease {
 impl Drop for PendingRelease {
     fn drop(&mut self) {
         if let Some(request) = self.request.take() {
-            request.send(&self.ctx);
+            request.send(&self.client, &self.store);
         }
     }
 }

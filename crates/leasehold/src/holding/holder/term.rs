@@ -14,8 +14,8 @@ use crate::{
     queue::Ticket,
     stopped::Stopped,
     support::{alarm::Alarm, reply::Callback},
-    term::Scope,
-    worker::{Notice, WorkerFactory},
+    term::{Notice, Scope},
+    worker::WorkerFactory,
 };
 use leasehold_core::{
     Claim, LeaseRecord, LostCause, Moment, Note, Release, ReleaseOptions, ReplicaId, Standing, TraceContext,
@@ -242,7 +242,7 @@ impl HeldTerm {
             Action::ReportStep(step) => self.report_step(&step),
             Action::Refuse { id, why } => self.refuse(id, why),
             Action::EndHandoff { ending, .. } => self.handoff_ended(ending),
-            Action::WakeAt(at) => self.alarm.set(&self.ctx, at),
+            Action::WakeAt(at) => self.ctx.set_alarm(&mut self.alarm, at),
             Action::End => self.report(),
         }
         None
@@ -470,7 +470,7 @@ impl HeldTerm {
         let is_held = self.cause.as_ref().is_none_or(LostCause::is_voluntary);
         match &mut self.ticket {
             Some(ticket) if is_held => ticket.release(request),
-            _ => request.send(&self.ctx),
+            _ => request.send(&self.ctx.store_client, &self.ctx.store),
         }
         None
     }

@@ -1,6 +1,6 @@
 //! The reports of a renewer to its holder.
 
-use crate::{observe::event::WorkerOutcome, support::reply::Callback, worker::Notice};
+use crate::{observe::event::WorkerOutcome, support::reply::Callback, term::Notice};
 use leasehold_core::Standing;
 use std::{sync::Arc, time::Duration};
 

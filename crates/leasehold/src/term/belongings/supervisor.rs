@@ -2,7 +2,7 @@
 //! of them.
 
 use super::Shared;
-use crate::{observe::event::WorkerOutcome, worker::outcome_of};
+use crate::{observe::event::WorkerOutcome, support::supervision::outcome_of};
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::sync::Weak;
 

@@ -1,9 +1,28 @@
 //! How an actor ended, from what ractor reports.
 
-use super::factory::Starting;
 use crate::observe::event::WorkerOutcome;
-use ractor::{ActorCell, SpawnErr, SupervisionEvent};
+use ractor::{ActorCell, ActorId, SpawnErr, SupervisionEvent};
 use std::sync::Arc;
+use tokio::task::JoinHandle;
+
+/// Resolves when the actor's `pre_start` has returned. The inner handle resolves when the actor has ended.
+pub(crate) type StartTask = JoinHandle<Result<JoinHandle<()>, SpawnErr>>;
+
+/// Returns the child that has ended, if the event reports one.
+///
+/// The event contains the child's state if it ended normally or was killed. The state may own running tasks, so
+/// it is dropped here at once, and the supervisor does not keep it alive.
+pub(crate) fn ended_child(event: SupervisionEvent) -> Option<ActorId> {
+    match event {
+        SupervisionEvent::ActorTerminated(cell, state, _) => {
+            drop(state);
+            Some(cell.get_id())
+        }
+        SupervisionEvent::ActorFailed(cell, _) => Some(cell.get_id()),
+        // ractor may add other events.
+        _ => None,
+    }
+}
 
 /// The child that has ended and how, if the event reports that. Its state is dropped, because it may own running tasks.
 pub(crate) fn outcome_of(event: SupervisionEvent) -> Option<(ActorCell, WorkerOutcome)> {
@@ -20,7 +39,7 @@ pub(crate) fn outcome_of(event: SupervisionEvent) -> Option<(ActorCell, WorkerOu
 }
 
 /// Waits for the end of an actor. If it did not start, returns why.
-pub(crate) async fn joined(starting: Starting) -> Option<Arc<str>> {
+pub(crate) async fn join_actor(starting: StartTask) -> Option<Arc<str>> {
     match starting.await {
         Ok(Ok(running)) => {
             let _ = running.await;

@@ -1,6 +1,7 @@
 //! Finds the due alarms of this process's shards, and queues a turn for each. That turn checks the alarm again.
 
-use crate::{database::AlarmSearch, host::Kind, lock};
+use super::Kind;
+use crate::{database::AlarmSearch, lock};
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, Weak},
@@ -18,8 +19,8 @@ const PAGE: usize = 256;
 const MAX_RUNNING: usize = 1024;
 
 /// An alarm that is not searched for, because its turn is queued, running or uncommitted.
-pub(crate) struct RunningAlarm {
-    pub(crate) key: Arc<str>,
+pub(super) struct RunningAlarm {
+    pub(super) key: Arc<str>,
     all: watch::Sender<HashSet<Arc<str>>>,
 }
 
@@ -29,7 +30,7 @@ impl Drop for RunningAlarm {
     }
 }
 
-pub(crate) async fn poll(kind: Weak<Kind>) {
+pub(super) async fn poll(kind: Weak<Kind>) {
     let (all, mut running) = watch::channel(HashSet::new());
     while let Some(kind) = kind.upgrade() {
         let next = Instant::now() + POLL_EVERY;

@@ -1,0 +1,99 @@
+//! What the shards of one kind of entity share in a process.
+
+use super::{Shard, alarms};
+use crate::{
+    Storage,
+    cache::{Cache, CacheLimits},
+    database::SLOTS,
+    lock,
+    turn::Runner,
+};
+use leasehold::{RosterEntry, extension::Instruments, shards::Layout};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex, Once, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::time::sleep;
+
+/// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept.
+pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
+const TRIM_CACHE_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub(crate) cache: CacheLimits,
+    pub(crate) turn_timeout: Duration,
+    pub(crate) keep_receipts: Duration,
+    pub(crate) replacing: Option<String>,
+}
+
+/// One kind of entity. It lives as long as this replica is in the group.
+pub(crate) struct Kind {
+    pub(super) name: Arc<str>,
+    pub(super) storage: Storage,
+    pub(super) settings: Settings,
+    pub(super) layout: Layout,
+    /// Maps a key to its slot.
+    pub(super) slots: Layout,
+    pub(super) runner: Box<dyn Runner>,
+    pub(super) instruments: Instruments,
+    pub(super) cache: Mutex<Cache>,
+    /// Since the last report.
+    pub(super) loads: AtomicU64,
+    /// Those that have claimed their rows.
+    pub(super) shards: Mutex<HashMap<u32, Weak<Shard>>>,
+    /// Logs that the group was replaced.
+    pub(super) retirement: Once,
+    _database: RosterEntry,
+}
+
+impl Kind {
+    /// Starts the search for alarms and the trimming of the cache. Both end with the kind, as does the entry that names its `database`.
+    pub(crate) fn start(
+        name: &str,
+        storage: Storage,
+        settings: Settings,
+        layout: Layout,
+        runner: Box<dyn Runner>,
+        instruments: Instruments,
+        database: RosterEntry,
+    ) -> Arc<Self> {
+        let kind = Arc::new(Self {
+            name: name.into(),
+            slots: Layout::new("slots", SLOTS).expect("the name and the count are valid constants"),
+            cache: Mutex::new(Cache::new(settings.cache)),
+            loads: AtomicU64::new(0),
+            shards: Mutex::default(),
+            retirement: Once::new(),
+            _database: database,
+            storage,
+            settings,
+            layout,
+            runner,
+            instruments,
+        });
+        tokio::spawn(alarms::poll(Arc::downgrade(&kind)));
+        tokio::spawn(trim_cache(Arc::downgrade(&kind), kind.instruments.clone(), kind.layout.clone()));
+        kind
+    }
+}
+
+/// Passivates idle entities, and reports the size of the cache.
+async fn trim_cache(kind: Weak<Kind>, instruments: Instruments, layout: Layout) {
+    let mut reported = (0, 0);
+    loop {
+        sleep(TRIM_CACHE_EVERY).await;
+        let trimmed = kind.upgrade().map(|kind| (lock(&kind.cache).expire(), kind.loads.swap(0, Relaxed)));
+        let ((entities, bytes), loads) = trimmed.unwrap_or_default();
+        let size = (entities as i64, bytes as i64);
+        instruments.entity_cache(layout.name(), size.0 - reported.0, size.1 - reported.1, loads);
+        reported = size;
+        if trimmed.is_none() {
+            return;
+        }
+    }
+}

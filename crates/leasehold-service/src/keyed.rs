@@ -1,0 +1,104 @@
+//! Calls and events that have a key, as entities use them.
+//!
+//! A *keyed* call is the JSON of the request, a line feed, and a header. A keyed event is the key as a JSON string, and then the
+//! JSON of the event. Replicas of different releases exchange both, so only add to them.
+
+use crate::{
+    CallError, Reason,
+    reply::{self, Answer, Port},
+};
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use std::fmt;
+use tokio::{sync::oneshot, time::Instant};
+
+/// Makes the header of an attempt. It is told whether the outcome of an earlier attempt is unknown.
+pub type Header<'a> = dyn Fn(bool) -> Result<Vec<u8>, Reason> + Send + Sync + 'a;
+
+pub(crate) fn key_prefix(key: &str) -> Vec<u8> {
+    serde_json::to_vec(key).unwrap_or_default()
+}
+
+/// A keyed call at the leader. If its term ends before [`begin`](Self::begin), it goes to the next leader.
+pub struct KeyedCall {
+    body: Vec<u8>,
+    /// The position of the line feed.
+    divide: usize,
+    port: Port,
+    deadline: Instant,
+}
+
+impl KeyedCall {
+    pub(crate) fn new(body: &[u8], mut port: Port) -> Result<Self, Reason> {
+        let why = "the leader serves entities; call them through `Entities`";
+        let found = body.iter().rposition(|byte| *byte == b'\n').zip(port.call.deadline);
+        let (divide, deadline) = found.ok_or_else(|| Reason::Malformed(why.into()))?;
+        port.is_pristine = true;
+        Ok(Self { body: body.to_vec(), divide, port, deadline })
+    }
+
+    /// The bytes after the request.
+    #[must_use]
+    pub fn header(&self) -> &[u8] {
+        &self.body[self.divide + 1..]
+    }
+
+    /// When the caller stops waiting.
+    #[must_use]
+    pub const fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// Whether the caller is gone.
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        self.port.is_closed()
+    }
+
+    /// Reads the request. What is sent to the [`Reply`](crate::Reply) in it, if there is one, does not go to the caller.
+    pub fn request<T: DeserializeOwned>(&self) -> Result<(T, Option<HeldReply>), Reason> {
+        let (port, answered) = Port::new(self.port.call.clone());
+        let (request, unused) = reply::decode_request(&self.body[..self.divide], Some(port))?;
+        Ok((request, unused.is_none().then_some(HeldReply(answered))))
+    }
+
+    /// The call may have an effect from now on.
+    pub const fn begin(&mut self) {
+        self.port.is_pristine = false;
+    }
+
+    /// Sends the reply to the caller.
+    pub fn answer(self, json: Bytes) {
+        self.port.answer(|_| Ok(json));
+    }
+
+    /// Tells the caller that the call has had no effect.
+    pub fn refuse(self, reason: Reason) {
+        self.port.refuse(reason);
+    }
+}
+
+impl fmt::Debug for KeyedCall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "KeyedCall({})", self.port.call.term.grant.name())
+    }
+}
+
+/// Receives what a handler sends to its [`Reply`](crate::Reply).
+pub struct HeldReply(oneshot::Receiver<Result<Answer, CallError>>);
+
+impl HeldReply {
+    /// The JSON that was sent by now.
+    pub fn take(mut self) -> Result<Bytes, Reason> {
+        match self.0.try_recv() {
+            Ok(answer) => answer.map(|answer| answer.json).map_err(|error| error.reason().clone()),
+            Err(_) => Err(Reason::NoReply),
+        }
+    }
+}
+
+impl fmt::Debug for HeldReply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HeldReply")
+    }
+}
