@@ -3,7 +3,7 @@
 use crate::{
     Storage, StorageError,
     committer::{Lineage, Owner, Writes},
-    database::{CHECKPOINT, Found, State, Table},
+    database::{CHECKPOINT, Record, State, Table},
     turn::{encode, parse},
 };
 use leasehold::Term;
@@ -46,7 +46,7 @@ impl Storage {
         owner.claim().await?;
         let saved = match owner.read(&term.name().as_str().into(), vec![Table::State]).await?.pop().flatten()
         {
-            Some(Found::State(state)) => Some(state),
+            Some(Record::State(state)) => Some(state),
             _ => None,
         };
         Ok(Checkpoint { owner, saved })

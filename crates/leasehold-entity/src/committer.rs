@@ -6,7 +6,7 @@
 use crate::{
     Storage, StorageError, TARGET,
     database::{
-        Alarm, Database, Fault, FaultKind, Found, OwnerRow, PROCESS, Part, Read, Receipt, State, Table,
+        Alarm, Database, Fault, FaultKind, OwnerRow, PROCESS, Part, Read, Receipt, Record, State, Table,
     },
     health::{Connection, Health},
     storage::retry_pauses,
@@ -180,7 +180,7 @@ impl Owner {
     }
 
     /// Decides on a part that the latest attempt has not written.
-    fn judge(&self, part: &Part, row: Option<OwnerRow>) -> Result<(), StorageError> {
+    fn check_unwritten(&self, part: &Part, row: Option<OwnerRow>) -> Result<(), StorageError> {
         let lease = &part.lease;
         let Some(row) = row else {
             self.is_retired.store(true, SeqCst);
@@ -217,7 +217,7 @@ impl Owner {
         self: &Arc<Self>,
         key: &Arc<str>,
         tables: Vec<Table>,
-    ) -> Result<Vec<Option<Found>>, StorageError> {
+    ) -> Result<Vec<Option<Record>>, StorageError> {
         // Reads have a connection of their own. After a failover, it may still lead to the former server.
         let committed = (self.term.fence().get().cast_signed(), self.last.load(SeqCst));
         let rows = tables
@@ -229,7 +229,7 @@ impl Owner {
             .read(rows.map(|(key, of)| Read { kind: self.kind.clone(), key, of }).collect())
             .await;
         match found.pop().flatten() {
-            Some(Found::Owner { fence, sequence }) if (fence, sequence) >= committed => return Ok(found),
+            Some(Record::Owner { fence, sequence }) if (fence, sequence) >= committed => return Ok(found),
             // The group may have been replaced, and then the commit says so.
             None => self.confirm(&Lineage::new(key.clone())).await?,
             Some(_) => {}
@@ -423,7 +423,7 @@ impl Batcher {
         self.health.record(Connection::Commits, sent, outage);
 
         for (index, row) in answer? {
-            if let Err(error) = owners[index].judge(&parts[index], row) {
+            if let Err(error) = owners[index].check_unwritten(&parts[index], row) {
                 owners[index].end.get_or_init(|| error);
             }
         }

@@ -47,7 +47,7 @@ pub(crate) trait Database: Send + Sync {
     fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>>;
 
     /// Returns one value for each read.
-    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Found>>>;
+    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>>;
 
     /// The next read is to use a new connection.
     fn reconnect_reads(&self) {}
@@ -148,7 +148,7 @@ pub(crate) enum Table {
     Owner,
 }
 
-pub(crate) enum Found {
+pub(crate) enum Record {
     State(State),
     Reply(Bytes),
     Alarm { late: Duration, failures: i64 },

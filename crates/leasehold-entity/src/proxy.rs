@@ -176,7 +176,7 @@ impl<P: Protocol> EntityRef<P> {
                 None if is_repeated => Attempt::Repeated,
                 None => Attempt::First,
             };
-            let header = Header { key: self.key.clone(), id: id.clone(), attempt }.checked()?;
+            let header = Header { key: self.key.clone(), id: id.clone(), attempt }.validate()?;
             serde_json::to_vec(&header).map_err(|error| Reason::Malformed(error.to_string()))
         };
         extension::call(&self.proxy, request, &header).await
@@ -184,7 +184,7 @@ impl<P: Protocol> EntityRef<P> {
 }
 
 impl Header {
-    pub(crate) fn checked(self) -> Result<Self, Reason> {
+    pub(crate) fn validate(self) -> Result<Self, Reason> {
         check_name("key", &self.key)
             .and_then(|()| check_name("call id", &self.id))
             .map_err(Reason::Malformed)?;

@@ -206,7 +206,7 @@ impl Handler for Shard {
 
     fn handle(self: Arc<Self>, request: Box<dyn Any + Send>) {
         let Ok(inner) = request.downcast::<KeyedCall>().map(|call| *call) else { return };
-        match decode(inner.header()).and_then(Header::checked) {
+        match decode(inner.header()).and_then(Header::validate) {
             // Two owners of one key would overwrite each other.
             Ok(Header { key, .. }) if self.kind.layout.shard_of(&*key) != self.index => {
                 inner.refuse(Reason::Layout("the key belongs to another shard".into()));

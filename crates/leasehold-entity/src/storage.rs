@@ -3,7 +3,7 @@
 use crate::{
     StorageError,
     committer::Committer,
-    database::{Database, Found, Read},
+    database::{Database, Read, Record},
     health::{Connection, Health},
 };
 use leasehold::store::{
@@ -25,7 +25,7 @@ const READ_KEYS: usize = 256;
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
 const SWEEP_RECEIPTS: u32 = 5000;
 
-type Reading = (Vec<Read>, oneshot::Sender<Vec<Option<Found>>>);
+type Reading = (Vec<Read>, oneshot::Sender<Vec<Option<Record>>>);
 
 /// The database that keeps entities and checkpoints. The leases may be in any store, also in the same database.
 ///
@@ -90,7 +90,7 @@ impl Storage {
     }
 
     /// Reads together with the other keys that wait. It tries until it succeeds, or is dropped.
-    pub(crate) async fn read(&self, reads: Vec<Read>) -> Vec<Option<Found>> {
+    pub(crate) async fn read(&self, reads: Vec<Read>) -> Vec<Option<Record>> {
         let mut pauses = None;
         loop {
             let (sender, found) = oneshot::channel();

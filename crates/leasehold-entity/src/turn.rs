@@ -79,7 +79,9 @@ pub(crate) struct RunnerOf<E: Entity>(pub(crate) Arc<E::Shared>);
 impl<E: Entity> Runner for RunnerOf<E> {
     fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Reason>> {
         let caught = AssertUnwindSafe(run::<E>(&self.0, input)).catch_unwind();
-        caught.map(|ran| ran.unwrap_or_else(|panic| Err(failed(panic_text("the handler", &*panic))))).boxed()
+        caught
+            .map(|ran| ran.unwrap_or_else(|panic| Err(turn_error(panic_text("the handler", &*panic)))))
+            .boxed()
     }
 }
 
@@ -87,7 +89,7 @@ async fn run<E: Entity>(shared: &Arc<E::Shared>, input: Input<'_>) -> Result<Out
     let Input { owner, lineage, stored, call, on_unreadable } = input;
     let (request, reply) = call.map(KeyedCall::request::<E::Protocol>).transpose()?.unzip();
     let entity = stored.as_ref().map_or_else(|| Ok(E::default()), read);
-    let mut entity: E = entity.inspect_err(|_| on_unreadable()).map_err(failed)?;
+    let mut entity: E = entity.inspect_err(|_| on_unreadable()).map_err(turn_error)?;
     // Not the stored JSON: it may be that of an older version, and each hash map has an order of its own.
     let before = serde_json::to_vec(&entity).ok();
 
@@ -97,22 +99,24 @@ async fn run<E: Entity>(shared: &Arc<E::Shared>, input: Input<'_>) -> Result<Out
         Some(request) => entity.handle(request, &mut turn).await,
         None => entity.alarm(&mut turn).await,
     };
-    handled.map_err(|error| failed(with_causes(&*error)))?;
+    handled.map_err(|error| turn_error(with_causes(&*error)))?;
     let Effects { alarm, deletes, events, failure, .. } = turn.effects;
-    failure.map_or(Ok(()), |why| Err(failed(why)))?;
+    failure.map_or(Ok(()), |why| Err(turn_error(why)))?;
 
     let reply = match reply.flatten().map(|reply| reply.take()) {
         None => Bytes::from_static(b"null"),
-        Some(Ok(json)) => check_size("reply", json.len()).map(|()| json).map_err(failed)?,
-        Some(Err(Reason::NoReply)) => return Err(failed("the handler returned without sending its reply")),
+        Some(Ok(json)) => check_size("reply", json.len()).map(|()| json).map_err(turn_error)?,
+        Some(Err(Reason::NoReply)) => {
+            return Err(turn_error("the handler returned without sending its reply"));
+        }
         Some(Err(Reason::LeaderLost)) => return Err(Reason::NotReady),
-        Some(Err(reason)) => return Err(failed(format_args!("its reply cannot be sent: {reason}"))),
+        Some(Err(reason)) => return Err(turn_error(format_args!("its reply cannot be sent: {reason}"))),
     };
     let state = if deletes {
         Some(None)
     } else {
         let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
-        let json = encode("state", &entity, before.as_deref()).map_err(failed)?;
+        let json = encode("state", &entity, before.as_deref()).map_err(turn_error)?;
         json.map(|json| Some(State { version, json }))
     };
     Ok(Outcome { state, alarm, events, reply })
@@ -163,11 +167,11 @@ fn check_size(what: &str, bytes: usize) -> Result<(), String> {
     Ok(())
 }
 
-pub(crate) fn failed(why: impl Display) -> Reason {
-    Reason::Turn(shortened(why.to_string()))
+pub(crate) fn turn_error(why: impl Display) -> Reason {
+    Reason::Turn(truncate_error(why.to_string()))
 }
 
-pub(crate) fn shortened(mut why: String) -> String {
+pub(crate) fn truncate_error(mut why: String) -> String {
     why.truncate(why.floor_char_boundary(MAX_ERROR_BYTES));
     why
 }

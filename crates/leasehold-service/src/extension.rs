@@ -46,7 +46,7 @@ pub async fn subscribe<P: Protocol>(proxy: &Proxy<P>, key: &str) -> Result<Subsc
 /// Fails if `network` could not serve on `node`.
 pub fn check(network: &Network, node: &Node) -> Result<(), NetworkError> {
     network.server(node)?;
-    network.limits.checked().map(drop)
+    network.limits.validate().map(drop)
 }
 
 /// Serves keyed calls. The requests of each handler are [`KeyedCall`]s.

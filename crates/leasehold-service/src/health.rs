@@ -5,7 +5,7 @@
 
 use crate::{
     Reason, TARGET, Transport, lock,
-    proxy::{Client, knock},
+    proxy::{Client, probe_listener},
     server::Server,
 };
 use futures_util::{
@@ -37,7 +37,7 @@ const LISTEN_EVERY: Duration = Duration::from_millis(250);
 /// The interval between two warnings of a certificate that expires soon.
 const WARN_EVERY: Duration = Duration::from_secs(3600);
 
-type Reaching = BoxFuture<'static, Result<(), Arc<str>>>;
+type PeerProbe = BoxFuture<'static, Result<(), Arc<str>>>;
 
 /// The health of a network that listens at `url`, and the future that keeps it up to date. That future never ends.
 pub(crate) fn monitor(
@@ -47,7 +47,7 @@ pub(crate) fn monitor(
     url: String,
 ) -> (Health, impl Future<Output = ()> + Send) {
     let (unfit, own) = watch::channel(None);
-    let others = Others { client, transport: transport.clone(), reaching: Mutex::default() };
+    let others = PeerProbes { client, transport: transport.clone(), reaching: Mutex::default() };
     let monitor = Monitor { transport, server, url, findings: Mutex::default(), unfit };
     let run = async move {
         if !monitor.transport.is_in_process() {
@@ -77,7 +77,7 @@ impl Monitor {
         let mut warned: Option<Instant> = None;
         while let Some(certificate) = self.transport.check_certificate().await {
             let left = certificate.expires_in.filter(|_| certificate.refusal.is_none());
-            self.found(|findings| findings.certificate = certificate.refusal);
+            self.update_findings(|findings| findings.certificate = certificate.refusal);
             match left {
                 None => warned = None,
                 Some(_) if warned.is_some_and(|at| at.elapsed() < WARN_EVERY) => {}
@@ -103,8 +103,8 @@ impl Monitor {
                     }
                 };
                 tokio::select! {
-                    () = answers => self.found(|findings| findings.address = None),
-                    () = self.doubt(&reason, grace) => {}
+                    () = answers => self.update_findings(|findings| findings.address = None),
+                    () = self.report_unreachable(&reason, grace) => {}
                 }
             }
             grace = EVERY + ANSWER_WITHIN;
@@ -118,19 +118,19 @@ impl Monitor {
     }
 
     /// Reports the address, until another process gets through. It never ends.
-    async fn doubt(&self, reason: &Reason, grace: Duration) {
+    async fn report_unreachable(&self, reason: &Reason, grace: Duration) {
         self.server.reached.store(false, Ordering::Relaxed);
         sleep(grace).await;
         let why = format!("{}; check `advertise`", at_address(reason));
         while !self.server.reached.load(Ordering::Relaxed) {
-            self.found(|findings| findings.address = Some(why.clone()));
+            self.update_findings(|findings| findings.address = Some(why.clone()));
             sleep(LISTEN_EVERY).await;
         }
-        self.found(|findings| findings.address = None);
+        self.update_findings(|findings| findings.address = None);
         pending::<()>().await;
     }
 
-    fn found(&self, change: impl FnOnce(&mut Findings)) {
+    fn update_findings(&self, change: impl FnOnce(&mut Findings)) {
         let mut findings = lock(&self.findings);
         change(&mut findings);
         let why = findings.certificate.as_deref().or(findings.address.as_deref());
@@ -148,15 +148,15 @@ impl Monitor {
     }
 }
 
-struct Others {
+struct PeerProbes {
     client: Arc<Client>,
     transport: Transport,
     /// The handoffs of many shards share one connection.
-    reaching: Mutex<HashMap<ReplicaId, WeakShared<Reaching>>>,
+    reaching: Mutex<HashMap<ReplicaId, WeakShared<PeerProbe>>>,
 }
 
-impl Others {
-    fn reach(&self, replica: &ReplicaId) -> Reaching {
+impl PeerProbes {
+    fn reach(&self, replica: &ReplicaId) -> PeerProbe {
         let mut reaching = lock(&self.reaching);
         reaching.retain(|_, other| other.upgrade().is_some_and(|other| other.peek().is_none()));
         if let Some(shared) = reaching.get(replica).and_then(WeakShared::upgrade) {
@@ -188,7 +188,7 @@ async fn reach(client: Arc<Client>, transport: Transport, replica: ReplicaId) ->
 
 async fn answers(transport: &Transport, url: &str, process: AttemptId) -> Result<(), Reason> {
     let silent = |_| Err(Reason::Unreachable(format!("{url} does not answer")));
-    timeout(ANSWER_WITHIN, Box::pin(knock(transport, url, process))).await.unwrap_or_else(silent)
+    timeout(ANSWER_WITHIN, Box::pin(probe_listener(transport, url, process))).await.unwrap_or_else(silent)
 }
 
 /// A replica whose certificate listeners refuse learns nothing by dialling.

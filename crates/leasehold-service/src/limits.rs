@@ -30,7 +30,7 @@ impl Limits {
         connections: 512,
     };
 
-    pub(crate) fn checked(self) -> Result<Self, NetworkError> {
+    pub(crate) fn validate(self) -> Result<Self, NetworkError> {
         for (name, value, least, most) in [
             ("max_message_bytes", self.message_bytes, 1, LARGEST_MESSAGE),
             ("max_pending_calls", self.pending_calls, 1, 1 << 14),

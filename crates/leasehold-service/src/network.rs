@@ -4,7 +4,7 @@ use crate::{
     NetworkError, Protocol, Proxy, Publisher, Service, ServiceMessage, Sharded, Transport, health,
     limits::Limits,
     proxy::Client,
-    server::{Adapter, Served, Server, listener},
+    server::{Adapter, Server, ServiceWorker, listener},
 };
 use futures_util::future::BoxFuture;
 use leasehold::{
@@ -84,7 +84,7 @@ impl Network {
             + Sync
             + 'static,
     {
-        self.lead(election, Adapter::of_actor::<A>(), move |term, events| served(make(term, events))).await
+        self.lead(election, Adapter::of_actor::<A>(), move |term, events| as_worker(make(term, events))).await
     }
 
     /// Like [`serve_actor`](Self::serve_actor), with one actor for each shard or partition that this replica leads.
@@ -104,7 +104,7 @@ impl Network {
             + Sync
             + 'static,
     {
-        let make = move |shard, term, events| served(make(shard, term, events));
+        let make = move |shard, term, events| as_worker(make(shard, term, events));
         self.lead_shards(shards, Adapter::of_actor::<A>(), None, make).await
     }
 
@@ -143,7 +143,7 @@ impl Network {
     /// # Errors
     /// [`NetworkError`] for an invalid name, or a limit that is out of range.
     pub fn proxy<P: Protocol>(&self, name: impl AsRef<str>) -> Result<Proxy<P>, NetworkError> {
-        Ok(Proxy::new(&self.client, LeaseName::new(name.as_ref())?, self.limits.checked()?))
+        Ok(Proxy::new(&self.client, LeaseName::new(name.as_ref())?, self.limits.validate()?))
     }
 
     /// Proxies for the group `name`, which has `count` shards. Make it once, and clone it. If the group has another count,
@@ -156,7 +156,7 @@ impl Network {
         name: impl AsRef<str>,
         count: u32,
     ) -> Result<Sharded<P>, NetworkError> {
-        Ok(Sharded::new(&self.client, Layout::new(name, count)?, self.limits.checked()?))
+        Ok(Sharded::new(&self.client, Layout::new(name, count)?, self.limits.validate()?))
     }
 
     async fn lead<P: Protocol, W: Worker>(
@@ -166,7 +166,7 @@ impl Network {
         make: impl Fn(Term, Publisher<P>) -> (W, W::Arguments) + Send + Sync + 'static,
     ) -> Result<Election, NetworkError> {
         let (server, health) = self.server(extension::node_of(&election))?;
-        let offer = server.offer::<P>(adapter, self.limits.checked()?, None);
+        let offer = server.offer::<P>(adapter, self.limits.validate()?, None);
         Ok(election
             .health(health)
             .lead_actor(move |term| make(term.clone(), server.begin(&term, &offer)))
@@ -188,7 +188,7 @@ impl Network {
         }
         // `lead_actor` refuses an invalid name.
         let group = LeaseName::new(shards.group()).ok().map(|name| (name, shards.count()));
-        let offer = server.offer::<P>(adapter, self.limits.checked()?, group);
+        let offer = server.offer::<P>(adapter, self.limits.validate()?, group);
         Ok(shards
             .health(health)
             .lead_actor(move |shard, term| make(shard, term.clone(), server.begin(&term, &offer)))
@@ -211,8 +211,8 @@ impl Network {
     }
 }
 
-fn served<A: Actor>((actor, arguments): (A, A::Arguments)) -> (Served<A>, A::Arguments) {
-    (Served::new(actor), arguments)
+fn as_worker<A: Actor>((actor, arguments): (A, A::Arguments)) -> (ServiceWorker<A>, A::Arguments) {
+    (ServiceWorker::new(actor), arguments)
 }
 
 impl NetworkBuilder {
@@ -260,7 +260,7 @@ impl NetworkBuilder {
     }
 
     async fn launch(self) -> Result<Network, NetworkError> {
-        self.limits.checked()?;
+        self.limits.validate()?;
         let Self { node, transport, listen, advertise, limits } = self;
         let (socket, local_addr, url) = match listen {
             _ if transport.is_in_process() => (None, None, transport.scheme().to_owned()),

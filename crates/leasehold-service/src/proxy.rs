@@ -16,7 +16,7 @@ mod subscription;
 mod target;
 
 pub(crate) use client::Client;
-pub(crate) use link::knock;
+pub(crate) use link::probe_listener;
 pub use sharded::Sharded;
 pub use subscription::{Credit, Event, Subscription};
 
@@ -207,13 +207,13 @@ impl<P: Protocol> Proxy<P> {
                     Ok(reply) => return Ok(reply),
                     Err(error) => error,
                 },
-                () = self.hub.target.superseded(route.fence()) => payload.abandon(Reason::LeaderLost),
+                () = self.hub.target.wait_for_next_term(route.fence()) => payload.abandon(Reason::LeaderLost),
                 () = sleep_until(deadline) => payload.abandon(Reason::Timeout),
             };
             unknown += u32::from(matches!(error, Unknown(_)));
             let reason = error.reason();
             if reason.is_transient() && !matches!(reason, Reason::Timeout | Reason::NoReply) {
-                self.hub.target.failed(&route, reason.clone());
+                self.hub.target.on_route_failed(&route, reason.clone());
             }
             if !reason.is_transient() || unknown > repeats {
                 break reason.clone();

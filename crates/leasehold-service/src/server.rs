@@ -8,7 +8,7 @@ mod line;
 pub(crate) mod listener;
 mod publisher;
 
-pub(crate) use actor::{Adapter, Served};
+pub(crate) use actor::{Adapter, ServiceWorker};
 pub use publisher::{Outlet, Publisher};
 
 use crate::{
@@ -194,7 +194,7 @@ impl Server {
         *self.closing.borrow()
     }
 
-    async fn closed(&self) {
+    async fn wait_for_close(&self) {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
 

@@ -35,7 +35,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
 /// What others would make of this replica's certificate now.
 #[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "never made"))]
-pub(crate) struct Checked {
+pub(crate) struct CertificateStatus {
     /// Why callers refuse it.
     pub(crate) refusal: Option<String>,
     /// Whether listeners accept it.
@@ -140,7 +140,7 @@ impl Transport {
     }
 
     /// Reads the files again. `None` without TLS.
-    pub(crate) async fn check_certificate(&self) -> Option<Checked> {
+    pub(crate) async fn check_certificate(&self) -> Option<CertificateStatus> {
         #[cfg(feature = "tls")]
         if let Kind::Tls(tls) = &self.0 {
             return Some(tls.check().await);

@@ -25,26 +25,26 @@ struct Unary<F> {
 
 /// If `take` returns nothing, the request has no message, and is refused.
 pub(crate) fn request(take: impl FnOnce() -> Option<Bytes> + Send + Unpin + 'static) -> tonic::body::Body {
-    let message = Some(move || take().map(|json| framed(&json).into()));
+    let message = Some(move || take().map(|json| frame(&json).into()));
     tonic::body::Body::new(Unary { message, lacks_status: false })
 }
 
 /// The charge lasts until the message is written.
 pub(crate) fn response(json: &[u8], charge: Option<Charge>) -> tonic::body::Body {
-    struct Charged {
+    struct ChargedBytes {
         bytes: Vec<u8>,
         _charge: Option<Charge>,
     }
-    impl AsRef<[u8]> for Charged {
+    impl AsRef<[u8]> for ChargedBytes {
         fn as_ref(&self) -> &[u8] {
             &self.bytes
         }
     }
-    let bytes = Bytes::from_owner(Charged { bytes: framed(json), _charge: charge });
+    let bytes = Bytes::from_owner(ChargedBytes { bytes: frame(json), _charge: charge });
     tonic::body::Body::new(Unary { message: Some(move || Some(bytes)), lacks_status: true })
 }
 
-fn framed(json: &[u8]) -> Vec<u8> {
+fn frame(json: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(PREFIX + json.len());
     bytes.put_u8(0);
     bytes.put_u32(json.len() as u32);
@@ -73,7 +73,7 @@ impl<F: FnOnce() -> Option<Bytes> + Unpin> Body for Unary<F> {
 }
 
 /// What a body had.
-pub(crate) struct Received {
+pub(crate) struct ReadBody {
     /// `None` unless it was one whole, uncompressed message within the limit.
     pub(crate) message: Option<Bytes>,
     /// Whether the stream was reset, or the connection broke.
@@ -81,16 +81,16 @@ pub(crate) struct Received {
 }
 
 /// Reads to the end, or the stream would be reset.
-pub(crate) async fn read(mut body: Incoming, limit: usize) -> Received {
+pub(crate) async fn read(mut body: Incoming, limit: usize) -> ReadBody {
     let (mut bytes, mut broke_off) = (Vec::new(), false);
     while !broke_off && let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
         broke_off = frame.is_err();
         let Some(data) = frame.ok().and_then(|frame| frame.into_data().ok()) else { continue };
         if bytes.len() + data.len() > PREFIX + limit {
-            return Received { message: None, broke_off };
+            return ReadBody { message: None, broke_off };
         }
         bytes.extend_from_slice(&data);
     }
     let is_whole = matches!(bytes[..], [0, a, b, c, d, ref json @ ..] if u32::from_be_bytes([a, b, c, d]) as usize == json.len());
-    Received { message: is_whole.then(|| Bytes::from(bytes).slice(PREFIX..)), broke_off }
+    ReadBody { message: is_whole.then(|| Bytes::from(bytes).slice(PREFIX..)), broke_off }
 }

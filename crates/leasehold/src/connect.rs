@@ -187,7 +187,7 @@ pub async fn connect_on(runtime: &Handle, url: &str) -> Result<SharedStore, Stor
 mod tests {
     use super::*;
 
-    async fn refused(url: &str) -> String {
+    async fn error_of(url: &str) -> String {
         connect(url).await.expect_err("no such store").to_string()
     }
 
@@ -196,12 +196,12 @@ mod tests {
     async fn whoever_misses_a_store_is_told_how_to_get_it() {
         for store in STORES.iter().filter(|store| !store.is_built_in) {
             for scheme in store.schemes {
-                let told = refused(&format!("{scheme}://app:secret@db/app")).await;
+                let told = error_of(&format!("{scheme}://app:secret@db/app")).await;
                 assert!(told.contains(&format!("--features {}", store.feature)), "{told}");
                 assert!(!told.contains("secret"), "{told}");
             }
         }
-        let told = refused("mysql://db").await;
+        let told = error_of("mysql://db").await;
         assert!(told.contains("unknown scheme `mysql:`") && !told.contains("--features"), "{told}");
     }
 

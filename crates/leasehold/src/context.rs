@@ -6,7 +6,7 @@ use crate::{
         watcher::WatcherMsg,
     },
     observe::{event::Events, measurement::Meters, origins::Origins, probe::Probe, telemetry::Traces},
-    stopped::Worst,
+    stopped::WorstEnd,
     support::alarm::Alarm,
 };
 use leasehold_core::{Claim, Clock, Moment, ReplicaId, Stale, WallClock, fenced::MAX_JUMP};
@@ -38,7 +38,7 @@ pub(crate) struct Shared {
     pub(crate) shutdown_hooks: ShutdownHooks,
     pub(crate) origins: Origins,
     /// The worst ending of a term since shutdown began, for the result of the shutdown.
-    pub(crate) worst_end: Worst,
+    pub(crate) worst_end: WorstEnd,
     /// Why elections have given up, for as long as their handles exist.
     pub(crate) failures: watch::Sender<Vec<(ActorId, String)>>,
     pub(crate) root: ActorCell,
@@ -66,7 +66,7 @@ impl Context {
     }
 
     /// A resource has accepted a higher fence than that of `claim`. Later fences must be above it, also those of other processes.
-    pub(crate) fn outranked(&self, claim: &Claim, stale: Stale) {
+    pub(crate) fn on_outranked(&self, claim: &Claim, stale: Stale) {
         // An implausibly high fence is ignored, because one damaged mark would otherwise exhaust the fences.
         if stale.highest.get().saturating_sub(claim.fence.get()) <= MAX_JUMP {
             self.floors.raise(&claim.name, Some(stale.highest));

@@ -17,7 +17,7 @@ mod succession;
 
 pub use builder::{ElectError, ElectionBuilder};
 pub(crate) use candidate::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win};
-pub(crate) use handle::shut;
+pub(crate) use handle::stop_for_shutdown;
 pub use handle::{Election, Position};
 pub use leader::Leader;
 pub(crate) use pacer::Pacer;
@@ -34,11 +34,11 @@ use crate::{
         measurement::Measurement,
         standing::StandingFeed,
     },
-    stopped::{Stopped, Worst},
+    stopped::{Stopped, WorstEnd},
     support::{alarm::Alarm, reply::Callback, seed, supervision::ended_child},
     worker::WorkerFactory,
 };
-use candidate::given_up;
+use candidate::log_giving_up;
 use flapping::{Changes, Flapping};
 use handoffs::PreferenceCheck;
 use leader::Following;
@@ -106,7 +106,7 @@ pub(crate) struct ElectionArgs {
     pub(crate) warm_up: Option<WarmUp>,
     pub(crate) preference: Option<Preference>,
     pub(crate) health: Option<Health>,
-    pub(crate) last_end: Worst,
+    pub(crate) last_end: WorstEnd,
 }
 
 pub(crate) struct ElectionActor;
@@ -342,7 +342,7 @@ impl Electing {
             // Boxed, because an actor's task reserves memory for its largest future as long as it lives.
             Some(Verdict::Won(win)) => Box::pin(self.lead(me, win)).await?,
             Some(Verdict::Defeated(defeat)) => {
-                given_up(&self.args.options.name, &defeat);
+                log_giving_up(&self.args.options.name, &defeat);
                 if !self.args.position.is_closed() {
                     let why =
                         format!("the election for lease {} has failed: {defeat}", self.args.options.name);

@@ -97,7 +97,7 @@ impl<R> FencedState<R> {
             if let FencedError::Stale(stale) = refusal {
                 let Mark { resource, lease } = &self.mark;
                 let origin = self.ctx.origins.of(lease, presented);
-                self.ctx.traces.refused(lease, resource, &stale, &origin);
+                self.ctx.traces.record_refused_write(lease, resource, &stale, &origin);
                 let resource = resource.as_str().into();
                 self.ctx.events.emit(lease, Some(presented), Happening::StaleRefused { resource, stale });
             }

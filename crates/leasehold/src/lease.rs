@@ -19,9 +19,9 @@ use crate::{
         event::WorkerOutcome,
         standing::{Standings, Stood},
     },
-    queue::{Ticket, Wanted},
+    queue::{LeaseChoice, Ticket},
     term::Term,
-    worker::{Returned, SharedError, TaskFactory, WorkResult, once},
+    worker::{ResultSlot, SharedError, TaskFactory, WorkResult, once},
 };
 use inbox::{Inbox, Msg};
 use leasehold_core::{LeaseName, Lost, Standing, campaign::Patience};
@@ -41,7 +41,7 @@ use tracing::Instrument;
 #[must_use = "a lease is acquired only once `hold` is called"]
 pub struct Lease {
     node: Node,
-    wanted: Result<Wanted, ConfigError>,
+    wanted: Result<LeaseChoice, ConfigError>,
     options: LeaseOptions,
     wait: Wait,
 }
@@ -58,7 +58,7 @@ impl Lease {
 
     pub(crate) const fn any_of(
         node: Node,
-        wanted: Result<Wanted, ConfigError>,
+        wanted: Result<LeaseChoice, ConfigError>,
         options: LeaseOptions,
         wait: Wait,
     ) -> Self {
@@ -152,7 +152,7 @@ impl Lease {
             Ok(lent) => lent.run(|term| nesting.enclose(term, work)).await,
             Err(_) => None,
         };
-        let ended = holding.ended().await;
+        let ended = holding.join().await;
         let returned = returned.transpose().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         conclude(ended?, returned.map(Ok))
     }
@@ -168,11 +168,11 @@ impl Lease {
         F: FnOnce(Term) -> Fut + Send + 'static,
         Fut: Future<Output = R> + Send + 'static,
     {
-        let (returned, nesting) = (Returned::new(), self.nesting());
+        let (returned, nesting) = (ResultSlot::new(), self.nesting());
         let work = move |term| nesting.enclose(term, work);
         let holding = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(once(work, &returned)))))?;
         begun(&holding.stop);
-        conclude(holding.ended().await?, returned.take())
+        conclude(holding.join().await?, returned.take())
     }
 
     /// The terms around this call. Logs if the call would wait for one of them.
@@ -209,22 +209,22 @@ impl Lease {
             is_quiet: settings.is_quiet,
         };
         let Some(inbox) = Inbox::open(ctx) else { return Err(HoldError::Stopped { name }) };
-        let ((standings, stood), stop) = (Standings::open(), inbox.stop_handle());
+        let ((feed, standings), stop) = (Standings::open(), inbox.stop_handle());
         // Taken here, because tasks do not start in the order of their callers.
         let ticket = wait.map(|wait| {
             let (queues, turn) = (self.node.queues(), inbox.address(Msg::Turn));
             Ticket::take(ctx, queues, &wanted, options.priority, options.timing.ttl(), wait, turn)
         });
-        let task = task::run(inbox, ticket, wanted, options, settings, standings, site);
+        let task = task::run(inbox, ticket, wanted, options, settings, feed, site);
         let task = ctx.own.spawn(task.in_current_span());
-        Ok(HoldTask { name, task, stood, stop })
+        Ok(HoldTask { name, task, standings, stop })
     }
 }
 
 impl Node {
     /// Sets up a lease that is held once, while a future runs. An invalid name is reported when the lease is used.
     pub fn lease(&self, name: impl AsRef<str>) -> Lease {
-        let wanted = LeaseName::new(name.as_ref()).map(Wanted::from).map_err(ConfigError::from);
+        let wanted = LeaseName::new(name.as_ref()).map(LeaseChoice::from).map_err(ConfigError::from);
         Lease::any_of(self.clone(), wanted, LeaseOptions::default(), Wait::Forever)
     }
 }
@@ -233,23 +233,23 @@ impl Node {
 struct HoldTask {
     name: LeaseName,
     task: JoinHandle<Outcome>,
-    stood: Standings,
+    standings: Standings,
     stop: StopHandle,
 }
 
 type HoldReport = (LeaseName, TermReport, Vec<Stood>);
 
 impl HoldTask {
-    async fn ended(mut self) -> Result<HoldReport, HoldError> {
+    async fn join(mut self) -> Result<HoldReport, HoldError> {
         let (name, report) = match (&mut self.task).await {
             Ok(Some(Ok(held))) => held,
             Ok(Some(Err(defeat))) => return Err(HoldError::not_acquired(self.name.clone(), defeat)),
             Ok(None) | Err(_) => return Err(HoldError::Stopped { name: self.name.clone() }),
         };
         let mut standings = Vec::new();
-        while let Some(stood) = self.stood.next().await {
-            let is_last = matches!(stood.standing, Standing::Lost { .. });
-            standings.push(stood);
+        while let Some(change) = self.standings.next().await {
+            let is_last = matches!(change.standing, Standing::Lost { .. });
+            standings.push(change);
             if is_last {
                 break;
             }

@@ -107,7 +107,7 @@ impl Node {
 
     /// Starts an actor that a shutdown must stop and join. A shutdown that begins meanwhile waits for the start and then
     /// stops the actor, even if the caller is gone.
-    pub(crate) async fn enrol<A>(
+    pub(crate) async fn spawn_member<A>(
         &self,
         actor: A,
         args: A::Arguments,
@@ -141,7 +141,7 @@ impl Node {
             if let Ok((actor, _)) = &spawned {
                 register(actor, place);
             }
-            let _ = sender.send(spawned.map(|(actor, _)| Unclaimed::new(actor)));
+            let _ = sender.send(spawned.map(|(actor, _)| StopUnlessTaken::new(actor)));
         });
         match receiver.await {
             Ok(Ok(actor)) => Ok(actor.claim()),
@@ -207,9 +207,9 @@ impl Node {
 }
 
 /// A new actor that the caller has not received yet. If the caller is gone, dropping this stops the actor.
-struct Unclaimed<M: ractor::Message>(Option<ActorRef<M>>);
+struct StopUnlessTaken<M: ractor::Message>(Option<ActorRef<M>>);
 
-impl<M: ractor::Message> Unclaimed<M> {
+impl<M: ractor::Message> StopUnlessTaken<M> {
     const fn new(actor: ActorRef<M>) -> Self {
         Self(Some(actor))
     }
@@ -220,7 +220,7 @@ impl<M: ractor::Message> Unclaimed<M> {
     }
 }
 
-impl<M: ractor::Message> Drop for Unclaimed<M> {
+impl<M: ractor::Message> Drop for StopUnlessTaken<M> {
     fn drop(&mut self) {
         if let Some(actor) = &self.0 {
             actor.stop(None);

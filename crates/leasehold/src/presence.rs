@@ -111,7 +111,7 @@ impl Marker {
     const PRIORITY: i32 = -1;
     const TTL: Duration = Duration::from_hours(24);
 
-    fn beside(entry: &Candidacy) -> (Candidacy, Duration) {
+    fn entry_for(entry: &Candidacy) -> (Candidacy, Duration) {
         let id = AttemptId::from_bytes([0xff; 16]);
         (Candidacy { id, priority: Self::PRIORITY, ..entry.clone() }, Self::TTL)
     }
@@ -166,12 +166,12 @@ impl RosterEntry {
                 }
                 let own = latest.borrow_and_update().clone();
                 let mut entries = vec![(own.clone(), ttl)];
-                entries.extend(marker.as_ref().map(|_| Marker::beside(&own)));
+                entries.extend(marker.as_ref().map(|_| Marker::entry_for(&own)));
                 // Not cancelled, because it could then arrive after the withdrawal.
                 match store.announce(&entries).await {
                     Ok(()) => (pause, ttl) = (ttl / times, longest.min(ttl * 2)),
                     Err(error) => {
-                        telemetry::roster_troubled(&own.name, &error);
+                        telemetry::roster_request_failed(&own.name, &error);
                         pause = RETRY.min(ttl / times);
                     }
                 }

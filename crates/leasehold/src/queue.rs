@@ -12,7 +12,7 @@ mod turns;
 
 use crate::{
     client::{
-        messenger::{Announced, MessengerMsg},
+        messenger::{AfterAnnounce, MessengerMsg},
         store_client::{AcquireMode, PendingRelease, READ_WITHIN, ReleaseRequest, StoreClientMsg},
         watcher::WatcherMsg,
     },
@@ -41,14 +41,14 @@ const MIN_KEPT: usize = 1_024;
 
 /// Leases of which a caller wants any one.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted {
+pub(crate) struct LeaseChoice {
     /// What the caller calls them.
     pub(crate) name: LeaseName,
     pub(crate) roster: LeaseName,
     pub(crate) places: Arc<[LeaseName]>,
 }
 
-impl From<LeaseName> for Wanted {
+impl From<LeaseName> for LeaseChoice {
     fn from(name: LeaseName) -> Self {
         Self { roster: name.clone(), places: Arc::new([name.clone()]), name }
     }
@@ -69,7 +69,7 @@ struct QueueMap {
 
 #[derive(Debug)]
 struct Queue {
-    wanted: Wanted,
+    wanted: LeaseChoice,
     turns: Turns,
     callers: HashMap<Key, (AttemptId, Callback<Turn>)>,
     /// See [`QueueMap::expects_new`]. Set until the first answer, if the lease may be new.
@@ -108,7 +108,7 @@ impl Ticket {
     pub(crate) fn take(
         ctx: &Context,
         queues: &Queues,
-        wanted: &Wanted,
+        wanted: &LeaseChoice,
         priority: i32,
         ttl: Duration,
         wait: Duration,
@@ -127,18 +127,18 @@ impl Ticket {
     }
 
     /// The place was taken, or with `None`, it was not new. The caller keeps its position, and gets another turn.
-    pub(crate) fn refused(&self, held: Option<Held>) {
+    pub(crate) fn on_refused(&self, held: Option<Held>) {
         self.handle.change(|queue, now| {
             queue.record_first_answer(false);
-            queue.turns.answered(now, self.key, held);
+            queue.turns.on_answer(now, self.key, held);
         });
     }
 
-    pub(crate) fn won(&mut self, place: usize, fence: Fence, remaining: Duration) {
+    pub(crate) fn on_granted(&mut self, place: usize, fence: Fence, remaining: Duration) {
         self.won = Some((place, fence));
         self.handle.change(|queue, now| {
             queue.record_first_answer(true);
-            queue.turns.won(now, self.key, place, fence, remaining);
+            queue.turns.on_granted(now, self.key, place, fence, remaining);
             queue.leave(&self.handle.ctx, now, self.key);
         });
     }
@@ -167,7 +167,7 @@ impl Ticket {
     }
 
     /// What stands in this caller's way also stands in the way of those behind it.
-    pub(crate) fn obstructed(&self, obstacle: Obstacle) {
+    pub(crate) fn on_obstacle(&self, obstacle: Obstacle) {
         self.handle.change(|queue, _| queue.turns.obstacle = Some(obstacle));
     }
 
@@ -179,14 +179,14 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         self.handle.change(|queue, now| match self.won {
-            Some((place, fence)) => queue.turns.ended(now, place, fence),
+            Some((place, fence)) => queue.turns.on_term_ended(now, place, fence),
             None => queue.leave(&self.handle.ctx, now, self.key),
         });
     }
 }
 
 impl QueueMap {
-    fn get(&mut self, ctx: &Context, wanted: &Wanted) -> Arc<Mutex<Queue>> {
+    fn get(&mut self, ctx: &Context, wanted: &LeaseChoice) -> Arc<Mutex<Queue>> {
         if self.all.len() >= self.sweep_at.max(MIN_KEPT) {
             self.all.retain(|_, queue| Arc::strong_count(queue) > 1);
             self.sweep_at = self.all.len() * 2;
@@ -274,7 +274,7 @@ impl Handle {
                 }
                 Action::ReadRecord(place) => {
                     let done = Reply::new(self.on(move |turns, now, read| match read {
-                        Ok(record) => turns.observed(now, place, &record, true),
+                        Ok(record) => turns.on_record(now, place, &record, true),
                         Err(error) => {
                             turns.obstacle = Some(Obstacle::Store(error));
                             turns.unreadable(now, place);
@@ -304,7 +304,8 @@ impl Handle {
         for (key, ttl) in std::mem::take(&mut queue.unlisted) {
             let (name, replica) = (queue.wanted.roster.clone(), self.ctx.replica.clone());
             let candidacy = Candidacy { name, replica, id: queue.callers[&key].0, priority: key.0.0 };
-            let announced = Announced::Tell(Callback::new(self.on(move |turns, _, ()| turns.announced(key))));
+            let announced =
+                AfterAnnounce::Tell(Callback::new(self.on(move |turns, _, ()| turns.on_announced(key))));
             let _ = self.ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, announced });
         }
     }
@@ -316,7 +317,7 @@ impl Handle {
                 let floors = self.ctx.floors.clone();
                 let subscriber = Callback::new(self.on(move |turns, now, record: LeaseRecord| {
                     floors.raise(&record.name, record.counter);
-                    turns.observed(now, place, &record, false);
+                    turns.on_record(now, place, &record, false);
                 }));
                 let _ = self.ctx.watcher.cast(WatcherMsg::Subscribe { id, name, subscriber });
             }

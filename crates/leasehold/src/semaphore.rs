@@ -6,7 +6,7 @@ use crate::{
     lease::{Lease, Wait},
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
-    queue::Wanted,
+    queue::LeaseChoice,
     term::Term,
     worker::WorkResult,
 };
@@ -35,7 +35,7 @@ use std::time::Duration;
 #[must_use = "a place is acquired only once `hold` is called"]
 pub struct Semaphore {
     node: Node,
-    wanted: Result<Wanted, ConfigError>,
+    wanted: Result<LeaseChoice, ConfigError>,
     options: LeaseOptions,
     wait: Wait,
 }
@@ -101,7 +101,7 @@ impl Node {
     }
 }
 
-fn places(name: &str, limit: u32) -> Result<Wanted, ConfigError> {
+fn places(name: &str, limit: u32) -> Result<LeaseChoice, ConfigError> {
     if !(1..=Semaphore::MAX_LIMIT).contains(&limit) {
         return Err(ConfigError::Limit { limit, max: Semaphore::MAX_LIMIT });
     }
@@ -112,7 +112,7 @@ fn places(name: &str, limit: u32) -> Result<Wanted, ConfigError> {
     let name = LeaseName::new(name)?;
     let places =
         (0..limit).map(|place| LeaseName::new(format!("{name}/place/{place}"))).collect::<Result<_, _>>()?;
-    Ok(Wanted { roster: LeaseName::new(format!("{name}/waiters"))?, places, name })
+    Ok(LeaseChoice { roster: LeaseName::new(format!("{name}/waiters"))?, places, name })
 }
 
 fn place_of(term: &Term) -> u32 {

@@ -20,7 +20,7 @@ pub use leasehold_postgres_locks::{
 use crate::{
     holding::renewer::{KillOnDrop, WorkerCell},
     term::{Scope, Term, panic_text},
-    worker::{Returned, TaskFactory, WorkResult, once},
+    worker::{ResultSlot, TaskFactory, WorkResult, once},
 };
 use futures_util::FutureExt;
 use holder::{LockHolder, LockHolderArgs, LockHolderMsg, Report};
@@ -125,10 +125,10 @@ where
         let work = |term| {
             let done = AssertUnwindSafe(async move { work(term).await.into_result() }).catch_unwind();
             done.map(|done| {
-                done.unwrap_or_else(|panic| Err(Panicked(panic_text("the work", &*panic)).into()))
+                done.unwrap_or_else(|panic| Err(WorkPanic(panic_text("the work", &*panic)).into()))
             })
         };
-        let ended = Returned::new();
+        let ended = ResultSlot::new();
         let (report, reported) = oneshot::channel();
         let factory = Box::new(TaskFactory::new(once(work, &ended)));
         let slot = Arc::<WorkerCell>::default();
@@ -143,8 +143,8 @@ where
         }
         match (ended.take(), lost) {
             (Some(Ok(output)), lost) => Ok(Locked { output, fence, lost }),
-            (Some(Err(error)), _) => Err(match error.downcast_ref::<Panicked>() {
-                Some(Panicked(message)) => SessionHoldError::Panicked(message.clone()),
+            (Some(Err(error)), _) => Err(match error.downcast_ref::<WorkPanic>() {
+                Some(WorkPanic(message)) => SessionHoldError::Panicked(message.clone()),
                 None => SessionHoldError::Failed(error),
             }),
             (None, Some(lost)) => Err(SessionHoldError::Lost(lost)),
@@ -163,7 +163,7 @@ fn name(lock: &SessionLock) -> LeaseName {
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Panicked(Arc<str>);
+struct WorkPanic(Arc<str>);
 
 /// Ends the holder when the caller drops its future.
 struct Leaving(ActorRef<LockHolderMsg>);

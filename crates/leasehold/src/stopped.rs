@@ -22,9 +22,9 @@ pub enum Stopped {
 
 /// The worst ending of any term since a certain moment. Clones share the same value.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Worst(Arc<Mutex<Option<Stopped>>>);
+pub(crate) struct WorstEnd(Arc<Mutex<Option<Stopped>>>);
 
-impl Worst {
+impl WorstEnd {
     /// Starts again, without the earlier endings.
     pub(crate) fn forget(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;

@@ -8,7 +8,7 @@ mod scope;
 
 pub use interception::{Gate, Intercepted};
 pub use notice::{Notice, Pulse};
-pub(crate) use scope::{Scope, Warmed};
+pub(crate) use scope::{Scope, WarmUpOutput};
 
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};
 use leasehold_core::{
@@ -312,7 +312,7 @@ impl Term {
     /// that the resource has accepted. This repairs a store that has lost its counter. If that token is absurdly high,
     /// the resource's mark is damaged, and must be repaired by hand.
     pub fn outranked(&self, stale: leasehold_core::Stale) {
-        self.scope.outranked(stale);
+        self.scope.report_outranked(stale);
     }
 }
 

@@ -11,7 +11,7 @@ mod task;
 mod watched;
 
 pub(crate) use factory::{ActorFactory, SpawnedWorker, WorkerFactory};
-pub(crate) use once::{Returned, SharedError, once};
+pub(crate) use once::{ResultSlot, SharedError, once};
 pub(crate) use result::sealed::Sealed;
 pub use result::{BoxError, WorkResult};
 pub(crate) use started::LocalWorker;

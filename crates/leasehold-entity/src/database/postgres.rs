@@ -2,7 +2,7 @@
 //! pooler can lend any session.
 
 use super::{
-    AlarmSearch, Answer, Database, Fault, FaultKind, Found, OwnerRow, PROCESS, Part, Read, State, Table,
+    AlarmSearch, Answer, Database, Fault, FaultKind, OwnerRow, PROCESS, Part, Read, Record, State, Table,
     check_layout, leases, millis,
 };
 use crate::StorageError;
@@ -177,7 +177,7 @@ impl Postgres {
         self.query(&self.commits, &self.commit, &values).await?.iter().map(unwritten).collect()
     }
 
-    async fn read_rows(&self, reads: Vec<Read>) -> Result<Vec<Option<Found>>, Fault> {
+    async fn read_rows(&self, reads: Vec<Read>) -> Result<Vec<Option<Record>>, Fault> {
         let (tables, ids): (Vec<_>, Vec<_>) = reads
             .iter()
             .map(|read| match &read.of {
@@ -193,12 +193,12 @@ impl Postgres {
             let (at, first, second) = (index(&row, reads.len())?, get(&row, 1)?, get::<i64>(&row, 3)?);
             let json = Bytes::copy_from_slice(get::<&str>(&row, 2)?.as_bytes());
             found[at] = Some(match reads[at].of {
-                Table::State => Found::State(State { version: first, json }),
-                Table::Receipt(_) => Found::Reply(json),
+                Table::State => Record::State(State { version: first, json }),
+                Table::Receipt(_) => Record::Reply(json),
                 Table::Alarm => {
-                    Found::Alarm { failures: first, late: Duration::from_millis(second.unsigned_abs()) }
+                    Record::Alarm { failures: first, late: Duration::from_millis(second.unsigned_abs()) }
                 }
-                Table::Owner => Found::Owner { fence: first, sequence: second },
+                Table::Owner => Record::Owner { fence: first, sequence: second },
             });
         }
         Ok(found)
@@ -213,7 +213,7 @@ impl Database for Postgres {
     fn id(&self) -> Answer<'_, String> {
         Box::pin(async move {
             let rows = self.query(&self.background, &self.id, &[]).await?;
-            get(rows.first().ok_or_else(|| unexpected("no row"))?, 0)
+            get(rows.first().ok_or_else(|| schema_fault("no row"))?, 0)
         })
     }
 
@@ -226,7 +226,7 @@ impl Database for Postgres {
         Box::pin(async move {
             let values: [&(dyn ToSql + Sync); 4] = [&kind, &to.name().as_str(), &leases(to), &replacing];
             let rows = self.query(&self.background, &self.assign, &values).await?;
-            let row = rows.first().ok_or_else(|| unexpected("no row"))?;
+            let row = rows.first().ok_or_else(|| schema_fault("no row"))?;
             Ok((get(row, 1)?, get(row, 2)?))
         })
     }
@@ -235,7 +235,7 @@ impl Database for Postgres {
         self.commit_parts(parts).boxed()
     }
 
-    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Found>>> {
+    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
         self.read_rows(reads).boxed()
     }
 
@@ -276,15 +276,15 @@ fn text(json: &Bytes) -> Cow<'_, str> {
 }
 
 fn get<'a, T: FromSql<'a>>(row: &'a Row, column: usize) -> Result<T, Fault> {
-    row.try_get(column).map_err(unexpected)
+    row.try_get(column).map_err(schema_fault)
 }
 
 /// The first column counts from 1.
 fn index(row: &Row, length: usize) -> Result<usize, Fault> {
     let index = usize::try_from(get::<i64>(row, 0)? - 1).ok().filter(|index| *index < length);
-    index.ok_or_else(|| unexpected("a position out of range"))
+    index.ok_or_else(|| schema_fault("a position out of range"))
 }
 
-fn unexpected(what: impl std::fmt::Display) -> Fault {
+fn schema_fault(what: impl std::fmt::Display) -> Fault {
     Fault { kind: FaultKind::Unknown, why: format!("the schema of the entities was changed: {what}") }
 }

@@ -3,8 +3,8 @@
 //! Requests run on tokio's blocking threads, for which a paused clock waits.
 
 use super::{
-    AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Found, OwnerRow, PROCESS, Part, Read, State,
-    Table, check_layout, leases, millis,
+    AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, OwnerRow, PROCESS, Part, Read, Record,
+    State, Table, check_layout, leases, millis,
 };
 use crate::{StorageError, lock};
 use bytes::Bytes;
@@ -184,7 +184,7 @@ impl Database for Sqlite {
         })
     }
 
-    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Found>>> {
+    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
         self.transaction(false, move |db, now| reads.iter().map(|wanted| read(db, wanted, now)).collect())
     }
 
@@ -265,7 +265,7 @@ fn write(db: &Connection, part: &Part, now: i64) -> rusqlite::Result<()> {
     Ok(())
 }
 
-fn read(db: &Connection, Read { kind, key, of }: &Read, now: i64) -> rusqlite::Result<Option<Found>> {
+fn read(db: &Connection, Read { kind, key, of }: &Read, now: i64) -> rusqlite::Result<Option<Record>> {
     // As bytes, so that a damaged text fails only its own key.
     let json = |row: &Row<'_>| row.get::<_, Vec<u8>>(0).map(Bytes::from);
     match of {
@@ -273,24 +273,24 @@ fn read(db: &Connection, Read { kind, key, of }: &Read, now: i64) -> rusqlite::R
             let sql =
                 "SELECT CAST(state AS BLOB), version FROM leasehold_entity_state WHERE kind = ? AND key = ?";
             first(db, sql, [&**kind, key], |row| {
-                Ok(Found::State(State { version: row.get(1)?, json: json(row)? }))
+                Ok(Record::State(State { version: row.get(1)?, json: json(row)? }))
             })
         }
         Table::Receipt(id) => {
             let sql = "SELECT CAST(reply AS BLOB) FROM leasehold_entity_receipt WHERE call_id = ? AND kind = ? AND key = ?";
-            first(db, sql, [&**id, kind, key], |row| json(row).map(Found::Reply))
+            first(db, sql, [&**id, kind, key], |row| json(row).map(Record::Reply))
         }
         Table::Owner => {
             let sql = "SELECT fence, sequence FROM leasehold_entity_owner WHERE kind = ? AND lease = ?";
             first(db, sql, [&**kind, key], |row| {
-                Ok(Found::Owner { fence: row.get(0)?, sequence: row.get(1)? })
+                Ok(Record::Owner { fence: row.get(0)?, sequence: row.get(1)? })
             })
         }
         Table::Alarm => {
             let sql = "SELECT ?3 - due_at, failures FROM leasehold_entity_alarm WHERE kind = ?1 AND key = ?2 AND +due_at <= ?3";
             first(db, sql, params![&**kind, &**key, now], |row| {
                 let late = Duration::from_millis(row.get::<_, i64>(0)?.unsigned_abs());
-                Ok(Found::Alarm { late, failures: row.get(1)? })
+                Ok(Record::Alarm { late, failures: row.get(1)? })
             })
         }
     }

@@ -4,9 +4,9 @@ use super::{Active, Call, Job, KEEP_RECEIPT, Shard, alarms::RunningAlarm};
 use crate::{
     StorageError, TARGET,
     committer::{Lineage, Writes},
-    database::{Alarm, Found, Receipt, State, Table},
+    database::{Alarm, Receipt, Record, State, Table},
     proxy::Attempt,
-    turn::{Input, Outcome, failed, shortened},
+    turn::{Input, Outcome, truncate_error, turn_error},
 };
 use bytes::Bytes;
 use leasehold_service::{Reason, extension::KeyedCall};
@@ -63,8 +63,10 @@ impl KeyTask {
 
     async fn call(&mut self, mut call: Call) {
         let span = self.span(Some(&call.parent), "call");
-        let prepared =
-            self.attend(pin!(self.prepare(&call)), || self.refusal(&call)).instrument(span.clone()).await;
+        let prepared = self
+            .await_while_shedding(pin!(self.prepare(&call)), || self.refusal(&call))
+            .instrument(span.clone())
+            .await;
         let (stored, receipts) =
             match prepared.flatten().and_then(|prepared| self.refusal(&call).map_or(Ok(prepared), Err)) {
                 Ok(prepared) => prepared,
@@ -79,7 +81,7 @@ impl KeyTask {
                 Writes::default(),
                 Vec::new(),
                 span,
-                Then::Answer(call.inner, Ok(reply.clone())),
+                AfterCommit::Answer(call.inner, Ok(reply.clone())),
             );
         }
 
@@ -99,11 +101,16 @@ impl KeyTask {
                 let alarm = alarm.map(|delay| delay.map(|delay| self.alarm_in(delay, 0)));
                 let writes = Writes { state, alarm, receipt, held_bytes: reply.len() };
                 call.inner.begin();
-                self.submit(writes, events, span, Then::Answer(call.inner, Ok(reply)));
+                self.submit(writes, events, span, AfterCommit::Answer(call.inner, Ok(reply)));
             }
             // An error can tell of the state, so it waits like a reply.
             Err(reason @ Reason::Turn(_)) => {
-                self.submit(Writes::default(), Vec::new(), span, Then::Answer(call.inner, Err(reason)));
+                self.submit(
+                    Writes::default(),
+                    Vec::new(),
+                    span,
+                    AfterCommit::Answer(call.inner, Err(reason)),
+                );
             }
             Err(reason) => call.inner.refuse(reason),
         }
@@ -121,7 +128,7 @@ impl KeyTask {
         let tables = unknown.iter().map(|(id, _)| Table::Receipt((*id).clone())).collect();
         let (state, found) = self.read(state, tables).await?;
         for ((_, reply), found) in unknown.iter_mut().zip(found) {
-            if let Some(Found::Reply(json)) = found {
+            if let Some(Record::Reply(json)) = found {
                 **reply = Some(json);
             }
         }
@@ -141,8 +148,8 @@ impl KeyTask {
             self.shard.kind.storage.0.committer.room().await;
             Some((state, found.pop()??))
         };
-        let prepared = self.attend(pin!(prepare), || self.shard.refusal()).await.ok().flatten();
-        let Some((stored, Found::Alarm { late, failures })) =
+        let prepared = self.await_while_shedding(pin!(prepare), || self.shard.refusal()).await.ok().flatten();
+        let Some((stored, Record::Alarm { late, failures })) =
             prepared.filter(|_| self.shard.refusal().is_none())
         else {
             return;
@@ -157,14 +164,14 @@ impl KeyTask {
                     Writes { state, alarm, ..Writes::default() },
                     events,
                     span,
-                    Then::Release(running, again),
+                    AfterCommit::Release(running, again),
                 );
             }
             Err(Reason::Turn(error)) => {
                 let lease = self.shard.owner.term.name();
                 tracing::warn!(target: TARGET, %lease, error, failures = again.failures, "an alarm has failed, and will come again");
                 let writes = Writes { alarm: Some(Some(again)), ..Writes::default() };
-                self.submit(writes, Vec::new(), span, Then::Release(running, again));
+                self.submit(writes, Vec::new(), span, AfterCommit::Release(running, again));
             }
             Err(_) => {}
         }
@@ -175,7 +182,7 @@ impl KeyTask {
         &self,
         known: Option<Option<State>>,
         mut tables: Vec<Table>,
-    ) -> Result<(Option<State>, Vec<Option<Found>>), Reason> {
+    ) -> Result<(Option<State>, Vec<Option<Record>>), Reason> {
         let kind = &self.shard.kind;
         tables.extend(known.is_none().then_some(Table::State));
         let mut found = match tables.is_empty() {
@@ -186,7 +193,7 @@ impl KeyTask {
             })?,
         };
         let state = known.unwrap_or_else(|| {
-            let state = if let Some(Some(Found::State(state))) = found.pop() { Some(state) } else { None };
+            let state = if let Some(Some(Record::State(state))) = found.pop() { Some(state) } else { None };
             kind.loads.fetch_add(1, Relaxed);
             self.update(|active| active.state = Some(state.clone()));
             state
@@ -212,8 +219,9 @@ impl KeyTask {
             limit,
             kind.runner.run(Input { owner, lineage: &self.lineage, stored, call, on_unreadable }),
         );
-        let result = self.attend(pin!(turn), is_cut).instrument(span.clone()).await?;
-        let result = result.unwrap_or_else(|_| Err(failed(format_args!("it took longer than {limit:?}"))));
+        let result = self.await_while_shedding(pin!(turn), is_cut).instrument(span.clone()).await?;
+        let result =
+            result.unwrap_or_else(|_| Err(turn_error(format_args!("it took longer than {limit:?}"))));
 
         let outcome = match &result {
             Ok(outcome) if outcome.has_effect() => "changed",
@@ -230,7 +238,7 @@ impl KeyTask {
     }
 
     /// Awaits `work` until `give_up` has a reason. Meanwhile, queued calls that can no longer be answered are refused.
-    async fn attend<T>(
+    async fn await_while_shedding<T>(
         &self,
         mut work: Pin<&mut impl Future<Output = T>>,
         mut give_up: impl FnMut() -> Option<Reason>,
@@ -262,13 +270,13 @@ impl KeyTask {
     /// Why a call that has not begun is not to begin.
     fn refusal(&self, call: &Call) -> Option<Reason> {
         let failure = || self.shard.kind.storage.0.health.failure();
-        let cause = || failure().map_or(Reason::Overloaded, |why| Reason::Database(shortened(why)));
+        let cause = || failure().map_or(Reason::Overloaded, |why| Reason::Database(truncate_error(why)));
         let is_late = || call.is_late(self.took[0].min(self.took[1])).then(cause);
-        self.shard.refusal().or_else(|| self.lineage.rejection.get().map(failed)).or_else(is_late)
+        self.shard.refusal().or_else(|| self.lineage.rejection.get().map(turn_error)).or_else(is_late)
     }
 
     /// Makes the turn's state the key's, and passes the turn to the committer.
-    fn submit(&self, mut writes: Writes, events: Vec<Bytes>, span: Span, then: Then) {
+    fn submit(&self, mut writes: Writes, events: Vec<Bytes>, span: Span, then: AfterCommit) {
         self.update(|active| {
             active.state = writes.state.clone().or_else(|| active.state.take());
             active.has_changed |= writes.state.is_some();
@@ -289,9 +297,11 @@ impl KeyTask {
                 _ => {}
             }
             match (then, result) {
-                (Some(Then::Answer(call, Ok(reply))), Ok(())) => call.answer(reply),
-                (Some(Then::Answer(call, Err(reason))), Ok(())) => call.refuse(reason),
-                (Some(Then::Answer(call, _)), Err(StorageError::Invalid(why))) => call.refuse(failed(why)),
+                (Some(AfterCommit::Answer(call, Ok(reply))), Ok(())) => call.answer(reply),
+                (Some(AfterCommit::Answer(call, Err(reason))), Ok(())) => call.refuse(reason),
+                (Some(AfterCommit::Answer(call, _)), Err(StorageError::Invalid(why))) => {
+                    call.refuse(turn_error(why));
+                }
                 (_, Ok(()) | Err(StorageError::Invalid(_))) => {}
                 // A call is dropped, so its proxy repeats it.
                 (_, Err(error)) => shard.end(error),
@@ -340,13 +350,13 @@ impl Active {
 }
 
 /// What follows the commit of a turn.
-enum Then {
+enum AfterCommit {
     Answer(KeyedCall, Result<Bytes, Reason>),
     /// The alarm may be found again. If its turn is rejected, it is moved as after any failure.
     Release(RunningAlarm, Alarm),
 }
 
-impl Then {
+impl AfterCommit {
     fn put_off_rejected_alarm(self, shard: &Shard, commit: &Result<(), StorageError>) -> Option<Self> {
         match (self, commit) {
             (Self::Release(running, again), Err(StorageError::Invalid(_))) => {

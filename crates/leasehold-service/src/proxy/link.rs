@@ -54,7 +54,11 @@ impl Connection {
 }
 
 /// Whether `process` answers at `url`, on a new connection.
-pub(crate) async fn knock(transport: &Transport, url: &str, process: AttemptId) -> Result<(), Reason> {
+pub(crate) async fn probe_listener(
+    transport: &Transport,
+    url: &str,
+    process: AttemptId,
+) -> Result<(), Reason> {
     let lease = LeaseName::new("leasehold/knock").expect("a valid name");
     let to = Recipient { process, lease, fence: Fence::FIRST, version: 0, protocol: None };
     match Link::new(Connection::dial(transport, url).await?, to)?.probe(false).await {

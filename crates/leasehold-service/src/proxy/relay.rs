@@ -45,11 +45,11 @@ impl Hub {
             let route = target.route(0).await?;
             let probed = tokio::select! {
                 probed = route.link.probe(false) => probed,
-                () = target.superseded(route.fence()) => Err(Reason::LeaderLost),
+                () = target.wait_for_next_term(route.fence()) => Err(Reason::LeaderLost),
             };
             match probed {
                 Ok(info) => break (route.fence(), info.next_event),
-                Err(reason) => target.failed(&route, reason),
+                Err(reason) => target.on_route_failed(&route, reason),
             }
         };
         let client = &target.leases.client;
@@ -94,9 +94,9 @@ impl Reader {
                 let reason = tokio::select! {
                     biased;
                     reason = self.read(route) => reason,
-                    () = target.superseded(route.fence()) => Reason::LeaderLost,
+                    () = target.wait_for_next_term(route.fence()) => Reason::LeaderLost,
                 };
-                target.failed(route, reason);
+                target.on_route_failed(route, reason);
             }
         }
     }

@@ -121,7 +121,7 @@ impl Target {
         }
     }
 
-    pub(super) fn failed(&self, route: &Arc<Route>, reason: Reason) {
+    pub(super) fn on_route_failed(&self, route: &Arc<Route>, reason: Reason) {
         self.resolver.state.send_if_modified(|state| {
             let is_current = matches!(state, State::Found(current) if Arc::ptr_eq(current, route));
             if is_current {
@@ -133,7 +133,7 @@ impl Target {
     }
 
     /// Resolves when nothing more is to be expected of a term.
-    pub(super) async fn superseded(&self, fence: Fence) {
+    pub(super) async fn wait_for_next_term(&self, fence: Fence) {
         let is_lost = |view: &View| view.lost == Some(fence);
         let is_over =
             |view: &View| is_lost(view) || view.leader.as_ref().is_some_and(|leader| leader.fence > fence);

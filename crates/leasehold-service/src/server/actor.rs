@@ -33,7 +33,7 @@ pub(crate) struct Adapter {
 }
 
 /// The worker for an actor whose messages are a [`ServiceMessage`].
-pub(crate) type Served<A> = Plain<A, OfMessage>;
+pub(crate) type ServiceWorker<A> = Plain<A, OfMessage>;
 
 pub(crate) struct OfMessage;
 
@@ -63,7 +63,7 @@ impl Adapter {
         let is_withdrawn = |message: &dyn Any| {
             message.downcast_ref().and_then(A::Msg::as_request).is_some_and(reply::is_withdrawn)
         };
-        Self { is_withdrawn, ..Self::of_worker::<Served<A>>(decode) }
+        Self { is_withdrawn, ..Self::of_worker::<ServiceWorker<A>>(decode) }
     }
 
     pub(crate) fn of_handler() -> Self {

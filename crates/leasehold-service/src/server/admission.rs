@@ -95,7 +95,7 @@ impl Admission {
             _ if !(own.accepts)(to.version) => Reason::Version { caller: to.version, leader: own.version },
             _ => return Ok(()),
         };
-        self.refused(reason.clone());
+        self.record_refusal(reason.clone());
         Err(reason)
     }
 
@@ -105,7 +105,7 @@ impl Admission {
         let reserved =
             if bytes > limit { Err(Reason::TooLarge { bytes, limit }) } else { self.requests.reserve(bytes) };
         reserved.map_err(|reason| {
-            let error = self.refused(reason);
+            let error = self.record_refusal(reason);
             crate::record_error(&self.span(envelope, b""), &error);
             error
         })
@@ -162,7 +162,7 @@ impl Admission {
             });
         let flow = Flow { caller: caller.id, method: offer.protocol.method(&{ request }).index };
         let joined = message.and_then(|message| self.line.join(call, message, envelope, flow, span));
-        let mut ticket = joined.map_err(|reason| self.refused(reason))?;
+        let mut ticket = joined.map_err(|reason| self.record_refusal(reason))?;
 
         let latest_start = ticket.latest_start;
         if envelope.is_cast {
@@ -190,7 +190,7 @@ impl Admission {
     }
 
     /// Counts a request that did not get into the line.
-    fn refused(&self, reason: Reason) -> CallError {
+    fn record_refusal(&self, reason: Reason) -> CallError {
         self.line.offer.instruments.call_admission(self.line.label(), Some(reason.kind()), Duration::ZERO);
         NotDelivered(reason)
     }
@@ -259,7 +259,7 @@ impl Control {
                 line.close();
                 // The order of the mailbox is not enough: the actor may have passed replies to tasks or children.
                 let (began, drain) = (Instant::now(), limits.drain.unwrap_or(adapter.default_drain));
-                let is_overdue = timeout(drain.min(within / 2), line.drained()).await.is_err();
+                let is_overdue = timeout(drain.min(within / 2), line.wait_until_drained()).await.is_err();
                 line.term.is_overdue.store(is_overdue, Relaxed);
                 let notice = Notice::Quiesce { within: within.saturating_sub(began.elapsed()), done };
                 *is_quiescing =

@@ -4,7 +4,7 @@ use super::{Caller, Server};
 use crate::{
     CallError::{self, NotDelivered},
     Reason,
-    unary::{self, Received},
+    unary::{self, ReadBody},
     wire::{self, Envelope, Metadata, Raw, Recipient},
 };
 use bytes::Bytes;
@@ -86,7 +86,7 @@ async fn control(
 }
 
 async fn read(body: Incoming, limit: usize) -> Result<Bytes, Reason> {
-    let Received { message, broke_off } =
+    let ReadBody { message, broke_off } =
         timeout(READ_WITHIN, unary::read(body, limit)).await.map_err(|_| Reason::Timeout)?;
     let malformed = || {
         Reason::Malformed(format!("a request must have one uncompressed message of at most {limit} bytes"))

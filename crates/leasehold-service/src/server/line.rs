@@ -92,7 +92,7 @@ impl State {
     }
 
     /// The caller of a call that has begun is gone.
-    fn abandoned(&mut self, flow: Flow, arrived: Instant, began: Instant, now: Instant) {
+    fn on_abandoned(&mut self, flow: Flow, arrived: Instant, began: Instant, now: Instant) {
         if began - arrived <= now - began {
             return;
         }
@@ -173,7 +173,7 @@ impl Drop for Ticket<'_> {
         let state = &mut *lock(&self.line.state);
         self.line.withdraw(state, id, None);
         if let (Some(flow), Ok(Ok(began))) = (self.flow, self.verdict.try_recv()) {
-            state.abandoned(flow, self.arrived, began, Instant::now());
+            state.on_abandoned(flow, self.arrived, began, Instant::now());
         }
     }
 }
@@ -441,7 +441,7 @@ impl Line {
     }
 
     /// Waits until all admitted calls are answered, except for long polls.
-    pub(super) async fn drained(&self) {
+    pub(super) async fn wait_until_drained(&self) {
         // The semaphore would keep the permits for this wait, so admission must be closed.
         let _ = self.awaited.acquire_many(self.offer.limits.admitted_calls as u32).await;
     }

@@ -32,7 +32,7 @@ pub(crate) async fn run(socket: TcpListener, transport: Transport, server: Arc<S
     loop {
         let why = tokio::select! {
             biased;
-            () = server.closed() => break,
+            () = server.wait_for_close() => break,
             Some(ended) = connections.join_next() => match ended {
                 Ok(Some(why)) => why,
                 _ => continue,
@@ -88,7 +88,7 @@ async fn serve(stream: TcpStream, transport: Transport, server: Arc<Server>) -> 
         biased;
         ended = &mut connection => return ended.map_err(io::Error::other),
         Err(unused) = timeout(HANDSHAKE, used.notified()) => return Err(unused.into()),
-        () = server.closed() => connection.as_mut().graceful_shutdown(),
+        () = server.wait_for_close() => connection.as_mut().graceful_shutdown(),
     }
     connection.await.map_err(io::Error::other)
 }

@@ -1,7 +1,7 @@
 //! Mutual TLS from files that can be replaced.
 
 use super::{
-    Checked, Io, Kind, Transport,
+    CertificateStatus, Io, Kind, Transport,
     certificate::{expires_soon, explain},
 };
 use crate::{NetworkError, TARGET, lock};
@@ -61,12 +61,12 @@ impl Transport {
 pub(super) struct Tls {
     files: Files,
     name: ServerName<'static>,
-    last_good: Mutex<Arc<Loaded>>,
+    last_good: Mutex<Arc<Credentials>>,
     /// Why the files could not be used at the last try, so that this is logged once.
     last_error: Mutex<Option<String>>,
 }
 
-struct Loaded {
+struct Credentials {
     acceptor: TlsAcceptor,
     connector: TlsConnector,
     /// This replica's own certificate comes first.
@@ -75,7 +75,7 @@ struct Loaded {
     of_callers: Arc<dyn ClientCertVerifier>,
 }
 
-impl Loaded {
+impl Credentials {
     fn as_listener(&self, name: &ServerName<'_>) -> Result<(), Error> {
         self.of_listeners
             .verify_server_cert(&self.chain[0], &self.chain[1..], name, &[], UnixTime::now())
@@ -106,14 +106,14 @@ impl Tls {
         self.refusal(&loaded).map_or(Ok(()), Err)
     }
 
-    fn refusal(&self, loaded: &Loaded) -> Option<NetworkError> {
+    fn refusal(&self, loaded: &Credentials) -> Option<NetworkError> {
         let (why, ca) = (explain(&loaded.as_listener(&self.name).err()?), self.files.ca.display());
         Some(unusable(&self.files.cert)(format!("callers that trust {ca} would refuse it: {why}")))
     }
 
-    pub(super) async fn check(&self) -> Checked {
+    pub(super) async fn check(&self) -> CertificateStatus {
         let loaded = self.reload().await;
-        Checked {
+        CertificateStatus {
             refusal: self.refusal(&loaded).map(|error| error.to_string()),
             can_call: loaded.as_caller().is_ok(),
             expires_in: expires_soon(&loaded.chain, UnixTime::now()),
@@ -164,7 +164,7 @@ impl Tls {
         })
     }
 
-    async fn reload(&self) -> Arc<Loaded> {
+    async fn reload(&self) -> Arc<Credentials> {
         let files = self.files.clone();
         match tokio::task::spawn_blocking(move || files.load()).await {
             Ok(Ok(loaded)) => {
@@ -191,10 +191,10 @@ impl Files {
         Ok(Arc::new(roots))
     }
 
-    fn load(&self) -> Result<Loaded, NetworkError> {
+    fn load(&self) -> Result<Credentials, NetworkError> {
         let roots = self.roots()?;
         let chain = certificates(&self.cert)?;
-        ParsedCertificate::try_from(&chain[0]).map_err(refused(&self.cert))?;
+        ParsedCertificate::try_from(&chain[0]).map_err(tls_error(&self.cert))?;
         let key = private_key(&self.key)?;
         let provider = provider();
         let of_listeners = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider.clone())
@@ -210,18 +210,18 @@ impl Files {
                     .with_client_cert_verifier(of_callers.clone())
                     .with_single_cert(chain.clone(), key.clone_key())
             })
-            .map_err(refused(&self.key))?;
+            .map_err(tls_error(&self.key))?;
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
             .and_then(|config| config.with_root_certificates(roots).with_client_auth_cert(chain.clone(), key))
-            .map_err(refused(&self.key))?;
+            .map_err(tls_error(&self.key))?;
         server.alpn_protocols = vec![b"h2".into()];
         client.alpn_protocols = vec![b"h2".into()];
         // A resumed session would skip the check of certificates.
         server.send_tls13_tickets = 0;
         client.resumption = Resumption::disabled();
         let (acceptor, connector) = (Arc::new(server).into(), Arc::new(client).into());
-        Ok(Loaded { acceptor, connector, chain, of_listeners, of_callers })
+        Ok(Credentials { acceptor, connector, chain, of_listeners, of_callers })
     }
 }
 
@@ -252,7 +252,7 @@ fn unusable<E: fmt::Display>(path: &Path) -> impl FnOnce(E) -> NetworkError {
     move |why| NetworkError::Tls { path: path.into(), why: why.to_string() }
 }
 
-fn refused(path: &Path) -> impl FnOnce(Error) -> NetworkError {
+fn tls_error(path: &Path) -> impl FnOnce(Error) -> NetworkError {
     move |error| unusable(path)(explain(&error))
 }
 

@@ -28,7 +28,7 @@ impl Calls {
         })
     }
 
-    pub(crate) fn one_ended(&mut self) {
+    pub(crate) fn on_call_ended(&mut self) {
         self.under_way -= 1;
         while self.tasks.try_join_next().is_some() {}
     }

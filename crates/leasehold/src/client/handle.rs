@@ -88,7 +88,7 @@ impl StoreHandle {
         self.call(verb, None, self.limit(verb), operation).await?
     }
 
-    async fn about<T, F>(
+    async fn call_for_lease<T, F>(
         &self,
         verb: Verb,
         lease: &LeaseName,
@@ -123,12 +123,12 @@ impl StoreHandle {
         // The store may also panic before it returns its future.
         let caught = AssertUnwindSafe(async { request().await }).catch_unwind();
         match timeout(within.saturating_sub(begun.elapsed()), caught).await {
-            Ok(answer) => answer.map_err(|_| about(self.broken(verb))),
+            Ok(answer) => answer.map_err(|_| about(self.panic_error(verb))),
             Err(_) => Err(timed_out(within)),
         }
     }
 
-    fn broken(&self, verb: Verb) -> StoreError {
+    fn panic_error(&self, verb: Verb) -> StoreError {
         StoreError::new(StoreErrorKind::Other, verb, self.address()).because(StorePanicked)
     }
 
@@ -167,7 +167,7 @@ impl StoreHandle {
     pub(crate) async fn renew(&self, renewals: &[Renewal], within: Duration) -> Vec<Renew> {
         let (mut answers, error) =
             match self.call(Verb::Renew, None, within, || self.store.renew(renewals)).await {
-                Ok(answers) => (answers, self.broken(Verb::Renew)),
+                Ok(answers) => (answers, self.panic_error(Verb::Renew)),
                 Err(error) => (Vec::new(), error),
             };
         let unanswered = renewals.iter().skip(answers.len());
@@ -210,11 +210,11 @@ impl StoreHandle {
 
     pub(crate) async fn announce(&self, entries: &[(Candidacy, Duration)]) -> Result<(), StoreError> {
         let Some((first, _)) = entries.first() else { return Ok(()) };
-        self.about(Verb::Announce, &first.name, || self.store.announce_all(entries)).await
+        self.call_for_lease(Verb::Announce, &first.name, || self.store.announce_all(entries)).await
     }
 
     pub(crate) async fn withdraw(&self, entry: &Candidacy) -> Result<(), StoreError> {
-        self.about(Verb::Withdraw, &entry.name, || self.store.withdraw(entry)).await
+        self.call_for_lease(Verb::Withdraw, &entry.name, || self.store.withdraw(entry)).await
     }
 
     pub(crate) async fn inbox_about(&self, me: &ReplicaId, leases: NameSet) -> Result<Inbox, StoreError> {
@@ -222,15 +222,15 @@ impl StoreHandle {
     }
 
     pub async fn inspect(&self, name: &LeaseName) -> Result<LeaseRecord, StoreError> {
-        self.about(Verb::Inspect, name, || self.store.inspect(name)).await
+        self.call_for_lease(Verb::Inspect, name, || self.store.inspect(name)).await
     }
 
     pub async fn candidates(&self, name: &LeaseName) -> Result<Vec<Candidacy>, StoreError> {
-        self.about(Verb::Candidates, name, || self.store.candidates(name)).await
+        self.call_for_lease(Verb::Candidates, name, || self.store.candidates(name)).await
     }
 
     pub async fn send(&self, to: &ReplicaId, message: &Message) -> Result<(), StoreError> {
-        self.about(Verb::Send, &message.lease, || self.store.send(to, message)).await
+        self.call_for_lease(Verb::Send, &message.lease, || self.store.send(to, message)).await
     }
 
     pub async fn inbox(&self, me: &ReplicaId) -> Result<Inbox, StoreError> {

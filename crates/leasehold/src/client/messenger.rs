@@ -5,7 +5,7 @@ mod inbox;
 mod rank;
 mod readers;
 
-pub(crate) use candidacies::Announced;
+pub(crate) use candidacies::AfterAnnounce;
 pub(crate) use rank::Rank;
 
 use crate::{
@@ -36,7 +36,7 @@ pub(crate) enum MessengerMsg {
     Enlist {
         candidacy: Candidacy,
         ttl: Duration,
-        announced: Announced,
+        announced: AfterAnnounce,
     },
     Withdraw {
         id: AttemptId,
@@ -47,7 +47,7 @@ pub(crate) enum MessengerMsg {
     /// The candidates before each of ours.
     Ranked(Vec<(AttemptId, Rank)>),
     /// An announcement has finished.
-    Announced {
+    BatchAnnounced {
         batch: u64,
     },
     /// Pass the messages about a lease to this reader.
@@ -143,7 +143,7 @@ impl Actor for Messenger {
             MessengerMsg::Announce => messaging.announce(),
             MessengerMsg::Refresh => messaging.candidacies.refresh(),
             MessengerMsg::Ranked(places) => messaging.candidacies.on_ranks(places),
-            MessengerMsg::Announced { batch } => {
+            MessengerMsg::BatchAnnounced { batch } => {
                 for left in messaging.candidacies.on_announced(batch) {
                     messaging.withdraw(left);
                 }
@@ -202,7 +202,7 @@ impl Messaging {
             if let Some((first, _)) = fresh.first()
                 && let Err(error) = store.announce(&fresh).await
             {
-                telemetry::roster_troubled(&first.name, &error);
+                telemetry::roster_request_failed(&first.name, &error);
             }
             let (store, me) = (&store, &me);
             let reading =
@@ -210,7 +210,7 @@ impl Messaging {
                     let _ = me.cast(MessengerMsg::Ranked(read_ranks(store, &name, ids).await));
                 });
             reading.await;
-            let _ = me.cast(MessengerMsg::Announced { batch });
+            let _ = me.cast(MessengerMsg::BatchAnnounced { batch });
         });
         self.candidacies.start_batch(batch, task);
     }
@@ -220,7 +220,7 @@ impl Messaging {
         self.spawn(async move {
             // An entry that could not be withdrawn expires.
             if let Err(error) = store.withdraw(&candidacy).await {
-                telemetry::roster_troubled(&candidacy.name, &error);
+                telemetry::roster_request_failed(&candidacy.name, &error);
             }
         });
     }
@@ -267,7 +267,7 @@ impl Messaging {
             done.send(match line {
                 Ok(line) => Some(line),
                 Err(error) => {
-                    telemetry::roster_troubled(&name, &error);
+                    telemetry::roster_request_failed(&name, &error);
                     None
                 }
             });
@@ -280,7 +280,7 @@ impl Messaging {
     }
 
     fn on_task_ended(&mut self) {
-        self.calls.one_ended();
+        self.calls.on_call_ended();
         self.finish_closing();
     }
 
@@ -336,7 +336,7 @@ async fn read_ranks(store: &StoreHandle, name: &LeaseName, ours: Vec<AttemptId>)
                 .collect()
         }
         Err(error) => {
-            telemetry::roster_troubled(name, &error);
+            telemetry::roster_request_failed(name, &error);
             ours.into_iter()
                 .map(|id| (id, Rank::new(Arc::default(), usize::from(id.as_bytes()[0]) % RANDOM_RANKS)))
                 .collect()

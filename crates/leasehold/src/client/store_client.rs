@@ -143,9 +143,9 @@ impl Actor for StoreClient {
             StoreClientMsg::Urgent => {}
             StoreClientMsg::SendRenewals => in_flight.send_renewals(),
             StoreClientMsg::Release(request) => in_flight.release(request),
-            StoreClientMsg::Outranked(claim) => in_flight.outranked(claim),
+            StoreClientMsg::Outranked(claim) => in_flight.on_outranked(claim),
             StoreClientMsg::Inspect { name, within, done } => in_flight.inspect(name, within, done),
-            StoreClientMsg::Inspected { name, answer } => in_flight.inspected(&name, &answer),
+            StoreClientMsg::Inspected { name, answer } => in_flight.on_inspected(&name, &answer),
             StoreClientMsg::TaskEnded => in_flight.task_ended(),
             StoreClientMsg::Close { done } => in_flight.close(done),
         }

@@ -172,7 +172,7 @@ fn listen(
         loop {
             match events.next().await {
                 WatchEvent::State(record) => drop(me.cast(message(record))),
-                WatchEvent::Trouble(error) => telemetry::watch_troubled(&scope, &error),
+                WatchEvent::Trouble(error) => telemetry::watch_failed(&scope, &error),
             }
         }
     });

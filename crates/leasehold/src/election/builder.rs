@@ -2,14 +2,14 @@
 
 use super::{
     CampaignOptions, Election, ElectionActor, ElectionArgs, ElectionMsg, Health, Pacer, Position, WarmUp,
-    handle::{Seen, shut},
+    handle::{Observations, stop_for_shutdown},
 };
 use crate::{
     error::{ConfigError, StartError},
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
     observe::standing::Standings,
-    stopped::Worst,
+    stopped::WorstEnd,
     term::Term,
     worker::{ActorFactory, TaskFactory, WorkResult, Worker, WorkerFactory},
 };
@@ -159,7 +159,7 @@ impl ElectionBuilder {
         let (position, watched) = watch::channel(Position::Campaigning);
         let (leader, leaders) = watch::channel(None);
         let longest_end = settings.join_within + settings.release_within + settings.taking_over();
-        let last_end = Worst::default();
+        let last_end = WorstEnd::default();
         let ctx = ctx.clone();
         let args = ElectionArgs {
             ctx,
@@ -181,10 +181,10 @@ impl ElectionBuilder {
                     .map_err(|_| StartError::Stopped)?
                     .0
             }
-            None => self.node.enrol(ElectionActor, args, shut).await?,
+            None => self.node.spawn_member(ElectionActor, args, stop_for_shutdown).await?,
         };
         // The election begins only after its handle exists, so that it can always be stopped.
-        let seen = Seen { standings: stream, position: watched, leader: leaders };
+        let seen = Observations { standings: stream, position: watched, leader: leaders };
         let election = Election::new(&self.node, name, actor.clone(), seen, longest_end, last_end);
         let _ = actor.cast(ElectionMsg::Begin);
         Ok(election)

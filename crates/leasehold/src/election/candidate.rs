@@ -2,12 +2,12 @@
 
 mod obstacle_log;
 
-pub(super) use obstacle_log::given_up;
+pub(super) use obstacle_log::log_giving_up;
 
 use super::{Health, Pacer};
 use crate::{
     client::{
-        messenger::{Announced, MessengerMsg, Rank},
+        messenger::{AfterAnnounce, MessengerMsg, Rank},
         store_client::{AcquireMode, Acquired, READ_WITHIN, StoreClientMsg},
         watcher::WatcherMsg,
     },
@@ -202,14 +202,14 @@ impl Candidate {
             }
             CampaignMsg::Answered(Acquired { sent, answer, trace }) => {
                 if let Some(pacer) = &self.options.pacer {
-                    pacer.answered(self.id, matches!(answer, Acquire::Refused(_) | Acquire::Unknown(_)));
+                    pacer.on_answer(self.id, matches!(answer, Acquire::Refused(_) | Acquire::Unknown(_)));
                 }
                 self.acquired_in = trace;
                 Event::Answered { sent, answer: self.unless_in_doubt(answer) }
             }
             CampaignMsg::Observed(record) | CampaignMsg::Inspected(Ok(record)) => {
                 self.ctx.origins.remember_ended(&record.name, &record.predecessor);
-                if self.rank.observed(&record, self.campaign.floor()) {
+                if self.rank.on_record(&record, self.campaign.floor()) {
                     todo = self.campaign.step(self.ctx.now(), Event::Ranked(self.rank.get()));
                 }
                 Event::Observed(record)
@@ -271,7 +271,7 @@ impl Candidate {
                 }
                 Action::WakeAt(at) => self.ctx.set_alarm(&mut self.alarm, at),
                 Action::Undo => self.undo(),
-                Action::Won { sent, granted } => verdict = Some(Verdict::Won(self.won(sent, granted))),
+                Action::Won { sent, granted } => verdict = Some(Verdict::Won(self.on_granted(sent, granted))),
                 Action::GiveUp(defeat) => verdict = Some(Verdict::Defeated(defeat)),
             }
         }
@@ -337,7 +337,8 @@ impl Candidate {
         let me = self.me.clone();
         let ranked = Callback::new(move |rank| me.call(CampaignMsg::Ranked(rank)));
         let is_shard = self.options.pacer.is_some();
-        let announced = if is_shard { Announced::RankUntilFirst(ranked) } else { Announced::Rank(ranked) };
+        let announced =
+            if is_shard { AfterAnnounce::RankUntilFirst(ranked) } else { AfterAnnounce::Rank(ranked) };
         let ttl = self.options.timing.ttl();
         let _ = self.ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl, announced });
         let me = self.me.clone();
@@ -353,7 +354,7 @@ impl Candidate {
         }
     }
 
-    fn won(&mut self, sent: Moment, granted: Granted) -> Win {
+    fn on_granted(&mut self, sent: Moment, granted: Granted) -> Win {
         // From now on, the holder is responsible for this attempt.
         self.attempt = None;
         let Granted { claim, remaining, predecessor, inherited } = granted;

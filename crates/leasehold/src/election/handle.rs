@@ -5,7 +5,7 @@ use crate::{
     handoff::{Asker, HandOffError, Handover, Progress},
     node::Node,
     observe::{event::WorkerOutcome, standing::Standings},
-    stopped::{Stopped, Worst},
+    stopped::{Stopped, WorstEnd},
     support::reply::Callback,
     worker::LocalWorker,
 };
@@ -46,16 +46,16 @@ pub struct Election {
     node: Node,
     name: LeaseName,
     actor: ActorRef<ElectionMsg>,
-    seen: Seen,
+    seen: Observations,
     longest_end: Duration,
-    last_end: Worst,
+    last_end: WorstEnd,
     stopped: bool,
     pub(super) worker: Option<LocalWorker>,
 }
 
 /// What the handle observes of its election.
 #[derive(Debug)]
-pub(super) struct Seen {
+pub(super) struct Observations {
     pub(super) standings: Standings,
     pub(super) position: watch::Receiver<Position>,
     pub(super) leader: watch::Receiver<Option<Leader>>,
@@ -69,9 +69,9 @@ impl Election {
         node: &Node,
         name: LeaseName,
         actor: ActorRef<ElectionMsg>,
-        seen: Seen,
+        seen: Observations,
         longest_end: Duration,
-        last_end: Worst,
+        last_end: WorstEnd,
     ) -> Self {
         let node = node.clone();
         Self { node, name, actor, seen, longest_end, last_end, stopped: false, worker: None }
@@ -250,7 +250,7 @@ impl Drop for Election {
 }
 
 /// Stops an election when its node shuts down.
-pub(crate) fn shut(actor: &ActorRef<ElectionMsg>, within: Duration) {
+pub(crate) fn stop_for_shutdown(actor: &ActorRef<ElectionMsg>, within: Duration) {
     stop(actor, within, "its node", "the node is shutting down", TraceContext::NONE);
 }
 

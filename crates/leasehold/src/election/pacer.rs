@@ -60,7 +60,7 @@ impl Pacer {
         self.state().start(candidate);
     }
 
-    pub(super) fn answered(&self, candidate: AttemptId, has_failed: bool) {
+    pub(super) fn on_answer(&self, candidate: AttemptId, has_failed: bool) {
         let mut state = self.state();
         let Some(took) = state.in_flight.remove(&candidate).map(|sent| sent.elapsed()) else { return };
         if !has_failed {

@@ -6,7 +6,7 @@ use crate::{
     context::Context,
     observe::{event::Happening, telemetry},
     support::alarm::Alarm,
-    term::{Warmed, panic_text},
+    term::{WarmUpOutput, panic_text},
     worker::{BoxError, WorkResult},
 };
 use futures_util::FutureExt;
@@ -27,7 +27,8 @@ use tracing::{Instrument, Span};
 #[derive(Clone)]
 pub(crate) struct WarmUp(Arc<WarmUpFn>);
 
-type WarmUpFn = dyn Fn() -> Pin<Box<dyn Future<Output = Result<Warmed, BoxError>> + Send>> + Send + Sync;
+type WarmUpFn =
+    dyn Fn() -> Pin<Box<dyn Future<Output = Result<WarmUpOutput, BoxError>> + Send>> + Send + Sync;
 
 impl WarmUp {
     pub(crate) fn new<F, Fut>(warm_up: F) -> Self
@@ -37,7 +38,9 @@ impl WarmUp {
     {
         Self(Arc::new(move || {
             let warming = warm_up();
-            Box::pin(async move { warming.await.into_result().map(|warmed| Box::new(warmed) as Warmed) })
+            Box::pin(
+                async move { warming.await.into_result().map(|warmed| Box::new(warmed) as WarmUpOutput) },
+            )
         }))
     }
 }
@@ -51,7 +54,7 @@ impl fmt::Debug for WarmUp {
 #[derive(Debug)]
 pub(crate) enum SuccessionMsg {
     Wake,
-    Warmed { handoff: HandoffId, warm: Result<Warmed, Arc<str>> },
+    WarmUpEnded { handoff: HandoffId, warm: Result<WarmUpOutput, Arc<str>> },
     Willing,
     Unwilling(Arc<str>),
 }
@@ -63,7 +66,7 @@ pub(super) struct Succession {
     machine: Successor,
     warm_up: Option<WarmUp>,
     warming: Option<AbortHandle>,
-    warmed: Option<Warmed>,
+    warmed: Option<WarmUpOutput>,
     health: Option<Health>,
     /// Whether the worker has a start that can take time, or fail.
     has_start: bool,
@@ -107,11 +110,11 @@ impl Succession {
     pub(super) fn on(&mut self, msg: SuccessionMsg) -> AskAtOnce {
         let event = match msg {
             SuccessionMsg::Wake => Event::Wake,
-            SuccessionMsg::Warmed { handoff, warm: Ok(warmed) } => {
+            SuccessionMsg::WarmUpEnded { handoff, warm: Ok(warmed) } => {
                 self.warmed = Some(warmed).filter(|_| self.machine.handoff() == Some(handoff));
                 Event::WarmedUp(handoff)
             }
-            SuccessionMsg::Warmed { handoff, warm: Err(why) } => Event::Unfit { handoff, why },
+            SuccessionMsg::WarmUpEnded { handoff, warm: Err(why) } => Event::Unfit { handoff, why },
             SuccessionMsg::Willing => Event::Willing,
             SuccessionMsg::Unwilling(why) => Event::Unwilling { why },
         };
@@ -135,7 +138,7 @@ impl Succession {
     }
 
     /// Takes the result of the warm-up, for a term that begins now.
-    pub(super) fn take_warmed(&mut self) -> Option<Warmed> {
+    pub(super) fn take_warmed(&mut self) -> Option<WarmUpOutput> {
         self.warmed.take()
     }
 
@@ -167,7 +170,7 @@ impl Succession {
             return;
         }
         if let Some(assuming) = self.assuming.take() {
-            telemetry::failed(&assuming, "not-started");
+            telemetry::mark_failed(&assuming, "not-started");
         }
         self.trace = TraceContext::NONE;
         let todo =
@@ -238,7 +241,7 @@ impl Succession {
                 Err(_) => Err("the warm-up took too long".into()),
             };
             outcome.record("outcome", if warm.is_ok() { "warm" } else { "unfit" });
-            let _ = me.cast(ElectionMsg::Succession(SuccessionMsg::Warmed { handoff, warm }));
+            let _ = me.cast(ElectionMsg::Succession(SuccessionMsg::WarmUpEnded { handoff, warm }));
         };
         let task = self.ctx.app.spawn(work.instrument(span));
         self.warming = Some(task.abort_handle());

@@ -42,7 +42,7 @@ pub(crate) enum RenewerMsg {
     /// Check the clock.
     Guard,
     /// Actions that follow from an event of the claim.
-    Happened(Vec<Action>),
+    Actions(Vec<Action>),
     /// A fenced resource has accepted a higher fence.
     Outranked(Stale),
     /// The claim is in doubt: ask the store now.
@@ -134,7 +134,10 @@ impl Actor for Renewer {
                 s.args.holder.call(RenewerNews::WorkerEnded(outcome));
             }
             Some((_, WorkerOutcome::Failed(error))) => {
-                s.args.scope.belongings.broke(format!("an actor of the term failed: {error}").into());
+                s.args
+                    .scope
+                    .belongings
+                    .report_failure(format!("an actor of the term failed: {error}").into());
             }
             // If an actor that the worker started stops normally, the worker does not need it any more.
             _ => {}
@@ -177,7 +180,7 @@ impl RenewerState {
         let (renewer, ctx, claim) = (me.clone(), args.ctx.clone(), args.scope.grant.claim().clone());
         args.scope.on_outranked(move |stale| {
             // Not in the renewer, because this counts even after the term was lost.
-            ctx.outranked(&claim, stale);
+            ctx.on_outranked(&claim, stale);
             renewer.call(RenewerMsg::Outranked(stale));
         });
         Self { _probing: args.ctx.probe.during(args.timing), args, me, alarm, notify: None }
@@ -209,7 +212,7 @@ impl RenewerState {
         self.args.scope.supervise(self.args.ctx.now());
         match msg {
             RenewerMsg::Guard => self.guard(),
-            RenewerMsg::Happened(todo) => self.perform(todo),
+            RenewerMsg::Actions(todo) => self.perform(todo),
             RenewerMsg::Outranked(stale) => self.end(LostCause::Stale(stale)),
             RenewerMsg::Recheck => {
                 let attempt = self.args.scope.grant.claim().attempt;
@@ -227,10 +230,10 @@ impl RenewerState {
         let news = Callback::new(move |news| match news {
             // The holder reports this standing, so that observers see it in order with the other events of the term.
             News::Renewed(until) if events.want_renewals() => {
-                holder.call(RenewerNews::Stood(Standing::Held { until }));
+                holder.call(RenewerNews::StandingChanged(Standing::Held { until }));
             }
             News::Renewed(until) => standings.send(fence, Standing::Held { until }),
-            News::Happened(todo) => me.call(RenewerMsg::Happened(todo)),
+            News::Actions(todo) => me.call(RenewerMsg::Actions(todo)),
         });
         let keep = Keep {
             tenure,
@@ -273,7 +276,7 @@ impl RenewerState {
                     if let (Standing::Jeopardy { until, .. }, Some(notify)) = (&standing, &self.notify) {
                         notify.call(Notice::Jeopardy { remaining: ctx.until(*until) });
                     }
-                    holder.call(RenewerNews::Stood(standing));
+                    holder.call(RenewerNews::StandingChanged(standing));
                 }
                 Action::LastCall { within } => holder.call(RenewerNews::LastCall { within }),
                 Action::Anomaly(anomaly) => {

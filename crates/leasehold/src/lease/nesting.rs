@@ -4,7 +4,7 @@
 
 use crate::{
     context::Context,
-    queue::Wanted,
+    queue::LeaseChoice,
     term::{Scope, Term},
 };
 use leasehold_core::LeaseName;
@@ -30,7 +30,7 @@ impl Nesting {
     }
 
     /// Logs if these terms hold all places that the caller could get.
-    pub(super) fn check(&self, wanted: &Wanted) {
+    pub(super) fn check(&self, wanted: &LeaseChoice) {
         if wanted.places.iter().all(|place| self.holds(place)) {
             tracing::warn!(
                 lease = %wanted.name,

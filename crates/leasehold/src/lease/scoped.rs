@@ -57,7 +57,7 @@ impl ScopedTerm {
         };
         let returned = tokio::select! {
             biased;
-            () = self.slot.killed() => return None,
+            () = self.slot.wait_for_kill() => return None,
             returned = scope.progress.watch(AssertUnwindSafe(work).catch_unwind()) => returned,
         };
         self.outcome = match &returned {

@@ -12,7 +12,7 @@ use crate::{
         renewer::{KillOnDrop, Order, RenewerMsg, RenewerState},
     },
     observe::{event::Happening, measurement::Measurement, standing::StandingFeed},
-    queue::{Ticket, Wanted},
+    queue::{LeaseChoice, Ticket},
     support::alarm::Alarm,
     worker::WorkerFactory,
 };
@@ -37,7 +37,7 @@ pub(super) type Outcome = Option<Result<(LeaseName, Box<TermReport>), Defeat>>;
 pub(super) async fn run(
     mut inbox: Inbox,
     ticket: Option<Ticket>,
-    wanted: Wanted,
+    wanted: LeaseChoice,
     options: CampaignOptions,
     settings: Settings,
     standings: StandingFeed,

@@ -6,7 +6,7 @@ use crate::{
     context::Context,
     election::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win},
     holding::holder::HolderMsg,
-    queue::{Ticket, Turn, Wanted},
+    queue::{LeaseChoice, Ticket, Turn},
     support::alarm::Alarm,
 };
 use leasehold_core::{
@@ -26,7 +26,7 @@ const LONG_WAIT: Duration = Duration::from_secs(30);
 pub(super) async fn acquire(
     inbox: &mut Inbox,
     ticket: Option<Ticket>,
-    wanted: &Wanted,
+    wanted: &LeaseChoice,
     options: CampaignOptions,
 ) -> Option<Result<(Win, Option<Ticket>), Defeat>> {
     let of = |place: usize| CampaignOptions { name: wanted.places[place].clone(), ..options.clone() };
@@ -44,12 +44,12 @@ pub(super) async fn acquire(
                     let answer = first_answer.filter(|_| !busy.contains_key(&place));
                     match ask(inbox, of(place), Some((&ticket, mode)), answer).await? {
                         Some(Verdict::Won(win)) => {
-                            ticket.won(place, win.scope.grant.fence(), win.remaining);
+                            ticket.on_granted(place, win.scope.grant.fence(), win.remaining);
                             return Some(Ok((win, Some(ticket))));
                         }
                         Some(Verdict::Defeated(Defeat::Busy(held))) => {
                             busy.insert(place, held.clone());
-                            ticket.refused(Some(held));
+                            ticket.on_refused(Some(held));
                         }
                         Some(Verdict::Defeated(Defeat::TimedOut { last })) => {
                             // Without an obstacle of its own, the first request is still unanswered.
@@ -57,7 +57,7 @@ pub(super) async fn acquire(
                             return Some(Err(Defeat::TimedOut { last }));
                         }
                         Some(Verdict::Defeated(defeat)) => return Some(Err(defeat)),
-                        None => ticket.refused(None),
+                        None => ticket.on_refused(None),
                     }
                 }
                 Msg::Holder(HolderMsg::Leave { .. }) => return None,
@@ -172,7 +172,7 @@ async fn ask(
             return Some(Some(verdict));
         }
         if let (Some(ticket), Some(obstacle)) = (ticket, candidate.obstacle()) {
-            ticket.obstructed(obstacle.clone());
+            ticket.on_obstacle(obstacle.clone());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Setting up a node.
 
 use super::{
-    Inner, Node, Unclaimed,
+    Inner, Node, StopUnlessTaken,
     members::Members,
     root::{Root, RootArgs},
 };
@@ -17,7 +17,7 @@ use crate::{
         telemetry::{Propagator, Traces},
     },
     queue::Queues,
-    stopped::Worst,
+    stopped::WorstEnd,
 };
 use leasehold_core::{
     BootClock, BoxFuture, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock,
@@ -171,7 +171,7 @@ impl NodeBuilder {
                 Some(supervisor) => Actor::spawn_linked(None, Root, args, supervisor).await?,
                 None => Actor::spawn(None, Root, args).await?,
             };
-            let unclaimed = Unclaimed::new(root.clone());
+            let unclaimed = StopUnlessTaken::new(root.clone());
             let actors = root.call(super::root::RootMsg::GetStoreActors, None).await?;
             Ok::<_, ractor::ActorProcessingErr>((unclaimed, actors.unwrap()))
         });
@@ -191,7 +191,7 @@ impl NodeBuilder {
             floors,
             shutdown_hooks: Default::default(),
             origins: Origins::default(),
-            worst_end: Worst::default(),
+            worst_end: WorstEnd::default(),
             failures: tokio::sync::watch::Sender::default(),
             root: root.get_cell(),
             stop_holds: tokio::sync::watch::Sender::default(),

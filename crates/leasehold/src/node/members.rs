@@ -79,7 +79,7 @@ impl Members {
     }
 
     /// An actor below the root has ended.
-    pub(super) fn ended(&self, id: ActorId) {
+    pub(super) fn on_actor_ended(&self, id: ActorId) {
         let mut registry = self.registry();
         if registry.list.remove(&id).is_none() && registry.starting > 0 {
             registry.ended_early.insert(id);

@@ -104,7 +104,7 @@ impl Actor for Root {
         state: &mut RootState,
     ) -> Result<(), ActorProcessingErr> {
         let Some(ended) = ended_child(event) else { return Ok(()) };
-        state.args.members.ended(ended);
+        state.args.members.on_actor_ended(ended);
         // Elections and holders may end at any time. But without any one of these three actors, no lease can be
         // renewed or released. So the whole node ends now, which kills every worker.
         let actors = state.actors.as_ref();

@@ -307,7 +307,9 @@ impl Events {
     ) {
         if is_quiet {
             let (replica, fence) = (&self.replica, fence.map(Fence::get));
-            telemetry::shielded(|| debug!(target: TARGET, %lease, %replica, fence, "{}", what.name()));
+            telemetry::catch_subscriber_panic(
+                || debug!(target: TARGET, %lease, %replica, fence, "{}", what.name()),
+            );
         }
         self.emit_as(lease, fence, what, !is_quiet);
     }
@@ -317,7 +319,7 @@ impl Events {
         let event =
             Event { at: wall_clock(), lease: lease.clone(), replica: self.replica.clone(), fence, what };
         if is_logged {
-            telemetry::shielded(|| event.log());
+            telemetry::catch_subscriber_panic(|| event.log());
         }
         for observe in self.observers.iter() {
             // A panic in an observer must not end a renewer.

@@ -35,7 +35,7 @@ const DANGER: u32 = 4;
 
 /// A runtime, with its name in measurements.
 #[derive(Clone)]
-struct Probed {
+struct ProbedRuntime {
     name: &'static str,
     runtime: Handle,
     /// Whether renewals are sent from this runtime.
@@ -47,7 +47,7 @@ struct Probed {
 pub(crate) struct Probe(Arc<Probes>);
 
 struct Probes {
-    runtimes: Vec<Probed>,
+    runtimes: Vec<ProbedRuntime>,
     /// When a timer last ran on the runtime of the workers, in nanoseconds of the boot clock. `None` if renewals have no runtime
     /// of their own.
     workers_seen: Option<AtomicU64>,
@@ -65,9 +65,9 @@ struct Holding {
 impl Probe {
     /// Creates a probe for the runtime of the workers and, if it is a separate one, that of the renewals.
     pub(crate) fn new(app: &Handle, own: &Handle, apart: bool, meters: Meters) -> Self {
-        let mut runtimes = vec![Probed { name: WORKERS, runtime: app.clone(), renews: !apart }];
+        let mut runtimes = vec![ProbedRuntime { name: WORKERS, runtime: app.clone(), renews: !apart }];
         if apart {
-            runtimes.push(Probed { name: "renewals", runtime: own.clone(), renews: true });
+            runtimes.push(ProbedRuntime { name: "renewals", runtime: own.clone(), renews: true });
         }
         let workers_seen = apart.then(|| AtomicU64::new(BootClock.now().as_nanos()));
         Self(Arc::new(Probes { runtimes, workers_seen, meters, holding: Mutex::default() }))
@@ -86,7 +86,7 @@ impl Probe {
         seen.filter(|seen| now.since(*seen) > 2 * PERIOD).unwrap_or(now)
     }
 
-    fn saw(&self, runtime: &'static str) {
+    fn record_tick(&self, runtime: &'static str) {
         if let Some(seen) = self.0.workers_seen.as_ref().filter(|_| runtime == WORKERS) {
             seen.store(BootClock.now().as_nanos(), Ordering::Relaxed);
         }
@@ -97,9 +97,10 @@ impl Probe {
         let mut holding = self.lock();
         holding.terms.entry(timing.ttl()).or_insert((timing, 0)).1 += 1;
         if holding.running.is_empty() {
-            self.saw(WORKERS);
-            let start =
-                |probed: &Probed| probed.runtime.spawn(watch(self.clone(), probed.clone())).abort_handle();
+            self.record_tick(WORKERS);
+            let start = |probed: &ProbedRuntime| {
+                probed.runtime.spawn(watch(self.clone(), probed.clone())).abort_handle()
+            };
             holding.running = self.0.runtimes.iter().map(start).collect();
         }
         drop(holding);
@@ -138,7 +139,7 @@ impl Drop for Probing {
     }
 }
 
-async fn watch(probe: Probe, probed: Probed) {
+async fn watch(probe: Probe, probed: ProbedRuntime) {
     let (runtime, mut stalls) = (probed.name, Stalls::default());
     loop {
         for _ in 0..VERDICT_AFTER {
@@ -147,7 +148,7 @@ async fn watch(probe: Probe, probed: Probed) {
             if probe.end_if_idle() {
                 return;
             }
-            probe.saw(runtime);
+            probe.record_tick(runtime);
             let passed = begun.elapsed();
             let late = passed.saturating_sub(PERIOD);
             probe.0.meters.record(&Measurement::RuntimeLag { runtime, late });

@@ -22,14 +22,14 @@ use tracing::{Instrument, Span};
 const TARGET: &str = "leasehold::telemetry";
 
 // Like the macros of `tracing`, but a panic in a subscriber ends only the log message, not the actor.
-macro_rules! debug { ($($said:tt)*) => { shielded(|| tracing::debug!(target: TARGET, $($said)*)).unwrap_or_default() } }
-macro_rules! info { ($($said:tt)*) => { shielded(|| tracing::info!(target: TARGET, $($said)*)).unwrap_or_default() } }
-macro_rules! warn { ($($said:tt)*) => { shielded(|| tracing::warn!(target: TARGET, $($said)*)).unwrap_or_default() } }
-macro_rules! debug_span { ($($said:tt)*) => { shielded(|| tracing::debug_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
-macro_rules! info_span { ($($said:tt)*) => { shielded(|| tracing::info_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
+macro_rules! debug { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::debug!(target: TARGET, $($said)*)).unwrap_or_default() } }
+macro_rules! info { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::info!(target: TARGET, $($said)*)).unwrap_or_default() } }
+macro_rules! warn { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::warn!(target: TARGET, $($said)*)).unwrap_or_default() } }
+macro_rules! debug_span { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::debug_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
+macro_rules! info_span { ($($said:tt)*) => { catch_subscriber_panic(|| tracing::info_span!(target: TARGET, $($said)*)).unwrap_or_else(Span::none) } }
 
 /// Runs `report`. `None` if a subscriber panicked.
-pub(crate) fn shielded<T>(report: impl FnOnce() -> T) -> Option<T> {
+pub(crate) fn catch_subscriber_panic<T>(report: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(report)).ok()
 }
 
@@ -117,7 +117,13 @@ impl Traces {
     }
 
     /// A renewal that failed or was slow. For all others, metrics suffice.
-    pub(crate) fn renewed(&self, claim: &Claim, answer: &Renew, took: Duration, acquired_in: &TraceContext) {
+    pub(crate) fn record_renewal(
+        &self,
+        claim: &Claim,
+        answer: &Renew,
+        took: Duration,
+        acquired_in: &TraceContext,
+    ) {
         let span = info_span!(
             "lease.renew", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
             outcome = answer.as_str(), took_ms = integer(took.as_millis()),
@@ -125,15 +131,15 @@ impl Traces {
         );
         match answer {
             Renew::Renewed { .. } => {}
-            Renew::NotHolder(_) => failed(&span, "not-holder"),
-            Renew::Refused(error) | Renew::Unknown(error) => failed(&span, error.kind().as_str()),
+            Renew::NotHolder(_) => mark_failed(&span, "not-holder"),
+            Renew::Refused(error) | Renew::Unknown(error) => mark_failed(&span, error.kind().as_str()),
         }
         self.link(&span, acquired_in);
         let _entered = span.enter();
     }
 
     /// A refused write, as a child of the caller's span, linked to the term of its stale fence.
-    pub(crate) fn refused(
+    pub(crate) fn record_refused_write(
         &self,
         lease: &LeaseName,
         resource: &ResourceName,
@@ -219,13 +225,13 @@ impl Traces {
         let outcome = job.instrument(span.clone()).await;
         span.record("outcome", outcome.as_str());
         if outcome != SlotOutcome::Done {
-            failed(&span, outcome.as_str());
+            mark_failed(&span, outcome.as_str());
         }
         outcome
     }
 
     /// A lease that was lost: a short span, linked to the acquire of the term.
-    pub(crate) fn lost(&self, claim: &Claim, cause: &str, acquired_in: &TraceContext) {
+    pub(crate) fn record_loss(&self, claim: &Claim, cause: &str, acquired_in: &TraceContext) {
         let span = info_span!(
             "lease.lost", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()), cause,
             otel.status_code = "ERROR", "error.type" = cause,
@@ -246,7 +252,7 @@ pub(crate) struct SlotTry<'a> {
 }
 
 /// Marks a span as failed. A lease that another replica holds is not a failure.
-pub(crate) fn failed(span: &Span, kind: &str) {
+pub(crate) fn mark_failed(span: &Span, kind: &str) {
     span.record("otel.status_code", "ERROR");
     span.record("error.type", kind);
 }
@@ -261,7 +267,7 @@ pub(crate) fn meter_panicked(measurement: &dyn fmt::Debug) {
 
 /// Whether successful renewals are logged.
 pub(crate) fn logs_renewals() -> bool {
-    shielded(|| tracing::enabled!(target: TARGET, tracing::Level::DEBUG)).unwrap_or_default()
+    catch_subscriber_panic(|| tracing::enabled!(target: TARGET, tracing::Level::DEBUG)).unwrap_or_default()
 }
 
 pub(crate) fn renewer_hangs(claim: &Claim) {
@@ -327,7 +333,7 @@ pub(crate) fn actor_not_started(why: &str) {
     warn!(why, "an actor of a term did not start; start it with `spawn_child` to be told");
 }
 
-pub(crate) fn watch_troubled(scope: &Scope, error: &dyn fmt::Display) {
+pub(crate) fn watch_failed(scope: &Scope, error: &dyn fmt::Display) {
     match scope {
         Scope::Names(names) => {
             let lease = names.first().map(tracing::field::display);
@@ -375,16 +381,16 @@ pub(crate) fn slots_skipped(name: &LeaseName, first: Slot, last: Slot, count: u6
     warn!(lease = %name, %first, %last, count, outcome = outcome.as_str(), "slots not run");
 }
 
-pub(crate) fn schedule_troubled(name: &LeaseName, error: &dyn fmt::Display) {
+pub(crate) fn schedule_request_failed(name: &LeaseName, error: &dyn fmt::Display) {
     warn!(schedule = %name, %error, "no slot can be run now; retrying");
 }
 
-pub(crate) fn roster_troubled(name: &LeaseName, error: &dyn fmt::Display) {
+pub(crate) fn roster_request_failed(name: &LeaseName, error: &dyn fmt::Display) {
     debug!(lease = %name, %error, "the roster could not be read or written; leadership may be distributed less evenly \
                                    among the candidates");
 }
 
-pub(crate) fn inbox_troubled(error: &dyn fmt::Display) {
+pub(crate) fn inbox_failed(error: &dyn fmt::Display) {
     debug!(%error, "the inbox could not be opened; messages from other replicas are not read until it is");
 }
 

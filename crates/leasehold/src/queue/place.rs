@@ -74,25 +74,25 @@ impl Place {
     }
 
     /// The request is over. `held` is the term that the store named, if it did.
-    pub(super) fn answered(&mut self, now: Moment, held: Option<&Held>) {
+    pub(super) fn on_answer(&mut self, now: Moment, held: Option<&Held>) {
         let (Some((_, known)), Some(held)) = (self.asker.take(), held) else { return };
         let progress = (Some(held.fence), held.reserved.into());
         // The watch may have overtaken the answer (B98). If not, an older term means that the store has lost its counter.
         if self.progress == known || progress >= self.progress {
-            self.taken(now, progress, held.remaining);
+            self.set_taken(now, progress, held.remaining);
         }
     }
 
     /// This node's term is over.
-    pub(super) fn ended(&mut self, now: Moment, fence: Fence) {
+    pub(super) fn on_term_ended(&mut self, now: Moment, fence: Fence) {
         self.ours.take_if(|ours| *ours == fence);
         if self.term() <= Some(fence) {
-            self.freed(now, (Some(fence), OVER));
+            self.set_free(now, (Some(fence), OVER));
         }
     }
 
     /// Returns whether the record counts. An older one does only if it `is_read` for lack of news, or shows an emptied store.
-    pub(super) fn observed(
+    pub(super) fn on_record(
         &mut self,
         now: Moment,
         record: &LeaseRecord,
@@ -110,20 +110,20 @@ impl Place {
             return false;
         }
         match step {
-            OVER => self.freed(now, progress),
-            _ => self.taken(now, progress, record.remaining()),
+            OVER => self.set_free(now, progress),
+            _ => self.set_taken(now, progress, record.remaining()),
         }
         true
     }
 
-    fn freed(&mut self, now: Moment, progress: Progress) {
+    fn set_free(&mut self, now: Moment, progress: Progress) {
         if self.term() != progress.0 || !matches!(self.state, State::Free { .. }) {
             self.state = State::Free { since: now };
         }
         self.progress = progress;
     }
 
-    fn taken(&mut self, now: Moment, progress: Progress, remaining: Duration) {
+    fn set_taken(&mut self, now: Moment, progress: Progress, remaining: Duration) {
         self.pause = match self.term() == progress.0 && remaining <= self.pause {
             true => (self.pause * 2).clamp(Duration::from_millis(1), Duration::from_secs(1)),
             false => Duration::from_millis(1),

@@ -140,7 +140,7 @@ impl Roster {
     }
 
     /// An attempt was granted. Its waiter is ignored until `until`, and so are those that have now been passed `passes` times.
-    pub(super) fn served(&mut self, attempt: AttemptId, passes: usize, until: Moment) {
+    pub(super) fn record_grant(&mut self, attempt: AttemptId, passes: usize, until: Moment) {
         if !self.is_ours(attempt) {
             self.is_contended = true;
             self.served.insert(waiter_of(attempt), until);
@@ -167,7 +167,7 @@ impl Roster {
     }
 
     /// One of this queue's waiters has left.
-    pub(super) fn left(&mut self, id: AttemptId) {
+    pub(super) fn on_left(&mut self, id: AttemptId) {
         if self.listed.remove(&id)
             && let Some(at) = self.position(|entry| entry.id == id)
         {

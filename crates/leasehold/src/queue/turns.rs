@@ -104,45 +104,52 @@ impl Turns {
     }
 
     pub(super) fn leave(&mut self, now: Moment, key: Key) {
-        self.answered(now, key, None);
+        self.on_answer(now, key, None);
         if let Some(waiter) = self.waiters.remove(&key) {
-            self.roster.left(waiter.id);
+            self.roster.on_left(waiter.id);
         }
     }
 
     /// A waiter's request is over. It keeps its position.
-    pub(super) fn answered(&mut self, now: Moment, key: Key, held: Option<Held>) {
+    pub(super) fn on_answer(&mut self, now: Moment, key: Key, held: Option<Held>) {
         let Some(waiter) = self.waiters.get_mut(&key).filter(|waiter| waiter.is_asking) else { return };
         waiter.is_asking = false;
         if let Some(place) = self.places.iter_mut().find(|place| place.is_asked_by(waiter.id)) {
-            place.answered(now, held.as_ref());
+            place.on_answer(now, held.as_ref());
         }
         if let Some(held) = held {
             self.obstacle = Some(Obstacle::Held(held));
         }
     }
 
-    pub(super) fn won(&mut self, now: Moment, key: Key, place: usize, fence: Fence, remaining: Duration) {
+    pub(super) fn on_granted(
+        &mut self,
+        now: Moment,
+        key: Key,
+        place: usize,
+        fence: Fence,
+        remaining: Duration,
+    ) {
         self.places[place].ours = Some(fence);
-        self.answered(now, key, Some(Held { by: self.me.clone(), fence, remaining, reserved: false }));
+        self.on_answer(now, key, Some(Held { by: self.me.clone(), fence, remaining, reserved: false }));
         if let Some(waiter) = self.waiters.get(&key) {
-            self.served(now, waiter.id);
+            self.record_grant(now, waiter.id);
         }
     }
 
-    pub(super) fn ended(&mut self, now: Moment, place: usize, fence: Fence) {
-        self.places[place].ended(now, fence);
+    pub(super) fn on_term_ended(&mut self, now: Moment, place: usize, fence: Fence) {
+        self.places[place].on_term_ended(now, fence);
     }
 
-    fn served(&mut self, now: Moment, attempt: AttemptId) {
+    fn record_grant(&mut self, now: Moment, attempt: AttemptId) {
         // Waiters for several places ask at the same time, so being passed once or twice means nothing there.
         let passes = self.places.len().min(3);
-        self.roster.served(attempt, passes, now.after(self.stride.max(TURN) * IGNORED_TURNS));
+        self.roster.record_grant(attempt, passes, now.after(self.stride.max(TURN) * IGNORED_TURNS));
     }
 
-    pub(super) fn observed(&mut self, now: Moment, place: usize, record: &LeaseRecord, is_read: bool) {
+    pub(super) fn on_record(&mut self, now: Moment, place: usize, record: &LeaseRecord, is_read: bool) {
         let known = self.places[place].term();
-        if !self.places[place].observed(now, record, &self.me, is_read) {
+        if !self.places[place].on_record(now, record, &self.me, is_read) {
             return;
         }
         if let Some(ended) =
@@ -154,7 +161,7 @@ impl Turns {
         }
         let (by, reserved) = match &record.state {
             LeaseState::Held { claim, .. } => {
-                self.served(now, claim.attempt);
+                self.record_grant(now, claim.attempt);
                 (&claim.replica, false)
             }
             LeaseState::Reserved { successor, .. } => (successor, true),
@@ -173,7 +180,7 @@ impl Turns {
     }
 
     /// A waiter's entry was written or refreshed.
-    pub(super) fn announced(&mut self, key: Key) {
+    pub(super) fn on_announced(&mut self, key: Key) {
         self.is_outdated |= self.next().is_some_and(|(next, _)| next == key);
     }
 

@@ -1,7 +1,7 @@
 //! The actor of a schedule: reads the ledger, and for each lane tries to run a slot, stands by, or sleeps.
 
 use super::{
-    attempt::{Attempted, head_start},
+    attempt::{AttemptResult, head_start},
     lane::{AttemptEnd, Lane, StandingBy},
     reading::{Reading, read_ledger, retire},
     roster,
@@ -244,7 +244,7 @@ impl Scheduling {
 
     /// A temporary failure: tries again after a pause.
     fn back_off(&mut self, error: &dyn std::error::Error) {
-        telemetry::schedule_troubled(&self.args.settings.name, error);
+        telemetry::schedule_request_failed(&self.args.settings.name, error);
         (self.is_backing_off, self.asleep) = (true, None);
         let pause = self.backoff.next_delay();
         self.wake_after(pause);
@@ -463,12 +463,12 @@ impl Scheduling {
             return self.end_if_idle();
         }
         match end {
-            AttemptEnd::Attempted(Ok(Attempted { ledger, failed })) => {
+            AttemptEnd::Held(Ok(AttemptResult { ledger, failed })) => {
                 self.backoff.reset();
                 self.failed.insert(lane, failed);
                 self.on_write(ledger);
             }
-            AttemptEnd::Attempted(Err(error)) => self.back_off(&error),
+            AttemptEnd::Held(Err(error)) => self.back_off(&error),
             AttemptEnd::Busy => {
                 self.stand_by(lane);
                 self.refresh();

@@ -11,7 +11,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 /// The result of holding the lease of a lane.
 #[derive(Debug)]
-pub(crate) struct Attempted {
+pub(crate) struct AttemptResult {
     pub(super) ledger: StoredLedger,
     /// The fence of the attempt, if its job failed.
     pub(super) failed: Option<Fence>,
@@ -31,7 +31,7 @@ pub(super) async fn attempt(
     known: Option<StoredLedger>,
     term: Term,
     claimed: impl Fn(StoredLedger) + Send,
-) -> Result<Attempted, StoreError> {
+) -> Result<AttemptResult, StoreError> {
     let is_ending = *settings.ending.borrow();
     let begin = |ledger: &mut Ledger, now| match is_ending {
         true => (None, Vec::new()),
@@ -40,11 +40,11 @@ pub(super) async fn attempt(
     let (begun, ledger) = settings.change(known, Some(&term), begin).await.inspect_err(|_| term.pass_on())?;
     let Some(begun) = begun else {
         term.pass_on();
-        return Ok(Attempted { ledger, failed: None });
+        return Ok(AttemptResult { ledger, failed: None });
     };
     claimed(ledger.clone());
     let (outcome, ledger) = run_claimed(&settings, lane, begun, ledger, &term).await?;
-    Ok(Attempted { ledger, failed: matches!(outcome, SlotOutcome::Failed(_)).then(|| term.fence()) })
+    Ok(AttemptResult { ledger, failed: matches!(outcome, SlotOutcome::Failed(_)).then(|| term.fence()) })
 }
 
 /// Runs the job once. Also returns the output that it asks to keep.
@@ -124,7 +124,7 @@ async fn record_overlaps(
             .await
         {
             Ok(((), ledger)) => known = ledger,
-            Err(error) => telemetry::schedule_troubled(&settings.name, &error),
+            Err(error) => telemetry::schedule_request_failed(&settings.name, &error),
         }
     }
     known

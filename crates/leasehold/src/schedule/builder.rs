@@ -219,7 +219,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             jitter: self.jitter,
             led_by: self.led_by,
         };
-        let actor = enrol(&self.node, args).await?;
+        let actor = spawn_member(&self.node, args).await?;
         Ok(Schedule { node: self.node, settings, options: self.options, wait: self.wait, actor: Some(actor) })
     }
 
@@ -304,11 +304,11 @@ impl Node {
 
 /// Boxed, so that the actor is compiled once, and not in each crate that awaits this.
 #[inline(never)]
-fn enrol(
+fn spawn_member(
     node: &Node,
     args: ScheduleArgs,
 ) -> BoxFuture<'_, Result<ractor::ActorRef<ScheduleMsg>, crate::error::StartError>> {
-    Box::pin(node.enrol(ScheduleActor, args, |actor, within| {
+    Box::pin(node.spawn_member(ScheduleActor, args, |actor, within| {
         drop(actor.cast(ScheduleMsg::Stop { within, by: "its node".into() }));
     }))
 }

@@ -104,7 +104,8 @@ impl Schedule {
 
     pub(super) async fn ledger(&self) -> Result<Ledger, ScheduleError> {
         let stored = self.settings.read().await?;
-        Ok(stored.map_or_else(|| self.settings.remembered(), |stored| Arc::unwrap_or_clone(stored.ledger)))
+        Ok(stored
+            .map_or_else(|| self.settings.fallback_ledger(), |stored| Arc::unwrap_or_clone(stored.ledger)))
     }
 
     async fn change(

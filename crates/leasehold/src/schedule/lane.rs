@@ -2,7 +2,7 @@
 
 use super::{
     actor::ScheduleMsg,
-    attempt::{Attempted, attempt},
+    attempt::{AttemptResult, attempt},
     settings::Settings,
 };
 use crate::{
@@ -37,7 +37,7 @@ pub(super) enum Lane {
 /// The result of an attempt.
 #[derive(Debug)]
 pub(crate) enum AttemptEnd {
-    Attempted(Result<Attempted, StoreError>),
+    Held(Result<AttemptResult, StoreError>),
     /// Another replica holds the lease.
     Busy,
     /// The lease was lost, or the store failed.
@@ -65,7 +65,7 @@ impl Lane {
             };
             let held = lease.hold_as(work, on_start).await;
             let end = match held {
-                Ok(finished) => AttemptEnd::Attempted(finished.output),
+                Ok(finished) => AttemptEnd::Held(finished.output),
                 Err(HoldError::NotAcquired { defeat: Defeat::Busy(_), .. }) => AttemptEnd::Busy,
                 Err(error) => AttemptEnd::Failed(error),
             };

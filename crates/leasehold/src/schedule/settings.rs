@@ -80,7 +80,7 @@ impl Settings {
         let was_lost = AtomicBool::new(false);
         let begin = || {
             was_lost.store(self.newest().is_some(), Ordering::Relaxed);
-            self.remembered()
+            self.fallback_ledger()
         };
         let decide = |ledger: &mut Ledger| {
             let (before, now) = (ledger.clone(), self.now());
@@ -124,7 +124,7 @@ impl Settings {
     }
 
     /// The ledger to go by if the store has none. One from the future is not restored, because removing it is the remedy.
-    pub(super) fn remembered(&self) -> Ledger {
+    pub(super) fn fallback_ledger(&self) -> Ledger {
         let now = self.now();
         match self.newest().as_deref().unwrap_or(&self.first) {
             ledger if ledger.is_ahead(now) => Ledger::new(self.definition().clone(), now),

@@ -142,7 +142,7 @@ impl Actor for LockHolder {
         if let SupervisionEvent::ActorFailed(child, error) = &event
             && !self.kill_on_drop.kills(child)
         {
-            s.scope.belongings.broke(format!("an actor of the work failed: {error}").into());
+            s.scope.belongings.report_failure(format!("an actor of the work failed: {error}").into());
         }
         // The joiner notices the worker's end itself. The state may own running tasks, so it must not be kept here.
         drop(event);

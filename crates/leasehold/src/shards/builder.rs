@@ -38,13 +38,13 @@ const LONGEST_START_DELAY: Duration = Duration::from_secs(10);
 /// A group before this replica joins it. Created by [`Node::shards`] and [`Node::partitions`].
 #[must_use = "a replica joins the group only once `lead` or `lead_actor` is called"]
 pub struct ShardsBuilder<K = u32> {
-    untyped: Untyped,
+    untyped: UntypedBuilder,
     key: fn(&str) -> K,
     keeps_note: bool,
 }
 
 /// The part that is compiled once, whatever the types of keys and workers.
-struct Untyped {
+struct UntypedBuilder {
     node: Node,
     group: String,
     keys: Keys,
@@ -116,7 +116,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     }
 
     fn new(node: &Node, group: &str, keys: Keys, key: fn(&str) -> K) -> Self {
-        let untyped = Untyped {
+        let untyped = UntypedBuilder {
             node: node.clone(),
             group: group.to_owned(),
             keys,
@@ -236,14 +236,14 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
             let (node, names, report) = (node.clone(), names.clone(), report.subscribe());
             let failures = node.context().failures.clone();
             let actor = node
-                .enrol(GroupActor, args, |actor, within| drop(actor.cast(GroupMsg::Stop(within))))
+                .spawn_member(GroupActor, args, |actor, within| drop(actor.cast(GroupMsg::Stop(within))))
                 .await?;
             Ok(Shards { names, key: self.key, actor, report, failures, stop_within: None })
         })
     }
 }
 
-impl Untyped {
+impl UntypedBuilder {
     async fn join(self, lead: Box<Lead>) -> Result<GroupArgs, ShardsError> {
         let Self { node, group, keys, options, weight, settle, move_within, warm_up, health } = self;
         let (names, leases, partitions) = match keys {

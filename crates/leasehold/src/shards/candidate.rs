@@ -2,7 +2,7 @@
 
 use super::message::{GroupMsg, News};
 use crate::{
-    election::{ElectError, Election, Position, shut},
+    election::{ElectError, Election, Position, stop_for_shutdown},
     handoff::{Ending, To},
     observe::event::WorkerOutcome,
     stopped::Stopped,
@@ -150,7 +150,7 @@ async fn run(election: Election, mut orders: mpsc::UnboundedReceiver<Order>, tel
         tokio::select! {
             biased;
             stopped = &mut stopping => return stopped,
-            Some(Order::Stop(_, within)) = orders.recv() => shut(&actor, within),
+            Some(Order::Stop(_, within)) = orders.recv() => stop_for_shutdown(&actor, within),
         }
     }
 }

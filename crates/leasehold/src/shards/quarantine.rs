@@ -22,11 +22,11 @@ pub(super) struct Quarantine {
 impl Quarantine {
     /// The quarantine of a process that follows so many crashes in a row. It doubles with each.
     pub(super) fn after(crashes: usize, now: Instant) -> Self {
-        let length = (CRASHES..=crashes).fold(Duration::ZERO, |length, _| Self::doubled(length));
+        let length = (CRASHES..=crashes).fold(Duration::ZERO, |length, _| Self::double(length));
         Self { until: (!length.is_zero()).then(|| now + length), length, ..Self::default() }
     }
 
-    fn doubled(length: Duration) -> Duration {
+    fn double(length: Duration) -> Duration {
         (length * 2).clamp(SHORTEST, LONGEST)
     }
 
@@ -42,7 +42,7 @@ impl Quarantine {
         self.last_strike = Some(now);
         self.strikes = self.strikes.saturating_add(1);
         (self.strikes >= STRIKES && !self.is_on(now)).then(|| {
-            self.length = Self::doubled(self.length);
+            self.length = Self::double(self.length);
             self.until = Some(now + self.length);
             self.length
         })

@@ -96,7 +96,9 @@ impl Reconciler {
             let (store, name) = (self.node.store_handle().with_min_limit(self.ttl), self.digest.name.clone());
             self.spawn(group, async move {
                 let digests = store.candidates(&name).await;
-                GroupMsg::Digests(digests.inspect_err(|error| telemetry::roster_troubled(&name, error)).ok())
+                GroupMsg::Digests(
+                    digests.inspect_err(|error| telemetry::roster_request_failed(&name, error)).ok(),
+                )
             });
         }
         self.digests_at

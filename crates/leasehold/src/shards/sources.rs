@@ -112,7 +112,7 @@ impl Presence {
                     }
                     let _ = group.cast(GroupMsg::Roster(roster));
                 }
-                Err(error) => telemetry::roster_troubled(name, &error),
+                Err(error) => telemetry::roster_request_failed(name, &error),
             }
             let is_shown = told == Some(*share.borrow());
             let pause = if is_shown { self.ttl / 3 } else { retry };
@@ -141,7 +141,7 @@ pub(super) async fn follow_leases(mut watch: Subscription, scope: Scope, group: 
     loop {
         match watch.next().await {
             WatchEvent::State(record) => drop(group.cast(GroupMsg::Observed(Box::new(record)))),
-            WatchEvent::Trouble(error) => telemetry::watch_troubled(&scope, &error),
+            WatchEvent::Trouble(error) => telemetry::watch_failed(&scope, &error),
         }
     }
 }

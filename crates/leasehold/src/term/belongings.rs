@@ -37,12 +37,12 @@ pub(crate) struct Belongings {
 /// Tasks have it only by a weak reference, because it owns them.
 #[derive(Default)]
 struct Shared {
-    started: Mutex<Started>,
+    started: Mutex<RunningWork>,
     panicked: OnceLock<Callback<Arc<str>>>,
 }
 
 #[derive(Default)]
-struct Started {
+struct RunningWork {
     tasks: JoinSet<()>,
     /// Each is removed when it ends.
     actors: HashMap<ActorId, ActorCell>,
@@ -53,7 +53,7 @@ struct Started {
 }
 
 /// The result of a blocking call, or its panic.
-pub(super) type Called<T> = Result<T, Box<dyn Any + Send>>;
+pub(super) type BlockingResult<T> = Result<T, Box<dyn Any + Send>>;
 
 impl Belongings {
     pub(super) fn new(app: Handle) -> Self {
@@ -77,8 +77,8 @@ impl Belongings {
     }
 
     /// Reports a failure in the term that would otherwise go unnoticed.
-    pub(crate) fn broke(&self, why: Arc<str>) {
-        self.shared.broke(why);
+    pub(crate) fn report_failure(&self, why: Arc<str>) {
+        self.shared.report_failure(why);
     }
 
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -90,7 +90,7 @@ impl Belongings {
                 return;
             };
             if let Some(shared) = shared.upgrade() {
-                shared.broke(panic_text("a task of the term", &*panic));
+                shared.report_failure(panic_text("a task of the term", &*panic));
             }
         };
         if let Some(mut started) = self.open() {
@@ -102,7 +102,7 @@ impl Belongings {
     pub(super) fn spawn_blocking<T: Send + 'static>(
         &self,
         call: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<oneshot::Receiver<Called<T>>> {
+    ) -> Option<oneshot::Receiver<BlockingResult<T>>> {
         let (done, called) = oneshot::channel();
         let (shared, traces) = (Arc::downgrade(&self.shared), self.traces().clone());
         let parent = traces.here();
@@ -110,7 +110,7 @@ impl Belongings {
             let returned = catch_unwind(AssertUnwindSafe(|| traces.in_context(&parent, call)));
             // If it cannot be sent, the caller no longer waits for the result.
             if let (Err(Err(panic)), Some(shared)) = (done.send(returned), shared.upgrade()) {
-                shared.broke(panic_text("a blocking call of the term", &*panic));
+                shared.report_failure(panic_text("a blocking call of the term", &*panic));
             }
         };
         self.open()?.tasks.spawn_blocking_on(call, &self.app);
@@ -158,7 +158,7 @@ impl Belongings {
     }
 
     /// The tasks and actors, without those that have ended; `None` once the term is over.
-    fn open(&self) -> Option<MutexGuard<'_, Started>> {
+    fn open(&self) -> Option<MutexGuard<'_, RunningWork>> {
         let mut started = self.shared.lock();
         if started.closed {
             return None;
@@ -178,7 +178,7 @@ impl Belongings {
     /// Ends everything, and waits for it. Blocking calls cannot be ended, so this waits until they return.
     pub(super) async fn join(&self) {
         self.end();
-        let closed = Started { closed: true, ..Started::default() };
+        let closed = RunningWork { closed: true, ..RunningWork::default() };
         let mut started = std::mem::replace(&mut *self.shared.lock(), closed);
         while started.tasks.join_next().await.is_some() {}
         for actor in started.actors.values() {
@@ -188,7 +188,7 @@ impl Belongings {
 }
 
 impl Shared {
-    fn broke(&self, why: Arc<str>) {
+    fn report_failure(&self, why: Arc<str>) {
         if let Some(callback) = self.panicked.get() {
             callback.call(why);
         }
@@ -204,12 +204,12 @@ impl Shared {
         // The callback may start another child.
         drop(started);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| on_end.send(outcome))) {
-            self.broke(panic_text("the `on_end` of a child", &*panic));
+            self.report_failure(panic_text("the `on_end` of a child", &*panic));
         }
         true
     }
 
-    fn lock(&self) -> MutexGuard<'_, Started> {
+    fn lock(&self) -> MutexGuard<'_, RunningWork> {
         // Every change under this lock leaves consistent values.
         self.started.lock().unwrap_or_else(PoisonError::into_inner)
     }

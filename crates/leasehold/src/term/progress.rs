@@ -62,7 +62,7 @@ impl Progress {
     }
 
     /// When the worker last yielded its thread.
-    pub(crate) fn last_gave_way(&self, now: Moment) -> Moment {
+    pub(crate) fn last_yield(&self, now: Moment) -> Moment {
         self.last_sign(&self.running_since, now)
     }
 

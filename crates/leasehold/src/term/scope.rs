@@ -20,7 +20,7 @@ use tokio::{
 use tracing::Span;
 
 /// The result of a warm-up, for the worker.
-pub(crate) type Warmed = Box<dyn Any + Send>;
+pub(crate) type WarmUpOutput = Box<dyn Any + Send>;
 
 /// The state that the worker and the holder of a term share.
 pub(crate) struct Scope {
@@ -35,7 +35,7 @@ pub(crate) struct Scope {
     note: Mutex<Option<Note>>,
     /// The largest note that the store accepts, in bytes.
     pub(crate) max_note: usize,
-    warmed: Mutex<Option<Warmed>>,
+    warmed: Mutex<Option<WarmUpOutput>>,
     // The outcome that the work itself reported.
     work_end: Mutex<WorkEnd>,
     // Set if no work was done: the next term is then told what this one was told.
@@ -77,7 +77,7 @@ struct Quiesce {
 
 impl Quiesce {
     /// The worker checks for requests, so it is still running.
-    fn goes_on(&mut self) {
+    fn confirm_resume(&mut self) {
         if let Some(resumed) = self.resumed.take() {
             let _ = resumed.send(());
         }
@@ -158,12 +158,12 @@ impl Scope {
         let mut quiesce = lock(&self.quiesce);
         let asked = quiesce.within.is_some();
         quiesce.noticed |= asked;
-        quiesce.goes_on();
+        quiesce.confirm_resume();
         asked
     }
 
     pub(super) async fn quiescing(&self) -> Duration {
-        lock(&self.quiesce).goes_on();
+        lock(&self.quiesce).confirm_resume();
         loop {
             let mut asked = pin!(self.asked.notified());
             // Registered before the state is read, so that no request in between is missed.
@@ -183,7 +183,7 @@ impl Scope {
         *lock(&self.note) = Some(note);
     }
 
-    pub(crate) fn give_warmed(&self, warmed: Warmed) {
+    pub(crate) fn give_warmed(&self, warmed: WarmUpOutput) {
         *lock(&self.warmed) = Some(warmed);
     }
 
@@ -218,7 +218,7 @@ impl Scope {
     }
 
     /// The worker can do its work from now on.
-    pub(crate) fn started(&self) {
+    pub(crate) fn report_start(&self) {
         if let Some(callback) = self.on_started.get() {
             callback.call(());
         }
@@ -262,7 +262,7 @@ impl Scope {
         self.supervised.store(now.as_nanos(), Ordering::Relaxed);
     }
 
-    pub(crate) fn supervised(&self) -> Moment {
+    pub(crate) fn last_check_in(&self) -> Moment {
         Moment::from_nanos(self.supervised.load(Ordering::Relaxed))
     }
 
@@ -270,7 +270,7 @@ impl Scope {
         let _ = self.outranked.set(Callback::new(callback));
     }
 
-    pub(super) fn outranked(&self, stale: Stale) {
+    pub(super) fn report_outranked(&self, stale: Stale) {
         // First, so that the higher fence is known before anything can release the lease.
         if let Some(callback) = self.outranked.get() {
             callback.call(stale);

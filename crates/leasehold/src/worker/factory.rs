@@ -1,6 +1,6 @@
 //! Starts workers without exposing their types to the rest of the crate.
 
-use super::{LocalWorker, Notice, Worker, started::Startup, watched::Watched};
+use super::{LocalWorker, Notice, Worker, started::Startup, watched::WatchedWorker};
 use crate::{
     support::{reply::Callback, supervision::StartTask},
     term::Term,
@@ -64,7 +64,7 @@ where
         scope.is_starting.store(true, Ordering::Relaxed);
         let startup = Startup::new(&scope, self.local.clone());
         let make = self.make.clone();
-        let worker = Watched::new(scope.clone(), startup.clone());
+        let worker = WatchedWorker::new(scope.clone(), startup.clone());
         let (actor, join) = start(worker, Box::new(move || make(term)), renewer, app)?;
         let cell = actor.get_cell();
         let notify = move |notice| startup.notify::<W>(&scope, &actor, notice);

@@ -11,9 +11,9 @@ use std::{
 pub(crate) type SharedError = Arc<dyn Error + Send + Sync>;
 
 /// The result of the work, once it has returned. Clones share the same result.
-pub(crate) struct Returned<T>(Arc<Mutex<Option<Result<T, SharedError>>>>);
+pub(crate) struct ResultSlot<T>(Arc<Mutex<Option<Result<T, SharedError>>>>);
 
-impl<T> Returned<T> {
+impl<T> ResultSlot<T> {
     pub(crate) fn new() -> Self {
         Self(Arc::new(Mutex::new(None)))
     }
@@ -23,7 +23,7 @@ impl<T> Returned<T> {
     }
 }
 
-impl<T> Clone for Returned<T> {
+impl<T> Clone for ResultSlot<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
@@ -33,7 +33,7 @@ impl<T> Clone for Returned<T> {
 /// single term.
 pub(crate) fn once<R, F, Fut>(
     work: F,
-    returned: &Returned<R::Output>,
+    returned: &ResultSlot<R::Output>,
 ) -> impl Fn(Term) -> Work + Send + Sync + 'static
 where
     R: WorkResult<Output: Send + 'static>,

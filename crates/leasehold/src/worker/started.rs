@@ -89,6 +89,6 @@ impl Startup {
         if let Some(interceptor) = scope.interceptor.get() {
             let _ = interceptor.send(Intercepted::Started(cell));
         }
-        scope.started();
+        scope.report_start();
     }
 }

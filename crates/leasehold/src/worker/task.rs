@@ -33,7 +33,7 @@ impl WorkerFactory for TaskFactory {
         });
         let (actor, join) = start(TaskWorker, (work, scope.clone()), renewer, app)?;
         // A future has no start that could be told from its work.
-        scope.started();
+        scope.report_start();
         let notify = Callback::new(move |notice| {
             // A future has no mailbox. It reads these requests from its term.
             match notice {

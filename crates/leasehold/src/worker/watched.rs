@@ -18,13 +18,13 @@ use std::{
 const SLOW_START: Duration = Duration::from_secs(10);
 
 /// The user's actor, with the same messages and state.
-pub(super) struct Watched<W> {
+pub(super) struct WatchedWorker<W> {
     worker: OnceLock<W>,
     scope: Arc<Scope>,
     startup: Arc<Startup>,
 }
 
-impl<W> Watched<W> {
+impl<W> WatchedWorker<W> {
     pub(super) const fn new(scope: Arc<Scope>, startup: Arc<Startup>) -> Self {
         Self { worker: OnceLock::new(), scope, startup }
     }
@@ -61,7 +61,7 @@ impl<W> Watched<W> {
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
-impl<W: Worker> Actor for Watched<W> {
+impl<W: Worker> Actor for WatchedWorker<W> {
     type Msg = W::Msg;
     type State = W::State;
     /// Called in `pre_start`, so that it runs on the worker's runtime, and cannot block renewals.

@@ -34,7 +34,7 @@ pub(super) struct Candidacies {
 
 /// What follows each announcement of a candidacy.
 #[derive(Debug)]
-pub(crate) enum Announced {
+pub(crate) enum AfterAnnounce {
     /// The roster is read for its position.
     Rank(Callback<Rank>),
     /// The same, until it is the first. For the standby of a shard: all have one priority, so none can pass it.
@@ -46,7 +46,7 @@ pub(crate) enum Announced {
 struct Entry {
     candidacy: Candidacy,
     every: Duration,
-    announced: Announced,
+    announced: AfterAnnounce,
     state: State,
     is_first: bool,
 }
@@ -81,7 +81,7 @@ impl Candidacies {
     }
 
     /// Adds a candidacy. `ttl` is the lease's.
-    pub(super) fn enter(&mut self, candidacy: Candidacy, ttl: Duration, announced: Announced) {
+    pub(super) fn enter(&mut self, candidacy: Candidacy, ttl: Duration, announced: AfterAnnounce) {
         let (id, every) = (candidacy.id, (ttl * 2).clamp(SHORTEST_REFRESH, LONGEST_REFRESH));
         self.entries.insert(id, Entry { candidacy, every, announced, state: State::Fresh, is_first: false });
         self.announce(id);
@@ -126,9 +126,9 @@ impl Candidacies {
 
     pub(super) fn wants_rank(&self, id: AttemptId) -> bool {
         self.entries.get(&id).is_some_and(|entry| match entry.announced {
-            Announced::Rank(_) => true,
-            Announced::RankUntilFirst(_) => !entry.is_first,
-            Announced::Tell(_) => false,
+            AfterAnnounce::Rank(_) => true,
+            AfterAnnounce::RankUntilFirst(_) => !entry.is_first,
+            AfterAnnounce::Tell(_) => false,
         })
     }
 
@@ -152,7 +152,7 @@ impl Candidacies {
     pub(super) fn on_ranks(&mut self, places: Vec<(AttemptId, Rank)>) {
         for (id, before) in places {
             if let Some(entry) = self.entries.get_mut(&id)
-                && let Announced::Rank(ranked) | Announced::RankUntilFirst(ranked) = &entry.announced
+                && let AfterAnnounce::Rank(ranked) | AfterAnnounce::RankUntilFirst(ranked) = &entry.announced
             {
                 entry.is_first = before.get() == 0;
                 ranked.call(before);
@@ -170,7 +170,7 @@ impl Candidacies {
                 let at = now + entry.every.mul_f64(1.0 - early);
                 entry.state = State::Due(at);
                 self.due.insert((at, id));
-                if let Announced::Tell(tell) = &entry.announced {
+                if let AfterAnnounce::Tell(tell) = &entry.announced {
                     tell.call(());
                 }
             }

@@ -30,7 +30,7 @@ pub(super) fn read(
                         }
                     }
                 }
-                Err(error) => telemetry::inbox_troubled(&error),
+                Err(error) => telemetry::inbox_failed(&error),
             }
             tokio::time::sleep(backoff.next_delay()).await;
         }

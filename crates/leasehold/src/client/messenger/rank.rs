@@ -22,7 +22,7 @@ impl Rank {
     }
 
     /// Moves up for each term after `known` that the record shows. Returns whether it has moved.
-    pub(crate) fn observed(&mut self, record: &LeaseRecord, known: Option<Fence>) -> bool {
+    pub(crate) fn on_record(&mut self, record: &LeaseRecord, known: Option<Fence>) -> bool {
         let before = self.get();
         let ended = record.predecessor.ended().map(|ended| (ended.fence, &ended.replica));
         let held = record.claim().map(|claim| (claim.fence, &claim.replica));

@@ -113,7 +113,7 @@ impl AcquireTask<'_> {
         span.in_scope(|| meters.record(&Measurement::Acquire { lease: &request.name, outcome, took }));
         span.record("outcome", outcome);
         if let Acquire::Refused(error) | Acquire::Unknown(error) = &answer {
-            telemetry::failed(&span, error.kind().as_str());
+            telemetry::mark_failed(&span, error.kind().as_str());
         }
         if let Acquire::Granted(granted) = &answer {
             span.record("fence", granted.claim.fence.get().cast_signed());

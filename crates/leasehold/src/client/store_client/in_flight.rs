@@ -144,7 +144,7 @@ impl InFlight {
         while let Ok(msg) = self.urgent.try_recv() {
             match msg {
                 Urgent::RenewalsDue => self.renewals.wake(),
-                Urgent::Renewed(answers) => self.renewals.answered(answers),
+                Urgent::Renewed(answers) => self.renewals.on_answers(answers),
             }
             self.send_renewals();
         }
@@ -192,7 +192,7 @@ impl InFlight {
         self.task(async move { release::run(&shared, request).await });
     }
 
-    pub(super) fn outranked(&mut self, claim: Claim) {
+    pub(super) fn on_outranked(&mut self, claim: Claim) {
         let Some(floor) = self.shared.floors.get(&claim.name) else { return };
         let store = self.shared.retried_store.clone();
         self.task(async move { settle::raise_counter(&store, &claim, floor).await });
@@ -218,7 +218,7 @@ impl InFlight {
         });
     }
 
-    pub(super) fn inspected(&mut self, name: &LeaseName, answer: &Result<LeaseRecord, StoreError>) {
+    pub(super) fn on_inspected(&mut self, name: &LeaseName, answer: &Result<LeaseRecord, StoreError>) {
         let asked = self.inspecting.remove(name).unwrap_or_default();
         asked.into_iter().for_each(|done| done.send(answer.clone()));
         if let Ok(record) = answer {
@@ -235,7 +235,7 @@ impl InFlight {
     }
 
     pub(super) fn task_ended(&mut self) {
-        self.calls.one_ended();
+        self.calls.on_call_ended();
         self.reply_if_closed();
     }
 

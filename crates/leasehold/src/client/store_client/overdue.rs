@@ -64,7 +64,7 @@ impl OverdueRelease {
                 // An operator must repair the store first, and a shutdown does not wait for that.
                 Retry::AfterRepair | Retry::Never if *closing.borrow() => return OverdueOutcome::GivenUp,
                 Retry::AfterRepair => backoff.next_delay(),
-                Retry::Never => self.left(),
+                Retry::Never => self.time_left(),
             };
             let then = self.until.min(Instant::now() + pause);
             if *closing.borrow() {
@@ -75,7 +75,7 @@ impl OverdueRelease {
                     _ = closing.wait_for(|closing| *closing) => backoff.reset(),
                 }
             }
-            if self.left().is_zero() {
+            if self.time_left().is_zero() {
                 telemetry::release_expired(&self.claim, repeats);
                 return OverdueOutcome::Expired;
             }
@@ -91,11 +91,13 @@ impl OverdueRelease {
 
     /// Repeats the release once. Returns the answer if it is final.
     async fn repeat(&mut self, store: &StoreHandle) -> Option<Release> {
-        self.error = match store.release(&self.claim, &self.options, self.floor, self.left()).await {
+        self.error = match store.release(&self.claim, &self.options, self.floor, self.time_left()).await {
             Release::Released => return Some(Release::Released),
             // An earlier attempt may have released the claim.
             Release::NotHolder(answer) => {
-                return Some(ended_by_us(store, &self.claim, answer, self.error.clone(), self.left()).await);
+                return Some(
+                    ended_by_us(store, &self.claim, answer, self.error.clone(), self.time_left()).await,
+                );
             }
             Release::Refused(error) | Release::Unknown(error) => error,
         };
@@ -111,7 +113,7 @@ impl OverdueRelease {
         }
     }
 
-    fn left(&self) -> Duration {
+    fn time_left(&self) -> Duration {
         self.until.saturating_duration_since(Instant::now())
     }
 }

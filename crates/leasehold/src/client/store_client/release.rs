@@ -132,7 +132,7 @@ impl<'a> ReleaseTask<'a> {
             Release::Released | Release::NotHolder(_) => None,
         };
         if let Some(error) = &open {
-            telemetry::failed(&span, error.kind().as_str());
+            telemetry::mark_failed(&span, error.kind().as_str());
         }
         // Dropped now, because a span is exported when it ends, and the rest may take up to a ttl.
         drop(span);

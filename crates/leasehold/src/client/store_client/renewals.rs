@@ -62,7 +62,7 @@ pub(crate) struct LastSeen {
 impl LastSeen {
     fn at(&self, scope: &Scope, now: Moment) -> Moment {
         let progress = &scope.progress;
-        let worker = if self.strictly { progress.last_progress(now) } else { progress.last_gave_way(now) };
+        let worker = if self.strictly { progress.last_progress(now) } else { progress.last_yield(now) };
         worker.min(self.probe.workers_seen(now))
     }
 }
@@ -73,7 +73,7 @@ pub(crate) enum News {
     /// A renewal succeeded as expected: trust now ends at this moment.
     Renewed(Moment),
     /// All other actions, in this order.
-    Happened(Vec<Action>),
+    Actions(Vec<Action>),
 }
 
 pub(super) struct DueRenewal {
@@ -166,7 +166,7 @@ impl Renewals {
         // A renewer checks in once per ttl. If it hangs, it cannot end its worker, so the claim is no longer renewed, and
         // expires.
         let is_trusted = now < keep.tenure.trusted_until();
-        if is_trusted && now.since(keep.scope.supervised()) > keep.timing.ttl() * 2 {
+        if is_trusted && now.since(keep.scope.last_check_in()) > keep.timing.ttl() * 2 {
             telemetry::renewer_hangs(keep.scope.grant.claim());
             return self.forget(attempt);
         }
@@ -174,7 +174,7 @@ impl Renewals {
         self.step(attempt, now, event);
     }
 
-    pub(super) fn answered(&mut self, answers: Vec<(AttemptId, Moment, Renew)>) {
+    pub(super) fn on_answers(&mut self, answers: Vec<(AttemptId, Moment, Renew)>) {
         let now = self.clock.now();
         for (attempt, sent, answer) in answers {
             let Some(TrackedClaim { keep, .. }) = self.kept.get_mut(&attempt) else { continue };
@@ -202,7 +202,7 @@ impl Renewals {
             return;
         };
         let grant = &keep.scope.grant;
-        let mut happened = Vec::new();
+        let mut for_renewer = Vec::new();
         for action in todo {
             match action {
                 // The tenure limits an attempt so that there is time for the next one. The request itself may continue until
@@ -230,13 +230,13 @@ impl Renewals {
                         // All checks fail from now on, even before the renewer has handled this.
                         grant.end(cause.clone());
                     }
-                    happened.push(action);
+                    for_renewer.push(action);
                 }
             }
         }
         let is_over = keep.tenure.is_over();
-        if !happened.is_empty() {
-            keep.news.call(News::Happened(happened));
+        if !for_renewer.is_empty() {
+            keep.news.call(News::Actions(for_renewer));
         }
         if is_over {
             self.forget(attempt);
@@ -281,7 +281,7 @@ impl Keep {
         }
         // A third of the ttl is the usual renewal interval.
         if !is_renewed || took > ttl / 3 {
-            traces.renewed(claim, answer, took, &self.scope.acquired_in);
+            traces.record_renewal(claim, answer, took, &self.scope.acquired_in);
         }
         if let Some(meters) = meters {
             meters.record(RenewalSample {

@@ -67,7 +67,7 @@ pub(super) fn report(ctx: &Context, lease: &LeaseName, by: Option<&Obstacle>) {
 }
 
 /// Logs that a campaign without a time limit has given up.
-pub(in crate::election) fn given_up(lease: &LeaseName, defeat: &Defeat) {
+pub(in crate::election) fn log_giving_up(lease: &LeaseName, defeat: &Defeat) {
     tracing::error!(%lease, cause = %defeat, "this replica has stopped campaigning for the lease, because a retry cannot succeed");
 }
 

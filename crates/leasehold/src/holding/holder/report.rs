@@ -32,7 +32,7 @@ pub(crate) struct TermReport {
 impl TermReport {
     /// The ending of the term, as the result of a stop.
     pub(crate) fn stopped(&self) -> Stopped {
-        match (self.confirmed(), self.is_interrupted) {
+        match (self.is_confirmed(), self.is_interrupted) {
             (false, _) => Stopped::Unconfirmed,
             (true, true) => Stopped::Interrupted,
             (true, false) => Stopped::Clean,
@@ -40,7 +40,7 @@ impl TermReport {
     }
 
     /// Whether the store knows that the term is over, so that no replica has to wait for its expiry.
-    pub(crate) const fn confirmed(&self) -> bool {
+    pub(crate) const fn is_confirmed(&self) -> bool {
         matches!(self.cause, LostCause::NotHolder(_))
             || matches!(self.release, Some(Release::Released | Release::NotHolder(_)))
     }

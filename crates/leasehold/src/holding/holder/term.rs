@@ -196,7 +196,7 @@ impl HeldTerm {
                 RenewerNews::WorkerSpawned { notify } => self.worker_spawned(notify),
                 RenewerNews::WorkerEnded(outcome) => self.worker_ended(outcome),
                 RenewerNews::WorkerJoined { not_started } => self.worker_joined(not_started),
-                RenewerNews::Stood(standing) => self.standing_changed(standing),
+                RenewerNews::StandingChanged(standing) => self.standing_changed(standing),
                 RenewerNews::LastCall { within } => self.last_call(within),
             },
             HolderMsg::TaskPanicked { message } => self.task_panicked(message),
@@ -302,7 +302,7 @@ impl HeldTerm {
             return;
         }
         if !cause.is_voluntary() {
-            self.ctx.traces.lost(self.claim(), cause.as_str(), &self.scope.acquired_in);
+            self.ctx.traces.record_loss(self.claim(), cause.as_str(), &self.scope.acquired_in);
             self.event(Happening::Lost { cause: cause.clone() });
         }
         self.observers.standings.send(self.claim().fence, Standing::Lost { cause: cause.clone() });
@@ -549,7 +549,7 @@ impl HeldTerm {
             lasted: self.ctx.now().since(self.acquired_at),
             handed: self.observers.handoff.as_ref().and_then(|handoff| handoff.ending.clone()),
         };
-        if report.release.is_none() && !report.confirmed() {
+        if report.release.is_none() && !report.is_confirmed() {
             // After any answer, the store client knows of the release and repeats it if necessary.
             self.ctx.worst_end.add(Stopped::Unconfirmed);
         } else if report.is_interrupted {

@@ -14,7 +14,7 @@ pub(crate) enum RenewerNews {
     /// The worker and all tasks of its term have been dropped.
     WorkerJoined { not_started: Option<Arc<str>> },
     /// The standing of the term has changed.
-    Stood(Standing),
+    StandingChanged(Standing),
     /// Renewals fail, and this much trust is left: the worker should end now.
     LastCall { within: Duration },
 }

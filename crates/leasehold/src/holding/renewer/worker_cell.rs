@@ -31,7 +31,7 @@ impl WorkerCell {
     }
 
     /// Resolves when a worker that is no actor must end.
-    pub(crate) async fn killed(&self) {
+    pub(crate) async fn wait_for_kill(&self) {
         self.1.notified().await;
     }
 }

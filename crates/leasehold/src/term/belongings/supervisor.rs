@@ -29,7 +29,7 @@ impl Actor for Supervisor {
             && !shared.report(actor.get_id(), outcome.clone())
             && let WorkerOutcome::Failed(error) = outcome
         {
-            shared.broke(format!("an actor of the term failed: {error}").into());
+            shared.report_failure(format!("an actor of the term failed: {error}").into());
         }
         Ok(())
     }

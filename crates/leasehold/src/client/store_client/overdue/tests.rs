@@ -52,12 +52,12 @@ impl InFlight {
         overdue.settle(&store, &events, self.closing.subscribe()).await
     }
 
-    fn asked(&self) -> u64 {
+    fn release_requests(&self) -> u64 {
         self.faults.count(Verb::Release)
     }
 
     /// For which terms it was told that they were released.
-    fn released(&self) -> Vec<u64> {
+    fn released_fences(&self) -> Vec<u64> {
         let released = self.events.lock().unwrap();
         released.iter().map(|event| event.fence.unwrap().get()).collect()
     }
@@ -90,7 +90,7 @@ async fn it_is_repeated_until_the_store_confirms_it() {
         in_flight.faults.next(Verb::Release, vec![fault.clone(); 4]);
         assert_eq!(in_flight.settle(StoreErrorKind::Unreachable).await, OverdueOutcome::Over, "{fault:?}");
         assert_eq!(
-            (in_flight.asked(), in_flight.released(), in_flight.holder().await),
+            (in_flight.release_requests(), in_flight.released_fences(), in_flight.holder().await),
             (5, vec![1], None),
             "{fault:?}"
         );
@@ -104,7 +104,7 @@ async fn one_that_was_carried_out_unheard_is_told_as_a_release() {
     let in_flight = InFlight::new().await;
     in_flight.faults.next(Verb::Release, [Fault::LoseReply]);
     assert_eq!(in_flight.settle(StoreErrorKind::Unreachable).await, OverdueOutcome::Over);
-    assert_eq!((in_flight.asked(), in_flight.released()), (2, vec![1]));
+    assert_eq!((in_flight.release_requests(), in_flight.released_fences()), (2, vec![1]));
 }
 
 /// Rule 3: whoever holds the lease by the time the store listens notices nothing, and nobody is told of a release that was none.
@@ -132,7 +132,7 @@ async fn a_late_one_harms_no_next_holder() {
         assert_eq!(end, OverdueOutcome::Over);
         sleep(40 * SECOND).await;
         assert_eq!(in_flight.holder().await, Some(next.replica), "straggles {straggles}");
-        assert_eq!(in_flight.released(), [0; 0], "straggles {straggles}");
+        assert_eq!(in_flight.released_fences(), [0; 0], "straggles {straggles}");
     }
 }
 
@@ -145,8 +145,12 @@ async fn it_ends_with_the_ttl_and_costs_few_questions() {
         assert_eq!(in_flight.settle(StoreErrorKind::Unreachable).await, OverdueOutcome::Expired);
         let took = in_flight.begun.elapsed();
         assert!(took >= TTL && took <= TTL + 2 * MS, "{fault:?}: {took:?}");
-        assert!((15..=most).contains(&in_flight.asked()), "{fault:?}: {} questions", in_flight.asked());
-        assert_eq!(in_flight.released(), [0; 0]);
+        assert!(
+            (15..=most).contains(&in_flight.release_requests()),
+            "{fault:?}: {} questions",
+            in_flight.release_requests()
+        );
+        assert_eq!(in_flight.released_fences(), [0; 0]);
     }
 }
 
@@ -163,15 +167,23 @@ async fn a_store_client_that_is_to_close_waits_for_what_passes_and_not_for_repai
         in_flight.faults.always(Verb::Release, Fault::Error(kind.clone()));
         let close = async {
             sleep(10 * SECOND).await;
-            let asked = in_flight.asked();
+            let asked = in_flight.release_requests();
             in_flight.closing.send_replace(true);
             sleep(MS).await;
-            assert_eq!(in_flight.asked() - asked, u64::from(kind != StoreErrorKind::Closed), "{kind:?}");
+            assert_eq!(
+                in_flight.release_requests() - asked,
+                u64::from(kind != StoreErrorKind::Closed),
+                "{kind:?}"
+            );
             asked
         };
         let (end, asked) = tokio::join!(in_flight.settle(kind.clone()), close);
         assert_eq!(end, expected, "{kind:?}");
-        assert!(in_flight.asked() - asked >= least, "{kind:?}: {} questions", in_flight.asked() - asked);
+        assert!(
+            in_flight.release_requests() - asked >= least,
+            "{kind:?}: {} questions",
+            in_flight.release_requests() - asked
+        );
         let ended_at_once = in_flight.begun.elapsed() <= 10 * SECOND + 2 * MS;
         assert_eq!(
             ended_at_once,
@@ -187,5 +199,5 @@ async fn a_store_client_that_is_to_close_waits_for_what_passes_and_not_for_repai
 async fn a_hopeless_one_is_left_to_expire() {
     let in_flight = InFlight::new().await;
     assert_eq!(in_flight.settle(StoreErrorKind::Closed).await, OverdueOutcome::Expired);
-    assert_eq!((in_flight.asked(), in_flight.begun.elapsed() >= TTL), (0, true));
+    assert_eq!((in_flight.release_requests(), in_flight.begun.elapsed() >= TTL), (0, true));
 }
