@@ -10,7 +10,7 @@
 //! | `check` | a grant's check, beside one reading of the clock |
 //! | `fenced` | a write to a fenced actor, beside a bare ractor call |
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
-//! | `takeover`, `handoff` | how long nobody leads, beside polling and the elections of etcd |
+//! | `takeover` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `entities` | durable calls on PostgreSQL, beside row locks; their takeover and their memory |
@@ -40,7 +40,6 @@ mod crowd;
 mod entities;
 mod fenced;
 mod fences;
-mod handoff;
 mod holds;
 mod idle;
 mod memory;
@@ -113,7 +112,7 @@ fn main() -> anyhow::Result<()> {
         // The parts that need a process of their own.
         ["holder", rest @ ..] => takeover::holder(rest)?,
         ["callers", kind, url, count] => holds::callers(kind, url, count.parse()?)?,
-        ["mover", rest @ ..] => handoff::mover(rest)?,
+        ["mover", rest @ ..] => takeover::mover(rest)?,
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
         ["list", url] => status::list(url)?,
         ["select", file] => status::select(file)?,

@@ -1,9 +1,8 @@
 //! What each kind of store is like to use, in four numbers: the table *Stores compared* of `docs/performance.md`.
 
 use crate::{
-    handoff::handoffs,
     table::{Figure::Time, Table, median},
-    takeover::{Way, kills, releases},
+    takeover::{Way, handoffs, kills, releases},
 };
 use futures_util::future::try_join_all;
 use leasehold::{Node, SharedStore};

@@ -1,8 +1,10 @@
 //! How long nobody leads, after a release, a kill, an expiry and a handoff.
 
+mod handoff;
 mod polling;
 mod replica;
 
+pub(crate) use handoff::{handoffs, mover};
 pub(crate) use replica::{Replica, Way, holder, say, say_at};
 
 use crate::table::{Figure::Time, Table, p99};
@@ -40,7 +42,7 @@ pub(crate) async fn run(table: &mut Table) -> anyhow::Result<()> {
     compare("**takeover after SIGKILL**", [ours, kills(url, Way::Polling, SECOND, 5, &store).await?]);
     let ours = expiries(url, Way::Leasehold, EXPIRIES, &store).await?;
     compare("takeover after the expiry", [ours, expiries(url, Way::Polling, EXPIRIES / 2, &store).await?]);
-    crate::handoff::run(table, url).await
+    handoff::run(table, url).await
 }
 
 /// Two processes pass a lease to and fro.
