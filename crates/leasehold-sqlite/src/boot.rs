@@ -19,7 +19,7 @@ impl HostClock {
     #[must_use]
     pub fn new() -> Self {
         let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
-        Self { ahead: ahead(&offsets) }
+        Self { ahead: parse_boottime_offset(&offsets) }
     }
 
     /// Whether this process is in a time namespace with a shifted clock.
@@ -37,7 +37,7 @@ impl Clock for HostClock {
 }
 
 /// Parses the line `boottime SECONDS NANOSECONDS`. Kernels without time namespaces have no such file, and no shift.
-fn ahead(offsets: &str) -> i128 {
+fn parse_boottime_offset(offsets: &str) -> i128 {
     let shift = |line: &str| {
         let mut words = line.split_whitespace().skip(1).map(str::parse::<i64>);
         let (seconds, nanos) = (words.next()?.ok()?, words.next()?.ok()?);
@@ -80,10 +80,16 @@ mod tests {
 
     #[test]
     fn a_shifted_clock_is_shifted_back() {
-        assert_eq!(ahead(""), 0);
-        assert_eq!(ahead("monotonic           0         0\nboottime            0         0\n"), 0);
-        assert_eq!(ahead("monotonic 5 0\nboottime    -3600  250\n"), -3_600_000_000_000 + 250);
-        assert_eq!(ahead("boottime x y"), 0);
+        assert_eq!(parse_boottime_offset(""), 0);
+        assert_eq!(
+            parse_boottime_offset("monotonic           0         0\nboottime            0         0\n"),
+            0
+        );
+        assert_eq!(
+            parse_boottime_offset("monotonic 5 0\nboottime    -3600  250\n"),
+            -3_600_000_000_000 + 250
+        );
+        assert_eq!(parse_boottime_offset("boottime x y"), 0);
         let clock = HostClock { ahead: -3_600_000_000_000 };
         let shift = clock.now().since(BootClock.now());
         assert!(shift > Duration::from_secs(3599) && shift <= Duration::from_secs(3600), "{shift:?}");

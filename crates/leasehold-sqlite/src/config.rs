@@ -51,7 +51,7 @@ impl Config {
     pub fn parse(address: &str) -> Result<Self, StoreErrorKind> {
         let url = if address.contains("sqlite:") { normalize(address)? } else { address.to_owned() };
         let Some(rest) = url.strip_prefix("sqlite:") else {
-            return Self::literal(address);
+            return Self::from_literal_path(address);
         };
         let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
         let path = match path.strip_prefix("//") {
@@ -100,7 +100,7 @@ impl Config {
         &self.path
     }
 
-    fn literal(path: &str) -> Result<Self, StoreErrorKind> {
+    fn from_literal_path(path: &str) -> Result<Self, StoreErrorKind> {
         if path.contains("://") {
             return refuse("this is the address of another kind of store: write sqlite:PATH");
         }

@@ -1,11 +1,11 @@
 //! One thread's access to the database: a single connection, and one transaction per request.
 
 use crate::{
-    entries::{Entries, News},
+    busy_wait::BusyWait,
+    entries::{Changes, Entries},
     error::{Fault, of_entry},
     files::FileId,
     open,
-    patience::Patience,
     session::{self, Session},
     shared::Shared,
     wake::Notifier,
@@ -18,9 +18,9 @@ use std::{sync::Arc, time::Duration};
 #[derive(Debug)]
 pub(crate) struct Database {
     pub(crate) shared: Arc<Shared>,
-    /// The patience of the present request.
-    pub(crate) patience: Patience,
-    open: Option<Open>,
+    /// How long the present request waits for other processes.
+    pub(crate) busy_wait: BusyWait,
+    open: Option<OpenConnection>,
     /// How often the file was opened. Progress in an earlier file is meaningless.
     generation: u64,
     session: Option<Session>,
@@ -28,7 +28,7 @@ pub(crate) struct Database {
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenConnection {
     conn: Connection,
     file: Option<FileId>,
     is_durable: bool,
@@ -44,15 +44,15 @@ pub(crate) struct Progress {
 impl Database {
     /// Creates it without opening the file.
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        let patience = Patience::new(Duration::ZERO, Arc::default());
-        Self { shared, patience, open: None, generation: 0, session: None, notifier: Notifier::default() }
+        let busy_wait = BusyWait::new(Duration::ZERO, Arc::default());
+        Self { shared, busy_wait, open: None, generation: 0, session: None, notifier: Notifier::default() }
     }
 
     /// Opens the database, creates it if it is missing, and removes the files of ended processes.
     pub(crate) fn open(&mut self) -> Result<(), Fault> {
         self.conn()?;
-        self.shared.agree_on_boot(&self.patience)?;
-        self.sweep(&session::ended(&self.shared.files));
+        self.shared.init_boot_id(&self.busy_wait)?;
+        self.sweep(&session::list_ended(&self.shared.files));
         Ok(())
     }
 
@@ -61,7 +61,7 @@ impl Database {
         self.open = None;
     }
 
-    fn conn(&mut self) -> Result<&mut Open, Fault> {
+    fn conn(&mut self) -> Result<&mut OpenConnection, Fault> {
         let Shared { files, address, .. } = &*self.shared;
         // SQLite would continue to use a removed file, and grant leases that no other process sees.
         if self.open.as_ref().is_some_and(|open| open.file != FileId::of(&files.db)) {
@@ -70,13 +70,13 @@ impl Database {
         }
         let open = match self.open.take() {
             Some(mut open) => {
-                open::be_patient(&mut open.conn, &self.patience)?;
+                open::set_busy_handler(&mut open.conn, &self.busy_wait)?;
                 open
             }
             None => {
-                let conn = open::connect(files, &self.patience)?;
+                let conn = open::connect(files, &self.busy_wait)?;
                 self.generation += 1;
-                Open { conn, file: FileId::of(&files.db), is_durable: true }
+                OpenConnection { conn, file: FileId::of(&files.db), is_durable: true }
             }
         };
         Ok(self.open.insert(open))
@@ -119,16 +119,16 @@ impl Database {
             self.session = Some(Session::open(&self.shared.files)?);
         }
         let session = self.session.as_ref().map(|session| session.id().clone());
-        let (shared, patience) = (self.shared.clone(), self.patience.clone());
+        let (shared, busy_wait) = (self.shared.clone(), self.busy_wait.clone());
 
         let open = self.conn()?;
-        open.keep(swaps.iter().any(outlives_power))?;
+        open.set_durable(swaps.iter().any(outlives_power))?;
         let tx = open.conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
         // The time is read under the write lock, so it never runs backwards from one change to the next.
         let entries = Entries::new(&tx, &shared, session);
         let answers = swaps.iter().map(|swap| of_entry(entries.swap(swap))).collect::<Result<Vec<_>, _>>()?;
         let ended = entries.ended_sessions();
-        if patience.has_lost_a_caller() {
+        if busy_wait.has_lost_a_caller() {
             // Rolls back, because an acquired lease would have no holder.
             return Ok(None);
         }
@@ -150,7 +150,7 @@ impl Database {
     fn sweep(&mut self, ended: &[SessionId]) {
         // The process has ended, so no entry can start to need its file after the check.
         for session in ended {
-            if matches!(self.read(|entries| entries.needs(session)), Ok(false)) {
+            if matches!(self.read(|entries| entries.references_session(session)), Ok(false)) {
                 session::remove(&self.shared.files, session);
             }
         }
@@ -163,7 +163,7 @@ impl Database {
     }
 
     /// The changes since then, and the new progress. `None` if the file was replaced.
-    pub(crate) fn news(&mut self, since: Progress) -> Result<(Progress, Option<News>), Fault> {
+    pub(crate) fn changes_since(&mut self, since: Progress) -> Result<(Progress, Option<Changes>), Fault> {
         let (number, news) = self.read(|entries| entries.since(since.number))?;
         if self.generation != since.generation {
             return Ok((self.progress()?, None));
@@ -178,9 +178,9 @@ fn outlives_power(swap: &Swap) -> bool {
     swap.key.collection.is_permanent() && swap.write != Write::Extend
 }
 
-impl Open {
+impl OpenConnection {
     /// Sets whether the next change must survive a power loss, or only the end of every process.
-    fn keep(&mut self, is_durable: bool) -> Result<(), Fault> {
+    fn set_durable(&mut self, is_durable: bool) -> Result<(), Fault> {
         if self.is_durable != is_durable {
             let synchronous =
                 if is_durable { "PRAGMA synchronous = FULL" } else { "PRAGMA synchronous = NORMAL" };
@@ -191,7 +191,7 @@ impl Open {
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenConnection {
     fn drop(&mut self) {
         let mut moved: std::ffi::c_int = 0;
         let asked = self.conn.file_control(Some("main"), FileControl::HasMoved(&mut moved));

@@ -15,7 +15,7 @@ use leasehold_core::{
 use std::{os::unix::fs::MetadataExt, sync::Arc};
 
 /// With less free space, the next checkpoint or many messages may not fit.
-const LITTLE_ROOM: u64 = 16 * 1024 * 1024;
+const LOW_FREE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Runs all checks; the worst finding comes first. This reads the whole file, which is small.
 pub(crate) fn diagnose(database: &mut Database) -> Result<Vec<Finding>, Fault> {
@@ -66,7 +66,7 @@ fn disk_findings(files: &Files, disk: Disk) -> impl Iterator<Item = Finding> {
     let read_only = finding(disk.read_only, Danger, "read-only", || {
         format!("The disk of {db} is read-only, so no lease can be acquired or renewed. Mount it writable.")
     });
-    let little_room = finding(!disk.read_only && disk.free < LITTLE_ROOM, Warning, "little-room", || {
+    let little_room = finding(!disk.read_only && disk.free < LOW_FREE_BYTES, Warning, "little-room", || {
         let free = disk.free / 1024;
         format!(
             "The disk of {db} has {free} KiB left. Once it is full, no lease can be acquired or renewed. Free some space."

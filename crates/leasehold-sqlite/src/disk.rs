@@ -66,7 +66,7 @@ fn kind(_: &Path) -> DiskKind {
 }
 
 /// The owner of the file or directory that denies access, and the user of this process.
-pub(crate) fn whose(db: &Path) -> Option<String> {
+pub(crate) fn describe_owners(db: &Path) -> Option<String> {
     let all = Access::READ_OK | Access::WRITE_OK;
     // A file inside an inaccessible directory cannot be seen, so the directories are checked too.
     db.ancestors().filter(|path| rustix::fs::access(*path, all) == Err(rustix::io::Errno::ACCESS)).find_map(
@@ -84,7 +84,7 @@ pub(crate) fn whose(db: &Path) -> Option<String> {
 
 /// Why a file could not be opened, read or written, derived from its filesystem and permissions, because SQLite
 /// reports most of these errors alike.
-pub(crate) fn trouble(db: &Path) -> StoreErrorKind {
+pub(crate) fn diagnose_io_error(db: &Path) -> StoreErrorKind {
     let directory = db.parent().unwrap_or(db);
     match Disk::of(directory) {
         Some(disk) if disk.read_only => return StoreErrorKind::ReadOnly,
@@ -103,7 +103,7 @@ pub(crate) fn trouble(db: &Path) -> StoreErrorKind {
 }
 
 /// The error if this process cannot open as many files as a database has.
-pub(crate) fn lack_of_descriptors() -> Option<std::io::Error> {
+pub(crate) fn descriptor_limit_error() -> Option<std::io::Error> {
     let opened: Result<Vec<_>, _> = (0..3).map(|_| std::io::pipe()).collect();
     opened.err()
 }

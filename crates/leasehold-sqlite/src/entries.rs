@@ -23,7 +23,7 @@ const GET: &str = select!("WHERE collection = ?1 AND name = ?2 AND item = ?3");
 const LIST: &str = select!("WHERE collection = ?1 AND name >= ?2 ORDER BY name");
 const SINCE: &str = select!("WHERE number > ?1 ORDER BY number");
 const LAST: &str = "SELECT ifnull(max(number), 0) FROM entry";
-const NEEDS: &str = "SELECT count(*) FROM entry WHERE session = ?1 AND boot = ?2 AND until > ?3";
+const COUNT_OF_SESSION: &str = "SELECT count(*) FROM entry WHERE session = ?1 AND boot = ?2 AND until > ?3";
 const PUT: &str = "INSERT OR REPLACE INTO entry (number, created, collection, name, item, value, boot, until, session) \
                    VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9) RETURNING version";
 const EXTEND: &str = "UPDATE entry SET boot = ?2, until = ?3 WHERE number = ?1";
@@ -37,10 +37,10 @@ const DETACH: &str = "DELETE FROM attachment WHERE collection = ?1 AND name = ?2
 
 /// All statements. They are prepared when the file is opened, so a missing table or column is detected then.
 pub(crate) const STATEMENTS: [&str; 12] =
-    [GET, LIST, SINCE, LAST, NEEDS, PUT, EXTEND, DELETE, PURGE, ATTACHMENT, ATTACH, DETACH];
+    [GET, LIST, SINCE, LAST, COUNT_OF_SESSION, PUT, EXTEND, DELETE, PURGE, ATTACHMENT, ATTACH, DETACH];
 
 /// Changed entries with their present state, or `None` if they must be read.
-pub(crate) type News = Vec<(Key, Option<Entry>)>;
+pub(crate) type Changes = Vec<(Key, Option<Entry>)>;
 
 /// The entries of one transaction.
 pub(crate) struct Entries<'c> {
@@ -53,15 +53,15 @@ pub(crate) struct Entries<'c> {
     others: RefCell<BTreeMap<SessionId, bool>>,
 }
 
-struct Stored {
+struct StoredEntry {
     number: i64,
     created: i64,
     entry: Entry,
 }
 
-impl Stored {
+impl StoredEntry {
     /// An expired entry that is not permanent counts as absent, even before it is removed.
-    fn is_there(&self, collection: Collection) -> bool {
+    fn exists(&self, collection: Collection) -> bool {
         collection.is_permanent() || self.entry.liveness.is_live()
     }
 }
@@ -75,17 +75,17 @@ impl<'c> Entries<'c> {
         Ok(self.find(key)?.map(|stored| stored.entry))
     }
 
-    fn find(&self, key: &Key) -> Result<Option<Stored>, Fault> {
+    fn find(&self, key: &Key) -> Result<Option<StoredEntry>, Fault> {
         let mut select = self.conn.prepare_cached(GET)?;
-        let mut rows = select.query(place(key))?;
+        let mut rows = select.query(key_params(key))?;
         let Some(row) = rows.next()? else { return Ok(None) };
-        let stored = self.stored(key, row).map_err(Fault::Entry)?;
-        Ok(Some(stored).filter(|stored| stored.is_there(key.collection)))
+        let stored = self.read_row(key, row).map_err(Fault::Entry)?;
+        Ok(Some(stored).filter(|stored| stored.exists(key.collection)))
     }
 
     pub(crate) fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, Fault> {
         let mut select = self.conn.prepare_cached(ATTACHMENT)?;
-        Ok(select.query_row(place(key), |row| row.get(0)).optional()?)
+        Ok(select.query_row(key_params(key), |row| row.get(0)).optional()?)
     }
 
     /// The entries of a collection, by group, and within a group in the order of their creation.
@@ -116,15 +116,15 @@ impl<'c> Entries<'c> {
                 // An invalid name is shown in quoted form.
                 key.group = format!("{name:?}").into();
                 let problem = "leasehold does not write such names";
-                listed.push((0, key.clone(), Err(damaged(&key, problem.into()).into())));
+                listed.push((0, key.clone(), Err(corrupt_error(&key, problem.into()).into())));
                 continue;
             }
             if listed.len() >= enough && listed.last().is_some_and(|(_, last, _)| last.group != key.group) {
                 next = Some(name.into_owned());
                 break;
             }
-            match self.stored(&key, row) {
-                Ok(stored) if !stored.is_there(collection) => {}
+            match self.read_row(&key, row) {
+                Ok(stored) if !stored.exists(collection) => {}
                 Ok(stored) => listed.push((stored.created, key, Ok(stored.entry))),
                 Err(kind) => listed.push((0, key, Err(kind.into()))),
             }
@@ -141,7 +141,7 @@ impl<'c> Entries<'c> {
     }
 
     /// The entries that were written after this number, and the new highest number.
-    pub(crate) fn since(&self, mut number: i64) -> Result<(i64, News), Fault> {
+    pub(crate) fn since(&self, mut number: i64) -> Result<(i64, Changes), Fault> {
         let mut select = self.conn.prepare_cached(SINCE)?;
         let mut rows = select.query([number])?;
         let mut news = Vec::new();
@@ -158,7 +158,7 @@ impl<'c> Entries<'c> {
             } else if let Some(collection) = Collection::ALL.into_iter().find(|c| c.as_str() == &*collection)
             {
                 let key = Key { collection, group: name, item };
-                let entry = self.stored(&key, row).ok().map(|stored| stored.entry);
+                let entry = self.read_row(&key, row).ok().map(|stored| stored.entry);
                 news.push((key, entry));
             }
         }
@@ -178,12 +178,12 @@ impl<'c> Entries<'c> {
         let is_attached = present.is_some();
         let version: i64 = match (&swap.write, present) {
             (Write::Extend, None) => return Ok(Swapped::Conflict(None)),
-            (Write::Extend, Some(Stored { number, entry, .. })) => {
+            (Write::Extend, Some(StoredEntry { number, entry, .. })) => {
                 self.conn.prepare_cached(EXTEND)?.execute((number, boot, until))?;
                 return Ok(Swapped::Done(entry.version));
             }
             (Write::Delete, _) => {
-                self.conn.prepare_cached(DELETE)?.execute(place(key))?;
+                self.conn.prepare_cached(DELETE)?.execute(key_params(key))?;
                 if key.collection == Collection::Lease {
                     // The trigger's row tells watchers of a removal by hand. A pruned lease was vacant already.
                     self.conn.prepare_cached(DELETE)?.execute(("removed", &*key.group, ""))?;
@@ -197,25 +197,25 @@ impl<'c> Entries<'c> {
                 let created = present.as_ref().map(|stored| stored.created);
                 let number = present.map(|stored| stored.number).filter(|_| !key.collection.is_watched());
                 let session = self.own.as_deref().filter(|_| swap.ephemeral);
-                let (collection, name, item) = place(key);
+                let (collection, name, item) = key_params(key);
                 let row = (number, created, collection, name, item, &**value, boot, until, session);
                 self.conn.prepare_cached(PUT)?.query_row(row, |row| row.get(0))?
             }
         };
         match &swap.attachment {
             Attachment::Put(bytes) if swap.write != Write::Delete => {
-                let (collection, name, item) = place(key);
+                let (collection, name, item) = key_params(key);
                 self.conn.prepare_cached(ATTACH)?.execute((collection, name, item, &**bytes))?;
             }
             Attachment::Keep if swap.write != Write::Delete && is_attached => {}
-            _ => _ = self.conn.prepare_cached(DETACH)?.execute(place(key))?,
+            _ => _ = self.conn.prepare_cached(DETACH)?.execute(key_params(key))?,
         }
         Ok(Swapped::Done(version.to_string().into()))
     }
 
     /// Whether an entry still needs the proof that this session has ended.
-    pub(crate) fn needs(&self, session: &SessionId) -> Result<bool, Fault> {
-        let mut count = self.conn.prepare_cached(NEEDS)?;
+    pub(crate) fn references_session(&self, session: &SessionId) -> Result<bool, Fault> {
+        let mut count = self.conn.prepare_cached(COUNT_OF_SESSION)?;
         let entries: i64 =
             count.query_row((&**session, self.shared.boot(), nanos(self.now)), |row| row.get(0))?;
         Ok(entries > 0)
@@ -227,18 +227,18 @@ impl<'c> Entries<'c> {
         others.iter().filter(|(_, has_ended)| **has_ended).map(|(session, _)| session.clone()).collect()
     }
 
-    fn stored(&self, key: &Key, row: &Row<'_>) -> Result<Stored, StoreErrorKind> {
+    fn read_row(&self, key: &Key, row: &Row<'_>) -> Result<StoredEntry, StoreErrorKind> {
         let read = || -> rusqlite::Result<_> {
             let (boot, until): (Option<Arc<str>>, Option<i64>) = (row.get(7)?, row.get(8)?);
             let version = row.get::<_, i64>(5)?.to_string().into();
             // Computed below.
             let entry =
                 Entry { version, value: row.get(6)?, liveness: Liveness::Expired, session: row.get(9)? };
-            Ok((Stored { number: row.get(3)?, created: row.get(4)?, entry }, boot, until))
+            Ok((StoredEntry { number: row.get(3)?, created: row.get(4)?, entry }, boot, until))
         };
-        let (mut stored, boot, until) = read().map_err(|error| damaged(key, error.to_string()))?;
+        let (mut stored, boot, until) = read().map_err(|error| corrupt_error(key, error.to_string()))?;
         let liveness = self.liveness(boot.as_deref(), until, stored.entry.session.as_ref());
-        stored.entry.liveness = liveness.map_err(|problem| damaged(key, problem))?;
+        stored.entry.liveness = liveness.map_err(|problem| corrupt_error(key, problem))?;
         Ok(stored)
     }
 
@@ -281,11 +281,11 @@ impl<'c> Entries<'c> {
     }
 }
 
-fn place(key: &Key) -> (&'static str, &str, &str) {
+fn key_params(key: &Key) -> (&'static str, &str, &str) {
     (key.collection.as_str(), &key.group, &key.item)
 }
 
-fn damaged(key: &Key, problem: String) -> StoreErrorKind {
+fn corrupt_error(key: &Key, problem: String) -> StoreErrorKind {
     StoreErrorKind::Corrupt { key: key.to_string().into(), problem: problem.into() }
 }
 

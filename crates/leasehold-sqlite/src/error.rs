@@ -65,12 +65,12 @@ impl Fault {
         // SQLite says only that it cannot open a file.
         if let Self::Sqlite(error) = &self
             && error.sqlite_error_code() == Some(ErrorCode::CannotOpen)
-            && let Some(cause) = disk::lack_of_descriptors()
+            && let Some(cause) = disk::descriptor_limit_error()
         {
             return DriverError::refused(kind).because(cause);
         }
         let is_unknown = matches!(self, Self::Commit(_));
-        let whose = if kind == StoreErrorKind::Denied { disk::whose(db) } else { None };
+        let whose = if kind == StoreErrorKind::Denied { disk::describe_owners(db) } else { None };
         let error = DriverError::refused(kind).with_unknown(is_unknown);
         match whose {
             Some(whose) => error.because(NotOurs { fault: self, whose }),
@@ -139,7 +139,7 @@ fn sqlite_kind(error: &SqliteError, db: &Path, busy_timeout: Duration) -> StoreE
         (ErrorCode::NotADatabase, _) => StoreErrorKind::Foreign { found: "not a SQLite database".into() },
         (ErrorCode::DatabaseCorrupt, _) => corrupt("SQLite reports that the file is malformed"),
         // SQLite reports most disk errors alike, so the filesystem is checked.
-        (ErrorCode::CannotOpen | ErrorCode::SystemIoFailure, _) => disk::trouble(db),
+        (ErrorCode::CannotOpen | ErrorCode::SystemIoFailure, _) => disk::diagnose_io_error(db),
         _ => StoreErrorKind::Other,
     }
 }

@@ -49,13 +49,13 @@ impl Files {
             Err(missing) if missing.kind() == io::ErrorKind::NotFound => db,
             Err(cause) => return Err(Fault::file(db)(cause)),
         };
-        let [wake, sessions, boot] = ["-wake", "-sessions", "-boot"].map(|suffix| beside(&db, suffix));
+        let [wake, sessions, boot] = ["-wake", "-sessions", "-boot"].map(|suffix| sibling_path(&db, suffix));
         Ok(Self { db, wake, sessions, boot })
     }
 
     /// The write-ahead log of SQLite, and its index.
     pub(crate) fn log(&self) -> [PathBuf; 2] {
-        ["-wal", "-shm"].map(|suffix| beside(&self.db, suffix))
+        ["-wal", "-shm"].map(|suffix| sibling_path(&self.db, suffix))
     }
 
     /// The metadata of the database file. This never opens the file, because closing any descriptor of it would silently release
@@ -81,12 +81,12 @@ impl Files {
         let opened = match options.create_new(true).open(path) {
             // The process's umask may have removed permissions that the database has on purpose.
             Ok(fresh) => {
-                self.give(path);
+                self.inherit_owner(path);
                 fresh.set_permissions(Permissions::from_mode(mode)).map(|()| fresh)
             }
             Err(there) if there.kind() == io::ErrorKind::AlreadyExists => {
                 // If it was removed meanwhile, it is created again, with the umask's permissions.
-                options.create_new(false).create(true).open(path).inspect(|old| share(old, mode))
+                options.create_new(false).create(true).open(path).inspect(|old| apply_mode(old, mode))
             }
             Err(cause) => Err(cause),
         };
@@ -100,7 +100,7 @@ impl Files {
         let mode = mode | ((mode & 0o444) >> 2);
         match DirBuilder::new().mode(mode).create(path) {
             Ok(()) => {
-                self.give(path);
+                self.inherit_owner(path);
                 std::fs::set_permissions(path, Permissions::from_mode(mode)).map_err(Fault::file(path))
             }
             Err(there) if there.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -112,13 +112,13 @@ impl Files {
     pub(crate) fn make_db(&self) -> Result<(), Fault> {
         let made = OpenOptions::new().write(true).create_new(true).mode(FILE_MODE).open(&self.db);
         made.map_err(Fault::file(&self.db))?;
-        self.give(&self.db);
+        self.inherit_owner(&self.db);
         Ok(())
     }
 
     /// If root creates a file, it gets the owner of the store, or else of its directory. Otherwise an administrator who only looks at
     /// a store could lock out the service.
-    fn give(&self, path: &Path) {
+    fn inherit_owner(&self, path: &Path) {
         let store = std::fs::metadata(&self.db).ok().filter(|_| path != self.db);
         let owner = store.or_else(|| std::fs::metadata(self.db.parent()?).ok());
         if let Some(owner) = owner.filter(|owner| owner.uid() != 0 && rustix::process::geteuid().is_root()) {
@@ -129,7 +129,7 @@ impl Files {
 }
 
 /// Applies the database's permissions, which the operator may have changed since this file was created.
-fn share(file: &File, mode: u32) {
+fn apply_mode(file: &File, mode: u32) {
     let differs = file.metadata().is_ok_and(|found| found.mode() & 0o777 != mode);
     if differs {
         // Only the owner of a file can change its permissions.
@@ -137,7 +137,7 @@ fn share(file: &File, mode: u32) {
     }
 }
 
-pub(crate) fn beside(db: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn sibling_path(db: &Path, suffix: &str) -> PathBuf {
     let mut name = db.as_os_str().to_owned();
     name.push(suffix);
     name.into()

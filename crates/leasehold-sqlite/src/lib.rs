@@ -17,14 +17,14 @@
 //! open, files, migrate  opening or creating the files, and converting layout 1
 //! subscription, wake    notifications, by file events and by polling
 //! session               the crash witness: a file lock that ends with this process
-//! boot, agreed          the host's boot, whose clock the stored times belong to
-//! patience              how long a request waits for other processes
+//! boot, shared_boot_id  the host's boot, whose clock the stored times belong to
+//! busy_wait             how long a request waits for other processes
 //! diagnose, disk        conditions of the host that endanger leases
 //! config, error         the address, and failures
 //! ```
 
-mod agreed;
 mod boot;
+mod busy_wait;
 mod config;
 mod database;
 mod diagnose;
@@ -35,9 +35,9 @@ mod error;
 mod files;
 mod migrate;
 mod open;
-mod patience;
 mod session;
 mod shared;
+mod shared_boot_id;
 mod subscription;
 mod wake;
 mod worker;

@@ -3,7 +3,7 @@
 use crate::{
     Config, SqliteDriver, SqliteStore,
     error::Fault,
-    files::{Files, beside},
+    files::{Files, sibling_path},
     open::{APPLICATION, SCHEMA},
     session::{self, State},
     shared::Shared,
@@ -21,7 +21,7 @@ use std::{
 };
 
 /// Another migration may have the file locked.
-const PATIENCE: Duration = Duration::from_secs(30);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Brings a file of an earlier version to the present layout, with its tokens, marks, notes and predecessors. A missing file is
 /// created.
@@ -38,7 +38,7 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
     }
     let wanted = config.clone();
     let done = match tokio::task::spawn_blocking(|| convert(&Shared::new(wanted)?)).await {
-        Ok(done) => done.map_err(|fault| fault.into_error(&config.path, PATIENCE)),
+        Ok(done) => done.map_err(|fault| fault.into_error(&config.path, BUSY_TIMEOUT)),
         Err(error) => Err(DriverError::unknown(StoreErrorKind::Other).because(error)),
     };
     done.map_err(|error| error.into_store_error(Verb::Connect, &SqliteDriver::shown(config), None))
@@ -46,7 +46,7 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
 
 fn convert(shared: &Shared) -> Result<(), Fault> {
     let mut conn = Connection::open_with_flags(&shared.files.db, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
-    conn.busy_timeout(PATIENCE)?;
+    conn.busy_timeout(BUSY_TIMEOUT)?;
     conn.execute_batch("PRAGMA trusted_schema = OFF; PRAGMA fullfsync = ON; PRAGMA synchronous = FULL")?;
     let tx = conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let number = |sql| tx.query_row(sql, (), |row| row.get::<_, i64>(0));
@@ -63,7 +63,7 @@ fn convert(shared: &Shared) -> Result<(), Fault> {
 
 /// Records the end of each term whose holder is gone, and refuses any other.
 fn end_terms(conn: &Connection, shared: &Shared) -> Result<(), Fault> {
-    let witnesses = Files { sessions: beside(&shared.files.db, "-witness"), ..shared.files.clone() };
+    let witnesses = Files { sessions: sibling_path(&shared.files.db, "-witness"), ..shared.files.clone() };
     let now = shared.config.clock.now().as_nanos().cast_signed();
     let terms: Vec<(String, bool, Option<String>)> = conn
         .prepare("SELECT name, boot = ?1 AND until > ?2, witness FROM lease WHERE replica IS NOT NULL")?
@@ -86,7 +86,7 @@ fn check_gates(conn: &Connection, files: &Files) -> Result<(), Fault> {
     let mut gates = conn.prepare("SELECT number, resource FROM gate")?;
     for gate in gates.query_map((), |row| <(i64, String)>::try_from(row))? {
         let (number, resource) = gate?;
-        let file = File::open(beside(&files.db, "-gates").join(number.to_string()));
+        let file = File::open(sibling_path(&files.db, "-gates").join(number.to_string()));
         if file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))) {
             return Err(still_held(format_args!("the gate of resource {resource:?}")).into());
         }

@@ -1,6 +1,6 @@
 //! Opening the database, and creating it if it is missing. Files of other programs are never changed.
 
-use crate::{entries, error::Fault, files::Files, patience::Patience};
+use crate::{busy_wait::BusyWait, entries, error::Fault, files::Files};
 use leasehold_core::{StoreErrorKind, format::not_migrated};
 use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 use std::fs::{File, TryLockError};
@@ -12,23 +12,23 @@ pub(crate) const APPLICATION: i64 = 0x4C65_6173;
 const LAYOUT: i64 = 2;
 
 /// Opens a connection to the store, and creates the schema if there is none.
-pub(crate) fn connect(files: &Files, patience: &Patience) -> Result<Connection, Fault> {
+pub(crate) fn connect(files: &Files, busy_wait: &BusyWait) -> Result<Connection, Fault> {
     // SQLite must not open an empty file before this lock is held, because another thread may still have that file open.
     if is_blank(files)? {
-        let _lock = lock_creation(files, patience)?;
+        let _lock = lock_creation(files, busy_wait)?;
         if is_blank(files)? {
             make_file(files)?;
         }
-        return prepare(files, patience, true);
+        return prepare(files, busy_wait, true);
     }
-    prepare(files, patience, false)
+    prepare(files, busy_wait, false)
 }
 
-fn prepare(files: &Files, patience: &Patience, is_locked: bool) -> Result<Connection, Fault> {
+fn prepare(files: &Files, busy_wait: &BusyWait, is_locked: bool) -> Result<Connection, Fault> {
     // Without SQLITE_OPEN_URI, because a path is only a path. Without CREATE, because files need their own permissions.
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let mut conn = Connection::open_with_flags(&files.db, flags)?;
-    be_patient(&mut conn, patience)?;
+    set_busy_handler(&mut conn, busy_wait)?;
     if conn.is_readonly("main")? {
         return Err(StoreErrorKind::ReadOnly.into());
     }
@@ -36,8 +36,8 @@ fn prepare(files: &Files, patience: &Patience, is_locked: bool) -> Result<Connec
         if !is_locked {
             // Another process is creating the schema at this moment, or has ended before it was done.
             drop(conn);
-            let _lock = lock_creation(files, patience)?;
-            return prepare(files, patience, true);
+            let _lock = lock_creation(files, busy_wait)?;
+            return prepare(files, busy_wait, true);
         }
         use_log(&conn)?;
         let tx = conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
@@ -72,14 +72,14 @@ fn is_blank(files: &Files) -> Result<bool, Fault> {
 }
 
 /// Prevents two processes from creating the schema at the same time. Closing the file releases the lock.
-fn lock_creation(files: &Files, patience: &Patience) -> Result<File, Fault> {
+fn lock_creation(files: &Files, busy_wait: &BusyWait) -> Result<File, Fault> {
     let file = files.open_beside(&files.wake)?;
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),
             Err(TryLockError::Error(cause)) => return Err(Fault::file(&files.wake)(cause)),
-            Err(TryLockError::WouldBlock) if patience.wait() => {}
-            Err(TryLockError::WouldBlock) => return Err(StoreErrorKind::Locked(patience.timeout).into()),
+            Err(TryLockError::WouldBlock) if busy_wait.wait() => {}
+            Err(TryLockError::WouldBlock) => return Err(StoreErrorKind::Locked(busy_wait.timeout).into()),
         }
     }
 }
@@ -96,10 +96,10 @@ fn make_file(files: &Files) -> Result<(), Fault> {
     files.make_db()
 }
 
-/// Waits for other processes' locks with the patience of the request. SQLite's own busy handler sleeps up to 100 ms at a time.
-pub(crate) fn be_patient(conn: &mut Connection, patience: &Patience) -> Result<(), Fault> {
-    let patience = patience.clone();
-    Ok(conn.busy_handler(Some(move |_| patience.wait()))?)
+/// Waits for other processes' locks as long as the request allows. SQLite's own busy handler sleeps up to 100 ms at a time.
+pub(crate) fn set_busy_handler(conn: &mut Connection, busy_wait: &BusyWait) -> Result<(), Fault> {
+    let busy_wait = busy_wait.clone();
+    Ok(conn.busy_handler(Some(move |_| busy_wait.wait()))?)
 }
 
 /// Whether the schema exists. False if the database is empty.

@@ -19,7 +19,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const FRESH: &str = ".new-";
+const UNFINISHED_PREFIX: &str = ".new-";
 
 /// The locked file of one store. Dropping it removes the file without leaving a proof, so its entries live until they expire.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Session {
     pub(crate) fn open(files: &Files) -> Result<Self, Fault> {
         files.make_dir(&files.sessions)?;
         let nonce = AttemptId::random().to_hex();
-        let fresh = files.sessions.join(format!("{FRESH}{nonce}"));
+        let fresh = files.sessions.join(format!("{UNFINISHED_PREFIX}{nonce}"));
         let file = files.open_beside(&fresh)?;
         // No other process knows this name yet, so the lock is free. The file is locked before it gets its final name, so an
         // unlocked file with a final name is a reliable proof.
@@ -121,10 +121,11 @@ pub(crate) fn remove(files: &Files, id: &str) {
 }
 
 /// The sessions whose processes have ended. Also removes unfinished files.
-pub(crate) fn ended(files: &Files) -> Vec<SessionId> {
+pub(crate) fn list_ended(files: &Files) -> Vec<SessionId> {
     let Ok(found) = std::fs::read_dir(&files.sessions) else { return Vec::new() };
     let names = found.flatten().filter_map(|file| file.file_name().into_string().ok());
-    let (unfinished, finished): (Vec<_>, Vec<_>) = names.partition(|name| name.starts_with(FRESH));
+    let (unfinished, finished): (Vec<_>, Vec<_>) =
+        names.partition(|name| name.starts_with(UNFINISHED_PREFIX));
     for name in unfinished {
         let path = files.sessions.join(name);
         // A file that is being created is locked. If it is removed before that, its rename fails, and the next request creates

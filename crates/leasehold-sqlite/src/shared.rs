@@ -1,6 +1,6 @@
 //! The state that the threads of a store share.
 
-use crate::{Config, agreed::AgreedBoot, config, error::Fault, files::Files, patience::Patience};
+use crate::{Config, busy_wait::BusyWait, config, error::Fault, files::Files, shared_boot_id::SharedBootId};
 use std::sync::{Arc, OnceLock};
 
 /// The constants of an open store.
@@ -10,8 +10,8 @@ pub(crate) struct Shared {
     /// `sqlite:` and the resolved path. It contains no secret.
     pub(crate) address: String,
     /// The kernel's id of this boot.
-    kernels: Arc<str>,
-    agreed: OnceLock<AgreedBoot>,
+    kernel_id: Arc<str>,
+    shared_boot_id: OnceLock<SharedBootId>,
     pub(crate) config: Config,
 }
 
@@ -21,20 +21,20 @@ impl Shared {
         config::check_path(&config.path)?;
         let files = Files::resolve(&config.path)?;
         let address = format!("sqlite:{}", files.db.display());
-        Ok(Self { address, kernels: config.boot_id()?, agreed: OnceLock::new(), files, config })
+        Ok(Self { address, kernel_id: config.boot_id()?, shared_boot_id: OnceLock::new(), files, config })
     }
 
     /// Determines the shared boot id. Call this only once the database is known to belong to leasehold,
     /// because it creates a file beside it.
-    pub(crate) fn agree_on_boot(&self, patience: &Patience) -> Result<(), Fault> {
-        if self.agreed.get().is_none() {
-            drop(self.agreed.set(AgreedBoot::find(&self.files, &self.kernels, patience)?));
+    pub(crate) fn init_boot_id(&self, busy_wait: &BusyWait) -> Result<(), Fault> {
+        if self.shared_boot_id.get().is_none() {
+            drop(self.shared_boot_id.set(SharedBootId::find(&self.files, &self.kernel_id, busy_wait)?));
         }
         Ok(())
     }
 
     /// The boot whose clock the stored times belong to.
     pub(crate) fn boot(&self) -> &str {
-        self.agreed.get().map_or(&*self.kernels, |agreed| &*agreed.id)
+        self.shared_boot_id.get().map_or(&*self.kernel_id, |shared_boot_id| &*shared_boot_id.id)
     }
 }

@@ -32,7 +32,7 @@ const POLL_WITHOUT_EVENTS: Duration = Duration::from_millis(20);
 const POLL_WITHOUT_CLOSES: Duration = Duration::from_millis(100);
 /// Pauses in milliseconds between checks of a closed session file, because the kernel reports the close a moment before
 /// it releases the lock.
-const CHECK_AGAIN: [u64; 5] = [0, 1, 3, 10, 30];
+const RECHECK_PAUSES_MS: [u64; 5] = [0, 1, 3, 10, 30];
 
 /// Changes of a [`SqliteDriver`](crate::SqliteDriver).
 #[derive(Debug)]
@@ -91,28 +91,28 @@ impl SqliteSubscription {
         Ok(())
     }
 
-    async fn act(&mut self, signal: &Signal) -> Result<(), DriverError> {
+    async fn on_signal(&mut self, signal: &Signal) -> Result<(), DriverError> {
         match signal {
-            Signal::Written => self.read_news().await,
+            Signal::Written => self.read_changes().await,
             Signal::Closed(session) => {
                 self.check_closed(session).await;
                 Ok(())
             }
             Signal::Poll => {
                 let files = &self.reader.shared.files;
-                if !self.file_events.as_ref().is_some_and(|events| events.is_sound(files)) {
+                if !self.file_events.as_ref().is_some_and(|events| events.is_current(files)) {
                     self.listen().await?;
                 }
-                self.read_news().await?;
-                self.events.extend(ended(&self.reader.shared.files, &self.topics));
+                self.read_changes().await?;
+                self.events.extend(session_end_events(&self.reader.shared.files, &self.topics));
                 Ok(())
             }
         }
     }
 
-    async fn read_news(&mut self) -> Result<(), DriverError> {
+    async fn read_changes(&mut self) -> Result<(), DriverError> {
         let since = self.read;
-        let (read, news) = self.reader.run(move |database| database.news(since)).await?;
+        let (read, news) = self.reader.run(move |database| database.changes_since(since)).await?;
         self.read = read;
         match news {
             Some(news) => {
@@ -132,7 +132,7 @@ impl SqliteSubscription {
         if !self.topics.contains(&Topic::Session(session.clone())) {
             return;
         }
-        for pause in CHECK_AGAIN {
+        for pause in RECHECK_PAUSES_MS {
             if pause > 0 {
                 sleep(Duration::from_millis(pause)).await;
             }
@@ -152,7 +152,7 @@ impl Subscription for SqliteSubscription {
             self.topics.remove(topic);
         }
         // A session may have ended after its entry was read.
-        self.events.extend(ended(&self.reader.shared.files, add));
+        self.events.extend(session_end_events(&self.reader.shared.files, add));
         Ok(())
     }
 
@@ -162,7 +162,7 @@ impl Subscription for SqliteSubscription {
                 return Ok(event);
             }
             if let Some(signal) = self.pending.first().cloned() {
-                self.act(&signal).await?;
+                self.on_signal(&signal).await?;
                 self.pending.remove(&signal);
                 continue;
             }
@@ -177,7 +177,10 @@ impl Subscription for SqliteSubscription {
 }
 
 /// The events for those of these sessions that have ended.
-fn ended<'t>(files: &Files, topics: impl IntoIterator<Item = &'t Topic>) -> impl Iterator<Item = Event> {
+fn session_end_events<'t>(
+    files: &Files,
+    topics: impl IntoIterator<Item = &'t Topic>,
+) -> impl Iterator<Item = Event> {
     topics.into_iter().filter_map(|topic| match topic {
         Topic::Session(id) if session::state(files, id) == State::Ended => {
             Some(Event::SessionEnded(id.clone()))

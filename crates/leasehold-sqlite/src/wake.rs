@@ -95,18 +95,18 @@ impl FileEvents {
                 signals.send(signal);
             }
         })?;
-        let watched = Self::present(files);
+        let watched = Self::current_ids(files);
         watcher.watch(&files.wake, RecursiveMode::NonRecursive)?;
         watcher.watch(&files.sessions, RecursiveMode::NonRecursive)?;
         Ok(Self { _watcher: watcher, watched })
     }
 
-    /// Whether it still listens to the files that have these names now.
-    pub(crate) fn is_sound(&self, files: &Files) -> bool {
-        self.watched.iter().all(Option::is_some) && self.watched == Self::present(files)
+    /// Whether the watches are still on the files that have these names now.
+    pub(crate) fn is_current(&self, files: &Files) -> bool {
+        self.watched.iter().all(Option::is_some) && self.watched == Self::current_ids(files)
     }
 
-    fn present(files: &Files) -> [Option<FileId>; 2] {
+    fn current_ids(files: &Files) -> [Option<FileId>; 2] {
         [FileId::of(&files.wake), FileId::of(&files.sessions)]
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! It does not use the runtime's pool for blocking tasks: an application that fills the pool would lose its leases.
 
-use crate::{database::Database, error::Fault, patience::Patience, shared::Shared};
+use crate::{busy_wait::BusyWait, database::Database, error::Fault, shared::Shared};
 use leasehold_core::{StoreErrorKind, driver::DriverError};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -58,8 +58,8 @@ impl Worker {
         let caller = Arc::new(());
         let waiting = Arc::downgrade(&caller);
         let job: Job = Box::new(move |database| {
-            database.patience = Patience::new(database.shared.config.busy_timeout, Arc::new([waiting]));
-            if !database.patience.is_given_up() {
+            database.busy_wait = BusyWait::new(database.shared.config.busy_timeout, Arc::new([waiting]));
+            if !database.busy_wait.is_abandoned() {
                 drop(answer.send(work(database)));
             }
         });

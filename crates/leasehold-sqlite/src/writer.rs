@@ -1,6 +1,6 @@
 //! The thread that writes. Changes that wait for it together share one transaction, and so one commit to the disk.
 
-use crate::{database::Database, error::Fault, patience::Patience, shared::Shared, worker::Worker};
+use crate::{busy_wait::BusyWait, database::Database, error::Fault, shared::Shared, worker::Worker};
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, Swap, Swapped},
@@ -58,7 +58,7 @@ impl Writer {
         self.worker.send(Box::new(move |database| {
             // The lock must not be held while they are carried out: callers take it on the threads of their runtime.
             let requests = mem::take(&mut *waiting.lock().unwrap_or_else(PoisonError::into_inner));
-            carry_out(database, requests);
+            commit_requests(database, requests);
         }));
         let answers = answered.await;
         drop(caller);
@@ -67,8 +67,8 @@ impl Writer {
     }
 }
 
-/// Carries out the changes of all who still wait, in one transaction.
-fn carry_out(database: &mut Database, mut requests: Vec<Request>) {
+/// Carries out the changes of all callers that still wait, in one transaction.
+fn commit_requests(database: &mut Database, mut requests: Vec<Request>) {
     let shared = database.shared.clone();
     let busy_timeout = shared.config.busy_timeout;
     loop {
@@ -77,7 +77,7 @@ fn carry_out(database: &mut Database, mut requests: Vec<Request>) {
             return;
         }
         let callers = requests.iter().map(|request| request.caller.clone()).collect();
-        database.patience = Patience::new(busy_timeout, callers);
+        database.busy_wait = BusyWait::new(busy_timeout, callers);
         let swaps: Vec<Swap> = requests.iter().flat_map(|request| request.swaps.iter().cloned()).collect();
         let fault = match database.compare_and_swap(&swaps) {
             Ok(Some(answers)) => {
@@ -93,7 +93,7 @@ fn carry_out(database: &mut Database, mut requests: Vec<Request>) {
         };
         if requests.len() > 1 && fault.may_concern_one() {
             // The others must not suffer for it.
-            return requests.into_iter().for_each(|request| carry_out(database, vec![request]));
+            return requests.into_iter().for_each(|request| commit_requests(database, vec![request]));
         }
         let error = fault.into_error(&shared.files.db, busy_timeout);
         for request in requests {

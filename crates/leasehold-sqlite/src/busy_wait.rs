@@ -8,20 +8,20 @@ use std::{
 
 /// Waits at most for the busy timeout, and only while the caller waits for the answer.
 #[derive(Debug, Clone)]
-pub(crate) struct Patience {
+pub(crate) struct BusyWait {
     since: Moment,
     pub(crate) timeout: Duration,
     // The callers own the values that these point to.
     callers: Arc<[Weak<()>]>,
 }
 
-impl Patience {
+impl BusyWait {
     pub(crate) fn new(timeout: Duration, callers: Arc<[Weak<()>]>) -> Self {
         Self { since: BootClock.now(), timeout, callers }
     }
 
     /// Whether no caller waits for the answer any more.
-    pub(crate) fn is_given_up(&self) -> bool {
+    pub(crate) fn is_abandoned(&self) -> bool {
         self.callers.iter().all(|caller| caller.strong_count() == 0)
     }
 
@@ -32,7 +32,7 @@ impl Patience {
 
     /// Sleeps for a moment. Returns false if the time is over.
     pub(crate) fn wait(&self) -> bool {
-        let goes_on = !self.is_given_up() && BootClock.now().since(self.since) < self.timeout;
+        let goes_on = !self.is_abandoned() && BootClock.now().since(self.since) < self.timeout;
         if goes_on {
             std::thread::sleep(Duration::from_millis(1));
         }

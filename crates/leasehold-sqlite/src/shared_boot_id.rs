@@ -4,7 +4,7 @@
 //! its place, and would then take the leases of other processes for those of an earlier boot. But file locks do not survive a boot: as long
 //! as any process has the store open, the boot is the same, whatever id the kernel reports.
 
-use crate::{error::Fault, files::Files, patience::Patience};
+use crate::{busy_wait::BusyWait, error::Fault, files::Files};
 use leasehold_core::StoreErrorKind;
 use std::{
     fs::{File, TryLockError},
@@ -14,21 +14,21 @@ use std::{
 
 /// The shared boot id, while this process has the store open.
 #[derive(Debug)]
-pub(crate) struct AgreedBoot {
+pub(crate) struct SharedBootId {
     pub(crate) id: Arc<str>,
     // Locked, and opened close-on-exec.
     _open: File,
 }
 
-impl AgreedBoot {
-    /// Reads the id that the other processes use. If there are none, it becomes `kernels`, the kernel's id.
-    pub(crate) fn find(files: &Files, kernels: &str, patience: &Patience) -> Result<Self, Fault> {
+impl SharedBootId {
+    /// Reads the id that the other processes use. If there are none, it becomes `kernel_id`, the kernel's id.
+    pub(crate) fn find(files: &Files, kernel_id: &str, busy_wait: &BusyWait) -> Result<Self, Fault> {
         let path = &files.boot;
         let mut file = files.open_beside(path)?;
         loop {
             match file.try_lock() {
                 // No other process has the store open, so the stored id may be from an earlier boot.
-                Ok(()) => name(&mut file, kernels).map_err(Fault::file(path))?,
+                Ok(()) => write_id(&mut file, kernel_id).map_err(Fault::file(path))?,
                 Err(TryLockError::WouldBlock) => {}
                 Err(TryLockError::Error(cause)) => return Err(Fault::file(path)(cause)),
             }
@@ -40,8 +40,8 @@ impl AgreedBoot {
                 return Ok(Self { id: id.into(), _open: file });
             }
             file.unlock().map_err(Fault::file(path))?;
-            if !patience.wait() {
-                return Err(StoreErrorKind::Locked(patience.timeout).into());
+            if !busy_wait.wait() {
+                return Err(StoreErrorKind::Locked(busy_wait.timeout).into());
             }
         }
     }
@@ -54,11 +54,11 @@ fn read(file: &mut File) -> std::io::Result<String> {
     Ok(id.trim().to_owned())
 }
 
-fn name(file: &mut File, kernels: &str) -> std::io::Result<()> {
-    if read(file).ok().as_deref() != Some(kernels) {
+fn write_id(file: &mut File, kernel_id: &str) -> std::io::Result<()> {
+    if read(file).ok().as_deref() != Some(kernel_id) {
         file.set_len(0)?;
         file.rewind()?;
-        file.write_all(format!("{kernels}\n").as_bytes())?;
+        file.write_all(format!("{kernel_id}\n").as_bytes())?;
     }
     Ok(())
 }
@@ -73,8 +73,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let files = Files::resolve(&dir.path().join("leases.db")).unwrap();
         let caller = Arc::new(());
-        let patience = Patience::new(Duration::from_secs(5), Arc::new([Arc::downgrade(&caller)]));
-        let find = |kernels| AgreedBoot::find(&files, kernels, &patience).unwrap();
+        let busy_wait = BusyWait::new(Duration::from_secs(5), Arc::new([Arc::downgrade(&caller)]));
+        let find = |kernel_id| SharedBootId::find(&files, kernel_id, &busy_wait).unwrap();
         let first = find("host");
         let second = find("container");
         assert_eq!((&*first.id, &*second.id), ("host", "host"));
