@@ -36,7 +36,7 @@ use leasehold_core::{
 };
 use redis::{ErrorKind, FromRedisValue, RedisError, Value, aio::PubSub};
 use replicas::Replicas;
-use sentinels::{Sentinels, failing_over};
+use sentinels::{Sentinels, failover_error};
 use servers::{Primaries, Servers};
 use std::{
     pin::Pin,
@@ -87,8 +87,8 @@ struct State {
 }
 
 /// The result of an attempt to connect.
-type Attempt = SharedFuture<BoxFuture<'static, Result<Connected, oneshot::error::RecvError>>>;
-type Connected = Result<(Connection, u64), DriverError>;
+type Attempt = SharedFuture<BoxFuture<'static, Result<ConnectResult, oneshot::error::RecvError>>>;
+type ConnectResult = Result<(Connection, u64), DriverError>;
 
 /// What a server answered.
 #[derive(Clone)]
@@ -109,7 +109,7 @@ struct Tries {
 }
 
 impl State {
-    fn here() -> Self {
+    fn on_current_runtime() -> Self {
         let runtime = Handle::current();
         let mut tasks = JoinSet::new();
         let home = tasks.spawn_on(std::future::pending(), &runtime);
@@ -142,7 +142,7 @@ impl Client {
             replicas: Replicas::default(),
             sentinels: Sentinels::of(&config.target),
             has_slots: AtomicBool::new(false),
-            state: Mutex::new(State::here()),
+            state: Mutex::new(State::on_current_runtime()),
         }));
         match client.connection().await {
             Ok(_) => Ok(client),
@@ -155,12 +155,12 @@ impl Client {
 
     /// Ends the background tasks.
     pub(crate) fn close(&self) {
-        self.state().tasks.abort_all();
+        self.lock().tasks.abort_all();
     }
 
     /// Runs a task in the background until the store is dropped.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
-        self.state().spawn(task)
+        self.lock().spawn(task)
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -185,7 +185,7 @@ impl Client {
     }
 
     /// If a repetition is refused, this says nothing about the first attempt (I7).
-    fn refused(&self, error: &RedisError, request: &Request, is_repeated: bool) -> DriverError {
+    fn to_driver_error(&self, error: &RedisError, request: &Request, is_repeated: bool) -> DriverError {
         self.0.has_slots.fetch_or(is_cross_slot(error), Ordering::Relaxed);
         let failure = failure_at(error, &String::from_utf8_lossy(request.first_key()));
         let is_unknown =
@@ -198,17 +198,17 @@ impl Client {
         &self.0.clock
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         // Each change is one assignment, so the value is consistent after a panic.
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The state, on a runtime that still runs.
-    fn live_state(&self) -> MutexGuard<'_, State> {
-        let mut state = self.state();
+    fn lock_on_live_runtime(&self) -> MutexGuard<'_, State> {
+        let mut state = self.lock();
         if state.home.is_finished() {
             // The runtime on which the store was opened has ended.
-            *state = State { number: state.number, ..State::here() };
+            *state = State { number: state.number, ..State::on_current_runtime() };
         }
         state
     }
@@ -223,17 +223,17 @@ impl Client {
         loop {
             let connected = self.connection().await;
             let (connection, number) = connected.map_err(|error| error.with_unknown(tries.is_repeated))?;
-            let server = connection.named().filter(|_| request.is_script());
+            let server = connection.sentinel_host().filter(|_| request.is_script());
             let answer = self.send(connection, number, request.clone());
-            let answer = or_doubt(patience, answer, || self.leave(number, true)).await;
-            if let Some(value) = self.settle(&request, server, answer, &mut tries).await? {
+            let answer = or_doubt(patience, answer, || self.abandon_connection(number, true)).await;
+            if let Some(value) = self.resolve_answer(&request, server, answer, &mut tries).await? {
                 return Ok(Answer { value, is_repeated: tries.is_repeated });
             }
         }
     }
 
-    /// The answer if it counts, or `None` if the request is to be sent again.
-    async fn settle<T>(
+    /// Returns the answer if it is final, or `None` if the request must be sent again.
+    async fn resolve_answer<T>(
         &self,
         request: &Request,
         server: Option<Arc<Host>>,
@@ -243,10 +243,10 @@ impl Client {
         let is_outdated = self.is_outdated(server, answer.as_ref().err()).await?;
         let may_have_run = match answer {
             Ok(answer) if !is_outdated => return Ok(Some(answer)),
-            Ok(_) if tries.was_outdated => return Err(failing_over()),
+            Ok(_) if tries.was_outdated => return Err(failover_error()),
             Ok(_) => true,
             Err(error) if is_dropped(&error) && !tries.is_repeated => true,
-            Err(error) => match self.refused(&error, request, tries.is_repeated) {
+            Err(error) => match self.to_driver_error(&error, request, tries.is_repeated) {
                 error if is_outdated && !tries.was_outdated => error.is_unknown(),
                 error => return Err(error),
             },
@@ -256,26 +256,26 @@ impl Client {
         Ok(None)
     }
 
-    fn send(&self, mut connection: Connection, number: u64, request: Arc<Request>) -> Sent {
+    fn send(&self, mut connection: Connection, number: u64, request: Arc<Request>) -> PendingRequest {
         let client = self.clone();
-        connection.follow(&self.config().limits);
+        connection.apply_limits(&self.config().limits);
         let answer = async move {
             let answer = connection.ask(&request).await;
             if let Err(error) = &answer
                 && is_lost(error)
             {
-                client.leave(number, error.is_timeout() || error.kind() == ErrorKind::Parse);
+                client.abandon_connection(number, error.is_timeout() || error.kind() == ErrorKind::Parse);
             }
             answer
         };
-        Sent { client: self.clone(), answer: Some(Box::pin(answer)) }
+        PendingRequest { client: self.clone(), answer: Some(Box::pin(answer)) }
     }
 
     /// Returns the shared connection, and opens one if there is none. If this is dropped, the next caller continues the
     /// attempt.
-    async fn connection(&self) -> Connected {
+    async fn connection(&self) -> ConnectResult {
         let attempt = {
-            let mut state = self.live_state();
+            let mut state = self.lock_on_live_runtime();
             if let Some(connection) = &state.connection {
                 return Ok((connection.clone(), state.number));
             }
@@ -283,7 +283,7 @@ impl Client {
             attempt.unwrap_or_else(|| self.connect(&mut state))
         };
         attempt.await.unwrap_or_else(|_| {
-            self.state().attempt = None;
+            self.lock().attempt = None;
             Err(StoreErrorKind::Unreachable.into())
         })
     }
@@ -301,10 +301,10 @@ impl Client {
                 false => client.0.servers.connect_shared(is_first).await,
             };
             let connected = match connected {
-                Ok(connection) => client.greet(connection).await,
+                Ok(connection) => client.verify_connection(connection).await,
                 failed => failed,
             };
-            let mut state = client.state();
+            let mut state = client.lock();
             state.attempt = None;
             let outcome = match connected {
                 Ok(connection) => {
@@ -327,7 +327,7 @@ impl Client {
 
     /// Reads the time, which fence tokens need, and checks the login, because a connection alone does not prove that it
     /// succeeded.
-    async fn greet(&self, mut connection: Connection) -> Result<Connection, DriverError> {
+    async fn verify_connection(&self, mut connection: Connection) -> Result<Connection, DriverError> {
         let asked = BootClock.now();
         let told = connection.ask(&(&mut redis::cmd("TIME")).into()).await;
         match told.and_then(|time| Ok(<(u64, u64)>::from_redis_value(time)?)) {
@@ -347,8 +347,8 @@ impl Client {
     }
 
     /// Later requests use another connection, because this one failed, or takes too long for a lease.
-    fn leave(&self, number: u64, is_silent: bool) {
-        let mut state = self.state();
+    fn abandon_connection(&self, number: u64, is_silent: bool) {
+        let mut state = self.lock();
         if state.number != number {
             return;
         }
@@ -368,16 +368,16 @@ impl Client {
     }
 
     /// A connection to each server in charge, with its name if there are several.
-    pub(crate) async fn each(
+    pub(crate) async fn connect_to_each(
         &self,
     ) -> Result<Vec<(Option<Host>, Result<Connection, DriverError>)>, DriverError> {
         if !self.is_to_a_cluster() {
             return Ok(vec![(None, self.connection().await.map(|(connection, _)| connection))]);
         }
-        let (servers, patience) = (&self.0.servers, self.config().limits.response());
+        let (servers, response_timeout) = (&self.0.servers, self.config().limits.response());
         let connecting = self.primaries().await?.nodes.into_iter().map(async |node| {
-            let connected = match servers.at(&node) {
-                Ok(client) => servers.connect_to(&client, patience).await,
+            let connected = match servers.client_for(&node) {
+                Ok(client) => servers.connect_to(&client, response_timeout).await,
                 Err(error) => Err(error),
             };
             (Some(node), connected)
@@ -389,12 +389,13 @@ impl Client {
     /// each call uses another one. Also returns the server if sentinels have named it, for [`is_replaced`](Self::is_replaced).
     pub(crate) async fn listen(&self) -> Result<(PubSub, Option<Arc<Host>>), DriverError> {
         if self.has_sentinels()
-            && let Some(server) = self.connect_to_named(self.config().limits.response()).await?.named()
+            && let Some(server) =
+                self.connect_to_named(self.config().limits.response()).await?.sentinel_host()
         {
             return Ok((self.listen_at(&server).await?, Some(server)));
         }
         if !self.is_to_a_cluster() {
-            return Ok((self.0.servers.listen(&self.0.servers.only()?).await?, None));
+            return Ok((self.0.servers.listen(&self.0.servers.single_client()?).await?, None));
         }
         let mut nodes = self.primaries().await?.nodes;
         let first = usize::from(AttemptId::random().as_bytes()[0]) % nodes.len().max(1);
@@ -411,7 +412,7 @@ impl Client {
 
     /// A connection for messages from this server.
     pub(crate) async fn listen_at(&self, node: &Host) -> Result<PubSub, DriverError> {
-        self.0.servers.listen(&self.0.servers.at(node)?).await
+        self.0.servers.listen(&self.0.servers.client_for(node)?).await
     }
 }
 
@@ -421,12 +422,12 @@ fn is_dropped(error: &RedisError) -> bool {
 }
 
 /// A request in progress.
-struct Sent {
+struct PendingRequest {
     client: Client,
     answer: Option<BoxFuture<'static, Result<Value, RedisError>>>,
 }
 
-impl Future for Sent {
+impl Future for PendingRequest {
     type Output = Result<Value, RedisError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -439,7 +440,7 @@ impl Future for Sent {
     }
 }
 
-impl Drop for Sent {
+impl Drop for PendingRequest {
     fn drop(&mut self) {
         if let Some(answer) = self.answer.take() {
             self.client.spawn(async { drop(answer.await) });

@@ -7,7 +7,7 @@ use redis::{FromRedisValue, Value};
 use std::{collections::HashMap, time::Duration};
 
 /// How long after the answer to `PUBLISH` its message may arrive.
-const ECHO_WITHIN: Duration = Duration::from_secs(3);
+const ECHO_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Settings = HashMap<String, String>;
 
@@ -28,7 +28,7 @@ pub(crate) async fn findings(client: &Client, store: &str) -> Result<Vec<Finding
     {
         return Err(error.clone());
     }
-    let mut findings = found(&servers, store);
+    let mut findings = collect_findings(&servers, store);
     findings.extend(channels(client).await);
     findings.extend(client.diagnose_sentinels().await);
     findings.extend(
@@ -45,7 +45,7 @@ async fn channels(client: &Client) -> Option<Finding> {
         let (mut listener, _) = client.listen().await?;
         listener.subscribe(&channel).await.map_err(|error| failure(&error))?;
         client.ask(redis::cmd("PUBLISH").arg(&channel).arg("")).await?;
-        let heard = tokio::time::timeout(ECHO_WITHIN, listener.on_message().next()).await;
+        let heard = tokio::time::timeout(ECHO_TIMEOUT, listener.on_message().next()).await;
         heard.ok().flatten().ok_or(DriverError::refused(StoreErrorKind::Denied))
     };
     let counts = async { client.ask(redis::cmd("PUBSUB").arg("NUMSUB").arg(&channel)).await };
@@ -75,7 +75,7 @@ pub(crate) async fn durability(client: &Client, store: &str) -> Durability {
     // If one server of a Cluster is down, the leases of the others must still be usable.
     let asking = tokio::time::timeout(client.config().limits.connect(1), ask(client)).await;
     let Ok(Ok(servers)) = asking else { return Durability::Server };
-    for finding in found(&servers, store) {
+    for finding in collect_findings(&servers, store) {
         finding.log(store);
     }
     let strength = |durability: &Durability| match durability {
@@ -88,7 +88,7 @@ pub(crate) async fn durability(client: &Client, store: &str) -> Durability {
 
 async fn ask(client: &Client) -> Result<Vec<Server>, DriverError> {
     let mut servers = Vec::new();
-    for (node, connection) in client.each().await? {
+    for (node, connection) in client.connect_to_each().await? {
         let address = node.map(|node| node.to_string());
         let mut connection = match connection {
             Ok(connection) => connection,
@@ -109,7 +109,7 @@ async fn ask(client: &Client) -> Result<Vec<Server>, DriverError> {
     Ok(servers)
 }
 
-fn found(servers: &[Server], store: &str) -> Vec<Finding> {
+fn collect_findings(servers: &[Server], store: &str) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     for server in servers {
         for mut finding in server.findings(store) {
@@ -139,7 +139,7 @@ impl Server {
         let nothing = Settings::new();
         let (info, settings) =
             (self.info.as_ref().unwrap_or(&nothing), self.settings.as_ref().unwrap_or(&nothing));
-        findings.extend(judge(info, settings));
+        findings.extend(check_settings(info, settings));
         findings
     }
 
@@ -154,7 +154,7 @@ impl Server {
     }
 }
 
-fn judge(info: &Settings, settings: &Settings) -> Vec<Finding> {
+fn check_settings(info: &Settings, settings: &Settings) -> Vec<Finding> {
     let setting = |name: &str| settings.get(name).or_else(|| info.get(name)).map(String::as_str);
     let mut found = Vec::new();
     let mut add = |severity, code, text: String| found.push(Finding { severity, code, text });
@@ -254,7 +254,7 @@ mod tests {
 
     fn codes(info: &str, settings: &[(&str, &str)]) -> Vec<&'static str> {
         let settings = settings.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-        judge(&fields(info), &settings).into_iter().map(|finding| finding.code).collect()
+        check_settings(&fields(info), &settings).into_iter().map(|finding| finding.code).collect()
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::{
     client::{Answer, Client},
     config::Config,
     diagnose,
-    entry::Stored,
+    entry::StoredEntry,
     error::failure_at,
     script::GET,
     session::Session,
@@ -33,7 +33,7 @@ use redis::{FromRedisValue, Value};
 use std::{fmt, sync::Arc, time::Duration};
 
 /// The number of entries in one script. The server does nothing else while a script runs.
-const PORTION: usize = 250;
+const MAX_ENTRIES_PER_SCRIPT: usize = 250;
 
 /// Entries on a Redis or Valkey server, behind Sentinels, or in a Cluster.
 ///
@@ -48,8 +48,8 @@ pub struct RedisDriver {
     is_migrated: bool,
 }
 
-/// The data type under a key.
-type Shown = Result<Option<Stored>, DriverError>;
+/// The result of reading one entry.
+type ReadResult = Result<Option<StoredEntry>, DriverError>;
 
 /// The kinds of change.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -116,7 +116,7 @@ impl RedisDriver {
     }
 
     /// Reads an entry in the format of the scripts: its text, inside a list if the server does not see its session.
-    fn shown(&self, key: &Key, value: Value, server_time: ServerTime) -> Shown {
+    fn parse_entry(&self, key: &Key, value: Value, server_time: ServerTime) -> ReadResult {
         let name = || self.client.names().key(key);
         let (text, is_orphaned) = match value {
             Value::Nil => return Ok(None),
@@ -129,26 +129,27 @@ impl RedisDriver {
             Value::ServerError(error) => return Err(failure_at(&error.into(), &name())),
             _ => return Err(StoreErrorKind::Other.into()),
         };
-        let stored = Stored::read(&text, server_time.time);
+        let stored = StoredEntry::read(&text, server_time.time);
         let mut stored = stored.ok_or_else(|| DriverError::corrupt(name(), "leasehold did not write it"))?;
         if is_orphaned {
             stored.entry.liveness = Liveness::Orphaned;
             if stored.entry.session.as_ref() == Some(self.session.id()) {
-                self.session.missed(server_time.asked);
+                self.session.on_missed(server_time.asked);
             }
         }
         Ok(Some(stored).filter(|stored| key.collection.is_permanent() || stored.entry.liveness.is_live()))
     }
 
     /// The number of entries in one request. In a Cluster, they are usually in different slots.
-    fn portion(&self) -> usize {
-        if self.client.is_sharded() { 1 } else { PORTION }
+    fn entries_per_request(&self) -> usize {
+        if self.client.is_sharded() { 1 } else { MAX_ENTRIES_PER_SCRIPT }
     }
 
     async fn get_all(&self, keys: &[Key]) -> Vec<Found> {
         let (strings, fields): (Vec<_>, Vec<_>) =
             keys.iter().cloned().partition(|key| key.collection.is_permanent());
-        let found = join_all(strings.chunks(self.portion()).map(|keys| self.get_strings(keys))).await;
+        let found =
+            join_all(strings.chunks(self.entries_per_request()).map(|keys| self.get_strings(keys))).await;
         let mut strings = found.into_iter().flatten().map(|found| Ok(found?.map(|stored| stored.entry)));
         let mut fields = join_all(fields.iter().map(|key| self.get_field(key))).await.into_iter();
         let next = |key: &Key| if key.collection.is_permanent() { strings.next() } else { fields.next() };
@@ -181,7 +182,8 @@ impl RedisDriver {
         });
         let changes = alike.flat_map(|alike| {
             let kind = Kind::of(&alike[0]);
-            let portion = if kind == Kind::Field { PORTION } else { self.portion() };
+            let portion =
+                if kind == Kind::Field { MAX_ENTRIES_PER_SCRIPT } else { self.entries_per_request() };
             alike.chunks(portion).map(move |swaps| (kind, swaps))
         });
         let changes = changes.map(async |(kind, swaps)| match kind {
@@ -193,7 +195,7 @@ impl RedisDriver {
         join_all(changes.collect::<Vec<_>>()).await.into_iter().flatten().collect()
     }
 
-    async fn get_strings(&self, keys: &[Key]) -> Vec<Shown> {
+    async fn get_strings(&self, keys: &[Key]) -> Vec<ReadResult> {
         let asked = BootClock.now();
         let mut names: Vec<_> = keys.iter().map(|key| self.client.names().key(key)).collect();
         let old: Vec<_> = keys.iter().map(|key| self.client.names().in_layout_1(key)).collect();
@@ -202,7 +204,7 @@ impl RedisDriver {
             names.extend(old.into_iter().flatten());
             Vec::new()
         } else {
-            names.extend(old.iter().filter_map(|old| self.declared(old.as_ref())));
+            names.extend(old.iter().filter_map(|old| self.declared_old_key(old.as_ref())));
             old
         };
         let mut request = GET.call(&names);
@@ -213,7 +215,7 @@ impl RedisDriver {
         match answer.and_then(|Answer { value, .. }| self.split_time(value, asked)) {
             Ok((server_time, values)) => {
                 let found = keys.iter().zip(values).map(|(key, value)| {
-                    self.shown(key, value, server_time).map_err(|error| error.with_unknown(false))
+                    self.parse_entry(key, value, server_time).map_err(|error| error.with_unknown(false))
                 });
                 found.collect()
             }
@@ -284,7 +286,8 @@ impl Driver for RedisDriver {
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
-        let found = join_all(keys.chunks(self.portion()).map(|keys| self.get_strings(keys))).await;
+        let found =
+            join_all(keys.chunks(self.entries_per_request()).map(|keys| self.get_strings(keys))).await;
         found.into_iter().flatten().map(|found| Ok(found?.map(|stored| stored.until))).collect()
     }
 

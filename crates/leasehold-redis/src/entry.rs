@@ -8,7 +8,7 @@ pub(crate) const NONE: &str = "----------------";
 
 /// An entry, and the other parts of its first line.
 #[derive(Debug, Clone)]
-pub(crate) struct Stored {
+pub(crate) struct StoredEntry {
     pub(crate) entry: Entry,
     /// Its previous version. For a field of a hash: when it was created.
     pub(crate) before: String,
@@ -16,7 +16,7 @@ pub(crate) struct Stored {
     pub(crate) until: u64,
 }
 
-impl Stored {
+impl StoredEntry {
     /// Parses the text of an entry; `now` is the server's time in ms.
     pub(crate) fn read(text: &[u8], now: u64) -> Option<Self> {
         let text = from_utf8(text).ok()?;
@@ -39,7 +39,7 @@ impl Stored {
 }
 
 /// Formats an entry, as the scripts do.
-pub(crate) fn written(version: &str, until: u64, session: &str, value: &str) -> String {
+pub(crate) fn encode(version: &str, until: u64, session: &str, value: &str) -> String {
     format!("{version} {until:013} {NONE} {session}\n{value}")
 }
 
@@ -49,16 +49,16 @@ mod tests {
 
     #[test]
     fn an_entry_is_read_as_it_was_written_and_nothing_else_is_one() {
-        let text = written("0123456789abcdef", 1_500, NONE, "{}\n");
-        let Stored { entry, before, .. } = Stored::read(text.as_bytes(), 1_000).unwrap();
+        let text = encode("0123456789abcdef", 1_500, NONE, "{}\n");
+        let StoredEntry { entry, before, .. } = StoredEntry::read(text.as_bytes(), 1_000).unwrap();
         assert_eq!((&*entry.version, &*entry.value, &*before), ("0123456789abcdef", "{}\n", NONE));
         assert_eq!((entry.liveness, entry.session), (Liveness::Live(Duration::from_millis(499)), None));
-        assert_eq!(Stored::read(text.as_bytes(), 1_500).unwrap().entry.liveness, Liveness::Expired);
+        assert_eq!(StoredEntry::read(text.as_bytes(), 1_500).unwrap().entry.liveness, Liveness::Expired);
         for foreign in
             ["", "me", &text[1..], &text[..64], &text.replace(' ', "-"), &text.replace("0000", "x 00")]
         {
-            assert!(Stored::read(foreign.as_bytes(), 0).is_none(), "{foreign:?}");
+            assert!(StoredEntry::read(foreign.as_bytes(), 0).is_none(), "{foreign:?}");
         }
-        assert!(Stored::read(&[0xff; 99], 0).is_none());
+        assert!(StoredEntry::read(&[0xff; 99], 0).is_none());
     }
 }

@@ -10,7 +10,7 @@ use redis::{ErrorKind, RedisError};
 /// a whole. For all other errors, it is unknown whether the server carried it out.
 pub(crate) fn failure(error: &RedisError) -> DriverError {
     let is_refused = error.code().is_some() && !is_lost_by_proxy(error) || error.is_connection_refusal();
-    DriverError::refused(kind(error)).with_unknown(!is_refused).because(words(error))
+    DriverError::refused(kind(error)).with_unknown(!is_refused).because(describe_error(error))
 }
 
 /// Whether a script may have written something before this error. Redis has no rollback, and a proxy reports its own trouble
@@ -41,11 +41,11 @@ const NOT_ANSWERED: [&str; 6] = [
 ];
 
 fn is_lost_by_proxy(error: &RedisError) -> bool {
-    NOT_ANSWERED.iter().any(|text| said(error).starts_with(text))
+    NOT_ANSWERED.iter().any(|text| server_message(error).starts_with(text))
 }
 
 /// The reply as the server wrote it.
-fn said(error: &RedisError) -> String {
+fn server_message(error: &RedisError) -> String {
     format!("{} {}", error.code().unwrap_or_default(), error.detail().unwrap_or_default()).trim().to_owned()
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn failure_at(error: &RedisError, key: &str) -> DriverError {
 
 /// An error while connecting.
 pub(crate) fn not_connected(error: &RedisError, by_tls: bool) -> DriverError {
-    let mut words = words(error);
+    let mut words = describe_error(error);
     if by_tls && (error.is_timeout() || words.ends_with("timed out")) {
         words = format!("{words}; {WITHOUT_TLS}");
     }
@@ -67,7 +67,7 @@ pub(crate) fn not_connected(error: &RedisError, by_tls: bool) -> DriverError {
 }
 
 /// No answer came in time.
-pub(crate) fn silence(waited: std::time::Duration, by_tls: bool) -> DriverError {
+pub(crate) fn timeout_error(waited: std::time::Duration, by_tls: bool) -> DriverError {
     let error = DriverError::refused(StoreErrorKind::TimedOut(waited));
     if by_tls { error.because(WITHOUT_TLS) } else { error }
 }
@@ -92,7 +92,7 @@ pub(crate) fn is_cross_slot(error: &RedisError) -> bool {
 }
 
 /// The text of an error with its cause. The error chain would repeat it.
-fn words(error: &RedisError) -> String {
+fn describe_error(error: &RedisError) -> String {
     if is_no_redis(error) {
         // The parser's error is only a list of byte positions, one for each line.
         return "what answers at this address is not a Redis server".to_owned();
@@ -138,7 +138,7 @@ const ADVICE: [(&str, &str); 6] = [
 ];
 
 /// Parts of an address that this server does not support.
-const MISTAKES: [(&str, &str); 2] = [
+const ADDRESS_MISTAKES: [(&str, &str); 2] = [
     (
         "DB index is out of range",
         "the server has no database with this number: use a lower one, or raise `databases` there",
@@ -170,7 +170,7 @@ fn config(problem: &str) -> StoreErrorKind {
 }
 
 fn kind(error: &RedisError) -> StoreErrorKind {
-    let said = said(error);
+    let said = server_message(error);
     match code(error) {
         Some("OOM") => return StoreErrorKind::Full,
         Some("MISCONF" | "NOREPLICAS" | "NOGOODSLAVE") => return StoreErrorKind::NotWriting(said.into()),
@@ -198,7 +198,7 @@ fn kind(error: &RedisError) -> StoreErrorKind {
         _ => {}
     }
     let text = error.to_string();
-    if let Some((_, mistake)) = MISTAKES.iter().find(|(said, _)| text.contains(said)) {
+    if let Some((_, mistake)) = ADDRESS_MISTAKES.iter().find(|(said, _)| text.contains(said)) {
         return config(mistake);
     }
     if text.contains("max number of clients") {

@@ -44,7 +44,7 @@ impl Names {
 
     /// The key of a permanent entry, or of the hash that contains the entry.
     pub(crate) fn key(&self, key: &Key) -> String {
-        let mut name = self.tagged(&key.group, key.collection.as_str());
+        let mut name = self.tagged_name(&key.group, key.collection.as_str());
         if key.collection == Collection::FenceMark {
             name.push(':');
             name.push_str(&key.item);
@@ -54,7 +54,7 @@ impl Names {
 
     /// The key of a lease's attachment.
     pub(crate) fn attachment(&self, key: &Key) -> String {
-        self.tagged(&key.group, "note")
+        self.tagged_name(&key.group, "note")
     }
 
     /// The keys of the index of a collection, if it has one: the set and the hash.
@@ -76,8 +76,8 @@ impl Names {
     pub(crate) fn in_layout_1(&self, key: &Key) -> Option<String> {
         let item = utf8_percent_encode(&key.item, TAG);
         match key.collection {
-            Collection::Lease => Some(self.tagged(&key.group, "fence")),
-            Collection::FenceMark => Some(self.tagged(&key.group, &format!("gate:{item}"))),
+            Collection::Lease => Some(self.tagged_name(&key.group, "fence")),
+            Collection::FenceMark => Some(self.tagged_name(&key.group, &format!("gate:{item}"))),
             _ => None,
         }
     }
@@ -93,33 +93,33 @@ impl Names {
     }
 
     /// The channel on which the end of a session is published.
-    pub(crate) fn ended(&self, id: &str) -> String {
-        self.tagged(id, "ended") + &self.database
+    pub(crate) fn session_end_channel(&self, id: &str) -> String {
+        self.tagged_name(id, "ended") + &self.database
     }
 
     pub(crate) fn echo(&self, id: &str) -> String {
-        self.tagged(id, "echo")
+        self.tagged_name(id, "echo")
     }
 
     /// The pattern of all channels. It covers more than leases, because an ACL allows a pattern only if it is granted
     /// letter by letter, and this is the documented one.
     pub(crate) fn every_channel(&self) -> String {
-        self.escaped() + "*"
+        self.escaped_prefix() + "*"
     }
 
     /// The pattern of all keys of a collection.
     pub(crate) fn every_key(&self, collection: Collection) -> String {
         let items = if collection == Collection::FenceMark { ":*" } else { "" };
-        format!("{}{{*}}:{}{items}", self.escaped(), collection.as_str())
+        format!("{}{{*}}:{}{items}", self.escaped_prefix(), collection.as_str())
     }
 
     /// What a channel announces.
-    pub(crate) fn published(&self, channel: &str) -> Option<Published> {
+    pub(crate) fn parse_channel(&self, channel: &str) -> Option<ChannelSubject> {
         let (group, kind) = self.parts(channel)?;
         match kind.strip_suffix(&self.database)? {
-            "ended" => Some(Published::SessionEnded(group.into())),
-            "lease" => Some(Published::Entry(Key::new(Collection::Lease, &group, ""))),
-            "message" => Some(Published::Entry(Key::new(Collection::Message, &group, ""))),
+            "ended" => Some(ChannelSubject::SessionEnded(group.into())),
+            "lease" => Some(ChannelSubject::Entry(Key::new(Collection::Lease, &group, ""))),
+            "message" => Some(ChannelSubject::Entry(Key::new(Collection::Message, &group, ""))),
             _ => None,
         }
     }
@@ -139,7 +139,7 @@ impl Names {
         Some((percent_decode_str(group).decode_utf8().ok()?.into_owned(), kind))
     }
 
-    pub(crate) fn tagged(&self, group: &str, kind: &str) -> String {
+    pub(crate) fn tagged_name(&self, group: &str, kind: &str) -> String {
         // Without `format!`, because each request creates one.
         let mut name = String::with_capacity(self.prefix.len() + group.len() + kind.len() + 3);
         name.push_str(&self.prefix);
@@ -150,7 +150,7 @@ impl Names {
         name
     }
 
-    pub(crate) fn escaped(&self) -> String {
+    pub(crate) fn escaped_prefix(&self) -> String {
         let mut pattern = String::new();
         for c in self.prefix.chars() {
             if matches!(c, '*' | '?' | '[' | ']' | '^' | '\\') {
@@ -164,7 +164,7 @@ impl Names {
 
 /// The subject of a message on a channel.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Published {
+pub(crate) enum ChannelSubject {
     /// An entry of this group was written.
     Entry(Key),
     SessionEnded(Arc<str>),
@@ -203,8 +203,8 @@ mod tests {
             }
             let lease = Key::new(Collection::Lease, name, "");
             let channel = names.channel(&lease).unwrap();
-            assert_eq!(names.published(&channel), Some(Published::Entry(lease.clone())));
-            assert_eq!(names.published(&names.key(&lease)), None, "of database 0");
+            assert_eq!(names.parse_channel(&channel), Some(ChannelSubject::Entry(lease.clone())));
+            assert_eq!(names.parse_channel(&names.key(&lease)), None, "of database 0");
             // The hash tag that Redis finds is exactly the encoded name.
             let text = names.key(&lease);
             let tag = &text[text.find('{').unwrap() + 1..text.find('}').unwrap()];

@@ -16,7 +16,7 @@
 
 use crate::{
     client::Client,
-    error::{failure, silence},
+    error::{failure, timeout_error},
 };
 use futures_util::{
     StreamExt,
@@ -70,7 +70,11 @@ impl Session {
             if task.as_ref().is_none_or(AbortHandle::is_finished) {
                 self.connected.send_replace(None);
                 let channel = self.client.names().session(&self.id);
-                *task = Some(self.client.spawn(keep(self.client.clone(), channel, self.connected.clone())));
+                *task = Some(self.client.spawn(keep_subscribed(
+                    self.client.clone(),
+                    channel,
+                    self.connected.clone(),
+                )));
             }
         }
         let mut connected = self.connected.subscribe();
@@ -80,13 +84,13 @@ impl Session {
 
     /// A server did not see the session, in answer to a request that was sent at this time. It is connected again,
     /// unless that has happened since.
-    pub(crate) fn missed(&self, asked: Moment) {
+    pub(crate) fn on_missed(&self, asked: Moment) {
         self.connected.send_if_modified(|connected| connected.take_if(|since| *since <= asked).is_some());
     }
 }
 
 /// Keeps the subscription to a channel.
-async fn keep(client: Client, channel: String, connected: Arc<watch::Sender<Option<Moment>>>) {
+async fn keep_subscribed(client: Client, channel: String, connected: Arc<watch::Sender<Option<Moment>>>) {
     let mut watched = connected.subscribe();
     let mut connections = Connections::default();
     let mut retry = Retry::new();
@@ -110,7 +114,7 @@ async fn keep(client: Client, channel: String, connected: Arc<watch::Sender<Opti
                 }
                 connected.send_replace(Some(BootClock.now()));
             }
-            () = connections.lost() => retry.lost(true),
+            () = connections.wait_for_loss() => retry.lost(true),
             () = async { drop(watched.wait_for(Option::is_none).await) }, if !is_suspect => {
                 is_suspect = true;
                 retry.lost(true);
@@ -139,10 +143,10 @@ impl Connections {
                 Some(node) => (client.listen_at(node).await?, None),
                 None => client.listen().await?,
             };
-            let patience = client.config().limits.response();
-            match timeout(patience, connection.subscribe(channel)).await {
+            let response_timeout = client.config().limits.response();
+            match timeout(response_timeout, connection.subscribe(channel)).await {
                 Ok(done) => done.map_err(|error| failure(&error))?,
-                Err(_) => return Err(silence(patience, false)),
+                Err(_) => return Err(timeout_error(response_timeout, false)),
             }
             Ok((node.clone(), (connection, named)))
         }));
@@ -166,9 +170,9 @@ impl Connections {
     /// Whether all connections answer, and lead to the servers that are in charge now, as far as this is known. Removes
     /// those that do not.
     async fn check(&mut self, client: &Client) -> bool {
-        let patience = client.config().limits.response();
+        let response_timeout = client.config().limits.response();
         let asking = self.0.iter_mut().map(async |(node, (connection, named))| {
-            let answer = timeout(patience, connection.ping::<Value>()).await;
+            let answer = timeout(response_timeout, connection.ping::<Value>()).await;
             let is_in_charge = matches!(answer, Ok(Ok(_))) && !client.is_replaced(named.as_deref()).await;
             (!is_in_charge).then(|| node.clone())
         });
@@ -180,7 +184,7 @@ impl Connections {
     }
 
     /// Waits until one of the connections ends, and removes it. If there is none, waits forever.
-    async fn lost(&mut self) {
+    async fn wait_for_loss(&mut self) {
         if self.0.is_empty() {
             return std::future::pending().await;
         }

@@ -7,9 +7,9 @@ mod polls;
 
 use crate::{
     client::Client,
-    entry::Stored,
-    error::{failure, silence},
-    names::Published,
+    entry::StoredEntry,
+    error::{failure, timeout_error},
+    names::ChannelSubject,
 };
 use futures_util::StreamExt;
 use leasehold_core::{
@@ -25,7 +25,7 @@ use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// The number of channels in one request. The server does nothing else while it handles it.
-const PORTION: usize = 1_000;
+const MAX_CHANNELS_PER_REQUEST: usize = 1_000;
 
 /// Changes of a [`RedisDriver`](crate::RedisDriver).
 pub struct RedisSubscription {
@@ -71,13 +71,13 @@ impl RedisSubscription {
     }
 
     async fn subscribe(&mut self, channels: &[String]) -> Result<(), DriverError> {
-        for portion in channels.chunks(PORTION) {
-            within(self.patience(), self.sink.subscribe(portion)).await?;
+        for portion in channels.chunks(MAX_CHANNELS_PER_REQUEST) {
+            with_timeout(self.response_timeout(), self.sink.subscribe(portion)).await?;
         }
         Ok(())
     }
 
-    fn patience(&self) -> Duration {
+    fn response_timeout(&self) -> Duration {
         self.client.config().limits.response()
     }
 
@@ -89,23 +89,25 @@ impl RedisSubscription {
             Topic::Leases => None,
             Topic::Lease(name) => Some(of(&Key::lease(name))),
             Topic::Messages(replica) => Some(of(&Key::new(Collection::Message, replica.as_str(), ""))),
-            Topic::Session(session) => Some(names.ended(session)),
+            Topic::Session(session) => Some(names.session_end_channel(session)),
         });
         (channels.collect(), topics.contains(&Topic::Leases))
     }
 
     /// Records what a message announces. Returns whether it is the test message.
-    fn hear(&mut self, message: &Msg) -> bool {
+    fn on_message(&mut self, message: &Msg) -> bool {
         let channel = message.get_channel_name();
         if self.echo.as_deref() == Some(channel) {
             return true;
         }
-        match self.client.names().published(channel) {
+        match self.client.names().parse_channel(channel) {
             // A subscriber of all leases receives other messages both by the pattern and by their channel.
-            Some(Published::Entry(key)) if !message.from_pattern() || key.collection == Collection::Lease => {
+            Some(ChannelSubject::Entry(key))
+                if !message.from_pattern() || key.collection == Collection::Lease =>
+            {
                 self.events.push_back(self.event(key, message.get_payload_bytes()));
             }
-            Some(Published::SessionEnded(session)) if !message.from_pattern() => {
+            Some(ChannelSubject::SessionEnded(session)) if !message.from_pattern() => {
                 self.events.push_back(Event::SessionEnded(session));
             }
             _ => {}
@@ -118,7 +120,7 @@ impl RedisSubscription {
             Some(end) if key.collection == Collection::Message => (&payload[..end], &payload[end + 1..]),
             _ => (&payload[..0], payload),
         };
-        let stored = self.client.clock().time().and_then(|now| Stored::read(text, now));
+        let stored = self.client.clock().time().and_then(|now| StoredEntry::read(text, now));
         match stored {
             Some(stored) => {
                 let item = String::from_utf8_lossy(item).into();
@@ -133,7 +135,7 @@ impl RedisSubscription {
     async fn read_echo(&mut self) -> Result<(), DriverError> {
         loop {
             let message = self.stream.next().await.ok_or(StoreErrorKind::Unreachable)?;
-            if self.hear(&message) {
+            if self.on_message(&message) {
                 return Ok(());
             }
         }
@@ -160,17 +162,17 @@ impl Subscription for RedisSubscription {
         self.subscribe(&channels).await?;
         let pattern = self.client.names().every_channel();
         if all {
-            match within(self.patience(), self.sink.psubscribe(&pattern)).await {
+            match with_timeout(self.response_timeout(), self.sink.psubscribe(&pattern)).await {
                 Err(error) if !error.is_unknown() => self.polls_all = true,
                 subscribed => subscribed?,
             }
         }
         let (channels, all) = self.channels(remove);
         if all && !std::mem::take(&mut self.polls_all) {
-            within(self.patience(), self.sink.punsubscribe(&pattern)).await?;
+            with_timeout(self.response_timeout(), self.sink.punsubscribe(&pattern)).await?;
         }
-        for portion in channels.chunks(PORTION) {
-            within(self.patience(), self.sink.unsubscribe(portion)).await?;
+        for portion in channels.chunks(MAX_CHANNELS_PER_REQUEST) {
+            with_timeout(self.response_timeout(), self.sink.unsubscribe(portion)).await?;
         }
         Ok(())
     }
@@ -182,7 +184,7 @@ impl Subscription for RedisSubscription {
             }
             tokio::select! {
                 message = self.stream.next() => match message {
-                    Some(message) => _ = self.hear(&message),
+                    Some(message) => _ = self.on_message(&message),
                     None => return Err(StoreErrorKind::Unreachable.into()),
                 },
                 ended = self.polls.next() => self.events.extend(ended.into_iter().map(Event::SessionEnded)),
@@ -206,22 +208,22 @@ impl Subscription for RedisSubscription {
             // If the message cannot be published, the cause may be another connection.
             && self.client.ask(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok()
         {
-            let patience = self.patience();
-            return match timeout(patience, self.read_echo()).await {
+            let response_timeout = self.response_timeout();
+            return match timeout(response_timeout, self.read_echo()).await {
                 Ok(heard) => heard,
-                Err(_) => Err(silence(patience, false)),
+                Err(_) => Err(timeout_error(response_timeout, false)),
             };
         }
-        within(self.patience(), async { self.sink.ping::<Value>().await.map(drop) }).await
+        with_timeout(self.response_timeout(), async { self.sink.ping::<Value>().await.map(drop) }).await
     }
 }
 
-async fn within(
+async fn with_timeout(
     limit: Duration,
     work: impl Future<Output = Result<(), RedisError>>,
 ) -> Result<(), DriverError> {
     match timeout(limit, work).await {
         Ok(done) => done.map_err(|error| failure(&error)),
-        Err(_) => Err(silence(limit, false).with_unknown(true)),
+        Err(_) => Err(timeout_error(limit, false).with_unknown(true)),
     }
 }

@@ -57,14 +57,15 @@ impl Client {
                     requests.len()
                 ];
             }
-            Err(error) => return vec![failed(error); requests.len()],
+            Err(error) => return vec![outcome_of_error(error); requests.len()],
         };
-        let not_run = || failed(DriverError::refused(StoreErrorKind::Full).with_unknown(is_repeated));
+        let not_run =
+            || outcome_of_error(DriverError::refused(StoreErrorKind::Full).with_unknown(is_repeated));
         let (mut outcomes, mut values) = (vec![None; requests.len()], values.into_iter());
         for at in order {
             outcomes[at] = match values.next() {
                 Some(Value::ServerError(error)) => {
-                    let error = self.refused(&error.into(), &requests[at], is_repeated);
+                    let error = self.to_driver_error(&error.into(), &requests[at], is_repeated);
                     error.is_unknown().then_some(Err(error))
                 }
                 Some(value) => Some(Ok(Answer { value, is_repeated })),
@@ -76,7 +77,7 @@ impl Client {
 }
 
 /// A refusal may concern only one request of the batch, for example a key that the user has no right to.
-fn failed(error: DriverError) -> Outcome {
+fn outcome_of_error(error: DriverError) -> Outcome {
     let is_of_the_server = matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_));
     (error.is_unknown() || is_of_the_server).then_some(Err(error))
 }

@@ -29,7 +29,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     async fn send(&mut self, cmd: &Cmd) -> Result<Value, RedisError> {
-        within(self.limit, self.connection.req_packed_command(cmd)).await?.extract_error()
+        with_timeout(self.limit, self.connection.req_packed_command(cmd)).await?.extract_error()
     }
 
     async fn send_to(
@@ -38,11 +38,11 @@ impl Cluster {
         all: Pipeline,
     ) -> Result<Vec<Value>, RedisError> {
         let count = all.len();
-        within(self.limit, self.connection.route_pipeline(all, 0, count, node)).await
+        with_timeout(self.limit, self.connection.route_pipeline(all, 0, count, node)).await
     }
 }
 
-async fn within<T>(
+async fn with_timeout<T>(
     limit: Duration,
     answer: impl Future<Output = Result<T, RedisError>>,
 ) -> Result<T, RedisError> {
@@ -67,10 +67,10 @@ pub(super) async fn ask(connection: &mut Cluster, cmd: &Cmd) -> Result<Value, Re
                 tokio::time::sleep(PAUSE * 2_u32.pow(again)).await;
                 connection.send(cmd).await
             }
-            answer => return answer.map_err(out_of_reach),
+            answer => return answer.map_err(map_redirect_error),
         }
     }
-    answer.map_err(out_of_reach)
+    answer.map_err(map_redirect_error)
 }
 
 /// Sends several commands to the server that has the slot of a key. If the server refuses the first one because it
@@ -90,7 +90,7 @@ pub(super) async fn ask_all(
         };
         match error {
             Some(error) if is_certainly_not_done(&error) && again == TRIES => {
-                return Err(out_of_reach(error));
+                return Err(map_redirect_error(error));
             }
             Some(error) if is_certainly_not_done(&error) => {
                 tokio::time::sleep(PAUSE * 2_u32.pow(again)).await;
@@ -103,7 +103,7 @@ pub(super) async fn ask_all(
 
 /// The request was redirected too often, to a server that is gone or does not have the slot yet. This is another reason
 /// to try again, not an error in the address.
-fn out_of_reach(error: RedisError) -> RedisError {
+fn map_redirect_error(error: RedisError) -> RedisError {
     if !matches!(error.kind(), ErrorKind::Server(ServerErrorKind::Moved | ServerErrorKind::Ask)) {
         return error;
     }
@@ -156,7 +156,7 @@ mod tests {
     #[tokio::test]
     async fn a_refused_connection_says_nothing_about_a_request() {
         let refusal = async { Err::<(), _>(io::Error::from(io::ErrorKind::ConnectionRefused).into()) };
-        let error = crate::error::failure(&within(Duration::MAX, refusal).await.unwrap_err());
+        let error = crate::error::failure(&with_timeout(Duration::MAX, refusal).await.unwrap_err());
         assert!(error.is_unknown() && *error.kind() == StoreErrorKind::Unreachable, "I7: {error:?}");
     }
 }

@@ -17,16 +17,16 @@ pub(crate) enum Connection {
 }
 
 impl Connection {
-    /// Records that sentinels have named its server.
-    pub(super) fn named_as(mut self, host: Host) -> Self {
+    /// Records the server as the primary that the sentinels have named.
+    pub(super) fn with_sentinel_host(mut self, host: Host) -> Self {
         if let Self::Server(_, named) = &mut self {
             *named = Some(host.into());
         }
         self
     }
 
-    /// Its server, if sentinels have named it.
-    pub(super) fn named(&self) -> Option<Arc<Host>> {
+    /// The server of this connection, if the sentinels have named it.
+    pub(super) fn sentinel_host(&self) -> Option<Arc<Host>> {
         match self {
             Self::Server(_, named) => named.clone(),
             Self::Cluster(_) => None,
@@ -34,7 +34,7 @@ impl Connection {
     }
 
     /// Applies the present limits, which follow the ttls of the leases.
-    pub(super) fn follow(&mut self, limits: &Limits) {
+    pub(super) fn apply_limits(&mut self, limits: &Limits) {
         match self {
             Self::Server(connection, _) => connection.set_response_timeout(limits.response()),
             Self::Cluster(connection) => connection.limit = limits.request(),

@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Semaphore, oneshot};
 
 /// The largest number of these connections. Further requests wait for a free one.
-const MOST: usize = 16;
+const MAX_CONNECTIONS: usize = 16;
 
 /// The connections.
 pub(super) struct Replicas {
@@ -24,18 +24,18 @@ pub(super) struct Replicas {
 
 impl Default for Replicas {
     fn default() -> Self {
-        Self { seats: Semaphore::new(MOST), idle: Mutex::default() }
+        Self { seats: Semaphore::new(MAX_CONNECTIONS), idle: Mutex::default() }
     }
 }
 
 impl Replicas {
-    pub(super) fn idle(&self) -> MutexGuard<'_, Vec<Connection>> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Vec<Connection>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The answer to a request that waited for replicas.
-pub(crate) struct Confirmed {
+pub(crate) struct ReplicatedAnswer {
     pub(crate) value: Value,
     pub(crate) is_repeated: bool,
     /// How many replicas have the write, or why this is unknown.
@@ -48,7 +48,7 @@ impl Client {
         &self,
         request: &Request,
         wait: Wait,
-    ) -> Result<Confirmed, DriverError> {
+    ) -> Result<ReplicatedAnswer, DriverError> {
         // If the server is unreachable, report that at once, without waiting for a free connection.
         self.connection().await?;
         // The semaphore is never closed.
@@ -58,22 +58,22 @@ impl Client {
             let connected = self.waiting_connection(wait).await;
             let mut connection = connected.map_err(|error| error.with_unknown(tries.is_repeated))?;
             let answer = connection.ask_then_wait(request, wait).await;
-            let server = connection.named();
+            let server = connection.sentinel_host();
             if answer.as_ref().is_err_and(is_lost) {
                 // If one of them has ended, the others have probably ended too.
-                self.0.replicas.idle().clear();
+                self.0.replicas.lock().clear();
             } else {
-                self.0.replicas.idle().push(connection);
+                self.0.replicas.lock().push(connection);
             }
-            if let Some((value, replicas)) = self.settle(request, server, answer, &mut tries).await? {
+            if let Some((value, replicas)) = self.resolve_answer(request, server, answer, &mut tries).await? {
                 let replicas = replicas.map_err(|error| failure(&error));
-                return Ok(Confirmed { value, is_repeated: tries.is_repeated, replicas });
+                return Ok(ReplicatedAnswer { value, is_repeated: tries.is_repeated, replicas });
             }
         }
     }
 
     async fn waiting_connection(&self, wait: Wait) -> Result<Connection, DriverError> {
-        if let Some(connection) = self.0.replicas.idle().pop() {
+        if let Some(connection) = self.0.replicas.lock().pop() {
             return Ok(connection);
         }
         // If the shared connection cannot be opened, another one cannot either.
@@ -81,23 +81,23 @@ impl Client {
         let (give, given) = oneshot::channel();
         let client = self.clone();
         self.spawn(async move {
-            let patience = client.config().limits.response() + wait.timeout;
+            let response_timeout = client.config().limits.response() + wait.timeout;
             let connected = match client.has_sentinels() {
-                true => client.connect_to_named(patience).await,
-                false => client.0.servers.connect(patience).await,
+                true => client.connect_to_named(response_timeout).await,
+                false => client.0.servers.connect(response_timeout).await,
             };
             let connected = match connected {
-                Ok(connection) => client.greet(connection).await,
+                Ok(connection) => client.verify_connection(connection).await,
                 failed => failed,
             };
             if connected.is_err() && !client.is_to_a_cluster() {
-                let mut state = client.state();
+                let mut state = client.lock();
                 if state.number == number {
                     state.connection = None;
                 }
             }
             if let Err(Ok(connection)) = give.send(connected) {
-                client.0.replicas.idle().push(connection);
+                client.0.replicas.lock().push(connection);
             }
         });
         given.await.unwrap_or_else(|_| Err(StoreErrorKind::Unreachable.into()))

@@ -12,7 +12,7 @@ mod view;
 use super::{Client, Connection};
 use crate::{
     config::Target,
-    error::{not_connected, silence},
+    error::{not_connected, timeout_error},
 };
 use leasehold_core::{
     BootClock, Clock, Finding, Moment, Severity, StoreErrorKind,
@@ -25,14 +25,14 @@ use tokio::{
     task::AbortHandle,
     time::{sleep, timeout},
 };
-use view::{Standing, View};
+use view::{Role, View};
 
 /// The longest wait for one sentinel while others answer.
-const LONGEST_PATIENCE: Duration = Duration::from_secs(3);
+const MAX_SENTINEL_PATIENCE: Duration = Duration::from_secs(3);
 /// The pause between two rounds while a replica is being promoted.
-const WHILE_PROMOTING: Duration = Duration::from_millis(25);
+const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// For this long, a sentinel that has failed is not asked again.
-const AFTER_FAILURE: Duration = Duration::from_millis(250);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
 
 /// What the sentinels of the address have said. It is empty for other addresses.
 pub(super) struct Sentinels {
@@ -97,10 +97,13 @@ impl Sentinels {
 
 impl Client {
     /// Connects to the primary that the sentinels name. The `redis` crate's own search allows only 500 ms for an answer.
-    pub(super) async fn connect_to_named(&self, patience: Duration) -> Result<Connection, DriverError> {
+    pub(super) async fn connect_to_named(
+        &self,
+        response_timeout: Duration,
+    ) -> Result<Connection, DriverError> {
         let round = self.begin_round();
         let limit = self.config().limits.connect(1) * 4;
-        self.until(limit, |all| {
+        self.wait_until(limit, |all| {
             all.is_complete(round) && all.has_answer(round) || all.each.iter().all(|one| one.round >= round)
         })
         .await;
@@ -108,17 +111,23 @@ impl Client {
             let all = self.0.sentinels.borrow();
             (view::reachable_primaries(&all.views()), all.failure(round))
         };
-        let attempts = named.into_iter().map(|host| self.connect_if_primary(host, patience)).collect();
+        let attempts =
+            named.into_iter().map(|host| self.connect_if_primary(host, response_timeout)).collect();
         let connected = first_ok(Duration::ZERO, attempts, is_denial).await;
-        connected
-            .unwrap_or_else(|| Err(failure.unwrap_or_else(|| silence(limit, self.config().tls.is_some()))))
+        connected.unwrap_or_else(|| {
+            Err(failure.unwrap_or_else(|| timeout_error(limit, self.config().tls.is_some())))
+        })
     }
 
-    async fn connect_if_primary(&self, host: Host, patience: Duration) -> Result<Connection, DriverError> {
+    async fn connect_if_primary(
+        &self,
+        host: Host,
+        response_timeout: Duration,
+    ) -> Result<Connection, DriverError> {
         let servers = &self.0.servers;
-        let mut connection = servers.connect_to(&servers.at(&host)?, patience).await?;
+        let mut connection = servers.connect_to(&servers.client_for(&host)?, response_timeout).await?;
         match is_primary(&mut connection).await {
-            Ok(true) => Ok(connection.named_as(host)),
+            Ok(true) => Ok(connection.with_sentinel_host(host)),
             Ok(false) => Err(no_primary()),
             Err(error) => Err(not_connected(&error, false)),
         }
@@ -138,41 +147,41 @@ impl Client {
         };
         let decided = async {
             loop {
-                match self.standing(&server).await {
-                    Standing::Undecided => sleep(WHILE_PROMOTING).await,
-                    standing => return standing == Standing::Replaced,
+                match self.role_of(&server).await {
+                    Role::Undecided => sleep(PROMOTION_POLL_INTERVAL).await,
+                    role => return role == Role::Replaced,
                 }
             }
         };
         match timeout(self.config().limits.request(), Box::pin(decided)).await {
             Ok(is_replaced) => Ok(is_replaced),
             Err(_) if error.is_some() => Ok(false),
-            Err(_) => Err(failing_over()),
+            Err(_) => Err(failover_error()),
         }
     }
 
     /// Whether the sentinels have chosen another primary than the one that they once named.
     pub(crate) async fn is_replaced(&self, server: Option<&Host>) -> bool {
         let Some(server) = server else { return false };
-        self.standing(server).await == Standing::Replaced
+        self.role_of(server).await == Role::Replaced
     }
 
-    /// Asks the sentinels about a server, and leaves it if it has been replaced.
-    async fn standing(&self, server: &Host) -> Standing {
+    /// Asks the sentinels about a server, and abandons the connection to it if it has been replaced.
+    async fn role_of(&self, server: &Host) -> Role {
         self.ask_sentinels().await;
-        let standing = view::standing(&self.0.sentinels.borrow().views(), server);
-        if standing == Standing::Replaced {
-            let leads_there = |connection: &Connection| connection.named().as_deref() == Some(server);
-            self.state().connection.take_if(|connection| leads_there(connection));
-            self.0.replicas.idle().retain(|connection| !leads_there(connection));
+        let role = view::role_of(&self.0.sentinels.borrow().views(), server);
+        if role == Role::Replaced {
+            let leads_there = |connection: &Connection| connection.sentinel_host().as_deref() == Some(server);
+            self.lock().connection.take_if(|connection| leads_there(connection));
+            self.0.replicas.lock().retain(|connection| !leads_there(connection));
         }
-        standing
+        role
     }
 
     async fn ask_sentinels(&self) {
         let round = self.begin_round();
         // If all are late at once, this process may have been paused. Their answers are then about to arrive.
-        self.until(self.sentinel_patience() * 2, |all| {
+        self.wait_until(self.sentinel_patience() * 2, |all| {
             all.is_complete(round)
                 && (all.has_answer(round) || all.each.iter().all(|one| one.failure.is_some()))
         })
@@ -211,10 +220,10 @@ impl Client {
     }
 
     fn sentinel_patience(&self) -> Duration {
-        self.config().limits.renewal_patience().min(LONGEST_PATIENCE)
+        self.config().limits.renewal_patience().min(MAX_SENTINEL_PATIENCE)
     }
 
-    async fn until(&self, limit: Duration, holds: impl FnMut(&Sentinels) -> bool) {
+    async fn wait_until(&self, limit: Duration, holds: impl FnMut(&Sentinels) -> bool) {
         let mut changes = self.0.sentinels.subscribe();
         timeout(limit, async { drop(changes.wait_for(holds).await) }).await.ok();
     }
@@ -226,11 +235,14 @@ impl Client {
             all.round += 1;
             round = all.round;
             for (at, one) in all.each.iter_mut().enumerate() {
-                if one.failure.as_ref().is_some_and(|(_, when)| BootClock.now().since(*when) < AFTER_FAILURE)
+                if one
+                    .failure
+                    .as_ref()
+                    .is_some_and(|(_, when)| BootClock.now().since(*when) < PAUSE_AFTER_FAILURE)
                 {
                     one.round = round;
                 } else if one.task.as_ref().is_none_or(AbortHandle::is_finished) {
-                    one.task = Some(self.live_state().spawn(self.clone().question(at)));
+                    one.task = Some(self.lock_on_live_runtime().spawn(self.clone().poll_sentinel(at)));
                 }
             }
             // Whoever waits for an earlier round has learned nothing.
@@ -240,7 +252,7 @@ impl Client {
     }
 
     /// Asks one sentinel until it has answered the latest round, or fails.
-    async fn question(self, at: usize) {
+    async fn poll_sentinel(self, at: usize) {
         let board = &self.0.sentinels;
         let name = board.borrow().name.clone();
         let mut is_done = false;
@@ -251,7 +263,7 @@ impl Client {
             };
             let late = || board.send_modify(|all| all.each[at].is_late = true);
             let answer =
-                or_doubt(Some(self.sentinel_patience()), self.view(at, &name, connection), late).await;
+                or_doubt(Some(self.sentinel_patience()), self.fetch_view(at, &name, connection), late).await;
             board.send_modify(|all| {
                 let one = &mut all.each[at];
                 match answer {
@@ -273,7 +285,7 @@ impl Client {
         }
     }
 
-    async fn view(
+    async fn fetch_view(
         &self,
         at: usize,
         name: &str,
@@ -281,7 +293,7 @@ impl Client {
     ) -> Result<(Option<View>, Connection), DriverError> {
         let (servers, config) = (&self.0.servers, self.config());
         if let Some(mut connection) = open {
-            connection.follow(&config.limits);
+            connection.apply_limits(&config.limits);
             // If this fails, the sentinel may have closed an idle connection, or may want a new password.
             if let Ok(view) = View::ask(&mut connection, name).await {
                 return Ok((view, connection));
@@ -317,6 +329,6 @@ fn no_primary() -> DriverError {
 }
 
 /// A request was carried out by a primary whose successor may or may not have it.
-pub(super) fn failing_over() -> DriverError {
+pub(super) fn failover_error() -> DriverError {
     DriverError::unknown(StoreErrorKind::Unreachable).because("the sentinels are replacing the primary")
 }

@@ -3,7 +3,7 @@
 use super::{cluster::Cluster, connection::Connection};
 use crate::{
     config::{Config, Target},
-    error::{not_connected, silence},
+    error::{not_connected, timeout_error},
 };
 use leasehold_core::{
     StoreErrorKind,
@@ -25,22 +25,22 @@ use tokio::time::timeout;
 /// The number of slots of a Cluster.
 const SLOTS: u32 = 16_384;
 /// The limits with which a Cluster is tried first.
-const QUICK: Duration = Duration::from_secs(1);
+const FIRST_TRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connects to the servers of an address.
 pub(super) struct Servers {
     pub(super) config: Config,
-    known: std::sync::Mutex<Known>,
+    known: std::sync::Mutex<CachedDiscovery>,
 }
 
 /// The client configuration, and the secrets it was made with. The files may have changed since.
-struct Known {
+struct CachedDiscovery {
     secrets: Vec<Arc<str>>,
-    way: Arc<Way>,
+    discovery: Arc<Discovery>,
 }
 
 /// How the servers in charge are found.
-enum Way {
+enum Discovery {
     /// The servers are fixed.
     Fixed(Box<Client>),
     /// Through these sentinels.
@@ -63,27 +63,29 @@ impl Servers {
             #[allow(deprecated, reason = "ring has no post-quantum key exchange, but is quick to build")]
             rustls::crypto::ring::default_provider().install_default().ok();
         }
-        Ok(Self { config: config.clone(), known: Known::new(config)?.into() })
+        Ok(Self { config: config.clone(), known: CachedDiscovery::new(config)?.into() })
     }
 
     /// The client configuration, with the current secrets.
-    fn way(&self) -> Result<Arc<Way>, DriverError> {
+    fn discovery(&self) -> Result<Arc<Discovery>, DriverError> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.secrets != self.config.secrets() {
-            *known = Known::new(&self.config)?;
+            *known = CachedDiscovery::new(&self.config)?;
         }
-        Ok(known.way.clone())
+        Ok(known.discovery.clone())
     }
 
     /// Opens the connection that all requests share.
     pub(super) async fn connect_shared(&self, is_first: bool) -> Result<Connection, DriverError> {
         let limits = &self.config.limits;
         // A Cluster's client keeps its limits, and no ttl is known yet. With long ones, a silent node would cost short leases.
-        if let (true, None, Way::Cluster(client)) = (is_first, limits.connect_timeout, &*self.way()?) {
-            let quick = ClusterConfig::new().set_connection_timeout(QUICK);
-            let quick = quick.set_response_timeout(limits.response_timeout.unwrap_or(QUICK));
+        if let (true, None, Discovery::Cluster(client)) =
+            (is_first, limits.connect_timeout, &*self.discovery()?)
+        {
+            let quick = ClusterConfig::new().set_connection_timeout(FIRST_TRY_TIMEOUT);
+            let quick = quick.set_response_timeout(limits.response_timeout.unwrap_or(FIRST_TRY_TIMEOUT));
             if let Ok(Ok(connection)) =
-                timeout(QUICK * 3, client.get_async_connection_with_config(quick)).await
+                timeout(FIRST_TRY_TIMEOUT * 3, client.get_async_connection_with_config(quick)).await
             {
                 return Ok(Connection::Cluster(Cluster { connection, limit: limits.request() }));
             }
@@ -91,57 +93,61 @@ impl Servers {
         self.connect(limits.response()).await
     }
 
-    /// Connects to the one server or the Cluster, for requests that take at most `patience`.
-    pub(super) async fn connect(&self, patience: Duration) -> Result<Connection, DriverError> {
-        let way = self.way()?;
-        let Way::Cluster(client) = &*way else {
-            return self.connect_to(&self.only()?, patience).await;
+    /// Connects to the one server or the Cluster, for requests that take at most `response_timeout`.
+    pub(super) async fn connect(&self, response_timeout: Duration) -> Result<Connection, DriverError> {
+        let discovery = self.discovery()?;
+        let Discovery::Cluster(client) = &*discovery else {
+            return self.connect_to(&self.single_client()?, response_timeout).await;
         };
         let limits = ClusterConfig::new()
             .set_connection_timeout(self.config.limits.connect(2))
-            .set_response_timeout(patience);
-        let connection = self.within(3, || client.get_async_connection_with_config(limits.clone())).await?;
-        Ok(Connection::Cluster(Cluster { connection, limit: patience.max(self.config.limits.request()) }))
+            .set_response_timeout(response_timeout);
+        let connection =
+            self.with_connect_timeout(3, || client.get_async_connection_with_config(limits.clone())).await?;
+        Ok(Connection::Cluster(Cluster {
+            connection,
+            limit: response_timeout.max(self.config.limits.request()),
+        }))
     }
 
     /// Connects to one server.
     pub(super) async fn connect_to(
         &self,
         server: &Client,
-        patience: Duration,
+        response_timeout: Duration,
     ) -> Result<Connection, DriverError> {
         let limits = AsyncConnectionConfig::new()
             .set_connection_timeout(self.config.limits.connect_timeout)
-            .set_response_timeout(Some(patience));
+            .set_response_timeout(Some(response_timeout));
         // The client's own limit does not include the TLS handshake with a server that accepts the connection, but then
         // stays silent.
         let connecting = || server.get_multiplexed_async_connection_with_config(&limits);
-        self.within(2, connecting).await.map(|connection| Connection::Server(connection, None))
+        self.with_connect_timeout(2, connecting).await.map(|connection| Connection::Server(connection, None))
     }
 
     /// A connection for messages from a server.
     pub(super) async fn listen(&self, server: &Client) -> Result<PubSub, DriverError> {
-        self.within(2, || server.get_async_pubsub()).await
+        self.with_connect_timeout(2, || server.get_async_pubsub()).await
     }
 
     /// The server of an address that names only one.
-    pub(super) fn only(&self) -> Result<Client, DriverError> {
-        match &*self.way()? {
-            Way::Fixed(client) => Ok(Client::clone(client)),
-            Way::Sentinels(_) | Way::Cluster(_) => Err(StoreErrorKind::Unreachable.into()),
+    pub(super) fn single_client(&self) -> Result<Client, DriverError> {
+        match &*self.discovery()? {
+            Discovery::Fixed(client) => Ok(Client::clone(client)),
+            Discovery::Sentinels(_) | Discovery::Cluster(_) => Err(StoreErrorKind::Unreachable.into()),
         }
     }
 
     /// The sentinel at this place in the address.
     pub(super) fn sentinel(&self, at: usize) -> Result<Client, DriverError> {
-        match &*self.way()? {
-            Way::Sentinels(sentinels) => Ok(sentinels[at].clone()),
-            Way::Fixed(_) | Way::Cluster(_) => Err(StoreErrorKind::Unreachable.into()),
+        match &*self.discovery()? {
+            Discovery::Sentinels(sentinels) => Ok(sentinels[at].clone()),
+            Discovery::Fixed(_) | Discovery::Cluster(_) => Err(StoreErrorKind::Unreachable.into()),
         }
     }
 
     /// One server of a Cluster, or one that sentinels name.
-    pub(super) fn at(&self, node: &Host) -> Result<Client, DriverError> {
+    pub(super) fn client_for(&self, node: &Host) -> Result<Client, DriverError> {
         client(address(node, &self.config), &self.config).map_err(|error| not_connected(&error, false))
     }
 
@@ -166,7 +172,7 @@ impl Servers {
     }
 
     /// Gives up after this many times the time to connect.
-    async fn within<T, F: Future<Output = Result<T, RedisError>>>(
+    async fn with_connect_timeout<T, F: Future<Output = Result<T, RedisError>>>(
         &self,
         times: u32,
         attempt: impl FnMut() -> F,
@@ -175,20 +181,20 @@ impl Servers {
         let (limit, by_tls) = (limits.connect(1) * times, self.config.tls.is_some());
         match timeout(limit, Box::pin(limits.open(times, attempt))).await {
             Ok(Some(done)) => done.map_err(|error| not_connected(&error, by_tls)),
-            _ => Err(silence(limit, by_tls)),
+            _ => Err(timeout_error(limit, by_tls)),
         }
     }
 }
 
-impl Known {
+impl CachedDiscovery {
     fn new(config: &Config) -> Result<Self, DriverError> {
         let secrets = config.secrets();
-        let way = Way::new(config).map_err(|error| not_connected(&error, false))?;
-        Ok(Self { secrets, way: way.into() })
+        let discovery = Discovery::new(config).map_err(|error| not_connected(&error, false))?;
+        Ok(Self { secrets, discovery: discovery.into() })
     }
 }
 
-impl Way {
+impl Discovery {
     fn new(config: &Config) -> Result<Self, RedisError> {
         Ok(match &config.target {
             Target::Server(node) => Self::Fixed(client(address(node, config), config)?.into()),

@@ -6,7 +6,7 @@ use leasehold_core::{
 };
 
 /// For their own pools, retries and sockets.
-const HARMLESS: &str = "family socket_timeout socket_connect_timeout socket_keepalive retry_on_timeout health_check_interval \
+const IGNORED_PARAMETERS: &str = "family socket_timeout socket_connect_timeout socket_keepalive retry_on_timeout health_check_interval \
     max_connections decode_responses encoding client_name clientName connectionName connectTimeout keepAlive lazyConnect \
     maxRetriesPerRequest enableReadyCheck dial_timeout read_timeout write_timeout max_retries pool pool_size pool_timeout \
     min_idle_conns max_idle_conns conn_max_idle_time conn_max_lifetime";
@@ -24,7 +24,7 @@ const ALIASES: [(&str, &str); 9] = [
 
 /// Drops what means nothing here, and gives the rest our names.
 pub(super) fn translate(parameters: &mut Parameters) -> Result<(), StoreErrorKind> {
-    parameters.ignore(HARMLESS);
+    parameters.ignore(IGNORED_PARAMETERS);
     // Every server speaks RESP2, and the store needs nothing of RESP3.
     if !matches!(parameters.take("protocol").as_deref(), None | Some("2" | "3" | "resp2" | "resp3")) {
         return refuse("protocol must be resp2 or resp3");

@@ -62,7 +62,7 @@ impl RedisDriver {
 
     /// A key of layout 1, if a script must declare it. A Cluster allows any key of the script's slot, but refuses a script
     /// with a missing key while the slot is being moved.
-    pub(super) fn declared(&self, old: Option<&String>) -> Option<String> {
+    pub(super) fn declared_old_key(&self, old: Option<&String>) -> Option<String> {
         old.filter(|_| !self.client.is_to_a_cluster()).cloned()
     }
 }

@@ -15,7 +15,7 @@ use redis::{Cmd, FromRedisValue, RedisError, Value};
 use std::collections::BTreeMap;
 
 /// How many keys a server checks in one step of a scan.
-const STEP: usize = 1_000;
+const SCAN_COUNT: usize = 1_000;
 /// How many slots an address must serve to count as all of its store.
 const PROBES: usize = 16;
 
@@ -50,10 +50,10 @@ impl RedisDriver {
 
     pub(super) async fn hashes(&self, groups: &[Key]) -> Result<Listed, DriverError> {
         loop {
-            let portion = self.portion();
+            let portion = self.entries_per_request();
             let read = join_all(groups.chunks(portion).map(|groups| self.fields(groups))).await;
             // Otherwise the server has just shown that it has slots.
-            if portion == self.portion() {
+            if portion == self.entries_per_request() {
                 return Ok(read.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect());
             }
         }
@@ -71,7 +71,7 @@ impl RedisDriver {
             let mut fields = fields.into_iter();
             while let (Some(Value::BulkString(item)), Some(value)) = (fields.next(), fields.next()) {
                 let key = Key { item: String::from_utf8_lossy(&item).into(), ..group.clone() };
-                match self.shown(&key, value, server_time) {
+                match self.parse_entry(&key, value, server_time) {
                     Ok(None) => {}
                     Ok(Some(stored)) => listed.push((stored.before, key, Ok(stored.entry))),
                     Err(error) => listed.push((String::new(), key, Err(error))),
@@ -101,13 +101,13 @@ impl RedisDriver {
     async fn all_keys(&self, collection: Collection) -> Result<Vec<Key>, DriverError> {
         let names = self.client.names();
         if let Some(index) = names.index(collection).filter(|_| !self.client.is_sharded()) {
-            match self.indexed(collection, &index).await {
+            match self.keys_from_index(collection, &index).await {
                 Err(error) if self.client.is_sharded() || *error.kind() == StoreErrorKind::Denied => {}
                 keys => return keys,
             }
         }
         if self.client.is_sharded() {
-            self.check_whole().await?;
+            self.check_all_slots_served().await?;
         }
         Ok(self
             .scan(&names.every_key(collection))
@@ -118,7 +118,7 @@ impl RedisDriver {
     }
 
     /// The entries that an index lists. A scan would take long if the server has millions of other keys.
-    async fn indexed(
+    async fn keys_from_index(
         &self,
         collection: Collection,
         [set, hash]: &[String; 2],
@@ -140,9 +140,9 @@ impl RedisDriver {
     }
 
     /// Refuses a single node of a Cluster, whose scan would find only a part. Unlike a proxy, it redirects some keys.
-    pub(super) async fn check_whole(&self) -> Result<(), DriverError> {
+    pub(super) async fn check_all_slots_served(&self) -> Result<(), DriverError> {
         let probes = if self.client.is_to_a_cluster() { 0 } else { PROBES };
-        let keys = (0..probes).map(|tag| self.client.names().tagged(&tag.to_string(), "probe"));
+        let keys = (0..probes).map(|tag| self.client.names().tagged_name(&tag.to_string(), "probe"));
         let asking = keys.map(|key| self.client.ask(Request::from(redis::cmd("GET").arg(key))));
         join_all(asking).await.into_iter().try_for_each(|answer| answer.map(drop))
     }
@@ -160,7 +160,7 @@ impl RedisDriver {
     }
 
     async fn scan_each(&self, command: &Cmd, pattern: &str) -> Result<Vec<String>, DriverError> {
-        let scanning = self.client.each().await?.into_iter().map(async |(_, connection)| {
+        let scanning = self.client.connect_to_each().await?.into_iter().map(async |(_, connection)| {
             scan(connection?, command, pattern).await.map_err(|error| failure(&error))
         });
         let mut keys = Vec::new();
@@ -178,7 +178,7 @@ async fn scan(mut connection: Connection, command: &Cmd, pattern: &str) -> Resul
     let (mut keys, mut cursor) = (Vec::new(), 0_u64);
     loop {
         let mut step = command.clone();
-        step.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(STEP);
+        step.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(SCAN_COUNT);
         let answer = connection.ask(&(&mut step).into()).await?;
         let (next, found) = <(u64, Vec<Vec<u8>>)>::from_redis_value(answer)?;
         keys.extend(found.into_iter().filter_map(|key| String::from_utf8(key).ok()));

@@ -7,10 +7,10 @@
 //! leasehold:{LEASE}:door:R   a closed gate; expires
 //! ```
 
-use super::{PORTION, RedisDriver, layout::MIGRATED, swap::new_version};
+use super::{MAX_ENTRIES_PER_SCRIPT, RedisDriver, layout::MIGRATED, swap::new_version};
 use crate::{
     Config,
-    entry::{self, NONE, Stored},
+    entry::{self, NONE, StoredEntry},
     script::MIGRATE,
 };
 use futures_util::future::try_join_all;
@@ -40,9 +40,9 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
 impl RedisDriver {
     async fn migrate(&self) -> Result<(), DriverError> {
         self.layout().await?;
-        self.check_whole().await?;
+        self.check_all_slots_served().await?;
         let keys = self.keys_to_migrate().await?;
-        for keys in keys.chunks(PORTION) {
+        for keys in keys.chunks(MAX_ENTRIES_PER_SCRIPT) {
             try_join_all(keys.iter().map(|key| self.read_old(key))).await?;
         }
         self.convert_all(keys, Collection::Lease).await?;
@@ -72,7 +72,8 @@ impl RedisDriver {
             };
             Some(Key::new(collection, &group, &percent_decode_str(item).decode_utf8().ok()?))
         };
-        let keys: BTreeSet<_> = self.scan(&(names.escaped() + "{*")).await?.iter().filter_map(key).collect();
+        let keys: BTreeSet<_> =
+            self.scan(&(names.escaped_prefix() + "{*")).await?.iter().filter_map(key).collect();
         Ok(keys.into_iter().collect())
     }
 
@@ -81,14 +82,14 @@ impl RedisDriver {
     }
 
     /// Reads a lease or a mark of layout 1, and refuses what is held. `None` if there is nothing to do.
-    async fn read_old(&self, key: &Key) -> Result<Option<Old>, DriverError> {
+    async fn read_old(&self, key: &Key) -> Result<Option<OldEntry>, DriverError> {
         let Some(name) = self.client.names().in_layout_1(key) else {
             return Err(still_held(format_args!("the gate of resource {:?}", key.item)).into());
         };
         // Before the claim: a later grant changes the record, which the script compares.
         let stored = self.bytes(&name).await?;
         let damaged = || DriverError::corrupt(&*name, "it is no record of layout 1");
-        let mut old = Old { name: name.clone(), stored, fence: None, value: String::new(), note: None };
+        let mut old = OldEntry { name: name.clone(), stored, fence: None, value: String::new(), note: None };
         if key.collection == Collection::FenceMark {
             if old.stored.is_empty() {
                 return Ok(None);
@@ -105,18 +106,18 @@ impl RedisDriver {
         };
         let lease = from_utf8(last).ok().and_then(|last| lease(last, has_crashed)).ok_or_else(damaged)?;
         old.note = lease.note.map(|_| note.map(<[u8]>::to_vec).ok_or_else(damaged)).transpose()?;
-        Ok(Some(Old { fence: lease.fence, value: lease.to_text().to_string(), ..old }))
+        Ok(Some(OldEntry { fence: lease.fence, value: lease.to_text().to_string(), ..old }))
     }
 
     /// Whether a lease has a claim whose witness is gone. Refuses any other claim.
     async fn has_crashed(&self, key: &Key) -> Result<bool, DriverError> {
-        let claim = self.bytes(&self.client.names().tagged(&key.group, "claim")).await?;
+        let claim = self.bytes(&self.client.names().tagged_name(&key.group, "claim")).await?;
         let claim = String::from_utf8_lossy(&claim);
         if !claim.starts_with("fence=") {
             return Ok(false);
         }
         // In a Cluster, each server counts only its own subscribers.
-        if let Some(witness) = word(&claim, "witness").filter(|_| !self.client.is_to_a_cluster())
+        if let Some(witness) = field_value(&claim, "witness").filter(|_| !self.client.is_to_a_cluster())
             && let (_, 0) =
                 self.query::<(String, u64)>(redis::cmd("PUBSUB").arg("NUMSUB").arg(witness)).await?
         {
@@ -127,7 +128,7 @@ impl RedisDriver {
 
     async fn convert_all(&self, mut keys: Vec<Key>, collection: Collection) -> Result<(), DriverError> {
         keys.retain(|key| key.collection == collection);
-        for keys in keys.chunks(PORTION) {
+        for keys in keys.chunks(MAX_ENTRIES_PER_SCRIPT) {
             try_join_all(keys.iter().map(|key| self.convert(key))).await?;
         }
         Ok(())
@@ -145,13 +146,13 @@ impl RedisDriver {
             let present = self.bytes(&names.key(key)).await?;
             let entry = match old.fence {
                 Some(fence) if self.replaces(key, fence, &present)? => {
-                    entry::written(&new_version(), 0, NONE, &old.value)
+                    entry::encode(&new_version(), 0, NONE, &old.value)
                 }
                 _ => String::new(),
             };
             let mut keys = vec![old.name, names.key(key)];
             if key.collection == Collection::Lease {
-                keys.extend([names.tagged(&key.group, "claim"), names.attachment(key)]);
+                keys.extend([names.tagged_name(&key.group, "claim"), names.attachment(key)]);
             }
             let mut request = MIGRATE.call(&keys);
             request.arg(old.stored).arg(present).arg(entry).arg(old.note);
@@ -168,7 +169,7 @@ impl RedisDriver {
             return Ok(true);
         }
         let corrupt = |problem: &str| DriverError::corrupt(self.name(key), problem);
-        let stored = Stored::read(present, self.time().unwrap_or(0));
+        let stored = StoredEntry::read(present, self.time().unwrap_or(0));
         let entry = stored.ok_or_else(|| corrupt("leasehold did not write it"))?.entry;
         let present = match key.collection {
             Collection::Lease => Lease::from_text(&entry.value).map_err(|problem| corrupt(&problem))?.fence,
@@ -183,7 +184,7 @@ impl RedisDriver {
 }
 
 /// A key of layout 1 with its content, and what that is in layout 2.
-struct Old {
+struct OldEntry {
     name: String,
     stored: Vec<u8>,
     /// `None` for a lease that only layout 2 has.
@@ -194,16 +195,16 @@ struct Old {
 
 /// Parses the first line of a record: `[END [note=12] [issued=14]] fence=12 attempt=5f… replica=web-1 [note=11] [trace=…]`.
 fn lease(line: &str, has_crashed: bool) -> Option<Lease> {
-    let text = |name| percent_decode_str(word(line, name)?).decode_utf8().ok();
+    let text = |name| percent_decode_str(field_value(line, name)?).decode_utf8().ok();
     let replica = |name| ReplicaId::from_stored(&*text(name)?).ok();
     let ended = |work| {
-        let trace = word(line, "trace").map_or(TraceContext::NONE, TraceContext::parse);
-        Some(Ended { fence: fence(word(line, "fence")?)?, replica: replica("replica")?, work, trace })
+        let trace = field_value(line, "trace").map_or(TraceContext::NONE, TraceContext::parse);
+        Some(Ended { fence: fence(field_value(line, "fence")?)?, replica: replica("replica")?, work, trace })
     };
     let mut lease = Lease::default();
-    lease.fence = Some(fence(word(line, "issued").or_else(|| word(line, "fence"))?)?);
+    lease.fence = Some(fence(field_value(line, "issued").or_else(|| field_value(line, "fence"))?)?);
     // A note behind the fence was given to that term.
-    lease.note = word(line.split("fence=").next()?, "note").and_then(fence);
+    lease.note = field_value(line.split("fence=").next()?, "note").and_then(fence);
     lease.predecessor = match (line.split([' ', '=']).next()?, has_crashed) {
         ("none", _) => Predecessor::None,
         ("released", _) => Predecessor::Released(ended(WorkEnd::Finished)?),
@@ -220,7 +221,7 @@ fn lease(line: &str, has_crashed: bool) -> Option<Lease> {
     Some(lease)
 }
 
-fn word<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+fn field_value<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
 }
 

@@ -1,10 +1,10 @@
 //! Changes of entries.
 
-use super::{RedisDriver, Shown};
+use super::{ReadResult, RedisDriver};
 use crate::{
     client::Answer,
     config::Wait,
-    entry::{self, NONE, Stored},
+    entry::{self, NONE, StoredEntry},
     script::{EXTEND, FIELD, Request, SWAP},
 };
 use leasehold_core::{
@@ -22,16 +22,16 @@ impl RedisDriver {
         let session = if swap.ephemeral { self.session.open().await? } else { NONE };
         let version = new_version();
         let wait = self.client.config().wait.filter(|_| swap.confirmed);
-        let request = self.string(swap, &version, session, wait.is_some());
+        let request = self.string_request(swap, &version, session, wait.is_some());
         let asked = BootClock.now();
         let (Answer { value, is_repeated }, too_few) = self.ask(request, wait).await?;
         if matches!(&value, Value::BulkString(word) if word == b"unseen") {
-            self.session.missed(asked);
+            self.session.on_missed(asked);
             return Err(DriverError::refused(StoreErrorKind::SessionMissing).with_unknown(is_repeated));
         }
         let (server_time, mut found) = self.split_time(value, asked)?;
         if let Some(found) = found.pop() {
-            return conflict(self.shown(&swap.key, found, server_time), version, is_repeated, wait);
+            return conflict(self.parse_entry(&swap.key, found, server_time), version, is_repeated, wait);
         }
         if let Some(kind) = too_few {
             return Ok(Swapped::Unconfirmed(version, kind));
@@ -50,11 +50,14 @@ impl RedisDriver {
     ) -> Result<(Answer, Option<StoreErrorKind>), DriverError> {
         let Some(wait) = wait else { return Ok((self.client.ask(request).await?, None)) };
         let answer = self.client.ask_then_wait(&request, wait).await?;
-        Ok((Answer { value: answer.value, is_repeated: answer.is_repeated }, too_few(answer.replicas, wait)))
+        Ok((
+            Answer { value: answer.value, is_repeated: answer.is_repeated },
+            replication_error(answer.replicas, wait),
+        ))
     }
 
     /// The change of a permanent entry. If it is `quiet`, it is published later.
-    fn string(&self, swap: &Swap, version: &str, session: &str, quiet: bool) -> Request {
+    fn string_request(&self, swap: &Swap, version: &str, session: &str, quiet: bool) -> Request {
         let names = self.client.names();
         let key = names.key(&swap.key);
         let comes_or_goes = swap.condition == Condition::Absent || swap.write == Write::Delete;
@@ -68,7 +71,7 @@ impl RedisDriver {
         if is_indexed || swap.attachment != Attachment::Keep {
             keys.push(names.attachment(&swap.key));
         }
-        keys.extend(index.into_iter().flatten().chain(self.declared(old.as_ref())));
+        keys.extend(index.into_iter().flatten().chain(self.declared_old_key(old.as_ref())));
         let mut request = SWAP.call(&keys);
         request.deletes = swap.write == Write::Delete;
         match &swap.condition {
@@ -150,7 +153,7 @@ impl RedisDriver {
         }
         let each = swaps.iter().zip(versions).zip(found).map(|((swap, version), found)| match found {
             Value::Int(1) => done(version),
-            found => conflict(self.shown(&swap.key, found, server_time), version, is_repeated, wait),
+            found => conflict(self.parse_entry(&swap.key, found, server_time), version, is_repeated, wait),
         });
         each.collect()
     }
@@ -184,7 +187,7 @@ impl RedisDriver {
             // This also holds if the request was sent twice: the entry is gone now.
             found => {
                 let found = self
-                    .shown(&swap.key, found, server_time)
+                    .parse_entry(&swap.key, found, server_time)
                     .map_err(|error| error.with_unknown(is_repeated))?;
                 Ok(Swapped::Conflict(found.map(|stored| stored.entry)))
             }
@@ -198,7 +201,7 @@ impl RedisDriver {
         let until = swap.ttl.map_or(0, |ttl| now + millis(ttl) + 1);
         let names = self.client.names();
         let channel = names.channel(&swap.key).unwrap_or_else(|| names.key(&swap.key));
-        let text = entry::written(version, until, session, value);
+        let text = entry::encode(version, until, session, value);
         self.client.ask(redis::cmd("PUBLISH").arg(channel).arg(text)).await.ok();
     }
 }
@@ -211,13 +214,13 @@ pub(super) fn new_version() -> Version {
 /// The condition did not hold, because another process made a change, or because this request was sent twice and its
 /// first attempt succeeded.
 fn conflict(
-    found: Shown,
+    found: ReadResult,
     version: Version,
     is_repeated: bool,
     wait: Option<Wait>,
 ) -> Result<Swapped, DriverError> {
     let found = found.map_err(|error| error.with_unknown(is_repeated))?;
-    let is_ours = |stored: &Stored| stored.entry.version == version || *stored.before == *version;
+    let is_ours = |stored: &StoredEntry| stored.entry.version == version || *stored.before == *version;
     match found {
         found if !is_repeated => Ok(Swapped::Conflict(found.map(|stored| stored.entry))),
         Some(stored) if is_ours(&stored) && wait.is_none() => Ok(Swapped::Done(version)),
@@ -232,7 +235,7 @@ fn conflict(
 }
 
 /// Why a change does not count.
-fn too_few(replicas: Result<u32, DriverError>, wait: Wait) -> Option<StoreErrorKind> {
+fn replication_error(replicas: Result<u32, DriverError>, wait: Wait) -> Option<StoreErrorKind> {
     let Wait { replicas: wanted, timeout } = wait;
     match replicas {
         Ok(count) if count >= wanted => None,

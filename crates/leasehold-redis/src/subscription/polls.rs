@@ -3,7 +3,7 @@
 //! Redis does not announce that a subscriber has gone: no keyspace event, no invalidation, and no blocked command ends
 //! with it. So waiting processes poll, with one small request for all sessions that they watch. All processes that
 //! watch a session would send the same request. The more of them there are, the less often each one polls, at random
-//! times, so that together they poll about [`FEW`] times as often as one alone. The first one that notices an end
+//! times, so that together they poll about [`MAX_FULL_RATE_POLLERS`] times as often as one alone. The first one that notices an end
 //! publishes it to all.
 
 use crate::client::Client;
@@ -21,11 +21,11 @@ use std::{
 use tokio::time::{Instant, sleep_until};
 
 /// Up to this many processes, each polls as often as one alone.
-const FEW: u32 = 4;
+const MAX_FULL_RATE_POLLERS: u32 = 4;
 /// The longest pause is this many times the normal one, because the other processes may all have ended.
-const LONGEST: u32 = 100;
+const MAX_PAUSE_FACTOR: u32 = 100;
 /// The shortest pause after the server could not tell how many subscribers there are.
-const AFTER_FAILURE: Duration = Duration::from_secs(1);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 pub(super) struct Polls {
     client: Client,
@@ -74,7 +74,7 @@ impl Polls {
                 ended
             }
             Err(_) => {
-                self.due = now() + AFTER_FAILURE;
+                self.due = now() + PAUSE_AFTER_FAILURE;
                 // If one server of a Cluster does not answer, ends on the other servers are still reported. The leases
                 // are checked instead.
                 if self.client.is_to_a_cluster() {
@@ -93,17 +93,18 @@ async fn ask(client: Client, sessions: BTreeSet<SessionId>) -> Result<Counts, Dr
     let mut ask = redis::cmd("PUBSUB");
     ask.arg("NUMSUB");
     for session in &sessions {
-        ask.arg(names.session(session)).arg(names.ended(session));
+        ask.arg(names.session(session)).arg(names.session_end_channel(session));
     }
     let answer = client.ask(&mut ask).await?;
     let counts = HashMap::<String, u32>::from_redis_value(answer.value);
     let counts = counts.map_err(|error| crate::error::failure(&error.into()))?;
     let count = |channel: String| counts.get(&channel).copied().unwrap_or(0);
-    let watchers = sessions.iter().map(|session| count(names.ended(session))).min().unwrap_or(1);
+    let watchers =
+        sessions.iter().map(|session| count(names.session_end_channel(session))).min().unwrap_or(1);
     let ended: Vec<_> =
         sessions.iter().filter(|session| count(names.session(session)) == 0).cloned().collect();
     let told = ended.iter().map(async |session| {
-        client.ask(redis::cmd("PUBLISH").arg(names.ended(session)).arg("")).await.ok();
+        client.ask(redis::cmd("PUBLISH").arg(names.session_end_channel(session)).arg("")).await.ok();
     });
     join_all(told).await;
     Ok(Counts { ended, watchers })
@@ -127,7 +128,9 @@ impl Pauses {
         if watchers <= 1 {
             return self.alone;
         }
-        let mean = (self.alone * watchers.min(FEW * LONGEST) / FEW).max(self.alone);
+        let mean = (self.alone * watchers.min(MAX_FULL_RATE_POLLERS * MAX_PAUSE_FACTOR)
+            / MAX_FULL_RATE_POLLERS)
+            .max(self.alone);
         mean / 2 + self.dice.jitter(mean)
     }
 }

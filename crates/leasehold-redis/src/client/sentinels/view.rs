@@ -20,7 +20,7 @@ pub(super) struct View {
 
 /// What the sentinels say about a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Role {
     Primary,
     Replaced,
     Undecided,
@@ -73,17 +73,17 @@ pub(super) fn reachable_primaries(views: &[&View]) -> Vec<Host> {
     named
 }
 
-pub(super) fn standing(views: &[&View], server: &Host) -> Standing {
+pub(super) fn role_of(views: &[&View], server: &Host) -> Role {
     let named = || newest(views).filter_map(|view| view.primary.as_ref());
     if views.is_empty() {
         // Sentinels that are down replace nobody, and their outage must not cost every lease.
-        Standing::Primary
+        Role::Primary
     } else if views.iter().any(|view| view.is_promoting) || named().next().is_none() {
-        Standing::Undecided
+        Role::Undecided
     } else if named().any(|named| named == server) {
-        Standing::Primary
+        Role::Primary
     } else {
-        Standing::Replaced
+        Role::Replaced
     }
 }
 
@@ -103,15 +103,15 @@ mod tests {
     fn one_sentinel_with_news_outweighs_all_others() {
         let old = view(1, Some(1));
         for (news, expected, primaries) in [
-            (view(0, Some(2)), Standing::Primary, vec![host(1)]),
-            (view(1, Some(2)), Standing::Primary, vec![host(1), host(2)]),
-            (View { is_promoting: true, ..view(0, Some(1)) }, Standing::Undecided, vec![host(1)]),
-            (view(2, None), Standing::Undecided, vec![]),
-            (view(2, Some(2)), Standing::Replaced, vec![host(2)]),
-            (View { is_down: true, ..view(2, Some(2)) }, Standing::Replaced, vec![]),
+            (view(0, Some(2)), Role::Primary, vec![host(1)]),
+            (view(1, Some(2)), Role::Primary, vec![host(1), host(2)]),
+            (View { is_promoting: true, ..view(0, Some(1)) }, Role::Undecided, vec![host(1)]),
+            (view(2, None), Role::Undecided, vec![]),
+            (view(2, Some(2)), Role::Replaced, vec![host(2)]),
+            (View { is_down: true, ..view(2, Some(2)) }, Role::Replaced, vec![]),
         ] {
             let views = [&old, &news, &old];
-            assert_eq!((standing(&views, &host(1)), reachable_primaries(&views)), (expected, primaries));
+            assert_eq!((role_of(&views, &host(1)), reachable_primaries(&views)), (expected, primaries));
         }
     }
 }
