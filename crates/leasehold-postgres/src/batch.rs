@@ -4,7 +4,7 @@
 //! rows that are locked. The caller of such a row then waits for it alone.
 
 use crate::{
-    entry::{Keys, place},
+    entry::{Keys, request_index},
     pool::{Answer, Pool, Slot},
     statements::{Effect, Statement, Statements},
 };
@@ -90,12 +90,12 @@ impl Pool {
         let values: Vec<&(dyn ToSql + Sync)> = arrays.iter().map(|array| &**array as _).collect();
         let Answer { rows, earlier } = match self.ask(slot, statement, &values).await {
             Ok(answer) => answer,
-            Err(error) => return parts.iter().map(|_| failed(&error, statement)).collect(),
+            Err(error) => return parts.iter().map(|_| outcome_of_error(&error, statement)).collect(),
         };
         let mut answers: Vec<_> =
             parts.iter().map(|_| Answer { rows: Vec::new(), earlier: earlier.clone() }).collect();
         for row in rows {
-            if let Some(answer) = place(&row).ok().and_then(|at| answers.get_mut(at)) {
+            if let Some(answer) = request_index(&row).ok().and_then(|at| answers.get_mut(at)) {
                 answer.rows.push(row);
             }
         }
@@ -104,7 +104,7 @@ impl Pool {
 }
 
 /// The server rolls back a whole statement for one of its rows, for example if a trigger refuses that row.
-fn failed(error: &DriverError, statement: &Statement) -> Outcome {
+fn outcome_of_error(error: &DriverError, statement: &Statement) -> Outcome {
     let may_have_written = error.is_unknown() && statement.effect != Effect::None;
     let is_of_the_server = matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_));
     (may_have_written || is_of_the_server).then(|| Err(error.clone()))

@@ -9,26 +9,26 @@ use leasehold_core::driver::{Collection, Entry, Event, Key, Liveness, Topic};
 use std::{ops::Range, time::Duration};
 
 /// The number of channels for leases, and for messages.
-const EACH: i32 = 32;
+const CHANNELS_PER_COLLECTION: i32 = 32;
 /// The longest payload of a notification, with some room to spare.
-const LONGEST: usize = 7_900;
+const MAX_PAYLOAD_BYTES: usize = 7_900;
 
 /// The channel on which changes of an entry are announced, if there is one.
 pub(crate) fn of(collection: Collection, group: &str) -> Option<i32> {
     let first = match collection {
         Collection::Lease => 0,
-        Collection::Message => EACH,
+        Collection::Message => CHANNELS_PER_COLLECTION,
         Collection::FenceMark | Collection::Gate | Collection::Candidate | Collection::Schedule => {
             return None;
         }
     };
-    Some(first + (checksum(group) % EACH.unsigned_abs()).cast_signed())
+    Some(first + (checksum(group) % CHANNELS_PER_COLLECTION.unsigned_abs()).cast_signed())
 }
 
 /// The channels that cover a topic.
 pub(crate) fn of_topic(topic: &Topic) -> Range<i32> {
     let one = match topic {
-        Topic::Leases => return 0..EACH,
+        Topic::Leases => return 0..CHANNELS_PER_COLLECTION,
         Topic::Lease(name) => of(Collection::Lease, name.as_str()),
         Topic::Messages(replica) => of(Collection::Message, replica.as_str()),
         Topic::Session(_) => None,
@@ -57,7 +57,7 @@ pub(crate) fn write(key: &Key, entry: &Entry) -> String {
     let key = format!("{}\n{group}\n{item}", collection.as_str());
     let (session, left) = (entry.session.as_deref().unwrap_or_default(), entry.liveness.left().as_micros());
     let whole = format!("{key}\n{}\n{session}\n{left}\n{}", entry.version, entry.value);
-    if whole.len() > LONGEST { key } else { whole }
+    if whole.len() > MAX_PAYLOAD_BYTES { key } else { whole }
 }
 
 /// What a notification announces; `None` if leasehold did not send it.
@@ -95,7 +95,7 @@ mod tests {
             entry.session = session;
             assert_eq!(read(&write(&key, &entry)), Some(Event::Changed(key.clone(), entry.clone())));
         }
-        entry.value = "x".repeat(LONGEST).into();
+        entry.value = "x".repeat(MAX_PAYLOAD_BYTES).into();
         assert_eq!(read(&write(&key, &entry)), Some(Event::Touched(key)));
         assert_eq!(read("somebody else's"), None);
     }
@@ -103,6 +103,6 @@ mod tests {
     #[test]
     fn the_longest_name_is_not_cut() {
         let schema = Schema::new(&"s".repeat(48)).unwrap();
-        assert!(name(&schema, 2 * EACH - 1).len() <= 63);
+        assert!(name(&schema, 2 * CHANNELS_PER_COLLECTION - 1).len() <= 63);
     }
 }

@@ -1,7 +1,7 @@
 //! One connection to the server.
 
 use crate::{
-    error::{Fault, said, unreplicated},
+    error::{Fault, describe_error, unreplicated_error},
     login::Login,
     statements::{COUNT, Effect, Statement},
 };
@@ -79,7 +79,7 @@ impl Connection {
         }
     }
 
-    pub(crate) const fn introduce(&mut self, backend: Backend, is_direct: bool) {
+    pub(crate) const fn set_backend(&mut self, backend: Backend, is_direct: bool) {
         (self.backend, self.is_direct) = (backend, is_direct);
     }
 
@@ -110,7 +110,7 @@ impl Connection {
         self.is_doubted.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn unanswered(&self) -> usize {
+    pub(crate) fn pending_requests(&self) -> usize {
         self.unanswered.load(Ordering::Relaxed)
     }
 
@@ -137,25 +137,25 @@ impl Connection {
         // The warning arrives before the end of its answer, but names no request. So all in progress are doubted.
         let is_replicated = self.unreplicated.load(Ordering::Acquire) == before;
         if answer.is_ok() && statement.effect != Effect::None && !is_replicated {
-            return Err(unreplicated().into());
+            return Err(unreplicated_error().into());
         }
         answer
     }
 
     /// The first statement on a connection.
     pub(crate) async fn query_new(&self, statement: &Statement) -> Result<Vec<Row>, Fault> {
-        self.bounded(self.client.query_typed(&statement.sql, &[])).await
+        self.with_timeout(self.client.query_typed(&statement.sql, &[])).await
     }
 
     /// Runs statements without parameters.
     pub(crate) async fn execute(self: &Arc<Self>, sql: &str) -> Result<(), Fault> {
         let mut request = Request::begin(self);
-        let answer = self.bounded(self.client.batch_execute(sql)).await;
+        let answer = self.with_timeout(self.client.batch_execute(sql)).await;
         request.is_answered = true;
         answer
     }
 
-    async fn bounded<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Fault> {
+    async fn with_timeout<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Fault> {
         let limit = self.limits.response();
         match timeout(limit, answer).await {
             Ok(answer) => Ok(answer?),
@@ -190,14 +190,14 @@ impl Connection {
             };
             Box::pin(join(preparing, unprepared())).await.1
         };
-        or_doubt(patience, self.bounded(answer), || self.doubt()).await
+        or_doubt(patience, self.with_timeout(answer), || self.doubt()).await
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         // The client sends a goodbye by itself, but would keep the socket open while it waits for an answer.
-        if self.is_silent() || self.unanswered() > 0 {
+        if self.is_silent() || self.pending_requests() > 0 {
             self.task.abort();
         }
     }
@@ -225,7 +225,7 @@ impl Drop for Request {
         // Requests are answered in order, so later ones wait for this one.
         let connection = self.connection.clone();
         self.connection.runtime.spawn(async move {
-            connection.bounded(connection.client.simple_query("")).await.ok();
+            connection.with_timeout(connection.client.simple_query("")).await.ok();
             connection.unanswered.fetch_sub(1, Ordering::Relaxed);
         });
     }
@@ -250,7 +250,7 @@ async fn drive(
             }
             Ok(_) => {}
             Err(error) => {
-                tracing::debug!(error = %said(&error), "a connection ended");
+                tracing::debug!(error = %describe_error(&error), "a connection ended");
                 return;
             }
         }

@@ -1,6 +1,6 @@
 //! Finds server settings that endanger leases.
 
-use crate::{error::Fault, pool::Pool, pooler::POOLED, statements::Statements};
+use crate::{error::Fault, pool::Pool, pooler::POOLER_NOTICE, statements::Statements};
 use leasehold_core::{Finding, Severity, driver::DriverError};
 use std::{collections::HashMap, fmt::Write};
 
@@ -19,7 +19,7 @@ const CONDITIONS: &str = "SELECT 'recovery', pg_catalog.pg_is_in_recovery()::pg_
 /// How full the notification queue is, in percent, and the session with the oldest open transaction: `SECONDS` and its
 /// description. Without the rights of `pg_read_all_stats`, a role sees only the process number of other users'
 /// sessions.
-const STANDSTILL: &str = "SELECT 'notify-queue', (100 OPERATOR(pg_catalog.*) pg_catalog.pg_notification_queue_usage())::pg_catalog.int4::pg_catalog.text \
+const NOTIFY_QUEUE_SQL: &str = "SELECT 'notify-queue', (100 OPERATOR(pg_catalog.*) pg_catalog.pg_notification_queue_usage())::pg_catalog.int4::pg_catalog.text \
     UNION ALL (SELECT 'oldest-transaction', pg_catalog.format('%s process %s of user %s in database %s', \
       EXTRACT(epoch FROM pg_catalog.clock_timestamp() OPERATOR(pg_catalog.-) a.xact_start)::pg_catalog.int8, a.pid, a.usename, a.datname) \
       FROM pg_catalog.pg_stat_activity a WHERE a.xact_start IS NOT NULL AND a.backend_type OPERATOR(pg_catalog.=) 'client backend' \
@@ -33,20 +33,20 @@ const OLD_SECS: i64 = 3_600;
 /// Settings and conditions that endanger leases, the worst first.
 pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
     let mut facts = HashMap::new();
-    for sql in [SETTINGS, CONDITIONS, STANDSTILL] {
+    for sql in [SETTINGS, CONDITIONS, NOTIFY_QUEUE_SQL] {
         for row in pool.ask(pool.quick(), &Statements::read(sql.to_owned()), &[]).await?.rows {
             let (name, value): (String, Option<String>) =
                 (row.try_get(0).map_err(Fault::from)?, row.try_get(1).map_err(Fault::from)?);
             facts.insert(name, value.unwrap_or_default());
         }
     }
-    let mut findings = judge(&facts);
+    let mut findings = check_facts(&facts);
     match is_pooled(pool).await {
         Ok(false) => {}
         Ok(true) => findings.push(Finding {
             severity: Severity::Warning,
             code: "pooler",
-            text: format!("{}.", capitalized(POOLED)),
+            text: format!("{}.", capitalize(POOLER_NOTICE)),
         }),
         // If the server has no free connection, the other findings say so.
         Err(error) => {
@@ -76,12 +76,12 @@ async fn is_pooled(pool: &Pool) -> Result<bool, DriverError> {
     Ok(!pool.server.is_one_session(&connection).await?)
 }
 
-fn capitalized(text: &str) -> String {
+fn capitalize(text: &str) -> String {
     let mut chars = text.chars();
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
-fn judge(facts: &HashMap<String, String>) -> Vec<Finding> {
+fn check_facts(facts: &HashMap<String, String>) -> Vec<Finding> {
     let fact = |name: &str| facts.get(name).map(String::as_str);
     let number = |name: &str| fact(name).and_then(|value| value.parse::<i64>().ok());
     let mut found = Vec::new();
@@ -202,7 +202,7 @@ mod tests {
 
     fn codes(facts: &[(&str, &str)]) -> Vec<&'static str> {
         let facts = facts.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-        judge(&facts).into_iter().map(|finding| finding.code).collect()
+        check_facts(&facts).into_iter().map(|finding| finding.code).collect()
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::{
     config::Config,
     connection::Values,
     diagnose,
-    entry::{Keys, Stored, place},
+    entry::{Keys, StoredEntry, request_index},
     error::Fault,
     layout,
     pool::Pool,
@@ -60,14 +60,14 @@ impl PostgresDriver {
     }
 
     /// Reads entries as they are stored, with one answer for each, in order.
-    pub(crate) async fn read(&self, keys: &[Key]) -> Vec<Result<Option<Stored>, DriverError>> {
+    pub(crate) async fn read(&self, keys: &[Key]) -> Vec<Result<Option<StoredEntry>, DriverError>> {
         let mut found: Vec<_> = keys.iter().map(|_| Ok(None)).collect();
         let asked = BootClock.now();
         let caller = self.pool.batchers.gets.enter();
         if let [key] = keys
             && let Some(answer) = self.pool.ask_in_batch(&caller, || Get(key.clone())).await
         {
-            let stored = |row| Ok(self.stored(key.collection, row, asked)?);
+            let stored = |row| Ok(self.read_row(key.collection, row, asked)?);
             let rows =
                 answer.as_ref().map(|answer| &answer.rows).map_err(|error| error.clone().with_unknown(false));
             return vec![rows.and_then(|rows| rows.first().map_or(Ok(None), stored))];
@@ -76,10 +76,11 @@ impl PostgresDriver {
         match self.rows(&self.pool.server.statements.get, &[&collections, &names, &items]).await {
             Ok(rows) => {
                 for row in &rows {
-                    let Some((at, key)) = place(row).ok().and_then(|at| Some((at, keys.get(at)?))) else {
+                    let Some((at, key)) = request_index(row).ok().and_then(|at| Some((at, keys.get(at)?)))
+                    else {
                         continue;
                     };
-                    found[at] = self.stored(key.collection, row, asked).map_err(DriverError::from);
+                    found[at] = self.read_row(key.collection, row, asked).map_err(DriverError::from);
                 }
             }
             Err(error) => found.iter_mut().for_each(|found| *found = Err(error.clone())),
@@ -87,7 +88,7 @@ impl PostgresDriver {
         found
     }
 
-    async fn listed(
+    async fn query_entries(
         &self,
         collection: Collection,
         statement: &Statement,
@@ -104,7 +105,7 @@ impl PostgresDriver {
             Some(answer) => {
                 self.entries(collection, &answer.map_err(|error| error.with_unknown(false))?.rows, asked)
             }
-            None => self.listed(collection, statement, &[&collection.as_str(), &group]).await,
+            None => self.query_entries(collection, statement, &[&collection.as_str(), &group]).await,
         }
     }
 
@@ -117,7 +118,7 @@ impl PostgresDriver {
         let mut listed = Vec::with_capacity(rows.len());
         for row in rows {
             let (name, item) = (row.try_get(7).map_err(Fault::from)?, row.try_get(8).map_err(Fault::from)?);
-            let stored = self.stored(collection, row, asked).map_err(DriverError::from).transpose();
+            let stored = self.read_row(collection, row, asked).map_err(DriverError::from).transpose();
             listed
                 .extend(stored.map(|stored| (Key::new(collection, name, item), stored.map(|one| one.entry))));
         }
@@ -125,13 +126,13 @@ impl PostgresDriver {
     }
 
     /// An expired entry counts as missing, whether it was removed or not.
-    pub(crate) fn stored(
+    pub(crate) fn read_row(
         &self,
         collection: Collection,
         row: &tokio_postgres::Row,
         asked: Moment,
-    ) -> Result<Option<Stored>, Fault> {
-        let stored = Stored::read(row)?;
+    ) -> Result<Option<StoredEntry>, Fault> {
+        let stored = StoredEntry::read(row)?;
         self.pool.server.learn_time(stored.now, asked);
         Ok(Some(stored).filter(|stored| collection.is_permanent() || stored.entry.liveness.is_live()))
     }
@@ -229,7 +230,8 @@ impl Driver for PostgresDriver {
         match selection {
             Selection::Group(group) => self.list_group(collection, group).await,
             Selection::Prefix(prefix) => {
-                self.listed(collection, &statements.list_prefix, &[&collection.as_str(), &prefix]).await
+                self.query_entries(collection, &statements.list_prefix, &[&collection.as_str(), &prefix])
+                    .await
             }
         }
     }
@@ -238,7 +240,8 @@ impl Driver for PostgresDriver {
         pages_by_cursor(None, move |last: Option<Key>| async move {
             let (name, item) = last.as_ref().map_or((prefix, None), |last| (&*last.group, Some(&*last.item)));
             let statement = &self.pool.server.statements.page;
-            let mut page = self.listed(collection, statement, &[&collection.as_str(), &name, &item]).await?;
+            let mut page =
+                self.query_entries(collection, statement, &[&collection.as_str(), &name, &item]).await?;
             // As a condition of the statement, this would read all rows after the last match.
             page.retain(|(key, _)| key.group.starts_with(prefix));
             let next = page.get(PAGE - 1).map(|(last, _)| Some(last.clone()));

@@ -29,7 +29,7 @@ impl<'a> FromIterator<&'a Key> for Keys<'a> {
 }
 
 /// An entry as it is stored in the table.
-pub(crate) struct Stored {
+pub(crate) struct StoredEntry {
     pub(crate) entry: Entry,
     /// The server's clock at the time of reading.
     pub(crate) now: SystemTime,
@@ -37,7 +37,7 @@ pub(crate) struct Stored {
     pub(crate) until: Option<u64>,
 }
 
-impl Stored {
+impl StoredEntry {
     /// Reads the columns of an entry, after the first column.
     pub(crate) fn read(row: &Row) -> Result<Self, Fault> {
         let version: i64 = row.try_get(1)?;
@@ -63,7 +63,7 @@ impl Stored {
 }
 
 /// The position of an answer among the requested entries: the first column, counted from 1.
-pub(crate) fn place(row: &Row) -> Result<usize, Fault> {
+pub(crate) fn request_index(row: &Row) -> Result<usize, Fault> {
     Ok(usize::try_from(row.try_get::<_, i64>(0)? - 1).unwrap_or(usize::MAX))
 }
 

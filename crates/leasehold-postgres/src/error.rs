@@ -6,7 +6,7 @@ use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, unreachable, untrusted},
 };
-use relayed::Lasting;
+use relayed::PermanentError;
 use std::{error::Error, fmt::Write, time::Duration};
 use tokio_postgres::error::{DbError, Severity, SqlState};
 
@@ -52,7 +52,7 @@ impl From<Fault> for DriverError {
                 .because("for a slow server, use a longer ttl or response_timeout"),
             Fault::Postgres(error) => {
                 let is_refusal = error.as_db_error().is_some_and(is_rollback);
-                Self::unknown(kind(&error)).with_unknown(!is_refusal).because(said(&error))
+                Self::unknown(kind(&error)).with_unknown(!is_refusal).because(describe_error(&error))
             }
         }
     }
@@ -67,7 +67,7 @@ fn is_rollback(error: &DbError) -> bool {
 }
 
 /// A commit has stopped waiting for its synchronous standby.
-pub(crate) fn unreplicated() -> DriverError {
+pub(crate) fn unreplicated_error() -> DriverError {
     DriverError::unknown(StoreErrorKind::Other).because(
         "the wait for a synchronous standby was cancelled, so a failover may lose the change; check pg_stat_replication",
     )
@@ -111,14 +111,14 @@ impl Fault {
         self.db().is_some_and(|db| {
             let codes = [SqlState::PROTOCOL_VIOLATION, SqlState::FEATURE_NOT_SUPPORTED];
             db.message().contains(relayed::NO_SETTINGS)
-                || codes.contains(db.code()) && relayed::lasting(db).is_none()
+                || codes.contains(db.code()) && relayed::permanent_error(db).is_none()
         })
     }
 }
 
 /// The error of the client or server, in one line. The error chain would repeat it. The server's details are left out,
 /// because they may contain stored data.
-pub(crate) fn said(error: &tokio_postgres::Error) -> String {
+pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
     if let Some(error) = error.as_db_error() {
         let mut said = format!("{}: {} ({})", error.severity(), error.message(), error.code().code());
         if let Some(advice) = advice(code(error)) {
@@ -126,13 +126,13 @@ pub(crate) fn said(error: &tokio_postgres::Error) -> String {
         }
         return said;
     }
-    let said = said_by_client(error);
-    let known = SAID_BY_CLIENT.iter().find(|(text, _)| said.contains(text));
+    let said = describe_client_error(error);
+    let known = CLIENT_ERROR_ADVICE.iter().find(|(text, _)| said.contains(text));
     known.map_or_else(|| unreachable(said), |(_, sentence)| (*sentence).to_owned())
 }
 
 /// Errors of the client itself, and their explanation.
-const SAID_BY_CLIENT: [(&str, &str); 2] = [
+const CLIENT_ERROR_ADVICE: [(&str, &str); 2] = [
     (
         "password missing",
         "the server requires a password; put it in the address, in PGPASSWORD, or in a line of ~/.pgpass for this host, port, database and user",
@@ -141,7 +141,7 @@ const SAID_BY_CLIENT: [(&str, &str); 2] = [
 ];
 const STANDBY: &str = "it is a standby, or default_transaction_read_only is on: use the address of the primary, or list all hosts";
 
-fn said_by_client(error: &tokio_postgres::Error) -> String {
+fn describe_client_error(error: &tokio_postgres::Error) -> String {
     let mut said = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -182,8 +182,8 @@ fn advice(code: &SqlState) -> Option<&'static str> {
 
 /// The code that says what an error means.
 fn code(error: &DbError) -> &SqlState {
-    match relayed::lasting(error) {
-        Some(Lasting::Like(code)) => code,
+    match relayed::permanent_error(error) {
+        Some(PermanentError::Like(code)) => code,
         // How reads fail on a server that accepts no writes.
         _ if *error.code() == SqlState::ACTIVE_SQL_TRANSACTION => &SqlState::READ_ONLY_SQL_TRANSACTION,
         _ => error.code(),
@@ -195,11 +195,11 @@ fn kind(error: &tokio_postgres::Error) -> StoreErrorKind {
 }
 
 fn kind_of(error: &DbError) -> StoreErrorKind {
-    match relayed::lasting(error) {
-        Some(Lasting::Denied) => return StoreErrorKind::Denied,
-        Some(Lasting::Stopped(why)) => return StoreErrorKind::NotWriting((*why).into()),
-        Some(Lasting::Config(why)) => return StoreErrorKind::Config((*why).into()),
-        Some(Lasting::Like(_)) | None => {}
+    match relayed::permanent_error(error) {
+        Some(PermanentError::Denied) => return StoreErrorKind::Denied,
+        Some(PermanentError::Stopped(why)) => return StoreErrorKind::NotWriting((*why).into()),
+        Some(PermanentError::Config(why)) => return StoreErrorKind::Config((*why).into()),
+        Some(PermanentError::Like(_)) | None => {}
     }
     match *code(error) {
         SqlState::INSUFFICIENT_PRIVILEGE
@@ -240,7 +240,7 @@ pub(crate) const NOT_LAID_OUT: &str = "the store's schema does not exist in this
                                        SQL that `leasehold doctor --print-sql` prints";
 
 fn kind_of_client(error: &tokio_postgres::Error) -> StoreErrorKind {
-    let said = said_by_client(error);
+    let said = describe_client_error(error);
     let is_io = error.is_closed() || error.source().is_some_and(|cause| cause.is::<std::io::Error>());
     // The client reports a host that accepts no writes only by this text.
     if said.contains("does not allow writes") {

@@ -74,7 +74,7 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
 pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
     let connection = server.connect(None, None).await?;
     // Without a transaction, which a pooler in statement mode refuses.
-    if let Ok(Found::Version(LAYOUT_VERSION)) = find(&connection, server.config.schema()).await {
+    if let Ok(SchemaContent::Version(LAYOUT_VERSION)) = find(&connection, server.config.schema()).await {
         return Ok(());
     }
     // Every pooler keeps a transaction on one session. The lock ends with the transaction, and allows one migration at
@@ -87,13 +87,13 @@ pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
         let schema = server.config.schema();
         let marks = marks_sql(&identifier(schema)?);
         match find(&connection, schema).await? {
-            Found::Nothing => {
+            SchemaContent::Nothing => {
                 let sql = format!("CREATE SCHEMA {};\n{}{marks}", schema.quoted(), tables_sql(schema));
                 connection.execute(&sql).await?;
             }
-            Found::Empty => connection.execute(&(tables_sql(schema) + &marks)).await?,
-            Found::Marks => connection.execute(&tables_sql(schema)).await?,
-            Found::Earlier => migrate::convert(connection.client(), schema).await?,
+            SchemaContent::Empty => connection.execute(&(tables_sql(schema) + &marks)).await?,
+            SchemaContent::Marks => connection.execute(&tables_sql(schema)).await?,
+            SchemaContent::Earlier => migrate::convert(connection.client(), schema).await?,
             other => other.check(schema)?,
         }
         Ok::<_, DriverError>(connection.execute("COMMIT").await?)
@@ -113,7 +113,7 @@ pub(crate) async fn check(pool: &Pool) -> Result<(), DriverError> {
 }
 
 /// What the database contains under the name of the schema.
-enum Found {
+enum SchemaContent {
     Nothing,
     Empty,
     /// Only the tables of fence marks and slot marks, which another role may own.
@@ -124,7 +124,7 @@ enum Found {
     Foreign,
 }
 
-impl Found {
+impl SchemaContent {
     fn check(self, schema: &Schema) -> Result<(), StoreErrorKind> {
         match self {
             Self::Empty if schema.as_str() == "public" => {
@@ -152,7 +152,7 @@ impl Found {
 
 /// Reads the catalog first, which every role may do. So a role without rights on an earlier layout gets the right
 /// error.
-async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<Found, Fault> {
+async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<SchemaContent, Fault> {
     let eq = "OPERATOR(pg_catalog.=)";
     let tables = Statement {
         sql: format!(
@@ -165,7 +165,7 @@ async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<Found, Fa
     };
     let rows = connection.query(&tables, &[&schema.as_str()]).await?;
     if rows.is_empty() {
-        return Ok(Found::Nothing);
+        return Ok(SchemaContent::Nothing);
     }
     let mut names = Vec::new();
     for row in &rows {
@@ -173,16 +173,16 @@ async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<Found, Fa
     }
     let has = |name: &str| names.contains(&name);
     if names.iter().all(|name| ["mark", "slot_mark"].contains(name)) {
-        return Ok(if names.is_empty() { Found::Empty } else { Found::Marks });
+        return Ok(if names.is_empty() { SchemaContent::Empty } else { SchemaContent::Marks });
     }
     match (has("layout"), has("entry"), has("lease")) {
         (true, true, _) => {}
-        (true, false, true) => return Ok(Found::Earlier),
-        _ => return Ok(Found::Foreign),
+        (true, false, true) => return Ok(SchemaContent::Earlier),
+        _ => return Ok(SchemaContent::Foreign),
     }
     let version = Statements::read(format!("SELECT version FROM {}.layout", schema.quoted()));
     let rows = connection.query(&version, &[]).await?;
-    Ok(Found::Version(rows.first().map_or(Ok(0), |row| row.try_get(0))?))
+    Ok(SchemaContent::Version(rows.first().map_or(Ok(0), |row| row.try_get(0))?))
 }
 
 #[cfg(test)]

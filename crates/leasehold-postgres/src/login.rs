@@ -27,20 +27,21 @@ const HEAD_START: Duration = Duration::from_millis(500);
 pub(crate) async fn log_in(
     client: &Config,
     tls: &MakeRustlsConnect,
-    patience: Duration,
+    connect_timeout: Duration,
 ) -> Result<Login, Fault> {
-    let ways = match timeout(patience, ways(client)).await {
-        Ok(ways) if ways.len() > 1 => ways,
+    let configs = match timeout(connect_timeout, configs(client)).await {
+        Ok(configs) if configs.len() > 1 => configs,
         // Use the name unresolved: the error of the connection attempt explains best why it cannot be resolved.
         _ => vec![client.clone()],
     }
     .into_iter();
-    let log_in = async |way: Config| match timeout(patience, way.connect(tls.clone())).await {
+    let log_in = async |config: Config| match timeout(connect_timeout, config.connect(tls.clone())).await {
         Ok(made) => made.map_err(Fault::from),
-        Err(_) => Err(Fault::Silence(patience)),
+        Err(_) => Err(Fault::Silence(connect_timeout)),
     };
     let is_refusal = |fault: &Fault| fault.code().is_some_and(|code| *code != SqlState::CANNOT_CONNECT_NOW);
-    let login = first_ok(HEAD_START.min(patience / 4), ways.map(log_in).collect(), is_refusal).await;
+    let login =
+        first_ok(HEAD_START.min(connect_timeout / 4), configs.map(log_in).collect(), is_refusal).await;
     let has_several = client.get_hosts().len().max(client.get_hostaddrs().len()) > 1;
     match login.unwrap_or_else(|| Err(StoreErrorKind::Unreachable.into())) {
         // In a switchover there is no primary for a moment, and that needs no repair.
@@ -56,71 +57,72 @@ pub(crate) async fn log_in(
 }
 
 /// One configuration for each address of each host, in order.
-async fn ways(client: &Config) -> Vec<Config> {
+async fn configs(client: &Config) -> Vec<Config> {
     if client.get_load_balance_hosts() == LoadBalanceHosts::Random {
         return Vec::new();
     }
     let (hosts, addresses, ports) = (client.get_hosts(), client.get_hostaddrs(), client.get_ports());
-    let mut ways = Vec::new();
+    let mut configs = Vec::new();
     for at in 0..hosts.len().max(addresses.len()) {
         let (host, port) = (hosts.get(at), ports.get(at).or_else(|| ports.first()).copied().unwrap_or(5432));
         match (host, addresses.get(at)) {
-            (host, Some(address)) => ways.push(way(client, host, Some(*address), port)),
+            (host, Some(address)) => configs.push(config(client, host, Some(*address), port)),
             (Some(Host::Tcp(name)), None) => {
                 let found = lookup_host((&**name, port)).await.into_iter().flatten();
-                ways.extend(found.map(|address| way(client, host, Some(address.ip()), port)));
+                configs.extend(found.map(|address| config(client, host, Some(address.ip()), port)));
             }
-            (host, None) => ways.push(way(client, host, None, port)),
+            (host, None) => configs.push(config(client, host, None, port)),
         }
     }
-    ways
+    configs
 }
 
 /// The same settings for one address of one host. The client's configuration can only be extended, so it is built
 /// again.
-fn way(client: &Config, host: Option<&Host>, address: Option<IpAddr>, port: u16) -> Config {
-    let mut way = Config::new();
+fn config(client: &Config, host: Option<&Host>, address: Option<IpAddr>, port: u16) -> Config {
+    let mut config = Config::new();
     match host {
-        Some(Host::Tcp(name)) => _ = way.host(name),
-        Some(Host::Unix(path)) => _ = way.host_path(path),
+        Some(Host::Tcp(name)) => _ = config.host(name),
+        Some(Host::Unix(path)) => _ = config.host_path(path),
         None => {}
     }
     if let Some(address) = address {
-        way.hostaddr(address);
+        config.hostaddr(address);
     }
     if let Some(user) = client.get_user() {
-        way.user(user);
+        config.user(user);
     }
     if let Some(password) = client.get_password() {
-        way.password(password);
+        config.password(password);
     }
     if let Some(database) = client.get_dbname() {
-        way.dbname(database);
+        config.dbname(database);
     }
     if let Some(options) = client.get_options() {
-        way.options(options);
+        config.options(options);
     }
     if let Some(name) = client.get_application_name() {
-        way.application_name(name);
+        config.application_name(name);
     }
     if let Some(limit) = client.get_connect_timeout() {
-        way.connect_timeout(*limit);
+        config.connect_timeout(*limit);
     }
     if let Some(limit) = client.get_tcp_user_timeout() {
-        way.tcp_user_timeout(*limit);
+        config.tcp_user_timeout(*limit);
     }
     if let Some(interval) = client.get_keepalives_interval() {
-        way.keepalives_interval(interval);
+        config.keepalives_interval(interval);
     }
     if let Some(retries) = client.get_keepalives_retries() {
-        way.keepalives_retries(retries);
+        config.keepalives_retries(retries);
     }
-    way.port(port)
+    config
+        .port(port)
         .ssl_mode(client.get_ssl_mode())
         .ssl_negotiation(client.get_ssl_negotiation())
         .keepalives(client.get_keepalives())
         .keepalives_idle(client.get_keepalives_idle())
         .target_session_attrs(client.get_target_session_attrs())
         .channel_binding(client.get_channel_binding());
-    way
+    config
 }

@@ -33,9 +33,9 @@ use tokio_postgres::Row;
 /// The first and the longest pause between attempts to connect.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 /// A further connection is opened only when this many requests wait for one another.
-const FEW: usize = 8;
+const MAX_QUEUED_REQUESTS: usize = 8;
 /// How often a request is repeated after the server rolled it back because of a conflict.
-const CONFLICTS: u32 = 5;
+const MAX_CONFLICT_RETRIES: u32 = 5;
 
 /// An attempt to connect, and its result. It continues even if no caller waits for it.
 type Connecting = Shared<BoxFuture<'static, Result<Arc<Connection>, DriverError>>>;
@@ -56,7 +56,7 @@ pub(crate) struct Pool {
 /// A slot for one connection.
 pub(crate) struct Slot {
     // A std mutex, because it is never held across an await.
-    present: Mutex<Present>,
+    state: Mutex<SlotState>,
     /// Each statement that may wait for a lock holds a clone.
     blocking: Arc<()>,
 }
@@ -68,15 +68,15 @@ pub(crate) struct Seat<'a> {
 }
 
 /// A connection that was chosen for a statement that may wait for a lock. Other changes avoid it from then on.
-pub(crate) struct Reserved<'a> {
+pub(crate) struct Reservation<'a> {
     slot: &'a Slot,
     _blocking: Arc<()>,
 }
 
-struct Present {
+struct SlotState {
     connecting: Option<Connecting>,
     /// The server process of a connection that did not answer. The next connection ends it.
-    ghost: Option<Backend>,
+    stale_backend: Option<Backend>,
     backoff: Backoff,
 }
 
@@ -111,7 +111,7 @@ impl Pool {
     /// locked row would delay reads.
     fn may_share(&self, changes: usize) -> bool {
         !self.renews.load(Ordering::Relaxed)
-            && self.quick().unanswered() + changes <= FEW
+            && self.quick().pending_requests() + changes <= MAX_QUEUED_REQUESTS
             && !self.slots.get(1).is_some_and(Slot::is_open)
     }
 
@@ -122,7 +122,7 @@ impl Pool {
 
     /// The best connection from the one at this index on: first of all, one on which nothing may be waiting for a lock.
     fn least_busy(&self, first: usize) -> Option<&Slot> {
-        self.slots.iter().skip(first).min_by_key(|slot| (slot.may_be_blocked(), slot.unanswered()))
+        self.slots.iter().skip(first).min_by_key(|slot| (slot.may_be_blocked(), slot.pending_requests()))
     }
 
     /// Whether there are several connections for changes, and all but one may be waiting for locks.
@@ -131,17 +131,17 @@ impl Pool {
     }
 
     /// A connection for a change whose row may be locked, unless that could block the last free one.
-    pub(crate) fn try_reserve(&self) -> Option<Reserved<'_>> {
+    pub(crate) fn try_reserve(&self) -> Option<Reservation<'_>> {
         let _choosing = self.choosing.lock().unwrap_or_else(PoisonError::into_inner);
         (self.may_share(1) || !self.is_one_left()).then(|| self.blocking().reserve())
     }
 
     /// A connection for a change whose row was just found locked. It queues behind other such changes rather than take the last
     /// free one.
-    pub(crate) fn reserve_for_locked(&self) -> Reserved<'_> {
+    pub(crate) fn reserve_for_locked(&self) -> Reservation<'_> {
         let _choosing = self.choosing.lock().unwrap_or_else(PoisonError::into_inner);
         let blocked = self.slots.iter().skip(1).filter(|slot| slot.may_be_blocked());
-        let shared = blocked.min_by_key(|slot| slot.unanswered()).filter(|_| self.is_one_left());
+        let shared = blocked.min_by_key(|slot| slot.pending_requests()).filter(|_| self.is_one_left());
         let slot = shared.or_else(|| self.least_busy(2)).or_else(|| self.least_busy(1));
         slot.unwrap_or_else(|| self.quick()).reserve()
     }
@@ -158,7 +158,7 @@ impl Pool {
     /// The same on a connection that is already chosen.
     pub(crate) async fn ask_reserved(
         &self,
-        reserved: Reserved<'_>,
+        reserved: Reservation<'_>,
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
@@ -233,7 +233,7 @@ impl Pool {
                 Ok(rows) => return Ok(Answer { rows, earlier }),
                 Err(fault) => fault,
             };
-            if fault.is_conflict() && conflicts < CONFLICTS {
+            if fault.is_conflict() && conflicts < MAX_CONFLICT_RETRIES {
                 conflicts += 1;
                 continue;
             }
@@ -241,7 +241,7 @@ impl Pool {
             // no time for a second one.
             let may_again = fault.ends_connection() && !matches!(fault, Fault::Silence(_)) && !is_second;
             if fault.ends_connection() {
-                slot.leave();
+                slot.abandon_connection();
             }
             let error = blame(fault.into(), &earlier);
             if !may_again || (statement.effect == Effect::Once && error.is_unknown()) {
@@ -257,70 +257,70 @@ impl Slot {
     fn new() -> Self {
         let backoff = backoff(PAUSES.0, PAUSES.1);
         Self {
-            present: Mutex::new(Present { connecting: None, ghost: None, backoff }),
+            state: Mutex::new(SlotState { connecting: None, stale_backend: None, backoff }),
             blocking: Arc::default(),
         }
     }
 
-    fn reserve(&self) -> Reserved<'_> {
-        Reserved { slot: self, _blocking: self.blocking.clone() }
+    fn reserve(&self) -> Reservation<'_> {
+        Reservation { slot: self, _blocking: self.blocking.clone() }
     }
 
     fn may_be_blocked(&self) -> bool {
         Arc::strong_count(&self.blocking) > 1
     }
 
-    fn present(&self) -> std::sync::MutexGuard<'_, Present> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, SlotState> {
         // Each change is one assignment, so the value is consistent after a panic.
-        self.present.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn is_open(&self) -> bool {
-        matches!(self.present().connecting.as_ref().and_then(Shared::peek), Some(Ok(one)) if one.is_usable())
+        matches!(self.lock().connecting.as_ref().and_then(Shared::peek), Some(Ok(one)) if one.is_usable())
     }
 
-    fn unanswered(&self) -> usize {
-        let present = self.present();
-        let connection = present.connecting.as_ref().and_then(Shared::peek);
-        connection.map_or(0, |made| made.as_ref().map_or(0, |connection| connection.unanswered()))
+    fn pending_requests(&self) -> usize {
+        let state = self.lock();
+        let connection = state.connecting.as_ref().and_then(Shared::peek);
+        connection.map_or(0, |made| made.as_ref().map_or(0, |connection| connection.pending_requests()))
     }
 
-    /// The server of its connection can no longer be used.
-    fn leave(&self) {
-        let mut present = self.present();
+    /// Drops the slot's connection, whose server can no longer be used.
+    fn abandon_connection(&self) {
+        let mut state = self.lock();
         // Keep a silent connection in mind, because its backend must be ended.
-        if !matches!(present.connecting.as_ref().and_then(Shared::peek), Some(Ok(one)) if one.is_silent()) {
-            present.connecting = None;
+        if !matches!(state.connecting.as_ref().and_then(Shared::peek), Some(Ok(one)) if one.is_silent()) {
+            state.connecting = None;
         }
     }
 
     /// Returns its connection, and opens one if there is none.
     pub(crate) fn connection(&self, server: &Arc<Server>) -> Connecting {
-        let mut present = self.present();
+        let mut state = self.lock();
         let mut pause = None;
-        if let Some(connecting) = present.connecting.clone() {
+        if let Some(connecting) = state.connecting.clone() {
             match connecting.peek() {
                 None => return connecting,
                 Some(Ok(connection)) if connection.is_usable() => return connecting,
                 Some(Ok(connection)) => {
-                    present.ghost = Some(connection.backend()).filter(|_| connection.is_silent());
-                    present.backoff.reset();
+                    state.stale_backend = Some(connection.backend()).filter(|_| connection.is_silent());
+                    state.backoff.reset();
                 }
-                Some(Err(_)) => pause = Some(present.backoff.next_delay()),
+                Some(Err(_)) => pause = Some(state.backoff.next_delay()),
             }
         }
-        let (server, ghost) = (server.clone(), present.ghost);
+        let (server, stale_backend) = (server.clone(), state.stale_backend);
         let runtime = server.runtime.clone();
         let task = runtime.spawn(async move {
             if let Some(pause) = pause {
                 sleep(pause).await;
             }
-            server.connect(ghost, None).await.map_err(DriverError::from)
+            server.connect(stale_backend, None).await.map_err(DriverError::from)
         });
         let ended =
             async { task.await.unwrap_or_else(|_| Err(leasehold_core::StoreErrorKind::Closed.into())) };
         let connecting = ended.boxed().shared();
-        present.connecting = Some(connecting.clone());
+        state.connecting = Some(connecting.clone());
         connecting
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio_postgres::{Client, Error};
 
 /// Why there is no crash witness behind a pooler in transaction mode.
-pub(crate) const POOLED: &str = "the connection to PostgreSQL goes through a pooler in transaction mode, where \
+pub(crate) const POOLER_NOTICE: &str = "the connection to PostgreSQL goes through a pooler in transaction mode, where \
                                  notifications and session locks do not work: changes of leases are found by polling \
                                  once a second, and there is no crash witness; use the address of the server itself, \
                                  or a pool in session mode";

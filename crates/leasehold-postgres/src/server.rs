@@ -5,7 +5,7 @@ use crate::{
     connection::{Backend, Connection},
     error::{Fault, LOCK_TIMEOUT},
     login::{Login, log_in},
-    pooler::{POOLED, is_one_session},
+    pooler::{POOLER_NOTICE, is_one_session},
     statements::Statements,
 };
 use leasehold_core::{
@@ -69,7 +69,7 @@ pub(crate) struct Listening {
 
 impl Listening {
     /// A pooled connection, which receives no notifications. The caller must poll.
-    pub(crate) fn by_asking(connection: Arc<Connection>) -> Self {
+    pub(crate) fn without_notifications(connection: Arc<Connection>) -> Self {
         let (silent, notifications) = mpsc::channel(1);
         Self { connection, notifications, is_session: false, _silent: Some(silent) }
     }
@@ -93,17 +93,19 @@ impl Server {
         })
     }
 
-    /// Connects. `ghost` is the server process of an earlier connection that did not answer. It is terminated, so that
+    /// Connects. `stale_backend` is the server process of an earlier connection that did not answer. It is terminated, so that
     /// waiting backends do not pile up.
     pub(crate) async fn connect(
         self: &Arc<Self>,
-        ghost: Option<Backend>,
+        stale_backend: Option<Backend>,
         notifications: Option<mpsc::Sender<Notification>>,
     ) -> Result<Arc<Connection>, Fault> {
         let server = self.clone();
         let connecting = async move {
             let connection = server.open(notifications).await?;
-            if let Some(Backend { pid, since, server_since }) = ghost.filter(|_| connection.is_direct()) {
+            if let Some(Backend { pid, since, server_since }) =
+                stale_backend.filter(|_| connection.is_direct())
+            {
                 let ended =
                     connection.query(&server.statements.end_backend, &[&pid, &since, &server_since]).await;
                 // The role may lack the permission. The new connection works all the same.
@@ -149,7 +151,7 @@ impl Server {
         let (pid, since): (i32, SystemTime) = (row.try_get(0)?, row.try_get(1)?);
         let found: Option<String> = row.try_get(2)?;
         self.learn_time(since, asked);
-        connection.introduce(Backend { pid, since, server_since: row.try_get(3)? }, found == Some(mark));
+        connection.set_backend(Backend { pid, since, server_since: row.try_get(3)? }, found == Some(mark));
         Ok(Arc::new(connection))
     }
 
@@ -173,7 +175,7 @@ impl Server {
         let is_session = connection.is_direct() || self.is_one_session(&connection).await?;
         if !is_session {
             // The warning is one of the store's findings.
-            tracing::debug!(store = %self.config.address(), "{POOLED}");
+            tracing::debug!(store = %self.config.address(), "{POOLER_NOTICE}");
         }
         Ok(Listening { connection, notifications, is_session, _silent: None })
     }

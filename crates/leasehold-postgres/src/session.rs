@@ -6,7 +6,7 @@
 //! `pg_terminate_backend` or a cut cable also ends the connection. It is then opened again at once, with the same lock.
 //! Until then, the server refuses to extend the entry.
 
-use crate::{entry::random, pool::Pool, pooler::POOLED, server::Listening};
+use crate::{entry::random, pool::Pool, pooler::POOLER_NOTICE, server::Listening};
 use leasehold_core::{StoreErrorKind, backoff::Backoff, driver::DriverError};
 use std::{
     pin::pin,
@@ -28,7 +28,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_
 const POLL_EVERY: Duration = Duration::from_millis(5);
 
 /// The result of the last attempt to connect.
-type Connected = Option<Result<(), DriverError>>;
+type ConnectResult = Option<Result<(), DriverError>>;
 
 /// The session, which is opened when the first entry needs it.
 pub(crate) struct Session {
@@ -42,7 +42,7 @@ pub(crate) struct Session {
 
 /// The task that keeps the session connected.
 struct Running {
-    connected: watch::Receiver<Connected>,
+    connected: watch::Receiver<ConnectResult>,
     task: AbortHandle,
 }
 
@@ -57,7 +57,7 @@ impl Session {
     }
 
     /// The key of its lock, once the server has granted it.
-    pub(crate) async fn connected(&self) -> Result<i64, DriverError> {
+    pub(crate) async fn wait_for_key(&self) -> Result<i64, DriverError> {
         let mut connected = self.state();
         let connected = match connected.wait_for(Option::is_some).await {
             Ok(connected) => connected.clone(),
@@ -72,7 +72,7 @@ impl Session {
     }
 
     /// The state of the connection. Starts the task if there is none, or if it has given up.
-    fn state(&self) -> watch::Receiver<Connected> {
+    fn state(&self) -> watch::Receiver<ConnectResult> {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(running) = &*running
             && running.connected.has_changed().is_ok()
@@ -80,8 +80,12 @@ impl Session {
             return running.connected.clone();
         }
         let (tell, connected) = watch::channel(None);
-        let task =
-            self.pool.server.runtime.spawn(keep(self.pool.clone(), self.key, self.check.clone(), tell));
+        let task = self.pool.server.runtime.spawn(keep_connected(
+            self.pool.clone(),
+            self.key,
+            self.check.clone(),
+            tell,
+        ));
         *running = Some(Running { connected: connected.clone(), task: task.abort_handle() });
         connected
     }
@@ -97,7 +101,7 @@ impl Drop for Session {
 }
 
 /// Connects, and reconnects. Gives up if the first connection fails, because no entry depends on it yet.
-async fn keep(pool: Arc<Pool>, key: i64, check: Arc<Notify>, tell: watch::Sender<Connected>) {
+async fn keep_connected(pool: Arc<Pool>, key: i64, check: Arc<Notify>, tell: watch::Sender<ConnectResult>) {
     let mut backoff = Backoff::new(PAUSES.0, PAUSES.1, key.cast_unsigned());
     // The failed connection. It is closed after the next one has the lock, because the server may still consider it
     // open.
@@ -108,7 +112,7 @@ async fn keep(pool: Arc<Pool>, key: i64, check: Arc<Notify>, tell: watch::Sender
                 drop(before.take());
                 backoff.reset();
                 tell.send_replace(Some(Ok(())));
-                last(&pool, &mut listening, &check).await;
+                wait_for_end(&pool, &mut listening, &check).await;
                 before = Some(listening);
             }
             Err(error) => {
@@ -128,7 +132,7 @@ async fn keep(pool: Arc<Pool>, key: i64, check: Arc<Notify>, tell: watch::Sender
 async fn connect(pool: &Pool, key: i64) -> Result<Listening, DriverError> {
     let listening = pool.server.listen().await?;
     if !listening.is_session {
-        return Err(StoreErrorKind::Config(POOLED.into()).into());
+        return Err(StoreErrorKind::Config(POOLER_NOTICE.into()).into());
     }
     let [a, b, c, d, e, f, g, h] = key.to_be_bytes();
     let (high, low) = (u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h]));
@@ -151,7 +155,11 @@ async fn connect(pool: &Pool, key: i64) -> Result<Listening, DriverError> {
 }
 
 /// Returns when the session has ended, or its server is no longer the primary.
-async fn last(pool: &Pool, Listening { connection, notifications, .. }: &mut Listening, check: &Notify) {
+async fn wait_for_end(
+    pool: &Pool,
+    Listening { connection, notifications, .. }: &mut Listening,
+    check: &Notify,
+) {
     loop {
         tokio::select! {
             // This connection receives no notifications, so this is its end.

@@ -105,7 +105,8 @@ impl Statements {
         };
         // Only a warning shows that a commit has stopped waiting for a standby.
         let warned = set("client_min_messages", "warning");
-        let patience = format!("{} AND {warned}", set("lock_timeout", &LOCK_TIMEOUT.as_millis().to_string()));
+        let limit_wait =
+            format!("{} AND {warned}", set("lock_timeout", &LOCK_TIMEOUT.as_millis().to_string()));
         // A primary that was made read-only keeps its sessions, and would answer with old entries for ever. There, this
         // fails with 25001.
         let primary = if needs_primary { set("transaction_read_only", "off") } else { "true".to_owned() };
@@ -160,7 +161,7 @@ impl Statements {
             format!(
                 "INSERT INTO {table} AS e (collection, name, item, value, stamp, expires_at, session, attachment) \
                  SELECT $1, $2, $3, $4, $5, {}, $7, $9 \
-                   WHERE ($11 OR NOT EXISTS (SELECT FROM {table} e WHERE {key} AND ($12 OR {live}))) AND {} AND {patience} \
+                   WHERE ($11 OR NOT EXISTS (SELECT FROM {table} e WHERE {key} AND ($12 OR {live}))) AND {} AND {limit_wait} \
                  ON CONFLICT (collection, name, item) DO UPDATE SET value = excluded.value, stamp = excluded.stamp, \
                    expires_at = excluded.expires_at, session = excluded.session, \
                    attachment = CASE WHEN $8 AND ($12 OR {live}) THEN e.attachment ELSE excluded.attachment END, \
@@ -228,7 +229,7 @@ impl Statements {
                 format!(
                     "UPDATE {table} e SET value = $4, stamp = $5, expires_at = {}, session = $7, \
                        attachment = CASE WHEN $8 THEN e.attachment ELSE $9 END \
-                     WHERE {key} AND e.version {eq} $11 AND {live} {eq} $12 AND {} AND {patience} \
+                     WHERE {key} AND e.version {eq} $11 AND {live} {eq} $12 AND {} AND {limit_wait} \
                      RETURNING e.version, {heard}",
                     // A released lease expires now, so that `prune` finds the end of its use.
                     after(&format!("COALESCE($6, CASE WHEN $1 {eq} 'lease' THEN 0 END)")),
@@ -299,7 +300,7 @@ impl Statements {
             confirm: seldom(
                 Effect::Same,
                 format!(
-                    "UPDATE {table} e SET stamp = $4 WHERE {key} AND e.stamp {eq} $4 AND {patience} RETURNING e.version"
+                    "UPDATE {table} e SET stamp = $4 WHERE {key} AND e.stamp {eq} $4 AND {limit_wait} RETURNING e.version"
                 ),
                 &[&keys[..], &[Type::INT8]].concat(),
             ),

@@ -7,7 +7,7 @@
 
 use crate::{
     channel,
-    entry::place,
+    entry::request_index,
     error::Fault,
     pool::Pool,
     server::{Listening, Server},
@@ -28,7 +28,7 @@ const PAUSES_MS: [u64; 5] = [0, 1, 2, 5, 20];
 /// notification.
 const READ_EVERY: u32 = 10;
 /// When the server's queue is this full, notifications may be refused.
-const FULL: f64 = 0.5;
+const QUEUE_USAGE_LIMIT: f64 = 0.5;
 
 /// Changes of a [`PostgresDriver`](crate::PostgresDriver).
 pub struct PostgresSubscription {
@@ -52,7 +52,7 @@ impl PostgresSubscription {
         let server = &pool.server;
         let listening = match server.config.connections {
             // If the store may open only one connection, none is left for notifications.
-            1 => Listening::by_asking(pool.quick().connection(server).await?),
+            1 => Listening::without_notifications(pool.quick().connection(server).await?),
             _ => server.listen().await?,
         };
         let mut polls = interval(server.config.session_poll);
@@ -71,7 +71,7 @@ impl PostgresSubscription {
     }
 
     /// Whether a change may happen without a notification.
-    fn is_deaf(&self) -> bool {
+    fn may_miss_changes(&self) -> bool {
         !self.listening.is_session || self.locked != self.channels
     }
 
@@ -84,7 +84,7 @@ impl PostgresSubscription {
         );
         let statement = Statement { sql, types: vec![Type::INT4_ARRAY], place: None, effect: Effect::Same };
         let rows = self.listening.connection.query(&statement, &[&channels]).await?;
-        let places = rows.iter().map(place).collect::<Result<Vec<_>, _>>()?;
+        let places = rows.iter().map(request_index).collect::<Result<Vec<_>, _>>()?;
         Ok(places.into_iter().filter_map(|at| channels.get(at).copied()).collect())
     }
 
@@ -135,7 +135,7 @@ impl PostgresSubscription {
     }
 
     /// An event, if it belongs to a topic.
-    fn wanted(&self, event: Event) -> Option<Event> {
+    fn filter_event(&self, event: Event) -> Option<Event> {
         let (Event::Changed(key, _) | Event::Touched(key)) = &event else { return Some(event) };
         let topic = match key.collection {
             Collection::Lease if self.topics.contains(&Topic::Leases) => Topic::Leases,
@@ -178,7 +178,7 @@ impl Subscription for PostgresSubscription {
                 notification = self.listening.notifications.recv() => {
                     let Some(notification) = notification else { return Err(StoreErrorKind::Unreachable.into()) };
                     let event = channel::read(notification.payload());
-                    if let Some(event) = event.and_then(|event| self.wanted(event)) {
+                    if let Some(event) = event.and_then(|event| self.filter_event(event)) {
                         return Ok(event);
                     }
                 }
@@ -194,12 +194,12 @@ impl Subscription for PostgresSubscription {
     async fn check(&mut self) -> Result<(), DriverError> {
         let rows = self.listening.connection.query(&self.server.statements.check, &[]).await?;
         let usage: f64 = rows.first().map_or(Ok(0.0), |row| row.try_get(0)).map_err(Fault::from)?;
-        let was_deaf = self.is_deaf();
+        let was_deaf = self.may_miss_changes();
         if was_deaf && self.listening.is_session {
             self.lock_missing().await?;
         }
         self.checks += 1;
-        self.is_missed |= was_deaf || usage > FULL || self.checks.is_multiple_of(READ_EVERY);
+        self.is_missed |= was_deaf || usage > QUEUE_USAGE_LIMIT || self.checks.is_multiple_of(READ_EVERY);
         Ok(())
     }
 }

@@ -9,9 +9,9 @@ use crate::{
     batch::{Delete, Notify, Put},
     channel,
     driver::PostgresDriver,
-    entry::{Keys, Stored, place, random},
+    entry::{Keys, StoredEntry, random, request_index},
     error::Fault,
-    pool::{Answer, Reserved},
+    pool::{Answer, Reservation},
     statements::Statement,
 };
 use leasehold_core::{
@@ -34,7 +34,7 @@ const TRIES: usize = 3;
 /// How long each attempt waits for a locked row. Normally a row is locked for one change.
 const PAUSES_MS: [u64; 6] = [0, 1, 2, 5, 10, 30];
 /// How long a change waits for its notification to be sent. It is sent in any case.
-const NOTIFY_WITHIN: Duration = Duration::from_millis(200);
+const NOTIFY_TIMEOUT: Duration = Duration::from_millis(200);
 
 type Answers = Vec<Result<Swapped, DriverError>>;
 
@@ -46,7 +46,7 @@ impl PostgresDriver {
             value: value.clone(),
             stamp: random(),
             ttl: swap.ttl.map(|ttl| ttl.as_secs_f64()),
-            session: if swap.ephemeral { Some(self.session.connected().await?) } else { None },
+            session: if swap.ephemeral { Some(self.session.wait_for_key().await?) } else { None },
             keeps_attachment: swap.attachment == Attachment::Keep,
             channel: channel::of(swap.key.collection, &swap.key.group),
             seen: match &swap.condition {
@@ -72,7 +72,7 @@ impl PostgresDriver {
             outcome = self.pool.ask_apart(put.clone()).await;
         }
         if let Some(answer) = outcome
-            && let Some(swapped) = self.batched(swap, &put, answer?, asked).await?
+            && let Some(swapped) = self.result_of_batched_put(swap, &put, answer?, asked).await?
         {
             return Ok(swapped);
         }
@@ -80,7 +80,7 @@ impl PostgresDriver {
     }
 
     /// The result of a write that was part of a batch; `None` if the batch has skipped it.
-    async fn batched(
+    async fn result_of_batched_put(
         &self,
         swap: &Swap,
         put: &Put,
@@ -99,13 +99,13 @@ impl PostgresDriver {
             return Ok(Some(Swapped::Done(version)));
         }
         if answer.earlier.is_some() {
-            let swapped = self.unwritten(swap, put.stamp, answer.earlier).await?;
+            let swapped = self.result_of_unapplied_put(swap, put.stamp, answer.earlier).await?;
             if let Some(Swapped::Done(version)) = &swapped {
                 self.notify(swap, put, version).await;
             }
             return Ok(swapped);
         }
-        let found = row.map_or(Ok(None), |row| self.stored(swap.key.collection, row, asked))?;
+        let found = row.map_or(Ok(None), |row| self.read_row(swap.key.collection, row, asked))?;
         let entry = found.map(|found| found.entry);
         Ok((!swap.condition.holds(entry.as_ref())).then_some(Swapped::Conflict(entry)))
     }
@@ -115,7 +115,7 @@ impl PostgresDriver {
         &self,
         swap: &Swap,
         put: &Put,
-        mut reserved: Option<Reserved<'_>>,
+        mut reserved: Option<Reservation<'_>>,
     ) -> Result<Swapped, DriverError> {
         let Put { ref value, stamp, ttl, session, keeps_attachment: keeps, channel, always, .. } = *put;
         let attached = match &swap.attachment {
@@ -162,7 +162,7 @@ impl PostgresDriver {
             };
             let (done, is_heard) = match answer.rows.first() {
                 Some(row) => (Some(Swapped::Done(version(row, 0)?)), row.try_get(1).map_err(Fault::from)?),
-                None => (self.unwritten(swap, stamp, answer.earlier).await?, true),
+                None => (self.result_of_unapplied_put(swap, stamp, answer.earlier).await?, true),
             };
             match done {
                 Some(Swapped::Done(version)) => {
@@ -184,7 +184,7 @@ impl PostgresDriver {
 
     /// The result of a write that changed nothing at its last attempt; `None` if it must be repeated. `earlier` is the
     /// error of an earlier attempt, which may have been carried out.
-    async fn unwritten(
+    async fn result_of_unapplied_put(
         &self,
         swap: &Swap,
         stamp: i64,
@@ -210,7 +210,7 @@ impl PostgresDriver {
     async fn notify(&self, swap: &Swap, put: &Put, version: &Version) {
         if let Some(notifying) = self.start_notifying(swap, put, version) {
             // Wait for it, because a process may end right after its last release.
-            timeout(NOTIFY_WITHIN, notifying).await.ok();
+            timeout(NOTIFY_TIMEOUT, notifying).await.ok();
         }
     }
 
@@ -299,7 +299,7 @@ impl PostgresDriver {
         *is_lost |= answer.earlier.is_some();
         let mut answers = vec![None; swaps.len()];
         for row in &answer.rows {
-            if let Some(answer) = answers.get_mut(place(row)?) {
+            if let Some(answer) = answers.get_mut(request_index(row)?) {
                 *answer = Some(Ok(Swapped::Done(version(row, 1)?)));
             }
         }
@@ -310,7 +310,7 @@ impl PostgresDriver {
         let keys: Vec<_> = open.iter().map(|at| swaps[*at].key.clone()).collect();
         for (at, found) in open.into_iter().zip(self.read(&keys).await) {
             let found = match found {
-                Ok(found) => found.map(|Stored { entry, .. }| entry),
+                Ok(found) => found.map(|StoredEntry { entry, .. }| entry),
                 // Only this entry failed. The others have their answers.
                 Err(error) => {
                     answers[at] = Some(Err(error));

@@ -43,7 +43,7 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
     limits.connect_timeout = settings.get("connect_timeout").map(connect_timeout).transpose()?;
     let server = servers::client(&settings, env)?;
     let password = match password {
-        None if server.get_password().is_none() => Password::listed(&settings, &server, env)?,
+        None if server.get_password().is_none() => Password::from_passfile(&settings, &server, env)?,
         named => named.map(Password::Named),
     };
     Ok(Config { server, password, tls, schema, limits, connections, session_poll, migrates })

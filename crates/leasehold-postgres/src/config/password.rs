@@ -27,9 +27,9 @@ pub(crate) enum Password {
 }
 
 impl Password {
-    /// The one that the file has for the first of the servers that it lists. They are a primary and its standbys, which share their
+    /// The password of the first server that the password file lists. The servers are a primary and its standbys, which share their
     /// passwords.
-    pub(super) fn listed(
+    pub(super) fn from_passfile(
         settings: &Settings,
         server: &Config,
         env: Env<'_>,

@@ -40,8 +40,8 @@ pub(super) fn client(settings: &Settings, env: Env<'_>) -> Result<Config, StoreE
         }
     });
     let host = settings.get("hostaddr").or_else(|| settings.get("host"));
-    let now = place(host, settings.get("port"), client.get_dbname());
-    let before = former_place(settings, env);
+    let now = describe_location(host, settings.get("port"), client.get_dbname());
+    let before = describe_former_location(settings, env);
     // They refused `service=`.
     if now != before && settings.in_address("service").is_none() {
         warn_changed(&format!(
@@ -97,7 +97,7 @@ fn default_host() -> &'static str {
 }
 
 /// The first server, and the database.
-fn place(hosts: Option<&str>, ports: Option<&str>, database: Option<&str>) -> String {
+fn describe_location(hosts: Option<&str>, ports: Option<&str>, database: Option<&str>) -> String {
     let [host, port] = [(hosts, default_host()), (ports, PORT)].map(|(list, default)| {
         list.and_then(|list| list.split(',').next())
             .map(str::trim)
@@ -108,7 +108,7 @@ fn place(hosts: Option<&str>, ports: Option<&str>, database: Option<&str>) -> St
 }
 
 /// Version 0.1.0 preferred the host behind the `@`, gave it port 5432, and read neither services nor `PGHOSTADDR`.
-fn former_place(settings: &Settings, env: Env<'_>) -> String {
+fn describe_former_location(settings: &Settings, env: Env<'_>) -> String {
     let get = |name, variable| settings.in_address(name).map(str::to_owned).or_else(|| env(variable));
     let (host, port) = match settings.authority.clone() {
         // A port that is none may be a password.
@@ -118,5 +118,9 @@ fn former_place(settings: &Settings, env: Env<'_>) -> String {
     let databases = [get("dbname", "PGDATABASE"), get("user", "PGUSER"), env("USER")];
     let database =
         databases.into_iter().flatten().find(|name| !name.is_empty()).or_else(|| whoami::username().ok());
-    place(settings.in_address("hostaddr").or(host.as_deref()), port.as_deref(), database.as_deref())
+    describe_location(
+        settings.in_address("hostaddr").or(host.as_deref()),
+        port.as_deref(),
+        database.as_deref(),
+    )
 }

@@ -50,7 +50,7 @@ const UNSUPPORTED: [(&str, &str, &[&str]); 7] = [
 ];
 
 /// Settings of libpq, Prisma, Supabase, Rails, pgx, sqlx and JDBC for their own pools, caches and sessions.
-const HARMLESS: &str = "client_encoding fallback_application_name keepalives_count tcp_user_timeout sslcompression krbsrvname gsslib \
+const IGNORED_PARAMETERS: &str = "client_encoding fallback_application_name keepalives_count tcp_user_timeout sslcompression krbsrvname gsslib \
     gssdelegation max_protocol_version pgbouncer connection_limit pool_timeout socket_timeout statement_cache_size supa workaround \
     uselibpqcompat pool encoding charset serverVersion timeout checkout_timeout reaping_frequency reconnect prepared_statements \
     advisory_locks prepared_statement_cache_size pool_size pool_max_conns pool_min_conns pool_max_conn_lifetime \
@@ -94,7 +94,7 @@ impl Settings {
                 .chain(UNSUPPORTED.map(|(name, variable, _)| (name, variable)))
         };
         let mut settings = Self::default();
-        parameters.ignore(HARMLESS);
+        parameters.ignore(IGNORED_PARAMETERS);
         ALIASES.iter().try_for_each(|(other, name)| parameters.alias(other, name))?;
         for (name, _) in all() {
             settings.fill(name, parameters.take(name), Source::Address);
@@ -114,7 +114,7 @@ impl Settings {
         settings.read_variable("service", "PGSERVICE", env);
         if let Some(service) = settings.get("service").map(str::to_owned) {
             for (key, value) in service::find(&service, env)? {
-                if HARMLESS.split_whitespace().any(|name| name == key) {
+                if IGNORED_PARAMETERS.split_whitespace().any(|name| name == key) {
                     continue;
                 }
                 let Some((name, _)) = all().find(|(name, _)| *name == key && key != "service") else {
