@@ -23,19 +23,19 @@ const MIB: i64 = 1 << 20;
 /// The space quota of a cluster that sets none.
 const DEFAULT_QUOTA: i64 = 2_048 * MIB;
 /// A smaller cluster may be too young for its first compaction.
-const GROWN: i64 = 8 * MIB;
+const MIN_COMPACTED_BYTES: i64 = 8 * MIB;
 
 /// Conditions that endanger leases, the worst first.
-pub(crate) async fn all(link: &Link, config: &Config) -> Result<Vec<Finding>, Failure> {
+pub(crate) async fn findings(link: &Link, config: &Config) -> Result<Vec<Finding>, Failure> {
     let answers = link.call_each(Status {}).await;
     let is_silent = |answer: &Result<_, Failure>| answer.as_ref().is_err_and(|failure| !failure.is_denial());
     if let (Some(Err(failure)), true) = (answers.first(), answers.iter().all(is_silent)) {
         return Err(failure.clone());
     }
     let mut findings = of_members(config, &answers);
-    findings.extend(history(link, config, &answers).await);
-    findings.extend(coarse(link).await);
-    findings.extend(unguarded(link, config).await);
+    findings.extend(check_history(link, config, &answers).await);
+    findings.extend(check_min_ttl(link).await);
+    findings.extend(check_authentication(link, config).await);
     findings.extend(
         config.tls.as_ref().and_then(|tls| tls.finding("skip_verify or ETCDCTL_INSECURE_SKIP_TLS_VERIFY")),
     );
@@ -120,7 +120,7 @@ fn of_member(member: &Host, status: &StatusResponse) -> Vec<Finding> {
 }
 
 /// Whether the history, to which every term adds, will fill the space quota.
-async fn history(
+async fn check_history(
     link: &Link,
     config: &Config,
     answers: &[Result<StatusResponse, Failure>],
@@ -129,7 +129,7 @@ async fn history(
         .iter()
         .flatten()
         .max_by_key(|status| status.db_size)
-        .filter(|status| status.db_size >= GROWN)?;
+        .filter(|status| status.db_size >= MIN_COMPACTED_BYTES)?;
     let (quota, which) = match largest.db_size_quota {
         ..=0 => (DEFAULT_QUOTA, "default quota"),
         quota => (quota, "quota"),
@@ -151,7 +151,7 @@ async fn history(
 }
 
 /// Finds the shortest ttl of the cluster, which no request returns, by asking for a shorter one.
-async fn coarse(link: &Link) -> Option<Finding> {
+async fn check_min_ttl(link: &Link) -> Option<Finding> {
     let granted = link.call(LeaseGrant { ttl: 1 }).await.ok()?;
     link.call(LeaseRevoke { id: granted.id }).await.ok();
     let shortest = u64::try_from(granted.ttl).ok().filter(|seconds| *seconds > MIN_TTL.as_secs())?;
@@ -167,14 +167,14 @@ async fn coarse(link: &Link) -> Option<Finding> {
 }
 
 /// Whether the cluster accepts writes without authentication, from other hosts.
-async fn unguarded(link: &Link, config: &Config) -> Option<Finding> {
+async fn check_authentication(link: &Link, config: &Config) -> Option<Finding> {
     let has_certificate = config.tls.as_ref().is_some_and(|tls| tls.files.client.is_some());
     if has_certificate || config.members.iter().all(Host::is_loopback) {
         return None;
     }
     let nobody = Authenticate { name: "-".to_owned(), password: String::new() };
     let refusal = link.call(nobody).await.err()?;
-    refusal.says("authentication is not enabled").then(|| Finding {
+    refusal.message_contains("authentication is not enabled").then(|| Finding {
         severity: Severity::Warning,
         code: "no-authentication",
         text: "The cluster requires no authentication, so anyone who can reach it can take, end or damage every lease. \

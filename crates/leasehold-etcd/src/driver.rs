@@ -2,13 +2,12 @@
 
 use crate::{
     config::{Config, MIN_TTL},
-    diagnose,
+    diagnose, entry,
     error::Failure,
     keys::{Keys, Part},
     leases::Leases,
     link::Link,
     rpc::{KeyValue, LeaseRevoke, Operation, Range, RangeResponse, Txn, TxnResponse},
-    stored,
     subscription::EtcdSubscription,
 };
 use futures_util::{StreamExt, stream};
@@ -22,7 +21,7 @@ use leasehold_core::{
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 /// How many requests of one call are in progress at once.
-const AT_ONCE: usize = 128;
+const MAX_CONCURRENT_REQUESTS: usize = 128;
 
 /// Entries in an etcd cluster.
 pub struct EtcdDriver {
@@ -36,29 +35,29 @@ pub struct EtcdDriver {
 
 impl EtcdDriver {
     async fn read(&self, key: &Key) -> Found {
-        self.found(key, &self.range(key).await?).await
+        self.to_entry(key, &self.range(key).await?).await
     }
 
     /// The keys of an entry, as a majority of members has them. Not a transaction: before 3.4.20 and 3.5.7, a full
     /// server refuses even those that only read.
     async fn range(&self, key: &Key) -> Result<Vec<KeyValue>, DriverError> {
-        Ok(self.link.call(self.keys.entry(key)).await.map_err(unread)?.kvs)
+        Ok(self.link.call(self.keys.entry(key)).await.map_err(read_error)?.kvs)
     }
 
     /// The etcd lease of an entry, if it is live and has this version.
     fn lease_of(&self, key: &Key, version: &Version, kvs: &[KeyValue]) -> Option<i64> {
-        part(kvs, &self.keys.value(key)).filter(|value| value.value == version.as_bytes())?;
-        part(kvs, &self.keys.timed(key)).map(|timed| timed.lease)
+        find_key(kvs, &self.keys.value(key)).filter(|value| value.value == version.as_bytes())?;
+        find_key(kvs, &self.keys.lease_key(key)).map(|timed| timed.lease)
     }
 
-    /// An entry, by its keys.
-    async fn found(&self, key: &Key, kvs: &[KeyValue]) -> Found {
-        let Some(value) = part(kvs, &self.keys.value(key)) else { return Ok(None) };
-        let entry = stored::read(&value.key, &value.value)?;
+    /// Builds an entry from its keys.
+    async fn to_entry(&self, key: &Key, kvs: &[KeyValue]) -> Found {
+        let Some(value) = find_key(kvs, &self.keys.value(key)) else { return Ok(None) };
+        let entry = entry::read(&value.key, &value.value)?;
         if !key.collection.is_permanent() {
             return Ok(Some(entry));
         }
-        let liveness = match part(kvs, &self.keys.time(key)) {
+        let liveness = match find_key(kvs, &self.keys.time(key)) {
             None => Liveness::Expired,
             Some(time) if time.lease == 0 => {
                 let path = String::from_utf8_lossy(&time.key);
@@ -67,13 +66,13 @@ impl EtcdDriver {
                     "it has no etcd lease, so leasehold did not write it",
                 ));
             }
-            Some(time) => self.leases.left(time.lease).await.map_err(unread)?,
+            Some(time) => self.leases.time_to_live(time.lease).await.map_err(read_error)?,
         };
         Ok(Some(Entry { liveness, ..entry }))
     }
 
     async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
-        let left = self.leases.left_by(swap);
+        let left = self.leases.take_unused(swap);
         let swapped = match self.change(swap).await {
             Err(error) if *error.kind() == StoreErrorKind::Full => {
                 self.without_space(swap, left, error).await?
@@ -108,22 +107,22 @@ impl EtcdDriver {
                 return Ok(Swapped::Conflict(entry));
             }
         }
-        let version = stored::write(text, swap.ttl);
+        let version = entry::write(text, swap.ttl);
         let mut lives = swap.ttl;
         loop {
             let asked = BootClock.now();
             let (lease, is_new) = match lives {
-                Some(ttl) => self.leases.lend(key, ttl).await.map_err(unread)?,
+                Some(ttl) => self.leases.lease_for(key, ttl).await.map_err(read_error)?,
                 None => (0, false),
             };
-            let answer = self.transact(swap, self.written(swap, &version, lease)).await;
+            let answer = self.transact(swap, self.write_operations(swap, &version, lease)).await;
             // The etcd lease was known, but has ended since, because it was revoked or a backup was restored.
-            if !is_new && answer.as_ref().is_err_and(Failure::is_of_the_lease) {
+            if !is_new && answer.as_ref().is_err_and(Failure::is_lease_not_found) {
                 self.leases.forget(key);
                 continue;
             }
             // A short one, as for a reservation, has ended before a slow server got the write.
-            if lives == swap.ttl && answer.as_ref().is_err_and(Failure::is_of_the_lease) {
+            if lives == swap.ttl && answer.as_ref().is_err_and(Failure::is_lease_not_found) {
                 // Bounded, because this host may have been suspended in between.
                 let took = BootClock.now().since(asked).min(self.link.limits().request());
                 lives = lives.map(|ttl| ttl + took);
@@ -139,7 +138,7 @@ impl EtcdDriver {
         }
     }
 
-    fn written(&self, swap: &Swap, version: &str, lease: i64) -> Vec<Operation> {
+    fn write_operations(&self, swap: &Swap, version: &str, lease: i64) -> Vec<Operation> {
         let (key, is_permanent) = (&swap.key, swap.key.collection.is_permanent());
         let attached = if is_permanent { 0 } else { lease };
         let mut then = vec![Operation::put(self.keys.value(key), version, attached)];
@@ -173,12 +172,12 @@ impl EtcdDriver {
                 Some(used) if used == lease => return Ok(Swapped::Done(version.clone())),
                 // Another process extended the entry, with an etcd lease of its own.
                 Some(_) => {}
-                None => return self.found(key, &kvs).await.map(Swapped::Conflict),
+                None => return self.to_entry(key, &kvs).await.map(Swapped::Conflict),
             }
         }
-        let lease = self.leases.grant(ttl).await.map_err(unread)?;
+        let lease = self.leases.grant(ttl).await.map_err(read_error)?;
         let value = if key.collection.is_permanent() { "" } else { &**version };
-        let then = vec![Operation::put(self.keys.timed(key), value, lease)];
+        let then = vec![Operation::put(self.keys.lease_key(key), value, lease)];
         let answer = self.transact(&Swap::extend(key.clone(), version.clone(), ttl), then).await?;
         if answer.succeeded {
             self.leases.remember(key, lease, ttl);
@@ -189,7 +188,7 @@ impl EtcdDriver {
     }
 
     /// What a full cluster still allows of a change of a live entry: to keep its etcd lease alive, or to end it. `left`
-    /// is the etcd lease that [`Leases::left_by`] has taken.
+    /// is the etcd lease that [`Leases::take_unused`] has taken.
     async fn without_space(
         &self,
         swap: &Swap,
@@ -213,7 +212,7 @@ impl EtcdDriver {
                 if keeps_note || swap.write == Write::Delete && key.collection.is_permanent() {
                     return Err(full);
                 }
-                match self.transact(swap, vec![Operation::delete(self.keys.timed(key))]).await {
+                match self.transact(swap, vec![Operation::delete(self.keys.lease_key(key))]).await {
                     Ok(answer) => answer.succeeded,
                     // An old server allows no transaction at all.
                     Err(failure) if failure.is_full() && left == Some(lease) => {
@@ -260,11 +259,11 @@ impl EtcdDriver {
 
     async fn conflict(&self, key: &Key, answer: TxnResponse) -> Result<Swapped, DriverError> {
         let range = answer.responses.into_iter().next().and_then(|response| response.range);
-        self.found(key, &range.unwrap_or_default().kvs).await.map(Swapped::Conflict)
+        self.to_entry(key, &range.unwrap_or_default().kvs).await.map(Swapped::Conflict)
     }
 
     /// Reads entries by their keys. Asks for the remaining time if it matters.
-    async fn listed(&self, kvs: Vec<KeyValue>) -> Listed {
+    async fn to_entries(&self, kvs: Vec<KeyValue>) -> Listed {
         let mut folders: HashMap<Key, Vec<KeyValue>> = HashMap::new();
         for kv in kvs {
             if let Some((key, _)) = self.keys.read(&kv.key) {
@@ -274,23 +273,24 @@ impl EtcdDriver {
         let created = |kvs: &[KeyValue]| kvs.iter().map(|kv| kv.create_revision).min();
         let mut folders: Vec<_> = folders.into_iter().collect();
         folders.sort_by_key(|(_, kvs)| created(kvs));
-        let found = together(folders.iter().map(|(key, kvs)| self.found(key, kvs)).collect()).await;
+        let found =
+            run_concurrently(folders.iter().map(|(key, kvs)| self.to_entry(key, kvs)).collect()).await;
         let keys = folders.into_iter().map(|(key, _)| key);
         keys.zip(found).filter_map(|(key, found)| Some((key, found.transpose()?))).collect()
     }
 }
 
 /// Runs several requests at once, and returns the answers in order.
-async fn together<T>(requests: Vec<impl Future<Output = T>>) -> Vec<T> {
-    stream::iter(requests).buffered(AT_ONCE).collect().await
+async fn run_concurrently<T>(requests: Vec<impl Future<Output = T>>) -> Vec<T> {
+    stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS).collect().await
 }
 
-/// A request that changes no entry has failed.
-fn unread(failure: Failure) -> DriverError {
+/// Converts the failure of a request that changes no entry, so its outcome is never unknown.
+fn read_error(failure: Failure) -> DriverError {
     failure.with_certain(true).into()
 }
 
-fn part<'a>(kvs: &'a [KeyValue], path: &str) -> Option<&'a KeyValue> {
+fn find_key<'a>(kvs: &'a [KeyValue], path: &str) -> Option<&'a KeyValue> {
     kvs.iter().find(|kv| kv.key == path.as_bytes())
 }
 
@@ -321,29 +321,32 @@ impl Driver for EtcdDriver {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        together(keys.iter().map(|key| self.read(key)).collect()).await
+        run_concurrently(keys.iter().map(|key| self.read(key)).collect()).await
     }
 
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
-        let answer = self.link.call(self.keys.attached(key)).await.map_err(unread)?;
+        let answer = self.link.call(self.keys.range_of_attachment(key)).await.map_err(read_error)?;
         Ok(answer.kvs.into_iter().next().map(|kv| kv.value.into()))
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
-        together(swaps.iter().map(|swap| self.swap(swap)).collect()).await
+        run_concurrently(swaps.iter().map(|swap| self.swap(swap)).collect()).await
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
-        let answer = self.link.call(self.keys.selected(collection, selection)).await.map_err(unread)?;
-        Ok(self.listed(answer.kvs).await)
+        let answer =
+            self.link.call(self.keys.range_of_selection(collection, selection)).await.map_err(read_error)?;
+        Ok(self.to_entries(answer.kvs).await)
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
         // A held lease has two keys.
-        let first =
-            Range { limit: 2 * PAGE as i64, ..self.keys.selected(collection, Selection::Prefix(prefix)) };
+        let first = Range {
+            limit: 2 * PAGE as i64,
+            ..self.keys.range_of_selection(collection, Selection::Prefix(prefix))
+        };
         pages_by_cursor(first, move |range| async move {
-            let RangeResponse { mut kvs, more } = self.link.call(range.clone()).await.map_err(unread)?;
+            let RangeResponse { mut kvs, more } = self.link.call(range.clone()).await.map_err(read_error)?;
             let mut next = None;
             if more {
                 // The value is the last key of an entry, so no entry is cut in two.
@@ -355,7 +358,7 @@ impl Driver for EtcdDriver {
                 kvs.truncate(last + 1);
                 next = Some(Range { key: format!("{}\0", String::from_utf8_lossy(&kvs[last].key)), ..range });
             }
-            Ok((self.listed(kvs).await, next))
+            Ok((self.to_entries(kvs).await, next))
         })
     }
 
@@ -364,7 +367,7 @@ impl Driver for EtcdDriver {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        diagnose::all(&self.link, &self.config).await.map_err(unread)
+        diagnose::findings(&self.link, &self.config).await.map_err(read_error)
     }
 }
 
@@ -384,7 +387,7 @@ impl Connect for EtcdDriver {
     async fn connect(config: &Config) -> Result<Self, DriverError> {
         let (link, keys) = (Arc::new(Link::new(config)?), Keys::new(config.prefix.clone()));
         // Checks that the user may read there, and that the cluster has a leader.
-        link.call(keys.any()).await.map_err(unread)?;
+        link.call(keys.any()).await.map_err(read_error)?;
         diagnose::warn(link.clone(), config);
         let mut capabilities = Capabilities::new("etcd", Reach::Network, Durability::PowerLoss);
         capabilities.min_ttl = MIN_TTL;

@@ -86,7 +86,7 @@ impl Failure {
     }
 
     /// Whether the server's error contains this text.
-    pub(crate) fn says(&self, text: &str) -> bool {
+    pub(crate) fn message_contains(&self, text: &str) -> bool {
         self.said.contains(text)
     }
 
@@ -100,18 +100,18 @@ impl Failure {
     }
 
     /// Whether waiting does not help, as with a certificate that is not trusted.
-    pub(crate) fn is_lasting(&self) -> bool {
+    pub(crate) fn is_permanent(&self) -> bool {
         !self.is_silence() && self.kind() != StoreErrorKind::Unreachable
     }
 
     /// etcd refuses such a request before it proposes it, but with the code `Unknown`.
     pub(crate) fn is_throttled(&self) -> bool {
-        self.says("etcdserver: too many requests")
+        self.message_contains("etcdserver: too many requests")
     }
 
     /// Whether the cluster has reached its space quota.
     pub(crate) fn is_full(&self) -> bool {
-        self.says("space exceeded")
+        self.message_contains("space exceeded")
     }
 
     pub(crate) const fn is_certain(&self) -> bool {
@@ -124,7 +124,7 @@ impl Failure {
     }
 
     /// Whether another member may succeed.
-    pub(crate) fn is_of_the_member(&self) -> bool {
+    pub(crate) fn is_member_failure(&self) -> bool {
         let Reason::Status(code) = self.reason else { return true };
         matches!(
             code,
@@ -133,15 +133,15 @@ impl Failure {
     }
 
     /// Whether a new token may help: the old one has expired, or permissions were changed since.
-    pub(crate) fn is_of_the_token(&self) -> bool {
+    pub(crate) fn is_token_failure(&self) -> bool {
         self.reason == Reason::Status(Code::Unauthenticated)
-            || self.says("revision of auth store is old")
-            || self.says("user name is empty")
+            || self.message_contains("revision of auth store is old")
+            || self.message_contains("user name is empty")
     }
 
     /// Whether the request named an etcd lease that has ended.
-    pub(crate) fn is_of_the_lease(&self) -> bool {
-        self.says("requested lease not found")
+    pub(crate) fn is_lease_not_found(&self) -> bool {
+        self.message_contains("requested lease not found")
     }
 
     fn kind(&self) -> StoreErrorKind {
@@ -153,12 +153,14 @@ impl Failure {
         };
         match code {
             Code::PermissionDenied | Code::Unauthenticated => StoreErrorKind::Denied,
-            Code::InvalidArgument if self.says("authentication failed") || self.is_of_the_token() => {
+            Code::InvalidArgument
+                if self.message_contains("authentication failed") || self.is_token_failure() =>
+            {
                 StoreErrorKind::Denied
             }
             Code::ResourceExhausted if self.is_full() => StoreErrorKind::Full,
             Code::DataLoss => StoreErrorKind::NotWriting(self.said.as_str().into()),
-            _ if self.is_of_the_member() || code == Code::ResourceExhausted => StoreErrorKind::Unreachable,
+            _ if self.is_member_failure() || code == Code::ResourceExhausted => StoreErrorKind::Unreachable,
             _ => StoreErrorKind::Other,
         }
     }
@@ -190,7 +192,7 @@ impl From<Status> for Failure {
 impl From<Failure> for DriverError {
     fn from(failure: Failure) -> Self {
         let kind = failure.kind();
-        let known = ADVICE.iter().find(|(text, _)| failure.says(text));
+        let known = ADVICE.iter().find(|(text, _)| failure.message_contains(text));
         let said = match known {
             Some((_, advice)) => format!("{failure}; {advice}"),
             None if kind == StoreErrorKind::Unreachable => unreachable(failure.said.clone()),

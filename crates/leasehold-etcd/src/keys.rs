@@ -33,7 +33,7 @@ impl Keys {
 
     /// Everything below the prefix that the first read needs.
     pub(crate) fn any(&self) -> Range {
-        Range { limit: 1, ..below(self.prefix.to_string()) }
+        Range { limit: 1, ..range_of_prefix(self.prefix.to_string()) }
     }
 
     pub(crate) fn value(&self, key: &Key) -> String {
@@ -45,7 +45,7 @@ impl Keys {
     }
 
     /// The key that is attached to the etcd lease of an entry.
-    pub(crate) fn timed(&self, key: &Key) -> String {
+    pub(crate) fn lease_key(&self, key: &Key) -> String {
         if key.collection.is_permanent() { self.time(key) } else { self.value(key) }
     }
 
@@ -53,31 +53,31 @@ impl Keys {
         format!("{}attachment/{}", self.prefix, path(key))
     }
 
-    /// Only an attachment.
-    pub(crate) fn attached(&self, key: &Key) -> Range {
+    /// The range that contains only the entry's attachment.
+    pub(crate) fn range_of_attachment(&self, key: &Key) -> Range {
         Range { key: self.attachment(key), ..Range::default() }
     }
 
     /// All keys of an entry except its attachment.
     pub(crate) fn entry(&self, key: &Key) -> Range {
-        below(self.folder(key))
+        range_of_prefix(self.folder(key))
     }
 
-    pub(crate) fn selected(&self, collection: Collection, selection: Selection<'_>) -> Range {
+    pub(crate) fn range_of_selection(&self, collection: Collection, selection: Selection<'_>) -> Range {
         let groups = match selection {
             Selection::Prefix(prefix) => encode(prefix),
             Selection::Group(group) => encode(group) + "/",
         };
-        below(format!("{}{}/{groups}", self.prefix, collection.as_str()))
+        range_of_prefix(format!("{}{}/{groups}", self.prefix, collection.as_str()))
     }
 
     /// The keys to watch for a topic. Sessions are not supported.
-    pub(crate) fn watched(&self, topic: &Topic) -> Option<Range> {
+    pub(crate) fn range_of_topic(&self, topic: &Topic) -> Option<Range> {
         Some(match topic {
-            Topic::Leases => self.selected(Collection::Lease, Selection::Prefix("")),
+            Topic::Leases => self.range_of_selection(Collection::Lease, Selection::Prefix("")),
             Topic::Lease(name) => self.entry(&Key::lease(name)),
             Topic::Messages(replica) => {
-                self.selected(Collection::Message, Selection::Group(replica.as_str()))
+                self.range_of_selection(Collection::Message, Selection::Group(replica.as_str()))
             }
             Topic::Session(_) => return None,
         })
@@ -85,7 +85,7 @@ impl Keys {
 
     /// Creates the watch of a topic.
     pub(crate) fn watch(&self, topic: &Topic, watch_id: i64) -> Watch {
-        let Range { key, range_end, .. } = self.watched(topic).unwrap_or_default();
+        let Range { key, range_end, .. } = self.range_of_topic(topic).unwrap_or_default();
         Watch { create: Some(WatchCreate { key, range_end, watch_id }), cancel: None }
     }
 
@@ -116,7 +116,10 @@ impl Keys {
             // Compares the whole value, which contains a unique stamp, because revisions repeat after a backup was
             // restored.
             Condition::Unchanged { version, live } => {
-                vec![Compare::has_value(self.value(key), version), Compare::exists(self.timed(key), *live)]
+                vec![
+                    Compare::has_value(self.value(key), version),
+                    Compare::exists(self.lease_key(key), *live),
+                ]
             }
         }
     }
@@ -132,7 +135,7 @@ fn path(key: &Key) -> String {
 }
 
 /// All keys with this prefix.
-fn below(beginning: String) -> Range {
+fn range_of_prefix(beginning: String) -> Range {
     let mut range_end = beginning.clone().into_bytes();
     // The last byte can be incremented, because UTF-8 never contains 0xFF.
     if let Some(last) = range_end.last_mut() {

@@ -16,24 +16,24 @@ use std::{
     time::Duration,
 };
 
-/// At least this many are remembered. Above this number, those that have ended are removed.
-const REMEMBERED: usize = 1_024;
+/// The cache keeps at least this many etcd leases. Above this number, it removes those that have ended.
+const MIN_CACHE_LIMIT: usize = 1_024;
 /// Messages of this period share an etcd lease, and live longer by up to this time.
-const SHARED_FOR: Duration = Duration::from_secs(10);
+const SHARING_PERIOD: Duration = Duration::from_secs(10);
 /// Up to this many seconds, an etcd lease is kept after its entry for the next term, which saves two writes.
-const LONGEST_KEPT: i64 = 60;
+const MAX_REUSED_TTL_SECS: i64 = 60;
 /// How long a release waits for the revocation.
-const REVOKED_WITHIN: Duration = Duration::from_millis(250);
+const REVOKE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The etcd leases that were granted to this process.
 pub(crate) struct Leases {
     link: Arc<Link>,
     // A std mutex, because it is never held across an await.
-    granted: Mutex<Granted>,
+    granted: Mutex<LeaseCache>,
 }
 
 #[derive(Default)]
-struct Granted {
+struct LeaseCache {
     by_entry: HashMap<Key, Lease>,
     /// Above this number, ended ones are removed.
     limit: usize,
@@ -65,7 +65,7 @@ impl Leases {
         Self { link, granted: Mutex::default() }
     }
 
-    fn granted(&self) -> MutexGuard<'_, Granted> {
+    fn lock(&self) -> MutexGuard<'_, LeaseCache> {
         // Each change is one insertion or removal, so the map is consistent after a panic.
         self.granted.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -75,7 +75,7 @@ impl Leases {
     ///
     /// If the entry had one, that is used again, with its full time. Do not call this for an entry that may be live if
     /// the write requires that it is not: the waiting replicas would keep it alive forever.
-    pub(crate) async fn lend(&self, key: &Key, ttl: Duration) -> Result<(i64, bool), Failure> {
+    pub(crate) async fn lease_for(&self, key: &Key, ttl: Duration) -> Result<(i64, bool), Failure> {
         if key.collection == Collection::Message {
             return Ok((self.share(key, ttl).await?, false));
         }
@@ -88,14 +88,14 @@ impl Leases {
     /// The etcd lease of an entry, with its full time from now on. `None` if there is none of that length, or it has
     /// ended.
     pub(crate) async fn extend(&self, key: &Key, ttl: Duration) -> Result<Option<i64>, Failure> {
-        let Some(lease) = self.known(key).filter(|lease| lease.seconds == seconds(ttl)) else {
+        let Some(lease) = self.get_cached(key).filter(|lease| lease.seconds == seconds(ttl)) else {
             return Ok(None);
         };
         if !self.keep_alive(lease.id, ttl).await? {
             self.forget(key);
         }
         // A release may have taken it in the meantime, to revoke it.
-        let mut granted = self.granted();
+        let mut granted = self.lock();
         Ok(granted.by_entry.get_mut(key).filter(|known| known.id == lease.id).map(|known| {
             known.until = BootClock.now().after(ttl);
             known.id
@@ -115,24 +115,24 @@ impl Leases {
 
     /// Messages are never extended.
     async fn share(&self, key: &Key, ttl: Duration) -> Result<i64, Failure> {
-        if let Some(lease) = self.known(key) {
+        if let Some(lease) = self.get_cached(key) {
             return Ok(lease.id);
         }
-        let id = self.grant(ttl + SHARED_FOR).await?;
-        self.remember(key, id, SHARED_FOR);
+        let id = self.grant(ttl + SHARING_PERIOD).await?;
+        self.remember(key, id, SHARING_PERIOD);
         Ok(id)
     }
 
-    fn known(&self, key: &Key) -> Option<Lease> {
-        let lease = self.granted().by_entry.get(&slot(key)).copied();
+    fn get_cached(&self, key: &Key) -> Option<Lease> {
+        let lease = self.lock().by_entry.get(&slot(key)).copied();
         lease.filter(|lease| BootClock.now() < lease.until)
     }
 
     /// Records that an entry now uses this etcd lease.
     pub(crate) fn remember(&self, key: &Key, id: i64, ttl: Duration) {
         let now = BootClock.now();
-        let mut granted = self.granted();
-        if granted.by_entry.len() >= granted.limit.max(REMEMBERED) {
+        let mut granted = self.lock();
+        if granted.by_entry.len() >= granted.limit.max(MIN_CACHE_LIMIT) {
             granted.by_entry.retain(|_, lease| now < lease.until);
             // So that later calls do not look for them in vain.
             granted.limit = granted.by_entry.len() * 2;
@@ -141,13 +141,13 @@ impl Leases {
     }
 
     pub(crate) fn forget(&self, key: &Key) {
-        self.granted().by_entry.remove(&slot(key));
+        self.lock().by_entry.remove(&slot(key));
     }
 
-    /// Revokes the etcd lease of an entry if it is `id`, and returns whether it did. It is not lent again, so this ends
+    /// Revokes the etcd lease of an entry if it is `id`, and returns whether it did. It is not used again, so this ends
     /// no later claim.
     pub(crate) async fn revoke_own(&self, key: &Key, id: i64) -> Result<bool, Failure> {
-        if self.granted().by_entry.remove(key).is_none_or(|lease| lease.id != id) {
+        if self.lock().by_entry.remove(key).is_none_or(|lease| lease.id != id) {
             return Ok(false);
         }
         self.link.call(LeaseRevoke { id }).await.map(|()| true)
@@ -159,25 +159,25 @@ impl Leases {
         tokio::spawn(async move { link.call(LeaseRevoke { id }).await });
     }
 
-    /// Takes the long etcd lease that a change will leave unused. It is not lent again, so revoking it ends no later claim.
-    pub(crate) fn left_by(&self, swap: &Swap) -> Option<i64> {
+    /// Takes the long etcd lease that a change will leave unused. It is not used again, so revoking it ends no later claim.
+    pub(crate) fn take_unused(&self, swap: &Swap) -> Option<i64> {
         let may_end = matches!(
             (&swap.write, &swap.condition),
             (Write::Delete, _) | (Write::Put(_), Condition::Unchanged { live: true, .. })
         );
-        let mut granted = self.granted();
+        let mut granted = self.lock();
         let length = granted.by_entry.get(&swap.key)?.seconds;
-        let is_left = may_end && length > LONGEST_KEPT && swap.ttl.map(seconds) != Some(length);
+        let is_left = may_end && length > MAX_REUSED_TTL_SECS && swap.ttl.map(seconds) != Some(length);
         is_left.then(|| granted.by_entry.remove(&swap.key))?.map(|lease| lease.id)
     }
 
     /// Like [`revoke`](Self::revoke), for a process that may end next.
     pub(crate) async fn revoke_now(&self, id: i64) {
-        let _ = tokio::time::timeout(REVOKED_WITHIN, self.link.call(LeaseRevoke { id })).await;
+        let _ = tokio::time::timeout(REVOKE_TIMEOUT, self.link.call(LeaseRevoke { id })).await;
     }
 
     /// The remaining time of an existing entry.
-    pub(crate) async fn left(&self, id: i64) -> Result<Liveness, Failure> {
+    pub(crate) async fn time_to_live(&self, id: i64) -> Result<Liveness, Failure> {
         let left = self.link.call(LeaseTimeToLive { id }).await?;
         Ok(match u64::try_from(left.ttl.min(left.granted)) {
             // Rounded down: less than a second remains, or the server is about to remove it.

@@ -14,7 +14,7 @@
 //! # Map
 //! ```text
 //! driver         EtcdDriver: each change is one transaction
-//! keys, stored   the key and the format of an entry
+//! keys, entry    the key and the format of an entry
 //! leases         the etcd leases by which entries expire
 //! subscription   notifications, by watches
 //! link, rpc      the connection to a member, and etcd's API
@@ -25,12 +25,12 @@
 mod config;
 mod diagnose;
 mod driver;
+mod entry;
 mod error;
 mod keys;
 mod leases;
 mod link;
 mod rpc;
-mod stored;
 mod subscription;
 
 pub use config::Config;

@@ -33,13 +33,13 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 /// How often a request is repeated while a member is too busy to accept it.
-const THROTTLED: u32 = 5;
+const MAX_THROTTLED_RETRIES: u32 = 5;
 
 /// Connects when needed, and again after a failure.
 pub(crate) struct Link {
     config: Config,
     // Tokio's mutex, because it is held during a connection attempt. So of many callers, only one connects.
-    connection: Mutex<Latest>,
+    connection: Mutex<ConnectionState>,
     token: Credentials<Token, Failure>,
     /// How often all members were tried without success.
     refusals: AtomicUsize,
@@ -49,7 +49,7 @@ pub(crate) struct Link {
 
 /// The connection, and how many members were tried before it.
 #[derive(Default)]
-struct Latest {
+struct ConnectionState {
     connection: Option<Connection>,
     count: usize,
     /// The error of the last attempt.
@@ -110,7 +110,7 @@ impl Link {
                 return answer;
             };
             is_certain &= token.is_err() || failure.is_certain();
-            if failure.is_throttled() && throttled < THROTTLED {
+            if failure.is_throttled() && throttled < MAX_THROTTLED_RETRIES {
                 throttled += 1;
                 let pauses =
                     pauses.get_or_insert_with(|| backoff(Duration::from_millis(100), Duration::from_secs(2)));
@@ -144,12 +144,12 @@ impl Link {
                 let connection = match unused {
                     Some(connection) => connection,
                     None => {
-                        self.give_up(first);
+                        self.doubt(first);
                         self.connect().await?
                     }
                 };
                 let answer = unary(&connection.channel, request, token.clone());
-                or_doubt(patience.or_else(|| Some(limits.patience())), answer, || self.give_up(&connection))
+                or_doubt(patience.or_else(|| Some(limits.patience())), answer, || self.doubt(&connection))
                     .await
             }
         };
@@ -169,7 +169,7 @@ impl Link {
             {
                 return Ok(answer);
             }
-            let channel = self.reach(member).await?;
+            let channel = self.connect_to(member).await?;
             let token = self.token(&Connection { channel: channel.clone(), number: 0 }).await?;
             self.ask(&channel, request.clone(), token).await
         });
@@ -193,7 +193,7 @@ impl Link {
             let answer = client.streaming(request, PathAndQuery::from_static(WATCH), codec).await;
             Ok(answer?.into_inner())
         };
-        let answer = self.in_time(opening).await;
+        let answer = self.with_request_timeout(opening).await;
         if let Err(failure) = &answer {
             self.can_recover(connection, &token, failure);
         }
@@ -216,13 +216,14 @@ impl Link {
         }
         let members = &self.config.members;
         let attempts = (latest.count..latest.count + members.len()).map(|number| async move {
-            let channel = self.reach(&members[number % members.len()]).await?;
+            let channel = self.connect_to(&members[number % members.len()]).await?;
             if members.len() > 1 {
                 probe(&channel, self.limits().request()).await?;
             }
             Ok(Connection { channel, number })
         });
-        let connecting = first_ok(self.limits().renewal_patience(), attempts.collect(), Failure::is_lasting);
+        let connecting =
+            first_ok(self.limits().renewal_patience(), attempts.collect(), Failure::is_permanent);
         // Before the await: if the caller stops waiting, the next caller begins with the next member.
         latest.count += 1;
         match connecting.await {
@@ -236,7 +237,7 @@ impl Link {
         Err(latest.refused.clone().unwrap_or_else(|| Failure::silence(Duration::ZERO)))
     }
 
-    async fn reach(&self, member: &Host) -> Result<Channel, Failure> {
+    async fn connect_to(&self, member: &Host) -> Result<Channel, Failure> {
         let endpoint = self.config.endpoint(member).map_err(|kind| Failure::unsent(&kind))?;
         // The endpoint's own time limit covers only TCP. A member that hangs accepts the connection, but never answers
         // the TLS handshake.
@@ -247,7 +248,7 @@ impl Link {
     }
 
     /// Sends later requests to another member, unless that has happened already.
-    pub(crate) fn give_up(&self, connection: &Connection) {
+    pub(crate) fn doubt(&self, connection: &Connection) {
         self.doubted.fetch_max(connection.number + 1, Ordering::Relaxed);
     }
 
@@ -258,11 +259,11 @@ impl Link {
 
     /// Reacts to an error: logs in again or changes the member. Returns whether to repeat the request.
     fn can_recover(&self, connection: &Connection, token: &Token, failure: &Failure) -> bool {
-        if failure.is_of_the_member() {
-            self.give_up(connection);
+        if failure.is_member_failure() {
+            self.doubt(connection);
             return true;
         }
-        if failure.is_of_the_token() && self.config.login.is_some() {
+        if failure.is_token_failure() && self.config.login.is_some() {
             self.token.refused(|known| known == token);
             return true;
         }
@@ -289,15 +290,21 @@ impl Link {
         message: R,
         token: Token,
     ) -> Result<R::Response, Failure> {
-        self.in_time(unary(channel, message, token)).await
+        self.with_request_timeout(unary(channel, message, token)).await
     }
 
-    async fn in_time<T>(&self, asking: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        within(self.limits().request(), asking).await
+    async fn with_request_timeout<T>(
+        &self,
+        asking: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        with_timeout(self.limits().request(), asking).await
     }
 }
 
-async fn within<T>(limit: Duration, asking: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+async fn with_timeout<T>(
+    limit: Duration,
+    asking: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     timeout(limit, asking).await.unwrap_or_else(|_| Err(Failure::silence(limit)))
 }
 
@@ -314,19 +321,21 @@ async fn log_in(
         }
     };
     let answer = tokio::select! {
-        answer = within(LOGIN, unary(&channel, login, None)) => answer,
+        answer = with_timeout(LOGIN, unary(&channel, login, None)) => answer,
         failure = silence => failure,
     };
     match answer {
         Ok(answer) => Ok((answer.token.parse().ok(), Duration::MAX)),
-        Err(failure) if failure.says("authentication is not enabled") => Ok((None, Duration::MAX)),
+        Err(failure) if failure.message_contains("authentication is not enabled") => {
+            Ok((None, Duration::MAX))
+        }
         Err(failure) => Err(failure),
     }
 }
 
 /// Checks that a member answers, if only with a refusal. One that hangs still accepts connections.
 async fn probe(channel: &Channel, limit: Duration) -> Result<(), Failure> {
-    match within(limit, unary(channel, Status {}, None)).await {
+    match with_timeout(limit, unary(channel, Status {}, None)).await {
         Err(failure) if failure.is_silence() => Err(failure),
         _ => Ok(()),
     }

@@ -1,11 +1,11 @@
 //! Receives changes: one stream with several watches, which moves to another member when it is lost.
 
 use crate::{
+    entry,
     error::Failure,
     keys::{Keys, Part},
     link::{Connection, Link},
     rpc::{Watch, WatchCancel, WatchEvent, WatchResponse},
-    stored,
 };
 use leasehold_core::{
     StoreErrorKind,
@@ -56,7 +56,7 @@ impl EtcdSubscription {
         let pending = self.topics.values().copied().collect();
         let responses = self.link.watch(&connection, sent).await?;
         self.stream = Some(Stream { connection, requests, responses, pending });
-        self.begun().await?;
+        self.wait_until_started().await?;
         if std::mem::take(&mut self.is_lost) {
             self.events.push_back(Event::Missed);
         }
@@ -64,21 +64,21 @@ impl EtcdSubscription {
     }
 
     /// Returns when all watches have started.
-    async fn begun(&mut self) -> Result<(), DriverError> {
-        let (patience, link) = (self.link.limits().request(), self.link.clone());
+    async fn wait_until_started(&mut self) -> Result<(), DriverError> {
+        let (limit, link) = (self.link.limits().request(), self.link.clone());
         while let Some(stream) = self.stream.as_ref().filter(|stream| !stream.pending.is_empty()) {
             let connection = stream.connection.clone();
-            if timeout(patience, self.receive()).await.unwrap_or(Ok(false))? {
+            if timeout(limit, self.receive()).await.unwrap_or(Ok(false))? {
                 continue;
             }
-            link.give_up(&connection);
-            self.lose();
-            return Err(Failure::silence(patience).into());
+            link.doubt(&connection);
+            self.on_lost();
+            return Err(Failure::silence(limit).into());
         }
         Ok(())
     }
 
-    fn lose(&mut self) {
+    fn on_lost(&mut self) {
         self.stream = None;
         self.is_lost = true;
     }
@@ -89,17 +89,17 @@ impl EtcdSubscription {
         let Some(stream) = &mut self.stream else { return Ok(false) };
         let Ok(Some(response)) = stream.responses.message().await else {
             let connection = stream.connection.clone();
-            self.lose();
-            self.link.give_up(&connection);
+            self.on_lost();
+            self.link.doubt(&connection);
             return Ok(false);
         };
         stream.pending.remove(&response.watch_id);
         if response.compact_revision > 0 {
             // It was too slow, and its watch has ended.
-            self.lose();
+            self.on_lost();
         } else if response.canceled && !response.cancel_reason.is_empty() {
             // The token of the stream has expired, or the user may not read there.
-            self.lose();
+            self.on_lost();
             self.link.log_out();
             return Err(Failure::refusal(response.cancel_reason).into());
         }
@@ -117,7 +117,7 @@ impl EtcdSubscription {
             match part {
                 Part::Value if !is_removed => {
                     ended.retain(|other| *other != key);
-                    self.events.push_back(match stored::read(&kv.key, &kv.value) {
+                    self.events.push_back(match entry::read(&kv.key, &kv.value) {
                         Ok(entry) => Event::Changed(key, entry),
                         Err(_) => Event::Touched(key),
                     });
@@ -137,7 +137,7 @@ impl EtcdSubscription {
 impl Subscription for EtcdSubscription {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
         for topic in add {
-            if self.topics.contains_key(topic) || self.keys.watched(topic).is_none() {
+            if self.topics.contains_key(topic) || self.keys.range_of_topic(topic).is_none() {
                 continue;
             }
             self.watches += 1;
@@ -151,7 +151,7 @@ impl Subscription for EtcdSubscription {
         let mut begun = match &self.stream {
             None if self.topics.is_empty() => Ok(()),
             None => self.open().await,
-            Some(_) => self.begun().await,
+            Some(_) => self.wait_until_started().await,
         };
         // The member was restarted, or no longer accepts the token. A new stream solves both.
         let may_be_mended = |error: &DriverError| had_stream || *error.kind() == StoreErrorKind::Denied;
@@ -190,7 +190,7 @@ impl Subscription for EtcdSubscription {
         if self.link.is_latest(&stream.connection) {
             return Ok(());
         }
-        self.lose();
+        self.on_lost();
         self.open().await
     }
 }
