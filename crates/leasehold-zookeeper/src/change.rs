@@ -3,7 +3,7 @@
 //! Each operation names the version of its node that was read. Any write since then, including a renewal, makes all of
 //! them fail.
 
-use crate::{link::Link, nodes, stored::Stored, stored::write_time};
+use crate::{entry::StoredEntry, entry::write_time, link::Link, nodes};
 use leasehold_core::driver::{Attachment, Collection, Swap, Write};
 use zookeeper_client::{Client, CreateMode, Error, MultiWriteResult, Stat};
 
@@ -12,11 +12,11 @@ use zookeeper_client::{Client, CreateMode, Error, MultiWriteResult, Stat};
 ///
 /// # Errors
 /// [`is_race`] recognizes the errors of a change that came too late.
-pub(crate) async fn make(
+pub(crate) async fn apply(
     link: &Link,
     client: &Client,
     swap: &Swap,
-    stored: Option<&Stored>,
+    stored: Option<&StoredEntry>,
     version: &str,
 ) -> Result<Option<Stat>, Error> {
     link.ask(|| commit(link, client, swap, stored, version)).await
@@ -26,7 +26,7 @@ async fn commit(
     link: &Link,
     client: &Client,
     swap: &Swap,
-    stored: Option<&Stored>,
+    stored: Option<&StoredEntry>,
     version: &str,
 ) -> Result<Option<Stat>, Error> {
     let key = &swap.key;
@@ -81,7 +81,7 @@ async fn commit(
 }
 
 /// Creates the parent nodes of an entry. ZooKeeper removes them when they are empty.
-pub(crate) async fn make_room(link: &Link, client: &Client, swap: &Swap) -> Result<(), Error> {
+pub(crate) async fn create_parents(link: &Link, client: &Client, swap: &Swap) -> Result<(), Error> {
     let options = &link.options(CreateMode::Container);
     let value = nodes::value(&swap.key);
     let make = |folder| link.ask(move || client.mkdir(folder, options));

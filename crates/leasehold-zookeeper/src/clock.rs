@@ -17,26 +17,26 @@ use tokio::sync::Mutex;
 use zookeeper_client::{Client, CreateMode, Error, Stat};
 
 const CLOCK: &str = "/clock";
-const TERM: &str = "/term";
+const TERM_PATH: &str = "/term";
 
 /// How long the time is calculated before it is requested again.
-const RECKONED: Duration = Duration::from_secs(5);
+const MAX_TIME_AGE: Duration = Duration::from_secs(5);
 /// The largest difference between the clocks of two leaders that is allowed for.
 const SKEW: Duration = Duration::from_mins(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
-    told: Mutex<Option<Told>>,
+    leader_time: Mutex<Option<LeaderTime>>,
     /// The time for fence tokens, which is never behind the leader's clock.
     server: ServerClock,
 }
 
 /// The leader's answer.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Told {
+pub(crate) struct LeaderTime {
     term: i64,
     /// When that term began. Used for leases.
-    begun: Duration,
+    term_start: Duration,
     time: Duration,
     /// When the answer arrived. So the calculated time is never ahead of the leader's clock, which would end leases
     /// early.
@@ -49,44 +49,49 @@ impl Clock {
     }
 
     /// The time, for entries that were last written with the change `zxid` or earlier.
-    pub(crate) async fn told(&self, link: &Link, client: &Client, zxid: i64) -> Result<Told, Error> {
-        let mut told = self.told.lock().await;
-        if let Some(told) = *told
-            && BootClock.now().since(told.at) < RECKONED
-            && told.covers(zxid)
+    pub(crate) async fn read_leader_time(
+        &self,
+        link: &Link,
+        client: &Client,
+        zxid: i64,
+    ) -> Result<LeaderTime, Error> {
+        let mut leader_time = self.leader_time.lock().await;
+        if let Some(leader_time) = *leader_time
+            && BootClock.now().since(leader_time.at) < MAX_TIME_AGE
+            && leader_time.covers(zxid)
         {
-            return Ok(told);
+            return Ok(leader_time);
         }
         loop {
             let asked = BootClock.now();
             let stat = write(link, client, CLOCK, None).await?;
             let (at, term) = (BootClock.now(), term(stat.mzxid));
-            let begun = match *told {
-                Some(told) if told.term == term => told.begun,
-                _ => match begun(link, client, term).await? {
-                    Some(begun) => begun,
+            let term_start = match *leader_time {
+                Some(leader_time) if leader_time.term == term => leader_time.term_start,
+                _ => match term_start(link, client, term).await? {
+                    Some(term_start) => term_start,
                     // There is already a newer leader.
                     None => continue,
                 },
             };
             self.server.learn(since_1970(&stat), asked);
-            return Ok(*told.insert(Told { term, begun, time: since_1970(&stat), at }));
+            return Ok(*leader_time.insert(LeaderTime { term, term_start, time: since_1970(&stat), at }));
         }
     }
 
     /// Our own writes also report the time, which saves a request.
-    pub(crate) fn heard(&self, stat: &Stat, asked: Moment) {
-        if let Ok(mut told) = self.told.try_lock()
-            && let Some(told) = &mut *told
-            && told.term == term(stat.mzxid)
+    pub(crate) fn on_write(&self, stat: &Stat, asked: Moment) {
+        if let Ok(mut leader_time) = self.leader_time.try_lock()
+            && let Some(leader_time) = &mut *leader_time
+            && leader_time.term == term(stat.mzxid)
         {
-            (told.time, told.at) = (since_1970(stat), BootClock.now());
-            self.server.learn(told.time, asked);
+            (leader_time.time, leader_time.at) = (since_1970(stat), BootClock.now());
+            self.server.learn(leader_time.time, asked);
         }
     }
 }
 
-impl Told {
+impl LeaderTime {
     /// Whether it is from the leader of this change, or a later one.
     pub(crate) const fn covers(&self, zxid: i64) -> bool {
         self.term >= term(zxid)
@@ -100,7 +105,7 @@ impl Told {
     /// The remaining time of a node's expiry, counted from its last write.
     pub(crate) fn liveness(&self, stat: &Stat, ttl: Duration) -> Liveness {
         let began = if term(stat.mzxid) < self.term {
-            self.begun.min(since_1970(stat) + SKEW)
+            self.term_start.min(since_1970(stat) + SKEW)
         } else {
             since_1970(stat)
         };
@@ -113,14 +118,14 @@ impl Told {
 }
 
 /// When a term began; `None` if it is over.
-async fn begun(link: &Link, client: &Client, now: i64) -> Result<Option<Duration>, Error> {
+async fn term_start(link: &Link, client: &Client, now: i64) -> Result<Option<Duration>, Error> {
     loop {
         let (synced, stat) =
-            tokio::join!(link.ask(|| client.sync(TERM)), link.ask(|| client.check_stat(TERM)));
+            tokio::join!(link.ask(|| client.sync(TERM_PATH)), link.ask(|| client.check_stat(TERM_PATH)));
         synced?;
         let stat = match stat? {
             Some(stat) if term(stat.mzxid) >= now => stat,
-            older => match write(link, client, TERM, older.map(|stat| stat.version)).await {
+            older => match write(link, client, TERM_PATH, older.map(|stat| stat.version)).await {
                 Ok(stat) => stat,
                 Err(Error::BadVersion) => continue,
                 Err(error) => return Err(error),
@@ -176,8 +181,16 @@ mod tests {
         for (later, expected) in
             [(ttl / 2, (true, false)), (ttl * 2, (true, true)), (ttl + SKEW, (false, true))]
         {
-            let told = Told { term: 2, begun: written + later, time: written + later, at: BootClock.now() };
-            assert_eq!((told.liveness(&stat, ttl).is_live(), told.is_overdue(&stat, ttl)), expected);
+            let leader_time = LeaderTime {
+                term: 2,
+                term_start: written + later,
+                time: written + later,
+                at: BootClock.now(),
+            };
+            assert_eq!(
+                (leader_time.liveness(&stat, ttl).is_live(), leader_time.is_overdue(&stat, ttl)),
+                expected
+            );
         }
     }
 }

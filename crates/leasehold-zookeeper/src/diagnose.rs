@@ -1,6 +1,6 @@
 //! Finds conditions of an ensemble that endanger leases.
 
-use crate::{config::Config, error::unsent, member};
+use crate::{config::Config, error::unsent_error, member};
 use futures_util::future::join_all;
 use leasehold_core::{
     Finding, Severity,
@@ -9,17 +9,17 @@ use leasehold_core::{
 use std::io;
 
 /// The oldest release that supports everything used here.
-const OLDEST: (u32, u32) = (3, 6);
+const MIN_VERSION: (u32, u32) = (3, 6);
 
 /// Conditions that endanger leases, the worst first.
-pub(crate) async fn all(config: &Config) -> Result<Vec<Finding>, DriverError> {
+pub(crate) async fn findings(config: &Config) -> Result<Vec<Finding>, DriverError> {
     let asked = config
         .members
         .iter()
         .map(|member| member::status(member, config.tls.as_ref(), config.limits.response()));
     let answers = join_all(asked).await;
     if let (Some(Err(error)), true) = (answers.first(), answers.iter().all(Result::is_err)) {
-        return Err(unsent(&error.to_string()));
+        return Err(unsent_error(&error.to_string()));
     }
     let mut findings: Vec<_> = config
         .members
@@ -27,7 +27,7 @@ pub(crate) async fn all(config: &Config) -> Result<Vec<Finding>, DriverError> {
         .zip(&answers)
         .filter_map(|(member, answer)| of_member(member, answer))
         .collect();
-    findings.extend(unguarded(config));
+    findings.extend(check_authentication(config));
     findings.extend(config.tls.as_ref().and_then(|tls| tls.finding("skip_verify")));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
@@ -55,7 +55,7 @@ fn of_member(member: &Host, answer: &io::Result<String>) -> Option<Finding> {
         return finding(Severity::Info, "blind", format!("{member} {text}"));
     };
     let mut numbers = version.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
-    if (numbers.next()?, numbers.next()?) < OLDEST {
+    if (numbers.next()?, numbers.next()?) < MIN_VERSION {
         let version = version.split(['-', ',']).next().unwrap_or_default();
         let text = format!("{member} runs ZooKeeper {version}, but leasehold needs 3.6 or later. Update it.");
         return finding(Severity::Danger, "old-version", text);
@@ -70,7 +70,7 @@ fn of_member(member: &Host, answer: &io::Result<String>) -> Option<Finding> {
 }
 
 /// Whether the store's nodes can be written without authentication, from other hosts.
-fn unguarded(config: &Config) -> Option<Finding> {
+fn check_authentication(config: &Config) -> Option<Finding> {
     (config.login.is_none() && !config.members.iter().all(Host::is_loopback)).then(|| Finding {
         severity: Severity::Warning,
         code: "no-authentication",

@@ -7,10 +7,10 @@ use crate::{
     clock::Clock,
     config::Config,
     diagnose,
+    entry::{self, StoredEntry},
     error::failure,
     link::Link,
     nodes,
-    stored::{self, Stored},
     subscription::ZooKeeperSubscription,
 };
 use futures_util::{StreamExt, stream};
@@ -25,9 +25,9 @@ use std::{fmt, sync::Arc, time::Duration};
 use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 
 /// How many entries one request reads.
-const PORTION: usize = 32;
+const MAX_ENTRIES_PER_READ: usize = 32;
 /// How many requests of one call are in progress at once.
-const AT_ONCE: usize = 128;
+const MAX_CONCURRENT_REQUESTS: usize = 128;
 /// How often a change is repeated because another process made one first. Each repetition means that another process
 /// made progress.
 const TRIES: usize = 64;
@@ -41,23 +41,23 @@ pub struct ZooKeeperDriver {
     capabilities: Capabilities,
 }
 
-type Read = Result<Option<Stored>, DriverError>;
+type Read = Result<Option<StoredEntry>, DriverError>;
 
 impl ZooKeeperDriver {
     /// Reads entries. Checks for attachments only on request.
     async fn read(&self, keys: &[&Key], attachments: bool) -> Vec<Read> {
-        let portions = keys.chunks(PORTION).map(|keys| async move {
+        let portions = keys.chunks(MAX_ENTRIES_PER_READ).map(|keys| async move {
             // A lost connection has already been replaced, perhaps by one to another member.
             let mut read = self.read_portion(keys, attachments).await;
             if read.as_ref().is_err_and(DriverError::is_unknown) {
                 read = self.read_portion(keys, attachments).await;
             }
             let read = read.unwrap_or_else(|error| vec![Err(error.with_unknown(false)); keys.len()]);
-            read.iter().find_map(|read| read.as_ref().err()).inspect(|error| self.link.failed(error));
+            read.iter().find_map(|read| read.as_ref().err()).inspect(|error| self.link.on_error(error));
             read
         });
         let portions: Vec<_> = portions.collect();
-        stream::iter(portions).buffered(AT_ONCE).collect::<Vec<_>>().await.concat()
+        stream::iter(portions).buffered(MAX_CONCURRENT_REQUESTS).collect::<Vec<_>>().await.concat()
     }
 
     async fn read_portion(&self, keys: &[&Key], attachments: bool) -> Result<Vec<Read>, DriverError> {
@@ -65,16 +65,20 @@ impl ZooKeeperDriver {
         // The time is requested beside the read, which saves a round trip.
         let read = tokio::try_join!(
             self.link.ask(|| Self::read_nodes(&client, keys, attachments)),
-            self.clock.told(&self.link, &client, 0)
+            self.clock.read_leader_time(&self.link, &client, 0)
         );
-        let (results, mut told) = read.map_err(|error| failure(&error))?;
+        let (results, mut leader_time) = read.map_err(|error| failure(&error))?;
         let latest = results.iter().filter_map(|result| match result {
             MultiReadResult::Data { stat, .. } => Some(stat.mzxid),
             _ => None,
         });
         let latest = latest.max().unwrap_or_default();
-        if !told.covers(latest) {
-            told = self.clock.told(&self.link, &client, latest).await.map_err(|error| failure(&error))?;
+        if !leader_time.covers(latest) {
+            leader_time = self
+                .clock
+                .read_leader_time(&self.link, &client, latest)
+                .await
+                .map_err(|error| failure(&error))?;
         }
         let mut results = results.into_iter();
         let read = keys.iter().map(|key| {
@@ -82,7 +86,7 @@ impl ZooKeeperDriver {
             let has_attachment =
                 attachments && matches!(results.next(), Some(MultiReadResult::Children { .. }));
             let (value, time) = (value?, time?);
-            value.map(|value| Stored::read(key, value, time, has_attachment, &told)).transpose()
+            value.map(|value| StoredEntry::read(key, value, time, has_attachment, &leader_time)).transpose()
         });
         Ok(read.collect())
     }
@@ -107,18 +111,18 @@ impl ZooKeeperDriver {
 
     async fn swap(&self, swap: &Swap, read: Read) -> Result<Swapped, DriverError> {
         let version = match &swap.write {
-            Write::Put(text) => stored::write(text),
+            Write::Put(text) => entry::write(text),
             Write::Extend | Write::Delete => "".into(),
         };
         let mut stored = read?;
         // The answer was lost, and the change may have been made.
         let mut lost = None;
         for _ in 0..TRIES {
-            let entry = stored.as_ref().and_then(|stored| stored.shown(&swap.key));
+            let entry = stored.as_ref().and_then(|stored| stored.existing_entry(&swap.key));
             if let Some(result) = swap.settle(&version, entry, lost.as_ref()) {
                 return result;
             }
-            match self.make(swap, stored.as_ref(), &version).await {
+            match self.apply(swap, stored.as_ref(), &version).await {
                 Ok(true) => {
                     let kept = entry.filter(|_| swap.write == Write::Extend);
                     return Ok(Swapped::Done(kept.map_or(version, |entry| entry.version.clone())));
@@ -134,19 +138,24 @@ impl ZooKeeperDriver {
     }
 
     /// Makes a change, unless the entry has changed since it was read.
-    async fn make(&self, swap: &Swap, stored: Option<&Stored>, version: &str) -> Result<bool, DriverError> {
+    async fn apply(
+        &self,
+        swap: &Swap,
+        stored: Option<&StoredEntry>,
+        version: &str,
+    ) -> Result<bool, DriverError> {
         let client = self.link.client().await?;
         let asked = BootClock.now();
-        match change::make(&self.link, &client, swap, stored, version).await {
+        match change::apply(&self.link, &client, swap, stored, version).await {
             Ok(written) => {
                 if let Some(stat) = written {
-                    self.clock.heard(&stat, asked);
+                    self.clock.on_write(&stat, asked);
                 }
                 Ok(true)
             }
             Err(error) if change::is_race(&error) => {
                 if error == Error::NoNode {
-                    let made = change::make_room(&self.link, &client, swap).await;
+                    let made = change::create_parents(&self.link, &client, swap).await;
                     made.map_err(|error| failure(&error).with_unknown(false))?;
                 }
                 Ok(false)
@@ -188,7 +197,7 @@ impl Driver for ZooKeeperDriver {
     }
 
     async fn is_overdue(&self, key: &Key) -> bool {
-        matches!(self.read(&[key], false).await[..], [Ok(Some(Stored { is_overdue: true, .. }))])
+        matches!(self.read(&[key], false).await[..], [Ok(Some(StoredEntry { is_overdue: true, .. }))])
     }
 
     fn capabilities(&self) -> &Capabilities {
@@ -201,13 +210,15 @@ impl Driver for ZooKeeperDriver {
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
         let read = self.read(&keys.iter().collect::<Vec<_>>(), false).await;
-        let shown = |(key, read): (&Key, Read)| Ok(read?.and_then(|stored| stored.shown(key).cloned()));
+        let shown =
+            |(key, read): (&Key, Read)| Ok(read?.and_then(|stored| stored.existing_entry(key).cloned()));
         keys.iter().zip(read).map(shown).collect()
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
-        let written =
-            |stored: Stored| stored.time.map_or(0, |time| time.mtime).max(stored.node.mtime).cast_unsigned();
+        let written = |stored: StoredEntry| {
+            stored.time.map_or(0, |time| time.mtime).max(stored.node.mtime).cast_unsigned()
+        };
         let reads = self.read(&keys.iter().collect::<Vec<_>>(), false).await;
         reads.into_iter().map(|read| Ok(read?.map(written))).collect()
     }
@@ -227,16 +238,16 @@ impl Driver for ZooKeeperDriver {
         let attachments = swaps.iter().any(|swap| swap.attachment != Attachment::Keep);
         let read = self.read(&keys, attachments).await;
         let swapped: Vec<_> = swaps.iter().zip(read).map(|(swap, read)| self.swap(swap, read)).collect();
-        stream::iter(swapped).buffered(AT_ONCE).collect().await
+        stream::iter(swapped).buffered(MAX_CONCURRENT_REQUESTS).collect().await
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
-        self.listed(collection, self.keys(collection, selection).await?).await
+        self.read_entries(collection, self.keys(collection, selection).await?).await
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
         pages_by_keys(self.keys(collection, Selection::Prefix(prefix)), move |keys| {
-            self.listed(collection, keys)
+            self.read_entries(collection, keys)
         })
     }
 
@@ -251,7 +262,7 @@ impl Driver for ZooKeeperDriver {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        diagnose::all(&self.config).await
+        diagnose::findings(&self.config).await
     }
 }
 
@@ -272,8 +283,8 @@ impl Connect for ZooKeeperDriver {
         let (link, clock) = (Link::new(config), Clock::default());
         let client = link.client().await?;
         // Checks that the user may write there, and reads the time.
-        let told = clock.told(&link, &client, 0).await;
-        told.map_err(|error| failure(&error).with_unknown(false))?;
+        let leader_time = clock.read_leader_time(&link, &client, 0).await;
+        leader_time.map_err(|error| failure(&error).with_unknown(false))?;
         let capabilities = Capabilities::new(Self::KIND, Reach::Network, Durability::PowerLoss);
         let driver = Self { link, clock, config: config.clone(), address: config.address(), capabilities };
         leasehold_core::driver::check_layout(driver).await

@@ -6,7 +6,7 @@ use leasehold_core::{
 };
 use zookeeper_client::Error;
 
-const NO_RIGHT: &str = "the user needs all permissions on the nodes below the chroot, which belong to the user that \
+const PERMISSION_ADVICE: &str = "the user needs all permissions on the nodes below the chroot, which belong to the user that \
                         created them; check them with `getAcl`";
 
 /// An error of the client. After a lost connection or an expired session, it is unknown whether the request was carried
@@ -20,7 +20,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
             (refused(StoreErrorKind::Denied), why.to_owned())
         }
         Error::NoAuth | Error::InvalidAcl => {
-            (refused(StoreErrorKind::Denied), format!("{error}; {NO_RIGHT}"))
+            (refused(StoreErrorKind::Denied), format!("{error}; {PERMISSION_ADVICE}"))
         }
         Error::NotReadOnly => {
             let why = "this member cannot reach the others, and accepts only reads";
@@ -50,7 +50,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
 }
 
 /// There is no connection.
-pub(crate) fn unsent(said: &str) -> DriverError {
+pub(crate) fn unsent_error(said: &str) -> DriverError {
     DriverError::refused(untrusted(said).unwrap_or(StoreErrorKind::Unreachable))
         .because(unreachable(said.to_owned()))
 }

@@ -13,7 +13,7 @@
 //! # Map
 //! ```text
 //! driver, change        ZooKeeperDriver: each change is one multi-operation
-//! nodes, stored         the path and the format of an entry
+//! nodes, entry          the path and the format of an entry
 //! clock                 the leader's clock, by which entries expire
 //! subscription          notifications, by watches
 //! link, member, tunnel  the session, the state of a member, and TLS
@@ -26,11 +26,11 @@ mod clock;
 mod config;
 mod diagnose;
 mod driver;
+mod entry;
 mod error;
 mod link;
 mod member;
 mod nodes;
-mod stored;
 mod subscription;
 mod tunnel;
 

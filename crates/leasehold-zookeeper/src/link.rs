@@ -5,7 +5,7 @@
 
 use crate::{
     config::Config,
-    error::{failure, unsent},
+    error::{failure, unsent_error},
     member,
     tunnel::Tunnels,
 };
@@ -78,12 +78,12 @@ impl Link {
     /// A connected client. A client without a connection would queue requests, and send them after their callers have
     /// given up.
     pub(crate) async fn client(&self) -> Result<Client, DriverError> {
-        if let Some(client) = self.connected() {
+        if let Some(client) = self.connected_client() {
             return Ok(client);
         }
         let opening = async {
             let _opening = self.opening.lock().await;
-            if let Some(client) = self.connected() {
+            if let Some(client) = self.connected_client() {
                 return Ok(client);
             }
             let session = self.open().await?;
@@ -94,11 +94,11 @@ impl Link {
         // A caller that waits for another's attempt to connect waits only as long as for its own.
         match timeout(self.limits().connect(5), Box::pin(opening)).await {
             Ok(client) => client,
-            Err(_) => Err(self.why_nobody_answers().await),
+            Err(_) => Err(self.diagnose_no_connection().await),
         }
     }
 
-    fn connected(&self) -> Option<Client> {
+    fn connected_client(&self) -> Option<Client> {
         let client = self.session.borrow().as_ref()?.client.clone();
         (client.state() == SessionState::SyncConnected).then_some(client)
     }
@@ -108,7 +108,7 @@ impl Link {
     }
 
     /// After a denial, the next request logs in again if the password has changed.
-    pub(crate) fn failed(&self, error: &DriverError) {
+    pub(crate) fn on_error(&self, error: &DriverError) {
         if *error.kind() == StoreErrorKind::Denied {
             let password = self.password();
             self.session
@@ -151,10 +151,10 @@ impl Link {
         let (client, member) = match limits.open(4, attempt).await {
             Some(Ok(connected)) => connected,
             Some(Err(Error::AuthFailed)) => return Err(failure(&Error::AuthFailed)),
-            _ => return Err(self.why_nobody_answers().await),
+            _ => return Err(self.diagnose_no_connection().await),
         };
         if present.is_none() {
-            self.settle(&client).await?;
+            self.ensure_chroot(&client).await?;
         }
         let client = client.chroot(&*self.config.chroot).map_err(|_| StoreErrorKind::Other)?;
         Ok(Session { client, member, password })
@@ -201,7 +201,7 @@ impl Link {
     }
 
     /// Creates the chroot, if its parent exists.
-    async fn settle(&self, client: &Client) -> Result<(), DriverError> {
+    async fn ensure_chroot(&self, client: &Client) -> Result<(), DriverError> {
         let chroot = &*self.config.chroot;
         if self.ask(|| client.check_stat(chroot)).await.map_err(|error| failure(&error))?.is_some() {
             return Ok(());
@@ -222,17 +222,17 @@ impl Link {
     }
 
     /// The client does not report why it has no connection.
-    async fn why_nobody_answers(&self) -> DriverError {
+    async fn diagnose_no_connection(&self) -> DriverError {
         let mut said = String::new();
         for member in &self.config.members {
             match member::status(member, self.config.tls.as_ref(), self.limits().patience()).await {
                 Ok(status) if status.contains("not currently serving") => {
-                    return unsent(
+                    return unsent_error(
                         "a member answers, but can reach too few of the others to accept requests: start them",
                     );
                 }
                 Ok(_) => {
-                    return unsent(
+                    return unsent_error(
                         "a member answers, but opened no session in time; it has lost its leader, requires another user or \
                          password for SASL, is overloaded, or has reached maxClientCnxns",
                     );
@@ -240,7 +240,7 @@ impl Link {
                 Err(error) => said = error.to_string(),
             }
         }
-        unsent(&said)
+        unsent_error(&said)
     }
 
     /// Nodes belong to the user of the address, if there is one.
@@ -255,7 +255,7 @@ impl Link {
     {
         let (asked, mut pauses) = (BootClock.now(), None);
         loop {
-            match self.within(request()).await {
+            match self.with_timeout(request()).await {
                 Err(Error::Throttled) if BootClock.now().since(asked) < self.limits().request() => {
                     sleep(pauses.get_or_insert_with(|| backoff(PAUSES.0, PAUSES.1)).next_delay()).await;
                 }
@@ -281,7 +281,7 @@ impl Link {
     }
 
     /// Waits for an answer, within the time limit of a member.
-    async fn within<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    async fn with_timeout<T>(&self, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let (limits, answers, mut session) =
             (self.limits(), self.answers.load(Relaxed), self.session.subscribe());
         self.is_quiet.store(false, Relaxed);

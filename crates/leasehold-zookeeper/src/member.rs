@@ -11,21 +11,21 @@ use tokio::{
 };
 
 /// The answer to `srvr`, the only command that is allowed by default.
-pub(crate) async fn status(member: &Host, tls: Option<&TlsClient>, patience: Duration) -> io::Result<String> {
+pub(crate) async fn status(member: &Host, tls: Option<&TlsClient>, limit: Duration) -> io::Result<String> {
     let ask = async {
         match tls {
-            Some(tls) => Box::pin(async { ask(tunnel::connect(member, tls).await?, patience).await }).await,
-            None => ask(TcpStream::connect((&*member.name, member.port)).await?, patience).await,
+            Some(tls) => Box::pin(async { ask(tunnel::connect(member, tls).await?, limit).await }).await,
+            None => ask(TcpStream::connect((&*member.name, member.port)).await?, limit).await,
         }
     };
-    timeout(patience, ask).await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
+    timeout(limit, ask).await.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
 }
 
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, patience: Duration) -> io::Result<String> {
+async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, limit: Duration) -> io::Result<String> {
     stream.write_all(b"srvr").await?;
     stream.flush().await?;
     let mut answer = Vec::new();
-    if timeout(patience / 4, stream.read_buf(&mut answer)).await.ok().transpose()?.is_none() {
+    if timeout(limit / 4, stream.read_buf(&mut answer)).await.ok().transpose()?.is_none() {
         // A port for TLS waits for a fifth byte.
         stream.write_all(b"\n").await.ok();
     }

@@ -17,7 +17,7 @@
 use leasehold_core::driver::{Collection, Key, Selection};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+const ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// The node of an entry's value.
 pub(crate) fn value(key: &Key) -> String {
@@ -26,11 +26,11 @@ pub(crate) fn value(key: &Key) -> String {
 }
 
 pub(crate) fn time(key: &Key) -> String {
-    format!("/time/{}", flat(key))
+    format!("/time/{}", flat_name(key))
 }
 
 pub(crate) fn attachment(key: &Key) -> String {
-    format!("/attachment/{}", flat(key))
+    format!("/attachment/{}", flat_name(key))
 }
 
 /// The node of a group, or of its only entry.
@@ -53,7 +53,7 @@ pub(crate) fn parent(path: &str) -> &str {
 }
 
 /// The groups of a selection, from the names of their nodes. Nodes of other programs are skipped.
-pub(crate) fn selected(names: Vec<String>, selection: Selection<'_>) -> Vec<String> {
+pub(crate) fn select_groups(names: Vec<String>, selection: Selection<'_>) -> Vec<String> {
     let names = names.iter().filter_map(|name| decode(name));
     names.filter(|group| selection.covers(group)).collect()
 }
@@ -68,13 +68,13 @@ pub(crate) fn read(path: &str) -> Option<Key> {
     parts.next().is_none().then(|| Key::new(collection, &group, &item))
 }
 
-fn flat(key: &Key) -> String {
+fn flat_name(key: &Key) -> String {
     let name = format!("{}:{}", key.collection.as_str(), encode(&key.group));
     if key.item.is_empty() { name } else { name + ":" + &encode(&key.item) }
 }
 
 fn encode(name: &str) -> String {
-    let encoded = utf8_percent_encode(name, ENCODED).to_string();
+    let encoded = utf8_percent_encode(name, ENCODE_SET).to_string();
     match encoded.strip_prefix('.') {
         Some(rest) => format!("%2E{rest}"),
         None => encoded,

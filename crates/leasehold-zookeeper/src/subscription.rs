@@ -14,7 +14,7 @@ use tokio::{
 use zookeeper_client::{AddWatchMode, EventType, PersistentWatcher, SessionId};
 
 /// How many watches are started at once.
-const AT_ONCE: usize = 128;
+const MAX_CONCURRENT_REQUESTS: usize = 128;
 
 /// Changes of entries in ZooKeeper.
 pub struct ZooKeeperSubscription {
@@ -22,8 +22,8 @@ pub struct ZooKeeperSubscription {
     /// A task listens to each watch, and ends with the subscription.
     topics: BTreeMap<Topic, AbortHandle>,
     tasks: JoinSet<()>,
-    told: mpsc::UnboundedSender<Told>,
-    events: mpsc::UnboundedReceiver<Told>,
+    sender: mpsc::UnboundedSender<WatchEvent>,
+    events: mpsc::UnboundedReceiver<WatchEvent>,
     /// Whether the connection of the watches is lost.
     is_lost: bool,
     /// Whether it was lost, and this has not been reported yet.
@@ -33,38 +33,38 @@ pub struct ZooKeeperSubscription {
 }
 
 /// The event of a watch; `None` if its connection is lost.
-type Told = Option<Event>;
+type WatchEvent = Option<Event>;
 
 impl ZooKeeperSubscription {
     pub(crate) fn new(link: Arc<Link>) -> Self {
-        let (told, events) = mpsc::unbounded_channel();
+        let (sender, events) = mpsc::unbounded_channel();
         let (topics, tasks) = (BTreeMap::new(), JoinSet::new());
-        Self { link, topics, tasks, told, events, is_lost: false, has_missed: false, session: None }
+        Self { link, topics, tasks, sender, events, is_lost: false, has_missed: false, session: None }
     }
 
     async fn watch(&mut self, topics: Vec<Topic>) -> Result<(), DriverError> {
         let client = self.link.client().await?;
         self.session.get_or_insert_with(|| client.session_id());
         let (link, client) = (&self.link, &client);
-        let begun = topics.into_iter().filter_map(|topic| Some((watched(&topic)?, topic)));
+        let begun = topics.into_iter().filter_map(|topic| Some((node_of_topic(&topic)?, topic)));
         let begun = begun.map(|(path, topic)| async move {
             let watcher = link.ask(|| client.watch(&path, AddWatchMode::PersistentRecursive)).await;
             watcher.map(|watcher| (topic, watcher)).map_err(|error| failure(&error).with_unknown(false))
         });
         let begun: Vec<_> = begun.collect();
-        let begun: Vec<_> = stream::iter(begun).buffered(AT_ONCE).try_collect().await?;
+        let begun: Vec<_> = stream::iter(begun).buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
         for (topic, watcher) in begun {
-            self.topics.insert(topic, self.tasks.spawn(listen(watcher, self.told.clone())));
+            self.topics.insert(topic, self.tasks.spawn(listen(watcher, self.sender.clone())));
         }
         Ok(())
     }
 
     /// Starts all watches again if they were lost. If the future is dropped, the next call does it.
-    async fn mend(&mut self) -> Result<(), DriverError> {
+    async fn restart_if_lost(&mut self) -> Result<(), DriverError> {
         if self.is_lost {
             self.session = None;
             self.tasks.abort_all();
-            (self.told, self.events) = mpsc::unbounded_channel();
+            (self.sender, self.events) = mpsc::unbounded_channel();
             self.watch(self.topics.keys().cloned().collect()).await?;
             (self.is_lost, self.has_missed) = (false, true);
         }
@@ -73,7 +73,7 @@ impl ZooKeeperSubscription {
 }
 
 /// The node to watch for a topic, with all nodes below it. Sessions are not supported.
-fn watched(topic: &Topic) -> Option<String> {
+fn node_of_topic(topic: &Topic) -> Option<String> {
     Some(match topic {
         Topic::Leases => nodes::root(Collection::Lease),
         Topic::Lease(name) => nodes::value(&Key::lease(name)),
@@ -82,18 +82,18 @@ fn watched(topic: &Topic) -> Option<String> {
     })
 }
 
-async fn listen(mut watcher: PersistentWatcher, told: mpsc::UnboundedSender<Told>) {
+async fn listen(mut watcher: PersistentWatcher, sender: mpsc::UnboundedSender<WatchEvent>) {
     loop {
         let event = watcher.changed().await;
         if event.event_type == EventType::Session {
-            told.send(None).ok();
+            sender.send(None).ok();
             return;
         }
         match nodes::read(&event.path) {
             // A message was read, or has expired.
             Some(key)
                 if key.collection == Collection::Message && event.event_type == EventType::NodeDeleted => {}
-            Some(key) => drop(told.send(Some(Event::Touched(key)))),
+            Some(key) => drop(sender.send(Some(Event::Touched(key)))),
             None => {}
         }
     }
@@ -101,7 +101,7 @@ async fn listen(mut watcher: PersistentWatcher, told: mpsc::UnboundedSender<Told
 
 impl Subscription for ZooKeeperSubscription {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
-        self.mend().await?;
+        self.restart_if_lost().await?;
         let new = add.iter().filter(|topic| !self.topics.contains_key(topic)).cloned();
         self.watch(new.collect()).await?;
         for topic in remove {
@@ -117,7 +117,7 @@ impl Subscription for ZooKeeperSubscription {
     async fn check(&mut self) -> Result<(), DriverError> {
         let client = self.link.client().await?;
         self.is_lost |= self.session.is_some_and(|session| session != client.session_id());
-        self.mend().await?;
+        self.restart_if_lost().await?;
         if self.link.is_quiet() {
             let link = self.link.clone();
             self.tasks.spawn(async move { drop(link.ask(|| client.check_stat("/")).await) });
@@ -128,7 +128,7 @@ impl Subscription for ZooKeeperSubscription {
 
     async fn next(&mut self) -> Result<Event, DriverError> {
         loop {
-            self.mend().await?;
+            self.restart_if_lost().await?;
             if std::mem::take(&mut self.has_missed) {
                 return Ok(Event::Missed);
             }

@@ -19,8 +19,8 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream, rustls::pki_types::ServerName};
 
-/// The client has given up by then.
-const HANDSHAKE: Duration = Duration::from_secs(60);
+/// The ZooKeeper client gives up before this time has passed.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 /// After a failure to accept, which comes from a lack of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -82,8 +82,8 @@ async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>) -> io:
     }
     client.set_nodelay(true)?;
     match &tls {
-        Some(tls) => relay(client, timeout(HANDSHAKE, connect(&member, tls)).await??).await,
-        None => relay(client, timeout(HANDSHAKE, dial(&member)).await??).await,
+        Some(tls) => relay(client, timeout(HANDSHAKE_TIMEOUT, connect(&member, tls)).await??).await,
+        None => relay(client, timeout(HANDSHAKE_TIMEOUT, dial(&member)).await??).await,
     }
 }
 
@@ -98,7 +98,7 @@ async fn relay(mut client: TcpStream, member: impl AsyncRead + AsyncWrite) -> io
         copy(&mut (&mut requests).take(length.into()), &mut to_member).await?;
         to_client.write_u8(answers.read_u8().await?).await
     };
-    timeout(HANDSHAKE, session).await??;
+    timeout(HANDSHAKE_TIMEOUT, session).await??;
     // A silent member never closes its side.
     tokio::select! {
         ended = copy(&mut requests, &mut to_member) => ended.map(drop),

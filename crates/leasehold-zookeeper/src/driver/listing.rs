@@ -1,7 +1,7 @@
 //! Lists entries, and removes those that have expired.
 
-use super::{AT_ONCE, ZooKeeperDriver};
-use crate::{change, error::failure, nodes, stored::Stored};
+use super::{MAX_CONCURRENT_REQUESTS, ZooKeeperDriver};
+use crate::{change, entry::StoredEntry, error::failure, nodes};
 use futures_util::{StreamExt, future::try_join_all, stream};
 use leasehold_core::{
     StoreErrorKind,
@@ -10,13 +10,17 @@ use leasehold_core::{
 use zookeeper_client::Error;
 
 impl ZooKeeperDriver {
-    pub(super) async fn listed(&self, collection: Collection, keys: Vec<Key>) -> Result<Listed, DriverError> {
+    pub(super) async fn read_entries(
+        &self,
+        collection: Collection,
+        keys: Vec<Key>,
+    ) -> Result<Listed, DriverError> {
         let read = self.read(&keys.iter().collect::<Vec<_>>(), false).await;
         let (mut listed, mut expired) = (Vec::new(), Vec::new());
         for (key, read) in keys.into_iter().zip(read) {
             match read {
                 Ok(None) => {}
-                Ok(Some(stored)) if stored.shown(&key).is_some() => {
+                Ok(Some(stored)) if stored.existing_entry(&key).is_some() => {
                     listed.push((stored.node.czxid, (key, Ok(stored.entry))));
                 }
                 Ok(Some(stored)) => expired.push((key, stored)),
@@ -51,14 +55,14 @@ impl ZooKeeperDriver {
         let groups = match selection {
             Selection::Group(group) => vec![group.to_owned()],
             Selection::Prefix(_) => {
-                nodes::selected(self.children(&nodes::root(collection)).await?, selection)
+                nodes::select_groups(self.children(&nodes::root(collection)).await?, selection)
             }
         };
         if !nodes::has_items(collection) {
             return Ok(groups.iter().map(|group| Key::new(collection, group, "")).collect());
         }
         let mut keys = Vec::new();
-        for groups in groups.chunks(AT_ONCE) {
+        for groups in groups.chunks(MAX_CONCURRENT_REQUESTS) {
             let paths: Vec<_> = groups.iter().map(|group| nodes::group(collection, group)).collect();
             let listed = try_join_all(paths.iter().map(|path| self.children(path))).await?;
             for (group, items) in groups.iter().zip(listed) {
@@ -70,18 +74,23 @@ impl ZooKeeperDriver {
     }
 
     /// Removes expired entries, because ZooKeeper does not do that by itself.
-    async fn sweep(&self, expired: Vec<(Key, Stored)>) {
+    async fn sweep(&self, expired: Vec<(Key, StoredEntry)>) {
         let removed = expired.into_iter().map(|(key, stored)| async move {
             // If another process has written an entry since, it stays. If a removal fails now, the next call repeats
             // it.
-            drop(self.make(&Swap::delete(key, Condition::Always), Some(&stored), "").await);
+            drop(self.apply(&Swap::delete(key, Condition::Always), Some(&stored), "").await);
         });
-        stream::iter(removed.collect::<Vec<_>>()).buffer_unordered(AT_ONCE).collect::<()>().await;
+        stream::iter(removed.collect::<Vec<_>>())
+            .buffer_unordered(MAX_CONCURRENT_REQUESTS)
+            .collect::<()>()
+            .await;
     }
 
     /// Removes the nodes of open gates whose leases no longer exist.
     pub(super) async fn remove_gates(&self, prefix: &str, before: u64) -> Result<(), DriverError> {
-        for gates in self.keys(Collection::Gate, Selection::Prefix(prefix)).await?.chunks(AT_ONCE) {
+        for gates in
+            self.keys(Collection::Gate, Selection::Prefix(prefix)).await?.chunks(MAX_CONCURRENT_REQUESTS)
+        {
             try_join_all(gates.iter().map(|gate| self.remove_gate(gate, before))).await?;
         }
         Ok(())
@@ -91,7 +100,7 @@ impl ZooKeeperDriver {
         let read = self.read(&[gate, &Key::new(Collection::Lease, &gate.group, "")], false).await;
         let read = read.into_iter().collect::<Result<Vec<_>, _>>()?;
         let [Some(stored), None] = &read[..] else { return Ok(()) };
-        if stored.shown(gate).is_some() || stored.node.mtime.cast_unsigned() >= before {
+        if stored.existing_entry(gate).is_some() || stored.node.mtime.cast_unsigned() >= before {
             return Ok(());
         }
         let client = self.link.client().await?;

@@ -3,7 +3,7 @@
 //! The value is the text of the entry, and then a unique stamp. The whole value is the version of the entry, because
 //! ZooKeeper's own version numbers repeat after a backup was restored.
 
-use crate::{clock::Told, nodes};
+use crate::{clock::LeaderTime, nodes};
 use leasehold_core::{
     AttemptId,
     driver::{DriverError, Entry, Key, Liveness, Version},
@@ -13,7 +13,7 @@ use zookeeper_client::Stat;
 
 /// An entry as its nodes contain it, whether or not it has expired.
 #[derive(Debug, Clone)]
-pub(crate) struct Stored {
+pub(crate) struct StoredEntry {
     pub(crate) entry: Entry,
     pub(crate) node: Stat,
     /// The node with its expiry, if it has one.
@@ -30,13 +30,13 @@ pub(crate) fn write_time(ttl: Option<Duration>) -> String {
     ttl.map_or(0, |ttl| ttl.as_millis()).to_string()
 }
 
-impl Stored {
+impl StoredEntry {
     pub(crate) fn read(
         key: &Key,
         (value, node): (Vec<u8>, Stat),
         time: Option<(Vec<u8>, Stat)>,
         has_attachment: bool,
-        told: &Told,
+        leader_time: &LeaderTime,
     ) -> Result<Self, DriverError> {
         let by_hand = |path| DriverError::corrupt(path, "leasehold did not write it: it was written by hand");
         let text = |value: Vec<u8>| String::from_utf8(value).ok();
@@ -52,7 +52,7 @@ impl Stored {
             Some((ttl, stat)) => {
                 let millis = std::str::from_utf8(ttl).ok().and_then(|ttl| ttl.parse().ok());
                 let ttl = Duration::from_millis(millis.ok_or_else(|| by_hand(nodes::time(key)))?);
-                (told.liveness(stat, ttl), told.is_overdue(stat, ttl))
+                (leader_time.liveness(stat, ttl), leader_time.is_overdue(stat, ttl))
             }
         };
         let entry = Entry { version, value, liveness, session: None };
@@ -60,7 +60,7 @@ impl Stored {
     }
 
     /// The entry, if it still exists: an entry that is not permanent is gone when it expires.
-    pub(crate) fn shown(&self, key: &Key) -> Option<&Entry> {
+    pub(crate) fn existing_entry(&self, key: &Key) -> Option<&Entry> {
         Some(&self.entry).filter(|entry| key.collection.is_permanent() || entry.liveness.is_live())
     }
 }
