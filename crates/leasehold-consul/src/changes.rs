@@ -30,13 +30,13 @@ impl ConsulChanges {
     }
 
     /// The common prefix of all topics of a collection.
-    fn beginning(&self, collection: Collection, topics: &BTreeSet<Topic>) -> Option<String> {
+    fn common_prefix(&self, collection: Collection, topics: &BTreeSet<Topic>) -> Option<String> {
         let is_on = |topic: &&Topic| match topic {
             Topic::Leases | Topic::Lease(_) => collection == Collection::Lease,
             Topic::Messages(_) => collection == Collection::Message,
             Topic::Session(_) => false,
         };
-        let paths = topics.iter().filter(is_on).filter_map(|topic| self.shared.keys.watched(topic));
+        let paths = topics.iter().filter(is_on).filter_map(|topic| self.shared.keys.prefix_of_topic(topic));
         paths.reduce(|one, other| {
             let same = one.bytes().zip(other.bytes()).take_while(|(a, b)| a == b).count();
             one.get(..same).unwrap_or_default().to_owned()
@@ -49,7 +49,7 @@ impl Changes for ConsulChanges {
         let mut topics = self.topics.clone();
         topics.extend(add.iter().cloned());
         for collection in [Collection::Lease, Collection::Message] {
-            let Some(beginning) = self.beginning(collection, &topics) else { continue };
+            let Some(beginning) = self.common_prefix(collection, &topics) else { continue };
             let query = self.queries.iter_mut().find(|query| query.collection == collection);
             match query {
                 Some(query) if query.covers(&beginning) => {}
@@ -62,7 +62,7 @@ impl Changes for ConsulChanges {
         }
         topics.retain(|topic| !remove.contains(topic));
         for mut query in std::mem::take(&mut self.queries) {
-            if let Some(beginning) = self.beginning(query.collection, &topics) {
+            if let Some(beginning) = self.common_prefix(query.collection, &topics) {
                 query.narrow(beginning);
                 self.queries.push(query);
             }

@@ -1,6 +1,6 @@
 //! Finds conditions of a cluster that endanger leases.
 
-use crate::{error::Failure, keys::Keys, kv::below, link::Link};
+use crate::{error::Failure, keys::Keys, kv::recurse_path, link::Link};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use leasehold_core::{
@@ -39,7 +39,7 @@ struct Settings {
 }
 
 /// Conditions that endanger leases, the worst first.
-pub(crate) async fn all(link: &Link, keys: &Keys) -> Result<Vec<Finding>, DriverError> {
+pub(crate) async fn findings(link: &Link, keys: &Keys) -> Result<Vec<Finding>, DriverError> {
     let leader: String = ask(link, "status/leader").await?;
     let servers: Vec<String> = ask(link, "status/peers").await?;
     let settings = match ask::<Agent>(link, "agent/self").await {
@@ -48,15 +48,15 @@ pub(crate) async fn all(link: &Link, keys: &Keys) -> Result<Vec<Finding>, Driver
     };
     let mut findings = of_servers(&leader, servers.len());
     findings.extend(of_agent(link.agent(), settings.as_ref(), servers.len()));
-    findings.extend(restricted(link, keys).await);
+    findings.extend(check_key_validation(link, keys).await);
     findings.extend(link.tls().and_then(|tls| tls.finding("skip_verify or CONSUL_HTTP_SSL_VERIFY")));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     Ok(findings)
 }
 
 /// Tries a key with `%`, because the validation of 1.21.5 was also released in older lines of the Enterprise edition.
-async fn restricted(link: &Link, keys: &Keys) -> Option<Finding> {
-    let target = below(&keys.path(&Key::new(Collection::Lease, "leasehold/probe", "")));
+async fn check_key_validation(link: &Link, keys: &Keys) -> Option<Finding> {
+    let target = recurse_path(&keys.path(&Key::new(Collection::Lease, "leasehold/probe", "")));
     let answer = link.call(&Method::GET, &target, Bytes::new()).await.ok()?;
     String::from_utf8_lossy(&answer.body).contains("invalid key name").then(|| Finding {
         severity: Severity::Warning,
@@ -71,7 +71,7 @@ async fn ask<T: DeserializeOwned>(link: &Link, target: &str) -> Result<T, Driver
     let answer = link.call(&Method::GET, target, Bytes::new()).await?;
     match serde_json::from_slice(&answer.body) {
         Ok(told) if answer.status == StatusCode::OK => Ok(told),
-        _ => Err(DriverError::from(Failure::said(answer.status, &answer.body)).with_unknown(false)),
+        _ => Err(DriverError::from(Failure::from_response(answer.status, &answer.body)).with_unknown(false)),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
     config::Config,
     diagnose,
     keys::Keys,
-    kv::{ENCODED, Shared, below},
+    kv::{ENCODE_SET, Shared, recurse_path},
     link::Link,
     pairs::{self, Transaction},
 };
@@ -67,7 +67,7 @@ impl Documents for ConsulDocuments {
 
     async fn read(&self, key: &Key) -> Result<Option<Document>, DriverError> {
         let path = self.shared.keys.path(key);
-        let target = format!("kv/{}?consistent", utf8_percent_encode(&path, ENCODED));
+        let target = format!("kv/{}?consistent", utf8_percent_encode(&path, ENCODE_SET));
         let found = self.shared.read(&target).await?.into_iter().next();
         found.and_then(|pair| pair.document(&self.shared.keys)).map(|(_, document)| document).transpose()
     }
@@ -96,13 +96,13 @@ impl Documents for ConsulDocuments {
         selection: Selection<'_>,
     ) -> Result<ListedDocuments, DriverError> {
         let keys = &self.shared.keys;
-        let mut beginning = keys.selected(collection, selection);
+        let mut beginning = keys.prefix_of_selection(collection, selection);
         if matches!(selection, Selection::Group(_))
             && !matches!(collection, Collection::Lease | Collection::Schedule)
         {
             beginning.push('/');
         }
-        let pairs = self.shared.read(&(below(&beginning) + "&consistent")).await?;
+        let pairs = self.shared.read(&(recurse_path(&beginning) + "&consistent")).await?;
         let documents = pairs.iter().filter_map(|pair| pair.document(keys));
         Ok(documents
             .filter(|(key, _)| key.collection == collection && selection.covers(&key.group))
@@ -110,7 +110,7 @@ impl Documents for ConsulDocuments {
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
-        self.paged(collection, prefix)
+        self.list_pages(collection, prefix)
     }
 
     async fn changes(&self) -> Result<ConsulChanges, DriverError> {
@@ -118,7 +118,7 @@ impl Documents for ConsulDocuments {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        diagnose::all(&self.shared.link, &self.shared.keys).await
+        diagnose::findings(&self.shared.link, &self.shared.keys).await
     }
 }
 

@@ -94,7 +94,7 @@ const REFUSALS: [(&str, Refusal, &str); 10] = [
 ];
 
 impl Refusal {
-    fn told(self, said: String, advice: &str) -> DriverError {
+    fn to_error(self, said: String, advice: &str) -> DriverError {
         let kind = match self {
             Self::Denied => StoreErrorKind::Denied,
             Self::Unreachable => StoreErrorKind::Unreachable,
@@ -123,14 +123,14 @@ impl Failure {
         Self { reason: Reason::Lost, said: root_cause(error) }
     }
 
-    pub(crate) fn said(status: StatusCode, body: &[u8]) -> Self {
+    pub(crate) fn from_response(status: StatusCode, body: &[u8]) -> Self {
         let said = String::from_utf8_lossy(body).trim().chars().take(500).collect::<String>();
         let said = if said.is_empty() { status.to_string() } else { said };
         Self { reason: Reason::Status(status), said }
     }
 
     /// Whether another connection may succeed.
-    pub(crate) const fn is_of_the_connection(&self) -> bool {
+    pub(crate) const fn is_connection_failure(&self) -> bool {
         matches!(self.reason, Reason::Lost | Reason::Unsent)
     }
 }
@@ -158,11 +158,11 @@ impl From<Failure> for DriverError {
                 let is_of_consul = is_refusal(status.as_u16()) || matches!(status.as_u16(), 200 | 500 | 503);
                 let known = REFUSALS.iter().find(|(text, ..)| is_of_consul && said.contains(text));
                 if let Some((_, refusal, advice)) = known {
-                    return refusal.told(said, advice);
+                    return refusal.to_error(said, advice);
                 }
                 match status {
                     StatusCode::FORBIDDEN => refused(StoreErrorKind::Denied).because(said),
-                    StatusCode::TOO_MANY_REQUESTS => Refusal::Unreachable.told(
+                    StatusCode::TOO_MANY_REQUESTS => Refusal::Unreachable.to_error(
                         said,
                         "the agent accepts no more connections from this host: raise `limits.http_max_conns_per_client`",
                     ),
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn a_refused_key_names_the_release_and_is_no_outage() {
         let said = b"invalid key name, keys should respect the format";
-        let error = DriverError::from(Failure::said(StatusCode::INTERNAL_SERVER_ERROR, said));
+        let error = DriverError::from(Failure::from_response(StatusCode::INTERNAL_SERVER_ERROR, said));
         assert!(
             matches!(error.kind(), StoreErrorKind::Config(why) if why.contains("1.21.5"))
                 && !error.is_unknown()
@@ -229,8 +229,10 @@ mod tests {
             (502, "the upstream's header is too large", StoreErrorKind::Unreachable, true, "upstream"),
             (408, "stream timeout", StoreErrorKind::Unreachable, true, "timeout"),
         ] {
-            let error =
-                DriverError::from(Failure::said(StatusCode::from_u16(status).unwrap(), said.as_bytes()));
+            let error = DriverError::from(Failure::from_response(
+                StatusCode::from_u16(status).unwrap(),
+                said.as_bytes(),
+            ));
             assert_eq!((error.kind(), error.is_unknown()), (&kind, is_unknown), "{said}");
             assert!(format!("{error:?}").contains(advice), "{error:?}");
         }

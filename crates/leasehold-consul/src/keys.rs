@@ -13,7 +13,7 @@ use leasehold_core::driver::{Collection, Key, Selection, Topic};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::sync::Arc;
 
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+const ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// The keys below a prefix.
 #[derive(Debug, Clone)]
@@ -32,7 +32,7 @@ impl Keys {
     }
 
     /// The common prefix of a selection's paths. Other paths may have it too.
-    pub(crate) fn selected(&self, collection: Collection, selection: Selection<'_>) -> String {
+    pub(crate) fn prefix_of_selection(&self, collection: Collection, selection: Selection<'_>) -> String {
         let (Selection::Prefix(groups) | Selection::Group(groups)) = selection;
         format!("{}/{}/{}", self.prefix, collection.as_str(), encode(groups))
     }
@@ -40,13 +40,13 @@ impl Keys {
     /// The folder of messages, and a key that always exists there. For an empty folder, Consul would answer queries
     /// whenever any key of the cluster changes.
     pub(crate) fn folder(&self) -> String {
-        self.selected(Collection::Message, Selection::Prefix(""))
+        self.prefix_of_selection(Collection::Message, Selection::Prefix(""))
     }
 
     /// The prefix of the paths that a topic covers. Sessions are not supported.
-    pub(crate) fn watched(&self, topic: &Topic) -> Option<String> {
+    pub(crate) fn prefix_of_topic(&self, topic: &Topic) -> Option<String> {
         Some(match topic {
-            Topic::Leases => self.selected(Collection::Lease, Selection::Prefix("")),
+            Topic::Leases => self.prefix_of_selection(Collection::Lease, Selection::Prefix("")),
             Topic::Lease(name) => self.path(&Key::lease(name)),
             Topic::Messages(_) => self.folder(),
             Topic::Session(_) => return None,
@@ -66,7 +66,7 @@ impl Keys {
 }
 
 fn encode(name: &str) -> String {
-    let encoded = utf8_percent_encode(name, ENCODED).to_string();
+    let encoded = utf8_percent_encode(name, ENCODE_SET).to_string();
     match encoded.strip_prefix('.') {
         Some(rest) => format!("%2E{rest}"),
         None => encoded,
@@ -95,7 +95,7 @@ mod tests {
                 let key = Key::new(collection, group, item);
                 let path = keys.path(&key);
                 assert_eq!(keys.read(&path), Some(key), "{path}");
-                assert!(path.starts_with(&keys.selected(collection, Selection::Group(group))));
+                assert!(path.starts_with(&keys.prefix_of_selection(collection, Selection::Group(group))));
                 assert!(paths.insert(path));
             }
         }

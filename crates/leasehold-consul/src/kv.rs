@@ -11,7 +11,7 @@ use leasehold_core::driver::DriverError;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// The only character of these paths that has a meaning in the path of a request.
-pub(crate) const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
+pub(crate) const ENCODE_SET: &AsciiSet = &CONTROLS.add(b'%');
 
 /// Shared by the subscriptions and the requests.
 pub(crate) struct Shared {
@@ -20,8 +20,8 @@ pub(crate) struct Shared {
 }
 
 /// The request path to read all documents with this prefix.
-pub(crate) fn below(beginning: &str) -> String {
-    format!("kv/{}?recurse", utf8_percent_encode(beginning, ENCODED))
+pub(crate) fn recurse_path(beginning: &str) -> String {
+    format!("kv/{}?recurse", utf8_percent_encode(beginning, ENCODE_SET))
 }
 
 impl Shared {

@@ -29,7 +29,7 @@ use std::{
 use tokio::{sync::Semaphore, time::timeout};
 
 /// How many requests are in progress at once, not counting blocking queries.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_REQUESTS: usize = 8;
 /// How long an unused connection is kept.
 const IDLE: Duration = Duration::from_secs(30);
 /// When the operating system probes an idle connection, such as that of a blocking query.
@@ -206,8 +206,8 @@ impl Connections {
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE)
-            .pool_max_idle_per_host(AT_ONCE)
+            .pool_max_idle_per_host(MAX_CONCURRENT_REQUESTS)
             .build(leasehold_net::connector(http, config.tls.as_ref())?);
-        Ok(Self { client, room: Semaphore::new(AT_ONCE) })
+        Ok(Self { client, room: Semaphore::new(MAX_CONCURRENT_REQUESTS) })
     }
 }

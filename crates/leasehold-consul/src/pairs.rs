@@ -50,12 +50,12 @@ struct Step<'a> {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Outcome {
-    results: Option<Vec<Written>>,
+    results: Option<Vec<OperationResult>>,
     errors: Option<Vec<Refusal>>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Written {
+struct OperationResult {
     #[serde(rename = "KV")]
     kv: Option<Pair>,
 }
@@ -99,14 +99,14 @@ const STALE: [&str; 3] = ["index is stale", "failed index check", "failed to che
 /// The index of the written document; `None` if the document had another index than expected.
 pub(crate) fn outcome(answer: &Answer) -> Result<Option<u64>, DriverError> {
     if !matches!(answer.status, StatusCode::OK | StatusCode::CONFLICT) {
-        return Err(Failure::said(answer.status, &answer.body).into());
+        return Err(Failure::from_response(answer.status, &answer.body).into());
     }
     let Ok(outcome) = serde_json::from_slice::<Outcome>(&answer.body) else {
-        return Err(foreign().with_unknown(true));
+        return Err(not_consul_error().with_unknown(true));
     };
     match outcome.errors.and_then(|errors| errors.into_iter().next()) {
         Some(refusal) if STALE.iter().any(|stale| refusal.what.contains(stale)) => Ok(None),
-        Some(refusal) => Err(Failure::said(answer.status, refusal.what.as_bytes()).into()),
+        Some(refusal) => Err(Failure::from_response(answer.status, refusal.what.as_bytes()).into()),
         None => {
             let written = outcome.results.and_then(|results| results.into_iter().next());
             Ok(Some(written.and_then(|written| written.kv).map_or(0, |pair| pair.modify_index)))
@@ -116,24 +116,24 @@ pub(crate) fn outcome(answer: &Answer) -> Result<Option<u64>, DriverError> {
 
 /// The documents of an answer, and the index of the whole answer.
 pub(crate) fn pairs(answer: &Answer) -> Result<(Vec<Pair>, u64), DriverError> {
-    listed(answer)
+    parse_list(answer)
 }
 
-pub(crate) fn listed<T: DeserializeOwned>(answer: &Answer) -> Result<(Vec<T>, u64), DriverError> {
+pub(crate) fn parse_list<T: DeserializeOwned>(answer: &Answer) -> Result<(Vec<T>, u64), DriverError> {
     let Some(index) = answer.index else {
         return Err(match answer.status {
-            StatusCode::OK | StatusCode::NOT_FOUND => foreign(),
-            status => Failure::said(status, &answer.body).into(),
+            StatusCode::OK | StatusCode::NOT_FOUND => not_consul_error(),
+            status => Failure::from_response(status, &answer.body).into(),
         });
     };
     match answer.status {
-        StatusCode::OK => Ok((serde_json::from_slice(&answer.body).map_err(|_| foreign())?, index)),
+        StatusCode::OK => Ok((serde_json::from_slice(&answer.body).map_err(|_| not_consul_error())?, index)),
         StatusCode::NOT_FOUND => Ok((Vec::new(), index)),
-        status => Err(Failure::said(status, &answer.body).into()),
+        status => Err(Failure::from_response(status, &answer.body).into()),
     }
 }
 
-fn foreign() -> DriverError {
+fn not_consul_error() -> DriverError {
     StoreErrorKind::Foreign { found: "what answers at this address is not a Consul agent".into() }.into()
 }
 

@@ -5,7 +5,7 @@
 
 use crate::{
     error::Failure,
-    kv::{Shared, below},
+    kv::{Shared, recurse_path},
     link::{Answer, Connections},
     pairs::{self, Pair},
 };
@@ -28,9 +28,9 @@ const WAIT: Duration = Duration::from_secs(30);
 /// The average number of bytes a second that the queries may use.
 const BYTES_PER_SECOND: f64 = 1e6;
 /// The shortest time between two queries.
-const LEAST: Duration = Duration::from_millis(20);
-/// The same while there are no keys, because Consul then answers whenever any key of the cluster changes.
-const EMPTY: Duration = Duration::from_millis(500);
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+/// The shortest time between two queries while there are no keys, because Consul then answers whenever any key of the cluster changes.
+const MIN_INTERVAL_WITHOUT_KEYS: Duration = Duration::from_millis(500);
 
 pub(super) struct Query {
     pub(super) collection: Collection,
@@ -42,12 +42,12 @@ pub(super) struct Query {
     known: HashMap<Key, u64>,
     /// When the last query was sent, and how long the next one must wait after it.
     last: (Moment, Duration),
-    asking: Option<Asking>,
+    asking: Option<PendingQuery>,
     has_failed: bool,
 }
 
 /// The query in progress.
-struct Asking {
+struct PendingQuery {
     connections: Arc<Connections>,
     answer: BoxFuture<'static, (Moment, Result<Answer, Failure>)>,
 }
@@ -59,7 +59,7 @@ impl Query {
         collection: Collection,
         beginning: String,
     ) -> Result<Self, DriverError> {
-        let last = (BootClock.now(), LEAST);
+        let last = (BootClock.now(), MIN_INTERVAL);
         let (index, known, asking) = (0, HashMap::new(), None);
         let mut query = Self { collection, beginning, index, known, last, asking, has_failed: false };
         query.read(shared, &BTreeSet::new()).await?;
@@ -100,9 +100,9 @@ impl Query {
     }
 
     async fn read(&mut self, shared: &Shared, topics: &BTreeSet<Topic>) -> Result<Vec<Change>, DriverError> {
-        let answer = shared.link.call(&Method::GET, &below(&self.beginning), Bytes::new()).await;
+        let answer = shared.link.call(&Method::GET, &recurse_path(&self.beginning), Bytes::new()).await;
         let changes =
-            answer.map_err(DriverError::from).and_then(|answer| self.learn(shared, topics, &answer));
+            answer.map_err(DriverError::from).and_then(|answer| self.on_answer(shared, topics, &answer));
         changes.map_err(|error| error.with_unknown(false))
     }
 
@@ -121,25 +121,26 @@ impl Query {
         };
         let Poll::Ready((asked, answer)) = asking.answer.as_mut().poll(context) else { return Poll::Pending };
         self.asking = None;
-        self.last = (asked, LEAST);
+        self.last = (asked, MIN_INTERVAL);
         let had_failed = std::mem::replace(&mut self.has_failed, answer.is_err());
         Poll::Ready(match answer {
             // The agent may have been restarted. Nothing is missed, because the query names the last index.
-            Err(failure) if failure.is_of_the_connection() && !had_failed => Ok(Vec::new()),
+            Err(failure) if failure.is_connection_failure() && !had_failed => Ok(Vec::new()),
             Err(failure) => Err(DriverError::from(failure).with_unknown(false)),
             Ok(answer) => {
                 self.last.1 = if answer.status == StatusCode::NOT_FOUND {
-                    EMPTY
+                    MIN_INTERVAL_WITHOUT_KEYS
                 } else {
-                    LEAST.max(Duration::from_secs_f64(answer.body.len() as f64 / BYTES_PER_SECOND))
+                    MIN_INTERVAL.max(Duration::from_secs_f64(answer.body.len() as f64 / BYTES_PER_SECOND))
                 };
-                self.learn(shared, topics, &answer).map_err(|error| error.with_unknown(false))
+                self.on_answer(shared, topics, &answer).map_err(|error| error.with_unknown(false))
             }
         })
     }
 
-    fn ask(&self, shared: &Arc<Shared>) -> Result<Asking, Failure> {
-        let target = format!("{}&index={}&wait={}s", below(&self.beginning), self.index, WAIT.as_secs());
+    fn ask(&self, shared: &Arc<Shared>) -> Result<PendingQuery, Failure> {
+        let target =
+            format!("{}&index={}&wait={}s", recurse_path(&self.beginning), self.index, WAIT.as_secs());
         let connections = shared.link.connections()?;
         let (shared, asked_by, (asked, pace)) = (shared.clone(), connections.clone(), self.last);
         let answer = Box::pin(async move {
@@ -148,11 +149,11 @@ impl Query {
             // Consul waits longer than requested by up to one sixteenth.
             (asked, shared.link.wait(&asked_by, &target, WAIT + WAIT / 16).await)
         });
-        Ok(Asking { connections, answer })
+        Ok(PendingQuery { connections, answer })
     }
 
     /// Compares an answer with the one before.
-    fn learn(
+    fn on_answer(
         &mut self,
         shared: &Shared,
         topics: &BTreeSet<Topic>,

@@ -43,9 +43,9 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
         "" => environment::agent().map(|(agent, with_tls)| (agent, with_tls || is_encrypted))?,
         _ => (Host::parse(host, port, "consul://HOST:PORT")?, is_encrypted),
     };
-    let uses_variables = environment::are_for(&agent, is_encrypted);
+    let uses_variables = environment::applies_to(&agent, is_encrypted);
     if uses_variables {
-        environment::place(&mut parameters, !host.is_empty())?;
+        environment::apply_scope_variables(&mut parameters, !host.is_empty())?;
     }
     let named = parameters.take("token").map(Secret::new);
     let token = token.map(secret).transpose()?.or(named);

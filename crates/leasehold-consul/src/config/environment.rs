@@ -22,7 +22,7 @@ pub(super) fn agent() -> Result<(Host, bool), StoreErrorKind> {
 }
 
 /// Whether the variables are meant for this agent. A token for an encrypted connection is not sent over a plain one.
-pub(super) fn are_for(ours: &Host, is_encrypted: bool) -> bool {
+pub(super) fn applies_to(ours: &Host, is_encrypted: bool) -> bool {
     if !is_encrypted && is("CONSUL_HTTP_SSL", true) {
         warn_once(
             "CONSUL_HTTP_SSL asks for TLS, but the address does not, so the CONSUL_… variables are not used: write consuls://",
@@ -34,7 +34,10 @@ pub(super) fn are_for(ours: &Host, is_encrypted: bool) -> bool {
 }
 
 /// The variables that choose another store. An address with a host has never followed them, and must stay where its leases are.
-pub(super) fn place(parameters: &mut Parameters, has_host: bool) -> Result<(), StoreErrorKind> {
+pub(super) fn apply_scope_variables(
+    parameters: &mut Parameters,
+    has_host: bool,
+) -> Result<(), StoreErrorKind> {
     let is_set = |name| variable(name).is_some_and(|value| value != "default");
     if is_set("CONSUL_PARTITION") {
         let problem = "CONSUL_PARTITION is not supported; leases are in the partition of the agent or the token: unset it for this process";

@@ -1,7 +1,7 @@
 //! Consul has no pages. So the keys are listed without their values, and then read by prefixes that each cover few enough.
 
 use super::ConsulDocuments;
-use crate::{kv::ENCODED, pairs};
+use crate::{kv::ENCODE_SET, pairs};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryFutureExt, stream};
 use http::Method;
@@ -11,7 +11,7 @@ use leasehold_core::driver::{
 use percent_encoding::utf8_percent_encode;
 
 /// The most documents in one answer. Splitting leaves far fewer in most.
-const LARGEST: usize = 2 * PAGE;
+const MAX_PAGE_DOCUMENTS: usize = 2 * PAGE;
 
 enum Part {
     Prefix(String),
@@ -20,16 +20,16 @@ enum Part {
 }
 
 impl ConsulDocuments {
-    pub(super) fn paged<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
+    pub(super) fn list_pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
         let read = move |parts| stream::iter(parts).then(move |part| self.read_part(collection, part));
         self.parts(collection, prefix).map_ok(read).try_flatten_stream().boxed()
     }
 
     async fn parts(&self, collection: Collection, prefix: &str) -> Result<Vec<Part>, DriverError> {
-        let beginning = self.shared.keys.selected(collection, Selection::Prefix(prefix));
-        let target = format!("kv/{}?keys&consistent", utf8_percent_encode(&beginning, ENCODED));
+        let beginning = self.shared.keys.prefix_of_selection(collection, Selection::Prefix(prefix));
+        let target = format!("kv/{}?keys&consistent", utf8_percent_encode(&beginning, ENCODE_SET));
         let (paths, _) =
-            pairs::listed::<String>(&self.shared.link.call(&Method::GET, &target, Bytes::new()).await?)?;
+            pairs::parse_list::<String>(&self.shared.link.call(&Method::GET, &target, Bytes::new()).await?)?;
         let mut keys: Vec<_> = paths.iter().filter_map(|path| self.shared.keys.read(path)).collect();
         keys.retain(|key| key.group.starts_with(prefix));
         keys.sort_unstable();
@@ -49,7 +49,7 @@ impl ConsulDocuments {
 
 /// The groups of these sorted keys have their first `common` bytes in common.
 fn split(keys: &[Key], common: usize) -> Vec<Part> {
-    if (1..=LARGEST).contains(&keys.len()) {
+    if (1..=MAX_PAGE_DOCUMENTS).contains(&keys.len()) {
         return vec![Part::Prefix(keys[0].group[..common].to_owned())];
     }
     let next = |key: &Key| key.group[common..].chars().next();
@@ -70,6 +70,6 @@ fn the_parts_cover_each_key_once_and_in_order() {
         Part::One(key) => vec![key],
     };
     let pages: Vec<_> = split(&keys, 0).into_iter().map(covered).collect();
-    assert!(pages.len() < 20 && pages.iter().all(|page| page.len() <= LARGEST));
+    assert!(pages.len() < 20 && pages.iter().all(|page| page.len() <= MAX_PAGE_DOCUMENTS));
     assert_eq!(pages.concat(), keys);
 }
