@@ -18,11 +18,11 @@ use leasehold_core::{
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 /// How long a watch lasts before it is started again, in seconds. This also detects a silent connection.
-const TOLD_FOR: u32 = 30;
+const WATCH_TIMEOUT_SECS: u32 = 30;
 /// If a watch has not ended by this time after its limit, the connection is silent.
-const LATE: Duration = Duration::from_secs(5);
+const WATCH_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// A watch that ends sooner than this has failed.
-const LEAST: Duration = Duration::from_secs(1);
+const MIN_WATCH_DURATION: Duration = Duration::from_secs(1);
 
 /// The changes of a namespace.
 pub struct KubernetesChanges {
@@ -55,7 +55,7 @@ impl Watch {
         let others: Vec<_> = others.map(|collection| collection.as_str()).collect();
         let which = &WatchParams::default()
             .labels(&format!("{COLLECTION} notin ({})", others.join(",")))
-            .timeout(TOLD_FOR);
+            .timeout(WATCH_TIMEOUT_SECS);
         let since = &*version;
         let events =
             link.read(move |leases| async move { Ok(leases.watch(which, since).await?.boxed()) }).await;
@@ -81,7 +81,7 @@ impl KubernetesChanges {
     }
 
     /// Converts an event to a change, if it belongs to a topic.
-    fn told(&mut self, object: Lease, is_there: bool) -> Option<Change> {
+    fn on_event(&mut self, object: Lease, is_there: bool) -> Option<Change> {
         self.version.clone_from(&object.metadata.resource_version);
         let (key, document) = object::read(object);
         let change = match document {
@@ -124,8 +124,10 @@ impl Changes for KubernetesChanges {
                 continue;
             };
             let change = match watch.events.next().await {
-                Some(Ok(WatchEvent::Added(object) | WatchEvent::Modified(object))) => self.told(object, true),
-                Some(Ok(WatchEvent::Deleted(object))) => self.told(object, false),
+                Some(Ok(WatchEvent::Added(object) | WatchEvent::Modified(object))) => {
+                    self.on_event(object, true)
+                }
+                Some(Ok(WatchEvent::Deleted(object))) => self.on_event(object, false),
                 Some(Ok(WatchEvent::Bookmark(mark))) => {
                     self.version = Some(mark.metadata.resource_version);
                     None
@@ -138,7 +140,7 @@ impl Changes for KubernetesChanges {
                 Some(Ok(WatchEvent::Error(status))) => return Err(failure(&Error::Api(status.boxed()))),
                 Some(Err(error)) => return Err(failure(&error)),
                 // The time limit of the watch is over.
-                None if BootClock.now().since(watch.since) >= LEAST => {
+                None if BootClock.now().since(watch.since) >= MIN_WATCH_DURATION => {
                     self.watch = None;
                     None
                 }
@@ -153,7 +155,7 @@ impl Changes for KubernetesChanges {
     async fn check(&mut self) -> Result<(), DriverError> {
         // A request has found the connection silent, or the credentials have changed. The next watch resumes this one.
         self.watch.take_if(|watch| watch.connection != self.link.number());
-        let longest = Duration::from_secs(TOLD_FOR.into()) + LATE;
+        let longest = Duration::from_secs(WATCH_TIMEOUT_SECS.into()) + WATCH_GRACE_PERIOD;
         let is_silent = self.watch.as_ref().is_some_and(|watch| BootClock.now().since(watch.since) > longest);
         if is_silent { Err(StoreErrorKind::Unreachable.into()) } else { Ok(()) }
     }

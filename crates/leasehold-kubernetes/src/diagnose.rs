@@ -2,7 +2,7 @@
 
 use crate::{
     error::failure,
-    link::{Link, by_us},
+    link::{Link, post_params},
 };
 use futures_util::future::try_join_all;
 use k8s_openapi::api::{
@@ -16,10 +16,10 @@ use std::{cmp::Reverse, sync::Arc};
 /// The verbs that the store needs.
 const VERBS: [&str; 6] = ["get", "list", "watch", "create", "update", "delete"];
 /// The oldest release that was tested.
-const OLDEST: (u32, u32) = (1, 20);
+const MIN_VERSION: (u32, u32) = (1, 20);
 
 /// Conditions that endanger leases, the worst first.
-pub(crate) async fn all(link: &Arc<Link>) -> Result<Vec<Finding>, DriverError> {
+pub(crate) async fn findings(link: &Arc<Link>) -> Result<Vec<Finding>, DriverError> {
     let mut findings = Vec::new();
     let finding = |severity, code, text| Finding { severity, code, text };
     match namespace(link).await {
@@ -33,7 +33,7 @@ pub(crate) async fn all(link: &Arc<Link>) -> Result<Vec<Finding>, DriverError> {
             ));
         }
     }
-    let missing = missing(link).await?;
+    let missing = missing_verbs(link).await?;
     if !missing.is_empty() {
         let text = format!(
             "This user may not {} leases in namespace {}, so some requests are refused. Give the user a Role with the verbs {}.",
@@ -65,7 +65,7 @@ pub(crate) async fn all(link: &Arc<Link>) -> Result<Vec<Finding>, DriverError> {
 pub(crate) async fn namespace(link: &Arc<Link>) -> Result<(), DriverError> {
     let mut object = Lease::default();
     object.metadata.name = Some("leasehold.nothing".into());
-    let (pretend, object) = (&PostParams { dry_run: true, ..by_us() }, &object);
+    let (pretend, object) = (&PostParams { dry_run: true, ..post_params() }, &object);
     match link.read(move |leases| async move { leases.create(pretend, object).await }).await {
         Ok(_) => Ok(()),
         // Any other refusal of this object shows that the namespace exists.
@@ -75,7 +75,7 @@ pub(crate) async fn namespace(link: &Arc<Link>) -> Result<(), DriverError> {
 }
 
 /// The verbs that the user may not use.
-async fn missing(link: &Arc<Link>) -> Result<Vec<&'static str>, DriverError> {
+async fn missing_verbs(link: &Arc<Link>) -> Result<Vec<&'static str>, DriverError> {
     let reviews: Api<SelfSubjectAccessReview> =
         Api::all(link.client().await.map_err(|error| failure(&error))?);
     let namespace = &link.access().default_namespace;
@@ -100,7 +100,7 @@ async fn missing(link: &Arc<Link>) -> Result<Vec<&'static str>, DriverError> {
 /// Some clusters report a minor version such as `27+`.
 fn is_old(major: &str, minor: &str) -> bool {
     let number = |text: &str| text.trim_end_matches(|c: char| !c.is_ascii_digit()).parse::<u32>().ok();
-    number(major).zip(number(minor)).is_some_and(|version| version < OLDEST)
+    number(major).zip(number(minor)).is_some_and(|version| version < MIN_VERSION)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use crate::{
     changes::KubernetesChanges,
     config::{Config, access},
     diagnose, error,
-    link::{Link, by_us},
+    link::{Link, post_params},
     names,
     object::{self, COLLECTION, GROUP},
 };
@@ -45,7 +45,7 @@ impl KubernetesDocuments {
         &self.link.access().default_namespace
     }
 
-    fn paged<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> Pages<'a, Document> {
+    fn list_pages<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> Pages<'a, Document> {
         let mut labels = format!("{COLLECTION}={}", collection.as_str());
         if let Selection::Group(group) = selection {
             labels = format!("{labels},{GROUP}={}", names::group_label(group));
@@ -111,7 +111,7 @@ impl Documents for KubernetesDocuments {
     }
 
     fn renewed(&self, document: &Document) -> Option<u64> {
-        crate::foreign::renewed(document)
+        crate::foreign::last_renewal_time(document)
     }
 
     fn capabilities(&self) -> &Capabilities {
@@ -139,12 +139,12 @@ impl Documents for KubernetesDocuments {
         content: &Content,
         revision: Option<&Revision>,
     ) -> Result<Option<Revision>, DriverError> {
-        let object = object::written(key, content, revision).map_err(|above| too_large(content, above))?;
+        let object = object::build(key, content, revision).map_err(|above| too_large(content, above))?;
         let name = names::name(key);
         let written = self.link.change(|leases| async move {
             match revision {
-                Some(_) => leases.replace(&name, &by_us(), &object).await,
-                None => leases.create(&by_us(), &object).await,
+                Some(_) => leases.replace(&name, &post_params(), &object).await,
+                None => leases.create(&post_params(), &object).await,
             }
         });
         match written.await {
@@ -178,11 +178,11 @@ impl Documents for KubernetesDocuments {
         collection: Collection,
         selection: Selection<'_>,
     ) -> Result<ListedDocuments, DriverError> {
-        self.paged(collection, selection).try_concat().await
+        self.list_pages(collection, selection).try_concat().await
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a, Document> {
-        self.paged(collection, Selection::Prefix(prefix))
+        self.list_pages(collection, Selection::Prefix(prefix))
     }
 
     async fn changes(&self) -> Result<KubernetesChanges, DriverError> {
@@ -190,7 +190,7 @@ impl Documents for KubernetesDocuments {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        diagnose::all(&self.link).await
+        diagnose::findings(&self.link).await
     }
 }
 

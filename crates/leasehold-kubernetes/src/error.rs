@@ -17,16 +17,16 @@ struct TimedOut(Duration);
 pub(crate) struct NoCredentials(pub(crate) String);
 
 /// No answer came in time.
-pub(crate) fn timed_out(patience: Duration) -> Error {
-    Error::Service(Box::new(TimedOut(patience)))
+pub(crate) fn timed_out(limit: Duration) -> Error {
+    Error::Service(Box::new(TimedOut(limit)))
 }
 
 /// An error of the client, or a refusal by the server.
 pub(crate) fn failure(error: &Error) -> DriverError {
     let (failure, said) = match error {
         Error::Api(status) => return refused(status),
-        Error::Service(error) if let Some(TimedOut(patience)) = error.downcast_ref() => {
-            return DriverError::unknown(StoreErrorKind::TimedOut(*patience))
+        Error::Service(error) if let Some(TimedOut(limit)) = error.downcast_ref() => {
+            return DriverError::unknown(StoreErrorKind::TimedOut(*limit))
                 .because("for a slow server, use a longer ttl or response_timeout");
         }
         Error::Service(error) if error.is::<NoCredentials>() => {

@@ -13,7 +13,7 @@ use leasehold_core::{
 use std::time::Duration;
 
 /// What leasehold last wrote to a lease.
-pub(crate) struct Ours {
+pub(crate) struct OwnWrite {
     pub(crate) content: Content,
     pub(crate) spec: LeaseSpec,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Ours {
 pub(crate) fn read(
     name: &LeaseName,
     spec: &LeaseSpec,
-    ours: Option<&Ours>,
+    ours: Option<&OwnWrite>,
     written: Option<u64>,
 ) -> Result<Content, String> {
     let before = ours.map(|ours| Lease::from_text(&ours.content.value)).transpose()?.unwrap_or_default();
@@ -73,7 +73,7 @@ pub(crate) fn read(
 
 /// When the object was last written at the latest, in milliseconds by the server's clock. `None` if the server's record does not
 /// cover renewals.
-pub(crate) fn written(object: &Object) -> Option<u64> {
+pub(crate) fn last_write_time(object: &Object) -> Option<u64> {
     let managers = object.metadata.managed_fields.as_ref()?;
     let mut fields = managers.iter().filter_map(|manager| manager.fields_v1.as_ref());
     fields.find(|fields| fields.0.pointer("/f:spec/f:renewTime").is_some())?;
@@ -84,7 +84,7 @@ pub(crate) fn written(object: &Object) -> Option<u64> {
 }
 
 /// When the holder last renewed a lease. Another client may tell an earlier time than the server, by a clock that may be wrong.
-pub(crate) fn renewed(document: &Document) -> Option<u64> {
+pub(crate) fn last_renewal_time(document: &Document) -> Option<u64> {
     let Content { version, written, .. } = &document.content;
     // Only the versions that `read` makes have one.
     if !version.contains('/') {

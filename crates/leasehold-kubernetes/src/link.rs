@@ -20,10 +20,10 @@ use std::{
 };
 
 /// The lifetime of credentials that name none, such as those in files.
-const REREAD: Duration = Duration::from_mins(10);
+const DEFAULT_CREDENTIAL_LIFETIME: Duration = Duration::from_mins(10);
 
 /// The name of leasehold as a field manager, in the server's record of who wrote an object.
-pub(crate) fn by_us() -> PostParams {
+pub(crate) fn post_params() -> PostParams {
     PostParams { field_manager: Some("leasehold".into()), ..PostParams::default() }
 }
 
@@ -144,7 +144,7 @@ impl Link {
     fn connect(&self, login: &Login) -> kube::Result<Client> {
         let builder = ClientBuilder::try_from(login.access.clone())?;
         self.clients.fetch_add(1, Ordering::Relaxed);
-        Ok(builder.with_layer(&time::learning(self.clock.clone())).build())
+        Ok(builder.with_layer(&time::clock_layer(self.clock.clone())).build())
     }
 }
 
@@ -161,5 +161,5 @@ async fn log_in(
         known = fresh;
     }
     let lifetime = plugin::resolve(&mut known.auth_info, is_first).await.map_err(NoCredentials)?;
-    Ok((Login { access: known, pool: Pool::default() }, lifetime.unwrap_or(REREAD)))
+    Ok((Login { access: known, pool: Pool::default() }, lifetime.unwrap_or(DEFAULT_CREDENTIAL_LIFETIME)))
 }

@@ -8,9 +8,9 @@ use leasehold_core::driver::{Collection, Key};
 use sha2::{Digest, Sha256};
 
 /// The prefix of generated names.
-const OURS: &str = "leasehold.";
+const GENERATED_PREFIX: &str = "leasehold.";
 /// How many characters of the original name a generated name contains.
-const READABLE: usize = 80;
+const READABLE_CHARS: usize = 80;
 
 /// The name of an entry's object: a DNS subdomain of at most 253 characters.
 pub(crate) fn name(key: &Key) -> String {
@@ -18,17 +18,19 @@ pub(crate) fn name(key: &Key) -> String {
         return key.group.to_string();
     }
     let readable = key.group.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-    let readable: String = readable.chars().take(READABLE).collect();
+    let readable: String = readable.chars().take(READABLE_CHARS).collect();
     let readable = match readable.trim_matches('-') {
         "" => "x",
         readable => readable,
     };
-    format!("{OURS}{}.{readable}.{}", key.collection.as_str(), digest(&[&key.group, &key.item]))
+    format!("{GENERATED_PREFIX}{}.{readable}.{}", key.collection.as_str(), digest(&[&key.group, &key.item]))
 }
 
 /// Whether the object has the same name as the entry, so that the entry's name is not stored separately.
 pub(crate) fn is_plain(key: &Key) -> bool {
-    key.collection == Collection::Lease && is_subdomain(&key.group) && !key.group.starts_with(OURS)
+    key.collection == Collection::Lease
+        && is_subdomain(&key.group)
+        && !key.group.starts_with(GENERATED_PREFIX)
 }
 
 /// A label for all entries of a group.

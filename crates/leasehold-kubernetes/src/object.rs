@@ -4,7 +4,7 @@
 //! copy differs from the spec, another client has changed the lease.
 
 use crate::{
-    foreign::{self, Ours},
+    foreign::{self, OwnWrite},
     names, spec,
 };
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
@@ -31,14 +31,14 @@ const ITEM: &str = "leasehold/item";
 const ANNOTATIONS: [&str; 5] = [VALUE, STATE, SPEC, NAME, ITEM];
 
 /// The size limit of all annotations of an object, including their names.
-const ANNOTATED: usize = 256 * 1024;
+const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
 
 /// Creates the object for a document. Labels and annotations of other programs are kept, as is everything else in
 /// `revision`.
 ///
 /// # Errors
 /// By how many bytes the annotations exceed the limit.
-pub(crate) fn written(key: &Key, content: &Content, revision: Option<&Revision>) -> Result<Lease, usize> {
+pub(crate) fn build(key: &Key, content: &Content, revision: Option<&Revision>) -> Result<Lease, usize> {
     let mut object: Lease = revision.and_then(|known| serde_json::from_str(known).ok()).unwrap_or_default();
     let metadata = &mut object.metadata;
     metadata.name = Some(names::name(key));
@@ -59,7 +59,7 @@ pub(crate) fn written(key: &Key, content: &Content, revision: Option<&Revision>)
         object.spec = Some(spec);
     }
     let size: usize = annotations.iter().map(|(name, text)| name.len() + text.len()).sum();
-    match size.checked_sub(ANNOTATED + 1) {
+    match size.checked_sub(MAX_ANNOTATION_BYTES + 1) {
         None => Ok(object),
         Some(above) => Err(above + 1),
     }
@@ -118,8 +118,8 @@ fn content(key: &Key, ours: &BTreeMap<&str, String>, object: &Lease) -> Result<C
         Some(content) if known == spec => Ok(content),
         written => {
             let name = LeaseName::from_stored(key.group.clone()).map_err(|error| error.to_string())?;
-            let ours = written.map(|content| Ours { content, spec: known });
-            foreign::read(&name, &spec, ours.as_ref(), foreign::written(object))
+            let ours = written.map(|content| OwnWrite { content, spec: known });
+            foreign::read(&name, &spec, ours.as_ref(), foreign::last_write_time(object))
         }
     }
 }

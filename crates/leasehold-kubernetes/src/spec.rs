@@ -12,7 +12,7 @@ use leasehold_core::{
 use std::time::Duration;
 
 /// client-go reads `renewTime` in whole seconds, so it may notice a renewal later by up to this time.
-const UNNOTICED: Duration = Duration::from_secs(1);
+const RENEW_TIME_RESOLUTION: Duration = Duration::from_secs(1);
 
 /// The spec of a lease, with the fields that client-go sets. `before` is the previous spec.
 pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
@@ -24,7 +24,7 @@ pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
         Owner::Nobody => ("", None),
     };
     let duration = match content.ttl {
-        Some(ttl) if !holder.is_empty() => (ttl + UNNOTICED).as_nanos().div_ceil(1_000_000_000),
+        Some(ttl) if !holder.is_empty() => (ttl + RENEW_TIME_RESOLUTION).as_nanos().div_ceil(1_000_000_000),
         // client-go does the same when it releases a lease.
         _ => 1,
     };
@@ -47,7 +47,7 @@ pub(crate) fn of(content: &Content, before: Option<&LeaseSpec>) -> LeaseSpec {
 /// back, because another server may answer. The step is small enough that renewals at the usual rate, three in a ttl,
 /// do not run ahead of the clock.
 fn next(before: Option<&MicroTime>, ttl: Option<Duration>) -> Option<u64> {
-    let step = (ttl? / 3).min(UNNOTICED).as_millis();
+    let step = (ttl? / 3).min(RENEW_TIME_RESOLUTION).as_millis();
     let before = u64::try_from(before?.0.as_millisecond()).ok()?;
     before.checked_add(step.try_into().ok()?)
 }

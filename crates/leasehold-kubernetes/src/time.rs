@@ -11,7 +11,7 @@ use tower::util::MapFutureLayer;
 type Answer = Result<Response<Box<DynBody>>, Box<dyn Error + Send + Sync>>;
 
 /// A layer around the client that reads the time from each answer.
-pub(crate) fn learning(
+pub(crate) fn clock_layer(
     clock: Arc<ServerClock>,
 ) -> MapFutureLayer<impl Fn(BoxFuture<'static, Answer>) -> BoxFuture<'static, Answer> + Clone> {
     MapFutureLayer::new(move |answer: BoxFuture<'static, Answer>| -> BoxFuture<'static, Answer> {

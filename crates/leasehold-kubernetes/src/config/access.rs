@@ -16,7 +16,7 @@ use std::{
 pub(crate) async fn access(config: &Config) -> Result<kube::Config, StoreErrorKind> {
     let is_named = config.kubeconfig.is_some() || config.context.is_some();
     let may_use_pod = !is_named && variable("KUBERNETES_SERVICE_HOST").is_some();
-    let kubeconfig = kubeconfig(config, may_use_pod).or_else(unusable)?;
+    let kubeconfig = kubeconfig(config, may_use_pod).or_else(refuse_kubeconfig)?;
     let current = kubeconfig.current_context.as_ref().filter(|name| !name.is_empty());
     let mut access = match config.context.as_ref().or(current).cloned() {
         None if may_use_pod => of_pod(config)?,
@@ -113,7 +113,8 @@ async fn of_context(
     let cluster = kubeconfig.clusters.iter().find(|cluster| cluster.name == context.cluster);
     let names_proxy = cluster.and_then(|named| named.cluster.as_ref()?.proxy_url.as_ref()).is_some();
     let options = KubeConfigOptions { context: name, ..KubeConfigOptions::default() };
-    let mut access = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.or_else(unusable)?;
+    let mut access =
+        kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.or_else(refuse_kubeconfig)?;
     // As `kubectl` does.
     if access.accept_invalid_certs && access.root_cert.is_some() {
         return refuse(
@@ -157,7 +158,7 @@ async fn of_context(
     Ok(access)
 }
 
-fn unusable<T>(error: KubeconfigError) -> Result<T, StoreErrorKind> {
+fn refuse_kubeconfig<T>(error: KubeconfigError) -> Result<T, StoreErrorKind> {
     refuse(format!("the kubeconfig cannot be used: {}", problem(&error)))
 }
 

@@ -29,15 +29,15 @@ pub(super) fn parse(address: &str) -> Result<Config, StoreErrorKind> {
     let mut parameters = Parameters::read("a Kubernetes store", query)?;
     let config = Config {
         namespace,
-        context: named(&mut parameters, "context")?,
-        kubeconfig: named(&mut parameters, "kubeconfig")?.map(Into::into),
+        context: take_non_empty(&mut parameters, "context")?,
+        kubeconfig: take_non_empty(&mut parameters, "kubeconfig")?.map(Into::into),
         limits: Limits::read(&mut parameters)?,
     };
     parameters.finish()?;
     Ok(config)
 }
 
-fn named(parameters: &mut Parameters, parameter: &str) -> Result<Option<String>, StoreErrorKind> {
+fn take_non_empty(parameters: &mut Parameters, parameter: &str) -> Result<Option<String>, StoreErrorKind> {
     match parameters.take(parameter) {
         Some(name) if name.is_empty() => {
             refuse(format!("{parameter} is empty: give it a value, or leave it out"))
