@@ -5,7 +5,7 @@ mod profile;
 mod source;
 
 use crate::{config::Config, wire::Wire};
-use credentials::{Cached, Explained};
+use credentials::{Cached, ExplainingProvider};
 use http::Uri;
 use leasehold_core::{
     StoreErrorKind,
@@ -38,7 +38,7 @@ impl Aws {
             [Key::AccessKeyId, Key::SecretAccessKey].into_iter().any(|key| get(key).is_some())
                 || [Key::WebIdentityTokenFile, Key::RoleArn].into_iter().all(|key| get(key).is_some());
         let needs_profile = config.profile.is_some() || (is_signed && !has_credentials);
-        let profile = match Profile::chosen(config.profile.clone()) {
+        let profile = match Profile::select(config.profile.clone()) {
             Err(_) if !needs_profile => Profile::default(),
             profile => profile?,
         };
@@ -109,7 +109,7 @@ impl Aws {
             return Ok(Arc::new(Cached::new(source, wire)));
         }
         let client = self.builder.clone().with_http_connector(wire).build()?;
-        Ok(Arc::new(Explained::new(client.credentials().clone(), self.is_guess)))
+        Ok(Arc::new(ExplainingProvider::new(client.credentials().clone(), self.is_guess)))
     }
 }
 

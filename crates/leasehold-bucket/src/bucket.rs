@@ -3,10 +3,10 @@
 mod file_names;
 
 use crate::{
+    cache::DocumentCache,
     config::Config,
     error::{failure, is_conflict, is_missing},
     paths::Paths,
-    read_before::ReadBefore,
     revision::{condition, revision},
     wire::Wire,
 };
@@ -36,7 +36,7 @@ pub(crate) struct Bucket {
     /// For what is known from the answers of the service.
     pub(crate) wire: Option<Wire>,
     /// What was listed.
-    pub(crate) read: ReadBefore,
+    pub(crate) read: DocumentCache,
     /// Whether the service refuses keys that are no file names, once a key has needed that.
     has_file_names: OnceCell<bool>,
 }
@@ -75,7 +75,7 @@ impl Bucket {
             paths,
             address,
             wire,
-            read: ReadBefore::default(),
+            read: DocumentCache::default(),
             has_file_names: OnceCell::new(),
         }
     }
@@ -91,7 +91,7 @@ impl Bucket {
     }
 
     pub(crate) async fn get(&self, key: &Key, unless: Option<&Revision>) -> Result<Found, DriverError> {
-        let path = self.stored(&self.paths.of(key)).await?;
+        let path = self.to_service_path(&self.paths.of(key)).await?;
         let if_none_match = unless.and_then(|revision| condition(revision).e_tag);
         let found =
             match self.store.get_opts(&path, GetOptions { if_none_match, ..GetOptions::default() }).await {
@@ -132,7 +132,7 @@ impl Bucket {
         body: impl Into<PutPayload>,
         mode: PutMode,
     ) -> Result<Option<Revision>, DriverError> {
-        put(&*self.once, &self.stored(path).await?, body.into(), mode).await
+        put(&*self.once, &self.to_service_path(path).await?, body.into(), mode).await
     }
 
     /// Like [`Self::put`], for writes that may be repeated.
@@ -142,7 +142,7 @@ impl Bucket {
         body: impl Into<PutPayload>,
         mode: PutMode,
     ) -> Result<Option<Revision>, DriverError> {
-        put(&*self.store, &self.stored(path).await?, body.into(), mode).await
+        put(&*self.store, &self.to_service_path(path).await?, body.into(), mode).await
     }
 
     /// Replaces an object by a tombstone, on the condition that it has not changed.
@@ -162,16 +162,16 @@ impl Bucket {
 
     /// Removes an object, whatever it contains.
     pub(crate) async fn delete(&self, path: &Path) -> Result<(), DriverError> {
-        match self.store.delete(&self.stored(path).await?).await {
+        match self.store.delete(&self.to_service_path(path).await?).await {
             Err(error) if !is_missing(&error) => Err(failure(&error)),
             _ => Ok(()),
         }
     }
 
     pub(crate) async fn list(&self, below: &Path) -> Result<Vec<ObjectMeta>, DriverError> {
-        let listed = self.store.list(Some(&self.stored(below).await?));
+        let listed = self.store.list(Some(&self.to_service_path(below).await?));
         let listed = listed
-            .map_ok(|meta| ObjectMeta { location: self.plain(meta.location), ..meta })
+            .map_ok(|meta| ObjectMeta { location: self.to_logical_path(meta.location), ..meta })
             .try_collect()
             .await;
         listed.map_err(|error| failure(&error).with_unknown(false))
@@ -179,7 +179,7 @@ impl Bucket {
 
     /// Identifies the state of this object, without reading it.
     pub(crate) async fn tag(&self, path: &Path) -> Result<Option<String>, DriverError> {
-        match self.store.head(&self.stored(path).await?).await {
+        match self.store.head(&self.to_service_path(path).await?).await {
             Ok(found) => Ok(found.e_tag),
             Err(error) if is_missing(&error) => Ok(None),
             Err(error) => Err(failure(&error).with_unknown(false)),

@@ -1,6 +1,6 @@
 //! Finds changes by polling, because a bucket sends no notifications.
 
-use crate::{bucket::Bucket, watched::Watched};
+use crate::{bucket::Bucket, watch_set::WatchSet};
 use leasehold_core::driver::{Change, Changes, DriverError, Topic};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -10,23 +10,23 @@ use tokio::{
 };
 
 /// The largest number of changes that wait for the caller.
-const WAITING: usize = 64;
+const CHANNEL_CAPACITY: usize = 64;
 
 /// The changes of a store in a bucket.
 #[derive(Debug)]
 pub struct BucketChanges {
     bucket: Arc<Bucket>,
-    watched: Arc<Mutex<Watched>>,
+    watched: Arc<Mutex<WatchSet>>,
     changes: mpsc::Receiver<Result<Change, DriverError>>,
     looking: AbortHandle,
 }
 
 impl BucketChanges {
     pub(crate) fn of(bucket: Arc<Bucket>, every: Duration) -> Self {
-        let watched = Arc::<Mutex<Watched>>::default();
-        let (told, changes) = mpsc::channel(WAITING);
+        let watched = Arc::<Mutex<WatchSet>>::default();
+        let (told, changes) = mpsc::channel(CHANNEL_CAPACITY);
         // A task of its own, because the caller stops waiting for a change whenever it handles another event.
-        let looking = tokio::spawn(look(bucket.clone(), watched.clone(), every, told)).abort_handle();
+        let looking = tokio::spawn(run_polls(bucket.clone(), watched.clone(), every, told)).abort_handle();
         Self { bucket, watched, changes, looking }
     }
 }
@@ -55,9 +55,9 @@ impl Changes for BucketChanges {
     }
 }
 
-async fn look(
+async fn run_polls(
     bucket: Arc<Bucket>,
-    watched: Arc<Mutex<Watched>>,
+    watched: Arc<Mutex<WatchSet>>,
     every: Duration,
     told: mpsc::Sender<Result<Change, DriverError>>,
 ) {
@@ -67,7 +67,7 @@ async fn look(
     looks.tick().await;
     loop {
         looks.tick().await;
-        let changes = watched.lock().await.look(&bucket).await;
+        let changes = watched.lock().await.poll(&bucket).await;
         let is_over = changes.is_err();
         let changes =
             changes.map_or_else(|error| vec![Err(error)], |changes| changes.into_iter().map(Ok).collect());

@@ -19,12 +19,12 @@ const NOT_ATOMIC: &str = "conditional writes are not atomic";
 const ROUNDS: usize = 5;
 const WRITERS: usize = 6;
 /// How long the others are awaited after a winner. A service with locks may keep its losers waiting for many seconds.
-const STRAGGLERS: Duration = Duration::from_secs(1);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 /// No round begins later, so that a slow service opens too.
 const LAST_ROUND: Duration = Duration::from_secs(3);
 
 /// A write that fails sooner has met a closed connection. After a timeout, a repetition would only delay the error.
-const QUICK: Duration = Duration::from_secs(1);
+const QUICK_FAILURE_LIMIT: Duration = Duration::from_secs(1);
 
 /// What a lost race means.
 pub(crate) const TWO_WINNERS: &str = "accepted several concurrent writes on the same condition, so two holders could get \
@@ -33,7 +33,7 @@ pub(crate) const TWO_WINNERS: &str = "accepted several concurrent writes on the 
 /// Refuses a service that would grant one lease to two holders.
 ///
 /// The result of the races is stored: they cost requests, and a faulty service must not pass later by chance.
-pub(crate) async fn prove(bucket: &Bucket) -> Result<(), DriverError> {
+pub(crate) async fn verify(bucket: &Bucket) -> Result<(), DriverError> {
     let path = bucket.paths.probe();
     refuses_false_conditions(bucket, &path).await?;
     let is_fit = match bucket.text(&path).await? {
@@ -98,7 +98,7 @@ async fn winners(bucket: &Bucket, path: &Path, mode: PutMode) -> Result<Vec<Revi
     while let Some(answer) = answers.next().await {
         match answer {
             Ok(Some(first)) => {
-                let others: Vec<_> = answers.take_until(sleep(STRAGGLERS)).collect().await;
+                let others: Vec<_> = answers.take_until(sleep(STRAGGLER_TIMEOUT)).collect().await;
                 return Ok(others.into_iter().flatten().flatten().chain([first]).collect());
             }
             Ok(None) => {}
@@ -119,7 +119,7 @@ async fn put(
     let begun = Instant::now();
     for _ in 0..2 {
         match bucket.put_again(path, text, mode.clone()).await {
-            Err(error) if error.is_unknown() && begun.elapsed() < QUICK => {}
+            Err(error) if error.is_unknown() && begun.elapsed() < QUICK_FAILURE_LIMIT => {}
             answer => return answer,
         }
     }
@@ -138,14 +138,14 @@ async fn refuses_false_conditions(bucket: &Bucket, path: &Path) -> Result<(), Dr
             (None, None) => return Ok(()),
             // The very first write creates the object. Some services ignore conditions if the object does not exist.
             _ if is_first => {}
-            (_, Some(_)) => return Err(ignored("If-Match")),
-            (Some(_), None) => return Err(ignored("If-None-Match")),
+            (_, Some(_)) => return Err(ignored_condition_error("If-Match")),
+            (Some(_), None) => return Err(ignored_condition_error("If-None-Match")),
         }
     }
     Ok(())
 }
 
-fn ignored(condition: &str) -> DriverError {
+fn ignored_condition_error(condition: &str) -> DriverError {
     let why = format!(
         "this service ignores the condition of a write ({condition}), so two holders could get one lease at once: use \
          a newer version of the service, or another store"

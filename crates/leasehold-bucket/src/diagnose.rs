@@ -4,7 +4,7 @@ use crate::{bucket::Bucket, conditions, config::Config};
 use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError};
 
 /// Conditions that endanger leases, the worst first.
-pub(crate) async fn all(bucket: &Bucket, config: &Config) -> Result<Vec<Finding>, DriverError> {
+pub(crate) async fn findings(bucket: &Bucket, config: &Config) -> Result<Vec<Finding>, DriverError> {
     let is_versioned = bucket.is_versioned().await?;
     let endpoint = config.endpoint.as_deref().and_then(|endpoint| endpoint.parse::<http::Uri>().ok());
     let host = endpoint.as_ref().and_then(http::Uri::host).unwrap_or_default();

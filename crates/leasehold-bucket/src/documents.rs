@@ -7,9 +7,9 @@ use crate::{
     conditions,
     config::Config,
     diagnose,
-    error::{WrongRegion, misconfigured},
+    error::{WrongRegion, config_error},
     listing::removes_names,
-    refresh::Refreshed,
+    refresh::RefreshingProvider,
     revision::condition,
     wire::Wire,
 };
@@ -31,7 +31,7 @@ use tokio::{
 /// The largest difference between the clocks of a service that is allowed for.
 const SKEW: Duration = Duration::from_secs(30);
 /// The pause before a notification of a message is sent again.
-const NOTIFY_AGAIN: Duration = Duration::from_secs(1);
+const NOTIFY_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Documents in a bucket.
 pub struct BucketDocuments {
@@ -68,7 +68,7 @@ impl BucketDocuments {
         capabilities.server = config.endpoint.clone().filter(|endpoint| !endpoint.contains('@'));
         let bucket = Arc::new(Bucket::new(store, once, config, wire));
         let documents = Self { bucket, config: config.clone(), capabilities, proven: OnceCell::new() };
-        match documents.prove().await {
+        match documents.verify().await {
             // A user that may only read can do no harm. This also checks the permission to read.
             Err(error) if *error.kind() == StoreErrorKind::Denied => {
                 documents.bucket.get(&Key::new(Collection::Lease, "-", ""), None).await.map_err(|_| error)?;
@@ -78,8 +78,8 @@ impl BucketDocuments {
         Ok(documents)
     }
 
-    async fn prove(&self) -> Result<(), DriverError> {
-        self.proven.get_or_try_init(|| Box::pin(conditions::prove(&self.bucket))).await.copied()
+    async fn verify(&self) -> Result<(), DriverError> {
+        self.proven.get_or_try_init(|| Box::pin(conditions::verify(&self.bucket))).await.copied()
     }
 
     /// Notifies a replica that it has a message. The message is stored already. So this is repeated in the background until the message expires.
@@ -89,7 +89,7 @@ impl BucketDocuments {
             let notify =
                 || bucket.put_again(&path, AttemptId::random().to_hex().into_bytes(), PutMode::Overwrite);
             while notify().await.is_err() {
-                sleep(NOTIFY_AGAIN).await;
+                sleep(NOTIFY_RETRY_PAUSE).await;
             }
         };
         let notifying = tokio::spawn(timeout(MAX_MESSAGE_AGE, notifying));
@@ -141,7 +141,7 @@ impl Documents for BucketDocuments {
         content: &Content,
         revision: Option<&Revision>,
     ) -> Result<Option<Revision>, DriverError> {
-        self.prove().await.map_err(|error| error.with_unknown(false))?;
+        self.verify().await.map_err(|error| error.with_unknown(false))?;
         let (path, body) = (self.bucket.paths.of(key), content.to_json());
         let mode = revision.map_or(PutMode::Create, |revision| PutMode::Update(condition(revision)));
         let written = self.bucket.put(&path, body.clone(), mode).await;
@@ -194,7 +194,7 @@ impl Documents for BucketDocuments {
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        diagnose::all(&self.bucket, &self.config).await
+        diagnose::findings(&self.bucket, &self.config).await
     }
 }
 
@@ -250,12 +250,12 @@ impl BucketDocuments {
             .with_http_connector(wire.clone());
         // Not the bucket's, which takes the time of each answer for the bucket's time.
         let to_issuers = Wire::new(config.limits.clone(), aws.tls.clone());
-        let keys = Refreshed::new(wire.clone(), move || aws.credentials(to_issuers.clone()));
-        let builder = builder.with_credentials(Arc::new(keys.map_err(|error| misconfigured(&error))?));
-        let store = builder.clone().build().map_err(|error| misconfigured(&error))?;
+        let keys = RefreshingProvider::new(wire.clone(), move || aws.credentials(to_issuers.clone()));
+        let builder = builder.with_credentials(Arc::new(keys.map_err(|error| config_error(&error))?));
+        let store = builder.clone().build().map_err(|error| config_error(&error))?;
         let never = RetryConfig { max_retries: 0, ..RetryConfig::default() };
         let once = builder.with_retry(never).build();
-        let once = once.map_err(|error| misconfigured(&error))?;
+        let once = once.map_err(|error| config_error(&error))?;
         Self::open(Arc::new(store), Arc::new(once), config, Some(wire)).await
     }
 }

@@ -11,7 +11,7 @@ use object_store::{
 };
 use std::{error::Error as StdError, iter::successors};
 
-const NO_RIGHT: &str = "the store's user needs permission to read, write and delete the objects below the prefix, and \
+const PERMISSION_ADVICE: &str = "the store's user needs permission to read, write and delete the objects below the prefix, and \
                         to list the bucket";
 
 /// Carries the reason through the client. No request was sent.
@@ -31,8 +31,8 @@ impl WrongRegion {
         Some(said.strip_prefix("the bucket is in the region ")?.split_once(';')?.0.to_owned())
     }
 
-    /// Whether an answer has this error.
-    pub(crate) fn told(answer: &Response<impl AsRef<[u8]>>) -> Option<Self> {
+    /// Returns this error if the answer reports it.
+    pub(crate) fn from_response(answer: &Response<impl AsRef<[u8]>>) -> Option<Self> {
         let body = || str::from_utf8(answer.body().as_ref()).unwrap_or_default();
         let is_so = match answer.status() {
             StatusCode::MOVED_PERMANENTLY | StatusCode::TEMPORARY_REDIRECT => true,
@@ -81,7 +81,7 @@ pub(crate) fn is_conflict(error: &Error) -> bool {
 }
 
 /// The environment variables are invalid, for example if one of the two keys is missing.
-pub(crate) fn misconfigured(error: &Error) -> DriverError {
+pub(crate) fn config_error(error: &Error) -> DriverError {
     let said = root_cause(error);
     StoreErrorKind::Config(format!("the AWS_… environment variables are not usable: {said}").into()).into()
 }
@@ -125,7 +125,10 @@ pub(crate) fn failure(error: &Error) -> DriverError {
         // For list requests, only the text shows this.
         _ if status.starts_with("403") || status.starts_with("401") || BAD_KEYS.contains(&code) => {
             let is_about_keys = !matches!(code, "" | "AccessDenied");
-            refused(StoreErrorKind::Denied, if is_about_keys { said } else { format!("{said}; {NO_RIGHT}") })
+            refused(
+                StoreErrorKind::Denied,
+                if is_about_keys { said } else { format!("{said}; {PERMISSION_ADVICE}") },
+            )
         }
         Error::NotImplemented { .. } | Error::NotSupported { .. } => {
             refused(StoreErrorKind::Config("this kind of store has no conditional writes".into()), said)
@@ -173,7 +176,10 @@ mod tests {
             (answer(400, Some("eu-west-1"), "<Error><Code>InvalidRequest</Code></Error>"), None),
             (answer(200, Some("eu-west-1"), ""), None),
         ] {
-            assert_eq!(WrongRegion::told(&answer), region.map(|region| WrongRegion(region.to_owned())));
+            assert_eq!(
+                WrongRegion::from_response(&answer),
+                region.map(|region| WrongRegion(region.to_owned()))
+            );
         }
     }
 

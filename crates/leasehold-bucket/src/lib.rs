@@ -12,20 +12,21 @@
 //!
 //! # Map
 //! ```text
-//! documents         BucketDocuments: one object for each entry; ObservedDriver decides when it has expired
-//! bucket, listing   conditional requests for one object, and for several
-//! paths, revision   the key and the version of an object
-//! read_before       a cache of unchanged documents
-//! changes, watched  polling for changes
-//! conditions        checks that the service respects conditional writes
-//! wire              the HTTP connections, and the service's clock
-//! aws, refresh      the variables, profiles and credentials of AWS
-//! diagnose          settings that endanger leases
-//! config, error     the address; failures, and whether a request may have taken effect
+//! documents           BucketDocuments: one object for each entry; ObservedDriver decides when it has expired
+//! bucket, listing     conditional requests for one object, and for several
+//! paths, revision     the key and the version of an object
+//! cache               a cache of unchanged documents
+//! changes, watch_set  polling for changes
+//! conditions          checks that the service respects conditional writes
+//! wire                the HTTP connections, and the service's clock
+//! aws, refresh        the variables, profiles and credentials of AWS
+//! diagnose            settings that endanger leases
+//! config, error       the address; failures, and whether a request may have taken effect
 //! ```
 
 mod aws;
 mod bucket;
+mod cache;
 mod changes;
 mod conditions;
 mod config;
@@ -34,10 +35,9 @@ mod documents;
 mod error;
 mod listing;
 mod paths;
-mod read_before;
 mod refresh;
 mod revision;
-mod watched;
+mod watch_set;
 mod wire;
 
 pub use changes::BucketChanges;

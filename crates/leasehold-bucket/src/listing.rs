@@ -17,7 +17,7 @@ use object_store::ObjectMeta;
 use std::{collections::HashSet, time::Duration};
 
 /// How many objects are read at once.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 impl Bucket {
     /// The documents of a collection. This needs one request for a thousand objects, and one for each document.
@@ -37,9 +37,9 @@ impl Bucket {
                 listed.iter().filter(|listed| Self::is_tombstone(listed) || self.is_old_notification(listed));
             join_all(garbage.map(async |listed| drop(self.delete(&listed.location).await))).await;
         }
-        let listed = listed.iter().filter_map(|meta| Some((self.listed(collection, meta)?, meta)));
+        let listed = listed.iter().filter_map(|meta| Some((self.key_of(collection, meta)?, meta)));
         let listed: Vec<_> = listed.filter(|(key, _)| selection.covers(&key.group)).collect();
-        let (mut documents, changed) = self.read.recall(listed);
+        let (mut documents, changed) = self.read.split_unchanged(listed);
         let read = self.read_all(changed.into_iter()).await?;
         self.read.remember(&read);
         documents.extend(read);
@@ -48,7 +48,7 @@ impl Bucket {
 
     pub(crate) async fn keys(&self, collection: Collection, prefix: &str) -> Result<Vec<Key>, DriverError> {
         let listed = self.list(&self.paths.collection(collection)).await?;
-        let keys = listed.iter().filter_map(|listed| self.listed(collection, listed));
+        let keys = listed.iter().filter_map(|listed| self.key_of(collection, listed));
         Ok(keys.filter(|key| key.group.starts_with(prefix)).collect())
     }
 
@@ -64,7 +64,7 @@ impl Bucket {
                     && listed.last_modified.timestamp_millis().cast_unsigned() < before
                     && key.is_some_and(|key| key.group.starts_with(prefix) && !used.contains(&key.group))
             });
-            for tombstones in listed.chunks(AT_ONCE) {
+            for tombstones in listed.chunks(MAX_CONCURRENT_REQUESTS) {
                 try_join_all(tombstones.iter().map(|listed| self.delete(&listed.location))).await?;
             }
         }
@@ -78,8 +78,8 @@ impl Bucket {
         Paths::is_notification(&listed.location) && age.is_some_and(|age| age > MAX_MESSAGE_AGE * 2)
     }
 
-    /// The document of a listed object.
-    pub(crate) fn listed(&self, collection: Collection, listed: &ObjectMeta) -> Option<Key> {
+    /// The key of a listed object, unless the object is a tombstone.
+    pub(crate) fn key_of(&self, collection: Collection, listed: &ObjectMeta) -> Option<Key> {
         self.paths.key(collection, &listed.location).filter(|_| !Self::is_tombstone(listed))
     }
 
@@ -89,7 +89,7 @@ impl Bucket {
         keys: impl Iterator<Item = Key>,
     ) -> Result<ListedDocuments, DriverError> {
         let reads: Vec<_> = keys.map(|key| self.read_one(key)).collect();
-        let mut reads = stream::iter(reads).buffer_unordered(AT_ONCE);
+        let mut reads = stream::iter(reads).buffer_unordered(MAX_CONCURRENT_REQUESTS);
         let mut documents = Vec::new();
         while let Some((key, read)) = reads.next().await {
             match read.transpose() {

@@ -9,7 +9,7 @@ use object_store::path::{Path, PathPart};
 use percent_encoding::percent_decode_str;
 
 /// A name that is longer when percent-encoded is written as Base64, so that two names fit into a key.
-const LONGEST: usize = 300;
+const MAX_ENCODED_NAME_BYTES: usize = 300;
 /// The first character of every part that is not a percent-encoded name. In names it is encoded.
 const MARK: char = '~';
 /// An object that is written again with each message for a replica, next to the messages.
@@ -73,7 +73,7 @@ impl Paths {
 /// Adds a name, with encoding.
 fn join(path: Path, name: &str) -> Path {
     let encoded = PathPart::from(name);
-    if encoded.as_ref().len() <= LONGEST {
+    if encoded.as_ref().len() <= MAX_ENCODED_NAME_BYTES {
         return path.join(encoded);
     }
     join_raw(path, &format!("{MARK}{}", BASE64_URL_SAFE_NO_PAD.encode(name)))

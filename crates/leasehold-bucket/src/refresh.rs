@@ -17,7 +17,7 @@ use std::{
 const LIFETIME: Duration = Duration::from_mins(2);
 
 /// Keys that are refreshed in the background, and after the service has refused them.
-pub(crate) struct Refreshed {
+pub(crate) struct RefreshingProvider {
     wire: Wire,
     find: Box<dyn Fn() -> Result<AwsCredentialProvider> + Send + Sync>,
     /// Each with the number of refusals before it. A source caches its keys, so it is replaced with them.
@@ -25,7 +25,7 @@ pub(crate) struct Refreshed {
     keys: Credentials<(Arc<AwsCredential>, u64), Arc<Error>>,
 }
 
-impl Refreshed {
+impl RefreshingProvider {
     pub(crate) fn new(
         wire: Wire,
         find: impl Fn() -> Result<AwsCredentialProvider> + Send + Sync + 'static,
@@ -56,7 +56,7 @@ impl Refreshed {
     }
 }
 
-impl CredentialProvider for Refreshed {
+impl CredentialProvider for RefreshingProvider {
     type Credential = AwsCredential;
 
     fn get_credential<'a: 'c, 'c>(&'a self) -> BoxFuture<'c, Result<Arc<AwsCredential>>> {
@@ -64,7 +64,7 @@ impl CredentialProvider for Refreshed {
     }
 }
 
-impl fmt::Debug for Refreshed {
+impl fmt::Debug for RefreshingProvider {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.keys.fmt(f)
     }

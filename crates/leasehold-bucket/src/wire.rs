@@ -39,8 +39,8 @@ use std::{
 
 type Connections = Client<Connector, HttpRequestBody>;
 
-/// A sound service may take this long, however short a lease is.
-const LEAST_PATIENCE: Duration = Duration::from_millis(250);
+/// A healthy service may take this long, however short a lease is.
+const MIN_PATIENCE: Duration = Duration::from_millis(250);
 /// Services close idle connections. If that happens during a request, its outcome is unknown.
 const IDLE: Duration = Duration::from_secs(10);
 
@@ -111,7 +111,7 @@ impl Reply for Answer {
 impl Shared {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (limits, make) = (&self.limits, || open(&self.tls));
-        let patience = limits.renewal_patience().max(LEAST_PATIENCE);
+        let patience = limits.renewal_patience().max(MIN_PATIENCE);
         let ask = |connections| self.ask(connections, request.clone());
         match self.pool.send(limits, patience, request.method().is_safe(), make, ask).await {
             Some(answer) => Ok(answer?.0),
@@ -126,7 +126,7 @@ impl Shared {
     ) -> Result<Answer, HttpError> {
         let connection = capture_connection(&mut request);
         let answer = async {
-            let (parts, body) = connections.request(request).await.map_err(failed)?.into_parts();
+            let (parts, body) = connections.request(request).await.map_err(to_http_error)?.into_parts();
             // MinIO closes the connection after this answer without saying so, and the next request on it would be lost.
             if parts.status == StatusCode::PRECONDITION_FAILED
                 && parts.headers.get(SERVER).is_some_and(|server| server.as_bytes().starts_with(b"MinIO"))
@@ -140,7 +140,7 @@ impl Shared {
         };
         let asked = BootClock.now();
         let answer = answer.await?;
-        if let Some(time) = told_time(&answer) {
+        if let Some(time) = server_time(&answer) {
             self.clock.learn_seconds(time, asked);
         }
         if answer.headers().contains_key("x-amz-expiration") {
@@ -150,7 +150,7 @@ impl Shared {
             self.refusals.fetch_add(1, Ordering::Relaxed);
         }
         // The client's error would quote the text that it cannot parse.
-        if let Some(region) = WrongRegion::told(&answer) {
+        if let Some(region) = WrongRegion::from_response(&answer) {
             return Err(HttpError::new(HttpErrorKind::Unknown, region));
         }
         Ok(Answer(answer.map(Into::into)))
@@ -158,13 +158,13 @@ impl Shared {
 }
 
 /// The service's time since 1970.
-fn told_time<T>(answer: &Response<T>) -> Option<Duration> {
+fn server_time<T>(answer: &Response<T>) -> Option<Duration> {
     let date = answer.headers().get(DATE)?.to_str().ok()?;
     httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()
 }
 
 /// Only if no connection was made is it certain that nothing was sent.
-fn failed(error: hyper_util::client::legacy::Error) -> HttpError {
+fn to_http_error(error: hyper_util::client::legacy::Error) -> HttpError {
     let kind = if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Interrupted };
     HttpError::new(kind, error)
 }

@@ -1,6 +1,6 @@
 //! Gives the client its credentials, or the reason why there are none.
 
-use super::source::{Source, denied, none, passing};
+use super::source::{Source, denied, no_credentials_error, transient_error};
 use crate::{error::NoCredentials, wire::Wire};
 use futures_util::future::BoxFuture;
 use leasehold_core::{
@@ -24,7 +24,7 @@ use tokio::sync::Mutex;
 /// Credentials with less time left are replaced, as by the client's own providers.
 const MARGIN: Duration = Duration::from_mins(5);
 
-fn carried(error: DriverError) -> Error {
+fn to_client_error(error: DriverError) -> Error {
     Error::Generic { store: "S3", source: Box::new(NoCredentials(error)) }
 }
 
@@ -59,7 +59,7 @@ impl CredentialProvider for Cached {
             {
                 return Ok(keys.clone());
             }
-            let (keys, valid) = self.source.fetch(&self.wire).await.map_err(carried)?;
+            let (keys, valid) = self.source.fetch(&self.wire).await.map_err(to_client_error)?;
             let used_for = match self.source {
                 // Other programs write new keys into the file.
                 Source::Keys(_) => Duration::ZERO,
@@ -72,13 +72,13 @@ impl CredentialProvider for Cached {
 
 /// A provider of the client, whose failures are told apart from those of the bucket.
 #[derive(Debug)]
-pub(super) struct Explained {
+pub(super) struct ExplainingProvider {
     provider: AwsCredentialProvider,
     /// Whether the host's role is asked for only because nothing else was named, and has never been given.
     is_guess: AtomicBool,
 }
 
-impl Explained {
+impl ExplainingProvider {
     pub(super) fn new(provider: AwsCredentialProvider, is_guess: bool) -> Self {
         Self { provider, is_guess: is_guess.into() }
     }
@@ -90,21 +90,24 @@ impl Explained {
         let said =
             format!("the service that issues the credentials of the role: {}", status.unwrap_or(&cause));
         match status {
-            Some(status) if status.starts_with('5') || status.starts_with("429") => passing(said),
-            _ if self.is_guess.load(Ordering::Relaxed) => none(),
+            Some(status) if status.starts_with('5') || status.starts_with("429") => transient_error(said),
+            _ if self.is_guess.load(Ordering::Relaxed) => no_credentials_error(),
             Some(_) => denied(said),
-            None => passing(said),
+            None => transient_error(said),
         }
     }
 }
 
-impl CredentialProvider for Explained {
+impl CredentialProvider for ExplainingProvider {
     type Credential = AwsCredential;
 
     fn get_credential<'a: 'c, 'c>(&'a self) -> BoxFuture<'c, Result<Arc<AwsCredential>>> {
         Box::pin(async {
-            let credential =
-                self.provider.get_credential().await.map_err(|error| carried(self.explain(&error)))?;
+            let credential = self
+                .provider
+                .get_credential()
+                .await
+                .map_err(|error| to_client_error(self.explain(&error)))?;
             self.is_guess.store(false, Ordering::Relaxed);
             Ok(credential)
         })

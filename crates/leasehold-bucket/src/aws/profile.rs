@@ -18,8 +18,8 @@ pub(super) struct Profile {
 }
 
 impl Profile {
-    /// That of the address, else that of the variables, else `default`, which need not exist.
-    pub(super) fn chosen(name: Option<String>) -> Result<Self, StoreErrorKind> {
+    /// Reads the profile that the address names, else the one that the variables name, else `default`, which need not exist.
+    pub(super) fn select(name: Option<String>) -> Result<Self, StoreErrorKind> {
         let name = name.or_else(|| variable("AWS_PROFILE")).or_else(|| variable("AWS_DEFAULT_PROFILE"));
         let (is_named, name) = (name.is_some(), name.unwrap_or_else(|| "default".into()));
         let (config, credentials) =

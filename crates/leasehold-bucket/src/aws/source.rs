@@ -17,14 +17,14 @@ use serde::Deserialize;
 use std::{process::Stdio, time::Duration};
 use tokio::{io::AsyncReadExt, process::Command, task::spawn_blocking, time::timeout};
 
-/// A program may ask a person, or a slow service.
-const PROGRAM_WITHIN: Duration = Duration::from_secs(60);
+/// This is long, because a credential program may ask a person or a slow service.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_OUTPUT_BYTES: u64 = 1 << 20;
 /// The agents of ECS and EKS.
 const AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
 
 /// Credentials, and for how long they are valid, if they expire.
-pub(super) type Fetched = (AwsCredential, Option<Duration>);
+pub(super) type FetchedCredential = (AwsCredential, Option<Duration>);
 
 #[derive(Clone)]
 pub(super) enum Source {
@@ -38,10 +38,10 @@ pub(super) enum Source {
     Nothing,
 }
 
-/// What programs print and agents answer.
+/// The credentials that a program prints, or that an agent returns.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Issued {
+struct CredentialResponse {
     access_key_id: String,
     secret_access_key: String,
     #[serde(alias = "Token")]
@@ -87,9 +87,9 @@ impl Source {
         Ok(Some(Self::Container(uri, variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(Secret::new))))
     }
 
-    pub(super) async fn fetch(&self, wire: &Wire) -> Result<Fetched, DriverError> {
+    pub(super) async fn fetch(&self, wire: &Wire) -> Result<FetchedCredential, DriverError> {
         let (issued, called) = match self {
-            Self::Nothing => return Err(none()),
+            Self::Nothing => return Err(no_credentials_error()),
             Self::Keys(name) => (Some(keys(name)?), "the AWS profile"),
             Self::Program(words, called) => {
                 (serde_json::from_slice(&run(words, called).await?).ok(), &**called)
@@ -100,12 +100,14 @@ impl Source {
             ),
         };
         // The parser's error would quote them.
-        issued.and_then(Issued::checked).ok_or_else(|| denied(format!("{called} gave no valid credentials")))
+        issued
+            .and_then(CredentialResponse::validate)
+            .ok_or_else(|| denied(format!("{called} gave no valid credentials")))
     }
 }
 
-impl Issued {
-    fn checked(self) -> Option<Fetched> {
+impl CredentialResponse {
+    fn validate(self) -> Option<FetchedCredential> {
         let end = self.expiration.map(|end| end.parse::<Timestamp>()).transpose().ok()?;
         let left = end.map(|end| end.duration_since(Timestamp::now()).try_into().unwrap_or_default());
         let token = self.session_token.filter(|token| !token.is_empty());
@@ -121,12 +123,12 @@ pub(super) fn fits_a_header(text: &str) -> bool {
     text.bytes().all(|byte| (b' '..=b'~').contains(&byte))
 }
 
-fn keys(name: &str) -> Result<Issued, StoreErrorKind> {
-    let profile = Profile::chosen(Some(name.to_owned()))?;
+fn keys(name: &str) -> Result<CredentialResponse, StoreErrorKind> {
+    let profile = Profile::select(Some(name.to_owned()))?;
     let get = |setting| {
         profile.get(setting).map_or_else(|| refuse(format!("the AWS profile {name:?} has no {setting}")), Ok)
     };
-    Ok(Issued {
+    Ok(CredentialResponse {
         access_key_id: get("aws_access_key_id")?,
         secret_access_key: get("aws_secret_access_key")?,
         session_token: profile.get("aws_session_token"),
@@ -147,11 +149,11 @@ async fn run(words: &[String], called: &str) -> Result<Vec<u8>, DriverError> {
         }
         child.wait().await
     };
-    match timeout(PROGRAM_WITHIN, ended).await {
+    match timeout(PROGRAM_TIMEOUT, ended).await {
         Ok(Ok(status)) if !status.success() => Err(denied(format!("{called} has failed ({status})"))),
         // If the status was taken all the same, the output decides.
         Ok(_) => Ok(output),
-        Err(_) => Err(passing(format!("{called} did not end within {PROGRAM_WITHIN:?}"))),
+        Err(_) => Err(transient_error(format!("{called} did not end within {PROGRAM_TIMEOUT:?}"))),
     }
 }
 
@@ -163,16 +165,16 @@ async fn ask(uri: &Uri, token: Option<&Secret>, wire: &Wire) -> Result<Vec<u8>, 
     }
     let request =
         request.body(Vec::new().into()).map_err(|_| denied(said("its token must be one line of ASCII")))?;
-    let lost = |error| passing(said(&root_cause(&error)));
+    let lost = |error| transient_error(said(&root_cause(&error)));
     let answer = wire.call(request).await.map_err(lost)?;
     match answer.status().as_u16() {
         200 => Ok(answer.into_body().bytes().await.map_err(lost)?.into()),
-        408 | 429 | 500.. => Err(passing(said(&answer.status().to_string()))),
+        408 | 429 | 500.. => Err(transient_error(said(&answer.status().to_string()))),
         _ => Err(denied(said(&answer.status().to_string()))),
     }
 }
 
-pub(super) fn none() -> DriverError {
+pub(super) fn no_credentials_error() -> DriverError {
     let advice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, choose a profile with AWS_PROFILE, or give this host a role";
     denied(format!("no credentials: {advice}"))
 }
@@ -181,7 +183,7 @@ pub(super) fn denied(why: String) -> DriverError {
     DriverError::refused(StoreErrorKind::Denied).because(why)
 }
 
-/// Callers that wait for a store also wait through this.
-pub(super) fn passing(why: String) -> DriverError {
+/// An error that may pass. Callers that wait for an unreachable store also retry after it.
+pub(super) fn transient_error(why: String) -> DriverError {
     DriverError::refused(StoreErrorKind::Unreachable).because(why)
 }

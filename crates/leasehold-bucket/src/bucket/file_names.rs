@@ -9,15 +9,15 @@ use leasehold_core::driver::{DriverError, root_cause};
 use object_store::{ObjectStoreExt, path::Path};
 
 /// The longest file name, in bytes.
-const LONGEST: usize = 255;
+const MAX_FILE_NAME_BYTES: usize = 255;
 
 fn is_refused(part: &str) -> bool {
-    part.len() > LONGEST || matches!(part.trim(), "." | "..")
+    part.len() > MAX_FILE_NAME_BYTES || matches!(part.trim(), "." | "..")
 }
 
 impl Bucket {
     /// The key that the service has for a path.
-    pub(super) async fn stored(&self, path: &Path) -> Result<Path, DriverError> {
+    pub(super) async fn to_service_path(&self, path: &Path) -> Result<Path, DriverError> {
         if !path.as_ref().split('/').any(is_refused)
             || !*self.has_file_names.get_or_try_init(|| self.probe()).await?
         {
@@ -31,7 +31,7 @@ impl Bucket {
     }
 
     async fn probe(&self) -> Result<bool, DriverError> {
-        match self.store.get(&self.paths.probe().join("x".repeat(LONGEST + 1))).await {
+        match self.store.get(&self.paths.probe().join("x".repeat(MAX_FILE_NAME_BYTES + 1))).await {
             Err(error) if root_cause(&error).contains("XMinioInvalidObjectName") => Ok(true),
             Err(error) if !is_missing(&error) => Err(failure(&error).with_unknown(false)),
             _ => Ok(false),
@@ -39,7 +39,7 @@ impl Bucket {
     }
 
     /// The path of a listed key.
-    pub(super) fn plain(&self, stored: Path) -> Path {
+    pub(super) fn to_logical_path(&self, stored: Path) -> Path {
         let prefix = self.paths.prefix();
         let Some(rest) = stored.as_ref().strip_prefix(prefix).filter(|rest| rest.contains("^/^")) else {
             return stored;

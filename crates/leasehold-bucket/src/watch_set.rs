@@ -6,12 +6,12 @@ use leasehold_core::driver::{Change, Collection, DriverError, Key, Revision, Sel
 use std::{collections::BTreeMap, sync::Arc};
 
 /// This many reads cost as much as a list of a thousand leases.
-const LISTED_FROM: usize = 13;
+const MIN_LEASES_TO_LIST: usize = 13;
 /// How many objects are read at once.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 #[derive(Debug, Default)]
-pub(crate) struct Watched {
+pub(crate) struct WatchSet {
     /// Whether every lease is watched.
     all: bool,
     /// The leases that are watched by name.
@@ -22,7 +22,7 @@ pub(crate) struct Watched {
     notifications: BTreeMap<Arc<str>, Option<String>>,
 }
 
-impl Watched {
+impl WatchSet {
     /// A lease that is watched by name is reported at the first poll, whatever its state.
     pub(crate) async fn add(&mut self, bucket: &Bucket, topic: &Topic) -> Result<(), DriverError> {
         match topic {
@@ -48,12 +48,12 @@ impl Watched {
     }
 
     /// The changes since the last poll.
-    pub(crate) async fn look(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
-        let mut changes = if self.all || self.leases.len() >= LISTED_FROM {
-            self.look_at_all(bucket).await?
+    pub(crate) async fn poll(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
+        let mut changes = if self.all || self.leases.len() >= MIN_LEASES_TO_LIST {
+            self.poll_all(bucket).await?
         } else {
             self.listed.clear();
-            self.look_at_each(bucket).await?
+            self.poll_each(bucket).await?
         };
         for (replica, seen) in &mut self.notifications {
             let latest = bucket.tag(&bucket.paths.notification(replica)).await?;
@@ -69,9 +69,9 @@ impl Watched {
         Ok(changes)
     }
 
-    async fn look_at_each(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
-        let looks: Vec<_> = self.leases.iter_mut().map(|(key, known)| look_at(bucket, key, known)).collect();
-        let mut looks = stream::iter(looks).buffer_unordered(AT_ONCE);
+    async fn poll_each(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
+        let looks: Vec<_> = self.leases.iter_mut().map(|(key, known)| poll_one(bucket, key, known)).collect();
+        let mut looks = stream::iter(looks).buffer_unordered(MAX_CONCURRENT_REQUESTS);
         let mut changes = Vec::new();
         while let Some(change) = looks.try_next().await? {
             changes.extend(change);
@@ -79,7 +79,7 @@ impl Watched {
         Ok(changes)
     }
 
-    async fn look_at_all(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
+    async fn poll_all(&mut self, bucket: &Bucket) -> Result<Vec<Change>, DriverError> {
         let mut listed = list(bucket).await?;
         listed.retain(|key, _| self.all || self.leases.contains_key(key));
         let gone = self.listed.keys().filter(|key| !listed.contains_key(key)).cloned();
@@ -95,7 +95,7 @@ impl Watched {
     }
 }
 
-async fn look_at(
+async fn poll_one(
     bucket: &Bucket,
     key: &Key,
     known: &mut Option<Revision>,
@@ -116,7 +116,7 @@ async fn look_at(
 async fn list(bucket: &Bucket) -> Result<BTreeMap<Key, String>, DriverError> {
     let listed = bucket.list(&bucket.paths.collection(Collection::Lease)).await?;
     let leases = listed.into_iter().filter_map(|listed| {
-        let key = bucket.listed(Collection::Lease, &listed)?;
+        let key = bucket.key_of(Collection::Lease, &listed)?;
         Some((key, listed.e_tag.unwrap_or_default()))
     });
     Ok(leases.collect())

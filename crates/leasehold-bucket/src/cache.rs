@@ -9,21 +9,21 @@ use std::{
 };
 
 /// The largest number of documents that are remembered.
-const REMEMBERED: usize = 4_096;
+const CAPACITY: usize = 4_096;
 
 #[derive(Debug, Default)]
-pub(crate) struct ReadBefore(Mutex<HashMap<Key, Document>>);
+pub(crate) struct DocumentCache(Mutex<HashMap<Key, Document>>);
 
-impl ReadBefore {
-    fn documents(&self) -> MutexGuard<'_, HashMap<Key, Document>> {
+impl DocumentCache {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Document>> {
         // Each change is one insertion or removal, so the map is consistent after a panic.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The listed documents that have not changed since they were read, and the keys of the others.
-    pub(crate) fn recall(&self, listed: Vec<(Key, &ObjectMeta)>) -> (ListedDocuments, Vec<Key>) {
+    pub(crate) fn split_unchanged(&self, listed: Vec<(Key, &ObjectMeta)>) -> (ListedDocuments, Vec<Key>) {
         let (mut known, mut changed) = (Vec::new(), Vec::new());
-        let documents = self.documents();
+        let documents = self.lock();
         for (key, meta) in listed {
             let document = documents.get(&key).filter(|document| {
                 let tag = condition(&document.revision).e_tag;
@@ -39,12 +39,12 @@ impl ReadBefore {
 
     /// Except for documents with an attachment, which may be large.
     pub(crate) fn remember(&self, read: &ListedDocuments) {
-        let mut documents = self.documents();
-        if documents.len() + read.len() > REMEMBERED {
+        let mut documents = self.lock();
+        if documents.len() + read.len() > CAPACITY {
             documents.clear();
         }
         let small = read.iter().filter_map(|(key, read)| Some((key, read.as_ref().ok()?)));
         let small = small.filter(|(_, document)| document.content.attachment.is_none());
-        documents.extend(small.take(REMEMBERED).map(|(key, document)| (key.clone(), document.clone())));
+        documents.extend(small.take(CAPACITY).map(|(key, document)| (key.clone(), document.clone())));
     }
 }
