@@ -32,7 +32,7 @@ use tower_service::Service;
 /// Connects to `http://` and `https://`.
 pub type Connector = HttpsConnector<Proxied>;
 
-type Connected = Result<TokioIo<TcpStream>, Box<dyn Error + Send + Sync>>;
+type ConnectResult = Result<TokioIo<TcpStream>, Box<dyn Error + Send + Sync>>;
 
 /// How long a proxy is tried alone. One that cannot reach a server may take minutes to say so.
 const HEAD_START: Duration = Duration::from_millis(750);
@@ -68,7 +68,7 @@ pub struct Proxied {
 }
 
 impl Proxied {
-    async fn connect(mut self, server: Uri) -> Connected {
+    async fn connect(mut self, server: Uri) -> ConnectResult {
         let Some(proxy) = self.proxies.intercept(&server).filter(|_| !is_local(&server)) else {
             return Ok(self.tcp.call(server).await?);
         };
@@ -92,7 +92,7 @@ impl Proxied {
     }
 }
 
-async fn tunnel(tcp: HttpConnector, proxy: Intercept, server: Uri) -> Connected {
+async fn tunnel(tcp: HttpConnector, proxy: Intercept, server: Uri) -> ConnectResult {
     if proxy.uri().scheme_str() != Some("http") {
         return Err("only http:// proxies are supported".into());
     }
@@ -118,7 +118,7 @@ fn is_local(server: &Uri) -> bool {
 impl Service<Uri> for Proxied {
     type Response = TokioIo<TcpStream>;
     type Error = Box<dyn Error + Send + Sync>;
-    type Future = BoxFuture<'static, Connected>;
+    type Future = BoxFuture<'static, ConnectResult>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         Poll::Ready(Ok(()))
