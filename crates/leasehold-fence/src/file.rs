@@ -38,10 +38,10 @@ mod folder;
 mod lock;
 mod record;
 
-use folder::{real, sync_folder};
+use folder::{canonicalize, sync_folder};
 use leasehold_core::{Fence, FencedError, Mark, Writer};
 use lock::Lock;
-use record::{Appending, Record};
+use record::{PendingAppend, Record};
 use std::{
     ffi::OsString,
     fs::{self, File},
@@ -70,7 +70,7 @@ impl Fenced {
     /// # Errors
     /// [`FencedError::Failed`] if there cannot be a file: `path` is a folder, or its folder does not exist.
     pub fn new(path: impl AsRef<Path>, mark: Mark) -> Result<Self, FencedError> {
-        let path = real(path.as_ref()).map_err(FencedError::failed)?;
+        let path = canonicalize(path.as_ref()).map_err(FencedError::failed)?;
         Ok(Self { path, mark, turn: Arc::default() })
     }
 
@@ -80,15 +80,15 @@ impl Fenced {
     /// [`FencedError`].
     pub fn replace(&self, writer: &impl Writer, content: impl AsRef<[u8]>) -> Result<(), FencedError> {
         let (lock, fence, last) = self.admit(writer)?;
-        let new = self.beside(".new");
+        let new = self.sibling_path(".new");
         let prepared = self.create(&new).and_then(|mut file| {
             file.write_all(content.as_ref())?;
             file.sync_all()
         });
         prepared.map_err(FencedError::failed)?;
-        lock.in_time(writer)?;
+        lock.check_writer(writer)?;
         // The mark is saved first: if the process is killed in between, nothing was written, and older writers are already refused.
-        if !last.as_ref().is_some_and(|last| last.says_only(fence)) {
+        if !last.as_ref().is_some_and(|last| last.is_unchanged_for(fence)) {
             self.save(&Record::new(&self.mark, fence, None, last), &[])?;
         }
         fs::rename(&new, &self.path).map_err(FencedError::failed)?;
@@ -107,12 +107,12 @@ impl Fenced {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(FencedError::failed(error)),
         };
-        lock.in_time(writer)?;
+        lock.check_writer(writer)?;
         // From here on, the append is accepted. Its content is stored with the mark, so the next process completes it if this one does not.
         let record =
-            Record::new(&self.mark, fence, Some(Appending { at, bytes: content.len() as u64 }), last);
+            Record::new(&self.mark, fence, Some(PendingAppend { at, bytes: content.len() as u64 }), last);
         self.save(&record, content)?;
-        record.complete(&self.path, &self.beside(".fence"), content).map_err(FencedError::unknown)
+        record.complete(&self.path, &self.sibling_path(".fence"), content).map_err(FencedError::unknown)
     }
 
     /// Reads the whole file, without partial writes. Waits for a write in progress.
@@ -120,7 +120,7 @@ impl Fenced {
     /// # Errors
     /// [`FencedError::Failed`] if the file is missing or cannot be read; [`FencedError::Unreadable`].
     pub fn read(&self) -> Result<Vec<u8>, FencedError> {
-        let _lock = Lock::wait(&self.beside(".lock"), None)?;
+        let _lock = Lock::wait(&self.sibling_path(".lock"), None)?;
         self.recover()?;
         fs::read(&self.path).map_err(FencedError::failed)
     }
@@ -130,14 +130,14 @@ impl Fenced {
     /// # Errors
     /// [`FencedError::Unreadable`], and [`FencedError::Failed`] if the lock cannot be acquired.
     pub fn highest(&self) -> Result<Option<Fence>, FencedError> {
-        let _lock = Lock::wait(&self.beside(".lock"), None)?;
+        let _lock = Lock::wait(&self.sibling_path(".lock"), None)?;
         Ok(self.recover()?.map(|last| last.fence))
     }
 
     /// Acquires the lock, and compares the fence. The mark is raised later, together with the write.
     fn admit(&self, writer: &impl Writer) -> Result<(Lock, Fence, Option<Record>), FencedError> {
         let (fence, time) = self.mark.present(writer)?;
-        let lock = Lock::wait(&self.beside(".lock"), time)?;
+        let lock = Lock::wait(&self.sibling_path(".lock"), time)?;
         let last = self.recover()?;
         self.mark.admit(last.as_ref().map(|last| last.fence), fence)?;
         Ok((lock, fence, last))
@@ -146,7 +146,7 @@ impl Fenced {
     /// Reads the mark, and completes an interrupted append.
     fn recover(&self) -> Result<Option<Record>, FencedError> {
         let unreadable = |problem: String| FencedError::unreadable(&self.mark, problem);
-        let place = self.beside(".fence");
+        let place = self.sibling_path(".fence");
         let kept = match fs::read(&place) {
             Ok(kept) => kept,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -162,7 +162,7 @@ impl Fenced {
 
     /// Replaces the record, and stores the content of an append with it.
     fn save(&self, record: &Record, content: &[u8]) -> Result<(), FencedError> {
-        let (place, new) = (self.beside(".fence"), self.beside(".fence.new"));
+        let (place, new) = (self.sibling_path(".fence"), self.sibling_path(".fence.new"));
         let saved = self.create(&new).and_then(|mut file| {
             file.write_all(&record.line())?;
             file.write_all(content)?;
@@ -184,7 +184,7 @@ impl Fenced {
         Ok(file)
     }
 
-    fn beside(&self, end: &str) -> PathBuf {
+    fn sibling_path(&self, end: &str) -> PathBuf {
         let mut path = OsString::from(&self.path);
         path.push(end);
         path.into()

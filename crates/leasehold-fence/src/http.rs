@@ -75,10 +75,10 @@
 //! A statement that a dropped or crashed handler has sent can still take effect. So put timeout layers outside of the fence layer. If
 //! the data is in a database, also compare the token there: handlers get it as `Extension<Fence>`.
 
+mod fence_headers;
 mod in_process;
 mod marks;
 mod present;
-mod presented;
 mod refusal;
 mod serve;
 mod uncancellable;

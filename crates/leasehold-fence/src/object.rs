@@ -47,7 +47,7 @@ use ::object_store::{
     UpdateVersion, path::Path,
 };
 use bytes::Bytes;
-use header::{Fate, Header};
+use header::{Header, WriteOutcome};
 use leasehold_core::{AttemptId, Fence, FencedError, Mark, Writer};
 use std::sync::Arc;
 
@@ -115,7 +115,7 @@ impl Fenced {
     /// [`FencedError`].
     pub async fn put(&self, writer: &impl Writer, content: impl Into<Bytes>) -> Result<(), FencedError> {
         let content = content.into();
-        self.write(writer, Some(header::LONGEST), |_| content.clone()).await
+        self.write(writer, Some(header::MAX_LINE_BYTES), |_| content.clone()).await
     }
 
     /// Replaces the content with the result of `change`, which receives the present content, or `None` before the first write. After a
@@ -169,17 +169,17 @@ impl Fenced {
             let body = PutPayload::from_iter([header.line(), change(content)]);
             let Err(error) = self.store.put_opts(&self.path, body, mode.into()).await else { return Ok(()) };
             // Even a refused write may have been made: the refusal may be the answer to a retry.
-            let Ok(now) = self.read(Some(header::LONGEST)).await else {
+            let Ok(now) = self.read(Some(header::MAX_LINE_BYTES)).await else {
                 return Err(FencedError::unknown(error));
             };
-            match header.fate(now.as_ref().map(|now| &now.header)) {
-                Fate::Made => return Ok(()),
-                Fate::Overtaken => {}
+            match header.outcome(now.as_ref().map(|now| &now.header)) {
+                WriteOutcome::Made => return Ok(()),
+                WriteOutcome::Overtaken => {}
                 // The bucket does not exist.
-                Fate::Open if matches!(error, StoreError::NotFound { .. }) => {
+                WriteOutcome::Open if matches!(error, StoreError::NotFound { .. }) => {
                     return Err(FencedError::failed(error));
                 }
-                Fate::Open | Fate::Forgotten => return Err(FencedError::unknown(error)),
+                WriteOutcome::Open | WriteOutcome::Forgotten => return Err(FencedError::unknown(error)),
             }
         }
     }

@@ -51,9 +51,9 @@ mod column;
 pub(crate) mod holders;
 pub(crate) mod idle;
 pub(crate) mod install;
+mod known_fence;
 mod marks;
 pub(crate) mod once;
-mod raised;
 pub(crate) mod refused;
 pub(crate) mod trigger;
 

@@ -71,7 +71,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         key: impl ToRedisArgs,
         value: impl ToRedisArgs,
     ) -> Result<(), FencedError> {
-        self.one(writer, "SET", key, |cmd| cmd.arg(value)).await.map(drop)
+        self.send_command(writer, "SET", key, |cmd| cmd.arg(value)).await.map(drop)
     }
 
     /// Sets a string that expires after `ttl`, at least 1 ms.
@@ -86,7 +86,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         ttl: Duration,
     ) -> Result<(), FencedError> {
         let millis = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1);
-        self.one(writer, "SET", key, |cmd| cmd.arg(value).arg("PX").arg(millis)).await.map(drop)
+        self.send_command(writer, "SET", key, |cmd| cmd.arg(value).arg("PX").arg(millis)).await.map(drop)
     }
 
     /// Removes a key. Returns false if it did not exist.
@@ -94,7 +94,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// # Errors
     /// Like [`Self::set`].
     pub async fn delete(&self, writer: impl Writer, key: impl ToRedisArgs) -> Result<bool, FencedError> {
-        Ok(self.one(writer, "DEL", key, |cmd| cmd).await? == Value::Int(1))
+        Ok(self.send_command(writer, "DEL", key, |cmd| cmd).await? == Value::Int(1))
     }
 
     /// Sets a field of a hash.
@@ -108,7 +108,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         field: impl ToRedisArgs,
         value: impl ToRedisArgs,
     ) -> Result<(), FencedError> {
-        self.one(writer, "HSET", key, |cmd| cmd.arg(field).arg(value)).await.map(drop)
+        self.send_command(writer, "HSET", key, |cmd| cmd.arg(field).arg(value)).await.map(drop)
     }
 
     /// Removes a field of a hash. Returns false if it did not exist.
@@ -121,7 +121,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         key: impl ToRedisArgs,
         field: impl ToRedisArgs,
     ) -> Result<bool, FencedError> {
-        Ok(self.one(writer, "HDEL", key, |cmd| cmd.arg(field)).await? == Value::Int(1))
+        Ok(self.send_command(writer, "HDEL", key, |cmd| cmd.arg(field)).await? == Value::Int(1))
     }
 
     /// Appends to a list.
@@ -134,7 +134,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         key: impl ToRedisArgs,
         value: impl ToRedisArgs,
     ) -> Result<(), FencedError> {
-        self.one(writer, "RPUSH", key, |cmd| cmd.arg(value)).await.map(drop)
+        self.send_command(writer, "RPUSH", key, |cmd| cmd.arg(value)).await.map(drop)
     }
 
     /// Appends an entry of fields and values to a stream, and returns its id.
@@ -153,7 +153,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
                 cmd.arg(field).arg(value);
             }
         };
-        let id = self.one(writer, "XADD", key, |cmd| {
+        let id = self.send_command(writer, "XADD", key, |cmd| {
             add(cmd);
             cmd
         });
@@ -179,7 +179,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         .await
     }
 
-    async fn one(
+    async fn send_command(
         &self,
         writer: impl Writer,
         command: &str,
@@ -204,7 +204,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         call.arg(fence.get()).arg(MAX_JUMP);
         args(&mut call);
         let mut connection = self.connection.clone();
-        let answer = async { script.send(&mut connection, call).await.map_err(error::of_the_request) };
+        let answer = async { script.send(&mut connection, call).await.map_err(error::map_request_error) };
         let answer = deadline::within(trusted_for, answer).await?;
         answer::read(answer, fence, &self.mark, &self.key, script.is_one_command())
     }

@@ -33,7 +33,7 @@ use leasehold_core::{FencedError, Mark, Writer};
 use leasehold_postgres_locks::work::SAVEPOINT;
 use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, Row};
 use std::{error::Error, fmt, time::Duration};
-use transaction::{Lent, READ_COMMITTED, finish, statement};
+use transaction::{ConnectionGuard, READ_COMMITTED, finish, statement};
 
 /// The database of your data. Clones share the pool.
 ///
@@ -69,7 +69,7 @@ impl Database {
     /// # Errors
     /// [`FencedError`] with what the server said. The call can be repeated.
     pub async fn install(&self) -> Result<(), FencedError> {
-        let mut lent = Lent::from(&self.pool).await.map_err(refused)?;
+        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(refused)?;
         let mut tx = lent.begin(READ_COMMITTED).await.map_err(refused)?;
         let installed =
             self.install_in(&mut tx).await.map_err(|error| TransactionError::Work(refused(error)));
@@ -83,7 +83,7 @@ impl Database {
     /// # Errors
     /// [`FencedError`] with what the server said. The call can be repeated.
     pub async fn retire(&self, marks: &Retirement) -> Result<u64, FencedError> {
-        let mut lent = Lent::from(&self.pool).await.map_err(refused)?;
+        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(refused)?;
         let mut tx = lent.begin(READ_COMMITTED).await.map_err(refused)?;
         let (prefix, (lowest, highest)) = (marks.prefix.as_str(), marks.tokens);
         let call = statement(AssertSqlSafe(retire_sql(&self.schema))).bind(prefix).bind(lowest).bind(highest);
@@ -125,7 +125,7 @@ impl Database {
     {
         // Checked before anything is sent.
         mark.present(&writer)?;
-        let mut lent = Lent::from(&self.pool).await.map_err(refused)?;
+        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(refused)?;
         let mut tx = lent.begin(READ_COMMITTED).await.map_err(refused)?;
         let mut accepted = self.check(&mut tx, mark, &writer).await;
         if matches!(accepted, Ok(true)) {

@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The system has no lock with a timeout, so the lock is polled at this interval.
-const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long a caller without a term waits. The lock's holder may be paused.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
@@ -48,12 +48,12 @@ impl Lock {
                 }
                 Err(TryLockError::Error(error)) => return Err(FencedError::failed(error)),
             }
-            thread::sleep(BETWEEN_ATTEMPTS);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Checks, right before the write, that the writer may still write.
-    pub(super) fn in_time(&self, writer: &impl Writer) -> Result<(), FencedError> {
+    pub(super) fn check_writer(&self, writer: &impl Writer) -> Result<(), FencedError> {
         writer.present().map_err(FencedError::Lost)?;
         self.until.map_or(Ok(()), check)
     }

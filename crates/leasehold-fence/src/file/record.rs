@@ -15,7 +15,7 @@ pub(super) struct Record {
     lease: LeaseName,
     pub(super) fence: Fence,
     #[serde(skip_serializing_if = "Option::is_none")]
-    appending: Option<Appending>,
+    appending: Option<PendingAppend>,
     /// The fields of later versions.
     #[serde(flatten)]
     unknown: Map<String, Value>,
@@ -23,21 +23,26 @@ pub(super) struct Record {
 
 /// An append. It is complete once its content has been removed from the mark's file.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Appending {
+pub(super) struct PendingAppend {
     /// The length of the file before the append.
     pub(super) at: u64,
     pub(super) bytes: u64,
 }
 
 impl Record {
-    pub(super) fn new(mark: &Mark, fence: Fence, appending: Option<Appending>, last: Option<Self>) -> Self {
+    pub(super) fn new(
+        mark: &Mark,
+        fence: Fence,
+        appending: Option<PendingAppend>,
+        last: Option<Self>,
+    ) -> Self {
         let unknown = last.map(|last| last.unknown).unwrap_or_default();
         Self { lease: mark.lease.clone(), fence, appending, unknown }
     }
 
     /// Whether the record need not be saved again. A completed append may reappear after a power loss, and must not be applied to a
     /// replaced file.
-    pub(super) fn says_only(&self, fence: Fence) -> bool {
+    pub(super) fn is_unchanged_for(&self, fence: Fence) -> bool {
         self.fence == fence && self.appending.is_none()
     }
 
@@ -61,7 +66,7 @@ impl Record {
         }
         match record.appending {
             _ if content.is_empty() => Ok((record, None)),
-            Some(Appending { bytes, .. }) if content.len() as u64 == bytes => Ok((record, Some(content))),
+            Some(PendingAppend { bytes, .. }) if content.len() as u64 == bytes => Ok((record, Some(content))),
             _ => {
                 Err("the data after its first line does not have the length that the line states".to_owned())
             }
@@ -70,7 +75,7 @@ impl Record {
 
     /// Appends the content, or its missing part, and then removes it from the mark's file. This can be repeated after any interruption.
     pub(super) fn complete(&self, path: &Path, place: &Path, content: &[u8]) -> io::Result<()> {
-        let Some(Appending { at, bytes }) = self.appending else { return Ok(()) };
+        let Some(PendingAppend { at, bytes }) = self.appending else { return Ok(()) };
         let mut file = File::options().create(true).truncate(false).write(true).open(path)?;
         let length = file.metadata()?.len();
         if !(at..=at + bytes).contains(&length) {

@@ -26,7 +26,7 @@ struct Gate {
     running: BTreeMap<Fence, usize>,
 }
 
-struct Handling {
+struct RequestGuard {
     shared: Arc<Shared>,
     mark: Mark,
     fence: Fence,
@@ -80,9 +80,8 @@ impl Marks for InProcess {
                 })?;
                 if let Some(highest) = entered {
                     let shared = self.0.clone();
-                    return Ok(
-                        GateGuard::new(Handling { shared, mark: mark.clone(), fence }).with_highest(highest)
-                    );
+                    return Ok(GateGuard::new(RequestGuard { shared, mark: mark.clone(), fence })
+                        .with_highest(highest));
                 }
                 ended.await;
             }
@@ -90,7 +89,7 @@ impl Marks for InProcess {
     }
 }
 
-impl Drop for Handling {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.shared.with(&self.mark, |gate| gate.leave(self.fence));
         self.shared.ended.notify_waiters();

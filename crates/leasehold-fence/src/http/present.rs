@@ -1,6 +1,6 @@
 //! The client's side: sends the token of a term, and sends nothing once the term is over.
 
-use super::{HIGHEST, LEASE, OUTCOME, TOKEN, presented};
+use super::{HIGHEST, LEASE, OUTCOME, TOKEN, fence_headers};
 use crate::deadline::within;
 use ::http::{HeaderMap, Request, StatusCode};
 use leasehold_core::{BoxFuture, FencedError, LeaseName, Lost, Stale, Writer};
@@ -41,7 +41,7 @@ pub fn headers(lease: &LeaseName, writer: &impl Writer) -> Result<(HeaderMap, Op
     let (fence, time) = writer.present()?;
     let mut headers = HeaderMap::with_capacity(2);
     let lease = writer.issuer().unwrap_or(lease);
-    presented::write(&mut headers, lease, fence);
+    fence_headers::write(&mut headers, lease, fence);
     if !writer.is_of(lease) {
         // A permit cannot name its lease. A token without one is refused too.
         headers.remove(LEASE);
@@ -53,7 +53,7 @@ pub fn headers(lease: &LeaseName, writer: &impl Writer) -> Result<(HeaderMap, Op
 #[must_use]
 pub fn stale(status: StatusCode, headers: &HeaderMap) -> Option<Stale> {
     // gRPC responses always have the status 200.
-    let fence = |name| headers.get(name).and_then(|value| presented::fence_of(value).ok());
+    let fence = |name| headers.get(name).and_then(|value| fence_headers::fence_of(value).ok());
     let (presented, highest) = (fence(TOKEN)?, fence(HIGHEST)?);
     (presented < highest && status != StatusCode::BAD_REQUEST).then_some(Stale { presented, highest })
 }

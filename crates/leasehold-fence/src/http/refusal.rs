@@ -33,16 +33,16 @@ impl Refusal {
     pub(super) fn missing() -> Self {
         let detail = "this request changes a resource that a lease protects: send the fence token of your term in the \
                       headers Fence-Lease and Fence-Token";
-        Self { status: StatusCode::PRECONDITION_REQUIRED, ..Self::bad(detail) }
+        Self { status: StatusCode::PRECONDITION_REQUIRED, ..Self::bad_request(detail) }
     }
 
-    pub(super) fn bad(detail: impl Into<String>) -> Self {
+    pub(super) fn bad_request(detail: impl Into<String>) -> Self {
         let (status, grpc, detail) = (StatusCode::BAD_REQUEST, INVALID_ARGUMENT, detail.into());
         Self { status, grpc, detail, presented: None, highest: None, is_unknown: false }
     }
 
     /// The request was being handled, and is given up.
-    pub(super) fn unguarded(guard: &GateGuard) -> Self {
+    pub(super) fn gate_lost(guard: &GateGuard) -> Self {
         let cause = if guard.is_removed() { "has lost the gate" } else { "was not reached in time" };
         let detail = format!(
             "the store of the fence marks {cause}, so a newer holder may write now: the request was stopped, and may \
@@ -52,7 +52,7 @@ impl Refusal {
             status: StatusCode::SERVICE_UNAVAILABLE,
             grpc: UNAVAILABLE,
             is_unknown: true,
-            ..Self::bad(detail)
+            ..Self::bad_request(detail)
         }
     }
 
@@ -112,9 +112,13 @@ impl From<FencedError> for Refusal {
                 is_unknown: false,
             },
             FencedError::Stray { presented, highest } => {
-                Self { presented: Some(presented), highest: Some(highest), ..Self::bad(detail) }
+                Self { presented: Some(presented), highest: Some(highest), ..Self::bad_request(detail) }
             }
-            _ => Self { status: StatusCode::SERVICE_UNAVAILABLE, grpc: UNAVAILABLE, ..Self::bad(detail) },
+            _ => Self {
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                grpc: UNAVAILABLE,
+                ..Self::bad_request(detail)
+            },
         }
     }
 }

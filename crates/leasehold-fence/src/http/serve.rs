@@ -1,6 +1,8 @@
 //! The service's side: compares the token, then handles the request.
 
-use super::{InProcess, Marks, presented, refusal::Refusal, uncancellable::Uncancellable, upload::Upload};
+use super::{
+    InProcess, Marks, fence_headers, refusal::Refusal, uncancellable::Uncancellable, upload::Upload,
+};
 use ::http::{Request, Response, header::CONTENT_TYPE};
 use bytes::Bytes;
 use http_body_util::{Either, Full};
@@ -59,13 +61,14 @@ impl FenceLayer {
 
     /// Checks whether a request may be handled. Keep the returned guard until it has been handled.
     async fn admit<B>(&self, request: &mut Request<B>) -> Result<Option<(Fence, GateGuard)>, Refusal> {
-        let Some((lease, fence)) = presented::read(request.headers()).map_err(Refusal::bad)? else {
+        let Some((lease, fence)) = fence_headers::read(request.headers()).map_err(Refusal::bad_request)?
+        else {
             let needs_none = self.is_optional || request.method().is_safe();
             return if needs_none { Ok(None) } else { Err(Refusal::missing()) };
         };
         let Mark { resource, lease: ours } = &self.mark;
         if lease != *ours {
-            return Err(Refusal::bad(format!(
+            return Err(Refusal::bad_request(format!(
                 "{resource} is protected by lease {ours}, but the token is from lease {lease}"
             )));
         }
@@ -118,8 +121,8 @@ where
             // A dropped handler would free the guard, while a statement that it has sent runs on.
             Uncancellable::new(async move {
                 let answer = while_trusted(&guard, async move { inner.call(request).await }).await;
-                match (answer, upload.and_then(|upload| upload.interrupted())) {
-                    (None, _) => refuse(Refusal::unguarded(&guard)),
+                match (answer, upload.and_then(|upload| upload.interruption())) {
+                    (None, _) => refuse(Refusal::gate_lost(&guard)),
                     (Some(_), Some(stale)) => {
                         refuse(Refusal::interrupted(stale.logged(&layer.mark.resource)))
                     }

@@ -59,7 +59,7 @@ impl Upload {
         upload
     }
 
-    pub(super) fn interrupted(&self) -> Option<Stale> {
+    pub(super) fn interruption(&self) -> Option<Stale> {
         self.interrupted.get().copied()
     }
 
@@ -67,7 +67,7 @@ impl Upload {
         Interruptible { body, upload: self.clone(), outranked: None }
     }
 
-    async fn outranked(mut self) -> Stale {
+    async fn wait_for_higher_fence(mut self) -> Stale {
         let presented = self.presented;
         let raised = self.highest.wait_for(|highest| *highest > presented).await.map(|highest| *highest);
         // The guard is gone, so this body blocks nobody.
@@ -92,14 +92,17 @@ impl<B: Body<Error: Into<BoxError>> + Unpin> Body for Interruptible<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, BoxError>>> {
         let Self { body, upload, outranked } = self.get_mut();
-        let stale = match upload.interrupted() {
+        let stale = match upload.interruption() {
             Some(stale) => stale,
             None => {
                 if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
                     return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
                 }
                 ready!(
-                    outranked.get_or_insert_with(|| Box::pin(upload.clone().outranked())).as_mut().poll(cx)
+                    outranked
+                        .get_or_insert_with(|| Box::pin(upload.clone().wait_for_higher_fence()))
+                        .as_mut()
+                        .poll(cx)
                 )
             }
         };

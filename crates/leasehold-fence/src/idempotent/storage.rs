@@ -42,9 +42,9 @@ mod file {
     use std::time::Duration;
 
     /// The writer's fence and time limit, for use on another thread.
-    struct Presented(Fence, Option<Duration>);
+    struct DetachedWriter(Fence, Option<Duration>);
 
-    impl Writer for Presented {
+    impl Writer for DetachedWriter {
         fn present(&self) -> Result<(Fence, Option<Duration>), Lost> {
             Ok((self.0, self.1))
         }
@@ -54,14 +54,14 @@ mod file {
     async fn blocking<T: Send + 'static>(
         file: &Fenced,
         writer: &impl Writer,
-        write: impl FnOnce(Fenced, Presented) -> Result<T, FencedError> + Send + 'static,
+        write: impl FnOnce(Fenced, DetachedWriter) -> Result<T, FencedError> + Send + 'static,
     ) -> Result<T, FencedError> {
         let turn = file.turn.clone().lock_owned().await;
         let (fence, time) = file.mark.present(writer)?;
         let file = file.clone();
         let write = move || {
             let _turn = turn;
-            write(file, Presented(fence, time))
+            write(file, DetachedWriter(fence, time))
         };
         let written = tokio::task::spawn_blocking(write).await;
         written.unwrap_or_else(|ended| Err(FencedError::unknown(ended)))

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// An upper limit for the length of the line, in bytes.
-pub(super) const LONGEST: u64 = 2048;
+pub(super) const MAX_LINE_BYTES: u64 = 2048;
 /// How many writes are remembered. A writer finds its own write unless this many others followed before it checks.
-const REMEMBERED: usize = 16;
+const MAX_WRITE_IDS: usize = 16;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Header {
@@ -23,7 +23,7 @@ pub(super) struct Header {
 
 /// The outcome of a write that was not confirmed.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum WriteOutcome {
     Made,
     /// Another writer replaced the compared version, so this write can no longer be made.
     Overtaken,
@@ -36,7 +36,7 @@ pub(super) enum Fate {
 impl Header {
     pub(super) fn new(mark: &Mark, fence: Fence, id: AttemptId, before: Option<&Self>) -> Self {
         let earlier = before.map_or(&[][..], |before| &before.writes).iter().copied();
-        let writes = std::iter::once(id).chain(earlier).take(REMEMBERED).collect();
+        let writes = std::iter::once(id).chain(earlier).take(MAX_WRITE_IDS).collect();
         let unknown = before.map(|before| before.unknown.clone()).unwrap_or_default();
         Self { lease: mark.lease.clone(), fence, writes, unknown }
     }
@@ -50,7 +50,7 @@ impl Header {
     /// Parses the header, and returns it with the content. The error says what is wrong.
     pub(super) fn read(body: &Bytes, mark: &Mark) -> Result<(Self, Bytes), String> {
         format::check(body)?;
-        let end = body.iter().take(LONGEST as usize).position(|byte| *byte == b'\n');
+        let end = body.iter().take(MAX_LINE_BYTES as usize).position(|byte| *byte == b'\n');
         let header = end.and_then(|end| serde_json::from_slice::<Self>(&body[..end]).ok());
         let (Some(end), Some(header)) = (end, header) else {
             return Err("the object does not begin with a fence token, so it was written by another program: copy it, \
@@ -67,15 +67,15 @@ impl Header {
     }
 
     /// The outcome of the write with this header, according to the present header.
-    pub(super) fn fate(&self, now: Option<&Self>) -> Fate {
+    pub(super) fn outcome(&self, now: Option<&Self>) -> WriteOutcome {
         let (id, before) = (&self.writes[0], self.writes.get(1));
         let now = now.map_or(&[][..], |now| &now.writes);
         match before {
-            _ if now.contains(id) => Fate::Made,
-            _ if now.first() == before => Fate::Open,
-            Some(before) if now.contains(before) => Fate::Overtaken,
-            None if now.len() < REMEMBERED => Fate::Overtaken,
-            _ => Fate::Forgotten,
+            _ if now.contains(id) => WriteOutcome::Made,
+            _ if now.first() == before => WriteOutcome::Open,
+            Some(before) if now.contains(before) => WriteOutcome::Overtaken,
+            None if now.len() < MAX_WRITE_IDS => WriteOutcome::Overtaken,
+            _ => WriteOutcome::Forgotten,
         }
     }
 }
@@ -91,14 +91,18 @@ mod tests {
         let after = |before: Option<&Header>| Header::new(&mark, Fence::FIRST, AttemptId::random(), before);
         for before in [None, Some(after(None))] {
             let (ours, other) = (after(before.as_ref()), after(before.as_ref()));
-            assert_eq!(ours.fate(before.as_ref()), Fate::Open);
-            assert_eq!(ours.fate(Some(&ours)), Fate::Made);
-            assert_eq!(ours.fate(Some(&after(Some(&ours)))), Fate::Made);
-            assert_eq!(ours.fate(Some(&other)), Fate::Overtaken);
-            let much_later = (0..REMEMBERED).fold(other, |header, _| after(Some(&header)));
-            assert_eq!(ours.fate(Some(&much_later)), Fate::Forgotten);
+            assert_eq!(ours.outcome(before.as_ref()), WriteOutcome::Open);
+            assert_eq!(ours.outcome(Some(&ours)), WriteOutcome::Made);
+            assert_eq!(ours.outcome(Some(&after(Some(&ours)))), WriteOutcome::Made);
+            assert_eq!(ours.outcome(Some(&other)), WriteOutcome::Overtaken);
+            let much_later = (0..MAX_WRITE_IDS).fold(other, |header, _| after(Some(&header)));
+            assert_eq!(ours.outcome(Some(&much_later)), WriteOutcome::Forgotten);
         }
-        assert_eq!(after(Some(&after(None))).fate(None), Fate::Forgotten, "the object was deleted");
+        assert_eq!(
+            after(Some(&after(None))).outcome(None),
+            WriteOutcome::Forgotten,
+            "the object was deleted"
+        );
     }
 
     #[test]
@@ -108,8 +112,8 @@ mod tests {
             lease: LeaseName::new("\"".repeat(200)).unwrap(),
         };
         let after = |before: Option<&Header>| Header::new(&mark, Fence::MAX, AttemptId::random(), before);
-        let header = (0..REMEMBERED).fold(after(None), |header, _| after(Some(&header)));
-        assert!((header.line().len() as u64) < LONGEST);
+        let header = (0..MAX_WRITE_IDS).fold(after(None), |header, _| after(Some(&header)));
+        assert!((header.line().len() as u64) < MAX_LINE_BYTES);
         assert!(Header::read(&header.line(), &mark).is_ok());
     }
 }

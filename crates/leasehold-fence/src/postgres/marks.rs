@@ -3,8 +3,8 @@
 use super::{
     Identifier, SCHEMA,
     idle::{IDLE, idle, keep_lower},
+    known_fence::KnownFence,
     number,
-    raised::Raised,
     refused::{commit, not_committed, refused, refused_with, retire_advice},
     retire_sql,
 };
@@ -15,7 +15,7 @@ use std::{error::Error, pin::pin};
 use tokio_postgres::{Client, GenericClient, IsolationLevel, Transaction, types::Type};
 
 /// In a transaction that has only accepted a fence: whether that raised the mark.
-pub(super) const RAISED: &str = "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL";
+pub(super) const HAS_RAISED_SQL: &str = "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL";
 
 /// Runs `work` in a new transaction, and commits it if the writer's fence is accepted and `work` succeeds. Short for [`Marks::write`] with
 /// the schema `leasehold`.
@@ -120,7 +120,7 @@ impl Marks {
         let (fence, trusted_for) = mark.present(&writer)?;
         let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
         let tx = begin.await.map_err(refused)?;
-        let raised = Raised::to(fence, &self.schema, mark);
+        let raised = KnownFence::to(fence, &self.schema, mark);
         // Unlike the fence of a term, a bare one may be a small number that is used for many databases.
         let worked = if trusted_for.is_some() && raised.is_known() {
             work::begin(&tx, pin!(self.accept_and(&tx, mark, writer, work))).await
@@ -225,7 +225,7 @@ impl Marks {
         commit(tx).await.map(|()| removed.unsigned_abs())
     }
 
-    /// Returns whether it [`RAISED`] the mark.
+    /// Returns whether that raised the mark ([`HAS_RAISED_SQL`]).
     async fn check<C>(&self, tx: &C, mark: &Mark, writer: impl Writer) -> Result<bool, FencedError>
     where
         C: GenericClient + Sync,
@@ -235,7 +235,7 @@ impl Marks {
         // session.
         let answer = tx
             .query_typed(
-                &format!("SELECT {}.fenced($2, $3, $4), {RAISED}, {IDLE}", self.schema),
+                &format!("SELECT {}.fenced($2, $3, $4), {HAS_RAISED_SQL}, {IDLE}", self.schema),
                 &[
                     (&idle(trusted_for), Type::TEXT),
                     // Selects the function that waits with the rights of this role.

@@ -33,7 +33,7 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
             return other.downcast::<FencedError>().map_or_else(FencedError::failed, |known| *known);
         }
     };
-    let refusal = error.as_db_error().and_then(|db| by_fence(db.code().code(), db.detail()?));
+    let refusal = error.as_db_error().and_then(|db| parse_fence_refusal(db.code().code(), db.detail()?));
     let advice = advice(error.code());
     refusal.unwrap_or_else(|| refused_with(error, advice.to_owned()))
 }
@@ -60,7 +60,7 @@ pub(super) fn not_committed(error: CommitError) -> FencedError {
 }
 
 /// Recognizes refusals by the functions of the marks. Their detail has one line each for the resource, the lease, and the two numbers.
-pub(crate) fn by_fence(code: &str, detail: &str) -> Option<FencedError> {
+pub(crate) fn parse_fence_refusal(code: &str, detail: &str) -> Option<FencedError> {
     let mut detail = detail.split('\n');
     let resource = ResourceName::from_stored(detail.next()?).ok()?;
     let mark = Mark { resource, lease: LeaseName::from_stored(detail.next()?).ok()? };

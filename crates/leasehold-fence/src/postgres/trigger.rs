@@ -3,7 +3,7 @@
 use super::{
     SCHEMA,
     idle::{IDLE, idle, keep_lower},
-    marks::RAISED,
+    marks::HAS_RAISED_SQL,
     number, refused,
 };
 use leasehold_core::{FencedError, Mark, Writer};
@@ -18,9 +18,10 @@ use tokio_postgres::{
 const SET: &str = "pg_catalog.set_config('leasehold.fence', $2::pg_catalog.text, true),
     pg_catalog.set_config('leasehold.issued', $3, true)";
 
-/// Accepts the fence for the resource `$4` and the lease `$5`, tells whether it [`RAISED`] the mark, and does [`SET`] and [`IDLE`].
+/// Accepts the fence for the resource `$4` and the lease `$5`, tells whether that raised the mark ([`HAS_RAISED_SQL`]), and
+/// does [`SET`] and [`IDLE`].
 pub(crate) fn present_sql(schema: &str) -> String {
-    format!("SELECT {schema}.fenced($4::pg_catalog.varchar, $5, $2), {RAISED}, {SET}, {IDLE}")
+    format!("SELECT {schema}.fenced($4::pg_catalog.varchar, $5, $2), {HAS_RAISED_SQL}, {SET}, {IDLE}")
 }
 
 /// Triggers that make a table check the fence of every write: for tables that are written by an ORM, by another service, or manually.

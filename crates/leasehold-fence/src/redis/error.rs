@@ -60,7 +60,7 @@ const NEVER_RUN: [&str; 24] = [
 
 impl Refused {
     pub(super) fn new(told: &str) -> Self {
-        let said = plain(told);
+        let said = strip_script_position(told);
         let advice = match said.split(' ').next().unwrap_or_default() {
             "WRONGTYPE" => "; the key has another type of value: inspect it, or use another key",
             "OOM" => "; the server has reached its memory limit: raise maxmemory, or free some memory",
@@ -83,7 +83,7 @@ impl Refused {
 }
 
 /// Converts an error of the whole request, or of the connection.
-pub(super) fn of_the_request(error: RedisError) -> FencedError {
+pub(super) fn map_request_error(error: RedisError) -> FencedError {
     match error.code() {
         Some(code) => {
             let refused = Refused::new(&format!("{code} {}", error.detail().unwrap_or_default()));
@@ -99,7 +99,7 @@ pub(super) fn of_the_request(error: RedisError) -> FencedError {
 }
 
 /// Removes the position in the script from an error text.
-fn plain(told: &str) -> &str {
+fn strip_script_position(told: &str) -> &str {
     let told = told.trim();
     let inner = match told.rsplit_once("@user_script: ") {
         Some((_, placed)) => placed.split_once(": ").map_or(placed, |(_, said)| said),

@@ -1,6 +1,6 @@
 //! Removes marks.
 
-use super::{error::of_the_request, floor_key};
+use super::{error::map_request_error, floor_key};
 use crate::Retirement;
 use ::redis::{FromRedisValue, Value, aio::ConnectionLike};
 use leasehold_core::{FencedError, ResourceName};
@@ -31,7 +31,7 @@ pub async fn retire(
         step.arg(&cursor).arg(&pattern).arg(prefix).arg(marks.tokens.0).arg(marks.tokens.1);
         let answer = connection.req_packed_command(&step).await.and_then(Value::extract_error);
         let answer = answer.map_err(|error| match removed {
-            0 => of_the_request(error),
+            0 => map_request_error(error),
             _ => FencedError::unknown(error),
         })?;
         let (next, count) = <(String, u64)>::from_redis_value(answer).map_err(FencedError::unknown)?;

@@ -1,6 +1,6 @@
 //! The marks of a file, and transactions that check them.
 
-use super::work::{self, ENDED};
+use super::work::{self, ENDED_MESSAGE};
 use crate::Retirement;
 use leasehold_core::{Fence, FencedError, Mark, Writer};
 use rusqlite::{
@@ -34,13 +34,13 @@ where
 {
     // Checked before waiting for the write lock.
     mark.present(&writer)?;
-    let tx = db.transaction_with_behavior(TransactionBehavior::Immediate).map_err(refused)?;
+    let tx = db.transaction_with_behavior(TransactionBehavior::Immediate).map_err(map_sqlite_error)?;
     accept(&tx, mark, writer)?;
-    let (worked, is_same) = work::run(&tx, work).map_err(refused)?;
+    let (worked, is_same) = work::run(&tx, work).map_err(map_sqlite_error)?;
     let worked = worked.map_err(Into::into);
     if !is_same {
         return Err(FencedError::unknown(
-            worked.map_or_else(|error| format!("{ENDED} ({error})"), |_| ENDED.to_owned()),
+            worked.map_or_else(|error| format!("{ENDED_MESSAGE} ({error})"), |_| ENDED_MESSAGE.to_owned()),
         ));
     }
     let worked = worked
@@ -49,11 +49,9 @@ where
 }
 
 fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
-    tx.commit().map_err(
-        |error| {
-            if work::is_unknown(&error) { FencedError::unknown(error) } else { refused(error) }
-        },
-    )
+    tx.commit().map_err(|error| {
+        if work::is_unknown(&error) { FencedError::unknown(error) } else { map_sqlite_error(error) }
+    })
 }
 
 /// Removes the selected marks of all resources in one transaction, and returns how many. [`Retirement`] says how former holders stay
@@ -67,15 +65,16 @@ fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
 pub fn retire(db: &mut Connection, marks: &Retirement) -> Result<u64, FencedError> {
     const SELECTED: &str = "FROM main.leasehold_fence_mark \
         WHERE substr(lease, 1, length(?1)) = ?1 AND typeof(fence) = 'integer' AND fence BETWEEN ?2 AND ?3";
-    let tx = db.transaction_with_behavior(TransactionBehavior::Immediate).map_err(refused)?;
-    tx.execute_batch(concat!(include_str!("fence_mark.sql"), include_str!("floor.sql"))).map_err(refused)?;
+    let tx = db.transaction_with_behavior(TransactionBehavior::Immediate).map_err(map_sqlite_error)?;
+    tx.execute_batch(concat!(include_str!("fence_mark.sql"), include_str!("floor.sql")))
+        .map_err(map_sqlite_error)?;
     let selection = (marks.prefix.as_str(), marks.tokens.0, marks.tokens.1);
     let raise = format!(
         "INSERT INTO main.leasehold_fence_floor SELECT ?1, max(fence) {SELECTED} GROUP BY ?1 \
          ON CONFLICT DO UPDATE SET fence = max(fence, excluded.fence)"
     );
-    tx.execute(&raise, selection).map_err(refused)?;
-    let removed = tx.execute(&format!("DELETE {SELECTED}"), selection).map_err(refused)?;
+    tx.execute(&raise, selection).map_err(map_sqlite_error)?;
+    let removed = tx.execute(&format!("DELETE {SELECTED}"), selection).map_err(map_sqlite_error)?;
     commit(tx).map(|()| removed as u64)
 }
 
@@ -89,16 +88,16 @@ pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<
     // The three statements are cached per connection, because compiling them takes longer than running them.
     tx.prepare_cached(include_str!("fence_mark.sql"))
         .and_then(|mut make| make.execute([]))
-        .map_err(refused)?;
+        .map_err(map_sqlite_error)?;
     let select = "SELECT fence FROM main.leasehold_fence_mark WHERE resource = ?1 AND lease = ?2";
-    let mut select = tx.prepare_cached(select).map_err(refused)?;
-    let found = select.query_row(names, |row| row.get(0)).optional().map_err(refused)?;
+    let mut select = tx.prepare_cached(select).map_err(map_sqlite_error)?;
+    let found = select.query_row(names, |row| row.get(0)).optional().map_err(map_sqlite_error)?;
     let highest = found.map(|found| read(mark, &found)).transpose()?;
     mark.admit(highest, presented)?;
     // Written even if it is unchanged, so that a transaction that began as a reader fails now if it cannot write, not after its
     // work.
     let raise = "INSERT INTO main.leasehold_fence_mark VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET fence = excluded.fence";
-    let mut raise = tx.prepare_cached(raise).map_err(refused)?;
+    let mut raise = tx.prepare_cached(raise).map_err(map_sqlite_error)?;
     let Err(error) = raise.execute((names.0, names.1, i64::from(presented))) else { return Ok(()) };
     if error.sqlite_error().is_some_and(|error| error.extended_code.get() == SQLITE_CONSTRAINT_TRIGGER) {
         let floor =
@@ -106,7 +105,7 @@ pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<
         let floor = tx.query_row(floor, [names.1], |row| row.get::<_, i64>(0)).ok();
         mark.admit(floor.and_then(|floor| Fence::try_from(floor).ok()), presented)?;
     }
-    Err(refused(error))
+    Err(map_sqlite_error(error))
 }
 
 /// A SQLite column can contain a value of any type.
@@ -120,7 +119,7 @@ fn read(mark: &Mark, found: &Value) -> Result<Fence, FencedError> {
     })
 }
 
-fn refused(source: rusqlite::Error) -> FencedError {
+fn map_sqlite_error(source: rusqlite::Error) -> FencedError {
     let advice = match source.sqlite_error_code() {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
             "; another connection is writing: try again, raise `busy_timeout`, and start with `BEGIN IMMEDIATE`"

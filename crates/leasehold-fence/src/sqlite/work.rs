@@ -4,7 +4,7 @@
 
 use rusqlite::{Error, ErrorCode, Transaction};
 
-pub(super) const ENDED: &str =
+pub(super) const ENDED_MESSAGE: &str =
     "the transaction ended during the work, by a COMMIT or ROLLBACK of the work or by an error of SQLite";
 
 /// Returns the result of `work`, and whether the transaction is still the same.

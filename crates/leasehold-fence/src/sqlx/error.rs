@@ -1,6 +1,6 @@
 //! The errors of transactions through sqlx.
 
-use crate::postgres::refused::{advice, by_fence};
+use crate::postgres::refused::{advice, parse_fence_refusal};
 use leasehold_core::FencedError;
 use leasehold_postgres_locks::{CommitError, Key, leaves_in_doubt};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
@@ -34,14 +34,14 @@ pub enum TransactionError<E> {
     #[error(
         "the slot cannot be marked ({}); nothing was written: call `Database::install`, and grant this role the privileges \
          that `leasehold doctor --print-sql --role` prints",
-        said(.0)
+        describe_error(.0)
     )]
     NoMarks(sqlx::Error),
     /// The server refused the transaction or its commit, or cannot be reached.
-    #[error("the transaction failed ({}); nothing was written", said(.0))]
+    #[error("the transaction failed ({}); nothing was written", describe_error(.0))]
     Postgres(sqlx::Error),
     /// The connection was lost during the commit. The transaction was committed, may still be, or was rolled back.
-    #[error("the connection was lost during the commit ({}); it is unknown whether the transaction was committed", said(.0))]
+    #[error("the connection was lost during the commit ({}); it is unknown whether the transaction was committed", describe_error(.0))]
     Unknown(sqlx::Error),
     /// Another run of the slot stayed in its transaction for as long as this one waited. This run wrote nothing.
     #[error(
@@ -76,14 +76,14 @@ impl TransactionError<FencedError> {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("{}{}", said(.0), advice(code(.0).as_ref()))]
+#[error("{}{}", describe_error(.0), advice(code(.0).as_ref()))]
 struct Refused(sqlx::Error);
 
 /// The SQLSTATE of a [`FencedError::Failed`] that came from the server, such as `40001` for a transaction that can be repeated.
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&str> {
     let FencedError::Failed(error) = error else { return None };
-    of_server(&error.downcast_ref::<Refused>()?.0).map(PgDatabaseError::code)
+    server_error(&error.downcast_ref::<Refused>()?.0).map(PgDatabaseError::code)
 }
 
 /// Converts the error of a statement in your own transaction, like [`postgres::refused`](crate::postgres::refused()). Do not pass it the
@@ -91,7 +91,7 @@ pub fn sql_state(error: &FencedError) -> Option<&str> {
 pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
     match error.into().downcast::<sqlx::Error>() {
         Ok(error) => {
-            let refusal = of_server(&error).and_then(|db| by_fence(db.code(), db.detail()?));
+            let refusal = server_error(&error).and_then(|db| parse_fence_refusal(db.code(), db.detail()?));
             refusal.unwrap_or_else(|| FencedError::failed(Refused(*error)))
         }
         Err(other) => crate::postgres::refused(other),
@@ -99,21 +99,21 @@ pub fn refused(error: impl Into<Box<dyn Error + Send + Sync>>) -> FencedError {
 }
 
 pub(super) fn code(error: &sqlx::Error) -> Option<SqlState> {
-    of_server(error).map(|db| SqlState::from_code(db.code()))
+    server_error(error).map(|db| SqlState::from_code(db.code()))
 }
 
 /// Like [`leasehold_postgres_locks::is_refusal`]. The server, unlike a pooler, names the routine that failed.
 pub(super) fn is_refusal(error: &sqlx::Error) -> bool {
-    of_server(error).is_some_and(|db| {
+    server_error(error).is_some_and(|db| {
         db.severity() == PgSeverity::Error && db.routine().is_some() && !leaves_in_doubt(db.code())
     })
 }
 
-fn of_server(error: &sqlx::Error) -> Option<&PgDatabaseError> {
+fn server_error(error: &sqlx::Error) -> Option<&PgDatabaseError> {
     error.as_database_error()?.try_downcast_ref()
 }
 
-fn said(error: &sqlx::Error) -> String {
-    of_server(error)
+fn describe_error(error: &sqlx::Error) -> String {
+    server_error(error)
         .map_or_else(|| error.to_string(), |db| format!("{} (SQLSTATE {})", db.message(), db.code()))
 }

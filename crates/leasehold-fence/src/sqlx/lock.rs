@@ -3,7 +3,7 @@
 use super::{
     Database,
     error::{TransactionError, code},
-    transaction::{Lent, READ_COMMITTED, finish},
+    transaction::{ConnectionGuard, READ_COMMITTED, finish},
 };
 use leasehold_postgres_locks::{Key, TransactionLock};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, PgConnection, PgPool, Row};
@@ -36,7 +36,7 @@ impl Database {
     where
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
-        let mut lent = Lent::from(&self.pool).await.map_err(TransactionError::Postgres)?;
+        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(TransactionError::Postgres)?;
         let mut tx = lent.begin(READ_COMMITTED).await.map_err(TransactionError::Postgres)?;
         let worked = match take(&self.pool, &mut tx, lock).await {
             Ok(()) => work(&mut tx).await.map_err(TransactionError::Work),
@@ -60,7 +60,7 @@ async fn take<E>(
     let busy = |waited| TransactionError::Busy { key: lock.key().clone(), waited };
     let (sql, wait) = lock.wait_sql().ok_or_else(|| busy(Duration::ZERO))?;
     let cancel = tx.fetch_one(CANCEL).await.and_then(|row| row.try_get(0));
-    let mut waiting = Waiting { pool, cancel: Some(cancel.map_err(TransactionError::Postgres)?) };
+    let mut waiting = CancelOnDrop { pool, cancel: Some(cancel.map_err(TransactionError::Postgres)?) };
     let waited = tx.execute(AssertSqlSafe(sql)).await;
     waiting.cancel = None;
     waited.map(drop).map_err(|error| match code(&error) {
@@ -72,19 +72,19 @@ async fn take<E>(
 /// Returns the statement that cancels what this transaction runs. It spares later ones of the session, which a pooler may lend on.
 const CANCEL: &str = "SELECT format('SELECT pg_cancel_backend(pid) FROM pg_stat_activity \
     WHERE pid = %s AND extract(epoch FROM xact_start) = %L', pg_backend_pid(), extract(epoch FROM now()))";
-const CANCEL_WITHIN: Duration = Duration::from_secs(10);
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Cancels a wait that is dropped. Otherwise a few callers that have given up would fill the pool until the lock is free.
-struct Waiting<'a> {
+struct CancelOnDrop<'a> {
     pool: &'a PgPool,
     cancel: Option<String>,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         let (Some(cancel), Ok(runtime)) = (self.cancel.take(), Handle::try_current()) else { return };
         let options = self.pool.connect_options();
-        runtime.spawn(timeout(CANCEL_WITHIN, async move {
+        runtime.spawn(timeout(CANCEL_TIMEOUT, async move {
             // Not from the pool, which may be full of such waits.
             let mut connection = options.connect().await?;
             connection.execute(AssertSqlSafe(cancel)).await?;

@@ -3,7 +3,7 @@
 use super::{
     Database,
     error::{TransactionError, code},
-    transaction::{Lent, finish, statement},
+    transaction::{ConnectionGuard, finish, statement},
 };
 use crate::{
     keep,
@@ -42,7 +42,7 @@ impl Database {
     where
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
-        let mut lent = Lent::from(&self.pool).await.map_err(TransactionError::Postgres)?;
+        let mut lent = ConnectionGuard::from(&self.pool).await.map_err(TransactionError::Postgres)?;
         // If this fails, a later run does it.
         let _ = lent.connection().execute(AssertSqlSafe(expire_sql(&self.schema))).await;
         let mut tx = lent.begin("BEGIN").await.map_err(TransactionError::Postgres)?;

@@ -19,12 +19,12 @@ pub(super) fn statement(sql: impl SqlSafeStr) -> Query<'static, Postgres, PgArgu
 
 /// A connection that is closed unless it is given back. sqlx does not roll back a `BEGIN` whose future was dropped, so the pool's next
 /// user would write in a transaction that nobody commits.
-pub(super) struct Lent(Option<PoolConnection<Postgres>>);
+pub(super) struct ConnectionGuard(Option<PoolConnection<Postgres>>);
 
 /// How long a dropped call keeps its room in the pool, if its server does not answer.
 const LONGEST_STATEMENT: Duration = Duration::from_secs(60);
 
-impl Lent {
+impl ConnectionGuard {
     pub(super) async fn from(pool: &PgPool) -> sqlx::Result<Self> {
         Ok(Self(Some(pool.acquire().await?)))
     }
@@ -42,7 +42,7 @@ impl Lent {
     }
 }
 
-impl Drop for Lent {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         let Some(mut connection) = self.0.take() else { return };
         connection.close_on_drop();

@@ -1,6 +1,6 @@
 //! The errors of exactly-once effects.
 
-use crate::sqlite::work::{self, ENDED};
+use crate::sqlite::work::{self, ENDED_MESSAGE};
 use rusqlite::{Error, ErrorCode};
 
 /// The effect of a slot is not known to be committed. The call can be repeated after every error but `Ended`.
@@ -24,7 +24,7 @@ pub enum OnceError<E> {
     Sqlite(#[source] Error),
     /// The effect sent `COMMIT` or `ROLLBACK`, or SQLite rolled back after an error. Later statements of the effect ran without the
     /// mark. It contains the effect's error, if there was one.
-    #[error("{ENDED}, so it is unknown what was written")]
+    #[error("{ENDED_MESSAGE}, so it is unknown what was written")]
     Ended(Option<E>),
 }
 

@@ -8,22 +8,22 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// A mark that shares its place with another costs a round trip now and then.
-const PLACES: u16 = 4096;
+/// A mark that shares its slot with another costs a round trip now and then.
+const CACHE_SLOTS: u16 = 4096;
 
-static SEEN: [AtomicU64; PLACES as usize] = [const { AtomicU64::new(0) }; PLACES as usize];
+static SEEN: [AtomicU64; CACHE_SLOTS as usize] = [const { AtomicU64::new(0) }; CACHE_SLOTS as usize];
 
-/// The statement that a mark has reached a fence.
-pub(super) struct Raised {
+/// The fact that a mark has reached a fence.
+pub(super) struct KnownFence {
     place: &'static AtomicU64,
     hash: u64,
 }
 
-impl Raised {
+impl KnownFence {
     pub(super) fn to(fence: Fence, schema: &str, mark: &Mark) -> Self {
         let mut hasher = DefaultHasher::new();
         (schema, mark).hash(&mut hasher);
-        let place = &SEEN[usize::try_from(hasher.finish() % u64::from(PLACES)).unwrap_or_default()];
+        let place = &SEEN[usize::try_from(hasher.finish() % u64::from(CACHE_SLOTS)).unwrap_or_default()];
         fence.get().hash(&mut hasher);
         Self { place, hash: hasher.finish() }
     }

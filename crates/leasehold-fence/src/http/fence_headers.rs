@@ -6,24 +6,24 @@ use leasehold_core::{Fence, LeaseName};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
 /// Commas and spaces are encoded too, because proxies join repeated headers with commas, and trim spaces.
-const ENCODED: &AsciiSet =
+const ENCODE_SET: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b':');
 
 pub(super) fn write(headers: &mut HeaderMap, lease: &LeaseName, fence: Fence) {
-    let name = utf8_percent_encode(lease.as_str(), ENCODED).to_string();
+    let name = utf8_percent_encode(lease.as_str(), ENCODE_SET).to_string();
     headers.insert(LEASE, HeaderValue::from_str(&name).expect("percent signs and ASCII make a header"));
     headers.insert(TOKEN, HeaderValue::from(fence.get()));
 }
 
 /// Parses the headers. `None` if there is no token. The error says what is wrong.
 pub(super) fn read(headers: &HeaderMap) -> Result<Option<(LeaseName, Fence)>, String> {
-    let Some(token) = only(headers, &TOKEN)? else { return Ok(None) };
-    let lease = only(headers, &LEASE)?
+    let Some(token) = single_value(headers, &TOKEN)? else { return Ok(None) };
+    let lease = single_value(headers, &LEASE)?
         .ok_or("the header Fence-Token needs the header Fence-Lease, with the name of the token's lease")?;
     Ok(Some((lease_of(lease)?, fence_of(token)?)))
 }
 
-fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, String> {
+fn single_value<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a HeaderValue>, String> {
     let mut values = headers.get_all(name).iter();
     let value = values.next();
     if values.next().is_some() {
