@@ -95,7 +95,7 @@ impl<K: RowKey> ClaimTable<K> {
                 key: row.try_get(0)?,
                 fence: fence.ok_or_else(|| ClaimError::FenceExhausted { table: self.table().to_owned() })?,
                 reclaimed: row.try_get(2)?,
-                trusted_until: trust(sent, ttl),
+                trusted_until: trust_deadline(sent, ttl),
             })
         };
         rows.iter().map(claim).collect()
@@ -132,7 +132,7 @@ impl<K: RowKey> ClaimTable<K> {
         let mut answer = Renewed { kept: Vec::new(), lost: Vec::new() };
         for (mut claim, renewed) in claims.into_iter().zip(renewed) {
             if renewed {
-                claim.trusted_until = claim.trusted_until.max(trust(sent, ttl));
+                claim.trusted_until = claim.trusted_until.max(trust_deadline(sent, ttl));
                 answer.kept.push(claim);
             } else {
                 answer.lost.push(claim);
@@ -195,8 +195,8 @@ fn columns<K: RowKey>(claims: &[RowClaim<K>]) -> (Vec<K>, Vec<i64>) {
     claims.iter().map(|claim| (claim.key.clone(), number(claim.fence))).unzip()
 }
 
-/// The end of trust. A tenth of the ttl is reserved for clocks of different rates.
-fn trust(sent: Moment, ttl: Duration) -> Moment {
+/// Until when a claim can be trusted. A tenth of the ttl is reserved for clocks of different rates.
+fn trust_deadline(sent: Moment, ttl: Duration) -> Moment {
     sent.after(ttl - ttl / 10)
 }
 

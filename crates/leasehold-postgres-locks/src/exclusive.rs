@@ -18,7 +18,7 @@ pub use error::LockError;
 pub use interrupt::Interrupt;
 
 use crate::{key::Key, work};
-use interrupt::Interrupting;
+use interrupt::InterruptGuard;
 use std::{convert::Infallible, pin::pin, time::Duration};
 use tokio_postgres::{Client, IsolationLevel, Transaction};
 
@@ -131,9 +131,9 @@ impl TransactionLock {
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
-        let mut interrupting = Interrupting::begin(self.interrupt.as_ref(), client);
+        let mut interrupting = InterruptGuard::begin(self.interrupt.as_ref(), client);
         let done = self.run_through(client, work).await;
-        interrupting.done();
+        interrupting.disarm();
         done
     }
 

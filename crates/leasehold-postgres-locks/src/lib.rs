@@ -35,21 +35,21 @@
 mod claims;
 mod commit;
 mod connector;
+mod error_text;
 mod exclusive;
 mod identifier;
 mod key;
 #[doc(hidden)] // Shared with `leasehold-postgres`, which documents it.
 pub mod pooler;
 mod session;
-mod wire;
 #[doc(hidden)] // Shared with `leasehold-fence`.
 pub mod work;
 
 pub use claims::{ClaimError, ClaimTable, MAX_CLAIM_TTL, Renewed, RowClaim, RowKey};
 pub use commit::{CommitError, commit, ends_session, is_refusal, leaves_in_doubt};
 pub use connector::Connector;
+pub use error_text::said;
 pub use exclusive::{DEFAULT_WAIT, Interrupt, LockError, MAX_WAIT, TransactionLock, exclusive, shared};
 pub use identifier::{Identifier, IdentifierError, TableName};
 pub use key::Key;
 pub use session::{MAX_SILENCE, MIN_SILENCE, NotLocked, SessionLock, SessionLost, WantedLock};
-pub use wire::said;

@@ -15,7 +15,7 @@ pub use wanted::{MAX_SILENCE, MIN_SILENCE, WantedLock};
 
 use crate::key::Key;
 use leasehold_core::{BootClock, Clock, Fence, Moment};
-use open::Opened;
+use open::OpenSession;
 use std::{
     fmt,
     sync::atomic::{AtomicU64, Ordering},
@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 use tokio_postgres::types::Type;
 
 /// Longer than any server needs to unlock and to close the session. It also releases the lock when the connection is closed.
-const RELEASE_WITHIN: Duration = Duration::from_secs(5);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns which session answers, and whether it holds the lock.
 const PROOF: &str = "SELECT pg_backend_pid(), EXISTS (
@@ -61,7 +61,7 @@ const PROOF: &str = "SELECT pg_backend_pid(), EXISTS (
 /// in transaction or statement mode, which are detected when the lock is taken. A pooler in session mode works, if it resets its
 /// sessions between clients, as PgBouncer does by default.
 pub struct SessionLock {
-    opened: Opened,
+    opened: OpenSession,
     key: Key,
     fence: Fence,
     silence: Duration,
@@ -106,10 +106,10 @@ impl SessionLock {
     /// # Errors
     /// [`SessionLost`] if the connection has ended, or if the last proof is too old.
     pub fn check(&self) -> Result<(), SessionLost> {
-        if let Some(why) = self.opened.ended() {
+        if let Some(why) = self.opened.end_reason() {
             return Err(SessionLost::Ended { key: self.key.clone(), why });
         }
-        if BootClock.now() < self.trusted_until() { Ok(()) } else { Err(self.silent()) }
+        if BootClock.now() < self.trusted_until() { Ok(()) } else { Err(self.silence_error()) }
     }
 
     /// Asks the server whether this session still holds the lock, for as long as the lock can be trusted. On success, trust is
@@ -125,8 +125,8 @@ impl SessionLock {
             biased;
             why = self.opened.end() => Err(SessionLost::Ended { key: self.key.clone(), why }),
             proof = timeout(left, self.ask()) => {
-                proof.map_err(|_| self.silent())??;
-                let until = trust(sent, self.silence);
+                proof.map_err(|_| self.silence_error())??;
+                let until = trust_deadline(sent, self.silence);
                 self.trusted_until.fetch_max(until.as_nanos(), Ordering::AcqRel);
                 Ok(self.trusted_until())
             }
@@ -181,21 +181,21 @@ impl SessionLock {
     /// notices that the connection is closed.
     pub async fn release(self) -> Result<(), SessionLost> {
         let unlock = format!("SELECT pg_advisory_unlock({})", self.key.args());
-        let asked = timeout(RELEASE_WITHIN, self.opened.client.query_typed(&unlock, &[])).await;
-        let rows = asked.map_err(|_| self.silent())?;
+        let asked = timeout(RELEASE_TIMEOUT, self.opened.client.query_typed(&unlock, &[])).await;
+        let rows = asked.map_err(|_| self.silence_error())?;
         let rows = rows.map_err(|error| SessionLost::Failed { key: self.key.clone(), error })?;
         let unlocked = rows.first().and_then(|row| row.try_get(0).ok()).unwrap_or(false);
         if unlocked { Ok(()) } else { Err(SessionLost::Unlocked { key: self.key.clone() }) }
     }
 
-    fn silent(&self) -> SessionLost {
+    fn silence_error(&self) -> SessionLost {
         SessionLost::Silent { key: self.key.clone(), silence: self.silence }
     }
 }
 
-/// The end of trust. The server waits for `silence` after the last packet from this host, which it received after `sent`. A
+/// Until when the lock can be trusted. The server waits for `silence` after the last packet from this host, which it received after `sent`. A
 /// tenth is reserved for clocks of different rates.
-fn trust(sent: Moment, silence: Duration) -> Moment {
+fn trust_deadline(sent: Moment, silence: Duration) -> Moment {
     sent.after(silence - silence / 10)
 }
 

@@ -1,6 +1,6 @@
 //! The errors of row claims.
 
-use crate::{commit::is_refusal, wire::said};
+use crate::{commit::is_refusal, error_text::said};
 use leasehold_core::Stale;
 use std::time::Duration;
 

@@ -56,28 +56,28 @@ impl<K: RowKey> ClaimTable<K> {
             statements: Statements::default(),
             keys: PhantomData,
         };
-        plain.written()
+        plain.rebuild_statements()
     }
 
     /// Selects the rows to work on, by a condition on the row.
     #[must_use]
     pub fn ready(mut self, condition: &'static str) -> Self {
         self.ready = condition;
-        self.written()
+        self.rebuild_statements()
     }
 
     /// The order in which rows are claimed, as after `ORDER BY`. An index that begins with these columns keeps claims cheap.
     #[must_use]
     pub fn order(mut self, by: &'static str) -> Self {
         self.order = Some(by);
-        self.written()
+        self.rebuild_statements()
     }
 
     /// The changes to a finished row, as after `SET`. The row must not be ready afterwards.
     #[must_use]
     pub fn done(mut self, assignments: &'static str) -> Self {
         self.done = Some(assignments);
-        self.written()
+        self.rebuild_statements()
     }
 
     /// The statement that adds the three columns. It does not rewrite the table.
@@ -90,7 +90,7 @@ impl<K: RowKey> ClaimTable<K> {
         )
     }
 
-    fn written(mut self) -> Self {
+    fn rebuild_statements(mut self) -> Self {
         let Self { table, key, ready, .. } = &self;
         let order = self.order.map_or_else(String::new, |by| format!(" ORDER BY {by}"));
         let free = "claimed_by = NULL, claimed_until = NULL";

@@ -1,6 +1,6 @@
 //! The errors of work under a lock.
 
-use crate::{commit::CommitError, key::Key, wire::said};
+use crate::{commit::CommitError, error_text::said, key::Key};
 use std::{convert::Infallible, time::Duration};
 
 /// The work was not done, or its outcome is unknown.
@@ -8,7 +8,7 @@ use std::{convert::Infallible, time::Duration};
 #[non_exhaustive]
 pub enum LockError<E> {
     /// Another session held the lock all the time. The work was not started.
-    #[error("{key} is locked by another session{}; the work was not started: try again later, or wait longer", for_how_long(*waited))]
+    #[error("{key} is locked by another session{}; the work was not started: try again later, or wait longer", describe_wait(*waited))]
     Busy {
         /// The lock.
         key: Key,
@@ -60,7 +60,7 @@ impl<E> LockError<E> {
     }
 }
 
-fn for_how_long(waited: Duration) -> String {
+fn describe_wait(waited: Duration) -> String {
     if waited.is_zero() { String::new() } else { format!(" and was not free within {waited:?}") }
 }
 

@@ -3,7 +3,7 @@
 use std::{fmt, pin::Pin, sync::Arc};
 use tokio_postgres::{CancelToken, Client, Socket, tls::MakeTlsConnect};
 
-type Cancelling = Pin<Box<dyn Future<Output = ()> + Send>>;
+type CancelFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// How to cancel a statement whose future was dropped. This needs a cancel request, which uses a separate connection with the same
 /// TLS settings.
@@ -15,7 +15,7 @@ type Cancelling = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// cancel the next statement on the same client, which then fails with SQLSTATE 57014 and can be repeated. Nothing is ever
 /// committed partially.
 #[derive(Clone)]
-pub struct Interrupt(Arc<dyn Fn(CancelToken) -> Cancelling + Send + Sync>);
+pub struct Interrupt(Arc<dyn Fn(CancelToken) -> CancelFuture + Send + Sync>);
 
 impl Interrupt {
     /// Uses the same `tls` that the client was connected with, such as [`tokio_postgres::NoTls`].
@@ -44,19 +44,19 @@ impl fmt::Debug for Interrupt {
 }
 
 /// Sends the cancel request when it is dropped, unless the work is done.
-pub(super) struct Interrupting(Option<(Interrupt, CancelToken)>);
+pub(super) struct InterruptGuard(Option<(Interrupt, CancelToken)>);
 
-impl Interrupting {
+impl InterruptGuard {
     pub(super) fn begin(interrupt: Option<&Interrupt>, client: &Client) -> Self {
         Self(interrupt.map(|interrupt| (interrupt.clone(), client.cancel_token())))
     }
 
-    pub(super) fn done(&mut self) {
+    pub(super) fn disarm(&mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for Interrupting {
+impl Drop for InterruptGuard {
     fn drop(&mut self) {
         let Some((Interrupt(cancel), token)) = self.0.take() else { return };
         // During a panic no statement is running, so the request could only cancel a later one.

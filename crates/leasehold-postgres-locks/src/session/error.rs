@@ -1,6 +1,6 @@
 //! The errors of session locks.
 
-use crate::{key::Key, wire::said};
+use crate::{error_text::said, key::Key};
 use std::{sync::Arc, time::Duration};
 
 /// The lock was not acquired. Any connection that was opened for it has been closed.

@@ -1,12 +1,12 @@
 //! The connection of a lock, and the task that runs it.
 
-use crate::wire::said;
+use crate::error_text::said;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_postgres::{Client, Config, Error, Socket, tls::MakeTlsConnect};
 
 /// A connection that is closed when this is dropped.
-pub(super) struct Opened {
+pub(super) struct OpenSession {
     pub(super) client: Client,
     /// The server process.
     pub(super) backend: i32,
@@ -14,7 +14,7 @@ pub(super) struct Opened {
     ended: watch::Receiver<Option<Arc<str>>>,
 }
 
-impl Opened {
+impl OpenSession {
     pub(super) async fn open<M>(config: &Config, tls: M) -> Result<Self, Error>
     where
         M: MakeTlsConnect<Socket>,
@@ -40,7 +40,7 @@ impl Opened {
     }
 
     /// Why the connection has ended; `None` if it is open.
-    pub(super) fn ended(&self) -> Option<Arc<str>> {
+    pub(super) fn end_reason(&self) -> Option<Arc<str>> {
         self.ended.borrow().clone()
     }
 
@@ -52,7 +52,7 @@ impl Opened {
     }
 
     /// Makes the server keep this session, but only while its host is reachable.
-    pub(super) async fn settle(&self, silence: Duration) -> Result<(), Error> {
+    pub(super) async fn configure(&self, silence: Duration) -> Result<(), Error> {
         // Keepalives count in seconds. They are rounded up, because the lock must not be free before its holder stops
         // trusting it.
         let (whole, ms) = (silence.as_millis().div_ceil(1_000), silence.as_millis());
@@ -79,7 +79,7 @@ impl Opened {
     }
 }
 
-impl Drop for Opened {
+impl Drop for OpenSession {
     fn drop(&mut self) {
         self.driver.abort();
     }

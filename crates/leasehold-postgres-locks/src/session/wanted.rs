@@ -1,6 +1,6 @@
 //! The settings of a session lock, and how it is acquired.
 
-use super::{NotLocked, SessionLock, open::Opened, trust};
+use super::{NotLocked, SessionLock, open::OpenSession, trust_deadline};
 use crate::key::Key;
 use crate::{Connector, pooler::is_one_session};
 use leasehold_core::{BootClock, Clock, Fence};
@@ -15,7 +15,7 @@ pub const MIN_SILENCE: Duration = Duration::from_secs(4);
 pub const MAX_SILENCE: Duration = Duration::from_secs(60 * 60);
 
 /// The timeout of each step to the lock, except the wait for the lock itself.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of a session lock.
 #[derive(Debug, Clone)]
@@ -75,20 +75,23 @@ impl WantedLock {
         if !(MIN_SILENCE..=MAX_SILENCE).contains(&self.silence) {
             return Err(NotLocked::Silence(self.silence));
         }
-        let opened = self.bounded(PATIENCE, self.reach(config, tls.clone())).await?;
+        let opened = self.with_timeout(STEP_TIMEOUT, self.connect_to_primary(config, tls.clone())).await?;
         // A second connection that is slow says nothing about a pooler.
-        let other =
-            self.bounded(PATIENCE, async { Opened::open(config, tls).await.map_err(self.failed()) }).await?;
-        self.bounded(2 * PATIENCE, self.settle(&opened, other)).await?;
+        let other = self
+            .with_timeout(STEP_TIMEOUT, async {
+                OpenSession::open(config, tls).await.map_err(self.error_mapper())
+            })
+            .await?;
+        self.with_timeout(2 * STEP_TIMEOUT, self.configure(&opened, other)).await?;
         self.lock(&opened).await?;
         let sent = BootClock.now();
-        let fence = self.bounded(PATIENCE, self.fence(&opened)).await?;
+        let fence = self.with_timeout(STEP_TIMEOUT, self.fence(&opened)).await?;
         let lock = SessionLock {
             opened,
             key: self.key.clone(),
             fence,
             silence: self.silence,
-            trusted_until: AtomicU64::new(trust(sent, self.silence).as_nanos()),
+            trusted_until: AtomicU64::new(trust_deadline(sent, self.silence).as_nanos()),
         };
         // The first proof shows that the session still holds the lock.
         match lock.prove().await {
@@ -102,7 +105,7 @@ impl WantedLock {
         }
     }
 
-    async fn bounded<T>(
+    async fn with_timeout<T>(
         &self,
         within: Duration,
         step: impl Future<Output = Result<T, NotLocked>>,
@@ -112,40 +115,41 @@ impl WantedLock {
             .unwrap_or_else(|_| Err(NotLocked::TimedOut { key: self.key.clone(), within }))
     }
 
-    fn failed(&self) -> impl Fn(tokio_postgres::Error) -> NotLocked + '_ {
+    fn error_mapper(&self) -> impl Fn(tokio_postgres::Error) -> NotLocked + '_ {
         |error| NotLocked::Postgres { key: self.key.clone(), error }
     }
 
-    async fn reach<M>(&self, config: &Config, tls: M) -> Result<Opened, NotLocked>
+    async fn connect_to_primary<M>(&self, config: &Config, tls: M) -> Result<OpenSession, NotLocked>
     where
         M: MakeTlsConnect<Socket>,
         M::Stream: Send + 'static,
     {
-        let opened = Opened::open(config, tls).await.map_err(self.failed())?;
+        let opened = OpenSession::open(config, tls).await.map_err(self.error_mapper())?;
         let standby = opened.client.query_typed("SELECT pg_is_in_recovery()", &[]).await;
         let standby = standby.and_then(|rows| rows.first().map_or(Ok(false), |row| row.try_get(0)));
-        if standby.map_err(self.failed())? {
+        if standby.map_err(self.error_mapper())? {
             return Err(NotLocked::Standby { key: self.key.clone() });
         }
         Ok(opened)
     }
 
     /// Makes sure that the connection has a session of its own, and sets that up.
-    async fn settle(&self, opened: &Opened, other: Opened) -> Result<(), NotLocked> {
-        if !is_one_session(&opened.client, opened.backend, &other.client, PATIENCE / 4)
+    async fn configure(&self, opened: &OpenSession, other: OpenSession) -> Result<(), NotLocked> {
+        if !is_one_session(&opened.client, opened.backend, &other.client, STEP_TIMEOUT / 4)
             .await
-            .map_err(self.failed())?
+            .map_err(self.error_mapper())?
         {
             return Err(NotLocked::Pooled { key: self.key.clone() });
         }
-        opened.settle(self.silence).await.map_err(self.failed())
+        opened.configure(self.silence).await.map_err(self.error_mapper())
     }
 
-    async fn lock(&self, opened: &Opened) -> Result<(), NotLocked> {
+    async fn lock(&self, opened: &OpenSession) -> Result<(), NotLocked> {
         let args = self.key.args();
-        let tried = self.bounded(PATIENCE, async {
+        let tried = self.with_timeout(STEP_TIMEOUT, async {
             let rows = opened.client.query_typed(&format!("SELECT pg_try_advisory_lock({args})"), &[]).await;
-            rows.and_then(|rows| rows.first().map_or(Ok(false), |row| row.try_get(0))).map_err(self.failed())
+            rows.and_then(|rows| rows.first().map_or(Ok(false), |row| row.try_get(0)))
+                .map_err(self.error_mapper())
         });
         if tried.await? {
             return Ok(());
@@ -153,17 +157,17 @@ impl WantedLock {
         let busy = |waited| NotLocked::Busy { key: self.key.clone(), waited };
         let Some(wait) = self.wait else { return Err(busy(Duration::ZERO)) };
         let statement = format!("SET lock_timeout = {}; SELECT pg_advisory_lock({args})", wait.as_millis());
-        let waited = self.bounded(wait.saturating_add(PATIENCE), async {
+        let waited = self.with_timeout(wait.saturating_add(STEP_TIMEOUT), async {
             opened.client.batch_execute(&statement).await.map_err(|error| match error.code() {
                 Some(code) if *code == SqlState::LOCK_NOT_AVAILABLE => busy(wait),
-                _ => self.failed()(error),
+                _ => self.error_mapper()(error),
             })
         });
         waited.await
     }
 
     /// The id of a new transaction. Later ones are higher, even after restarts, because its record is already on disk.
-    async fn fence(&self, opened: &Opened) -> Result<Fence, NotLocked> {
+    async fn fence(&self, opened: &OpenSession) -> Result<Fence, NotLocked> {
         let number = opened
             .client
             .query_typed(
@@ -172,7 +176,7 @@ impl WantedLock {
             )
             .await
             .and_then(|rows| rows.first().map_or(Ok(0), |row| row.try_get::<_, i64>(0)))
-            .map_err(self.failed())?;
+            .map_err(self.error_mapper())?;
         Fence::new(number.unsigned_abs()).map_err(NotLocked::Fence)
     }
 }
