@@ -1,16 +1,51 @@
-//! The layout version of the keys below a prefix.
+//! The layout version of the keys below a prefix, and the migration of layout 1 to layout 2.
 //!
 //! Layout 1 had no version, and only a scan of all keys finds it. Neither the time nor the right for one is certain, so what
 //! keeps the two layouts apart is that the scripts check the old key of each lease and mark that they use.
+//!
+//! ```text
+//! leasehold:{LEASE}:fence    the record: the last term or its end, the end before it, a note   ──► :lease, :note; a tombstone
+//! leasehold:{LEASE}:gate:R   a fence mark                                                      ──► :fence:R
+//! leasehold:{LEASE}:claim    the holder, or a successor; expires, as do candidates and messages
+//! leasehold:{LEASE}:door:R   a closed gate; expires
+//! ```
 
-use super::RedisDriver;
-use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError, format::not_migrated};
+use super::{MAX_ENTRIES_PER_SCRIPT, RedisDriver, swap::new_version};
+use crate::{
+    Config,
+    entry::{self, NONE, StoredEntry},
+    script::MIGRATE,
+};
+use futures_util::future::try_join_all;
+use leasehold_core::{
+    Ended, Fence, Finding, Predecessor, ReplicaId, Severity, StoreError, StoreErrorKind, TraceContext, Verb,
+    WorkEnd,
+    driver::{Collection, Driver, DriverError, Key},
+    format::{not_migrated, still_held},
+    lease::Lease,
+};
+use percent_encoding::percent_decode_str;
+use std::{collections::BTreeSet, str::from_utf8};
 use tokio::time::timeout;
 
 /// The layout that this program writes.
 const LAYOUT: i64 = 2;
 /// The value of the version's key after a migration.
-pub(super) const MIGRATED: &str = "2 migrated";
+const MIGRATED: &str = "2 migrated";
+
+/// Brings the keys of an earlier version to the present layout, with their tokens, marks, notes and predecessors. Where both
+/// layouts have a lease or a mark, the higher token wins.
+///
+/// Each lease and mark is moved in one step, so this may be interrupted, repeated, and run by several processes at once. It scans
+/// all keys of the database twice.
+///
+/// # Errors
+/// Those of opening a [`RedisStore`](crate::RedisStore); `NotLaidOut` while a program of the earlier version holds a lease or a
+/// gate; `Corrupt` for a record that cannot be read; `Denied` without the right to `SCAN`.
+pub async fn migrate(config: &Config) -> Result<(), StoreError> {
+    let done = async { RedisDriver::open(config).await?.migrate().await };
+    done.await.map_err(|error| error.into_store_error(Verb::Connect, &config.address(), None))
+}
 
 impl RedisDriver {
     /// Refuses another layout, and records this one at the first use of a prefix. Returns whether the store was migrated.
@@ -42,7 +77,7 @@ impl RedisDriver {
     }
 
     /// The value of the version's key, unless it names a later layout.
-    pub(super) async fn layout(&self) -> Result<Option<String>, DriverError> {
+    async fn layout(&self) -> Result<Option<String>, DriverError> {
         let layout: Option<String> = self.query(redis::cmd("GET").arg(self.client.names().layout())).await?;
         match layout.as_deref().and_then(|text| text.split(' ').next()?.parse().ok()) {
             Some(found) if found > LAYOUT => Err(StoreErrorKind::NewerSchema { found, known: LAYOUT }.into()),
@@ -65,4 +100,194 @@ impl RedisDriver {
     pub(super) fn declared_old_key(&self, old: Option<&String>) -> Option<String> {
         old.filter(|_| !self.client.is_to_a_cluster()).cloned()
     }
+
+    async fn migrate(&self) -> Result<(), DriverError> {
+        self.layout().await?;
+        self.check_all_slots_served().await?;
+        let keys = self.keys_to_migrate().await?;
+        for keys in keys.chunks(MAX_ENTRIES_PER_SCRIPT) {
+            try_join_all(keys.iter().map(|key| self.read_old(key))).await?;
+        }
+        self.convert_all(keys, Collection::Lease).await?;
+        // Until its lease had a tombstone, an old program could add marks.
+        self.convert_all(self.keys_to_migrate().await?, Collection::FenceMark).await?;
+        self.query(redis::cmd("SET").arg(self.client.names().layout()).arg(MIGRATED)).await
+    }
+
+    async fn first_of_layout_1(&self) -> Result<Option<Key>, DriverError> {
+        let mut keys = self.keys_to_migrate().await?;
+        keys.retain(|key| key.collection.is_permanent());
+        let errors = self.get(&keys).await.into_iter().map(Result::err);
+        let is_old = |error: DriverError| matches!(error.kind(), StoreErrorKind::NotLaidOut(_));
+        Ok(keys.into_iter().zip(errors).find_map(|(key, error)| is_old(error?).then_some(key)))
+    }
+
+    /// The marks and gates of layout 1, and the leases of both layouts, which all get a tombstone.
+    async fn keys_to_migrate(&self) -> Result<Vec<Key>, DriverError> {
+        let names = self.client.names();
+        let key = |name: &String| {
+            let (group, kind) = names.parts(name)?;
+            let (collection, item) = match kind.split_once(':') {
+                None if matches!(kind, "fence" | "claim" | "lease") => (Collection::Lease, ""),
+                Some(("gate", item)) => (Collection::FenceMark, item),
+                Some(("door", item)) => (Collection::Gate, item),
+                _ => return None,
+            };
+            Some(Key::new(collection, &group, &percent_decode_str(item).decode_utf8().ok()?))
+        };
+        let keys: BTreeSet<_> =
+            self.scan(&(names.escaped_prefix() + "{*")).await?.iter().filter_map(key).collect();
+        Ok(keys.into_iter().collect())
+    }
+
+    async fn bytes(&self, name: &str) -> Result<Vec<u8>, DriverError> {
+        Ok(self.query::<Option<_>>(redis::cmd("GET").arg(name)).await?.unwrap_or_default())
+    }
+
+    /// Reads a lease or a mark of layout 1, and refuses what is held. `None` if there is nothing to do.
+    async fn read_old(&self, key: &Key) -> Result<Option<OldEntry>, DriverError> {
+        let Some(name) = self.client.names().in_layout_1(key) else {
+            return Err(still_held(format_args!("the gate of resource {:?}", key.item)).into());
+        };
+        // Before the claim: a later grant changes the record, which the script compares.
+        let stored = self.bytes(&name).await?;
+        let damaged = || DriverError::corrupt(&*name, "it is no record of layout 1");
+        let mut old = OldEntry { name: name.clone(), stored, fence: None, value: String::new(), note: None };
+        if key.collection == Collection::FenceMark {
+            if old.stored.is_empty() {
+                return Ok(None);
+            }
+            old.value = String::from_utf8_lossy(&old.stored).into_owned();
+            old.fence = Some(fence(&old.value).ok_or_else(damaged)?);
+            return Ok(Some(old));
+        }
+        let has_crashed = self.has_crashed(key).await?;
+        let mut lines = old.stored.splitn(3, |byte| *byte == b'\n');
+        let (Some(last), Some(_), note) = (lines.next(), lines.next(), lines.next()) else {
+            // One line is a tombstone, or not ours.
+            return Ok(old.stored.is_empty().then_some(old));
+        };
+        let lease = from_utf8(last).ok().and_then(|last| lease(last, has_crashed)).ok_or_else(damaged)?;
+        old.note = lease.note.map(|_| note.map(<[u8]>::to_vec).ok_or_else(damaged)).transpose()?;
+        Ok(Some(OldEntry { fence: lease.fence, value: lease.to_text().to_string(), ..old }))
+    }
+
+    /// Whether a lease has a claim whose witness is gone. Refuses any other claim.
+    async fn has_crashed(&self, key: &Key) -> Result<bool, DriverError> {
+        let claim = self.bytes(&self.client.names().tagged_name(&key.group, "claim")).await?;
+        let claim = String::from_utf8_lossy(&claim);
+        if !claim.starts_with("fence=") {
+            return Ok(false);
+        }
+        // In a Cluster, each server counts only its own subscribers.
+        if let Some(witness) = field_value(&claim, "witness").filter(|_| !self.client.is_to_a_cluster())
+            && let (_, 0) =
+                self.query::<(String, u64)>(redis::cmd("PUBSUB").arg("NUMSUB").arg(witness)).await?
+        {
+            return Ok(true);
+        }
+        Err(still_held(format_args!("lease {:?}", key.group)).into())
+    }
+
+    async fn convert_all(&self, mut keys: Vec<Key>, collection: Collection) -> Result<(), DriverError> {
+        keys.retain(|key| key.collection == collection);
+        for keys in keys.chunks(MAX_ENTRIES_PER_SCRIPT) {
+            try_join_all(keys.iter().map(|key| self.convert(key))).await?;
+        }
+        Ok(())
+    }
+
+    async fn convert(&self, key: &Key) -> Result<(), DriverError> {
+        let names = self.client.names();
+        // First, so that no interruption leaves a lease that is not listed.
+        if let Some([set, hash]) = names.index(key.collection).filter(|_| !self.client.is_sharded())
+            && self.client.ask(redis::cmd("SADD").arg(set).arg(&*key.group)).await.is_err()
+        {
+            self.client.ask(redis::cmd("HSET").arg(hash).arg(&*key.group).arg("")).await?;
+        }
+        while let Some(old) = self.read_old(key).await? {
+            let present = self.bytes(&names.key(key)).await?;
+            let entry = match old.fence {
+                Some(fence) if self.replaces(key, fence, &present)? => {
+                    entry::encode(&new_version(), 0, NONE, &old.value)
+                }
+                _ => String::new(),
+            };
+            let mut keys = vec![old.name, names.key(key)];
+            if key.collection == Collection::Lease {
+                keys.extend([names.tagged_name(&key.group, "claim"), names.attachment(key)]);
+            }
+            let mut request = MIGRATE.call(&keys);
+            request.arg(old.stored).arg(present).arg(entry).arg(old.note);
+            if self.query(request).await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether layout 1 has a higher token than the present entry. Refuses to replace one that is held.
+    fn replaces(&self, key: &Key, old: Fence, present: &[u8]) -> Result<bool, DriverError> {
+        if present.is_empty() {
+            return Ok(true);
+        }
+        let corrupt = |problem: &str| DriverError::corrupt(self.name(key), problem);
+        let stored = StoredEntry::read(present, self.time().unwrap_or(0));
+        let entry = stored.ok_or_else(|| corrupt("leasehold did not write it"))?.entry;
+        let present = match key.collection {
+            Collection::Lease => Lease::from_text(&entry.value).map_err(|problem| corrupt(&problem))?.fence,
+            _ => fence(&entry.value),
+        };
+        let is_higher = old > present.ok_or_else(|| corrupt("it has no fence token"))?;
+        if is_higher && entry.liveness.is_live() {
+            return Err(still_held(format_args!("lease {:?}", key.group)).into());
+        }
+        Ok(is_higher)
+    }
+}
+
+/// A key of layout 1 with its content, and what that is in layout 2.
+struct OldEntry {
+    name: String,
+    stored: Vec<u8>,
+    /// `None` for a lease that only layout 2 has.
+    fence: Option<Fence>,
+    value: String,
+    note: Option<Vec<u8>>,
+}
+
+/// Parses the first line of a record: `[END [note=12] [issued=14]] fence=12 attempt=5f… replica=web-1 [note=11] [trace=…]`.
+fn lease(line: &str, has_crashed: bool) -> Option<Lease> {
+    let text = |name| percent_decode_str(field_value(line, name)?).decode_utf8().ok();
+    let replica = |name| ReplicaId::from_stored(&*text(name)?).ok();
+    let ended = |work| {
+        let trace = field_value(line, "trace").map_or(TraceContext::NONE, TraceContext::parse);
+        Some(Ended { fence: fence(field_value(line, "fence")?)?, replica: replica("replica")?, work, trace })
+    };
+    let mut lease = Lease::default();
+    lease.fence = Some(fence(field_value(line, "issued").or_else(|| field_value(line, "fence"))?)?);
+    // A note behind the fence was given to that term.
+    lease.note = field_value(line.split("fence=").next()?, "note").and_then(fence);
+    lease.predecessor = match (line.split([' ', '=']).next()?, has_crashed) {
+        ("none", _) => Predecessor::None,
+        ("released", _) => Predecessor::Released(ended(WorkEnd::Finished)?),
+        ("handed-off", _) => Predecessor::HandedOff(ended(WorkEnd::Finished)?),
+        ("crashed", _) | ("fence", true) => Predecessor::Crashed(ended(WorkEnd::Unknown)?),
+        ("expired" | "fence", _) => Predecessor::Expired(ended(WorkEnd::Unknown)?),
+        ("forced", _) => Predecessor::Forced {
+            ended: ended(WorkEnd::Unknown)?,
+            by: replica("by")?,
+            reason: text("why")?.into(),
+        },
+        _ => return None,
+    };
+    Some(lease)
+}
+
+fn field_value<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+    line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
+}
+
+fn fence(text: &str) -> Option<Fence> {
+    Fence::new(text.parse().ok()?).ok()
 }
