@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Fault, describe_error, unreplicated_error},
-    login::Login,
+    login::{Login, Stream},
     statements::{COUNT, Effect, Statement},
 };
 use futures_util::future::join;
@@ -17,10 +17,6 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::mpsc, task::AbortHandle, time::timeout};
 use tokio_postgres::{AsyncMessage, Client, Error, Notification, Row, Socket, types::ToSql};
-use tokio_postgres_rustls::MakeRustlsConnect;
-
-/// A stream with or without encryption.
-pub(crate) type Stream = <MakeRustlsConnect as tokio_postgres::tls::MakeTlsConnect<Socket>>::Stream;
 
 /// The parameters of a statement.
 pub(crate) type Values<'a> = &'a [&'a (dyn ToSql + Sync)];

@@ -3,7 +3,7 @@
 //! A host name often has two addresses, and one of them may never answer. So the next address is tried when the one
 //! before has failed, or has been silent for a while. The first login that succeeds is used.
 
-use crate::{connection::Stream, error::Fault};
+use crate::error::Fault;
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, link::first_ok},
@@ -16,6 +16,9 @@ use tokio_postgres::{
     error::SqlState,
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
+
+/// A stream with or without encryption.
+pub(crate) type Stream = <MakeRustlsConnect as tokio_postgres::tls::MakeTlsConnect<Socket>>::Stream;
 
 /// A session of the server, and the task that drives it.
 pub(crate) type Login = (Client, Connection<Socket, Stream>);

@@ -6,8 +6,9 @@
 //! Each connection is opened when it is needed.
 
 use crate::{
-    batch::Batchers,
+    batch::{Delete, Get, List, Notify, Part, Put},
     connection::{Backend, Connection, Values},
+    entry::request_index,
     error::{Fault, LOCK_TIMEOUT},
     server::Server,
     statements::{Effect, Statement},
@@ -17,8 +18,12 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use leasehold_core::{
+    StoreErrorKind,
     backoff::Backoff,
-    driver::{DriverError, link::backoff},
+    driver::{
+        DriverError,
+        link::{Batch, Batcher, Caller, backoff},
+    },
 };
 use std::{
     sync::{
@@ -28,7 +33,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::sleep;
-use tokio_postgres::Row;
+use tokio_postgres::{Row, types::ToSql};
 
 /// The first and the longest pause between attempts to connect.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
@@ -62,8 +67,8 @@ pub(crate) struct Slot {
 }
 
 /// The right to send a statement on a connection.
-pub(crate) struct Seat<'a> {
-    pub(crate) slot: &'a Slot,
+struct Seat<'a> {
+    slot: &'a Slot,
     _turn: Option<tokio::sync::MutexGuard<'a, ()>>,
 }
 
@@ -85,6 +90,32 @@ pub(crate) struct Answer {
     pub(crate) rows: Vec<Row>,
     /// The error of an earlier attempt of the same request, which may have been carried out.
     pub(crate) earlier: Option<DriverError>,
+}
+
+/// The rows of one request; `None` if it was not carried out, and is to be sent alone.
+pub(crate) type Outcome = Option<Result<Answer, DriverError>>;
+
+/// The open batches of a store.
+pub(crate) struct Batchers {
+    pub(crate) gets: Batcher<Get, Outcome>,
+    pub(crate) lists: Batcher<List, Outcome>,
+    pub(crate) puts: Batcher<Put, Outcome>,
+    pub(crate) deletes: Batcher<Delete, Outcome>,
+    pub(crate) notifications: Batcher<Notify, Outcome>,
+}
+
+impl Batchers {
+    fn new(connections: usize) -> Self {
+        // A connection commits one statement at a time, and the first connection is kept for renewals and reads.
+        let commits = connections.saturating_sub(1).max(1);
+        Self {
+            gets: Batcher::default(),
+            lists: Batcher::default(),
+            puts: Batcher::busy_with(commits),
+            deletes: Batcher::busy_with(commits),
+            notifications: Batcher::busy_with(1),
+        }
+    }
 }
 
 impl Pool {
@@ -168,11 +199,7 @@ impl Pool {
     }
 
     /// An open connection for a statement with so many requests.
-    pub(crate) async fn seat_for_batch(
-        &self,
-        statement: &Statement,
-        size: usize,
-    ) -> Result<Seat<'_>, DriverError> {
+    async fn seat_for_batch(&self, statement: &Statement, size: usize) -> Result<Seat<'_>, DriverError> {
         let quick = self.quick();
         let is_quick = statement.effect == Effect::None || self.may_share(size) && !quick.may_be_blocked();
         self.seat(if is_quick { quick } else { self.least_busy(1).unwrap_or(quick) }).await
@@ -251,6 +278,60 @@ impl Pool {
             earlier = Some(error).filter(DriverError::is_unknown);
         }
     }
+
+    /// Sends a request in a batch, if there are other callers.
+    pub(crate) async fn ask_in_batch<P: Part>(
+        self: &Arc<Self>,
+        caller: &Caller<'_, P, Outcome>,
+        part: impl FnOnce() -> P,
+    ) -> Outcome {
+        if !caller.has_company() {
+            return None;
+        }
+        let spawn = |batch| drop(self.server.runtime.spawn(self.clone().send_batch(batch)));
+        caller.join(part(), spawn).await.unwrap_or_else(|error| Some(Err(error)))
+    }
+
+    /// Sends a request as a batch of its own.
+    pub(crate) async fn ask_apart<P: Part>(&self, part: P) -> Outcome {
+        let seat = self.seat_for_batch(P::statement(&self.server.statements), 1).await;
+        self.ask_parts(seat.as_ref().map(|seat| seat.slot), &[part]).await.pop().flatten()
+    }
+
+    async fn send_batch<P: Part>(self: Arc<Self>, mut batch: Batch<P, Outcome>) {
+        let size = batch.gather().await;
+        let seat = self.seat_for_batch(P::statement(&self.server.statements), size).await;
+        let slot = seat.as_ref().map(|seat| seat.slot);
+        batch.send(async |parts: Vec<P>| self.ask_parts(slot, &parts).await).await;
+    }
+
+    async fn ask_parts<P: Part>(&self, slot: Result<&Slot, &DriverError>, parts: &[P]) -> Vec<Outcome> {
+        let slot = match slot {
+            Ok(slot) => slot,
+            Err(error) => return parts.iter().map(|_| Some(Err(error.clone()))).collect(),
+        };
+        let (statement, arrays) = (P::statement(&self.server.statements), P::arrays(parts));
+        let values: Vec<&(dyn ToSql + Sync)> = arrays.iter().map(|array| &**array as _).collect();
+        let Answer { rows, earlier } = match self.ask(slot, statement, &values).await {
+            Ok(answer) => answer,
+            Err(error) => return parts.iter().map(|_| outcome_of_error(&error, statement)).collect(),
+        };
+        let mut answers: Vec<_> =
+            parts.iter().map(|_| Answer { rows: Vec::new(), earlier: earlier.clone() }).collect();
+        for row in rows {
+            if let Some(answer) = request_index(&row).ok().and_then(|at| answers.get_mut(at)) {
+                answer.rows.push(row);
+            }
+        }
+        answers.into_iter().map(|answer| Some(Ok(answer))).collect()
+    }
+}
+
+/// The server rolls back a whole statement for one of its rows, for example if a trigger refuses that row.
+fn outcome_of_error(error: &DriverError, statement: &Statement) -> Outcome {
+    let may_have_written = error.is_unknown() && statement.effect != Effect::None;
+    let is_of_the_server = matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_));
+    (may_have_written || is_of_the_server).then(|| Err(error.clone()))
 }
 
 impl Slot {
@@ -317,8 +398,7 @@ impl Slot {
             }
             server.connect(stale_backend, None).await.map_err(DriverError::from)
         });
-        let ended =
-            async { task.await.unwrap_or_else(|_| Err(leasehold_core::StoreErrorKind::Closed.into())) };
+        let ended = async { task.await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into())) };
         let connecting = ended.boxed().shared();
         state.connecting = Some(connecting.clone());
         connecting
