@@ -39,7 +39,7 @@ impl CommitError {
 pub(crate) fn not_committed(error: Error) -> CommitError {
     match error.code() {
         Some(&SqlState::IN_FAILED_SQL_TRANSACTION) => CommitError::Aborted,
-        Some(code) if crate::work::is_gone(code) => CommitError::Ended,
+        Some(code) if is_gone(code) => CommitError::Ended,
         _ if is_refusal(&error) => CommitError::Refused(error),
         _ => CommitError::Unknown(error),
     }
@@ -58,7 +58,7 @@ pub(crate) fn not_committed(error: Error) -> CommitError {
 pub async fn commit(tx: Transaction<'_>) -> Result<(), CommitError> {
     // The savepoint fails after a failed statement and outside of a transaction, while a COMMIT alone would not.
     tx.batch_execute("SAVEPOINT leasehold; COMMIT").await.map_err(not_committed)?;
-    crate::work::forget(tx);
+    forget(tx);
     Ok(())
 }
 
@@ -84,4 +84,16 @@ pub fn leaves_in_doubt(code: &str) -> bool {
 #[must_use]
 pub fn ends_session(code: &str) -> bool {
     code.starts_with("57P") || code.starts_with("08")
+}
+
+/// Whether a statement about a savepoint failed because its transaction has ended.
+#[must_use]
+pub fn is_gone(code: &SqlState) -> bool {
+    [SqlState::NO_ACTIVE_SQL_TRANSACTION, SqlState::S_E_INVALID_SPECIFICATION].contains(code)
+}
+
+/// For a transaction that a statement has ended. Dropping it would send a ROLLBACK, and the server would log a warning that there is no
+/// transaction. Forgetting it leaks nothing: it only borrows the client, and owns a name only if it is nested.
+pub(crate) const fn forget(tx: Transaction<'_>) {
+    std::mem::forget(tx);
 }

@@ -3,9 +3,10 @@
 //! The work may send `COMMIT AND CHAIN`, or `ROLLBACK; BEGIN`. The transaction after that has neither our locks nor our fence. It is
 //! told from ours by a savepoint, which can be tested even after a statement has failed.
 
-use crate::commit::{CommitError, not_committed};
+pub use crate::commit::is_gone;
+use crate::commit::{CommitError, forget, not_committed};
 use std::pin::Pin;
-use tokio_postgres::{Transaction, error::SqlState};
+use tokio_postgres::Transaction;
 
 /// The first statement of the transaction.
 pub const SAVEPOINT: &str = "SAVEPOINT leasehold_transaction";
@@ -52,16 +53,4 @@ async fn roll_back(tx: Transaction<'_>) -> Result<(), CommitError> {
     };
     let _ = tx.rollback().await;
     if error.code().is_some_and(is_gone) { Err(CommitError::Ended) } else { Ok(()) }
-}
-
-/// Whether a statement about the savepoint failed because its transaction has ended.
-#[must_use]
-pub fn is_gone(code: &SqlState) -> bool {
-    [SqlState::NO_ACTIVE_SQL_TRANSACTION, SqlState::S_E_INVALID_SPECIFICATION].contains(code)
-}
-
-/// For a transaction that a statement has ended. Dropping it would send a ROLLBACK, and the server would log a warning that there is no
-/// transaction. Forgetting it leaks nothing: it only borrows the client, and owns a name only if it is nested.
-pub(crate) const fn forget(tx: Transaction<'_>) {
-    std::mem::forget(tx);
 }
