@@ -43,7 +43,7 @@ pub(crate) struct Bucket {
 
 /// The object at a path.
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum Lookup {
     /// The object that was there before.
     Same,
     Nothing,
@@ -52,7 +52,7 @@ pub(crate) enum Found {
     Document(Document),
 }
 
-impl Found {
+impl Lookup {
     pub(crate) fn document(self) -> Option<Document> {
         match self {
             Self::Document(document) => Some(document),
@@ -90,23 +90,23 @@ impl Bucket {
         self.wire.as_ref().is_some_and(Wire::expires)
     }
 
-    pub(crate) async fn get(&self, key: &Key, unless: Option<&Revision>) -> Result<Found, DriverError> {
+    pub(crate) async fn get(&self, key: &Key, unless: Option<&Revision>) -> Result<Lookup, DriverError> {
         let path = self.to_service_path(&self.paths.of(key)).await?;
         let if_none_match = unless.and_then(|revision| condition(revision).e_tag);
         let found =
             match self.store.get_opts(&path, GetOptions { if_none_match, ..GetOptions::default() }).await {
                 Ok(found) => found,
-                Err(Error::NotModified { .. }) => return Ok(Found::Same),
-                Err(error) if is_missing(&error) => return Ok(Found::Nothing),
+                Err(Error::NotModified { .. }) => return Ok(Lookup::Same),
+                Err(error) if is_missing(&error) => return Ok(Lookup::Nothing),
                 Err(error) => return Err(failure(&error).with_unknown(false)),
             };
         let revision = revision(found.meta.e_tag.clone(), found.meta.version.clone());
         let body = found.bytes().await.map_err(|error| failure(&error).with_unknown(false))?;
         if let Some(text) = str::from_utf8(&body).ok().filter(|text| text.starts_with(TOMBSTONE)) {
-            return Ok(Found::Tombstone(revision, text.into()));
+            return Ok(Lookup::Tombstone(revision, text.into()));
         }
         match Content::from_json(&body) {
-            Ok(content) => Ok(Found::Document(Document { revision, content })),
+            Ok(content) => Ok(Lookup::Document(Document { revision, content })),
             Err(problem) => Err(DriverError::corrupt(self.name(key), problem)),
         }
     }
@@ -157,7 +157,7 @@ impl Bucket {
         }
         // The condition may have failed because the client of a caller has sent this request twice.
         let found = self.get(key, None).await.map_err(|error| error.with_unknown(true))?;
-        Ok(matches!(found, Found::Tombstone(_, text) if *text == *tombstone))
+        Ok(matches!(found, Lookup::Tombstone(_, text) if *text == *tombstone))
     }
 
     /// Removes an object, whatever it contains.

@@ -2,7 +2,7 @@
 
 use crate::{
     aws::Aws,
-    bucket::{Bucket, Found},
+    bucket::{Bucket, Lookup},
     changes::BucketChanges,
     conditions,
     config::Config,
@@ -154,7 +154,7 @@ impl Documents for BucketDocuments {
         }
         if let (Ok(None), None) = (&written, revision)
             // If an object cannot be read now, the caller gets the error when it reads it.
-            && let Ok(Found::Tombstone(tombstone, _)) = self.bucket.get(key, None).await
+            && let Ok(Lookup::Tombstone(tombstone, _)) = self.bucket.get(key, None).await
         {
             return self.bucket.put(&path, body, PutMode::Update(condition(&tombstone))).await;
         }

@@ -1,7 +1,7 @@
 //! Reads and removes several objects.
 
 use crate::{
-    bucket::{Bucket, Found},
+    bucket::{Bucket, Lookup},
     paths::Paths,
 };
 use futures_util::{
@@ -105,7 +105,7 @@ impl Bucket {
 
     async fn read_one(&self, key: Key) -> (Key, Result<Option<Document>, DriverError>) {
         let read = self.get(&key, None).await;
-        (key, read.map(Found::document))
+        (key, read.map(Lookup::document))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The watched topics, and their last known state.
 
-use crate::bucket::{Bucket, Found};
+use crate::bucket::{Bucket, Lookup};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_core::driver::{Change, Collection, DriverError, Key, Revision, Selection, Topic};
 use std::{collections::BTreeMap, sync::Arc};
@@ -101,13 +101,13 @@ async fn poll_one(
     known: &mut Option<Revision>,
 ) -> Result<Option<Change>, DriverError> {
     match bucket.get(key, known.as_ref()).await {
-        Ok(Found::Same) => Ok(None),
-        Ok(Found::Document(document)) => {
+        Ok(Lookup::Same) => Ok(None),
+        Ok(Lookup::Document(document)) => {
             *known = Some(document.revision.clone());
             Ok(Some(Change::Written(key.clone(), document)))
         }
         // The error is reported to the caller that reads the document.
-        Ok(Found::Nothing | Found::Tombstone(..)) => Ok(known.take().map(|_| Change::Removed(key.clone()))),
+        Ok(Lookup::Nothing | Lookup::Tombstone(..)) => Ok(known.take().map(|_| Change::Removed(key.clone()))),
         Err(error) if error.is_unreadable() => Ok(known.take().map(|_| Change::Removed(key.clone()))),
         Err(error) => Err(error),
     }

@@ -24,7 +24,7 @@ pub(crate) fn timed_out(limit: Duration) -> Error {
 /// An error of the client, or a refusal by the server.
 pub(crate) fn failure(error: &Error) -> DriverError {
     let (failure, said) = match error {
-        Error::Api(status) => return refused(status),
+        Error::Api(status) => return status_error(status),
         Error::Service(error) if let Some(TimedOut(limit)) = error.downcast_ref() => {
             return DriverError::unknown(StoreErrorKind::TimedOut(*limit))
                 .because("for a slow server, use a longer ttl or response_timeout");
@@ -71,7 +71,7 @@ pub(crate) fn failure(error: &Error) -> DriverError {
 }
 
 /// An error that the server, or a gateway in front of it, has answered.
-fn refused(status: &Status) -> DriverError {
+fn status_error(status: &Status) -> DriverError {
     let said = &status.message;
     let refused = DriverError::refused;
     let (failure, advice) = match status.code {
@@ -112,6 +112,6 @@ fn refused(status: &Status) -> DriverError {
 fn a_gateway_that_gives_up_leaves_the_outcome_unknown() {
     for (code, is_unknown) in [(408, true), (499, true), (502, true), (504, true), (422, false), (429, false)]
     {
-        assert_eq!(refused(&Status { code, ..Status::default() }).is_unknown(), is_unknown, "{code}");
+        assert_eq!(status_error(&Status { code, ..Status::default() }).is_unknown(), is_unknown, "{code}");
     }
 }
