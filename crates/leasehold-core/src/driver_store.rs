@@ -3,8 +3,7 @@
 //! ```text
 //! leases      acquire, renew, release, …: decide on the known state (`lease`), compare and swap; after a conflict decide again
 //! ├─ known    the last known state of each lease, which saves reads
-//! listing     reads many entries
-//! prune       removes unused leases
+//! ├─ prune    removes unused leases
 //! fences      fence marks of resources
 //! ├─ gate     keeps other writers out; `shared_gates` has one for all callers of a process
 //! candidates  the candidates for each lease
@@ -19,17 +18,17 @@ mod gate;
 mod known;
 mod leases;
 mod ledgers;
-mod listing;
 mod messages;
-mod outcome;
 mod prune;
 mod shared_gates;
 mod subscriber;
 
 use crate::{
-    LeaseName, StoreError, Verb,
-    driver::{Connect, Driver, DriverError, Swap, Swapped},
+    Acquire, Admit, Force, LeaseName, Release, Renew, StoreError, Verb,
+    driver::{Collection, Connect, Driver, DriverError, Listed, Selection, Swap, Swapped},
+    schedule::WriteLedger,
 };
+use futures_util::TryStreamExt;
 use known::Known;
 use shared_gates::SharedGates;
 use std::{fmt, sync::Arc};
@@ -104,8 +103,44 @@ impl<D: Driver> Shared<D> {
         error.into_store_error(verb, self.driver.address(), lease).with_unknown(is_unknown)
     }
 
+    /// Refused if certainly nothing was changed, otherwise unknown.
+    fn failed<A: Outcome>(&self, error: DriverError, verb: Verb, lease: &LeaseName) -> A {
+        let is_unknown = error.is_unknown();
+        let error = self.error(error, verb, Some(lease));
+        if is_unknown { A::unknown(error) } else { A::refused(error) }
+    }
+
     async fn swap(&self, swap: Swap) -> Result<Swapped, DriverError> {
         let mut answers = self.driver.compare_and_swap(std::slice::from_ref(&swap)).await;
         answers.pop().unwrap_or_else(|| Err(DriverError::unknown(crate::StoreErrorKind::Other)))
     }
+
+    /// All pages of a permanent collection.
+    async fn whole(&self, collection: Collection, prefix: &str) -> Result<Listed, DriverError> {
+        self.driver.pages(collection, prefix).try_concat().await
+    }
+
+    /// The expiring entries of at least these groups, and whether they are the whole collection.
+    async fn at_least(&self, collection: Collection, groups: &[&str]) -> Result<(Listed, bool), DriverError> {
+        Ok(match self.driver.list_groups(collection, groups).await? {
+            Some(listed) => (listed, false),
+            None => (self.driver.list(collection, Selection::Prefix("")).await?, true),
+        })
+    }
 }
+
+/// An answer that can report a failure.
+trait Outcome: Sized {
+    fn refused(error: StoreError) -> Self;
+    fn unknown(error: StoreError) -> Self;
+}
+
+macro_rules! outcome {
+    ($($answer:ident),*) => {$(
+        impl Outcome for $answer {
+            fn refused(error: StoreError) -> Self { Self::Refused(error) }
+            fn unknown(error: StoreError) -> Self { Self::Unknown(error) }
+        }
+    )*};
+}
+outcome!(Acquire, Renew, Release, Force, Admit, WriteLedger);

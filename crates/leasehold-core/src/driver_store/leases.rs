@@ -1,13 +1,13 @@
 //! The operations on leases.
 
-use super::{DriverStore, Shared, known::Seen, outcome::Outcome};
+use super::{DriverStore, Outcome, Shared, known::Seen, prune};
 use crate::{
     Acquire, AcquireRequest, BoxFuture, Capabilities, Claim, Fence, Finding, Force, Granted, LeaseName,
     LeaseRecord, LeaseStore, Note, Reach, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope,
     Severity, StoreError, StoreErrorKind, Verb, Watch, bounds,
     driver::{
-        Collection, Condition, Driver, DriverError, Entry, Key, Liveness, Swap, Swapped, Version, Write,
-        link::Limits,
+        Collection, Condition, Driver, DriverError, Entry, Found, Key, Listed, Liveness, Swap, Swapped,
+        Version, Write, link::Limits,
     },
     lease::{Decision, Lease, Next, Owner},
     listing::{Paged, PruneOptions, Pruned},
@@ -287,6 +287,42 @@ impl<D: Driver> Shared<D> {
         answers.into_iter().flatten().collect()
     }
 
+    async fn list(&self, prefix: &str) -> Result<Vec<Result<LeaseRecord, StoreError>>, DriverError> {
+        Ok(self.records(self.whole(Collection::Lease, prefix).await?))
+    }
+
+    async fn inspect_all(&self, names: &[LeaseName]) -> Vec<Result<LeaseRecord, StoreError>> {
+        let keys: Vec<_> = names.iter().map(Key::lease).collect();
+        let found = names.iter().zip(&keys).zip(self.driver.get(&keys).await);
+        found.map(|((name, key), found)| self.record(name, key, found, Verb::Inspect)).collect()
+    }
+
+    fn records(&self, mut entries: Listed) -> Vec<Result<LeaseRecord, StoreError>> {
+        entries.sort_by(|(a, _), (b, _)| a.group.cmp(&b.group));
+        let records = entries.into_iter().filter_map(|(key, entry)| {
+            // An entry whose key is not a valid lease name is not a lease.
+            let name = LeaseName::from_stored(key.group.clone()).ok()?;
+            Some(self.record(&name, &key, entry.map(Some), Verb::List))
+        });
+        records.collect()
+    }
+
+    fn record(
+        &self,
+        name: &LeaseName,
+        key: &Key,
+        found: Found,
+        verb: Verb,
+    ) -> Result<LeaseRecord, StoreError> {
+        let shown = found.and_then(|entry| {
+            let Some(entry) = entry else { return Ok(Lease::default().shown(name, Liveness::Expired, None)) };
+            let lease = Lease::read_only(&entry.value)
+                .map_err(|problem| DriverError::corrupt(self.driver.name(key), problem))?;
+            Ok(lease.shown(name, entry.liveness, self.driver.time()))
+        });
+        shown.map_err(|error| self.error(error, verb, Some(name)))
+    }
+
     /// The findings of the driver, and leases whose entries cannot be read, which the driver does not notice.
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
         let mut findings = self.driver.diagnose().await?;
@@ -466,7 +502,8 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
     }
 
     fn prune_pages<'a>(&'a self, options: &'a PruneOptions) -> Paged<'a, Pruned> {
-        Box::pin(self.shared.prune(options).map_err(|error| self.shared.error(error, Verb::Prune, None)))
+        let pages = prune::pages(&self.shared, options);
+        Box::pin(pages.map_err(|error| self.shared.error(error, Verb::Prune, None)))
     }
 
     fn watch(&self, scope: Scope) -> BoxFuture<'_, Result<Watch, StoreError>> {

@@ -15,54 +15,56 @@ fn key(schedule: &LeaseName) -> Key {
     Key::new(Collection::Schedule, schedule.as_str(), "")
 }
 
-impl<D: Driver> Shared<D> {
-    fn read_ledger(&self, key: &Key, entry: &Entry) -> Result<StoredLedger, DriverError> {
-        let ledger = Ledger::from_text(&entry.value);
-        let ledger = ledger.map_err(|problem| DriverError::corrupt(self.driver.name(key), problem))?;
-        Ok(StoredLedger { ledger: Arc::new(ledger), version: entry.version.clone() })
-    }
+fn read_ledger(driver: &impl Driver, key: &Key, entry: &Entry) -> Result<StoredLedger, DriverError> {
+    let ledger = Ledger::from_text(&entry.value);
+    let ledger = ledger.map_err(|problem| DriverError::corrupt(driver.name(key), problem))?;
+    Ok(StoredLedger { ledger: Arc::new(ledger), version: entry.version.clone() })
+}
 
-    /// Refuses a ledger too far in the future: a host whose clock is years ahead would claim the slots of
-    /// years, and those would never run.
-    fn check_clock(&self, before: Option<&StoredLedger>, next: &Ledger) -> Result<(), DriverError> {
-        let capabilities = self.driver.capabilities();
-        let Some(time) = self.driver.time().filter(|_| capabilities.reach == Reach::Network) else {
-            return Ok(());
-        };
-        let now = Slot::from_unix(i64::try_from(time / 1_000).unwrap_or(i64::MAX));
-        let ahead = Duration::from_secs((next.through.unix() - now.unix()).max(0).unsigned_abs());
-        if ahead <= CLOCKS_APART || before.is_some_and(|before| before.ledger.through >= next.through) {
-            return Ok(());
+/// Refuses a ledger too far in the future: a host whose clock is years ahead would claim the slots of
+/// years, and those would never run.
+fn check_clock(
+    driver: &impl Driver,
+    before: Option<&StoredLedger>,
+    next: &Ledger,
+) -> Result<(), DriverError> {
+    let capabilities = driver.capabilities();
+    let Some(time) = driver.time().filter(|_| capabilities.reach == Reach::Network) else {
+        return Ok(());
+    };
+    let now = Slot::from_unix(i64::try_from(time / 1_000).unwrap_or(i64::MAX));
+    let ahead = Duration::from_secs((next.through.unix() - now.unix()).max(0).unsigned_abs());
+    if ahead <= CLOCKS_APART || before.is_some_and(|before| before.ledger.through >= next.through) {
+        return Ok(());
+    }
+    Err(StoreErrorKind::ClockAhead(ahead).into())
+}
+
+async fn write_ledger(
+    shared: &Shared<impl Driver>,
+    schedule: &LeaseName,
+    before: Option<&StoredLedger>,
+    next: &Ledger,
+) -> Result<WriteLedger, DriverError> {
+    check_clock(&shared.driver, before, next)?;
+    let key = key(schedule);
+    let condition = match before {
+        None => Condition::Absent,
+        Some(before) => Condition::Unchanged { version: before.version.clone(), live: false },
+    };
+    let mut swap = Swap::put(key.clone(), condition, next.to_text(), None);
+    swap.confirmed = true;
+    Ok(match shared.swap(swap).await? {
+        Swapped::Done(version) => {
+            WriteLedger::Written(StoredLedger { ledger: Arc::new(next.clone()), version })
         }
-        Err(StoreErrorKind::ClockAhead(ahead).into())
-    }
-
-    async fn write_ledger(
-        &self,
-        schedule: &LeaseName,
-        before: Option<&StoredLedger>,
-        next: &Ledger,
-    ) -> Result<WriteLedger, DriverError> {
-        self.check_clock(before, next)?;
-        let key = key(schedule);
-        let condition = match before {
-            None => Condition::Absent,
-            Some(before) => Condition::Unchanged { version: before.version.clone(), live: false },
-        };
-        let mut swap = Swap::put(key.clone(), condition, next.to_text(), None);
-        swap.confirmed = true;
-        Ok(match self.swap(swap).await? {
-            Swapped::Done(version) => {
-                WriteLedger::Written(StoredLedger { ledger: Arc::new(next.clone()), version })
-            }
-            // A failover may lose this claim, so it must not be used. A retry finds it, and writes it again.
-            Swapped::Unconfirmed(_, kind) => return Err(DriverError::unknown(kind)),
-            Swapped::Conflict(entry) => {
-                let seen = entry.map(|entry| self.read_ledger(&key, &entry)).transpose()?;
-                WriteLedger::Conflict(seen)
-            }
-        })
-    }
+        // A failover may lose this claim, so it must not be used. A retry finds it, and writes it again.
+        Swapped::Unconfirmed(_, kind) => return Err(DriverError::unknown(kind)),
+        Swapped::Conflict(entry) => {
+            let seen = entry.map(|entry| read_ledger(&shared.driver, &key, &entry)).transpose()?;
+            WriteLedger::Conflict(seen)
+        }
+    })
 }
 
 impl<D: Driver> Ledgers for DriverStore<D> {
@@ -74,8 +76,8 @@ impl<D: Driver> Ledgers for DriverStore<D> {
             let key = key(schedule);
             let found = self.shared.driver.get(std::slice::from_ref(&key)).await.pop();
             let read = found.transpose().map(Option::flatten);
-            let read =
-                read.and_then(|entry| entry.map(|entry| self.shared.read_ledger(&key, &entry)).transpose());
+            let read = read
+                .and_then(|entry| entry.map(|entry| read_ledger(self.driver(), &key, &entry)).transpose());
             read.map_err(|error| self.shared.error(error, Verb::ReadSchedule, Some(schedule)))
         })
     }
@@ -87,7 +89,7 @@ impl<D: Driver> Ledgers for DriverStore<D> {
         next: &'a Ledger,
     ) -> BoxFuture<'a, WriteLedger> {
         Box::pin(async move {
-            let written = self.shared.write_ledger(schedule, before, next).await;
+            let written = write_ledger(&self.shared, schedule, before, next).await;
             written.unwrap_or_else(|error| self.shared.failed(error, Verb::WriteSchedule, schedule))
         })
     }
@@ -107,7 +109,7 @@ impl<D: Driver> Ledgers for DriverStore<D> {
             let read = |(key, entry): (Key, Result<Entry, DriverError>)| {
                 // An entry whose key is not a valid name is not a schedule.
                 let name = LeaseName::from_stored(key.group.clone()).ok()?;
-                let stored = entry.and_then(|entry| self.shared.read_ledger(&key, &entry));
+                let stored = entry.and_then(|entry| read_ledger(self.driver(), &key, &entry));
                 let ledger = stored.map(|stored| Arc::unwrap_or_clone(stored.ledger));
                 let error = |error| self.shared.error(error, Verb::ReadSchedule, Some(&name));
                 Some((name.clone(), ledger.map_err(error)))

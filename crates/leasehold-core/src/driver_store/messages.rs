@@ -64,68 +64,66 @@ fn read(value: &str) -> Option<Message> {
     })
 }
 
-impl<D: Driver> Shared<D> {
-    async fn send(&self, to: &ReplicaId, message: &Message) -> Result<(), DriverError> {
-        bounds::message(message)?;
-        let key = Key::new(Collection::Message, to.as_str(), &AttemptId::random().to_hex());
-        self.swap(Swap::put(key, Condition::Absent, write(message), Some(MAX_MESSAGE_AGE))).await.map(drop)
-    }
+async fn send(shared: &Shared<impl Driver>, to: &ReplicaId, message: &Message) -> Result<(), DriverError> {
+    bounds::message(message)?;
+    let key = Key::new(Collection::Message, to.as_str(), &AttemptId::random().to_hex());
+    shared.swap(Swap::put(key, Condition::Absent, write(message), Some(MAX_MESSAGE_AGE))).await.map(drop)
+}
 
-    /// Takes the waiting messages of a replica.
-    pub(super) async fn fetch(
-        &self,
-        me: &ReplicaId,
-        interest: &Interest,
-    ) -> Result<Vec<Message>, DriverError> {
-        let listed = self.driver.list(Collection::Message, Selection::Group(me.as_str())).await?;
-        let mut waiting = Vec::with_capacity(listed.len());
-        for (key, entry) in listed {
-            match entry {
-                Ok(entry) => waiting.push((key, entry)),
-                // A damaged message does not hide the others, and is removed when it expires.
-                Err(error) if error.is_unreadable() => {}
-                Err(error) => return Err(error),
-            }
+/// Takes the waiting messages of a replica.
+pub(super) async fn fetch(
+    shared: &Shared<impl Driver>,
+    me: &ReplicaId,
+    interest: &Interest,
+) -> Result<Vec<Message>, DriverError> {
+    let listed = shared.driver.list(Collection::Message, Selection::Group(me.as_str())).await?;
+    let mut waiting = Vec::with_capacity(listed.len());
+    for (key, entry) in listed {
+        match entry {
+            Ok(entry) => waiting.push((key, entry)),
+            // A damaged message does not hide the others, and is removed when it expires.
+            Err(error) if error.is_unreadable() => {}
+            Err(error) => return Err(error),
         }
-        self.take(me, interest, waiting).await
     }
+    take(shared, me, interest, waiting).await
+}
 
-    /// Takes these messages, except those that another process has taken or should take. If there are too many, the oldest are dropped.
-    /// Unreadable ones are dropped too, because messages only speed things up.
-    pub(super) async fn take(
-        &self,
-        me: &ReplicaId,
-        interest: &Interest,
-        waiting: Vec<(Key, Entry)>,
-    ) -> Result<Vec<Message>, DriverError> {
-        let is_ours = |Message { lease, .. }: &Message| {
-            interest.as_ref().is_none_or(|sets| sets.iter().any(|set| set.contains(lease)))
-                || self.known.is_held_here(lease, me)
-        };
-        let waiting = waiting.into_iter().map(|(key, entry)| (read(&entry.value), key, entry));
-        let waiting: Vec<_> = waiting.filter(|(message, ..)| message.as_ref().is_none_or(is_ours)).collect();
-        if waiting.is_empty() {
-            return Ok(Vec::new());
-        }
-        let taking = waiting.iter().map(|(_, key, entry)| {
-            let condition = Condition::Unchanged { version: entry.version.clone(), live: true };
-            Swap::delete(key.clone(), condition)
+/// Takes these messages, except those that another process has taken or should take. If there are too many, the oldest are dropped.
+/// Unreadable ones are dropped too, because messages only speed things up.
+pub(super) async fn take(
+    shared: &Shared<impl Driver>,
+    me: &ReplicaId,
+    interest: &Interest,
+    waiting: Vec<(Key, Entry)>,
+) -> Result<Vec<Message>, DriverError> {
+    let is_ours = |Message { lease, .. }: &Message| {
+        interest.as_ref().is_none_or(|sets| sets.iter().any(|set| set.contains(lease)))
+            || shared.known.is_held_here(lease, me)
+    };
+    let waiting = waiting.into_iter().map(|(key, entry)| (read(&entry.value), key, entry));
+    let waiting: Vec<_> = waiting.filter(|(message, ..)| message.as_ref().is_none_or(is_ours)).collect();
+    if waiting.is_empty() {
+        return Ok(Vec::new());
+    }
+    let taking = waiting.iter().map(|(_, key, entry)| {
+        let condition = Condition::Unchanged { version: entry.version.clone(), live: true };
+        Swap::delete(key.clone(), condition)
+    });
+    let taken = shared.driver.compare_and_swap(&taking.collect::<Vec<_>>()).await;
+    let excess = waiting.len().saturating_sub(MAX_MESSAGES);
+    let messages =
+        waiting.into_iter().zip(taken).skip(excess).filter_map(|((message, ..), taken)| match taken {
+            Ok(Swapped::Done(_)) => message,
+            _ => None,
         });
-        let taken = self.driver.compare_and_swap(&taking.collect::<Vec<_>>()).await;
-        let excess = waiting.len().saturating_sub(MAX_MESSAGES);
-        let messages =
-            waiting.into_iter().zip(taken).skip(excess).filter_map(|((message, ..), taken)| match taken {
-                Ok(Swapped::Done(_)) => message,
-                _ => None,
-            });
-        Ok(messages.collect())
-    }
+    Ok(messages.collect())
 }
 
 impl<D: Driver> Messages for DriverStore<D> {
     fn send<'a>(&'a self, to: &'a ReplicaId, message: &'a Message) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
-            let sent = self.shared.send(to, message).await;
+            let sent = send(&self.shared, to, message).await;
             sent.map_err(|error| self.shared.error(error, Verb::Send, Some(&message.lease)))
         })
     }

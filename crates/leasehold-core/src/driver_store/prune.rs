@@ -33,43 +33,42 @@ struct Pruning<'a, D> {
     failure: Option<DriverError>,
 }
 
-impl<D: Driver> Shared<D> {
-    pub(super) fn prune<'a>(
-        &'a self,
-        options: &'a PruneOptions,
-    ) -> BoxStream<'a, Result<Pruned, DriverError>> {
-        let retired = options.retired.as_ref().map(LeaseName::as_str);
-        let then = match (options.unused_for, retired) {
-            (Some(unused_for), _) => self.time_before(unused_for),
-            (None, Some(_)) => Ok(u64::MAX),
-            (None, None) => Err("name an age, or a prefix of retired names"),
-        };
-        let pruning = Pruning {
-            shared: self,
-            retired,
-            then: then.unwrap_or(0),
-            leases: self.driver.pages(Collection::Lease, retired.unwrap_or("")).fuse(),
-            marks: retired.map_or_else(
-                || stream::empty().boxed(),
-                |prefix| self.driver.pages(Collection::FenceMark, prefix),
-            ),
-            wanted: None,
-            scheduled: None,
-            dry_run: options.dry_run.then(HashSet::new),
-            failure: then.err().map(|why| StoreErrorKind::Config(why.into()).into()),
-        };
-        stream::try_unfold(pruning, Pruning::step).boxed()
-    }
+/// Prunes one page of entries for each item of the stream.
+pub(super) fn pages<'a>(
+    shared: &'a Shared<impl Driver>,
+    options: &'a PruneOptions,
+) -> BoxStream<'a, Result<Pruned, DriverError>> {
+    let retired = options.retired.as_ref().map(LeaseName::as_str);
+    let then = match (options.unused_for, retired) {
+        (Some(unused_for), _) => time_before(shared, unused_for),
+        (None, Some(_)) => Ok(u64::MAX),
+        (None, None) => Err("name an age, or a prefix of retired names"),
+    };
+    let pruning = Pruning {
+        shared,
+        retired,
+        then: then.unwrap_or(0),
+        leases: shared.driver.pages(Collection::Lease, retired.unwrap_or("")).fuse(),
+        marks: retired.map_or_else(
+            || stream::empty().boxed(),
+            |prefix| shared.driver.pages(Collection::FenceMark, prefix),
+        ),
+        wanted: None,
+        scheduled: None,
+        dry_run: options.dry_run.then(HashSet::new),
+        failure: then.err().map(|why| StoreErrorKind::Config(why.into()).into()),
+    };
+    stream::try_unfold(pruning, Pruning::step).boxed()
+}
 
-    fn time_before(&self, age: Duration) -> Result<u64, &'static str> {
-        let now = self.past().ok_or(
-            "this store counts fence tokens per lease, and keeps no time of use: a removed lease would restart its count. Remove \
-             names that are never used again with `prune --retired PREFIX`, without an age",
-        )?;
-        // The next fence of a removed lease comes from the clock alone, which another process may see behind ours (I2).
-        let age = age.saturating_add(self.driver.max_skew());
-        Ok(now.get().saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
-    }
+fn time_before(shared: &Shared<impl Driver>, age: Duration) -> Result<u64, &'static str> {
+    let now = shared.past().ok_or(
+        "this store counts fence tokens per lease, and keeps no time of use: a removed lease would restart its count. Remove \
+         names that are never used again with `prune --retired PREFIX`, without an age",
+    )?;
+    // The next fence of a removed lease comes from the clock alone, which another process may see behind ours (I2).
+    let age = age.saturating_add(shared.driver.max_skew());
+    Ok(now.get().saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
 }
 
 impl<D: Driver> Pruning<'_, D> {

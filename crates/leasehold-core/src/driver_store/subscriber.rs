@@ -18,7 +18,7 @@ mod watches;
 
 pub(super) use requests::Subscribers;
 
-use super::{Shared, known::Seen};
+use super::{Shared, known::Seen, messages};
 use crate::{
     LeaseName, LeaseState, ReplicaId, Verb,
     backoff::{Retry, until},
@@ -234,7 +234,7 @@ impl<D: Driver> Subscriber<D> {
             next_event = ready(&mut self.subscription).await;
         }
         for (me, waiting) in messages {
-            match self.shared.take(&me, &self.inboxes.interest(&me), waiting).await {
+            match messages::take(&self.shared, &me, &self.inboxes.interest(&me), waiting).await {
                 Ok(taken) => self.inboxes.deliver(&me, taken),
                 Err(_) => self.inboxes.reread(me),
             }
@@ -366,7 +366,7 @@ impl<D: Driver> Subscriber<D> {
         let mut done = Ok(());
         for me in self.inboxes.take_unread() {
             self.unreadable.remove(&me);
-            match self.shared.fetch(&me, &self.inboxes.interest(&me)).await {
+            match messages::fetch(&self.shared, &me, &self.inboxes.interest(&me)).await {
                 Ok(messages) => self.inboxes.deliver(&me, messages),
                 Err(error) => {
                     if error.is_unreadable() {
