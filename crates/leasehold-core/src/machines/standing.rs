@@ -1,6 +1,6 @@
 //! The standing of a term, and why a lease was lost.
 
-use crate::{Fence, LeaseName, Moment, NotHolder, Stale, StoreError, handoff::Step};
+use crate::{Fence, LeaseName, Moment, NotHolder, Stale, StoreError, machines::handoff::Step};
 use std::sync::Arc;
 
 /// The standing of a term. A holder's observers see an ordered stream of these.

@@ -28,7 +28,7 @@ pub use state::Phase;
 
 use crate::{
     Fence, LeaseName, Moment, Release, ReplicaId,
-    handoff::{Ending, HandoffId, HandoffMessage, MessageKind, Plan, Step, Vacated},
+    machines::handoff::{Ending, HandoffId, HandoffMessage, MessageKind, Plan, Step, Vacated},
 };
 use state::{Committing, Handoff, Start, State};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::{
     Fence, Moment, Release, ReplicaId,
-    handoff::{Ask, Ending, HandoffId, HandoffMessage, Refusal, Step},
+    machines::handoff::{Ask, Ending, HandoffId, HandoffMessage, Refusal, Step},
 };
 use std::time::Duration;
 

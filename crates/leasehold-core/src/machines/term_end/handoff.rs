@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     Fence, Moment, Release, ReplicaId,
-    handoff::{
+    machines::handoff::{
         Ask, Ending, HandoffId, HandoffMessage, Kept, LONGEST, MessageKind, Otherwise, Refusal, Step, To,
         Vacated, successor::REPORT_EVERY,
     },

@@ -2,7 +2,7 @@
 
 use crate::{
     Fence, Moment, ReplicaId,
-    handoff::{Ask, HandoffId, Otherwise},
+    machines::handoff::{Ask, HandoffId, Otherwise},
 };
 
 /// The progress of the end of a term.
