@@ -5,7 +5,7 @@ use super::{
     store::{Answer, Request},
 };
 use leasehold_core::{
-    AttemptId, Claim, Fence, LeaseRecord, Moment, ReleaseOptions as Leaves, ReplicaId,
+    AttemptId, Claim, Fence, LeaseRecord, Moment, ReleaseOptions, ReplicaId,
     campaign::Campaign,
     handoff::{HandoffId, HandoffMessage, Successor},
     tenure::Tenure,
@@ -72,7 +72,7 @@ pub(super) struct Releasing {
     /// Whether its lease was lost, and not given up.
     pub(super) lost: bool,
     /// What the release leaves for the next term, once it was sent.
-    pub(super) leaves: Option<Leaves>,
+    pub(super) leaves: Option<ReleaseOptions>,
 }
 
 /// One unit of work, and when it began by the world's time.

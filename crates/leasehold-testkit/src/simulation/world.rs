@@ -1,30 +1,20 @@
-//! The world: its time, network, faults and replicas.
+//! The world: its time, network and faults. What its replicas do is in [`replica`].
 
-mod campaigning;
-mod ending;
-mod faults;
-mod handing;
-mod leading;
-mod network;
+mod replica;
 
 use super::{
     Setup,
     clock::SkewedClock,
     dice::Dice,
-    node::{Node, Note, Role},
+    node::{Node, Note, Pending, Role},
     queue::Queue,
     resource::Resource,
     setup::Weather,
-    store::{Request, Store},
+    store::{Answer, Request, Store},
 };
 use crate::history::{Event, What};
-use faults::Fault;
-use leasehold_core::{
-    Claim, LeaseName, Moment, ReplicaId,
-    handoff::{Successor, successor},
-    term_end,
-};
-use std::collections::BTreeMap;
+use leasehold_core::{Claim, LeaseName, LeaseState, Moment, ReplicaId, handoff::Successor};
+use std::{collections::BTreeMap, time::Duration};
 
 /// The whole state at one moment.
 pub(super) struct World {
@@ -66,6 +56,37 @@ enum Happening {
     /// A write reaches the resource.
     Write(Claim),
     Fault(Fault),
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    Start {
+        node: usize,
+    },
+    Pause {
+        node: usize,
+        lasts: u64,
+    },
+    Resume {
+        node: usize,
+        epoch: u64,
+    },
+    Crash {
+        node: usize,
+        lasts: u64,
+    },
+    Cut {
+        node: usize,
+        lasts: u64,
+    },
+    StoreDown {
+        lasts: u64,
+        refuses: bool,
+    },
+    StepDown,
+    HandOff,
+    /// All faults end.
+    Heal,
 }
 
 impl World {
@@ -132,50 +153,6 @@ impl World {
         self.now = end;
     }
 
-    fn note(&mut self, node: usize, epoch: u64, note: Note) {
-        let receiver = &mut self.nodes[node];
-        if receiver.epoch != epoch || !receiver.is_up() {
-            return;
-        }
-        if receiver.paused {
-            receiver.deferred.push(note);
-            return;
-        }
-        match note {
-            Note::Wake { timer } if timer != receiver.timer => {}
-            Note::Wake { .. } => match receiver.role {
-                Role::Campaigning(_) => self.campaign(node, leasehold_core::campaign::Event::Wake),
-                Role::Leading(_) => self.hold(node, leasehold_core::tenure::Event::Wake),
-                Role::Down | Role::Resting | Role::Releasing(_) => {}
-            },
-            Note::HandoffWake { timer } if timer != receiver.handoff_timer => {}
-            Note::HandoffWake { .. } => self.end_term(node, term_end::Event::Wake),
-            Note::SuccessionWake { timer } if timer != receiver.succession_timer => {}
-            Note::SuccessionWake { .. } => self.succeed(node, successor::Event::Wake),
-            Note::Answered { request, answer } => self.answered(node, request, answer),
-            Note::Unanswered { request } => self.unanswered(node, request),
-            Note::Observed(record) => self.observed(node, record),
-            Note::Ranked(before) => self.campaign(node, leasehold_core::campaign::Event::Ranked(before)),
-            Note::BeginWork { fence } => self.begin_work(node, fence),
-            Note::EndWork { unit } => self.end_work(node, unit),
-            Note::StepDown => self.step_down(node),
-            Note::HandOff => self.hand_off(node),
-            Note::Rested if matches!(receiver.role, Role::Resting) => self.begin_campaign(node),
-            Note::Rested => {}
-            Note::Message { from, message } => self.message(node, from, message),
-            Note::Roster(roster) => self.end_term(node, term_end::Event::Candidates(roster)),
-            Note::Joined => {
-                self.end_term(node, term_end::Event::WorkerEnded);
-                self.end_term(node, term_end::Event::WorkerJoined);
-            }
-            Note::Resumed => self.end_term(node, term_end::Event::Resumed),
-            Note::Warmed { handoff, warm: true } => self.succeed(node, successor::Event::WarmedUp(handoff)),
-            Note::Warmed { handoff, warm: false } => {
-                self.succeed(node, successor::Event::Unfit { handoff, why: "cold".into() });
-            }
-        }
-    }
-
     /// What a replica's own clock shows.
     fn local(&self, node: usize) -> Moment {
         self.nodes[node].clock.shows(self.now)
@@ -197,5 +174,252 @@ impl World {
     fn log(&mut self, node: usize, fence: u64, what: What) {
         let (lease, replica) = (self.name.to_string(), self.nodes[node].replica.to_string());
         self.history.push(Event { at: self.now, lease, replica, fence, what });
+    }
+}
+
+// The network between replicas, store and resource, which delays, loses and duplicates messages.
+impl World {
+    /// When the copies of a message arrive: none, one, or two.
+    fn arrivals(&mut self, node: usize) -> Vec<u64> {
+        let weather = self.weather;
+        if self.nodes[node].cut_until > self.now || self.dice.per_mille(weather.loss) {
+            return Vec::new();
+        }
+        let copies = 1 + usize::from(self.dice.per_mille(weather.duplicate));
+        (0..copies)
+            .map(|copy| {
+                let straggles = copy > 0 || self.dice.per_mille(weather.straggle);
+                let most = if straggles { weather.longest } else { weather.usual };
+                self.now + self.dice.between(Duration::ZERO, most).as_nanos() as u64
+            })
+            .collect()
+    }
+
+    /// Sends a request. If it has a time limit, the replica is notified when that has passed on its clock.
+    fn send(&mut self, node: usize, request: Request, pending: Pending, within: Option<Duration>) {
+        self.requests += 1;
+        let number = self.requests;
+        self.nodes[node].pending.insert(number, pending);
+        let epoch = self.nodes[node].epoch;
+        for at in self.arrivals(node) {
+            let request = request.clone();
+            self.queue.add(at, Happening::Request { node, epoch, number, request });
+        }
+        if let Some(within) = within {
+            let at = self.nodes[node].clock.reaches(self.local(node).after(within));
+            self.note_at(node, at, Note::Unanswered { request: number });
+        }
+    }
+
+    /// A worker writes to the resource, and does not wait.
+    fn write(&mut self, node: usize, claim: &Claim) {
+        for at in self.arrivals(node) {
+            self.queue.add(at, Happening::Write(claim.clone()));
+        }
+    }
+
+    /// A request has reached the store.
+    fn serve(&mut self, node: usize, epoch: u64, number: u64, request: &Request) {
+        let changes = self.history.len();
+        let down = self.store_down_until > self.now;
+        let answer = match down {
+            true if !self.store_refuses => return,
+            true => Answer::Refused,
+            false => self.store.serve(Moment::from_nanos(self.now), request, &mut self.history),
+        };
+        for at in self.arrivals(node) {
+            let note = Note::Answered { request: number, answer: answer.clone() };
+            self.queue.add(at, Happening::Note { node, epoch, note });
+        }
+        let mut changed = self.history.len() > changes;
+        // A release in favour of a successor changes more than its claim.
+        changed |= matches!(answer, Answer::Release(leasehold_core::Release::Released));
+        if changed {
+            self.show();
+        }
+    }
+
+    /// Sends the present state to all watchers: the waiters and the holder.
+    fn show(&mut self) {
+        let record = self.store.record(Moment::from_nanos(self.now));
+        // A renewal is no news to a watcher.
+        debug_assert!(!matches!(&record.state, LeaseState::Held { claim, .. } if claim.name != self.name));
+        let leading = (0..self.nodes.len())
+            .filter(|node| matches!(self.nodes[*node].role, Role::Leading(_) | Role::Releasing(_)));
+        for node in self.roster.iter().copied().chain(leading).collect::<Vec<_>>() {
+            for at in self.arrivals(node) {
+                self.note_at(node, at, Note::Observed(record.clone()));
+            }
+        }
+    }
+
+    /// Sends each candidate its rank.
+    fn rank(&mut self) {
+        for (before, node) in self.roster.clone().into_iter().enumerate() {
+            for at in self.arrivals(node) {
+                self.note_at(node, at, Note::Ranked(before));
+            }
+        }
+    }
+
+    fn enlist(&mut self, node: usize) {
+        if !self.roster.contains(&node) {
+            self.roster.push(node);
+            self.rank();
+        }
+    }
+
+    fn withdraw(&mut self, node: usize) {
+        if self.roster.contains(&node) {
+            self.roster.retain(|candidate| *candidate != node);
+            self.rank();
+        }
+    }
+
+    /// Finds and releases the claim that an attempt may have got, until the outcome is known or the claim has expired.
+    fn undo(&mut self, node: usize, pending: Pending) {
+        let within = self.setup.timing.ttl() / 4;
+        self.send(node, Request::Inspect, pending, Some(within));
+    }
+}
+
+// Pauses, crashes, partitions, and their end.
+impl World {
+    /// Draws the faults of the whole run in advance.
+    fn plan_faults(&mut self) {
+        let ttl = self.setup.timing.ttl();
+        for node in 0..self.nodes.len() {
+            let at = self.dice.between(Duration::ZERO, ttl / 4).as_nanos() as u64;
+            self.queue.add(at, Happening::Fault(Fault::Start { node }));
+        }
+        let chaos = self.setup.chaos.as_nanos() as u64;
+        let mut at = self.gap(self.setup.fault_every);
+        while at < chaos {
+            let node = self.dice.below(self.nodes.len() as u64) as usize;
+            let lasts = self.dice.between(ttl / 20, ttl * 3).as_nanos() as u64;
+            let fault = match self.dice.below(8) {
+                0..3 => Fault::Pause { node, lasts },
+                3..5 => Fault::Crash { node, lasts },
+                5..7 => Fault::Cut { node, lasts },
+                _ => Fault::StoreDown { lasts: lasts / 2, refuses: self.dice.per_mille(500) },
+            };
+            self.queue.add(at, Happening::Fault(fault));
+            at += self.gap(self.setup.fault_every);
+        }
+        self.queue.add(chaos, Happening::Fault(Fault::Heal));
+        // Leaders also step down in the calm period, and each leaves a vacancy that must be filled.
+        let end = chaos + self.setup.calm.as_nanos() as u64;
+        let mut at = self.gap(self.setup.step_down_every);
+        while at < end {
+            let fault = if self.dice.per_mille(600) { Fault::HandOff } else { Fault::StepDown };
+            self.queue.add(at, Happening::Fault(fault));
+            at += self.gap(self.setup.step_down_every);
+        }
+    }
+
+    fn gap(&mut self, average: Duration) -> u64 {
+        self.dice.between(average / 2, average * 3 / 2).as_nanos() as u64
+    }
+
+    fn strike(&mut self, fault: Fault) {
+        match fault {
+            Fault::Start { node } => self.start(node),
+            Fault::Pause { node, lasts } => {
+                let target = &mut self.nodes[node];
+                if target.is_up() && !target.paused {
+                    target.paused = true;
+                    let epoch = target.epoch;
+                    self.log(node, 0, What::Paused);
+                    self.queue.add(self.now + lasts, Happening::Fault(Fault::Resume { node, epoch }));
+                }
+            }
+            Fault::Resume { node, epoch } => self.resume(node, epoch),
+            Fault::Crash { node, lasts } => {
+                if self.nodes[node].is_up() {
+                    self.crash(node);
+                    self.queue.add(self.now + lasts, Happening::Fault(Fault::Start { node }));
+                }
+            }
+            Fault::Cut { node, lasts } => self.nodes[node].cut_until = self.now + lasts,
+            Fault::StoreDown { lasts, refuses } => {
+                self.store_down_until = self.now + lasts;
+                self.store_refuses = refuses;
+            }
+            Fault::StepDown => self.notify_leaders(&Note::StepDown),
+            Fault::HandOff => self.notify_leaders(&Note::HandOff),
+            Fault::Heal => self.heal(),
+        }
+    }
+
+    fn notify_leaders(&mut self, note: &Note) {
+        for node in 0..self.nodes.len() {
+            if matches!(self.nodes[node].role, Role::Leading(_)) {
+                self.note_at(node, self.now, note.clone());
+            }
+        }
+    }
+
+    fn start(&mut self, node: usize) {
+        if !self.nodes[node].is_up() {
+            self.begin_succession(node);
+            self.begin_campaign(node);
+        }
+    }
+
+    /// A resumed process gets all inputs of the pause at once, in any order.
+    fn resume(&mut self, node: usize, epoch: u64) {
+        if self.nodes[node].epoch != epoch || !self.nodes[node].paused {
+            return;
+        }
+        self.nodes[node].paused = false;
+        self.log(node, 0, What::Resumed);
+        let mut deferred = std::mem::take(&mut self.nodes[node].deferred);
+        while !deferred.is_empty() {
+            let next = self.dice.below(deferred.len() as u64) as usize;
+            self.note_at(node, self.now, deferred.swap_remove(next));
+        }
+    }
+
+    fn crash(&mut self, node: usize) {
+        let now = Moment::from_nanos(self.now);
+        if let Role::Leading(term) = std::mem::replace(&mut self.nodes[node].role, Role::Down) {
+            let fence = term.claim.fence.get();
+            self.log(node, fence, What::RenewerEnded);
+            if let Some(unit) = term.unit {
+                self.log(node, fence, What::Worked { from: unit.from });
+            }
+            if !term.ended {
+                self.log(node, fence, What::WorkerEnded);
+            }
+        }
+        if self.nodes[node].paused {
+            self.log(node, 0, What::Resumed);
+        }
+        self.log(node, 0, What::Unwanted);
+        let gone = &mut self.nodes[node];
+        gone.epoch += 1;
+        gone.paused = false;
+        gone.deferred.clear();
+        gone.pending.clear();
+        gone.floor = None;
+        let replica = gone.replica.clone();
+        self.withdraw(node);
+        let changes = self.history.len();
+        self.store.crash(now, &replica, &mut self.history);
+        if self.history.len() > changes {
+            self.show();
+        }
+    }
+
+    fn heal(&mut self) {
+        self.weather = Weather { usual: self.setup.weather.usual, ..Weather::CALM };
+        self.store_down_until = 0;
+        for node in 0..self.nodes.len() {
+            self.nodes[node].cut_until = 0;
+            let epoch = self.nodes[node].epoch;
+            self.resume(node, epoch);
+            self.start(node);
+        }
+        self.log(0, 0, What::Healed);
     }
 }

@@ -1,0 +1,645 @@
+//! What a replica does: it drives the real state machines, [`Campaign`], [`Tenure`], [`TermEnd`] and [`Successor`], and works
+//! while it leads.
+
+use super::World;
+use crate::{
+    history::What,
+    simulation::{
+        Mutant,
+        node::{Campaigning, Leading, Note, Pending, Releasing, Role, Unit},
+        store::{Answer, Request},
+    },
+};
+use leasehold_core::{
+    Acquire, AcquireRequest, Claim, Fence, Granted, LeaseRecord, Moment, Predecessor, Release,
+    ReleaseOptions, Renew, Renewal, ReplicaId, StoreError, StoreErrorKind, TraceContext, Verb,
+    campaign::{self, Campaign, Config, Patience},
+    handoff::{Ask, Ending, HandoffId, HandoffMessage, Otherwise, Plan, Successor, To, successor},
+    tenure::{self, Tenure},
+    term_end::{self, Phase, TermEnd},
+};
+use std::time::Duration;
+
+const ADDRESS: &str = "simulation:";
+
+fn unreachable(verb: Verb) -> StoreError {
+    StoreError::new(StoreErrorKind::Unreachable, verb, ADDRESS)
+}
+
+fn silence() -> StoreError {
+    StoreError::new(StoreErrorKind::TimedOut(Duration::ZERO), Verb::Release, "simulation:")
+}
+
+// Inputs.
+impl World {
+    pub(super) fn note(&mut self, node: usize, epoch: u64, note: Note) {
+        let receiver = &mut self.nodes[node];
+        if receiver.epoch != epoch || !receiver.is_up() {
+            return;
+        }
+        if receiver.paused {
+            receiver.deferred.push(note);
+            return;
+        }
+        match note {
+            Note::Wake { timer } if timer != receiver.timer => {}
+            Note::Wake { .. } => match receiver.role {
+                Role::Campaigning(_) => self.campaign(node, campaign::Event::Wake),
+                Role::Leading(_) => self.hold(node, tenure::Event::Wake),
+                Role::Down | Role::Resting | Role::Releasing(_) => {}
+            },
+            Note::HandoffWake { timer } if timer != receiver.handoff_timer => {}
+            Note::HandoffWake { .. } => self.end_term(node, term_end::Event::Wake),
+            Note::SuccessionWake { timer } if timer != receiver.succession_timer => {}
+            Note::SuccessionWake { .. } => self.succeed(node, successor::Event::Wake),
+            Note::Answered { request, answer } => self.answered(node, request, answer),
+            Note::Unanswered { request } => self.unanswered(node, request),
+            Note::Observed(record) => self.observed(node, record),
+            Note::Ranked(before) => self.campaign(node, campaign::Event::Ranked(before)),
+            Note::BeginWork { fence } => self.begin_work(node, fence),
+            Note::EndWork { unit } => self.end_work(node, unit),
+            Note::StepDown => self.step_down(node),
+            Note::HandOff => self.hand_off(node),
+            Note::Rested if matches!(receiver.role, Role::Resting) => self.begin_campaign(node),
+            Note::Rested => {}
+            Note::Message { from, message } => self.message(node, from, message),
+            Note::Roster(roster) => self.end_term(node, term_end::Event::Candidates(roster)),
+            Note::Joined => {
+                self.end_term(node, term_end::Event::WorkerEnded);
+                self.end_term(node, term_end::Event::WorkerJoined);
+            }
+            Note::Resumed => self.end_term(node, term_end::Event::Resumed),
+            Note::Warmed { handoff, warm: true } => self.succeed(node, successor::Event::WarmedUp(handoff)),
+            Note::Warmed { handoff, warm: false } => {
+                self.succeed(node, successor::Event::Unfit { handoff, why: "cold".into() });
+            }
+        }
+    }
+}
+
+// The campaign.
+impl World {
+    /// A process begins to want the lease.
+    pub(super) fn begin_campaign(&mut self, node: usize) {
+        self.log(node, 0, What::Wanted);
+        let config = Config {
+            me: self.nodes[node].replica.clone(),
+            timing: self.setup.timing,
+            patience: Patience::Forever,
+            stride: self.setup.weather.usual * 2,
+            floor: self.nodes[node].floor,
+            seed: self.dice.number(),
+        };
+        let (campaign, todo) = Campaign::begin(config);
+        self.nodes[node].role = Role::Campaigning(Box::new(Campaigning { campaign, attempt: None }));
+        self.pursue(node, todo);
+    }
+
+    /// Passes an event to the campaign. It is ignored if the replica no longer campaigns.
+    fn campaign(&mut self, node: usize, event: campaign::Event) {
+        let now = self.local(node);
+        let Role::Campaigning(state) = &mut self.nodes[node].role else { return };
+        let todo = state.campaign.step(now, event);
+        let floor = state.campaign.floor();
+        self.nodes[node].floor = floor.max(self.nodes[node].floor);
+        self.pursue(node, todo);
+    }
+
+    fn pursue(&mut self, node: usize, todo: Vec<campaign::Action>) {
+        for action in todo {
+            match action {
+                campaign::Action::Acquire { fresh, floor } => self.request(node, fresh, floor),
+                campaign::Action::ReadRecord => {
+                    let within = self.setup.timing.ttl().max(Duration::from_secs(1));
+                    self.send(
+                        node,
+                        Request::Inspect,
+                        Pending::Inspect,
+                        Some(within.min(Duration::from_secs(5))),
+                    );
+                }
+                campaign::Action::Enlist => self.enlist(node),
+                campaign::Action::WakeAt(moment) => self.wake_at(node, moment),
+                campaign::Action::Undo => {
+                    let until = self.now + self.setup.timing.ttl().as_nanos() as u64;
+                    let Role::Campaigning(state) = &mut self.nodes[node].role else { continue };
+                    if let Some(attempt) = state.attempt.take() {
+                        self.undo(node, Pending::Undo { attempt, until });
+                    }
+                }
+                campaign::Action::Won { sent, granted } => self.won(node, sent, granted),
+                campaign::Action::GiveUp(defeat) => panic!("a campaign for ever gave up: {defeat}"),
+            }
+        }
+    }
+
+    fn request(&mut self, node: usize, fresh: bool, floor: Option<Fence>) {
+        let sent = self.local(node);
+        let fresh_attempt = self.dice.attempt();
+        let Role::Campaigning(state) = &mut self.nodes[node].role else { return };
+        let attempt = *match (&mut state.attempt, fresh) {
+            (Some(attempt), false) => attempt,
+            (attempt, _) => attempt.insert(fresh_attempt),
+        };
+        let timing = self.setup.timing;
+        let request = AcquireRequest {
+            name: self.name.clone(),
+            replica: self.nodes[node].replica.clone(),
+            attempt,
+            ttl: timing.ttl(),
+            floor,
+            crash_witness: self.setup.crash_witness,
+            trace: TraceContext::NONE,
+        };
+        let within = match self.setup.mutant {
+            // Long before its claim would have to end.
+            Some(Mutant::UnknownIsSuccess) => timing.ttl() / 4,
+            _ => timing.trust().min(Duration::from_secs(10)),
+        };
+        let request = Request::Acquire(request);
+        self.send(node, request.clone(), Pending::Acquire { sent, request }, Some(within));
+    }
+
+    /// Handles an answer, if its request is still pending.
+    fn answered(&mut self, node: usize, request: u64, answer: Answer) {
+        let Some(pending) = self.nodes[node].pending.remove(&request) else { return };
+        match (pending, answer) {
+            (Pending::Acquire { sent, .. }, Answer::Acquire(answer)) => {
+                if let Acquire::Granted(granted) = &answer
+                    && matches!(self.nodes[node].role, Role::Campaigning(_))
+                {
+                    let sent = self.nodes[node].clock.reaches(sent);
+                    let inherited = granted.inherited.as_ref().map(|note| note.from().get());
+                    self.log(node, granted.claim.fence.get(), What::Granted { sent, inherited });
+                }
+                self.campaign(node, campaign::Event::Answered { sent, answer });
+            }
+            (Pending::Inspect, Answer::Inspect(record)) => {
+                self.campaign(node, campaign::Event::Observed(record));
+            }
+            (Pending::Renewal { sent, fence }, Answer::Renew(answer)) => {
+                self.renewal_answered(node, sent, fence, answer);
+            }
+            (Pending::Release, Answer::Release(_)) => {}
+            (Pending::Releasing, Answer::Release(answer)) => self.parted(node, Some(answer)),
+            (Pending::ReadRecord, Answer::Inspect(record)) => self.observed_in_handoff(node, &record),
+            (Pending::Undo { attempt, until }, Answer::Inspect(record)) => {
+                if let Some(claim) = record.claim()
+                    && claim.attempt == attempt
+                {
+                    let release = Request::Release(claim.clone(), ReleaseOptions::default());
+                    self.send(
+                        node,
+                        release,
+                        Pending::Undo { attempt, until },
+                        Some(self.setup.timing.ttl() / 4),
+                    );
+                }
+            }
+            (Pending::Undo { .. }, Answer::Release(_)) => {}
+            (Pending::Acquire { sent, .. }, Answer::Refused) => {
+                let answer = Acquire::Refused(unreachable(Verb::Acquire));
+                self.campaign(node, campaign::Event::Answered { sent, answer });
+            }
+            (Pending::Inspect, Answer::Refused) => {
+                self.campaign(node, campaign::Event::ReadFailed(unreachable(Verb::Inspect)));
+            }
+            (Pending::Renewal { sent, fence }, Answer::Refused) => {
+                self.renewal_answered(node, sent, fence, Renew::Refused(unreachable(Verb::Renew)));
+            }
+            (Pending::Release | Pending::ReadRecord, Answer::Refused) => {}
+            (Pending::Releasing, Answer::Refused) => {
+                self.parted(node, Some(Release::Refused(unreachable(Verb::Release))));
+            }
+            (undo @ Pending::Undo { .. }, Answer::Refused) => self.retry_undo(node, undo),
+            (pending, answer) => panic!("{answer:?} answers nothing that waits as {pending:?}"),
+        }
+    }
+
+    /// A request has timed out.
+    fn unanswered(&mut self, node: usize, request: u64) {
+        let Some(pending) = self.nodes[node].pending.remove(&request) else { return };
+        let silence = |verb| StoreError::new(StoreErrorKind::TimedOut(Duration::ZERO), verb, ADDRESS);
+        match pending {
+            Pending::Acquire { sent, request: Request::Acquire(request) } => {
+                let answer = if self.setup.mutant == Some(Mutant::UnknownIsSuccess) {
+                    let fence = Fence::after(None, request.floor).expect("fences are left");
+                    Acquire::Granted(Granted {
+                        claim: request.granted(fence),
+                        remaining: request.ttl,
+                        predecessor: Predecessor::None,
+                        inherited: None,
+                    })
+                } else {
+                    Acquire::Unknown(silence(Verb::Acquire))
+                };
+                self.campaign(node, campaign::Event::Answered { sent, answer });
+            }
+            Pending::Inspect => self.campaign(node, campaign::Event::ReadFailed(silence(Verb::Inspect))),
+            undo @ Pending::Undo { .. } => self.retry_undo(node, undo),
+            Pending::Releasing => self.parted(node, None),
+            Pending::Acquire { .. } | Pending::Renewal { .. } | Pending::Release | Pending::ReadRecord => {}
+        }
+    }
+
+    /// Until the claim, if there is one, has expired by itself.
+    fn retry_undo(&mut self, node: usize, undo: Pending) {
+        if matches!(undo, Pending::Undo { until, .. } if self.now < until) {
+            self.undo(node, undo);
+        }
+    }
+
+    fn won(&mut self, node: usize, sent: Moment, granted: Granted) {
+        self.withdraw(node);
+        self.begin_term(node, sent, granted);
+    }
+}
+
+// The tenure, and the work that is done under it.
+impl World {
+    fn begin_term(&mut self, node: usize, sent: Moment, granted: Granted) {
+        let now = self.local(node);
+        let counts_from = if self.setup.mutant == Some(Mutant::DeadlineFromReply) { now } else { sent };
+        let Granted { claim, remaining, .. } = granted;
+        let seed = self.dice.number();
+        let (tenure, todo) = Tenure::begin(self.setup.timing, counts_from, remaining, now, seed);
+        let fence = claim.fence;
+        let over = tenure.is_over();
+        let end = self.new_term(&claim);
+        let term = Leading { tenure, claim, unit: None, leaving: false, ended: false, end };
+        self.nodes[node].role = Role::Leading(Box::new(term));
+        if !over {
+            self.log(node, fence.get(), What::WorkerBegan);
+            self.succeed(node, successor::Event::Granted(fence));
+            self.note_at(node, self.now, Note::BeginWork { fence });
+        }
+        self.act(node, todo);
+    }
+
+    /// Passes an event to the tenure.
+    fn hold(&mut self, node: usize, event: tenure::Event) {
+        let now = self.local(node);
+        let Role::Leading(term) = &mut self.nodes[node].role else { return };
+        let todo = term.tenure.step(now, event);
+        self.act(node, todo);
+    }
+
+    fn renewal_answered(&mut self, node: usize, sent: Moment, fence: Fence, answer: Renew) {
+        let now = self.local(node);
+        let Role::Leading(term) = &self.nodes[node].role else { return };
+        if term.claim.fence != fence {
+            return;
+        }
+        let sent = if self.setup.mutant == Some(Mutant::DeadlineFromReply) { now } else { sent };
+        let answer = match answer {
+            Renew::Renewed { remaining } => tenure::Answer::Renewed { remaining },
+            Renew::NotHolder(answer) => tenure::Answer::NotHolder(answer),
+            Renew::Refused(error) | Renew::Unknown(error) => tenure::Answer::Failed(error),
+        };
+        self.hold(node, tenure::Event::Answered { sent, answer });
+    }
+
+    fn act(&mut self, node: usize, todo: Vec<tenure::Action>) {
+        for action in todo {
+            let Role::Leading(term) = &self.nodes[node].role else { return };
+            let fence = term.claim.fence.get();
+            match action {
+                tenure::Action::Renew { sent, .. } => {
+                    let renewal = Renewal { claim: term.claim.clone(), ttl: self.setup.timing.ttl() };
+                    let pending = Pending::Renewal { sent, fence: term.claim.fence };
+                    // The tenure times an attempt out itself, and still gets a late answer.
+                    self.send(node, Request::Renew(renewal), pending, None);
+                }
+                tenure::Action::Extend(until) => {
+                    let until = self.nodes[node].clock.reaches(until);
+                    self.log(node, fence, What::Trusted { until });
+                }
+                tenure::Action::Anomaly(anomaly) => {
+                    panic!("the simulated store keeps its clock: {anomaly:?}")
+                }
+                tenure::Action::WakeAt(moment) => self.wake_at(node, moment),
+                tenure::Action::Announce(_) | tenure::Action::LastCall { .. } => {}
+                tenure::Action::End(_) => self.lose(node),
+            }
+        }
+    }
+
+    /// Begins a unit of work, if the clock allows it: the check at the point of use.
+    fn begin_work(&mut self, node: usize, fence: Fence) {
+        let now = self.local(node);
+        let ttl = self.setup.timing.ttl();
+        let lasts = self.dice.between(ttl / 100, ttl / 8).as_nanos() as u64;
+        let Role::Leading(term) = &mut self.nodes[node].role else { return };
+        if term.claim.fence != fence || term.leaving || now >= term.tenure.trusted_until() {
+            return;
+        }
+        self.units += 1;
+        let unit = self.units;
+        term.unit = Some(Unit { number: unit, from: self.now });
+        self.note_at(node, self.now + lasts, Note::EndWork { unit });
+    }
+
+    /// Writes the result of a unit of work, without another check. A worker that was paused in between writes late, and the
+    /// fence must stop it.
+    fn end_work(&mut self, node: usize, unit: u64) {
+        let ttl = self.setup.timing.ttl();
+        let pause = self.dice.between(ttl / 40, ttl / 10).as_nanos() as u64;
+        let Role::Leading(term) = &mut self.nodes[node].role else { return };
+        let Some(done) = term.unit.take_if(|running| running.number == unit) else { return };
+        let (claim, leaving) = (term.claim.clone(), term.leaving);
+        self.log(node, claim.fence.get(), What::Worked { from: done.from });
+        self.write(node, &claim);
+        if leaving {
+            self.end_worker(node);
+        } else {
+            self.note_at(node, self.now + pause, Note::BeginWork { fence: claim.fence });
+        }
+    }
+
+    /// A state of the lease was seen, perhaps an old one.
+    fn observed(&mut self, node: usize, record: LeaseRecord) {
+        self.observed_in_handoff(node, &record);
+        match &self.nodes[node].role {
+            Role::Releasing(_) => {}
+            Role::Leading(term) => {
+                let is_older = record.counter.is_some_and(|counter| counter < term.claim.fence);
+                if record.claim() != Some(&term.claim) && !is_older {
+                    self.hold(node, tenure::Event::Recheck);
+                }
+            }
+            Role::Down | Role::Campaigning(_) | Role::Resting => {
+                self.campaign(node, campaign::Event::Observed(record));
+            }
+        }
+    }
+}
+
+// The end of a term.
+impl World {
+    fn new_term(&self, claim: &Claim) -> TermEnd {
+        let ttl = self.setup.timing.ttl();
+        let plan = Plan {
+            enlist: ttl / 4,
+            answer: ttl / 8,
+            quiesce: ttl / 2,
+            join: ttl / 8,
+            join_after_loss: ttl / 20,
+            commit: ttl / 2,
+            retry: ttl / 10,
+            window: ttl / 2,
+        };
+        TermEnd::new(claim.replica.clone(), claim.name.clone(), claim.fence, plan)
+    }
+
+    /// Passes an event to the machine that ends the term.
+    fn end_term(&mut self, node: usize, event: term_end::Event) {
+        let mut next = Some(event);
+        while let Some(event) = next.take() {
+            let now = self.local(node);
+            let todo = match &mut self.nodes[node].role {
+                Role::Leading(term) => term.end.step(now, event),
+                Role::Releasing(releasing) => releasing.end.step(now, event),
+                Role::Down | Role::Campaigning(_) | Role::Resting => return,
+            };
+            for action in todo {
+                next = self.carry_out(node, action).or(next);
+            }
+        }
+    }
+
+    /// Returns what follows at once.
+    fn carry_out(&mut self, node: usize, action: term_end::Action) -> Option<term_end::Event> {
+        match action {
+            term_end::Action::ReadCandidates => {
+                let roster = self.roster.iter().map(|n| self.nodes[*n].replica.clone()).collect::<Vec<_>>();
+                let roster = (!self.dice.per_mille(50)).then_some(roster);
+                for at in self.arrivals(node) {
+                    self.note_at(node, at, Note::Roster(roster.clone()));
+                }
+            }
+            term_end::Action::Send { to, message } => self.send_message(node, &to, &message),
+            term_end::Action::Quiesce { .. } => {
+                if let Role::Leading(term) = &mut self.nodes[node].role {
+                    term.leaving = true;
+                    if term.unit.is_none() {
+                        self.end_worker(node);
+                    }
+                }
+            }
+            term_end::Action::Resume => {
+                // One that has ended meanwhile is joined.
+                if let Role::Leading(term) = &mut self.nodes[node].role
+                    && !term.ended
+                {
+                    term.leaving = false;
+                    self.note_at(node, self.now, Note::Resumed);
+                }
+            }
+            term_end::Action::KillWorker => self.end_worker(node),
+            term_end::Action::StopRenewer => {
+                self.end_renewer(node, false);
+                return Some(term_end::Event::RenewerEnded);
+            }
+            term_end::Action::Release { successor } => return self.part(node, successor),
+            term_end::Action::ReadRecord => {
+                let within = self.setup.timing.ttl() / 8;
+                self.send(node, Request::Inspect, Pending::ReadRecord, Some(within));
+            }
+            term_end::Action::WakeAt(moment) => {
+                self.nodes[node].handoff_timer += 1;
+                let timer = self.nodes[node].handoff_timer;
+                let at = self.nodes[node].clock.reaches(moment);
+                self.note_at(node, at, Note::HandoffWake { timer });
+            }
+            term_end::Action::EndHandoff { ending: Ending::Done { fence, .. }, .. } => {
+                self.log(node, fence.get(), What::HandedOver);
+            }
+            // A worker whose process was paused is joined late, which needs no further action here.
+            term_end::Action::Overrun { .. }
+            | term_end::Action::ReportStep(_)
+            | term_end::Action::Refuse { .. }
+            | term_end::Action::EndHandoff { .. } => {}
+            term_end::Action::End => self.rest(node),
+        }
+        None
+    }
+
+    /// The worker ends: by itself, asked to, or killed. It is joined a moment later, with all that it started.
+    fn end_worker(&mut self, node: usize) {
+        let Role::Leading(term) = &mut self.nodes[node].role else { return };
+        if std::mem::replace(&mut term.ended, true) {
+            return;
+        }
+        term.leaving = true;
+        let (unit, fence) = (term.unit.take(), term.claim.fence.get());
+        if let Some(unit) = unit {
+            self.log(node, fence, What::Worked { from: unit.from });
+        }
+        self.log(node, fence, What::WorkerEnded);
+        // Queued, so that the machine's other actions are carried out first.
+        self.note_at(node, self.now, Note::Joined);
+    }
+
+    /// From here on nothing but the release is left of the term.
+    fn end_renewer(&mut self, node: usize, lost: bool) {
+        let Role::Leading(term) = std::mem::replace(&mut self.nodes[node].role, Role::Resting) else {
+            return;
+        };
+        self.log(node, term.claim.fence.get(), What::RenewerEnded);
+        let releasing = Releasing { end: term.end, claim: term.claim, lost, leaves: None };
+        self.nodes[node].role = Role::Releasing(Box::new(releasing));
+    }
+
+    /// The renewer ends, and its worker by that.
+    fn lose(&mut self, node: usize) {
+        let Role::Leading(term) = &self.nodes[node].role else { return };
+        let fence = term.claim.fence.get();
+        self.end_worker(node);
+        self.end_renewer(node, true);
+        self.log(node, fence, What::Lost);
+        self.end_term(node, term_end::Event::RenewerEnded);
+    }
+
+    fn part(&mut self, node: usize, successor: Option<(ReplicaId, Duration)>) -> Option<term_end::Event> {
+        // Without a successor, the lease is sometimes reserved for a replica that does not know of it.
+        let stranger = self.dice.per_mille(300).then(|| self.dice.below(self.nodes.len() as u64) as usize);
+        let stranger = stranger.map(|n| (self.nodes[n].replica.clone(), self.setup.timing.ttl() / 2));
+        let with_note = self.dice.per_mille(500);
+        let cut_off = self.dice.per_mille(500);
+        let Role::Releasing(releasing) = &mut self.nodes[node].role else { return None };
+        let (claim, lost) = (releasing.claim.clone(), releasing.lost);
+        if lost && cut_off {
+            // The fault that prevented the renewal also prevents the release, so the claim expires.
+            return Some(term_end::Event::Released(Release::Unknown(silence())));
+        }
+        let fence = claim.fence.get();
+        let repeated = releasing.leaves.is_some();
+        let leaves = releasing.leaves.get_or_insert_with(|| {
+            let note = with_note
+                .then(|| leasehold_core::Note::new(claim.fence, fence.to_le_bytes()).expect("a small note"));
+            ReleaseOptions { successor: successor.or(stranger), note, ..ReleaseOptions::default() }
+        });
+        let leaves = leaves.clone();
+        if !repeated {
+            self.log(node, fence, What::Releasing { note: leaves.note.is_some() });
+            if !lost {
+                self.log(node, 0, What::Unwanted);
+            }
+        }
+        let within = self.setup.timing.ttl() / 8;
+        self.send(node, Request::Release(claim, leaves), Pending::Releasing, Some(within));
+        None
+    }
+
+    /// Handles the store's answer to the release, or its timeout.
+    fn parted(&mut self, node: usize, answer: Option<Release>) {
+        let answer = answer.unwrap_or_else(|| Release::Unknown(silence()));
+        self.end_term(node, term_end::Event::Released(answer));
+    }
+
+    /// The term is over, and its replica wants another one after a while.
+    fn rest(&mut self, node: usize) {
+        self.nodes[node].role = Role::Resting;
+        if self.setup.mutant != Some(Mutant::OneShotCandidate) {
+            let rest = self.dice.between(Duration::ZERO, self.setup.timing.ttl() / 10);
+            self.note_at(node, self.now + rest.as_nanos() as u64, Note::Rested);
+        }
+    }
+
+    /// Gives the lease up on purpose.
+    fn step_down(&mut self, node: usize) {
+        let within = self.dice.between(Duration::ZERO, self.setup.timing.ttl());
+        let Role::Leading(term) = &self.nodes[node].role else { return };
+        if self.setup.mutant == Some(Mutant::ReleaseBeforeJoin) && term.end.phase() == Phase::Working {
+            let claim = term.claim.clone();
+            self.log(node, claim.fence.get(), What::Releasing { note: false });
+            self.send(node, Request::Release(claim, ReleaseOptions::default()), Pending::Release, None);
+        }
+        self.end_term(node, term_end::Event::Leave { within });
+    }
+}
+
+// Handoffs.
+impl World {
+    /// A process starts, and is willing to take over.
+    pub(super) fn begin_succession(&mut self, node: usize) {
+        let me = self.nodes[node].replica.clone();
+        self.nodes[node].successor = Successor::new(me, self.name.clone());
+    }
+
+    /// Asks the leader to hand over, to any candidate or to a named one, which may be itself. Sometimes it must leave in
+    /// any case.
+    fn hand_off(&mut self, node: usize) {
+        let ttl = self.setup.timing.ttl();
+        let named = self.dice.below(self.nodes.len() as u64 * 2) as usize;
+        let to = self.nodes.get(named).map_or(To::Anyone, |named| To::Replica(named.replica.clone()));
+        let ask = Ask {
+            to,
+            within: self.dice.between(Duration::ZERO, ttl),
+            otherwise: if self.dice.per_mille(400) { Otherwise::Leave } else { Otherwise::LeadOn },
+            stay: Duration::ZERO,
+            by: "the simulation".into(),
+            reason: "a deploy".into(),
+            trace: TraceContext::NONE,
+        };
+        let id = HandoffId::from_u128(u128::from(self.dice.number()));
+        self.end_term(node, term_end::Event::HandOff { id, ask });
+    }
+
+    fn send_message(&mut self, node: usize, to: &ReplicaId, message: &HandoffMessage) {
+        let from = self.nodes[node].replica.clone();
+        let Some(reader) = self.nodes.iter().position(|node| node.replica == *to) else { return };
+        for at in self.arrivals(node) {
+            self.note_at(reader, at, Note::Message { from: from.clone(), message: message.clone() });
+        }
+    }
+
+    /// Passes a message to the two machines. Each ignores what is not meant for it.
+    fn message(&mut self, node: usize, from: ReplicaId, message: HandoffMessage) {
+        if matches!(self.nodes[node].role, Role::Leading(_) | Role::Releasing(_)) {
+            self.end_term(node, term_end::Event::Message { from, message });
+        } else {
+            self.succeed(node, successor::Event::Message { from, message });
+        }
+    }
+
+    /// Passes an event to the successor's machine.
+    fn succeed(&mut self, node: usize, event: successor::Event) {
+        let now = self.local(node);
+        for action in self.nodes[node].successor.step(now, event) {
+            match action {
+                successor::Action::WarmUp { handoff, .. } => {
+                    let ttl = self.setup.timing.ttl();
+                    let lasts = self.dice.between(Duration::ZERO, ttl / 4).as_nanos() as u64;
+                    let warm = !self.dice.per_mille(100);
+                    self.note_at(node, self.now + lasts, Note::Warmed { handoff, warm });
+                }
+                successor::Action::Acquire => match self.nodes[node].role {
+                    Role::Campaigning(_) => self.campaign(node, campaign::Event::Invited),
+                    Role::Resting => self.begin_campaign(node),
+                    Role::Down | Role::Leading(_) | Role::Releasing(_) => {}
+                },
+                successor::Action::Send { to, message } => self.send_message(node, &to, &message),
+                successor::Action::WakeAt(moment) => {
+                    self.nodes[node].succession_timer += 1;
+                    let timer = self.nodes[node].succession_timer;
+                    let at = self.nodes[node].clock.reaches(moment);
+                    self.note_at(node, at, Note::SuccessionWake { timer });
+                }
+                successor::Action::StandDown { .. } | successor::Action::Stay { .. } => {}
+            }
+        }
+    }
+
+    /// Passes an observed record to the machines of a handoff.
+    fn observed_in_handoff(&mut self, node: usize, record: &LeaseRecord) {
+        let holder: Option<(ReplicaId, Fence)> = record.claim().map(|c| (c.replica.clone(), c.fence));
+        match self.nodes[node].role {
+            Role::Releasing(_) | Role::Leading(_) => self.end_term(node, term_end::Event::Observed(holder)),
+            Role::Campaigning(_) | Role::Resting => {
+                self.succeed(node, successor::Event::Observed(record.clone()));
+            }
+            Role::Down => {}
+        }
+    }
+}
