@@ -61,11 +61,12 @@ mod subject;
 mod ttl;
 mod watching;
 
+pub use crate::fixtures::{lease, replica, won};
 pub use expiry::real_expiry;
 pub use fast_forward::FastForward;
 pub use observing::Observing;
 pub use passing::{Passing, RealTime};
-pub use subject::{Subject, lease, replica, won};
+pub use subject::Subject;
 
 use futures_util::future::LocalBoxFuture;
 use std::{

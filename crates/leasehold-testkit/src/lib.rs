@@ -27,6 +27,7 @@ pub mod consul;
 pub mod etcd;
 pub mod faults;
 pub mod fenced;
+mod fixtures;
 pub mod history;
 #[cfg(unix)]
 pub mod kube_apiserver;

@@ -1,7 +1,7 @@
 //! Short helpers for the steps of a lease's life, for tests whose subject is something else, such as a server that fails. A
 //! step that the store refuses fails the test.
 
-use crate::conformance::{lease, replica, won};
+use crate::fixtures::{lease, replica, won};
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, BootClock, Claim, Clock, Granted, LeaseRecord, LeaseStore, Release,
     ReleaseOptions, Renew, Renewal, StoreErrorKind, TraceContext, Watch, WatchEvent,

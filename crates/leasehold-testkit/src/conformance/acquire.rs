@@ -1,6 +1,7 @@
 //! Rules 1, 2 and 4: one atomic step, a counter that outlives everything, the same answer for the same attempt.
 
-use super::subject::{Subject, fence, held, lease, replica, won};
+use super::subject::{Subject, fence, held};
+use crate::fixtures::{lease, replica, won};
 use leasehold_core::{
     Acquire, AcquireRequest, BootClock, Claim, Clock, Force, LeaseState, Note, Predecessor, ReleaseOptions,
     Renew, Renewal, StoreErrorKind, TraceContext,

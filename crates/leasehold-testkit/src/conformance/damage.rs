@@ -1,6 +1,7 @@
 //! Rule 8: what cannot be read is an error, and is left as it is.
 
-use super::subject::{Subject, lease, replica};
+use super::subject::Subject;
+use crate::fixtures::{lease, replica};
 use leasehold_core::{Acquire, Force, LeaseRecord, Release, Renew, Renewal, StoreError, StoreErrorKind};
 
 pub(super) async fn rule_08_a_damaged_record_is_an_error_and_stays_as_it_is(s: Subject) {

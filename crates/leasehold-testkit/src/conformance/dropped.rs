@@ -1,7 +1,10 @@
 //! Dropped futures: a request is then sent or never asked, and the store stays usable.
 
-use super::subject::{Subject, candidacy, fence, held, lease, replica, resource, won};
-use crate::stepper::Stepper;
+use super::subject::{Subject, candidacy, fence, held, resource};
+use crate::{
+    fixtures::{lease, replica, won},
+    stepper::Stepper,
+};
 use leasehold_core::{Acquire, Message, Release, ReleaseOptions, Renew, Renewal, Scope, TraceContext};
 
 /// Invariant I7: whatever became of it, the same attempt id settles it.

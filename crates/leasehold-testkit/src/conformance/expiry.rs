@@ -1,7 +1,10 @@
 //! The one check that waits for a store's own clock.
 
-use super::subject::{candidacy, won};
-use crate::steps::{eventually, poll, renew, request};
+use super::subject::candidacy;
+use crate::{
+    fixtures::won,
+    steps::{eventually, poll, renew, request},
+};
 use leasehold_core::{Acquire, AcquireRequest, BootClock, Clock, EndReason, LeaseStore, Renew, Roster};
 use std::time::Duration;
 

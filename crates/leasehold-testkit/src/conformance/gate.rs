@@ -1,7 +1,7 @@
 //! The gate of a resource: invariant I1, kept by the store.
 
-use super::subject::{Subject, fence, lease, resource};
-use crate::stepper::Stepper;
+use super::subject::{Subject, fence, resource};
+use crate::{fixtures::lease, stepper::Stepper};
 use leasehold_core::{AcquireRequest, Admit, Fence, GateGuard, SharedStore, Stale, StoreErrorKind};
 use std::time::Duration;
 

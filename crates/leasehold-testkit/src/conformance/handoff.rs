@@ -2,8 +2,9 @@
 
 use super::{
     acquire::trace,
-    subject::{Subject, held, replica, won},
+    subject::{Subject, held},
 };
+use crate::fixtures::{replica, won};
 use leasehold_core::{Claim, EndReason, LeaseState, Note, Release, ReleaseOptions};
 use std::time::Duration;
 

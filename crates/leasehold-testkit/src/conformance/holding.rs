@@ -1,6 +1,7 @@
 //! Rule 3: renew and release are conditional on the whole claim.
 
-use super::subject::{Subject, fence, held, replica};
+use super::subject::{Subject, fence, held};
+use crate::fixtures::replica;
 use leasehold_core::{
     AttemptId, BootClock, Claim, Clock, LeaseRecord, NotHolder, Release, ReleaseOptions, Renew, Renewal,
     SharedStore,

@@ -1,6 +1,7 @@
 //! The ledgers of schedules: a slot is claimed once.
 
-use super::subject::{Subject, fence, lease, replica};
+use super::subject::{Subject, fence};
+use crate::fixtures::{lease, replica};
 use futures_util::future::join_all;
 use leasehold_core::{
     LeaseName, StoreErrorKind,

@@ -1,7 +1,7 @@
 //! Listing: complete, ordered, and the same story as reading each.
 
-use super::subject::{Subject, replica};
-use crate::steps::eventually;
+use super::subject::Subject;
+use crate::{fixtures::replica, steps::eventually};
 use leasehold_core::{LeaseState, Note, ReleaseOptions, StoreErrorKind};
 use std::time::Duration;
 

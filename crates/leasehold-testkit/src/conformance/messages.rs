@@ -1,9 +1,7 @@
 //! Messages: best effort, at most once, bounded.
 
-use super::{
-    acquire::trace,
-    subject::{Subject, lease, replica},
-};
+use super::{acquire::trace, subject::Subject};
+use crate::fixtures::{lease, replica};
 use leasehold_core::{
     Inbox, Message, StoreErrorKind,
     message::{MAX_MESSAGE_AGE, MAX_MESSAGE_BYTES, MAX_MESSAGES},

@@ -1,6 +1,7 @@
 //! Rule 12: names are data.
 
-use super::subject::{Subject, held, won};
+use super::subject::{Subject, held};
+use crate::fixtures::won;
 use leasehold_core::{Claim, LeaseName};
 
 /// Names that some store somewhere mistook for a path, a pattern, a tag, a statement or each other (B52, B54).

@@ -1,9 +1,7 @@
 //! Rule 6: acquire tells how the term before ended, and gives what it left.
 
-use super::{
-    acquire::trace,
-    subject::{Subject, lease, replica, won},
-};
+use super::{acquire::trace, subject::Subject};
+use crate::fixtures::{lease, replica, won};
 use leasehold_core::{
     AcquireRequest, Claim, EndReason, Ended, Force, LeaseState, Note, Predecessor, Release, ReleaseOptions,
     StoreErrorKind, TraceContext, WorkEnd,

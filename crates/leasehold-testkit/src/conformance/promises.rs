@@ -1,6 +1,7 @@
 //! Rules 9 and 10: what a store says of itself, and the end of its fences.
 
-use super::subject::{Subject, fence, won};
+use super::subject::{Subject, fence};
+use crate::fixtures::won;
 use leasehold_core::{Acquire, AcquireRequest, Fence, StoreError, StoreErrorKind};
 use std::time::Duration;
 

@@ -1,7 +1,10 @@
 //! The roster: an order on which all replicas agree.
 
-use super::subject::{Subject, candidacy, lease};
-use crate::steps::{eventually, poll};
+use super::subject::{Subject, candidacy};
+use crate::{
+    fixtures::lease,
+    steps::{eventually, poll},
+};
 use leasehold_core::Candidacy;
 
 pub(super) async fn candidates_are_ranked_by_priority_then_by_arrival(s: Subject) {

@@ -1,6 +1,7 @@
 //! The two requests that save a round trip. A store may decline them, and the caller then sends the ordinary ones.
 
-use super::subject::{Subject, held, replica, won};
+use super::subject::{Subject, held};
+use crate::fixtures::{replica, won};
 use leasehold_core::{
     Acquire, AcquireRequest, Claim, EndReason, Ended, Granted, Note, Predecessor, Release, ReleaseOptions,
     StoreErrorKind, TraceContext, WorkEnd,

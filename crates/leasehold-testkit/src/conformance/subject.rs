@@ -1,7 +1,10 @@
 //! The store under test, and what its author gives the suite with it.
 
 use super::Passing;
-use crate::steps::{PATIENCE, TTL, eventually};
+use crate::{
+    fixtures::{lease, replica, won},
+    steps::{PATIENCE, TTL, eventually},
+};
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, BootClock, BoxFuture, Candidacy, Claim, Clock, DriverStore, Fence,
     Granted, LeaseName, LeaseRecord, LeaseState, Moment, Release, ReleaseOptions, ReplicaId, ResourceName,
@@ -241,18 +244,6 @@ impl Subject {
     }
 }
 
-/// A lease name that is known to be valid.
-#[must_use]
-pub fn lease(name: &str) -> LeaseName {
-    LeaseName::new(name).expect("a valid lease name")
-}
-
-/// A replica id that is known to be valid.
-#[must_use]
-pub fn replica(id: &str) -> ReplicaId {
-    ReplicaId::new(id).expect("a valid replica id")
-}
-
 pub(super) fn resource(name: &str) -> ResourceName {
     ResourceName::new(name).expect("a valid resource name")
 }
@@ -263,15 +254,6 @@ pub(super) fn fence(number: u64) -> Fence {
 
 pub(super) fn candidacy(name: &str, by: &str, priority: i32) -> Candidacy {
     Candidacy { name: lease(name), replica: replica(by), id: AttemptId::random(), priority }
-}
-
-/// The grant of an answer that must be one.
-#[track_caller]
-pub fn won(answer: Acquire) -> Granted {
-    match answer {
-        Acquire::Granted(granted) => granted,
-        other => panic!("it was to be granted: {other:?}"),
-    }
 }
 
 /// The refusal of an answer that must be one.

@@ -1,6 +1,7 @@
 //! Times to live: what is refused, what is kept, and whose clock ends them.
 
-use super::subject::{Subject, held, won};
+use super::subject::{Subject, held};
+use crate::fixtures::won;
 use leasehold_core::{Acquire, AcquireRequest, LeaseRecord, Renew, Renewal};
 use std::time::Duration;
 

@@ -1,7 +1,10 @@
 //! Rule 7: a watch shows states, vacancy too.
 
-use super::subject::{Subject, lease, replica, won};
-use crate::stepper::Stepper;
+use super::subject::Subject;
+use crate::{
+    fixtures::{lease, replica, won},
+    stepper::Stepper,
+};
 use leasehold_core::{
     EndReason, Force, LeaseRecord, LeaseState, NameSet, ReleaseOptions, Scope, Watch, WatchEvent,
 };
