@@ -22,8 +22,8 @@ mod output;
 mod parent_death;
 mod reaper;
 mod status;
-mod terminal;
 
+pub use crate::terminal::Terminal;
 pub use account::Account;
 pub(crate) use cause::{locate, shown};
 pub use guard::Guard;
@@ -32,7 +32,6 @@ pub use order::{Order, Variables};
 pub(crate) use output::{Capture, Tail};
 pub use reaper::Reaper;
 pub use status::ChildStatus;
-pub use terminal::Terminal;
 
 use crate::signals::{self, Signals};
 use group::Group;

@@ -3,6 +3,7 @@
 //! # Map
 //! * [`cli`]: the command line. [`config`]: defaults. [`exit`]: the exit statuses.
 //! * [`child`]: a command in its process group. [`signals`]: what the wrapper receives. [`supervise`]: both together.
+//!   `terminal`: which process group is in the foreground.
 //! * `verbs`: what each verb does. `session`: the open store. `duty`: the command under a term, with its `notes`.
 //! * `closing`: shutting the node down. `ancestor`: nested leases. `systemd`: readiness notifications.
 //! * [`background_writer`]: non-blocking output, for [`say`] (messages), [`log`] and [`events`].
@@ -29,6 +30,7 @@ mod session;
 pub mod signals;
 pub mod supervise;
 mod systemd;
+mod terminal;
 pub mod title;
 mod verbs;
 

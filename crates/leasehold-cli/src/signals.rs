@@ -1,6 +1,6 @@
 //! The signals that the program handles while it runs a command.
 
-use crate::child::Terminal;
+use crate::terminal::Terminal;
 use nix::sys::signal::{SigSet, Signal as NixSignal};
 use rustix::process::Signal;
 use std::{

@@ -6,6 +6,7 @@ mod file;
 mod line;
 mod listing;
 mod options;
+mod problem;
 mod shell;
 mod sources;
 
@@ -28,13 +29,14 @@ use crate::{
     supervise::Passing,
     systemd,
 };
-use file::{Definition, Job, Problem, Reader, Severity};
+use file::{Definition, Job, Reader};
 use futures_util::{FutureExt, future::OptionFuture};
 use leasehold::{
     LeaseName, Node,
     schedule::Schedule,
     store::{Capabilities, name::masked},
 };
+use problem::{Problem, Severity};
 use rustix::process::Signal;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::timeout};

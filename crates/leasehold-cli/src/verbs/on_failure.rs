@@ -1,6 +1,5 @@
 //! `--on-failure`: a command that runs when a slot is given up, or a schedule is overdue.
 
-use super::schedule::reason;
 use crate::{
     child::{Child, ChildEvent, ChildStatus, Keeper, Order, Reaper},
     duty::Duty,
@@ -8,7 +7,7 @@ use crate::{
 };
 use leasehold::{
     LeaseName,
-    schedule::Failure,
+    schedule::{Failure, SlotOutcome},
     store::{BootClock, Clock},
 };
 use std::{path::Path, time::Duration};
@@ -55,7 +54,7 @@ fn with_failure(command: Order, failure: Failure) -> Option<Order> {
                 .with("LEASEHOLD_ATTEMPT", run.attempts.to_string())
                 .with("LEASEHOLD_FAILED_REPLICA", run.replica.to_string())
                 .with_input(&output.map(|output| format!("{output}\n")).unwrap_or_default());
-            (command, run.slot, run.outcome.as_str(), reason(&run.outcome).unwrap_or_default())
+            (command, run.slot, run.outcome.as_str(), failure_reason(&run.outcome).unwrap_or_default())
         }
         Failure::Overdue { slot, .. } => {
             (command, slot, "overdue", "it should have begun or ended more than a minute ago".to_owned())
@@ -91,4 +90,16 @@ async fn run_to_end(command: Order, reaper: &Reaper) -> Result<(), String> {
         Ok(status) => Err(format!("ended with {status}")),
         Err(_) => Err(format!("was killed after {TIMEOUT:?}")),
     }
+}
+
+/// Why a slot did not succeed, for people.
+pub(super) fn failure_reason(outcome: &SlotOutcome) -> Option<String> {
+    let why = match outcome {
+        SlotOutcome::Done => return None,
+        SlotOutcome::Failed(why) => why,
+        SlotOutcome::Crashed => "its process ended, or lost the lease",
+        SlotOutcome::Interrupted => "its host was told to stop",
+        SlotOutcome::Skipped(_) => "a later slot was claimed first",
+    };
+    Some(why.to_owned())
 }

@@ -3,8 +3,6 @@
 mod history;
 mod list;
 
-pub(super) use history::reason;
-
 use super::{
     scheduled::{SlotCommand, ledger_of, not_found, refused, with_lease_options},
     slot::{self, Once},

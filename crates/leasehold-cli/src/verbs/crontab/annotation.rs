@@ -1,9 +1,9 @@
 //! Decides which job a `# leasehold:` comment belongs to, and objects where an edit has made that doubtful.
 
 use super::{
-    file::{Problem, Severity},
     line::{self, JobLine},
     options::JobParser,
+    problem::{Problem, Severity},
 };
 
 /// The comments since the last job.

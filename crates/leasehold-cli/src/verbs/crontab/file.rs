@@ -5,6 +5,7 @@ use super::{
     fields,
     line::{self, JobLine, Line},
     options::JobParser,
+    problem::{Problem, Severity},
     shell::{Command, Shell},
     sources::Source,
 };
@@ -16,10 +17,7 @@ use crate::{
 use leasehold::{
     LeaseName,
     schedule::Timetable,
-    store::{
-        Timing,
-        name::{has_password, masked},
-    },
+    store::{Timing, name::has_password},
 };
 use sha2::{Digest, Sha256};
 use std::{collections::HashMap, sync::Arc};
@@ -64,27 +62,6 @@ impl Job {
 
     pub(super) fn error(&self, text: impl ToString) -> Problem {
         Problem { file: self.file.clone(), ..Problem::new(Severity::Error, self.line, text) }
-    }
-}
-
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Severity {
-    Warning,
-    /// The crontab is refused.
-    Error,
-}
-
-pub(super) struct Problem {
-    pub(super) severity: Severity,
-    pub(super) file: Arc<str>,
-    pub(super) line: usize,
-    pub(super) text: String,
-}
-
-impl Problem {
-    /// The reader adds the file.
-    pub(super) fn new(severity: Severity, line: usize, text: impl ToString) -> Self {
-        Self { severity, file: Arc::default(), line, text: masked(&text.to_string()).into() }
     }
 }
 

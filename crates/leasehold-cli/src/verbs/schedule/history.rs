@@ -7,6 +7,7 @@ use crate::{
     say,
     session::Session,
     verbs::{
+        on_failure::failure_reason,
         scheduled::ledger_of,
         status::{json, table},
     },
@@ -73,18 +74,6 @@ pub(super) async fn history(asked: History, common: Common) -> Result<Exit, Exit
     Ok(exit)
 }
 
-/// Why a slot did not succeed, for people.
-pub(in crate::verbs) fn reason(outcome: &SlotOutcome) -> Option<String> {
-    let why = match outcome {
-        SlotOutcome::Done => return None,
-        SlotOutcome::Failed(why) => why,
-        SlotOutcome::Crashed => "its process ended, or lost the lease",
-        SlotOutcome::Interrupted => "its host was told to stop",
-        SlotOutcome::Skipped(_) => "a later slot was claimed first",
-    };
-    Some(why.to_owned())
-}
-
 impl Row {
     pub(super) fn ended(slot: Slot, outcome: &SlotOutcome, attempts: u32) -> Self {
         Self {
@@ -93,7 +82,7 @@ impl Row {
             attempts,
             replica: None,
             ended: None,
-            why: reason(outcome),
+            why: failure_reason(outcome),
             retry_at: None,
             manual: false,
             failed_attempts: Vec::new(),
@@ -166,7 +155,7 @@ impl Attempt {
             outcome: run.outcome.as_str(),
             replica: run.replica.to_string(),
             ended: run.ended,
-            why: reason(&run.outcome).unwrap_or_default(),
+            why: failure_reason(&run.outcome).unwrap_or_default(),
             stderr: output.as_deref().map(str::to_owned),
         }
     }

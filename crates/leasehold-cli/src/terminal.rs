@@ -42,7 +42,7 @@ impl Terminal {
     }
 
     /// Gives the terminal to a group, if we are in the foreground.
-    pub(super) fn lend(&mut self, group: Pid) -> bool {
+    pub(crate) fn lend(&mut self, group: Pid) -> bool {
         // SIGTTOU is blocked for this whole process (see `signals::prepare`), so that this cannot stop us.
         let lent = self.is_ours() && tcsetpgrp(stdin(), group).is_ok();
         if lent {
@@ -52,19 +52,19 @@ impl Terminal {
     }
 
     /// Gives the terminal to a group that had it before it was stopped.
-    pub(super) fn lend_again(&mut self, group: Pid) {
+    pub(crate) fn lend_again(&mut self, group: Pid) {
         if self.lent_to == Some(group) {
             self.lend(group);
         }
     }
 
     /// Whether we have given it to a group.
-    pub(super) const fn was_lent(&self) -> bool {
+    pub(crate) const fn was_lent(&self) -> bool {
         self.lent_to.is_some()
     }
 
     /// Takes the terminal back, unless a third group has it by now.
-    pub(super) fn take_back(&self) {
+    pub(crate) fn take_back(&self) {
         if let Some(group) = self.lent_to
             && tcgetpgrp(stdin()) == Ok(group)
         {
@@ -73,7 +73,7 @@ impl Terminal {
     }
 
     /// Restores the modes we found: a command that was killed may have left the terminal without echo.
-    pub(super) fn restore_modes(&self) {
+    pub(crate) fn restore_modes(&self) {
         if let Some(modes) = self.modes.as_ref().filter(|_| self.lent_to.is_some() && self.is_ours()) {
             tcsetattr(stdin(), OptionalActions::Now, modes).ok();
         }

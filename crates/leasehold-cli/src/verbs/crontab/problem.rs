@@ -1,0 +1,25 @@
+//! The warnings and errors of a crontab, which the readers of files and of annotations both report.
+
+use leasehold::store::name::masked;
+use std::sync::Arc;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Severity {
+    Warning,
+    /// The crontab is refused.
+    Error,
+}
+
+pub(super) struct Problem {
+    pub(super) severity: Severity,
+    pub(super) file: Arc<str>,
+    pub(super) line: usize,
+    pub(super) text: String,
+}
+
+impl Problem {
+    /// The reader adds the file.
+    pub(super) fn new(severity: Severity, line: usize, text: impl ToString) -> Self {
+        Self { severity, file: Arc::default(), line, text: masked(&text.to_string()).into() }
+    }
+}
