@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! leases      acquire, renew, release, …: decide on the known state (`lease`), compare and swap; after a conflict decide again
-//! ├─ known    the last known state of each lease, which saves reads
+//! ├─ cache    the last known state of each lease, which saves reads
 //! ├─ prune    removes unused leases
 //! fences      fence marks of resources
 //! ├─ gate     keeps other writers out; `shared_gates` has one for all callers of a process
@@ -12,10 +12,10 @@
 //! subscriber  one task that feeds the store's changes to all watches and inboxes of this process
 //! ```
 
+mod cache;
 mod candidates;
 mod fences;
 mod gate;
-mod known;
 mod leases;
 mod ledgers;
 mod messages;
@@ -28,8 +28,8 @@ use crate::{
     driver::{Collection, Connect, Driver, DriverError, Listed, Selection, Swap, Swapped},
     schedule::WriteLedger,
 };
+use cache::LeaseCache;
 use futures_util::TryStreamExt;
-use known::Known;
 use shared_gates::SharedGates;
 use std::{fmt, sync::Arc};
 use subscriber::Subscribers;
@@ -45,7 +45,7 @@ pub struct DriverStore<D: Driver> {
 /// The state that requests share with the subscriber task.
 struct Shared<D> {
     driver: D,
-    known: Known,
+    cache: LeaseCache,
     gates: SharedGates,
 }
 
@@ -65,7 +65,7 @@ impl<D: Driver> DriverStore<D> {
     /// Creates a store on this driver.
     #[must_use]
     pub fn on(driver: D) -> Self {
-        let shared = Arc::new(Shared { driver, known: Known::default(), gates: SharedGates::default() });
+        let shared = Arc::new(Shared { driver, cache: LeaseCache::default(), gates: SharedGates::default() });
         Self { subscribers: Arc::new(Subscribers::new(shared.clone())), shared }
     }
 
@@ -104,7 +104,7 @@ impl<D: Driver> Shared<D> {
     }
 
     /// Refused if certainly nothing was changed, otherwise unknown.
-    fn failed<A: Outcome>(&self, error: DriverError, verb: Verb, lease: &LeaseName) -> A {
+    fn failure_outcome<A: Outcome>(&self, error: DriverError, verb: Verb, lease: &LeaseName) -> A {
         let is_unknown = error.is_unknown();
         let error = self.error(error, verb, Some(lease));
         if is_unknown { A::unknown(error) } else { A::refused(error) }
@@ -116,12 +116,16 @@ impl<D: Driver> Shared<D> {
     }
 
     /// All pages of a permanent collection.
-    async fn whole(&self, collection: Collection, prefix: &str) -> Result<Listed, DriverError> {
+    async fn list_all(&self, collection: Collection, prefix: &str) -> Result<Listed, DriverError> {
         self.driver.pages(collection, prefix).try_concat().await
     }
 
     /// The expiring entries of at least these groups, and whether they are the whole collection.
-    async fn at_least(&self, collection: Collection, groups: &[&str]) -> Result<(Listed, bool), DriverError> {
+    async fn list_groups(
+        &self,
+        collection: Collection,
+        groups: &[&str],
+    ) -> Result<(Listed, bool), DriverError> {
         Ok(match self.driver.list_groups(collection, groups).await? {
             Some(listed) => (listed, false),
             None => (self.driver.list(collection, Selection::Prefix("")).await?, true),

@@ -382,7 +382,7 @@ mod tests {
     #[error("{0}")]
     struct Layer(&'static str, #[source] Option<Box<Self>>);
 
-    fn shown(layers: &[&'static str]) -> String {
+    fn display_chain(layers: &[&'static str]) -> String {
         let chain = layers.iter().rev().fold(None, |inner, words| Some(Box::new(Layer(words, inner))));
         let error = StoreError::new(StoreErrorKind::Closed, Verb::Connect, "x:");
         match chain {
@@ -394,11 +394,17 @@ mod tests {
     #[test]
     fn each_cause_is_told_once_however_many_layers_repeat_it() {
         let head = "connect on x:: the store was closed by this process";
-        assert_eq!(shown(&[]), head);
-        assert_eq!(shown(&["outer", "inner"]), format!("{head}: outer: inner"));
-        assert_eq!(shown(&["timed out", "timed out"]), format!("{head}: timed out"));
-        assert_eq!(shown(&["connecting: refused", "refused"]), format!("{head}: connecting: refused"));
-        assert_eq!(shown(&["no database", "code 26: no database"]), format!("{head}: code 26: no database"));
-        assert_eq!(shown(&["\"the store\": was closed"]), head, "however it is quoted");
+        assert_eq!(display_chain(&[]), head);
+        assert_eq!(display_chain(&["outer", "inner"]), format!("{head}: outer: inner"));
+        assert_eq!(display_chain(&["timed out", "timed out"]), format!("{head}: timed out"));
+        assert_eq!(
+            display_chain(&["connecting: refused", "refused"]),
+            format!("{head}: connecting: refused")
+        );
+        assert_eq!(
+            display_chain(&["no database", "code 26: no database"]),
+            format!("{head}: code 26: no database")
+        );
+        assert_eq!(display_chain(&["\"the store\": was closed"]), head, "however it is quoted");
     }
 }

@@ -55,7 +55,7 @@ impl GateGuard {
     }
 
     /// Another guard of the same gate. `held` must keep this one alive.
-    pub(crate) fn shared(&self, held: impl Send + Sync + 'static) -> Self {
+    pub(crate) fn share(&self, held: impl Send + Sync + 'static) -> Self {
         Self {
             trusted_until: self.trusted_until.clone(),
             removed: self.removed.clone(),

@@ -52,7 +52,7 @@ impl Inbox {
     }
 
     /// Notifies `left` when the inbox is dropped.
-    pub(crate) fn notifying(self, left: Arc<Notify>) -> Self {
+    pub(crate) fn notify_on_drop(self, left: Arc<Notify>) -> Self {
         Self { left: Some(NotifyOnDrop(left)), ..self }
     }
 

@@ -134,7 +134,7 @@ impl Watch {
     }
 
     /// Adds `id` to `dropped`, and notifies `left`, when the watch is dropped.
-    pub(crate) fn notifying(self, left: Arc<Notify>, dropped: Arc<Mutex<Vec<u64>>>, id: u64) -> Self {
+    pub(crate) fn notify_on_drop(self, left: Arc<Notify>, dropped: Arc<Mutex<Vec<u64>>>, id: u64) -> Self {
         // `Watch` implements `Drop`, so it must be changed in place.
         let mut watch = self;
         watch.left = Some(NotifyOnDrop(left));

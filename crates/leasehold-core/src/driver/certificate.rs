@@ -4,7 +4,7 @@ use crate::StoreErrorKind;
 
 /// Error names of rustls, and the advice for each. Unlike some other clients, rustls accepts only X.509 version 3, and refuses a CA
 /// certificate as a server certificate.
-const TROUBLES: [(&[&str], &str); 6] = [
+const ADVICE: [(&[&str], &str); 6] = [
     (
         &["UnsupportedCertVersion"],
         "it has X.509 version 1, the default of `openssl x509 -req`, but version 3 is needed: sign it again with \
@@ -45,7 +45,7 @@ pub fn untrusted(said: &str) -> Option<StoreErrorKind> {
     if !said.contains("invalid peer certificate") {
         return None;
     }
-    let known = TROUBLES.iter().find(|(words, _)| words.iter().any(|word| said.contains(word)));
+    let known = ADVICE.iter().find(|(words, _)| words.iter().any(|word| said.contains(word)));
     Some(StoreErrorKind::Untrusted(
         known.map_or("the error of the TLS library gives the reason", |(_, advice)| advice).into(),
     ))

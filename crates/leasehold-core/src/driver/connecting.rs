@@ -1,7 +1,7 @@
 //! Explains why a server cannot be reached.
 
 /// Messages of the system, the TLS library and clients of servers, and the advice for each. The first match counts.
-const TROUBLES: [(&[&str], &str); 11] = [
+const ADVICE: [(&[&str], &str); 11] = [
     (
         &["failed to lookup address"],
         "the host name cannot be resolved; check the name, and the DNS settings of this host",
@@ -54,7 +54,7 @@ pub fn unreachable(said: String) -> String {
     if said.contains("the proxy ") {
         return said;
     }
-    let known = TROUBLES.iter().find(|(words, _)| words.iter().any(|word| said.contains(word)));
+    let known = ADVICE.iter().find(|(words, _)| words.iter().any(|word| said.contains(word)));
     known.map_or(said, |(_, sentence)| (*sentence).to_owned())
 }
 

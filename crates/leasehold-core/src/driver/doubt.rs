@@ -4,14 +4,14 @@ use std::{pin::pin, time::Duration};
 use tokio::time::timeout;
 
 /// A renewal that is unanswered after 1/8 of its ttl is retried over another connection.
-const PART: u32 = 8;
+const TTL_DIVISOR: u32 = 8;
 /// A healthy server may take this long.
-const LEAST: Duration = Duration::from_millis(50);
+const MIN_WAIT: Duration = Duration::from_millis(50);
 
 /// How long to wait for the answer to a renewal for `ttl` before the connection counts as doubtful. See [`or_doubt`].
 #[must_use]
 pub fn renewal_patience(ttl: Duration) -> Duration {
-    (ttl / PART).max(LEAST)
+    (ttl / TTL_DIVISOR).max(MIN_WAIT)
 }
 
 /// Waits for the answer to a request, and calls `doubt` once that takes longer than `patience`. The next request must then use

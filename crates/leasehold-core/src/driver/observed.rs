@@ -21,9 +21,9 @@ use observations::Observations;
 use std::{fmt, sync::Arc, time::Duration};
 
 /// How many requests of one batch are in flight at once.
-const AT_ONCE: usize = 64;
+const MAX_IN_FLIGHT: usize = 64;
 /// How often a change is retried because another client wrote first. Each time, that other client made progress.
-const TRIES: usize = 64;
+const MAX_ATTEMPTS: usize = 64;
 
 /// Entries in documents, whose expiry each process judges for itself.
 ///
@@ -43,32 +43,32 @@ struct Shared<D> {
 }
 
 /// A document and its entry, expired or not.
-struct Observed {
+struct DocumentEntry {
     document: Document,
     entry: Entry,
 }
 
-impl Observed {
+impl DocumentEntry {
     /// The entry, unless it counts as absent because it expired and is not permanent.
-    fn shown(&self, key: &Key) -> Option<&Entry> {
+    fn visible_entry(&self, key: &Key) -> Option<&Entry> {
         Some(&self.entry).filter(|entry| key.collection.is_permanent() || entry.liveness.is_live())
     }
 }
 
 impl<D: Documents> Shared<D> {
-    fn observe(&self, key: &Key, document: Document) -> Observed {
+    fn observe(&self, key: &Key, document: Document) -> DocumentEntry {
         let liveness = self
             .observations
             .liveness(key, &document, self.documents.time(), || self.documents.renewed(&document));
         // A message is removed after it was read, and never changed in between.
         if key.collection == Collection::Message && liveness.is_live() {
-            self.observations.know(key, document.clone());
+            self.observations.cache_document(key, document.clone());
         }
         let (version, value) = (document.content.version.clone(), document.content.value.clone());
-        Observed { document, entry: Entry { version, value, liveness, session: None } }
+        DocumentEntry { document, entry: Entry { version, value, liveness, session: None } }
     }
 
-    async fn read(&self, key: &Key) -> Result<Option<Observed>, DriverError> {
+    async fn read(&self, key: &Key) -> Result<Option<DocumentEntry>, DriverError> {
         let read = self.documents.read(key).await.map_err(|error| error.with_unknown(false))?;
         if read.is_none() {
             self.observations.forget(key);
@@ -77,7 +77,7 @@ impl<D: Documents> Shared<D> {
     }
 
     async fn find(&self, key: &Key) -> Found {
-        Ok(self.read(key).await?.and_then(|read| read.shown(key).cloned()))
+        Ok(self.read(key).await?.and_then(|read| read.visible_entry(key).cloned()))
     }
 
     /// The next position in the order of creation. Two concurrent calls may get the same one.
@@ -101,7 +101,7 @@ impl<D: Documents> Shared<D> {
         // The content of the last try.
         let mut tried = None;
         let mut guess = self.guess(swap);
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let is_guessed = guess.is_some();
             let read = match guess.take() {
                 Some(read) => read,
@@ -112,18 +112,18 @@ impl<D: Documents> Shared<D> {
                     error.with_unknown(was_tried && !is_damaged)
                 })?,
             };
-            let entry = read.as_ref().and_then(|observed| observed.shown(key));
+            let entry = read.as_ref().and_then(|observed| observed.visible_entry(key));
             if is_guessed && !swap.condition.holds(entry) {
                 continue;
             }
             // An earlier try has succeeded, whatever its answer was.
-            if let Some(Observed { document, entry }) = &read
+            if let Some(DocumentEntry { document, entry }) = &read
                 && (was_tried && entry.version == ours
                     || tried
                         .as_ref()
                         .is_some_and(|tried: &Content| tried.to_json() == document.content.to_json()))
             {
-                self.observations.know(key, document.clone());
+                self.observations.cache_document(key, document.clone());
                 return Ok(Swapped::Done(entry.version.clone()));
             }
             if let Some(result) = swap.settle(&ours, entry, lost.as_ref()) {
@@ -150,19 +150,19 @@ impl<D: Documents> Shared<D> {
 
     /// The expected present state, which saves a read before each renewal: what this process last wrote, or a message that it has read; for
     /// a new message, nothing, because its name is random. The conditional write detects a wrong guess.
-    fn guess(&self, swap: &Swap) -> Option<Option<Observed>> {
+    fn guess(&self, swap: &Swap) -> Option<Option<DocumentEntry>> {
         if swap.key.collection == Collection::Message && swap.condition == Condition::Absent {
             return Some(None);
         }
-        self.observations.known(&swap.key).map(|document| Some(self.observe(&swap.key, document)))
+        self.observations.cached_document(&swap.key).map(|document| Some(self.observe(&swap.key, document)))
     }
 
     /// Makes a change, unless the document was written since it was read. `kept` is the previous entry, or `None` if it counts as absent.
     async fn change(
         &self,
         swap: &Swap,
-        read: Option<&Observed>,
-        kept: Option<&Observed>,
+        read: Option<&DocumentEntry>,
+        kept: Option<&DocumentEntry>,
         version: &Version,
         tried: &mut Option<Content>,
     ) -> Result<bool, DriverError> {
@@ -197,7 +197,7 @@ impl<D: Documents> Shared<D> {
         *tried = Some(content.clone());
         let revision = read.map(|read| &read.document.revision);
         let Some(revision) = self.documents.write(key, &content, revision).await? else { return Ok(false) };
-        self.observations.wrote(key, Document { revision, content });
+        self.observations.on_written(key, Document { revision, content });
         Ok(true)
     }
 }
@@ -212,7 +212,7 @@ impl<D: Documents> ObservedDriver<D> {
     /// Creates a driver that judges time by this clock, which tests can control.
     #[must_use]
     pub fn with_clock(documents: D, clock: Arc<dyn Clock>) -> Self {
-        let observations = Observations::by(clock, documents.clock_skew());
+        let observations = Observations::new(clock, documents.clock_skew());
         Self { shared: Arc::new(Shared { documents, observations }) }
     }
 
@@ -258,7 +258,7 @@ impl<D: Documents> Driver for ObservedDriver<D> {
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
         let found: Vec<_> = keys.iter().map(|key| self.shared.find(key)).collect();
-        stream::iter(found).buffered(AT_ONCE).collect().await
+        stream::iter(found).buffered(MAX_IN_FLIGHT).collect().await
     }
 
     fn max_skew(&self) -> Duration {
@@ -267,18 +267,20 @@ impl<D: Documents> Driver for ObservedDriver<D> {
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
         let reads: Vec<_> = keys.iter().map(|key| self.shared.read(key)).collect();
-        let reads: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
+        let reads: Vec<_> = stream::iter(reads).buffered(MAX_IN_FLIGHT).collect().await;
         reads.into_iter().map(|read| Ok(read?.and_then(|read| read.document.content.written))).collect()
     }
 
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
         let read = self.shared.read(key).await?;
-        Ok(read.filter(|read| read.shown(key).is_some()).and_then(|read| read.document.content.attachment))
+        Ok(read
+            .filter(|read| read.visible_entry(key).is_some())
+            .and_then(|read| read.document.content.attachment))
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
         let swapped: Vec<_> = swaps.iter().map(|swap| self.shared.swap(swap)).collect();
-        stream::iter(swapped).buffered(AT_ONCE).collect().await
+        stream::iter(swapped).buffered(MAX_IN_FLIGHT).collect().await
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
@@ -296,7 +298,7 @@ impl<D: Documents> Driver for ObservedDriver<D> {
                 }
             };
             let observed = self.shared.observe(&key, document);
-            if observed.shown(&key).is_some() {
+            if observed.visible_entry(&key).is_some() {
                 listed.push((observed.document.content.place, (key, Ok(observed.entry))));
             } else {
                 expired.push((key, observed.document));
@@ -308,7 +310,7 @@ impl<D: Documents> Driver for ObservedDriver<D> {
                 self.shared.observations.forget(key);
             }
         });
-        stream::iter(removed.collect::<Vec<_>>()).buffer_unordered(AT_ONCE).collect::<()>().await;
+        stream::iter(removed.collect::<Vec<_>>()).buffer_unordered(MAX_IN_FLIGHT).collect::<()>().await;
         listed.sort_by(|(one, (a, _)), (other, (b, _))| (one, a).cmp(&(other, b)));
         Ok(listed.into_iter().map(|(_, listed)| listed).collect())
     }

@@ -26,7 +26,7 @@ fn text(candidacy: &Candidacy) -> String {
     serde_json::to_string(&text).unwrap_or_default()
 }
 
-fn entered(candidacy: &Candidacy, ttl: Duration) -> Swap {
+fn announce_swap(candidacy: &Candidacy, ttl: Duration) -> Swap {
     Swap::put(key(candidacy), Condition::Always, text(candidacy), Some(ttl))
 }
 
@@ -66,7 +66,7 @@ impl<D: Driver> Roster for DriverStore<D> {
         candidacy: &'a Candidacy,
         ttl: Duration,
     ) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(self.change(entered(candidacy, ttl), Verb::Announce, &candidacy.name))
+        Box::pin(self.change(announce_swap(candidacy, ttl), Verb::Announce, &candidacy.name))
     }
 
     fn announce_all<'a>(
@@ -74,7 +74,8 @@ impl<D: Driver> Roster for DriverStore<D> {
         candidacies: &'a [(Candidacy, Duration)],
     ) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
-            let swaps: Vec<_> = candidacies.iter().map(|(candidacy, ttl)| entered(candidacy, *ttl)).collect();
+            let swaps: Vec<_> =
+                candidacies.iter().map(|(candidacy, ttl)| announce_swap(candidacy, *ttl)).collect();
             let entered = self.shared.driver.compare_and_swap(&swaps).await;
             let is_partial =
                 entered.iter().any(|entered| entered.as_ref().err().is_none_or(DriverError::is_unknown));
@@ -103,7 +104,7 @@ impl<D: Driver> Roster for DriverStore<D> {
     fn rosters<'a>(&'a self, names: &'a [LeaseName]) -> BoxFuture<'a, Result<Rosters, StoreError>> {
         Box::pin(async move {
             let groups: Vec<_> = names.iter().map(LeaseName::as_str).collect();
-            let listed = self.shared.at_least(Collection::Candidate, &groups).await;
+            let listed = self.shared.list_groups(Collection::Candidate, &groups).await;
             let (entries, is_complete) =
                 listed.map_err(|error| self.shared.error(error, Verb::Candidates, None))?;
             Ok(Rosters { candidates: by_lease(entries), is_complete })

@@ -2,7 +2,7 @@
 
 use super::{
     DriverStore, Shared,
-    gate::{self, Barred, Mode},
+    gate::{self, GateRefusal, Mode},
 };
 use crate::{
     Admit, BoxFuture, Fence, FenceChecks, GateGuard, LeaseName, ResourceName, Stale, StoreErrorKind, Verb,
@@ -11,13 +11,13 @@ use crate::{
 use std::sync::Arc;
 
 /// A fence that a caller presents to a resource.
-struct Presented<'a> {
+struct FenceRequest<'a> {
     resource: &'a ResourceName,
     lease: &'a LeaseName,
     fence: Fence,
 }
 
-impl Presented<'_> {
+impl FenceRequest<'_> {
     fn mark(&self) -> Key {
         Key::new(Collection::FenceMark, self.lease.as_str(), self.resource.as_str())
     }
@@ -25,7 +25,11 @@ impl Presented<'_> {
 
 impl<D: Driver> Shared<D> {
     /// The highest fence that a resource has accepted.
-    pub(super) fn accepted(&self, mark: Option<&Entry>, key: &Key) -> Result<Option<Fence>, DriverError> {
+    pub(super) fn accepted_fence(
+        &self,
+        mark: Option<&Entry>,
+        key: &Key,
+    ) -> Result<Option<Fence>, DriverError> {
         let Some(mark) = mark else { return Ok(None) };
         let number = crate::format::check(mark.value.as_bytes())
             .and_then(|()| mark.value.parse::<u64>().map_err(|error| error.to_string()));
@@ -34,20 +38,24 @@ impl<D: Driver> Shared<D> {
     }
 
     /// Returns an error value if the resource has accepted a higher fence before.
-    fn stale(&self, presented: &Presented<'_>, mark: Option<&Entry>) -> Result<Option<Stale>, DriverError> {
-        let accepted = self.accepted(mark, &presented.mark())?;
+    fn check_stale(
+        &self,
+        presented: &FenceRequest<'_>,
+        mark: Option<&Entry>,
+    ) -> Result<Option<Stale>, DriverError> {
+        let accepted = self.accepted_fence(mark, &presented.mark())?;
         let highest = accepted.filter(|highest| *highest > presented.fence);
         let stale = |highest| Stale { presented: presented.fence, highest }.logged(presented.resource);
         Ok(highest.map(stale))
     }
 
     /// The present mark, if the lease has issued this fence. The lease's counter only grows, so the check stays valid.
-    async fn mark(&self, presented: &Presented<'_>) -> Result<Option<Entry>, DriverError> {
+    async fn mark(&self, presented: &FenceRequest<'_>) -> Result<Option<Entry>, DriverError> {
         let keys = [Key::lease(presented.lease), presented.mark()];
         let mut found = self.driver.get(&keys).await;
         let (mark, issuer) = (found.pop().transpose()?.flatten(), found.pop().transpose()?.flatten());
         // An accepted fence was also issued, even if the store has lost the lease since.
-        let accepted = self.accepted(mark.as_ref(), &keys[1])?;
+        let accepted = self.accepted_fence(mark.as_ref(), &keys[1])?;
         let highest = self.read(&keys[0], issuer.as_ref())?.lease.fence.max(accepted);
         if highest.is_some_and(|highest| presented.fence <= highest) {
             return Ok(mark);
@@ -56,10 +64,10 @@ impl<D: Driver> Shared<D> {
         Err(StoreErrorKind::NeverIssued { fence, highest, resource }.into())
     }
 
-    async fn admit(&self, presented: &Presented<'_>) -> Result<Admit, DriverError> {
+    async fn admit(&self, presented: &FenceRequest<'_>) -> Result<Admit, DriverError> {
         let mut mark = self.mark(presented).await?;
         loop {
-            if let Some(stale) = self.stale(presented, mark.as_ref())? {
+            if let Some(stale) = self.check_stale(presented, mark.as_ref())? {
                 return Ok(Admit::Stale(stale));
             }
             // Writes the mark even if it is equal: a replica of the store that cannot write must not accept a fence.
@@ -78,11 +86,15 @@ impl<D: Driver> Shared<D> {
     }
 
     /// Passes the gate of a resource. The error is `Accepted` if nothing is wrong with the fence, but the gate was not waited for.
-    async fn pass(self: &Arc<Self>, presented: &Presented<'_>, mode: Mode) -> Result<GateGuard, Admit> {
-        let failed = |error| self.failed::<Admit>(error, Verb::CheckFence, presented.lease);
+    async fn enter_gate(
+        self: &Arc<Self>,
+        presented: &FenceRequest<'_>,
+        mode: Mode,
+    ) -> Result<GateGuard, Admit> {
+        let failed = |error| self.failure_outcome::<Admit>(error, Verb::CheckFence, presented.lease);
         // Checks before waiting: a fence that is stale now stays stale.
         let mark = self.mark(presented).await.map_err(failed)?;
-        if let Some(stale) = self.stale(presented, mark.as_ref()).map_err(failed)? {
+        if let Some(stale) = self.check_stale(presented, mark.as_ref()).map_err(failed)? {
             return Err(Admit::Stale(stale));
         }
         let admit = || async {
@@ -93,13 +105,14 @@ impl<D: Driver> Shared<D> {
         };
         let (key, fence) = (presented.mark(), presented.fence);
         let close = async {
-            if mode == Mode::Shared && self.accepted(mark.as_ref(), &key).map_err(failed)? < Some(fence) {
+            if mode == Mode::Shared && self.accepted_fence(mark.as_ref(), &key).map_err(failed)? < Some(fence)
+            {
                 admit().await?;
             }
             let closed = gate::close(self.clone(), key.clone(), fence, mode).await.map_err(failed)?;
             let guard = closed.map_err(|barred| match barred {
-                Barred::Stale(stale) => Admit::Stale(stale.logged(presented.resource)),
-                Barred::Held => Admit::Accepted,
+                GateRefusal::Stale(stale) => Admit::Stale(stale.logged(presented.resource)),
+                GateRefusal::Held => Admit::Accepted,
             })?;
             // Checks again: a higher fence may have been accepted in the meantime.
             if let Err(refusal) = admit().await {
@@ -118,7 +131,7 @@ impl<D: Driver> Shared<D> {
     /// The highest fence of a lease that any resource has accepted. Damaged marks do not count.
     pub(super) async fn highest_mark(&self, lease: &LeaseName) -> Result<Option<Fence>, DriverError> {
         let marks = self.driver.list(Collection::FenceMark, Selection::Group(lease.as_str())).await?;
-        Ok(marks.iter().filter_map(|(key, mark)| self.accepted(mark.as_ref().ok(), key).ok()?).max())
+        Ok(marks.iter().filter_map(|(key, mark)| self.accepted_fence(mark.as_ref().ok(), key).ok()?).max())
     }
 }
 
@@ -130,8 +143,8 @@ impl<D: Driver> FenceChecks for DriverStore<D> {
         fence: Fence,
     ) -> BoxFuture<'a, Admit> {
         Box::pin(async move {
-            let answer = self.shared.admit(&Presented { resource, lease, fence }).await;
-            answer.unwrap_or_else(|error| self.shared.failed(error, Verb::CheckFence, lease))
+            let answer = self.shared.admit(&FenceRequest { resource, lease, fence }).await;
+            answer.unwrap_or_else(|error| self.shared.failure_outcome(error, Verb::CheckFence, lease))
         })
     }
 
@@ -141,9 +154,9 @@ impl<D: Driver> FenceChecks for DriverStore<D> {
         lease: &'a LeaseName,
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
-        Box::pin(
-            async move { self.shared.pass(&Presented { resource, lease, fence }, Mode::Exclusive).await },
-        )
+        Box::pin(async move {
+            self.shared.enter_gate(&FenceRequest { resource, lease, fence }, Mode::Exclusive).await
+        })
     }
 
     fn try_gate<'a>(
@@ -153,7 +166,7 @@ impl<D: Driver> FenceChecks for DriverStore<D> {
         fence: Fence,
     ) -> BoxFuture<'a, Result<Option<GateGuard>, Admit>> {
         Box::pin(async move {
-            match self.shared.pass(&Presented { resource, lease, fence }, Mode::Try).await {
+            match self.shared.enter_gate(&FenceRequest { resource, lease, fence }, Mode::Try).await {
                 Err(Admit::Accepted) => Ok(None),
                 passed => passed.map(Some),
             }
@@ -166,6 +179,8 @@ impl<D: Driver> FenceChecks for DriverStore<D> {
         lease: &'a LeaseName,
         fence: Fence,
     ) -> BoxFuture<'a, Result<GateGuard, Admit>> {
-        Box::pin(async move { self.shared.pass(&Presented { resource, lease, fence }, Mode::Shared).await })
+        Box::pin(async move {
+            self.shared.enter_gate(&FenceRequest { resource, lease, fence }, Mode::Shared).await
+        })
     }
 }

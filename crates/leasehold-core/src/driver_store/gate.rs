@@ -21,19 +21,19 @@ use tokio::{
 };
 
 /// How long a gate stays closed after its process has ended.
-const SHUT_FOR: Duration = Duration::from_secs(10);
-/// On a slow server, a gate with one holder stays closed for this many of its writes, but at most for [`LONGEST`].
-const WRITES: u32 = 10;
-const LONGEST: Duration = Duration::from_secs(60);
+const GATE_TTL: Duration = Duration::from_secs(10);
+/// On a slow server, a gate with one holder stays closed for this many of its writes, but at most for [`MAX_GATE_TTL`].
+const TTL_IN_WRITES: u32 = 10;
+const MAX_GATE_TTL: Duration = Duration::from_secs(60);
 /// The last part of a gate's time, in which its holder no longer trusts it, and ends its work.
 const MARGIN: Duration = Duration::from_secs(2);
 const EXTEND_EVERY: Duration = Duration::from_secs(2);
 /// The shortest pause between two attempts to close a gate.
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// On stores that report changes late, requests are expensive. There, a gate is polled this often per `wake_up`.
-const POLLS: u32 = 20;
+const POLLS_PER_WAKE_UP: u32 = 20;
 /// A caller that waits for a gate gets an error after this many failures in a row.
-const FAILURES: usize = 3;
+const MAX_FAILURES: usize = 3;
 /// So many fit into the value of an entry.
 const MAX_HOLDERS: usize = 100;
 
@@ -47,13 +47,13 @@ pub(super) enum Mode {
 }
 
 /// Why a caller does not wait for a gate.
-pub(super) enum Barred {
+pub(super) enum GateRefusal {
     /// A higher fence shares it, so it may never open.
     Stale(Stale),
     Held,
 }
 
-type Closed<T> = Result<Result<T, Barred>, DriverError>;
+type CloseResult<T> = Result<Result<T, GateRefusal>, DriverError>;
 
 /// Waits until the gate beside a mark is open, and keeps it closed until the guard is dropped.
 pub(super) async fn close<D: Driver>(
@@ -61,7 +61,7 @@ pub(super) async fn close<D: Driver>(
     mark: Key,
     fence: Fence,
     mode: Mode,
-) -> Closed<GateGuard> {
+) -> CloseResult<GateGuard> {
     let key = Key { collection: Collection::Gate, ..mark };
     let holder = Holder { shared, key, id: AttemptId::random().to_hex(), fence, mode };
     let (wanted, closed) = oneshot::channel();
@@ -91,7 +91,7 @@ impl Gate {
         self.value.split_once(' ').map_or(&*self.value, |(_, holders)| holders).split(' ')
     }
 
-    fn unchanged(&self) -> Condition {
+    fn condition(&self) -> Condition {
         Condition::Unchanged { version: self.version.clone(), live: true }
     }
 }
@@ -105,19 +105,19 @@ struct Holder<D> {
 }
 
 impl<D: Driver> Holder<D> {
-    async fn run(self, wanted: oneshot::Sender<Closed<GateGuard>>) {
+    async fn run(self, wanted: oneshot::Sender<CloseResult<GateGuard>>) {
         let (mut gate, mut sent) = match self.enter(|| wanted.is_closed()).await {
             Ok(Ok(entered)) => entered,
             Ok(Err(barred)) => return drop(wanted.send(Ok(Err(barred)))),
             Err(error) => return drop(wanted.send(Err(error))),
         };
-        let mut ttl = SHUT_FOR;
+        let mut ttl = GATE_TTL;
         let (mut needed, again) = (self.needed_ttl(sent), BootClock.now());
         // Too little trust may be left for the first extension.
         if needed > ttl {
             match self.extend(&mut gate, ttl, needed).await {
                 Ok(true) => (sent, ttl) = (again, needed),
-                Ok(false) => return drop(wanted.send(Err(StoreErrorKind::TimedOut(SHUT_FOR).into()))),
+                Ok(false) => return drop(wanted.send(Err(StoreErrorKind::TimedOut(GATE_TTL).into()))),
                 Err(_) => {}
             }
         }
@@ -163,9 +163,9 @@ impl<D: Driver> Holder<D> {
     /// The ttl for a store that has just answered a write that was sent then. Holders that share a gate must all use the same.
     fn needed_ttl(&self, sent: Moment) -> Duration {
         if self.mode == Mode::Shared || self.shared.driver.limits().is_none() {
-            return SHUT_FOR;
+            return GATE_TTL;
         }
-        (BootClock.now().since(sent) * WRITES).clamp(SHUT_FOR, LONGEST)
+        (BootClock.now().since(sent) * TTL_IN_WRITES).clamp(GATE_TTL, MAX_GATE_TTL)
     }
 
     fn holds(&self, gate: &Gate) -> bool {
@@ -179,8 +179,8 @@ impl<D: Driver> Holder<D> {
     }
 
     /// Becomes a holder. Returns the gate, and the time since when it is surely closed.
-    async fn enter(&self, is_given_up: impl Fn() -> bool) -> Closed<(Gate, Moment)> {
-        let every = POLL_EVERY.max(self.shared.driver.capabilities().wake_up / POLLS);
+    async fn enter(&self, is_given_up: impl Fn() -> bool) -> CloseResult<(Gate, Moment)> {
+        let every = POLL_EVERY.max(self.shared.driver.capabilities().wake_up / POLLS_PER_WAKE_UP);
         let (mut failures, mut found) = (0, None::<Gate>);
         // A failed attempt may have closed the gate. Keep trying until that is known, because it must be opened again.
         while !is_given_up() || failures > 0 {
@@ -191,8 +191,8 @@ impl<D: Driver> Holder<D> {
                 (None, Mode::Shared) => format!("{} {}", self.fence, self.id).into(),
                 (None, Mode::Exclusive | Mode::Try) => self.id.as_str().into(),
             };
-            let condition = found.take().map_or(Condition::Absent, |gate| gate.unchanged());
-            let put = Swap::put(self.key.clone(), condition, value.clone(), Some(SHUT_FOR));
+            let condition = found.take().map_or(Condition::Absent, |gate| gate.condition());
+            let put = Swap::put(self.key.clone(), condition, value.clone(), Some(GATE_TTL));
             let sent = BootClock.now();
             match self.shared.swap(Swap { confirmed: true, ..put }).await {
                 Ok(Swapped::Done(version)) => return Ok(Ok((Gate { version, value }, sent))),
@@ -207,15 +207,15 @@ impl<D: Driver> Holder<D> {
                     }
                     Some(gate) => match gate.shared_under().filter(|highest| *highest > self.fence) {
                         Some(highest) => {
-                            return Ok(Err(Barred::Stale(Stale { presented: self.fence, highest })));
+                            return Ok(Err(GateRefusal::Stale(Stale { presented: self.fence, highest })));
                         }
-                        None if self.mode == Mode::Try => return Ok(Err(Barred::Held)),
+                        None if self.mode == Mode::Try => return Ok(Err(GateRefusal::Held)),
                         None => failures = 0,
                     },
                     // Its last holder has just left.
                     None => continue,
                 },
-                Err(error) if failures == FAILURES => return Err(error),
+                Err(error) if failures == MAX_FAILURES => return Err(error),
                 Err(_) => failures += 1,
             }
             sleep(every).await;
@@ -230,7 +230,7 @@ impl<D: Driver> Holder<D> {
             let swap = match ttl == before {
                 true => Swap::extend(self.key.clone(), gate.version.clone(), ttl),
                 // A new version, so that an extension with the shorter ttl fails if it arrives late.
-                false => Swap::put(self.key.clone(), gate.unchanged(), gate.value.clone(), Some(ttl)),
+                false => Swap::put(self.key.clone(), gate.condition(), gate.value.clone(), Some(ttl)),
             };
             match self.shared.swap(swap).await? {
                 Swapped::Done(version) | Swapped::Unconfirmed(version, _) => {
@@ -250,7 +250,7 @@ impl<D: Driver> Holder<D> {
         }
         let key = Key { collection: Collection::FenceMark, ..self.key.clone() };
         if let Some(Ok(mark)) = self.shared.driver.get(std::slice::from_ref(&key)).await.pop()
-            && let Ok(Some(fence)) = self.shared.accepted(mark.as_ref(), &key)
+            && let Ok(Some(fence)) = self.shared.accepted_fence(mark.as_ref(), &key)
             && fence > self.fence
         {
             highest.send_replace(fence);
@@ -262,15 +262,15 @@ impl<D: Driver> Holder<D> {
         let mut failures = 0;
         while self.holds(&gate) {
             let swap = if gate.holders().count() == 1 {
-                Swap::delete(self.key.clone(), gate.unchanged())
+                Swap::delete(self.key.clone(), gate.condition())
             } else {
                 let others = gate.value.replace(&format!(" {}", self.id), "");
-                Swap::put(self.key.clone(), gate.unchanged(), others, Some(SHUT_FOR))
+                Swap::put(self.key.clone(), gate.condition(), others, Some(GATE_TTL))
             };
             match self.shared.swap(swap).await {
                 Ok(Swapped::Conflict(Some(entry))) if entry.liveness.is_live() => gate = entry.into(),
                 // Another holder may have had the entry locked.
-                Err(_) if failures < FAILURES => {
+                Err(_) if failures < MAX_FAILURES => {
                     failures += 1;
                     sleep(POLL_EVERY).await;
                 }

@@ -1,6 +1,6 @@
 //! The operations on leases.
 
-use super::{DriverStore, Outcome, Shared, known::Seen, prune};
+use super::{DriverStore, Outcome, Shared, cache::Snapshot, prune};
 use crate::{
     Acquire, AcquireRequest, BoxFuture, Capabilities, Claim, Fence, Finding, Force, Granted, LeaseName,
     LeaseRecord, LeaseStore, Note, Reach, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope,
@@ -16,7 +16,7 @@ use futures_util::{TryStreamExt, future::join_all};
 use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
 
 /// How often a change is decided again because another client wrote first. Each time, that other client made progress.
-const TRIES: usize = 64;
+const MAX_ATTEMPTS: usize = 64;
 
 impl<D: Driver> Shared<D> {
     /// Changes a lease: decides on its last known state and swaps; after a conflict, decides again.
@@ -26,7 +26,9 @@ impl<D: Driver> Shared<D> {
         verb: Verb,
         decide: impl Fn(&Lease, Liveness) -> Decision<A> + Send + Sync,
     ) -> A {
-        self.try_to_change(name, verb, decide).await.unwrap_or_else(|error| self.failed(error, verb, name))
+        self.try_to_change(name, verb, decide)
+            .await
+            .unwrap_or_else(|error| self.failure_outcome(error, verb, name))
     }
 
     async fn try_to_change<A>(
@@ -36,11 +38,11 @@ impl<D: Driver> Shared<D> {
         decide: impl Fn(&Lease, Liveness) -> Decision<A> + Send + Sync,
     ) -> Result<A, DriverError> {
         let key = Key::lease(name);
-        let mut seen = self.known.recall(name);
+        let mut seen = self.cache.recall(name);
         // Whether `seen` was just read from the store. A remembered state may be outdated.
         let mut is_certain = false;
-        for _ in 0..TRIES {
-            if verb == Verb::Acquire && seen.version.is_none() && self.past().is_none() {
+        for _ in 0..MAX_ATTEMPTS {
+            if verb == Verb::Acquire && seen.version.is_none() && self.clock_floor().is_none() {
                 // Its entry may have been deleted. Where fences are counted, only the marks then show how far they were.
                 let highest = self.highest_mark(name).await.map_err(|error| error.with_unknown(false))?;
                 Arc::make_mut(&mut seen.lease).fence = highest;
@@ -57,7 +59,7 @@ impl<D: Driver> Shared<D> {
                     Some(version) => (Swap::extend(key.clone(), version.clone(), ttl), None, answer),
                     None => return Err(StoreErrorKind::Other.into()),
                 },
-                Decision::Write(next, answer) => (written(&key, &seen, &next), Some(next), answer),
+                Decision::Write(next, answer) => (write_swap(&key, &seen, &next), Some(next), answer),
             };
             let ttl = swap.ttl;
             let swapped = self.swap(swap).await;
@@ -66,22 +68,22 @@ impl<D: Driver> Shared<D> {
                     let lease = next.map_or_else(|| seen.lease.clone(), |next| Arc::new(next.lease));
                     let is_held = lease.holder().is_some();
                     let liveness = ttl.map_or(Liveness::Expired, Liveness::Live);
-                    let seen = Seen::new(lease, Some(version), liveness);
-                    self.known.remember(name, if is_held { seen.into_ours() } else { seen });
+                    let seen = Snapshot::new(lease, Some(version), liveness);
+                    self.cache.remember(name, if is_held { seen.into_ours() } else { seen });
                     return Ok(answer);
                 }
                 Ok(Swapped::Unconfirmed(version, kind)) => {
-                    self.known.forget(name);
+                    self.cache.forget(name);
                     let fence = next.and_then(|next| next.lease.fence);
-                    return Err(self.take_back(&key, &seen, version, fence, kind).await);
+                    return Err(self.revoke_grant(&key, &seen, version, fence, kind).await);
                 }
                 Ok(Swapped::Conflict(entry)) => {
                     seen = self.read(&key, entry.as_ref())?;
-                    self.known.remember(name, seen.clone());
+                    self.cache.remember(name, seen.clone());
                     is_certain = true;
                 }
                 Err(error) => {
-                    self.known.forget(name);
+                    self.cache.forget(name);
                     return Err(error);
                 }
             }
@@ -91,10 +93,10 @@ impl<D: Driver> Shared<D> {
 
     /// Revokes a grant that too few copies of the store have. The note and the reservation that it consumed are restored, but its fence
     /// stays used. If the same attempt has been repeated since, the entry has a new version, and this leaves it alone.
-    async fn take_back(
+    async fn revoke_grant(
         &self,
         key: &Key,
-        before: &Seen,
+        before: &Snapshot,
         version: Version,
         fence: Option<Fence>,
         kind: StoreErrorKind,
@@ -116,25 +118,25 @@ impl<D: Driver> Shared<D> {
         DriverError::refused(kind).with_unknown(!is_over)
     }
 
-    pub(super) fn read(&self, key: &Key, entry: Option<&Entry>) -> Result<Seen, DriverError> {
-        Seen::read(entry).map_err(|problem| DriverError::corrupt(self.driver.name(key), problem))
+    pub(super) fn read(&self, key: &Key, entry: Option<&Entry>) -> Result<Snapshot, DriverError> {
+        Snapshot::read(entry).map_err(|problem| DriverError::corrupt(self.driver.name(key), problem))
     }
 
-    pub(super) async fn get(&self, name: &LeaseName, key: &Key) -> Result<Seen, DriverError> {
+    pub(super) async fn get(&self, name: &LeaseName, key: &Key) -> Result<Snapshot, DriverError> {
         let found = self.driver.get(std::slice::from_ref(key)).await.pop();
         let seen = self.read(key, found.transpose()?.flatten().as_ref())?;
-        self.known.remember(name, seen.clone());
+        self.cache.remember(name, seen.clone());
         Ok(seen)
     }
 
     /// The state of a lease, as operators and candidates see it.
-    pub(super) fn shown(&self, name: &LeaseName, seen: &Seen) -> LeaseRecord {
+    pub(super) fn to_record(&self, name: &LeaseName, seen: &Snapshot) -> LeaseRecord {
         seen.lease.shown(name, seen.liveness, self.driver.time())
     }
 
     /// A floor for new fences, just below the server's clock: any fence that the server lost, by a failover or a restored backup, was
     /// issued before now.
-    pub(super) fn past(&self) -> Option<Fence> {
+    pub(super) fn clock_floor(&self) -> Option<Fence> {
         let time = self.driver.time().filter(|_| self.driver.capabilities().reach == Reach::Network)?;
         Fence::new(time.saturating_sub(1)).ok()
     }
@@ -153,10 +155,10 @@ impl<D: Driver> Shared<D> {
         let crash_witness = request.crash_witness && self.driver.capabilities().crash_witness;
         // Memory helps to repair a store that was emptied (I2): the server's clock alone cannot distinguish two terms within one
         // millisecond.
-        let remembered = self.known.recall(&request.name).lease.fence;
+        let remembered = self.cache.recall(&request.name).lease.fence;
         Ok(AcquireRequest {
             crash_witness,
-            floor: request.floor.max(self.past()).max(remembered),
+            floor: request.floor.max(self.clock_floor()).max(remembered),
             ..request.clone()
         })
     }
@@ -185,13 +187,13 @@ impl<D: Driver> Shared<D> {
         request: &AcquireRequest,
     ) -> Option<(Release, Acquire)> {
         let (name, key, request) = (&claim.name, Key::lease(&claim.name), self.prepare(request).ok()?);
-        let seen = self.known.recall(name);
+        let seen = self.cache.recall(name);
         let (released, next, granted) =
             seen.lease.release_and_acquire(seen.liveness, self.driver.time(), (claim, options), &request)?;
-        let acquired = match self.swap(written(&key, &seen, &next)).await {
+        let acquired = match self.swap(write_swap(&key, &seen, &next)).await {
             Ok(Swapped::Done(version)) => {
-                let seen = Seen::new(Arc::new(next.lease), Some(version), Liveness::Live(request.ttl));
-                self.known.remember(name, seen.into_ours());
+                let seen = Snapshot::new(Arc::new(next.lease), Some(version), Liveness::Live(request.ttl));
+                self.cache.remember(name, seen.into_ours());
                 match options.note.clone() {
                     Some(note) => Ok(Acquire::Granted(Granted { inherited: Some(note), ..granted })),
                     None => self.with_note(Acquire::Granted(granted)).await,
@@ -199,22 +201,25 @@ impl<D: Driver> Shared<D> {
             }
             // Only the grant needs copies, so the release stays.
             Ok(Swapped::Unconfirmed(version, kind)) => {
-                self.known.forget(name);
-                let released = Seen::new(Arc::new(released), None, Liveness::Expired);
-                Err(self.take_back(&key, &released, version, next.lease.fence, kind).await)
+                self.cache.forget(name);
+                let released = Snapshot::new(Arc::new(released), None, Liveness::Expired);
+                Err(self.revoke_grant(&key, &released, version, next.lease.fence, kind).await)
             }
             Ok(Swapped::Conflict(entry)) => {
-                self.known.remember(name, self.read(&key, entry.as_ref()).ok()?);
+                self.cache.remember(name, self.read(&key, entry.as_ref()).ok()?);
                 return None;
             }
             Err(error) if error.is_unknown() => {
-                self.known.forget(name);
-                let release = self.failed(error.clone(), Verb::Release, name);
-                return Some((release, self.failed(error, Verb::Acquire, name)));
+                self.cache.forget(name);
+                let release = self.failure_outcome(error.clone(), Verb::Release, name);
+                return Some((release, self.failure_outcome(error, Verb::Acquire, name)));
             }
             Err(_) => return None,
         };
-        Some((Release::Released, acquired.unwrap_or_else(|error| self.failed(error, Verb::Acquire, name))))
+        Some((
+            Release::Released,
+            acquired.unwrap_or_else(|error| self.failure_outcome(error, Verb::Acquire, name)),
+        ))
     }
 
     /// Adds the inherited note to a grant.
@@ -222,15 +227,15 @@ impl<D: Driver> Shared<D> {
         if let Acquire::Granted(granted) = &mut answer {
             // The lease is already granted, so the outcome is unknown, and the caller repeats the same attempt.
             granted.inherited =
-                self.inherited(&granted.claim).await.map_err(|error| error.with_unknown(true))?;
+                self.inherited_note(&granted.claim).await.map_err(|error| error.with_unknown(true))?;
         }
         Ok(answer)
     }
 
     /// The note that the holder received. It stays in the store until the term ends.
-    async fn inherited(&self, claim: &Claim) -> Result<Option<Note>, DriverError> {
+    async fn inherited_note(&self, claim: &Claim) -> Result<Option<Note>, DriverError> {
         let key = Key::lease(&claim.name);
-        let mut seen = self.known.recall(&claim.name);
+        let mut seen = self.cache.recall(&claim.name);
         if seen.lease.fence != Some(claim.fence) {
             // An outdated state was remembered in the meantime.
             seen = self.get(&claim.name, &key).await?;
@@ -250,10 +255,10 @@ impl<D: Driver> Shared<D> {
         let mut batched = HashSet::with_capacity(renewals.len());
         for (place, Renewal { claim, ttl }) in renewals.iter().enumerate() {
             if let Err(error) = self.check_ttl(*ttl) {
-                answers[place] = Some(self.failed(error, Verb::Renew, &claim.name));
+                answers[place] = Some(self.failure_outcome(error, Verb::Renew, &claim.name));
                 continue;
             }
-            let seen = self.known.recall(&claim.name);
+            let seen = self.cache.recall(&claim.name);
             if let (true, Some(version)) = (seen.lease.is_held_by(claim), &seen.version)
                 && batched.insert(&claim.name)
             {
@@ -266,13 +271,13 @@ impl<D: Driver> Shared<D> {
             let Renewal { claim, ttl } = &renewals[place];
             match swapped {
                 Ok(Swapped::Done(version) | Swapped::Unconfirmed(version, _)) => {
-                    let seen = Seen::new(seen.lease, Some(version), Liveness::Live(*ttl)).into_ours();
-                    self.known.remember(&claim.name, seen);
+                    let seen = Snapshot::new(seen.lease, Some(version), Liveness::Live(*ttl)).into_ours();
+                    self.cache.remember(&claim.name, seen);
                     answers[place] = Some(Renew::Renewed { remaining: *ttl });
                 }
                 // Decided again below.
-                Ok(Swapped::Conflict(_)) => self.known.forget(&claim.name),
-                Err(error) => answers[place] = Some(self.failed(error, Verb::Renew, &claim.name)),
+                Ok(Swapped::Conflict(_)) => self.cache.forget(&claim.name),
+                Err(error) => answers[place] = Some(self.failure_outcome(error, Verb::Renew, &claim.name)),
             }
         }
         // Usually none remain. Each of these futures takes a kilobyte, so none is created for an answered renewal.
@@ -288,7 +293,7 @@ impl<D: Driver> Shared<D> {
     }
 
     async fn list(&self, prefix: &str) -> Result<Vec<Result<LeaseRecord, StoreError>>, DriverError> {
-        Ok(self.records(self.whole(Collection::Lease, prefix).await?))
+        Ok(self.records(self.list_all(Collection::Lease, prefix).await?))
     }
 
     async fn inspect_all(&self, names: &[LeaseName]) -> Vec<Result<LeaseRecord, StoreError>> {
@@ -362,7 +367,7 @@ impl<D: Driver> Shared<D> {
     }
 }
 
-fn written(key: &Key, seen: &Seen, next: &Next) -> Swap {
+fn write_swap(key: &Key, seen: &Snapshot, next: &Next) -> Swap {
     let holder = next.lease.holder();
     Swap {
         key: key.clone(),
@@ -395,14 +400,16 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
     fn acquire<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Acquire> {
         Box::pin(async move {
             let answer = self.shared.acquire(request).await;
-            answer.unwrap_or_else(|error| self.shared.failed(error, Verb::Acquire, &request.name))
+            answer.unwrap_or_else(|error| self.shared.failure_outcome(error, Verb::Acquire, &request.name))
         })
     }
 
     fn acquire_new<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
         Box::pin(async move {
             let answer = self.shared.acquire_new(request).await;
-            answer.unwrap_or_else(|error| Some(self.shared.failed(error, Verb::Acquire, &request.name)))
+            answer.unwrap_or_else(|error| {
+                Some(self.shared.failure_outcome(error, Verb::Acquire, &request.name))
+            })
         })
     }
 
@@ -458,7 +465,7 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
     fn inspect<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<LeaseRecord, StoreError>> {
         Box::pin(async move {
             let seen = self.shared.get(name, &Key::lease(name)).await;
-            seen.map(|seen| self.shared.shown(name, &seen))
+            seen.map(|seen| self.shared.to_record(name, &seen))
                 .map_err(|error| self.shared.error(error, Verb::Inspect, Some(name)))
         })
     }

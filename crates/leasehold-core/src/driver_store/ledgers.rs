@@ -9,7 +9,7 @@ use crate::{
 use std::{sync::Arc, time::Duration};
 
 /// The largest allowed difference between the clocks of a host and of its store.
-const CLOCKS_APART: Duration = Duration::from_secs(300);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 fn key(schedule: &LeaseName) -> Key {
     Key::new(Collection::Schedule, schedule.as_str(), "")
@@ -34,7 +34,7 @@ fn check_clock(
     };
     let now = Slot::from_unix(i64::try_from(time / 1_000).unwrap_or(i64::MAX));
     let ahead = Duration::from_secs((next.through.unix() - now.unix()).max(0).unsigned_abs());
-    if ahead <= CLOCKS_APART || before.is_some_and(|before| before.ledger.through >= next.through) {
+    if ahead <= MAX_CLOCK_SKEW || before.is_some_and(|before| before.ledger.through >= next.through) {
         return Ok(());
     }
     Err(StoreErrorKind::ClockAhead(ahead).into())
@@ -90,7 +90,7 @@ impl<D: Driver> Ledgers for DriverStore<D> {
     ) -> BoxFuture<'a, WriteLedger> {
         Box::pin(async move {
             let written = write_ledger(&self.shared, schedule, before, next).await;
-            written.unwrap_or_else(|error| self.shared.failed(error, Verb::WriteSchedule, schedule))
+            written.unwrap_or_else(|error| self.shared.failure_outcome(error, Verb::WriteSchedule, schedule))
         })
     }
 
@@ -103,7 +103,7 @@ impl<D: Driver> Ledgers for DriverStore<D> {
 
     fn ledgers<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<NamedLedgers, StoreError>> {
         Box::pin(async move {
-            let listed = self.shared.whole(Collection::Schedule, prefix).await;
+            let listed = self.shared.list_all(Collection::Schedule, prefix).await;
             let mut listed = listed.map_err(|error| self.shared.error(error, Verb::ReadSchedule, None))?;
             listed.sort_by(|(a, _), (b, _)| a.group.cmp(&b.group));
             let read = |(key, entry): (Key, Result<Entry, DriverError>)| {

@@ -99,7 +99,7 @@ pub(super) async fn take(
 ) -> Result<Vec<Message>, DriverError> {
     let is_ours = |Message { lease, .. }: &Message| {
         interest.as_ref().is_none_or(|sets| sets.iter().any(|set| set.contains(lease)))
-            || shared.known.is_held_here(lease, me)
+            || shared.cache.is_held_here(lease, me)
     };
     let waiting = waiting.into_iter().map(|(key, entry)| (read(&entry.value), key, entry));
     let waiting: Vec<_> = waiting.filter(|(message, ..)| message.as_ref().is_none_or(is_ours)).collect();

@@ -14,7 +14,7 @@ use futures_util::{
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 /// How many entries one call of the driver removes.
-const TOGETHER: usize = 256;
+const REMOVAL_BATCH: usize = 256;
 
 struct Pruning<'a, D> {
     shared: &'a Shared<D>,
@@ -62,7 +62,7 @@ pub(super) fn pages<'a>(
 }
 
 fn time_before(shared: &Shared<impl Driver>, age: Duration) -> Result<u64, &'static str> {
-    let now = shared.past().ok_or(
+    let now = shared.clock_floor().ok_or(
         "this store counts fence tokens per lease, and keeps no time of use: a removed lease would restart its count. Remove \
          names that are never used again with `prune --retired PREFIX`, without an age",
     )?;
@@ -97,7 +97,7 @@ impl<D: Driver> Pruning<'_, D> {
             page.into_iter().filter(|(key, _)| LeaseName::from_stored(key.group.clone()).is_ok())
         {
             let seen = entry.and_then(|entry| self.shared.read(&key, Some(&entry)));
-            let Some(seen) = self.readable(seen, step)? else { continue };
+            let Some(seen) = self.skip_unreadable(seen, step)? else { continue };
             let is_retired = self.retired.is_some()
                 && seen.lease.settled(seen.liveness).owner == Owner::Nobody
                 && seen.lease.fence.is_none_or(|fence| fence.get() < self.then);
@@ -109,7 +109,7 @@ impl<D: Driver> Pruning<'_, D> {
         self.spare_names_in_use(&mut removals).await?;
         step.in_use = vacant - removals.len();
         let driver = &self.shared.driver;
-        for removals in removals.chunks(TOGETHER) {
+        for removals in removals.chunks(REMOVAL_BATCH) {
             let mut removals = removals.to_vec();
             if self.then < u64::MAX {
                 let keys: Vec<_> = removals.iter().map(|swap| swap.key.clone()).collect();
@@ -125,8 +125,8 @@ impl<D: Driver> Pruning<'_, D> {
     async fn remove_marks(&mut self, page: Listed, step: &mut Pruned) -> Result<(), DriverError> {
         let mut removals = Vec::new();
         for (key, entry) in page {
-            let mark = entry.and_then(|entry| Ok((self.shared.accepted(Some(&entry), &key)?, entry)));
-            if let Some((Some(fence), entry)) = self.readable(mark, step)?
+            let mark = entry.and_then(|entry| Ok((self.shared.accepted_fence(Some(&entry), &key)?, entry)));
+            if let Some((Some(fence), entry)) = self.skip_unreadable(mark, step)?
                 && fence.get() < self.then
             {
                 let live = entry.liveness.is_live();
@@ -136,7 +136,7 @@ impl<D: Driver> Pruning<'_, D> {
         self.spare_names_in_use(&mut removals).await?;
         let driver = &self.shared.driver;
         let gate = |mark: &Swap| Key { collection: Collection::Gate, ..mark.key.clone() };
-        for marks in removals.chunks(TOGETHER) {
+        for marks in removals.chunks(REMOVAL_BATCH) {
             let keys: Vec<_> = marks
                 .iter()
                 .flat_map(|mark| [Key::new(Collection::Lease, &mark.key.group, ""), gate(mark)])
@@ -162,7 +162,7 @@ impl<D: Driver> Pruning<'_, D> {
         let Some(prefix) = self.retired.filter(|_| !removals.is_empty()) else { return Ok(()) };
         let names = |listed: Listed| listed.into_iter().map(|(key, _)| key.group).collect::<HashSet<_>>();
         if self.scheduled.is_none() {
-            self.scheduled = Some(names(self.shared.whole(Collection::Schedule, prefix).await?));
+            self.scheduled = Some(names(self.shared.list_all(Collection::Schedule, prefix).await?));
         }
         let mut is_complete = true;
         if self.wanted.is_none() {
@@ -173,7 +173,7 @@ impl<D: Driver> Pruning<'_, D> {
                 .map(|swap| &*swap.key.group)
                 .chain(shared.iter().map(String::as_str))
                 .collect();
-            let (listed, is_all) = self.shared.at_least(Collection::Candidate, &groups).await?;
+            let (listed, is_all) = self.shared.list_groups(Collection::Candidate, &groups).await?;
             (self.wanted, is_complete) = (Some(names(listed)), is_all);
         }
         removals.retain(|swap| {
@@ -215,7 +215,11 @@ impl<D: Driver> Pruning<'_, D> {
     }
 
     /// An unreadable entry is left for an operator to check. Any other failure ends the pruning.
-    fn readable<T>(&self, read: Result<T, DriverError>, step: &mut Pruned) -> Result<Option<T>, DriverError> {
+    fn skip_unreadable<T>(
+        &self,
+        read: Result<T, DriverError>,
+        step: &mut Pruned,
+    ) -> Result<Option<T>, DriverError> {
         match read {
             Err(error) if error.is_unreadable() || matches!(error.kind(), StoreErrorKind::NotLaidOut(_)) => {
                 step.unreadable.push(self.shared.error(error, Verb::Prune, None));
@@ -228,7 +232,7 @@ impl<D: Driver> Pruning<'_, D> {
     /// Where the server does not remove expired entries, a listing does.
     async fn sweep(self) -> Result<(), DriverError> {
         for collection in [Collection::Candidate, Collection::Message, Collection::Gate] {
-            self.shared.at_least(collection, &[]).await?;
+            self.shared.list_groups(collection, &[]).await?;
         }
         let Some(prefix) = self.retired else { return Ok(()) };
         self.shared.driver.purge(prefix, self.then).await

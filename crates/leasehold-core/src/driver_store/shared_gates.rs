@@ -23,7 +23,7 @@ impl SharedGates {
     ) -> Result<GateGuard, Admit> {
         let answer = self.answer((key, fence));
         match answer.get_or_init(|| close).await {
-            Ok(guard) => Ok(guard.shared(answer.clone())),
+            Ok(guard) => Ok(guard.share(answer.clone())),
             Err(refusal) => Err(refusal.clone()),
         }
     }

@@ -18,7 +18,7 @@ mod watches;
 
 pub(super) use requests::Subscribers;
 
-use super::{Shared, known::Seen, messages};
+use super::{Shared, cache::Snapshot, messages};
 use crate::{
     LeaseName, LeaseState, ReplicaId, Verb,
     backoff::{Retry, until},
@@ -40,7 +40,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How many requests are served together: they share one update of the topics and one read.
 const BATCH: usize = 1_024;
 /// The shortest time between two reads of expired leases, however many there are.
-const EXPIRIES_WITHIN: Duration = Duration::from_millis(5);
+const MIN_EXPIRY_INTERVAL: Duration = Duration::from_millis(5);
 
 struct Subscriber<D: Driver> {
     shared: Arc<Shared<D>>,
@@ -80,7 +80,7 @@ impl<D: Driver> Subscriber<D> {
 
     /// Runs until there are no more watches and inboxes.
     async fn run(mut self, mut requests: Requests) {
-        let (watcher_left, reader_left) = (self.watches.left(), self.inboxes.left());
+        let (watcher_left, reader_left) = (self.watches.drop_signal(), self.inboxes.drop_signal());
         let mut checks = interval(CHECK_EVERY);
         let mut batch = Vec::new();
         loop {
@@ -219,7 +219,7 @@ impl<D: Driver> Subscriber<D> {
 
     /// Reports the failure to all watches.
     fn report_failure(&self, error: DriverError) {
-        self.watches.trouble(&self.shared.error(error, Verb::Watch, None));
+        self.watches.report_failure(&self.shared.error(error, Verb::Watch, None));
     }
 
     async fn on_events(&mut self, event: Result<Event, DriverError>) {
@@ -272,8 +272,8 @@ impl<D: Driver> Subscriber<D> {
             return;
         }
         match self.shared.read(key, Some(&entry)) {
-            Ok(seen) if self.watches.is_news(&self.shared.shown(&name, &seen)) => {
-                self.show(&name, seen, entry.session);
+            Ok(seen) if self.watches.is_news(&self.shared.to_record(&name, &seen)) => {
+                self.publish(&name, seen, entry.session);
             }
             Ok(_) | Err(_) => self.watches.reread(name),
         }
@@ -281,7 +281,7 @@ impl<D: Driver> Subscriber<D> {
 
     /// Some watched leases may have expired.
     async fn on_expiry(&mut self) {
-        let later = self.expiring.split_off(&(now() + EXPIRIES_WITHIN));
+        let later = self.expiring.split_off(&(now() + MIN_EXPIRY_INTERVAL));
         for name in std::mem::replace(&mut self.expiring, later).into_values().flatten() {
             if self.watches.watches(&name) {
                 self.watches.reread(name);
@@ -300,7 +300,7 @@ impl<D: Driver> Subscriber<D> {
         let mut done = Ok(());
         let mut listed = BTreeSet::new();
         if self.watches.is_unlisted() {
-            match self.shared.whole(Collection::Lease, "").await {
+            match self.shared.list_all(Collection::Lease, "").await {
                 Ok(entries) => {
                     self.watches.on_listed([]);
                     for (key, entry) in entries {
@@ -335,7 +335,7 @@ impl<D: Driver> Subscriber<D> {
         done: &mut Result<(), DriverError>,
     ) {
         match found.and_then(|entry| Ok((self.shared.read(key, entry.as_ref())?, entry))) {
-            Ok((seen, entry)) => self.show(name, seen, entry.and_then(|entry| entry.session)),
+            Ok((seen, entry)) => self.publish(name, seen, entry.and_then(|entry| entry.session)),
             Err(error) if error.is_unreadable() => {
                 self.watches.report_damage(name, &self.shared.error(error, Verb::Watch, Some(name)));
             }
@@ -346,20 +346,20 @@ impl<D: Driver> Subscriber<D> {
         }
     }
 
-    fn show(&mut self, name: &LeaseName, seen: Seen, session: Option<SessionId>) {
-        let record = self.shared.shown(name, &seen);
+    fn publish(&mut self, name: &LeaseName, seen: Snapshot, session: Option<SessionId>) {
+        let record = self.shared.to_record(name, &seen);
         match seen.liveness {
             Liveness::Live(left) if self.watches.needs_expiry(name) => {
                 // Leases that expire at nearly the same time are read together.
-                let end = now() + left.max(EXPIRIES_WITHIN);
+                let end = now() + left.max(MIN_EXPIRY_INTERVAL);
                 self.expiring.entry(end).or_default().insert(name.clone());
             }
             Liveness::Orphaned => _ = self.orphaned.insert(name.clone()),
             Liveness::Live(_) | Liveness::Expired => {}
         }
         let session = session.filter(|_| matches!(record.state, LeaseState::Held { .. }));
-        self.shared.known.remember(name, seen);
-        self.watches.show(record, session);
+        self.shared.cache.remember(name, seen);
+        self.watches.publish(record, session);
     }
 
     async fn read_messages(&mut self) -> Result<(), DriverError> {

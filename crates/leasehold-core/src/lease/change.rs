@@ -49,14 +49,14 @@ impl Lease {
             // The same answer, but under a new version, so that delayed writes on behalf of the first request do not affect this
             // one.
             (Owner::Holder(holder), Some(fence)) if holder.attempt == request.attempt => {
-                let answer = granted(request, fence, &next.predecessor);
-                return self.becomes(next, Some(request.ttl), Attachment::Keep, answer);
+                let answer = grant_answer(request, fence, &next.predecessor);
+                return self.write_decision(next, Some(request.ttl), Attachment::Keep, answer);
             }
             (Owner::Holder(Holder { replica, .. }), Some(fence)) => {
-                return held(replica, fence, liveness, false);
+                return held_answer(replica, fence, liveness, false);
             }
             (Owner::Successor(successor), Some(fence)) if *successor != request.replica => {
-                return held(successor, fence, liveness, true);
+                return held_answer(successor, fence, liveness, true);
             }
             _ => {}
         }
@@ -76,8 +76,8 @@ impl Lease {
             trace: request.trace.clone(),
             inherited: next.note.take(),
         });
-        let answer = granted(request, fence, &next.predecessor);
-        self.becomes(next, Some(request.ttl), Attachment::Keep, answer)
+        let answer = grant_answer(request, fence, &next.predecessor);
+        self.write_decision(next, Some(request.ttl), Attachment::Keep, answer)
     }
 
     /// Like [`acquire`](Self::acquire), but answers `None` instead of beginning any term after the first.
@@ -118,7 +118,7 @@ impl Lease {
         let fate = if options.successor.is_some() { Predecessor::HandedOff } else { Predecessor::Released };
         // A term that did no work leaves the state as it found it.
         let work = if options.unused { self.predecessor.work() } else { options.work };
-        let mut next = self.ended(options.trace.clone(), work, fate);
+        let mut next = self.after_term(options.trace.clone(), work, fate);
         let attachment = match &options.note {
             Some(note) => {
                 next.note = Some(note.from());
@@ -134,7 +134,7 @@ impl Lease {
             next.owner = Owner::Successor(successor.clone());
             *window
         });
-        self.becomes(next, ttl, attachment, Release::Released)
+        self.write_decision(next, ttl, attachment, Release::Released)
     }
 
     /// Decides a release and the next acquire request as one change. Returns the state between the two, which is not stored, the
@@ -163,13 +163,13 @@ impl Lease {
             return Decision::Answer(Force::Vacant);
         };
         let (by, reason) = (by.clone(), reason.into());
-        let next = self.ended(TraceContext::NONE, WorkEnd::Unknown, |ended| Predecessor::Forced {
+        let next = self.after_term(TraceContext::NONE, WorkEnd::Unknown, |ended| Predecessor::Forced {
             ended,
             by,
             reason,
         });
         let answer = Force::Forced { fence, replica: holder.replica.clone() };
-        self.becomes(next, None, Attachment::Delete, answer)
+        self.write_decision(next, None, Attachment::Delete, answer)
     }
 
     /// The state after expiry has taken effect, if it has.
@@ -179,17 +179,22 @@ impl Lease {
             (Liveness::Live(_), _) | (_, Owner::Nobody) => self.clone(),
             (_, Owner::Successor(_)) => Self { owner: Owner::Nobody, ..self.clone() },
             (Liveness::Expired, Owner::Holder(_)) => {
-                self.ended(TraceContext::NONE, WorkEnd::Unknown, Predecessor::Expired)
+                self.after_term(TraceContext::NONE, WorkEnd::Unknown, Predecessor::Expired)
             }
             (Liveness::Orphaned, Owner::Holder(_)) => {
-                self.ended(TraceContext::NONE, WorkEnd::Unknown, Predecessor::Crashed)
+                self.after_term(TraceContext::NONE, WorkEnd::Unknown, Predecessor::Crashed)
             }
         }
     }
 
     /// The state after the term has ended. Its trace is `trace`, or else that of the acquire request. An inherited note is
     /// dropped, so that the next term does not take it for a new one (I9).
-    fn ended(&self, trace: TraceContext, work: WorkEnd, fate: impl FnOnce(Ended) -> Predecessor) -> Self {
+    fn after_term(
+        &self,
+        trace: TraceContext,
+        work: WorkEnd,
+        fate: impl FnOnce(Ended) -> Predecessor,
+    ) -> Self {
         let (Some(holder), Some(fence)) = (self.holder(), self.fence) else { return self.clone() };
         let trace = if trace.is_none() { holder.trace.clone() } else { trace };
         Self {
@@ -202,7 +207,7 @@ impl Lease {
         }
     }
 
-    fn becomes<A>(
+    fn write_decision<A>(
         &self,
         next: Self,
         ttl: Option<Duration>,
@@ -225,7 +230,7 @@ impl Lease {
     }
 }
 
-fn granted(request: &AcquireRequest, fence: Fence, predecessor: &Predecessor) -> Acquire {
+fn grant_answer(request: &AcquireRequest, fence: Fence, predecessor: &Predecessor) -> Acquire {
     let predecessor = predecessor.clone();
     Acquire::Granted(Granted {
         claim: request.granted(fence),
@@ -235,6 +240,6 @@ fn granted(request: &AcquireRequest, fence: Fence, predecessor: &Predecessor) ->
     })
 }
 
-fn held(by: &ReplicaId, fence: Fence, liveness: Liveness, reserved: bool) -> Decision<Acquire> {
+fn held_answer(by: &ReplicaId, fence: Fence, liveness: Liveness, reserved: bool) -> Decision<Acquire> {
     Decision::Answer(Acquire::Held(Held { by: by.clone(), fence, remaining: liveness.left(), reserved }))
 }

@@ -23,7 +23,7 @@ fn request(replica: &str) -> AcquireRequest {
     }
 }
 
-fn written<A>(decision: Decision<A>) -> (Next, A) {
+fn expect_write<A>(decision: Decision<A>) -> (Next, A) {
     match decision {
         Decision::Write(next, answer) => (*next, answer),
         _ => panic!("it was to be written"),
@@ -32,12 +32,12 @@ fn written<A>(decision: Decision<A>) -> (Next, A) {
 
 /// Held by `a`, and left by it with a note for `b`.
 fn handed_off() -> Lease {
-    let (held, answer) = written(Lease::default().acquire(Liveness::Expired, None, &request("a")));
+    let (held, answer) = expect_write(Lease::default().acquire(Liveness::Expired, None, &request("a")));
     let Acquire::Granted(granted) = answer else { panic!("{answer:?}") };
     let note = Note::new(granted.claim.fence, *b"state").unwrap();
     let successor = Some((ReplicaId::new("b").unwrap(), TTL));
     let options = ReleaseOptions { successor, note: Some(note), ..ReleaseOptions::default() };
-    let (left, answer) = written(held.lease.release(LIVE, &granted.claim, &options));
+    let (left, answer) = expect_write(held.lease.release(LIVE, &granted.claim, &options));
     assert_eq!((answer, left.ttl), (Release::Released, Some(TTL)));
     assert!(matches!(left.attachment, Attachment::Put(_)));
     left.lease
@@ -47,8 +47,9 @@ fn handed_off() -> Lease {
 fn the_text_of_a_lease_is_read_back_whole() {
     let left = handed_off();
     let (held, _) =
-        written(left.acquire(LIVE, Some(7), &AcquireRequest { crash_witness: true, ..request("b") }));
-    let (forced, _) = written(held.lease.force_release(LIVE, &ReplicaId::new("ops").unwrap(), "\"stuck\"\n"));
+        expect_write(left.acquire(LIVE, Some(7), &AcquireRequest { crash_witness: true, ..request("b") }));
+    let (forced, _) =
+        expect_write(held.lease.force_release(LIVE, &ReplicaId::new("ops").unwrap(), "\"stuck\"\n"));
     for lease in [left, held.lease, forced.lease] {
         let text = lease.to_text();
         assert_eq!(Lease::from_text(&text), Ok(lease), "{text}");
@@ -70,9 +71,9 @@ fn a_text_that_is_not_understood_whole_is_refused_with_its_reason() {
 /// I9: the note went to a term that was lost, and must not go to another one as if it were new.
 #[test]
 fn a_note_that_an_expired_term_was_given_is_removed_by_the_next() {
-    let (held, _) = written(handed_off().acquire(LIVE, None, &request("b")));
+    let (held, _) = expect_write(handed_off().acquire(LIVE, None, &request("b")));
     assert_eq!(held.lease.holder().unwrap().inherited, Some(Fence::FIRST));
-    let (next, _) = written(held.lease.acquire(Liveness::Expired, None, &request("c")));
+    let (next, _) = expect_write(held.lease.acquire(Liveness::Expired, None, &request("c")));
     assert_eq!((next.lease.holder().unwrap().inherited, next.attachment), (None, Attachment::Delete));
     assert_eq!(next.lease.predecessor.end_reason(), EndReason::Expired);
 }
@@ -80,7 +81,7 @@ fn a_note_that_an_expired_term_was_given_is_removed_by_the_next() {
 #[test]
 fn an_exhausted_counter_refuses_and_leaves_the_lease_as_it_was() {
     let last = AcquireRequest { floor: Fence::new(Fence::MAX.get() - 1).ok(), ..request("a") };
-    let (held, _) = written(Lease::default().acquire(Liveness::Expired, None, &last));
+    let (held, _) = expect_write(Lease::default().acquire(Liveness::Expired, None, &last));
     assert_eq!(held.lease.fence, Some(Fence::MAX));
     let refused = held.lease.acquire(Liveness::Expired, None, &request("b"));
     assert_eq!(refused, Decision::Refuse(StoreErrorKind::FenceExhausted(Fence::MAX)));

@@ -17,15 +17,15 @@ impl Lease {
     /// What is wrong with it, in a few words.
     pub fn from_text(text: &str) -> Result<Self, String> {
         let (lease, format) = Format::read::<Self>(text)?;
-        Self { format, ..lease }.checked()
+        Self { format, ..lease }.validate()
     }
 
     /// Like [`from_text`](Self::from_text), for a lease that is only shown.
     pub(crate) fn read_only(text: &str) -> Result<Self, String> {
-        Format::read_only::<Self>(text)?.checked()
+        Format::read_only::<Self>(text)?.validate()
     }
 
-    fn checked(self) -> Result<Self, String> {
+    fn validate(self) -> Result<Self, String> {
         if self.fence.is_some() { Ok(self) } else { Err("it has no fence token".to_owned()) }
     }
 }

@@ -152,22 +152,22 @@ impl Campaign {
             return todo;
         }
         match event {
-            Event::Answered { sent, answer } => self.answered(now, sent, answer, &mut todo),
-            Event::Observed(record) => self.observed(now, &record),
-            Event::ReadFailed(error) => self.read_failed(now, error, &mut todo),
+            Event::Answered { sent, answer } => self.on_answer(now, sent, answer, &mut todo),
+            Event::Observed(record) => self.on_record(now, &record),
+            Event::ReadFailed(error) => self.on_read_failed(now, error, &mut todo),
             Event::Ranked(rank) => self.rank = rank,
-            Event::Invited => self.invited(now),
+            Event::Invited => self.on_invitation(now),
             Event::Wake => {}
         }
         self.settle(now, &mut todo);
         todo
     }
 
-    fn answered(&mut self, now: Moment, sent: Moment, answer: Acquire, todo: &mut Vec<Action>) {
+    fn on_answer(&mut self, now: Moment, sent: Moment, answer: Acquire, todo: &mut Vec<Action>) {
         let Phase::Acquiring { repeated } = self.phase else { return };
         match answer {
             Acquire::Granted(granted) => {
-                self.seen(granted.claim.fence);
+                self.raise_floor(granted.claim.fence);
                 if now < self.timing.trusted_until(sent, granted.remaining) {
                     self.phase = Phase::Over;
                     todo.push(Action::Won { sent, granted });
@@ -188,7 +188,7 @@ impl Campaign {
                 if self.repair_needed_at.is_none_or(|at| now.since(at) > REPAIRED_AFTER) {
                     self.backoff.reset();
                 }
-                self.seen(held.fence);
+                self.raise_floor(held.fence);
                 let expiry = self.expiry(now, held.remaining);
                 self.last = Some(Obstacle::Held(held.clone()));
                 if self.once {
@@ -198,7 +198,7 @@ impl Campaign {
                 self.phase = Phase::Waiting { expiry };
                 if self.vacated >= Some(held.fence) {
                     // A newer observation overtook this answer: the term that it names is over (B98).
-                    let turn = if self.successor { Duration::ZERO } else { self.turn() };
+                    let turn = if self.successor { Duration::ZERO } else { self.rank_delay() };
                     self.phase = Phase::InTurn { at: self.expiry(now, turn), seen: true };
                 }
                 if !self.enlisted {
@@ -208,16 +208,16 @@ impl Campaign {
             }
             // The attempt was granted once and that term is over, so nothing is left to settle.
             Acquire::Refused(error) if *error.kind() == StoreErrorKind::SpentAttempt => {
-                self.obstructed(now, error, false, todo);
+                self.on_store_error(now, error, false, todo);
             }
             // *This request* certainly changed nothing. An earlier request of the same attempt may have been granted, and a fresh
             // attempt would then find our own claim in its way (I7).
-            Acquire::Refused(error) => self.obstructed(now, error, repeated, todo),
-            Acquire::Unknown(error) => self.obstructed(now, error, true, todo),
+            Acquire::Refused(error) => self.on_store_error(now, error, repeated, todo),
+            Acquire::Unknown(error) => self.on_store_error(now, error, true, todo),
         }
     }
 
-    fn obstructed(&mut self, now: Moment, error: StoreError, unsettled: bool, todo: &mut Vec<Action>) {
+    fn on_store_error(&mut self, now: Moment, error: StoreError, unsettled: bool, todo: &mut Vec<Action>) {
         // The error stands for the whole attempt, so a refused repetition must not hide that an answer was lost.
         let error = if unsettled { error.with_unknown(true) } else { error };
         self.last = Some(Obstacle::Store(error.clone()));
@@ -238,7 +238,7 @@ impl Campaign {
         self.phase = Phase::Pausing { until: now.after(self.backoff.next_delay()), unsettled };
     }
 
-    fn read_failed(&mut self, now: Moment, error: StoreError, todo: &mut Vec<Action>) {
+    fn on_read_failed(&mut self, now: Moment, error: StoreError, todo: &mut Vec<Action>) {
         if self.phase != Phase::Reading {
             return;
         }
@@ -250,9 +250,9 @@ impl Campaign {
         self.phase = Phase::Waiting { expiry: now.after(self.backoff.next_delay()) };
     }
 
-    fn observed(&mut self, now: Moment, record: &LeaseRecord) {
+    fn on_record(&mut self, now: Moment, record: &LeaseRecord) {
         if let Some(fence) = record.counter {
-            self.seen(fence);
+            self.raise_floor(fence);
         }
         let ours = match &record.state {
             LeaseState::Vacant => true,
@@ -285,7 +285,7 @@ impl Campaign {
                     Phase::InTurn { at, seen: before } => Phase::InTurn { at, seen: seen || before },
                     // Our turn had already come; we were only reading the record.
                     Phase::Reading => Phase::InTurn { at: now, seen: true },
-                    _ => Phase::InTurn { at: now.after(self.turn()), seen },
+                    _ => Phase::InTurn { at: now.after(self.rank_delay()), seen },
                 };
                 return;
             }
@@ -297,7 +297,7 @@ impl Campaign {
         self.phase = Phase::Waiting { expiry: self.expiry(now, remaining) };
     }
 
-    fn invited(&mut self, now: Moment) {
+    fn on_invitation(&mut self, now: Moment) {
         match self.phase {
             // The request in flight may have been sent before the holder released the lease.
             Phase::Acquiring { .. } => {
@@ -322,7 +322,7 @@ impl Campaign {
     }
 
     /// How long to let the candidates before us go first.
-    fn turn(&mut self) -> Duration {
+    fn rank_delay(&mut self) -> Duration {
         let steps = u32::try_from(self.rank).unwrap_or(u32::MAX);
         if steps == 0 {
             return Duration::ZERO;
@@ -346,7 +346,7 @@ impl Campaign {
         if let Phase::Waiting { expiry } = self.phase
             && now >= expiry
         {
-            self.phase = Phase::InTurn { at: now.after(self.turn()), seen: false };
+            self.phase = Phase::InTurn { at: now.after(self.rank_delay()), seen: false };
         }
         match self.phase {
             Phase::Pausing { until, unsettled } if now >= until => self.request(!unsettled, todo),
@@ -379,7 +379,7 @@ impl Campaign {
         }
     }
 
-    fn seen(&mut self, fence: Fence) {
+    fn raise_floor(&mut self, fence: Fence) {
         self.floor = self.floor.max(Some(fence));
     }
 

@@ -195,7 +195,7 @@ impl Grant {
         if self.0.clock.now() < until {
             Ok(Permit { fence: self.fence(), until, name_hash: self.0.name_hash })
         } else {
-            Err(self.lost())
+            Err(self.to_lost())
         }
     }
 
@@ -227,7 +227,7 @@ impl Grant {
     }
 
     #[cold]
-    fn lost(&self) -> Lost {
+    fn to_lost(&self) -> Lost {
         let cause = self.cause().cloned().unwrap_or(LostCause::Expired);
         Lost { name: self.name().clone(), fence: self.fence(), cause }
     }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
 pub(super) struct Entries {
-    kept: BTreeMap<Key, Kept>,
+    kept: BTreeMap<Key, StoredEntry>,
     pub(super) now: Moment,
     /// Counts the writes. It supplies the versions and the order of creation.
     writes: u64,
@@ -22,7 +22,7 @@ pub(super) struct Entries {
 }
 
 #[derive(Debug)]
-struct Kept {
+struct StoredEntry {
     value: Arc<str>,
     version: u64,
     created: u64,
@@ -75,7 +75,7 @@ impl Listener {
     }
 }
 
-impl Kept {
+impl StoredEntry {
     fn liveness(&self, now: Moment) -> Liveness {
         match self.until {
             Some(until) if until > now && self.is_orphaned => Liveness::Orphaned,
@@ -122,7 +122,7 @@ impl Entries {
                     Attachment::Put(bytes) => Some(bytes.clone()),
                     Attachment::Delete => None,
                 };
-                let kept = Kept {
+                let kept = StoredEntry {
                     value: value.clone(),
                     version: self.writes,
                     created,

@@ -21,7 +21,7 @@ fn request(replica: &str) -> AcquireRequest {
     }
 }
 
-fn won(answer: Acquire) -> Granted {
+fn expect_grant(answer: Acquire) -> Granted {
     match answer {
         Acquire::Granted(granted) => granted,
         other => panic!("not granted: {other:?}"),
@@ -31,10 +31,10 @@ fn won(answer: Acquire) -> Granted {
 #[tokio::test(start_paused = true)]
 async fn the_default_store_follows_a_paused_clock() {
     let store = MemoryStore::default();
-    let first = won(store.acquire(&request("a")).await);
+    let first = expect_grant(store.acquire(&request("a")).await);
     assert!(matches!(store.acquire(&request("b")).await, Acquire::Held(held) if held.remaining == TTL));
     tokio::time::advance(TTL).await;
-    let second = won(store.clone().acquire(&request("b")).await);
+    let second = expect_grant(store.clone().acquire(&request("b")).await);
     assert!(second.claim.fence > first.claim.fence, "I2");
     assert_eq!(second.predecessor.end_reason(), EndReason::Expired);
 }
@@ -45,8 +45,8 @@ async fn a_crash_that_was_seen_ends_the_claim_at_once_and_says_so() {
     let (mut plain, mut ephemeral) = (request("a"), request("a"));
     plain.name = LeaseName::new("plain").unwrap();
     ephemeral.crash_witness = true;
-    let _ = won(store.acquire(&plain).await);
-    let first = won(store.acquire(&ephemeral).await);
+    let _ = expect_grant(store.acquire(&plain).await);
+    let first = expect_grant(store.acquire(&ephemeral).await);
     let mut watch = store.watch(Scope::Names(vec![ephemeral.name.clone()])).await.unwrap();
     assert!(
         matches!(watch.next().await, Some(WatchEvent::State(seen)) if seen.claim() == Some(&first.claim)),
@@ -57,7 +57,7 @@ async fn a_crash_that_was_seen_ends_the_claim_at_once_and_says_so() {
     assert_eq!(store.crash(&ephemeral.replica), [ephemeral.name.clone()], "the other claim did not ask");
 
     assert!(matches!(watch.next().await, Some(WatchEvent::State(seen)) if seen.claim().is_none()));
-    assert_eq!(won(store.acquire(&request("b")).await).predecessor.end_reason(), EndReason::Crashed);
+    assert_eq!(expect_grant(store.acquire(&request("b")).await).predecessor.end_reason(), EndReason::Crashed);
 }
 
 #[tokio::test]
@@ -72,7 +72,7 @@ async fn a_watch_ends_with_the_last_handle_of_its_store() {
 #[tokio::test(start_paused = true)]
 async fn an_expiry_is_told_to_whoever_watches_the_lease() {
     let store = MemoryStore::default();
-    let _ = won(store.acquire(&request("a")).await);
+    let _ = expect_grant(store.acquire(&request("a")).await);
     let mut watch = store.watch(Scope::All).await.unwrap();
     assert!(matches!(watch.next().await, Some(WatchEvent::State(seen)) if seen.claim().is_some()));
     match watch.next().await {

@@ -21,12 +21,12 @@ struct Names {
 
 /// At least this many changes are remembered. Larger sets remember as many changes as they have names; beyond that,
 /// comparing the whole set is as fast.
-const REMEMBERED: usize = 1_024;
+const MIN_HISTORY: usize = 1_024;
 
 impl Names {
-    fn changed(&mut self, name: LeaseName) {
+    fn record_change(&mut self, name: LeaseName) {
         self.changes += 1;
-        if self.latest.len() >= self.present.len().max(REMEMBERED) {
+        if self.latest.len() >= self.present.len().max(MIN_HISTORY) {
             self.latest.pop_front();
         }
         self.latest.push_back(name);
@@ -39,7 +39,7 @@ impl NameSet {
         let mut names = self.names();
         let is_new = names.present.insert(name.clone());
         if is_new {
-            names.changed(name);
+            names.record_change(name);
         }
         is_new
     }
@@ -49,7 +49,7 @@ impl NameSet {
         let mut names = self.names();
         let was_there = names.present.remove(name);
         if was_there {
-            names.changed(name.clone());
+            names.record_change(name.clone());
         }
         was_there
     }
@@ -119,7 +119,7 @@ mod tests {
         names.remove(&name(0));
         assert_eq!(names.changed_since(seen), (3, Some(vec![name(1), name(0)])));
         assert_eq!(names.changed_since(3), (3, Some(Vec::new())));
-        for _ in 0..REMEMBERED {
+        for _ in 0..MIN_HISTORY {
             names.insert(name(2));
             names.remove(&name(2));
         }

@@ -61,7 +61,7 @@ impl Ledger {
             let promise = self.definition.promise;
             let run = &self.runs[place];
             if run.fence == Some(fence) && run.retry_at.is_none() {
-                return (Some(run.begun()), reports);
+                return (Some(run.to_begun()), reports);
             }
             if run.fence > Some(fence) || run.retry_at.is_some_and(|at| at > now) {
                 return (None, reports);
@@ -80,7 +80,7 @@ impl Ledger {
                 run.attempts += 1;
                 run.fence = Some(fence);
                 run.retry_at = None;
-                let begun = run.begun();
+                let begun = run.to_begun();
                 self.skip(now, &mut reports);
                 self.become_busy(now);
                 return (Some(begun), reports);
@@ -109,7 +109,7 @@ impl Ledger {
         self.last_run = slot;
         self.become_busy(now);
         self.runs.push(run);
-        (self.runs.last().map(OpenRun::begun), reports)
+        (self.runs.last().map(OpenRun::to_begun), reports)
     }
 
     /// An attempt begins. It continues the last series of runs, unless a slot fell due since that ended: nothing ran then, so that slot
@@ -277,7 +277,7 @@ impl Ledger {
         let gap = self.retired_at().zip(until);
         self.details.set_retired(None);
         let Some((retired, until)) = gap else { return Vec::new() };
-        let missed = self.undecided(retired.min(until));
+        let missed = self.undecided_slots(retired.min(until));
         self.through = self.through.max(until);
         missed.into_iter().map(|slot| SlotReport::skipped(slot, Skipped::Missed)).collect()
     }
@@ -380,7 +380,7 @@ impl Ledger {
     /// Starts no more slots until the schedule is [resumed](Self::unpause). A run in progress continues. If it was paused already, the
     /// first reason stays.
     pub fn pause(&mut self, by: &ReplicaId, reason: &str, now: Slot) {
-        let paused = || Paused { by: by.clone(), reason: shortened(reason), since: now };
+        let paused = || Paused { by: by.clone(), reason: truncate_reason(reason), since: now };
         self.paused.get_or_insert_with(paused);
     }
 
@@ -448,7 +448,7 @@ impl Ledger {
     pub fn begin_by_hand(&mut self, author: &Author) -> Begun {
         let Author { lane, fence, now, .. } = *author;
         if let Some(place) = self.run_of(author) {
-            return self.runs[place].begun();
+            return self.runs[place].to_begun();
         }
         let timetable = &self.definition.timetable;
         if self.runs.is_empty() && self.last_run < now && timetable.latest(self.through, now).is_none() {
@@ -479,7 +479,7 @@ impl Ledger {
                 self.hand_on_window(&run);
             }
         }
-        let (outcome, replica) = (outcome.shortened(), author.replica.clone());
+        let (outcome, replica) = (outcome.truncate(), author.replica.clone());
         let run = PastRun { slot, outcome, attempts: 1, replica, fence: None, ended: author.now };
         if !self.past.contains(&run) {
             self.remember(run);
@@ -503,7 +503,7 @@ impl OpenRun {
     fn to_past(&self, outcome: SlotOutcome, author: &Author) -> PastRun {
         PastRun {
             slot: self.slot,
-            outcome: outcome.shortened(),
+            outcome: outcome.truncate(),
             attempts: self.attempts,
             replica: author.replica.clone(),
             fence: self.fence,
@@ -511,7 +511,7 @@ impl OpenRun {
         }
     }
 
-    const fn begun(&self) -> Begun {
+    const fn to_begun(&self) -> Begun {
         Begun { slot: self.slot, previous: self.previous, attempt: self.attempts }
     }
 }
@@ -523,9 +523,9 @@ impl SlotReport {
 }
 
 impl SlotOutcome {
-    fn shortened(self) -> Self {
+    fn truncate(self) -> Self {
         match self {
-            Self::Failed(why) => Self::Failed(shortened(&why)),
+            Self::Failed(why) => Self::Failed(truncate_reason(&why)),
             other => other,
         }
     }
@@ -534,7 +534,7 @@ impl SlotOutcome {
 /// The longest stored text of a failure or a pause, in bytes.
 const MAX_REASON_BYTES: usize = 160;
 
-fn shortened(text: &str) -> Arc<str> {
+fn truncate_reason(text: &str) -> Arc<str> {
     text[..text.floor_char_boundary(MAX_REASON_BYTES)].into()
 }
 

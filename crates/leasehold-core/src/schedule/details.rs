@@ -126,7 +126,7 @@ impl Details {
         runs.into_iter().map(attempt).collect()
     }
 
-    pub(super) fn retired(&self) -> Option<Slot> {
+    pub(super) fn retired_slot(&self) -> Option<Slot> {
         self.retired.as_ref().map(|mark| mark.slot)
     }
 

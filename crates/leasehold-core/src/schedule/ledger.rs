@@ -202,7 +202,7 @@ impl Ledger {
     #[must_use]
     pub fn retired_at(&self) -> Option<Slot> {
         // Earlier releases decide slots without removing the mark.
-        self.details.retired().filter(|at| self.through <= *at)
+        self.details.retired_slot().filter(|at| self.through <= *at)
     }
 
     /// What to do at `now`, according to this ledger.
@@ -242,11 +242,13 @@ impl Ledger {
     /// thousand.
     #[must_use]
     pub fn skipped_range(&self, next: &Self, now: Slot) -> Option<SkippedRange> {
-        if next.through <= self.through || (self.retired_at().is_some() && next.details.retired().is_none()) {
+        if next.through <= self.through
+            || (self.retired_at().is_some() && next.details.retired_slot().is_none())
+        {
             return None;
         }
         let timetable = &self.definition.timetable;
-        let examined = Some(self.undecided(now)).filter(|slots| slots.len() == MAX_EXAMINED)?;
+        let examined = Some(self.undecided_slots(now)).filter(|slots| slots.len() == MAX_EXAMINED)?;
         let last = timetable.latest(self.through, examined[0].plus(-1))?;
         let first = timetable.next(self.through)?;
         let why = self.verdict(first, usize::MAX, now)?;
@@ -272,7 +274,7 @@ impl Ledger {
 
     /// The latest undecided slots, the oldest first, each with the reason to skip it.
     pub(super) fn verdicts(&self, now: Slot) -> Vec<(Slot, Option<Skipped>)> {
-        let slots = self.undecided(now);
+        let slots = self.undecided_slots(now);
         // A slot that is skipped for overlap does not take the place of a missed one.
         let counts = |slot: Slot| self.definition.overlap != Overlap::Skip || !self.was_busy(slot);
         let mut newer = slots.iter().filter(|slot| counts(**slot)).count();
@@ -300,7 +302,7 @@ impl Ledger {
     }
 
     /// The latest undecided slots, the oldest first.
-    pub(super) fn undecided(&self, now: Slot) -> Vec<Slot> {
+    pub(super) fn undecided_slots(&self, now: Slot) -> Vec<Slot> {
         let mut slots = Vec::new();
         let mut until = now;
         while slots.len() < MAX_EXAMINED
@@ -352,18 +354,18 @@ impl Ledger {
     /// run has outlasted the slot after it.
     #[must_use]
     pub fn overdue(&self, now: Slot) -> Option<Slot> {
-        let is_behind = self.expected().is_some_and(|at| at.since(now.time()) > LATE);
+        let is_behind = self.next_expected().is_some_and(|at| at.since(now.time()) > LATE);
         self.oldest_undecided().filter(|_| is_behind)
     }
 
     /// When the schedule becomes [overdue](Self::overdue) if the ledger does not change.
     #[must_use]
     pub fn overdue_from(&self) -> Option<Slot> {
-        self.expected().map(|at| at.plus(LATE.as_secs().cast_signed() + 1))
+        self.next_expected().map(|at| at.plus(LATE.as_secs().cast_signed() + 1))
     }
 
     /// The earliest time at which a run should begin or have ended.
-    fn expected(&self) -> Option<Slot> {
+    fn next_expected(&self) -> Option<Slot> {
         let next = |after| self.definition.timetable.next(after);
         let of_runs = self.runs.iter().filter_map(|run| run.retry_at.or_else(|| next(run.slot)));
         of_runs

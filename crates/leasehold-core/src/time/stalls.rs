@@ -18,9 +18,9 @@ pub struct Stalls {
 }
 
 /// How many of the longest stalls are kept. More would no longer belong to the tail.
-const KEPT: usize = 32;
+const MAX_STALLS: usize = 32;
 /// With fewer samples, rare events cannot be estimated.
-const ENOUGH: usize = 100;
+const MIN_SAMPLES: usize = 100;
 /// Events that are rarer than this count as never, in seconds.
 const NEVER: f64 = 100.0 * 365.0 * 86_400.0;
 /// Timers have a resolution of a millisecond, so shorter delays are not stalls.
@@ -37,12 +37,12 @@ impl Stalls {
         self.watched += passed;
         self.samples += 1;
         let late = late.max(COARSE);
-        if self.longest.len() == KEPT && self.longest.last().is_some_and(|least| late <= *least) {
+        if self.longest.len() == MAX_STALLS && self.longest.last().is_some_and(|least| late <= *least) {
             return;
         }
         let at = self.longest.partition_point(|longer| *longer >= late);
         self.longest.insert(at, late);
-        self.longest.truncate(KEPT);
+        self.longest.truncate(MAX_STALLS);
     }
 
     /// The longest stall so far.
@@ -56,7 +56,7 @@ impl Stalls {
     #[must_use]
     pub fn every(&self, length: Duration) -> Option<Duration> {
         let tail = &self.longest[..self.longest.len().min(self.samples / 10)];
-        let least = tail.last().filter(|_| self.samples >= ENOUGH)?.as_secs_f64();
+        let least = tail.last().filter(|_| self.samples >= MIN_SAMPLES)?.as_secs_f64();
         let count = tail.len() as f64;
         let length = length.as_secs_f64().max(least);
         // Hill's estimator of the exponent. Below 1 there would be no mean, and above 10 it makes no difference.

@@ -108,7 +108,7 @@ impl Timing {
         let ttl = Duration::from_millis(ttl.as_nanos().div_ceil(1_000_000) as u64);
         let timing =
             Self { ttl, margin: (ttl / 10).max(MIN_MARGIN), renew_every: ttl / 3, grace: Duration::ZERO };
-        timing.checked()
+        timing.validate()
     }
 
     /// Changes the margin.
@@ -116,7 +116,7 @@ impl Timing {
     /// # Errors
     /// [`TimingError`] if the margin is below [`MIN_MARGIN`], or if the durations no longer fit into the ttl.
     pub fn with_margin(self, margin: Duration) -> Result<Self, TimingError> {
-        Self { margin, ..self }.checked()
+        Self { margin, ..self }.validate()
     }
 
     /// Changes the renewal interval.
@@ -124,7 +124,7 @@ impl Timing {
     /// # Errors
     /// [`TimingError`] if the interval is below [`MIN_RENEW_EVERY`], or if the durations no longer fit into the ttl.
     pub fn with_renew_every(self, renew_every: Duration) -> Result<Self, TimingError> {
-        Self { renew_every, ..self }.checked()
+        Self { renew_every, ..self }.validate()
     }
 
     /// Changes the grace.
@@ -132,7 +132,7 @@ impl Timing {
     /// # Errors
     /// [`TimingError`] if the durations no longer fit into the ttl.
     pub fn with_grace(self, grace: Duration) -> Result<Self, TimingError> {
-        Self { grace, ..self }.checked()
+        Self { grace, ..self }.validate()
     }
 
     /// Checks that the ttl is within the bounds of a store (see [`Capabilities`](crate::Capabilities)).
@@ -147,7 +147,7 @@ impl Timing {
         }
     }
 
-    fn checked(self) -> Result<Self, TimingError> {
+    fn validate(self) -> Result<Self, TimingError> {
         let Self { ttl, margin, renew_every, grace } = self;
         if margin < MIN_MARGIN {
             return Err(TimingError::MarginTooSmall { margin });

@@ -1,6 +1,6 @@
 //! Addresses as frameworks and providers hand them out.
 
-use super::{MAX_ADDRESS_BYTES, clean, text::unwrapped};
+use super::{MAX_ADDRESS_BYTES, clean, text::unquote};
 use crate::StoreErrorKind;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
@@ -16,7 +16,7 @@ const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'&').add(b'#').add
 /// As [`clean`].
 pub fn normalize(address: &str) -> Result<String, StoreErrorKind> {
     if address.len() <= MAX_ADDRESS_BYTES
-        && let Some(url) = of_libpq(unwrapped(address))
+        && let Some(url) = of_libpq(unquote(address))
     {
         return clean(&url).map(str::to_owned);
     }

@@ -13,7 +13,7 @@ use std::{
 /// The largest file of settings, in bytes. All public certificate authorities together take a twentieth of it.
 pub const MAX_FILE_BYTES: u64 = 4 << 20;
 /// The writer of a pipe may be a password manager that asks a server.
-const PIPE_WITHIN: Duration = Duration::from_secs(10);
+const PIPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The text of a file in UTF-8, or in UTF-16 with a byte order mark. Marks are removed, and CRLF becomes LF. Invalid bytes become
 /// U+FFFD, so that they do no harm in a comment.
@@ -33,9 +33,9 @@ pub fn read_file(path: &Path) -> Result<String, String> {
     }
     let ((done, text), path) = (mpsc::channel(), path.to_owned());
     // Even to open a FIFO waits for its writer.
-    thread::Builder::new().spawn(move || done.send(read(&path))).map_err(unreadable)?;
-    let silent = |_| format!("is a pipe that was not written and closed within {PIPE_WITHIN:?}");
-    let text = text.recv_timeout(PIPE_WITHIN).map_err(silent)??;
+    thread::Builder::new().spawn(move || done.send(read(&path))).map_err(describe_read_error)?;
+    let silent = |_| format!("is a pipe that was not written and closed within {PIPE_TIMEOUT:?}");
+    let text = text.recv_timeout(PIPE_TIMEOUT).map_err(silent)??;
     if text.is_empty() {
         return Err("is an empty pipe: its writer has failed, or another process has read it".into());
     }
@@ -56,7 +56,7 @@ fn pipe(path: &Path) -> Option<u64> {
 fn read(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
-    if read.map_err(unreadable)? as u64 > MAX_FILE_BYTES {
+    if read.map_err(describe_read_error)? as u64 > MAX_FILE_BYTES {
         return Err(format!("has more than {} MiB", MAX_FILE_BYTES >> 20));
     }
     let utf16 = |unit: fn([u8; 2]) -> u16| {
@@ -71,6 +71,6 @@ fn read(path: &Path) -> Result<String, String> {
     Ok(text.trim_start_matches('\u{feff}').replace("\n\u{feff}", "\n").replace("\r\n", "\n"))
 }
 
-fn unreadable(error: io::Error) -> String {
+fn describe_read_error(error: io::Error) -> String {
     format!("cannot be read: {error}")
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// The longest wait for a file that is read again. The caller may be the thread that renews leases.
-const READ_WITHIN: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A password, a key or a certificate. `Debug` does not show it.
 ///
@@ -138,7 +138,7 @@ impl Secret {
                 let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
                 let (path, kind) = (path.clone(), *kind);
                 // A file is empty for a moment while it is written.
-                last.refresh(move || kind.read(&path).ok().filter(|text| !text.is_empty()), READ_WITHIN);
+                last.refresh(move || kind.read(&path).ok().filter(|text| !text.is_empty()), READ_TIMEOUT);
                 last.text.clone()
             }
         }

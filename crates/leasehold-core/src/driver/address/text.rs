@@ -18,7 +18,7 @@ pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
     if address.len() > MAX_ADDRESS_BYTES {
         return refuse(format!("an address has at most {MAX_ADDRESS_BYTES} bytes"));
     }
-    let cleaned = unwrapped(address);
+    let cleaned = unquote(address);
     if cleaned.contains(" #") || cleaned.contains("\t#") {
         return refuse("the address ends with a comment: move it to a line of its own, or write # as %23");
     }
@@ -43,8 +43,8 @@ pub fn clean(address: &str) -> Result<&str, StoreErrorKind> {
     Ok(cleaned)
 }
 
-/// Without the white space and the pair of quotes around it.
-pub(super) fn unwrapped(text: &str) -> &str {
+/// Removes the white space and the pair of quotes around a text.
+pub(super) fn unquote(text: &str) -> &str {
     let trimmed = text.trim_matches(is_blank);
     let unquoted = QUOTES.iter().find_map(|quote| trimmed.strip_prefix(*quote)?.strip_suffix(*quote));
     unquoted.unwrap_or(trimmed).trim_matches(is_blank)

@@ -21,11 +21,11 @@ use tokio::{
 };
 
 /// This many callers at a time send their requests themselves. One operation may have two requests in flight.
-const ALONE: usize = 2;
+const MAX_UNBATCHED: usize = 2;
 /// The largest number of requests in a batch. A renewal may follow it on the same connection.
-const MOST: usize = 128;
+const MAX_BATCH: usize = 128;
 /// The longest time that a batch waits for a busy server. A distant or stalled server only seems busy.
-const HELD_BACK: Duration = Duration::from_millis(1);
+const MAX_BATCH_DELAY: Duration = Duration::from_millis(1);
 
 type Request<R, A> = (R, oneshot::Sender<A>);
 
@@ -54,11 +54,11 @@ impl<R, A> Batcher<R, A> {
 
     /// Counts a caller until the result is dropped. Keep it while the request is in flight, in a batch or alone.
     pub fn enter(&self) -> Caller<'_, R, A> {
-        Caller { batcher: self, has_company: self.callers.fetch_add(1, Relaxed) >= ALONE }
+        Caller { batcher: self, has_company: self.callers.fetch_add(1, Relaxed) >= MAX_UNBATCHED }
     }
 
     /// Until the result is dropped, every caller has company. For an operation that is about to make many requests.
-    pub fn expect_many(&self) -> [Caller<'_, R, A>; ALONE] {
+    pub fn expect_many(&self) -> [Caller<'_, R, A>; MAX_UNBATCHED] {
         std::array::from_fn(|_| self.enter())
     }
 }
@@ -97,7 +97,7 @@ impl<R, A> Caller<'_, R, A> {
             Some(batch) => batch.try_send(request).err()?.into_inner(),
             None => request,
         };
-        let (batch, requests) = mpsc::channel(MOST);
+        let (batch, requests) = mpsc::channel(MAX_BATCH);
         open.insert(batch).try_send(request).ok();
         Some(requests)
     }
@@ -122,7 +122,7 @@ impl<R, A> Batch<R, A> {
     pub async fn gather(&mut self) -> usize {
         yield_now().await;
         if let Some(capacity) = self.capacity.take() {
-            self.permit = timeout(HELD_BACK, capacity.acquire_owned()).await.ok().and_then(Result::ok);
+            self.permit = timeout(MAX_BATCH_DELAY, capacity.acquire_owned()).await.ok().and_then(Result::ok);
         }
         self.requests.len()
     }
@@ -186,7 +186,7 @@ mod tests {
         let (server, start) = (Server::default(), Instant::now());
         let answers = join_all((1..=300).map(|n| tokio::task::unconstrained(server.double(n)))).await;
         assert!(answers.into_iter().eq((1..=300).map(|n| n * 2)));
-        assert_eq!(server.batches().iter().map(Vec::len).max(), Some(MOST));
+        assert_eq!(server.batches().iter().map(Vec::len).max(), Some(MAX_BATCH));
         assert_eq!((server.batches().len(), start.elapsed()), (3, Duration::ZERO));
     }
 
@@ -201,7 +201,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_batch_without_an_answer_does_not_stall_later_ones() {
-        for (batcher, delay) in [(Batcher::default(), Duration::ZERO), (Batcher::busy_with(1), HELD_BACK)] {
+        for (batcher, delay) in
+            [(Batcher::default(), Duration::ZERO), (Batcher::busy_with(1), MAX_BATCH_DELAY)]
+        {
             let server = Server { batcher, ..Server::default() };
             timeout(Duration::from_secs(1), pin!(server.double(0))).await.unwrap_err();
             let start = Instant::now();

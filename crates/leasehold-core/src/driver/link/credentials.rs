@@ -15,7 +15,7 @@ pub const LOGIN: Duration = Duration::from_secs(60);
 /// The first and the longest pause between two loads.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// Credentials that were not refused for this long had been good.
-const LASTED: Duration = Duration::from_secs(10);
+const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// A caller waits no longer for a pause between two loads. Its time would run out, and hide the cause.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
@@ -96,7 +96,7 @@ impl<T: Send + Sync + 'static, E: Clone + Send + Sync + 'static> Credentials<T, 
             if let Some(cache) = cache.upgrade().map(Self) {
                 let (mut state, now) = (cache.state(), Instant::now());
                 if let Ok((value, lifetime)) = &loaded {
-                    if now - state.loaded >= LASTED {
+                    if now - state.loaded >= STABLE_AFTER {
                         state.pauses.reset();
                     }
                     (state.current, state.loaded, state.lifetime) = (Some(value.clone()), now, *lifetime);

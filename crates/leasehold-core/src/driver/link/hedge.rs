@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 
 /// Starts an attempt, and more after doubling pauses. Ends with any success, or with the failure of the first attempt. At the
 /// limit, it returns the failure of a later one, if there is any.
-pub(super) async fn hedged<T, E, F: Future<Output = Result<T, E>>>(
+pub(super) async fn run_hedged<T, E, F: Future<Output = Result<T, E>>>(
     mut pause: Duration,
     limit: Duration,
     mut attempt: impl FnMut() -> F,

@@ -3,7 +3,7 @@
 //! A slow server and a dead connection look alike. So after a short *patience* another connection is tried, while the request
 //! goes on until its *limit*.
 
-use super::hedge::hedged;
+use super::hedge::run_hedged;
 use crate::{
     BootClock, Clock, StoreErrorKind,
     driver::{
@@ -43,7 +43,10 @@ impl Limits {
     /// # Errors
     /// [`StoreErrorKind::Config`] if one is no duration, or out of range.
     pub fn read(parameters: &mut Parameters) -> Result<Self, StoreErrorKind> {
-        Ok(Self { connect_timeout: given(parameters, "timeout")?, ..Self::read_response(parameters)? })
+        Ok(Self {
+            connect_timeout: parse_timeout(parameters, "timeout")?,
+            ..Self::read_response(parameters)?
+        })
     }
 
     /// Takes only `response_timeout`.
@@ -51,7 +54,7 @@ impl Limits {
     /// # Errors
     /// Like [`read`](Self::read).
     pub fn read_response(parameters: &mut Parameters) -> Result<Self, StoreErrorKind> {
-        Ok(Self { response_timeout: given(parameters, "response_timeout")?, ..Self::default() })
+        Ok(Self { response_timeout: parse_timeout(parameters, "response_timeout")?, ..Self::default() })
     }
 
     /// For a server that may need more than a second, however short a ttl is.
@@ -99,15 +102,15 @@ impl Limits {
         self.connect_timeout.unwrap_or_else(|| self.round_trip() * round_trips)
     }
 
-    /// What is usual at present, even with a handshake.
-    fn usual(&self) -> Duration {
+    /// How long a request usually takes at present, even with a handshake.
+    fn usual_latency(&self) -> Duration {
         self.latency.get().unwrap_or_default() * 5 / 2
     }
 
     /// After this time without an answer, another connection is tried.
     #[must_use]
     pub fn patience(&self) -> Duration {
-        let usual = self.usual().min(self.request() * 3 / 4);
+        let usual = self.usual_latency().min(self.request() * 3 / 4);
         self.response_timeout.map_or(usual, |limit| limit / 2).max(SECOND)
     }
 
@@ -115,7 +118,7 @@ impl Limits {
     #[must_use]
     pub fn renewal_patience(&self) -> Duration {
         let Some(ttl) = self.shortest_ttl.get() else { return self.patience() };
-        self.usual().min(ttl / 4).max(renewal_patience(ttl)).min(self.patience())
+        self.usual_latency().min(ttl / 4).max(renewal_patience(ttl)).min(self.patience())
     }
 
     /// Awaits an answer, and learns from its duration.
@@ -138,7 +141,7 @@ impl Limits {
         mut attempt: impl FnMut() -> F,
     ) -> Option<Result<T, E>> {
         let patience = if is_repeatable { self.patience() } else { Duration::MAX };
-        hedged(patience, self.request(), || self.timed(attempt())).await
+        run_hedged(patience, self.request(), || self.timed(attempt())).await
     }
 
     /// Opens a connection. An attempt that began during an outage may never end, so others start beside it. `None` after
@@ -150,12 +153,12 @@ impl Limits {
     ) -> Option<Result<T, E>> {
         match self.connect_timeout {
             Some(_) => Some(attempt().await),
-            None => hedged(self.round_trip(), self.connect(round_trips), attempt).await,
+            None => run_hedged(self.round_trip(), self.connect(round_trips), attempt).await,
         }
     }
 }
 
-fn given(parameters: &mut Parameters, name: &str) -> Result<Option<Duration>, StoreErrorKind> {
+fn parse_timeout(parameters: &mut Parameters, name: &str) -> Result<Option<Duration>, StoreErrorKind> {
     parameters.duration(name)?.map(|limit| checked_timeout(name, limit)).transpose()
 }
 

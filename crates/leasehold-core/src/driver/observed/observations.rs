@@ -17,13 +17,13 @@ pub(super) struct Observations {
     /// See [`Documents::clock_skew`](super::super::Documents::clock_skew).
     skew: Duration,
     // A std mutex: it is never held across an await.
-    seen: Mutex<BTreeMap<Key, Seen>>,
+    seen: Mutex<BTreeMap<Key, Observation>>,
     /// The last position that was derived from the time.
     place: AtomicU64,
 }
 
 #[derive(Debug)]
-struct Seen {
+struct Observation {
     revision: Revision,
     /// When this revision expires.
     ends: Moment,
@@ -34,11 +34,11 @@ struct Seen {
 }
 
 impl Observations {
-    pub(super) fn by(clock: Arc<dyn Clock>, skew: Duration) -> Self {
+    pub(super) fn new(clock: Arc<dyn Clock>, skew: Duration) -> Self {
         Self { clock, skew, seen: Mutex::default(), place: AtomicU64::new(0) }
     }
 
-    fn seen(&self) -> MutexGuard<'_, BTreeMap<Key, Seen>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Observation>> {
         // Each change is one insertion or removal, so a panic leaves the map consistent.
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -57,7 +57,7 @@ impl Observations {
             return Liveness::Expired;
         };
         let now = self.clock.now();
-        let mut all = self.seen();
+        let mut all = self.lock();
         let ends = match all.get(key) {
             Some(seen) if seen.revision == document.revision => seen.ends,
             before => {
@@ -68,7 +68,7 @@ impl Observations {
                     (now.after(ttl.saturating_sub(certain_age)), age(renewed()) >= Some(ttl));
                 all.insert(
                     key.clone(),
-                    Seen { revision: document.revision.clone(), ends, is_overdue, known: None },
+                    Observation { revision: document.revision.clone(), ends, is_overdue, known: None },
                 );
                 ends
             }
@@ -80,27 +80,27 @@ impl Observations {
     }
 
     pub(super) fn is_overdue(&self, key: &Key) -> bool {
-        self.seen().get(key).is_some_and(|seen| seen.is_overdue)
+        self.lock().get(key).is_some_and(|seen| seen.is_overdue)
     }
 
-    pub(super) fn wrote(&self, key: &Key, document: Document) {
+    pub(super) fn on_written(&self, key: &Key, document: Document) {
         // A document without a ttl does not expire, and a message concerns only its reader.
         if document.content.ttl.is_none() || key.collection == Collection::Message {
             return self.forget(key);
         }
         self.liveness(key, &document, None, || None);
-        self.know(key, document);
+        self.cache_document(key, document);
     }
 
     /// Remembers a document that was just observed, until another revision is seen.
-    pub(super) fn know(&self, key: &Key, document: Document) {
-        if let Some(seen) = self.seen().get_mut(key).filter(|seen| seen.revision == document.revision) {
+    pub(super) fn cache_document(&self, key: &Key, document: Document) {
+        if let Some(seen) = self.lock().get_mut(key).filter(|seen| seen.revision == document.revision) {
             seen.known = Some(document);
         }
     }
 
-    pub(super) fn known(&self, key: &Key) -> Option<Document> {
-        self.seen().get(key)?.known.clone()
+    pub(super) fn cached_document(&self, key: &Key) -> Option<Document> {
+        self.lock().get(key)?.known.clone()
     }
 
     /// A position after all that this process has derived from the time.
@@ -119,7 +119,7 @@ impl Observations {
         listed: &BTreeSet<Key>,
     ) {
         let (Selection::Prefix(begins) | Selection::Group(begins)) = selection;
-        let mut all = self.seen();
+        let mut all = self.lock();
         let seen = all.range(Key::new(collection, begins, "")..).map(|(key, _)| key);
         let selected = seen.take_while(|key| key.collection == collection && selection.covers(&key.group));
         let gone: Vec<_> = selected.filter(|key| !listed.contains(key)).cloned().collect();
@@ -127,7 +127,7 @@ impl Observations {
     }
 
     pub(super) fn forget(&self, key: &Key) {
-        self.seen().remove(key);
+        self.lock().remove(key);
     }
 }
 
@@ -139,7 +139,7 @@ mod tests {
     /// Each candidacy has a name of its own, and a process may see them come and go for years.
     #[test]
     fn what_others_have_removed_is_forgotten_and_nothing_else() {
-        let observations = Observations::by(Arc::new(ManualClock::default()), Duration::ZERO);
+        let observations = Observations::new(Arc::new(ManualClock::default()), Duration::ZERO);
         let key = |group, item| Key::new(Collection::Candidate, group, item);
         let all = [
             key("a", "1"),
@@ -160,7 +160,7 @@ mod tests {
             };
             observations.liveness(key, &Document { revision: "1".into(), content }, None, || None);
         }
-        let left = |observations: &Observations| observations.seen().keys().cloned().collect::<Vec<_>>();
+        let left = |observations: &Observations| observations.lock().keys().cloned().collect::<Vec<_>>();
         let listed = BTreeSet::from([all[1].clone()]);
         observations.forget_others(Collection::Candidate, Selection::Group("a"), &listed);
         assert_eq!(left(&observations), [&all[4], &all[1], &all[2], &all[3]].map(Key::clone));

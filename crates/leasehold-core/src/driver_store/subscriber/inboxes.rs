@@ -25,7 +25,7 @@ impl Inboxes {
         let (slot, inbox) = Inbox::open();
         self.unread.insert(me.clone());
         self.open.push(Reader { me, leases, slot });
-        inbox.notifying(self.left.clone())
+        inbox.notify_on_drop(self.left.clone())
     }
 
     /// Removes the inboxes that were dropped. Returns whether there were any.
@@ -36,7 +36,7 @@ impl Inboxes {
     }
 
     /// Notified when an inbox is dropped: it is time to [sweep](Self::sweep).
-    pub(super) fn left(&self) -> Arc<Notify> {
+    pub(super) fn drop_signal(&self) -> Arc<Notify> {
         self.left.clone()
     }
 

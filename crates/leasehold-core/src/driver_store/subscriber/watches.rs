@@ -27,7 +27,7 @@ use tokio::sync::Notify;
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     audience: Audience,
-    shown: BTreeMap<LeaseName, Shown>,
+    shown: BTreeMap<LeaseName, LastReport>,
     /// The leases that end with each session.
     by_session: BTreeMap<SessionId, BTreeSet<LeaseName>>,
     /// Leases that must be read: they were never reported, or a change may have been missed.
@@ -40,7 +40,7 @@ pub(super) struct Watches {
 
 /// The state that was last reported.
 #[derive(Debug)]
-struct Shown {
+struct LastReport {
     progress: Progress,
     session: Option<SessionId>,
 }
@@ -105,7 +105,7 @@ impl Watches {
     }
 
     /// Notified when a watch is dropped: it is time to [sweep](Self::sweep).
-    pub(super) fn left(&self) -> Arc<Notify> {
+    pub(super) fn drop_signal(&self) -> Arc<Notify> {
         self.audience.left.clone()
     }
 
@@ -189,7 +189,7 @@ impl Watches {
         self.unread.extend(names);
     }
 
-    /// Takes the leases to read and then to [show](Self::show). After a failure, call [`reread`](Self::reread).
+    /// Takes the leases to read and then to [publish](Self::publish). After a failure, call [`reread`](Self::reread).
     pub(super) fn take_unread(&mut self) -> BTreeSet<LeaseName> {
         std::mem::take(&mut self.unread)
     }
@@ -201,7 +201,7 @@ impl Watches {
     }
 
     /// Reports the state of a lease to its watches.
-    pub(super) fn show(&mut self, record: LeaseRecord, session: Option<SessionId>) {
+    pub(super) fn publish(&mut self, record: LeaseRecord, session: Option<SessionId>) {
         let name = record.name.clone();
         self.damaged.remove(&name);
         let is_nothing = record.counter.is_none() && record.state == LeaseState::Vacant;
@@ -218,7 +218,7 @@ impl Watches {
         }
         let progress = progress(&record);
         self.audience.feeds_of(&name).for_each(|feed| feed.state(record.clone()));
-        self.shown.insert(name, Shown { progress, session });
+        self.shown.insert(name, LastReport { progress, session });
     }
 
     fn forget_session(&mut self, name: &LeaseName, session: Option<&SessionId>) {
@@ -240,7 +240,7 @@ impl Watches {
     }
 
     /// Reports to all watches that the subscription failed.
-    pub(super) fn trouble(&self, error: &StoreError) {
+    pub(super) fn report_failure(&self, error: &StoreError) {
         self.audience.feeds().for_each(|feed| feed.trouble(error.clone()));
     }
 }

@@ -7,7 +7,7 @@
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::{decode as open, encode as seal};
-use super::wire::{MAX_BODY_BYTES, OLDEST_READER, Unreadable, VERSION, readable};
+use super::wire::{MAX_BODY_BYTES, OLDEST_READER, Unreadable, VERSION, check_version};
 use crate::{LeaseName, Message, ReplicaId, TraceContext};
 
 /// The kind of a subscription message.
@@ -36,5 +36,5 @@ pub fn decode(message: &Message) -> Result<(), Unreadable> {
     if message.body.len() > MAX_BODY_BYTES {
         return Err(Unreadable::TooLarge(message.body.len()));
     }
-    readable(&message.body)
+    check_version(&message.body)
 }

@@ -9,7 +9,7 @@
 pub use self::{decode as open, decode_news as open_news, encode as seal, encode_news as seal_news};
 use super::{
     Ending, HandoffId, Step, To,
-    wire::{MAX_BODY_BYTES, MAX_REMAINING, OLDEST_READER, Unreadable, VERSION, cut},
+    wire::{MAX_BODY_BYTES, MAX_REMAINING, OLDEST_READER, Unreadable, VERSION, truncate_reason},
 };
 use crate::{Fence, LeaseName, Message, ReplicaId, TraceContext};
 use serde::{Deserialize, Serialize};
@@ -150,7 +150,7 @@ pub fn encode(request: &Request, from: &ReplicaId) -> Message {
         handoff: request.id.to_string(),
         to,
         within_ms: u64::try_from(request.within.min(MAX_REMAINING).as_millis()).unwrap_or(u64::MAX),
-        reason: cut(&request.reason).to_owned(),
+        reason: truncate_reason(&request.reason).to_owned(),
     };
     message(ASK, &request.lease, from, &body, &request.trace)
 }
@@ -174,7 +174,7 @@ pub fn decode(message: &Message) -> Result<Request, Unreadable> {
         lease: message.lease.clone(),
         to,
         within: Duration::from_millis(body.within_ms).min(MAX_REMAINING),
-        reason: Arc::from(cut(&body.reason)),
+        reason: Arc::from(truncate_reason(&body.reason)),
         trace: message.trace.clone(),
     })
 }
@@ -222,7 +222,7 @@ fn read<T: for<'a> Deserialize<'a>>(message: &Message, kind: &str) -> Result<T, 
     if message.body.len() > MAX_BODY_BYTES {
         return Err(Unreadable::TooLarge(message.body.len()));
     }
-    super::wire::readable(&message.body)?;
+    super::wire::check_version(&message.body)?;
     serde_json::from_slice(&message.body)
         .map_err(|_| Unreadable::Damaged("a field is missing, or out of its range"))
 }

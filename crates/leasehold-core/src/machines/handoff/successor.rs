@@ -85,7 +85,7 @@ impl Successor {
         match event {
             Event::Wake => {}
             Event::Message { from, message } => self.message(now, from, &message, &mut todo),
-            Event::WarmedUp(handoff) => self.warmed_up(now, handoff, &mut todo),
+            Event::WarmedUp(handoff) => self.on_warmed_up(now, handoff, &mut todo),
             Event::Unfit { handoff, why } if self.handoff() == Some(handoff) => {
                 self.decline(now, why, &mut todo);
             }
@@ -212,7 +212,7 @@ impl Successor {
         }
     }
 
-    fn warmed_up(&mut self, now: Moment, handoff: HandoffId, todo: &mut Vec<Action>) {
+    fn on_warmed_up(&mut self, now: Moment, handoff: HandoffId, todo: &mut Vec<Action>) {
         if let Some(engaged) = self.engaged.as_mut().filter(|e| e.handoff == handoff && now < e.until) {
             engaged.ready = true;
             self.reply(now, MessageKind::Ready, todo);
@@ -232,7 +232,9 @@ impl Successor {
                 self.hint(fence, todo);
             }
             // Another replica's new term ends the handoffs of earlier terms.
-            (LeaseState::Held { claim, .. }, _) if claim.replica != self.me => self.outrun(claim.fence, todo),
+            (LeaseState::Held { claim, .. }, _) if claim.replica != self.me => {
+                self.stand_down_if_superseded(claim.fence, todo);
+            }
             _ => {}
         }
     }
@@ -251,7 +253,7 @@ impl Successor {
         }
     }
 
-    fn outrun(&mut self, fence: Fence, todo: &mut Vec<Action>) {
+    fn stand_down_if_superseded(&mut self, fence: Fence, todo: &mut Vec<Action>) {
         if self.engaged.as_ref().is_some_and(|engaged| fence > engaged.fence) {
             self.stand_down(todo);
         }

@@ -102,13 +102,13 @@ pub fn encode(message: &HandoffMessage, from: &ReplicaId) -> Message {
     let (kind, why, assumed) = match &message.kind {
         MessageKind::Propose { .. } => ("handoff.propose", None, None),
         MessageKind::Ready | MessageKind::ReadyToStart => ("handoff.ready", None, None),
-        MessageKind::Decline { why } => ("handoff.decline", Some(cut(why).to_owned()), None),
+        MessageKind::Decline { why } => ("handoff.decline", Some(truncate_reason(why).to_owned()), None),
         MessageKind::Yours => ("handoff.yours", None, None),
         MessageKind::Assumed { fence } => ("handoff.assumed", None, Some(fence.get())),
         MessageKind::Abort => ("handoff.abort", None, None),
         MessageKind::Starting { fence } => ("handoff.ready", None, Some(fence.get())),
         MessageKind::NotStarted { fence, why } => {
-            ("handoff.decline", Some(cut(why).to_owned()), Some(fence.get()))
+            ("handoff.decline", Some(truncate_reason(why).to_owned()), Some(fence.get()))
         }
     };
     let stay_ms = match &message.kind {
@@ -146,14 +146,14 @@ pub fn decode(message: &Message) -> Result<HandoffMessage, Unreadable> {
         return Err(Unreadable::TooLarge(message.body.len()));
     }
     // Checks the version first, because a newer body may have other fields.
-    readable(&message.body)?;
+    check_version(&message.body)?;
     if !matches!(kind, "propose" | "ready" | "decline" | "yours" | "assumed" | "abort") {
         return Err(Unreadable::UnknownKind);
     }
     let body: Body =
         serde_json::from_slice(&message.body).map_err(|_| Unreadable::Damaged("a field is missing"))?;
     let fence = |number| Fence::new(number).map_err(|_| Unreadable::Damaged("a fence is out of its range"));
-    let why = || Arc::from(cut(body.why.as_deref().unwrap_or_default()));
+    let why = || Arc::from(truncate_reason(body.why.as_deref().unwrap_or_default()));
     let kind = match (kind, body.assumed) {
         ("propose", _) => MessageKind::Propose { stay: Duration::from_millis(body.stay_ms).min(MAX_STAY) },
         ("ready", None) if body.starts => MessageKind::ReadyToStart,
@@ -179,12 +179,12 @@ pub fn decode(message: &Message) -> Result<HandoffMessage, Unreadable> {
 }
 
 /// Checks that this version may read a body.
-pub(super) fn readable(body: &[u8]) -> Result<(), Unreadable> {
+pub(super) fn check_version(body: &[u8]) -> Result<(), Unreadable> {
     let Preface { min } = serde_json::from_slice(body)
         .map_err(|_| Unreadable::Damaged("its body is not JSON with a version"))?;
     if min > VERSION { Err(Unreadable::TooNew { min }) } else { Ok(()) }
 }
 
-pub(super) fn cut(text: &str) -> &str {
+pub(super) fn truncate_reason(text: &str) -> &str {
     &text[..text.floor_char_boundary(MAX_WHY_BYTES)]
 }

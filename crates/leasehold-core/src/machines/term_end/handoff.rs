@@ -3,7 +3,7 @@
 
 use super::{
     Action, Transition,
-    state::{Assuming, Choosing, Committing, Handoff, Search, Start, State, Taken},
+    state::{Assuming, Choosing, Committing, Handoff, Search, Start, State, Takeover},
 };
 use crate::{
     Fence, Moment, Release, ReplicaId,
@@ -245,7 +245,7 @@ impl Transition<'_> {
     fn on_takeover(&mut self, state: State, fence: Fence, start: Start) -> State {
         match state {
             State::Assuming(mut assuming) => {
-                assuming.taken = Some(Taken { fence, start });
+                assuming.taken = Some(Takeover { fence, start });
                 if start == Start::Pending {
                     assuming.until = self.silent_at();
                 }
@@ -255,7 +255,7 @@ impl Transition<'_> {
                 // The successor was faster than the store's answer. Its message does not replace that answer, but is a
                 // reason to ask again at once (I7).
                 if committing.taken.is_none_or(|known| !matches!(known.start, Start::Done | Start::Failed)) {
-                    committing.taken = Some(Taken { fence, start });
+                    committing.taken = Some(Takeover { fence, start });
                 }
                 committing.retry_at = committing.retry_at.map(|_| self.now);
                 State::Committing(committing)
@@ -281,10 +281,12 @@ impl Transition<'_> {
     pub(super) fn await_start(&mut self, mut assuming: Box<Assuming>) -> State {
         let end = self.end_of(&assuming.handoff);
         match &mut assuming.taken {
-            Some(Taken { start: Start::Done | Start::Failed, .. }) => {
+            Some(Takeover { start: Start::Done | Start::Failed, .. }) => {
                 return self.on_takeover_deadline(assuming);
             }
-            Some(Taken { start: start @ (Start::Pending | Start::Overdue), .. }) if end <= assuming.until => {
+            Some(Takeover { start: start @ (Start::Pending | Start::Overdue), .. })
+                if end <= assuming.until =>
+            {
                 (*start, assuming.until) = (Start::Overdue, end);
             }
             _ => {}
@@ -330,7 +332,7 @@ impl Transition<'_> {
         self.report(Step::Released(Some(successor.clone())));
         let until = self.now.after(self.term.plan.window);
         let assuming = Assuming { handoff, successor, until, is_read: false, taken: None };
-        if let Some(Taken { fence, start }) = taken.filter(|taken| taken.start != Start::Unknown) {
+        if let Some(Takeover { fence, start }) = taken.filter(|taken| taken.start != Start::Unknown) {
             return self.on_takeover(State::Assuming(Box::new(assuming)), fence, start);
         }
         let seen = holder.or_else(|| taken.map(|taken| (assuming.successor.clone(), taken.fence)));
@@ -351,12 +353,12 @@ impl Transition<'_> {
         match (state, holder) {
             (State::Committing(mut committing), Some((to, fence))) if to == committing.successor => {
                 // Observed before the store has answered the release, but does not replace that answer (I7).
-                committing.taken.get_or_insert(Taken { fence, start: Start::Unknown });
+                committing.taken.get_or_insert(Takeover { fence, start: Start::Unknown });
                 State::Committing(committing)
             }
             (State::Assuming(mut assuming), Some((to, fence))) => match assuming.taken {
                 None if to == assuming.successor => {
-                    assuming.taken = Some(Taken { fence, start: Start::Unknown });
+                    assuming.taken = Some(Takeover { fence, start: Start::Unknown });
                     assuming.until = match assuming.handoff.has_start {
                         true => self.silent_at().min(self.end_of(&assuming.handoff)),
                         false => assuming.until.min(self.now.after(self.term.plan.answer)),
@@ -382,7 +384,7 @@ impl Transition<'_> {
     }
 
     pub(super) fn on_takeover_deadline(&mut self, mut assuming: Box<Assuming>) -> State {
-        if let Some(Taken { fence, start }) = assuming.taken {
+        if let Some(Takeover { fence, start }) = assuming.taken {
             let ending = match start {
                 // Without any report, the message that the worker has started was lost.
                 Start::Done | Start::Unknown | Start::Overdue => {

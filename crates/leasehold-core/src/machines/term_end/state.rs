@@ -98,12 +98,12 @@ pub(super) struct Committing {
     /// Whether an earlier request may have succeeded.
     pub(super) is_unknown: bool,
     /// Set if the successor's takeover was noticed before the store answered.
-    pub(super) taken: Option<Taken>,
+    pub(super) taken: Option<Takeover>,
 }
 
 /// The successor holds the lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Taken {
+pub(super) struct Takeover {
     pub(super) fence: Fence,
     pub(super) start: Start,
 }
@@ -131,7 +131,7 @@ pub(super) struct Assuming {
     /// Whether the record was requested, at the end of the window.
     pub(super) is_read: bool,
     /// Set once the successor is known to hold the lease. Only the start of its worker is still awaited.
-    pub(super) taken: Option<Taken>,
+    pub(super) taken: Option<Takeover>,
 }
 
 impl State {

@@ -67,7 +67,8 @@ pub(super) fn standard(text: &str) -> Result<String, TimetableError> {
         [day, weekday].into_iter().filter(|field| **field == "*/1").for_each(|field| *field = "*");
     }
     let rewrite = |(field, values): (&&str, &Values)| {
-        let parts = field.split(',').map(|part| values.rewritten(part).unwrap_or_else(|| part.to_owned()));
+        let parts =
+            field.split(',').map(|part| values.to_plain_range(part).unwrap_or_else(|| part.to_owned()));
         parts.collect::<Vec<_>>().join(",")
     };
     Ok(fields.iter().zip(&FIELDS[6 - fields.len()..]).map(rewrite).collect::<Vec<_>>().join(" "))
@@ -91,9 +92,9 @@ impl Values {
     }
 
     /// `5/15` and ranges that wrap, as plain ranges.
-    fn rewritten(&self, part: &str) -> Option<String> {
+    fn to_plain_range(&self, part: &str) -> Option<String> {
         if let Some(rest) = part.strip_prefix('+') {
-            return Some(format!("+{}", self.rewritten(rest)?));
+            return Some(format!("+{}", self.to_plain_range(rest)?));
         }
         let Self(first, last, _) = *self;
         let (range, suffix) = part.split_at(part.find('/').unwrap_or(part.len()));

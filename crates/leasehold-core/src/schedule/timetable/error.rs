@@ -44,21 +44,21 @@ pub enum TimetableError {
 
 impl TimetableError {
     pub(super) fn expression(expression: &str, problem: impl Into<String>) -> Self {
-        Self::Expression { expression: shortened(expression), problem: problem.into() }
+        Self::Expression { expression: truncate(expression), problem: problem.into() }
     }
 
     pub(super) fn zone(zone: &str) -> Self {
         match zone.trim().to_ascii_lowercase().as_str() {
             "" | "local" | "localtime" | "system" => Self::LocalZone,
-            _ => Self::Zone { zone: shortened(zone) },
+            _ => Self::Zone { zone: truncate(zone) },
         }
     }
 
     pub(super) fn text(text: &str) -> Self {
-        Self::Text { text: shortened(text) }
+        Self::Text { text: truncate(text) }
     }
 }
 
-fn shortened(text: &str) -> String {
+fn truncate(text: &str) -> String {
     text.chars().take(80).collect()
 }

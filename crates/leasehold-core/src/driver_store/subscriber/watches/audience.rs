@@ -48,7 +48,7 @@ impl Audience {
             Scope::Live(_) => _ = self.live.insert(id, None),
         }
         self.feeds.insert(id, (scope, feed));
-        watch.notifying(self.left.clone(), self.dropped.clone(), id)
+        watch.notify_on_drop(self.left.clone(), self.dropped.clone(), id)
     }
 
     /// Applies the changes of live scopes.

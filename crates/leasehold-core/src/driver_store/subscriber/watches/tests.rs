@@ -6,7 +6,7 @@ fn name(text: &str) -> LeaseName {
     LeaseName::new(text).unwrap()
 }
 
-fn held(lease: &str, fence: u64) -> LeaseRecord {
+fn held_record(lease: &str, fence: u64) -> LeaseRecord {
     let fence = Fence::new(fence).unwrap();
     let claim = Claim {
         name: name(lease),
@@ -32,14 +32,14 @@ fn sessions_are_known_as_long_as_a_lease_that_is_watched_ends_with_them() {
     let mut watches = Watches::default();
     let both = watches.add(Scope::Names(vec![name("one"), name("two")]));
     assert_eq!(unread(&mut watches), ["one", "two"]);
-    watches.show(held("one", 1), Some("w".into()));
-    watches.show(held("two", 1), Some("w".into()));
-    watches.show(held("two", 2), Some("v".into()));
-    watches.show(held("nobody's", 1), Some("x".into()));
+    watches.publish(held_record("one", 1), Some("w".into()));
+    watches.publish(held_record("two", 1), Some("w".into()));
+    watches.publish(held_record("two", 2), Some("v".into()));
+    watches.publish(held_record("nobody's", 1), Some("x".into()));
     assert_eq!(sessions(&watches), "vw");
     watches.reread_held_by(&"v".into());
     assert_eq!(unread(&mut watches), ["two"]);
-    watches.show(held("one", 2), None);
+    watches.publish(held_record("one", 2), None);
     assert_eq!(sessions(&watches), "v");
     drop(both);
     assert!(watches.sweep());
@@ -83,8 +83,8 @@ fn a_lease_is_known_until_the_last_watch_of_it_ends() {
     assert!(watches.is_unlisted());
     watches.on_listed([name("one"), name("two"), name("three")]);
     assert!(!watches.is_unlisted());
-    watches.show(held("one", 1), None);
-    watches.show(held("two", 1), None);
+    watches.publish(held_record("one", 1), None);
+    watches.publish(held_record("two", 1), None);
     drop(everything);
     assert!(watches.sweep());
     assert_eq!(unread(&mut watches), ["one"], "nobody asks for the others any more");
@@ -99,23 +99,27 @@ fn a_lease_is_known_until_the_last_watch_of_it_ends() {
 async fn what_is_older_than_what_was_shown_is_no_news_and_damage_is_told_once() {
     let mut watches = Watches::default();
     let mut watch = watches.add(Scope::All);
-    assert!(watches.is_news(&held("one", 1)));
-    watches.show(held("one", 2), None);
-    assert!(!watches.is_news(&held("one", 1)));
-    assert!(watches.is_news(&held("one", 2)) && watches.is_news(&held("one", 3)));
-    assert_eq!(watch.next().await, Some(WatchEvent::State(held("one", 2))));
+    assert!(watches.is_news(&held_record("one", 1)));
+    watches.publish(held_record("one", 2), None);
+    assert!(!watches.is_news(&held_record("one", 1)));
+    assert!(watches.is_news(&held_record("one", 2)) && watches.is_news(&held_record("one", 3)));
+    assert_eq!(watch.next().await, Some(WatchEvent::State(held_record("one", 2))));
 
     let corrupt = StoreErrorKind::Corrupt { key: "there".into(), problem: "unreadable".into() };
     let error = StoreError::new(corrupt, Verb::Watch, "store");
     watches.report_damage(&name("two"), &error);
     assert!(matches!(watch.next().await, Some(WatchEvent::Trouble(_))));
     watches.report_damage(&name("two"), &error);
-    watches.show(held("one", 3), None);
-    assert_eq!(watch.next().await, Some(WatchEvent::State(held("one", 3))), "and not the same trouble again");
+    watches.publish(held_record("one", 3), None);
+    assert_eq!(
+        watch.next().await,
+        Some(WatchEvent::State(held_record("one", 3))),
+        "and not the same trouble again"
+    );
     watches.take_unread();
     watches.reread_damaged();
     assert_eq!(unread(&mut watches), ["two"]);
-    watches.show(LeaseRecord::unknown(name("two")), None);
+    watches.publish(LeaseRecord::unknown(name("two")), None);
     watches.reread_damaged();
     assert_eq!(unread(&mut watches), [""; 0]);
 }

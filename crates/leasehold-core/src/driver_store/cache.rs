@@ -13,11 +13,11 @@ use std::{
 };
 
 /// At least this many leases are remembered. Above that, those that this process does not hold are forgotten.
-const REMEMBERED: usize = 4_096;
+const MIN_CAPACITY: usize = 4_096;
 
 /// The state of a lease at some moment.
 #[derive(Debug, Clone)]
-pub(super) struct Seen {
+pub(super) struct Snapshot {
     pub(super) lease: Arc<Lease>,
     /// `None` if there was no entry.
     pub(super) version: Option<Version>,
@@ -27,7 +27,7 @@ pub(super) struct Seen {
     at: Moment,
 }
 
-impl Seen {
+impl Snapshot {
     pub(super) fn new(lease: Arc<Lease>, version: Option<Version>, liveness: Liveness) -> Self {
         Self { lease, version, liveness, is_ours: false, at: BootClock.now() }
     }
@@ -54,29 +54,29 @@ impl Seen {
 
 /// The leases that this process has seen.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct LeaseCache {
     // A std mutex: it is never held across an await.
     leases: Mutex<Leases>,
 }
 
 #[derive(Debug, Default)]
 struct Leases {
-    seen: HashMap<LeaseName, Seen>,
+    seen: HashMap<LeaseName, Snapshot>,
     /// Above this many, some are forgotten.
     limit: usize,
 }
 
-impl Known {
-    fn leases(&self) -> MutexGuard<'_, Leases> {
+impl LeaseCache {
+    fn lock(&self) -> MutexGuard<'_, Leases> {
         // Each change is one insertion or removal, so a panic leaves the map consistent.
         self.leases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The expected present state of a lease. A lease that was never seen is expected to have no entry; the store detects a wrong
     /// guess.
-    pub(super) fn recall(&self, name: &LeaseName) -> Seen {
-        let Some(mut seen) = self.leases().seen.get(name).cloned() else {
-            return Seen::new(Arc::default(), None, Liveness::Expired);
+    pub(super) fn recall(&self, name: &LeaseName) -> Snapshot {
+        let Some(mut seen) = self.lock().seen.get(name).cloned() else {
+            return Snapshot::new(Arc::default(), None, Liveness::Expired);
         };
         if let Liveness::Live(left) = seen.liveness
             && BootClock.now().since(seen.at) >= left
@@ -86,13 +86,13 @@ impl Known {
         seen
     }
 
-    pub(super) fn remember(&self, name: &LeaseName, mut seen: Seen) {
-        let mut leases = self.leases();
-        let attempt = |seen: &Seen| seen.lease.holder().map(|holder| holder.attempt);
+    pub(super) fn remember(&self, name: &LeaseName, mut seen: Snapshot) {
+        let mut leases = self.lock();
+        let attempt = |seen: &Snapshot| seen.lease.holder().map(|holder| holder.attempt);
         let before = leases.seen.get(name).filter(|before| before.is_ours);
         // A report of our own term from the subscription does not say that the term is ours.
         seen.is_ours |= before.is_some_and(|before| attempt(before) == attempt(&seen));
-        if leases.seen.len() >= leases.limit.max(REMEMBERED) {
+        if leases.seen.len() >= leases.limit.max(MIN_CAPACITY) {
             leases.seen.retain(|_, seen| seen.is_ours);
             // Doubled, so that the map is not searched again at each insertion.
             leases.limit = leases.seen.len() * 2;
@@ -107,6 +107,6 @@ impl Known {
     }
 
     pub(super) fn forget(&self, name: &LeaseName) {
-        self.leases().seen.remove(name);
+        self.lock().seen.remove(name);
     }
 }
