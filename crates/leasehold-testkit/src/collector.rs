@@ -29,14 +29,14 @@ use tonic::{Request, Response, Status, service::Routes};
 #[derive(Debug)]
 pub struct Collector {
     address: SocketAddr,
-    taken: Taken,
+    taken: SharedRecords,
 }
 
 #[derive(Debug, Clone, Default)]
-struct Taken(Arc<Mutex<All>>);
+struct SharedRecords(Arc<Mutex<Records>>);
 
 #[derive(Debug, Default)]
-struct All {
+struct Records {
     spans: Vec<Span>,
     points: Vec<Point>,
     raw: Vec<u8>,
@@ -50,7 +50,7 @@ impl Collector {
     pub fn start() -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         listener.set_nonblocking(true)?;
-        let (address, taken) = (listener.local_addr()?, Taken::default());
+        let (address, taken) = (listener.local_addr()?, SharedRecords::default());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let router = taken.router();
         thread::Builder::new().name("collector".to_owned()).spawn(move || {
@@ -94,8 +94,8 @@ impl Collector {
     }
 }
 
-impl Taken {
-    fn with<T>(&self, read: impl FnOnce(&mut All) -> T) -> T {
+impl SharedRecords {
+    fn with<T>(&self, read: impl FnOnce(&mut Records) -> T) -> T {
         read(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
@@ -137,7 +137,7 @@ impl Taken {
 }
 
 #[tonic::async_trait]
-impl TraceService for Taken {
+impl TraceService for SharedRecords {
     async fn export(
         &self,
         request: Request<ExportTraceServiceRequest>,
@@ -148,7 +148,7 @@ impl TraceService for Taken {
 }
 
 #[tonic::async_trait]
-impl MetricsService for Taken {
+impl MetricsService for SharedRecords {
     async fn export(
         &self,
         request: Request<ExportMetricsServiceRequest>,

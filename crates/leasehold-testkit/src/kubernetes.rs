@@ -20,7 +20,7 @@ mod refusal;
 mod requests;
 mod rules;
 mod selector;
-mod telling;
+mod watch;
 
 use objects::Objects;
 use requests::Gate;
@@ -110,7 +110,7 @@ impl KubernetesServer {
     /// How often each verb was asked for.
     #[must_use]
     pub fn asked(&self) -> BTreeMap<String, u64> {
-        self.gate.asked()
+        self.gate.request_counts()
     }
 
     /// Discards the history of changes, as a real server does after some minutes. A watch from an earlier version then

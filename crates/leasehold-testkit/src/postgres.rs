@@ -20,10 +20,10 @@
 //! * [`framing`]: what a proxy needs to count commands.
 
 mod bouncer;
+mod cache;
 mod flavour;
 mod framing;
 mod home;
-mod kept;
 mod reachable;
 mod server;
 mod unprivileged;

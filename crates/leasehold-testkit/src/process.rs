@@ -121,15 +121,15 @@ impl Process {
         }
     }
 
-    pub(crate) async fn ended(&mut self, within: Duration) {
+    pub(crate) async fn wait_for_exit(&mut self, within: Duration) {
         let _ = tokio::time::timeout(within, self.wait()).await;
     }
 
-    pub(crate) async fn said(&mut self, text: &str, within: Duration) -> bool {
+    pub(crate) async fn wait_for_stdout(&mut self, text: &str, within: Duration) -> bool {
         self.stdout.find(text, within).await.is_some()
     }
 
-    pub(crate) async fn complained(&mut self, text: &str, within: Duration) -> bool {
+    pub(crate) async fn wait_for_stderr(&mut self, text: &str, within: Duration) -> bool {
         self.stderr.find(text, within).await.is_some()
     }
 
@@ -142,13 +142,13 @@ impl Process {
     /// A reader of its standard output, from the first line on. It stays usable after the process is dropped.
     #[must_use]
     pub fn stdout(&self) -> Lines {
-        self.stdout.rewound()
+        self.stdout.clone_from_start()
     }
 
     /// The same for its standard error.
     #[must_use]
     pub fn stderr(&self) -> Lines {
-        self.stderr.rewound()
+        self.stderr.clone_from_start()
     }
 
     /// Writes a line to its standard input. It blocks while the pipe is full.

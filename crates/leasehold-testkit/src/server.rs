@@ -23,13 +23,13 @@ use std::{
 use tempfile::TempDir;
 
 /// How long a server may take to start and to stop. A Java server needs much of it.
-const WITHIN: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a server is started before its exit counts as its own failure, and not as a port conflict.
 const ATTEMPTS: usize = 5;
 /// The pause between two attempts to bind the same port again.
-const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The pause between two checks of readiness. Each check may start a program.
-const BETWEEN_QUESTIONS: Duration = Duration::from_millis(250);
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The arguments of a server, given its directory and its port.
 pub type Args = Arc<dyn Fn(&Path, u16) -> Vec<OsString> + Send + Sync>;
@@ -60,7 +60,7 @@ impl Recipe {
         args: impl Fn(&Path, u16) -> Vec<OsString> + Send + Sync + 'static,
     ) -> Self {
         let program = program.into();
-        Self { program, args: Arc::new(args), env: Vec::new(), user: None, ready, within: WITHIN }
+        Self { program, args: Arc::new(args), env: Vec::new(), user: None, ready, within: TIMEOUT }
     }
 }
 
@@ -185,7 +185,7 @@ impl Server {
                 let output = format!("{error}\n{}", self.process.printed().1);
                 return Err(StartError::NotReady { program: self.recipe.program.clone(), within, output });
             }
-            tokio::time::sleep(BETWEEN_QUESTIONS).await;
+            tokio::time::sleep(PROBE_INTERVAL).await;
         }
         Ok(())
     }
@@ -230,7 +230,7 @@ impl Server {
         loop {
             match launch(&self.recipe, self.dir.path(), self.addr).await {
                 Err(StartError::Ended { .. }) if BootClock.now() < end => {
-                    tokio::time::sleep(BETWEEN_ATTEMPTS).await;
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
                 launched => {
                     self.process = launched?;
@@ -318,15 +318,15 @@ async fn launch(recipe: &Recipe, dir: &Path, addr: SocketAddr) -> Result<Process
                 // Another program may own the port, while our server failed to bind it.
                 process.is_running()
             }
-            Ready::Line(text) => process.said(text, Duration::MAX).await,
-            Ready::ErrorLine(text) => process.complained(text, Duration::MAX).await,
+            Ready::Line(text) => process.wait_for_stdout(text, Duration::MAX).await,
+            Ready::ErrorLine(text) => process.wait_for_stderr(text, Duration::MAX).await,
         }
     };
     let in_time = tokio::time::timeout(recipe.within, ready).await;
     match in_time {
         Ok(true) => return Ok(process),
         // Its output ends a moment before it does.
-        Ok(false) => process.ended(recipe.within).await,
+        Ok(false) => process.wait_for_exit(recipe.within).await,
         Err(_) => {}
     }
     let (stdout, stderr) = process.printed();

@@ -1,6 +1,6 @@
 //! Rules 1, 2 and 4: one atomic step, a counter that outlives everything, the same answer for the same attempt.
 
-use super::subject::{Subject, fence, held};
+use super::subject::{Subject, expect_held, fence};
 use crate::fixtures::{lease, replica, won};
 use leasehold_core::{
     Acquire, AcquireRequest, BootClock, Claim, Clock, Force, LeaseState, Note, Predecessor, ReleaseOptions,
@@ -20,7 +20,7 @@ pub(super) async fn rule_01_a_free_lease_is_granted_with_a_fence(s: Subject) {
     let LeaseState::Held { held_for, crash_witness, .. } = record.state else { panic!("{record:?}") };
     assert!(held_for <= s.ttl && !crash_witness, "{held_for:?}");
 
-    let refused = held(s.other.acquire(&s.request("feed", "b")).await);
+    let refused = expect_held(s.other.acquire(&s.request("feed", "b")).await);
     assert_eq!((refused.by, refused.fence, refused.reserved), (replica("a"), fence, false));
     assert!(!refused.remaining.is_zero() && refused.remaining <= s.ttl, "{:?}", refused.remaining);
 }
@@ -71,7 +71,7 @@ pub(super) async fn rule_01_an_old_floor_changes_nothing(s: Subject) {
     assert!(second > first.fence);
     // Whoever is refused moves nothing either.
     let request = AcquireRequest { floor: Some(fence(second.get() + 1_000)), ..s.request("feed", "c") };
-    assert_eq!(held(s.store.acquire(&request).await).fence, second);
+    assert_eq!(expect_held(s.store.acquire(&request).await).fence, second);
     assert_eq!(s.record("feed").await.counter, Some(second));
 }
 
@@ -152,7 +152,7 @@ pub(super) async fn rule_04_an_attempt_is_spent_when_its_term_has_ended(s: Subje
 /// B32: whether one's own lease can be taken again has one answer on all stores: by the same attempt only.
 pub(super) async fn rule_04_another_attempt_of_the_same_replica_is_another_candidate(s: Subject) {
     let claim = s.win("feed", "a").await.claim;
-    let refused = held(s.store.acquire(&s.request("feed", "a")).await);
+    let refused = expect_held(s.store.acquire(&s.request("feed", "a")).await);
     assert_eq!((refused.by, refused.fence), (replica("a"), claim.fence));
     assert_eq!(s.record("feed").await.claim(), Some(&claim));
 }

@@ -1,6 +1,6 @@
 //! Dropped futures: a request is then sent or never asked, and the store stays usable.
 
-use super::subject::{Subject, candidacy, fence, held, resource};
+use super::subject::{Subject, candidacy, expect_held, fence, resource};
 use crate::{
     fixtures::{lease, replica, won},
     stepper::Stepper,
@@ -31,7 +31,7 @@ pub(super) async fn a_dropped_renewal_leaves_the_claim_alive(s: Subject) {
         let done = stepper.run(s.store.renew(&renewals)).await.is_some();
         let answers = s.store.renew(&renewals).await;
         assert!(matches!(answers[..], [Renew::Renewed { .. }]), "{answers:?}");
-        assert_eq!(held(s.other.acquire(&s.request("feed", "b")).await).fence, claim.fence);
+        assert_eq!(expect_held(s.other.acquire(&s.request("feed", "b")).await).fence, claim.fence);
         done
     })
     .await;

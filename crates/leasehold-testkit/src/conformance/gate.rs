@@ -58,7 +58,7 @@ pub(super) async fn a_held_gate_keeps_the_others_out_until_its_guard_is_dropped(
     let guard = s.store.hold_gate(&file, &feed, old).await.expect("a free gate");
     // A waiter on the other handle, as another process would be.
     let mut waiting = std::pin::pin!(s.other.hold_gate(&file, &feed, new));
-    shut(&mut waiting).await;
+    assert_blocked(&mut waiting).await;
     // The gates of other pairs are open.
     for (file, feed) in [(&resource("other"), &feed), (&file, &lease("other duty"))] {
         let [_, fence] = if *feed == lease("feed") { [old, new] } else { two_terms(&s, "other duty").await };
@@ -77,7 +77,7 @@ pub(super) async fn whoever_waited_too_long_at_a_gate_is_stale(s: Subject) {
     let (file, feed) = (resource("file"), lease("feed"));
     let guard = s.store.hold_gate(&file, &feed, old).await.expect("a free gate");
     let mut waiting = std::pin::pin!(s.other.hold_gate(&file, &feed, old));
-    shut(&mut waiting).await;
+    assert_blocked(&mut waiting).await;
     // The higher fence is accepted while the old one waits.
     assert_eq!(s.store.admit(&file, &feed, new).await, Admit::Accepted);
     drop(guard);
@@ -94,7 +94,7 @@ pub(super) async fn giving_up_at_a_gate_lets_the_next_one_in(s: Subject) {
     let guard = s.store.hold_gate(&file, &feed, old).await.expect("a free gate");
     assert!(Stepper::allowing(1).run(s.other.hold_gate(&file, &feed, old)).await.is_none(), "it is held");
     // Dropped again where it really waits.
-    shut(&mut std::pin::pin!(s.other.hold_gate(&file, &feed, old))).await;
+    assert_blocked(&mut std::pin::pin!(s.other.hold_gate(&file, &feed, old))).await;
     drop(guard);
     let next = tokio::time::timeout(s.patience, s.other.hold_gate(&file, &feed, new)).await;
     drop(next.expect("nobody is left in the queue").expect("the highest fence"));
@@ -123,15 +123,15 @@ pub(super) async fn a_shared_gate_opens_for_a_higher_fence_when_all_have_left(s:
         assert!(matches!(late, Err(Admit::Stale(_))), "nobody joins while a higher fence waits: {late:?}");
     }
     for guard in guards {
-        shut(&mut waiting).await;
+        assert_blocked(&mut waiting).await;
         drop(guard);
     }
     let next = tokio::time::timeout(s.patience, waiting).await.expect("the gate opened");
     drop(next.expect("a higher fence"));
 }
 
-/// Waits long enough at a held gate that whoever asks would have been let in if it were open.
-async fn shut(waiting: impl Future<Output = Result<GateGuard, Admit>>) {
+/// Asserts that a request for a held gate still waits after a time in which an open gate would have admitted it.
+async fn assert_blocked(waiting: impl Future<Output = Result<GateGuard, Admit>>) {
     if let Ok(answer) = tokio::time::timeout(Duration::from_millis(150), waiting).await {
         panic!("the gate was held: {answer:?}");
     }

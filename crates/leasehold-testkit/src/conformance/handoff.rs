@@ -2,7 +2,7 @@
 
 use super::{
     acquire::trace,
-    subject::{Subject, held},
+    subject::{Subject, expect_held},
 };
 use crate::fixtures::{replica, won};
 use leasehold_core::{Claim, EndReason, LeaseState, Note, Release, ReleaseOptions};
@@ -31,7 +31,7 @@ pub(super) async fn rule_05_until_the_window_ends_only_the_successor_is_granted(
     assert_eq!((record.counter, record.predecessor.end_reason()), (Some(old.fence), EndReason::HandedOff));
 
     for outsider in ["c", "a"] {
-        let refused = held(s.other.acquire(&s.request("feed", outsider)).await);
+        let refused = expect_held(s.other.acquire(&s.request("feed", outsider)).await);
         assert_eq!((refused.by, refused.fence, refused.reserved), (replica("b"), old.fence, true));
         assert!(!refused.remaining.is_zero() && refused.remaining <= s.ttl);
     }
@@ -45,7 +45,7 @@ pub(super) async fn rule_05_until_the_window_ends_only_the_successor_is_granted(
         (EndReason::HandedOff, old.fence, &old.replica)
     );
     assert_eq!(ended.trace, trace(5));
-    assert_eq!(held(s.store.acquire(&s.request("feed", "c")).await).fence, granted.claim.fence);
+    assert_eq!(expect_held(s.store.acquire(&s.request("feed", "c")).await).fence, granted.claim.fence);
 }
 
 /// Invariant I8: a successor that never comes does not keep the lease for ever.
@@ -70,7 +70,7 @@ pub(super) async fn rule_05_a_successor_is_known_by_its_exact_name(s: Subject) {
     let successor = replica("dev");
     s.part(&old, &ReleaseOptions { successor: Some((successor, s.ttl)), ..ReleaseOptions::default() }).await;
     for near in ["dev-server", "dev_", "Dev", "dev ", "de"] {
-        assert!(held(s.store.acquire(&s.request("feed", near)).await).reserved, "{near:?}");
+        assert!(expect_held(s.store.acquire(&s.request("feed", near)).await).reserved, "{near:?}");
     }
     let _ = won(s.store.acquire(&s.request("feed", "dev")).await);
 }

@@ -1,6 +1,6 @@
 //! Rule 3: renew and release are conditional on the whole claim.
 
-use super::subject::{Subject, fence, held};
+use super::subject::{Subject, expect_held, fence};
 use crate::fixtures::replica;
 use leasehold_core::{
     AttemptId, BootClock, Claim, Clock, LeaseRecord, NotHolder, Release, ReleaseOptions, Renew, Renewal,
@@ -20,7 +20,7 @@ pub(super) async fn rule_03_renewing_keeps_a_claim_alive(s: Subject) {
         }
         s.assert_renewed(&claim, asked).await;
     }
-    assert_eq!(held(s.other.acquire(&s.request("feed", "b")).await).fence, claim.fence);
+    assert_eq!(expect_held(s.other.acquire(&s.request("feed", "b")).await).fence, claim.fence);
     // A claim may be moved from one handle to another: it is named, not tied to a connection.
     assert!(matches!(renew(&s, &s.other, &claim).await, Renew::Renewed { .. }));
 }
@@ -49,7 +49,7 @@ pub(super) async fn rule_03_a_late_release_leaves_the_next_holder_alone(s: Subje
     let (old, new, before) = succession(&s).await;
     assert_left(s.store.release(&old, &ReleaseOptions::default()).await, &new);
     assert!(s.record("feed").await.same_standing(&before));
-    assert_eq!(held(s.store.acquire(&s.request("feed", "c")).await).fence, new.fence);
+    assert_eq!(expect_held(s.store.acquire(&s.request("feed", "c")).await).fence, new.fence);
     s.release(&new).await;
 }
 

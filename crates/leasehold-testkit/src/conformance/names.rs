@@ -1,6 +1,6 @@
 //! Rule 12: names are data.
 
-use super::subject::{Subject, held};
+use super::subject::{Subject, expect_held};
 use crate::fixtures::won;
 use leasehold_core::{Claim, LeaseName};
 
@@ -82,7 +82,7 @@ pub(super) async fn rule_12_replicas_are_compared_exactly(s: Subject) {
     for holder in ["dev", "dev-server", "dev_", "Dev", "dev ", "'", "%"] {
         let granted = s.win("feed", holder).await;
         assert_eq!(granted.claim.replica.as_str(), holder);
-        let told = held(s.other.acquire(&s.request("feed", "dev")).await).by;
+        let told = expect_held(s.other.acquire(&s.request("feed", "dev")).await).by;
         assert_eq!(told.as_str(), holder);
         s.release(&granted.claim).await;
     }
@@ -97,7 +97,7 @@ pub(super) async fn rule_12_prefixes_hold_no_wildcards(s: Subject) {
     for prefix in prefixes {
         let mut expected: Vec<_> = names.into_iter().filter(|name| name.starts_with(prefix)).collect();
         expected.sort_unstable();
-        assert_eq!(listed(&s, prefix).await, expected, "prefix {prefix:?}");
+        assert_eq!(list_names(&s, prefix).await, expected, "prefix {prefix:?}");
     }
 }
 
@@ -111,7 +111,7 @@ async fn all_at_once(s: &Subject, names: &[&str]) {
     }
     let mut expected: Vec<_> = names.iter().map(ToString::to_string).collect();
     expected.sort_unstable();
-    assert_eq!(listed(s, "").await, expected, "every name comes back as it was given");
+    assert_eq!(list_names(s, "").await, expected, "every name comes back as it was given");
     // Each release frees its own lease and no other.
     for (n, claim) in claims.iter().enumerate() {
         s.release(claim).await;
@@ -123,7 +123,7 @@ async fn all_at_once(s: &Subject, names: &[&str]) {
     }
 }
 
-async fn listed(s: &Subject, prefix: &str) -> Vec<String> {
+async fn list_names(s: &Subject, prefix: &str) -> Vec<String> {
     let records = s.store.list(prefix).await.expect("list");
     let name = |record: Result<leasehold_core::LeaseRecord, _>| -> LeaseName { record.expect("sound").name };
     records.into_iter().map(|record| name(record).to_string()).collect()

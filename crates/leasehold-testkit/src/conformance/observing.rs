@@ -23,7 +23,7 @@ impl<D: Documents> Observing<D> {
         Self { stores: stores.into_iter().collect(), clock }
     }
 
-    async fn look(&self) {
+    async fn observe_all(&self) {
         for store in &self.stores {
             for collection in Collection::ALL {
                 // What cannot be read is a matter of the test.
@@ -42,7 +42,7 @@ impl<D: Documents> fmt::Debug for Observing<D> {
 impl<D: Documents> Passing for Observing<D> {
     fn pass(&self, duration: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.look().await;
+            self.observe_all().await;
             self.clock.advance(duration);
         })
     }

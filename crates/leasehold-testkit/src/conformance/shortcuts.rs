@@ -1,6 +1,6 @@
 //! The two requests that save a round trip. A store may decline them, and the caller then sends the ordinary ones.
 
-use super::subject::{Subject, held};
+use super::subject::{Subject, expect_held};
 use crate::fixtures::{replica, won};
 use leasehold_core::{
     Acquire, AcquireRequest, Claim, EndReason, Ended, Granted, Note, Predecessor, Release, ReleaseOptions,
@@ -24,7 +24,7 @@ pub(super) async fn a_request_for_a_new_lease_begins_no_later_term(s: Subject) {
     let request = s.request("order", "a");
     let first = won(ask(&request).await).claim;
     assert_eq!(won(ask(&request).await).claim, first, "the same attempt gets the same answer");
-    assert_eq!(held(ask(&s.request("order", "b")).await).fence, first.fence);
+    assert_eq!(expect_held(ask(&s.request("order", "b")).await).fence, first.fence);
     s.release(&first).await;
     for store in [&s.other, &s.store] {
         assert_eq!(store.acquire_new(&s.request("order", "b")).await, None);
@@ -95,7 +95,7 @@ pub(super) async fn the_next_request_brings_its_own_crash_witness(s: Subject) {
         let told = won(s.other.acquire(&s.request("begins", "b")).await).predecessor;
         assert_eq!((told.end_reason(), told.fence()), (EndReason::Crashed, Some(claims[0].fence)));
     }
-    assert_eq!(held(s.other.acquire(&s.request("ends", "b")).await).fence, claims[1].fence);
+    assert_eq!(expect_held(s.other.acquire(&s.request("ends", "b")).await).fence, claims[1].fence);
 }
 
 pub(super) async fn a_late_release_with_the_next_request_leaves_the_holder_alone(s: Subject) {

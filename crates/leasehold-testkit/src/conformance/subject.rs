@@ -258,7 +258,7 @@ pub(super) fn candidacy(name: &str, by: &str, priority: i32) -> Candidacy {
 
 /// The refusal of an answer that must be one.
 #[track_caller]
-pub(super) fn held(answer: Acquire) -> leasehold_core::Held {
+pub(super) fn expect_held(answer: Acquire) -> leasehold_core::Held {
     match answer {
         Acquire::Held(held) => held,
         other => panic!("it was to be held by somebody else: {other:?}"),

@@ -1,6 +1,6 @@
 //! Times to live: what is refused, what is kept, and whose clock ends them.
 
-use super::subject::{Subject, held};
+use super::subject::{Subject, expect_held};
 use crate::fixtures::won;
 use leasehold_core::{Acquire, AcquireRequest, LeaseRecord, Renew, Renewal};
 use std::time::Duration;
@@ -12,7 +12,7 @@ pub(super) async fn rule_11_only_the_clock_of_the_store_ends_a_claim(s: Subject)
     let claim = s.win("feed", "a").await.claim;
     for n in 0..20 {
         let store = if n % 2 == 0 { &s.other } else { &s.store };
-        assert_eq!(held(store.acquire(&s.request("feed", "b")).await).fence, claim.fence);
+        assert_eq!(expect_held(store.acquire(&s.request("feed", "b")).await).fence, claim.fence);
     }
     let renew = async |ttl| {
         let answers = s.store.renew(&[Renewal { claim: claim.clone(), ttl }]).await;
@@ -22,7 +22,7 @@ pub(super) async fn rule_11_only_the_clock_of_the_store_ends_a_claim(s: Subject)
     for _ in 0..4 {
         s.age().await;
         renew(s.ttl).await;
-        assert_eq!(held(s.other.acquire(&s.request("feed", "b")).await).fence, claim.fence);
+        assert_eq!(expect_held(s.other.acquire(&s.request("feed", "b")).await).fence, claim.fence);
     }
     renew(s.short_ttl).await;
     s.expire("feed").await;
@@ -36,8 +36,8 @@ pub(super) async fn rule_11_what_is_left_shrinks_and_never_exceeds_what_was_aske
     s.pass(passed + s.late).await;
     let told = [
         s.record("feed").await.remaining(),
-        held(s.store.acquire(&s.request("feed", "b")).await).remaining,
-        held(s.other.acquire(&s.request("feed", "b")).await).remaining,
+        expect_held(s.store.acquire(&s.request("feed", "b")).await).remaining,
+        expect_held(s.other.acquire(&s.request("feed", "b")).await).remaining,
     ];
     for remaining in told {
         assert!(

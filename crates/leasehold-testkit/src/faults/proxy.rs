@@ -3,12 +3,12 @@
 mod connection;
 mod framing;
 mod line;
-mod orders;
+mod settings;
 
 pub use framing::Framing;
-pub use orders::Direction;
+pub use settings::Direction;
 
-use orders::{Ambush, Counts, Orders};
+use settings::{Counts, Settings, Trigger};
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
@@ -37,8 +37,8 @@ struct Shared {
     upstream: SocketAddr,
     framing: Framing,
     // A watch, so that a direction that is delayed or held notices a change at once.
-    orders: watch::Sender<Orders>,
-    ambush: Mutex<Option<Ambush>>,
+    settings: watch::Sender<Settings>,
+    trigger: Mutex<Option<Trigger>>,
     counts: Counts,
 }
 
@@ -61,8 +61,8 @@ impl Proxy {
         let shared = Arc::new(Shared {
             upstream,
             framing,
-            orders: watch::Sender::new(Orders::default()),
-            ambush: Mutex::default(),
+            settings: watch::Sender::new(Settings::default()),
+            trigger: Mutex::default(),
             counts: Counts::default(),
         });
         let listening = tokio::spawn(listen(listener, shared.clone()));
@@ -77,55 +77,55 @@ impl Proxy {
 
     /// Delays each chunk in this direction. The delays of successive chunks add up, as on a link with little bandwidth.
     pub fn delay(&self, direction: Direction, by: Duration) {
-        self.order(|orders| direction.each(|way| orders.way(way).delay = by));
+        self.update_settings(|settings| direction.each(|way| settings.way(way).delay = by));
     }
 
     /// Delays each byte in this direction, as on a long link. Unlike those of [`Proxy::delay`], these delays do not add up.
     /// A change also applies to the bytes that are in transit.
     pub fn latency(&self, direction: Direction, by: Duration) {
-        self.order(|orders| direction.each(|way| orders.way(way).latency = by));
+        self.update_settings(|settings| direction.each(|way| settings.way(way).latency = by));
     }
 
     /// Discards everything in this direction, while the TCP connections stay open. Discarded bytes are never delivered.
     pub fn blackhole(&self, direction: Direction) {
-        self.order(|orders| direction.each(|way| orders.way(way).swallow = true));
+        self.update_settings(|settings| direction.each(|way| settings.way(way).swallow = true));
     }
 
     /// Silences all open connections permanently and in both directions, while they stay open. New connections work. A
     /// firewall that has lost its state has this effect.
     pub fn forget(&self) {
-        self.order(|orders| orders.forgotten += 1);
+        self.update_settings(|settings| settings.forgotten += 1);
     }
 
     /// Everything in this direction waits, and arrives late after [`Proxy::heal`], as after a partition that TCP
     /// survived.
     pub fn hold(&self, direction: Direction) {
-        self.order(|orders| direction.each(|way| orders.way(way).hold = true));
+        self.update_settings(|settings| direction.each(|way| settings.way(way).hold = true));
     }
 
     /// Every connection may carry this many more bytes in this direction. Then it is closed, even in the middle of a
     /// message.
     pub fn truncate(&self, direction: Direction, after: usize) {
-        self.order(|orders| {
-            direction.each(|way| orders.way(way).truncate = Some(after));
-            orders.truncation += 1;
+        self.update_settings(|settings| {
+            direction.each(|way| settings.way(way).truncate = Some(after));
+            settings.truncation += 1;
         });
     }
 
     /// Resets every open connection.
     pub fn reset(&self) {
-        self.order(|orders| orders.generation += 1);
+        self.update_settings(|settings| settings.generation += 1);
     }
 
     /// Resets new connections at once, as an overloaded server does.
     pub fn refuse(&self) {
-        self.order(|orders| orders.refuse = true);
+        self.update_settings(|settings| settings.refuse = true);
     }
 
     /// The next `connections` do not reach the server. Each gets `answer` once it has sent something, and is closed in
     /// order, as by a load balancer without a backend. Replaces an earlier such order.
     pub fn turn_away(&self, connections: usize, answer: &[u8]) {
-        self.order(|orders| (orders.turn_away, orders.answer) = (connections, answer.into()));
+        self.update_settings(|settings| (settings.turn_away, settings.answer) = (connections, answer.into()));
     }
 
     /// The `k`th command from now, over all connections, reaches the server, and then its connection is reset. So the
@@ -137,7 +137,7 @@ impl Proxy {
     /// As [`Proxy::cut_after_command`], for the `k`th command that contains `word`, such as the name of a command or a key.
     /// Case is ignored. The proxy needs a framing that finds the end of a command.
     pub fn cut_after(&self, k: u64, word: &str) {
-        self.lie_in_wait(Ambush { left: k, lose_reply: false, word: word.into() });
+        self.arm(Trigger { left: k, lose_reply: false, word: word.into() });
     }
 
     /// The `k`th command from now, over all connections, is carried out. The proxy discards its reply, and resets the
@@ -149,13 +149,13 @@ impl Proxy {
     /// As [`Proxy::lose_reply`], for the `k`th command that contains `word`. Case is ignored. Outstanding replies to
     /// earlier commands of that connection are lost too.
     pub fn lose_reply_to(&self, k: u64, word: &str) {
-        self.lie_in_wait(Ambush { left: k, lose_reply: true, word: word.into() });
+        self.arm(Trigger { left: k, lose_reply: true, word: word.into() });
     }
 
     /// Ends all faults. Held bytes are delivered, but discarded ones are not.
     pub fn heal(&self) {
-        *self.shared.ambush.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        self.order(Orders::heal);
+        *self.shared.trigger.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.update_settings(Settings::heal);
     }
 
     /// How many connections were made.
@@ -182,12 +182,12 @@ impl Proxy {
         Counts::read(&self.shared.counts.broken)
     }
 
-    fn order(&self, change: impl FnOnce(&mut Orders)) {
-        self.shared.orders.send_modify(change);
+    fn update_settings(&self, change: impl FnOnce(&mut Settings)) {
+        self.shared.settings.send_modify(change);
     }
 
-    fn lie_in_wait(&self, ambush: Ambush) {
-        *self.shared.ambush.lock().unwrap_or_else(PoisonError::into_inner) = Some(ambush);
+    fn arm(&self, trigger: Trigger) {
+        *self.shared.trigger.lock().unwrap_or_else(PoisonError::into_inner) = Some(trigger);
     }
 }
 

@@ -120,7 +120,7 @@ impl FaultyStore {
         answer
     }
 
-    async fn plainly<'f, T>(
+    async fn around_result<'f, T>(
         &'f self,
         verb: Verb,
         lease: Option<&LeaseName>,
@@ -263,18 +263,18 @@ impl LeaseStore for FaultyStore {
     }
 
     fn inspect<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<LeaseRecord, StoreError>> {
-        Box::pin(self.plainly(Verb::Inspect, Some(name), || self.store.inspect(name)))
+        Box::pin(self.around_result(Verb::Inspect, Some(name), || self.store.inspect(name)))
     }
 
     fn list<'a>(
         &'a self,
         prefix: &'a str,
     ) -> BoxFuture<'a, Result<Vec<Result<LeaseRecord, StoreError>>, StoreError>> {
-        Box::pin(self.plainly(Verb::List, None, || self.store.list(prefix)))
+        Box::pin(self.around_result(Verb::List, None, || self.store.list(prefix)))
     }
 
     fn prune(&self, unused_for: Duration) -> BoxFuture<'_, Result<Vec<LeaseName>, StoreError>> {
-        Box::pin(self.plainly(Verb::Prune, None, move || self.store.prune(unused_for)))
+        Box::pin(self.around_result(Verb::Prune, None, move || self.store.prune(unused_for)))
     }
 
     fn watch(&self, scope: Scope) -> BoxFuture<'_, Result<Watch, StoreError>> {
@@ -292,7 +292,7 @@ impl LeaseStore for FaultyStore {
     }
 
     fn diagnose(&self) -> BoxFuture<'_, Result<Vec<Finding>, StoreError>> {
-        Box::pin(self.plainly(Verb::Diagnose, None, || self.store.diagnose()))
+        Box::pin(self.around_result(Verb::Diagnose, None, || self.store.diagnose()))
     }
 }
 
@@ -303,7 +303,7 @@ impl Roster for FaultyStore {
         ttl: Duration,
     ) -> BoxFuture<'a, Result<(), StoreError>> {
         let request = move || self.store.announce(candidacy, ttl);
-        Box::pin(self.plainly(Verb::Announce, Some(&candidacy.name), request))
+        Box::pin(self.around_result(Verb::Announce, Some(&candidacy.name), request))
     }
 
     fn announce_all<'a>(
@@ -311,21 +311,21 @@ impl Roster for FaultyStore {
         candidacies: &'a [(Candidacy, Duration)],
     ) -> BoxFuture<'a, Result<(), StoreError>> {
         let lease = candidacies.first().map(|(candidacy, _)| &candidacy.name);
-        Box::pin(self.plainly(Verb::Announce, lease, move || self.store.announce_all(candidacies)))
+        Box::pin(self.around_result(Verb::Announce, lease, move || self.store.announce_all(candidacies)))
     }
 
     fn withdraw<'a>(&'a self, candidacy: &'a Candidacy) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(self.plainly(Verb::Withdraw, Some(&candidacy.name), || self.store.withdraw(candidacy)))
+        Box::pin(self.around_result(Verb::Withdraw, Some(&candidacy.name), || self.store.withdraw(candidacy)))
     }
 
     fn candidates<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Vec<Candidacy>, StoreError>> {
-        Box::pin(self.plainly(Verb::Candidates, Some(name), || self.store.candidates(name)))
+        Box::pin(self.around_result(Verb::Candidates, Some(name), || self.store.candidates(name)))
     }
 }
 
 impl Messages for FaultyStore {
     fn send<'a>(&'a self, to: &'a ReplicaId, message: &'a Message) -> BoxFuture<'a, Result<(), StoreError>> {
-        Box::pin(self.plainly(Verb::Send, Some(&message.lease), || self.store.send(to, message)))
+        Box::pin(self.around_result(Verb::Send, Some(&message.lease), || self.store.send(to, message)))
     }
 
     fn inbox<'a>(&'a self, me: &'a ReplicaId) -> BoxFuture<'a, Result<Inbox, StoreError>> {

@@ -17,7 +17,7 @@ fn invoices() -> Mark {
     mark("invoices", "invoice-run")
 }
 
-async fn accepted(resource: &impl Resource, mark: &Mark, number: u64) {
+async fn assert_accepted(resource: &impl Resource, mark: &Mark, number: u64) {
     let written = resource.write(mark, &fence(number), number).await;
     assert!(written.is_ok(), "{mark} was to accept fence {number}: {written:?}");
     assert_eq!(resource.read(mark).await, Some(number), "what {mark} has accepted is there to be read");
@@ -37,23 +37,23 @@ async fn stale(resource: &impl Resource, mark: &Mark, number: u64, highest: u64)
 pub async fn an_equal_or_a_higher_fence_is_accepted(resource: impl Resource) {
     // Most fences are the time of a server in milliseconds.
     for number in [1, 1, 2, 9, 10, 10, 100, 1_790_000_000_000, 1_790_000_000_001] {
-        accepted(&resource, &invoices(), number).await;
+        assert_accepted(&resource, &invoices(), number).await;
     }
 }
 
 /// I1.
 pub async fn a_lower_fence_is_told_the_highest_and_changes_nothing(resource: impl Resource) {
-    accepted(&resource, &invoices(), 10).await;
+    assert_accepted(&resource, &invoices(), 10).await;
     // Compared as text, 9 would be above 10. A refusal must not lower the mark either.
     for number in [9, 1, 9] {
         stale(&resource, &invoices(), number, 10).await;
     }
-    accepted(&resource, &invoices(), 11).await;
+    assert_accepted(&resource, &invoices(), 11).await;
     stale(&resource, &invoices(), 10, 11).await;
 }
 
 pub async fn an_absurd_fence_shuts_nobody_out(resource: impl Resource) {
-    accepted(&resource, &invoices(), 7).await;
+    assert_accepted(&resource, &invoices(), 7).await;
     for absurd in [8 + MAX_JUMP, Fence::MAX.get()] {
         let refused = resource.write(&invoices(), &fence(absurd), 666).await;
         let is_stray = matches!(refused, Err(FencedError::Stray { presented, highest })
@@ -61,13 +61,13 @@ pub async fn an_absurd_fence_shuts_nobody_out(resource: impl Resource) {
         assert!(is_stray, "{absurd}: {refused:?}");
         assert_eq!(resource.read(&invoices()).await, Some(7));
     }
-    accepted(&resource, &invoices(), 8).await;
-    accepted(&resource, &invoices(), 8 + MAX_JUMP).await;
+    assert_accepted(&resource, &invoices(), 8).await;
+    assert_accepted(&resource, &invoices(), 8 + MAX_JUMP).await;
 }
 
 pub async fn the_first_fence_may_be_any(resource: impl Resource) {
     let highest = Fence::MAX.get();
-    accepted(&resource, &invoices(), highest).await;
+    assert_accepted(&resource, &invoices(), highest).await;
     // Doubles cannot tell greater numbers apart.
     stale(&resource, &invoices(), highest - 1, highest).await;
 }
@@ -85,8 +85,8 @@ pub async fn a_writer_whose_term_is_over_writes_nothing(resource: impl Resource)
 
 pub async fn marks_of_two_leases_are_apart(resource: impl Resource) {
     let other = mark("invoices", "corrections");
-    accepted(&resource, &invoices(), 10).await;
-    accepted(&resource, &other, 2).await;
+    assert_accepted(&resource, &invoices(), 10).await;
+    assert_accepted(&resource, &other, 2).await;
     stale(&resource, &invoices(), 9, 10).await;
     stale(&resource, &other, 1, 2).await;
 }
@@ -117,7 +117,7 @@ pub async fn marks_with_odd_names_are_apart(resource: impl Resource) {
     // The fences fall, so if two names shared a mark, the later write would be refused.
     let numbered = || names.iter().zip((1..=names.len() as u64).rev());
     for ((of, lease), number) in numbered() {
-        accepted(&resource, &mark(of, lease), number).await;
+        assert_accepted(&resource, &mark(of, lease), number).await;
     }
     for ((of, lease), number) in numbered() {
         assert_eq!(resource.read(&mark(of, lease)).await, Some(number), "{of:?} for {lease:?}");
@@ -152,12 +152,12 @@ pub async fn writers_at_once_leave_what_the_highest_fence_wrote(resource: impl R
     for writer in writers {
         writer.await.expect("no writer panics");
     }
-    accepted(&*resource, &invoices(), HIGHEST).await;
+    assert_accepted(&*resource, &invoices(), HIGHEST).await;
     stale(&*resource, &invoices(), HIGHEST - 1, HIGHEST).await;
 }
 
 pub async fn a_term_of_another_lease_writes_nothing(resource: impl Resource) {
-    accepted(&resource, &invoices(), 7).await;
+    assert_accepted(&resource, &invoices(), 7).await;
     let other = term(&mark("invoices", "corrections"), fence(9), super::DEADLINE);
     let permit = other.grant().check().expect("its term has just begun");
     for writer in [other.grant() as &dyn Writer, &permit] {
@@ -165,7 +165,7 @@ pub async fn a_term_of_another_lease_writes_nothing(resource: impl Resource) {
         assert!(matches!(refused, Err(FencedError::OtherLease { .. })), "{refused:?}: call `Mark::present`");
         assert_eq!(resource.read(&invoices()).await, Some(7));
     }
-    accepted(&resource, &invoices(), 7).await;
+    assert_accepted(&resource, &invoices(), 7).await;
 }
 
 /// I1.
@@ -174,7 +174,7 @@ pub async fn a_writer_that_is_dropped_at_any_await_overwrites_no_successor(resou
     Stepper::at_every_await(async |stepper| {
         number += 2;
         let ended = stepper.run(resource.write(&invoices(), &fence(number - 1), 666)).await;
-        accepted(&resource, &invoices(), number).await;
+        assert_accepted(&resource, &invoices(), number).await;
         stale(&resource, &invoices(), number - 1, number).await;
         ended.is_some()
     })
@@ -182,7 +182,7 @@ pub async fn a_writer_that_is_dropped_at_any_await_overwrites_no_successor(resou
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Trouble {
+enum Interruption {
     Stall,
     Drop,
     LostGuard,
@@ -191,17 +191,17 @@ enum Trouble {
 }
 
 /// I1: the writer under fence 7 has read the number 7 when its successor comes.
-async fn halfway(counter: impl Counter, trouble: Trouble) {
-    accepted(&counter, &invoices(), 7).await;
+async fn halfway(counter: impl Counter, trouble: Interruption) {
+    assert_accepted(&counter, &invoices(), 7).await;
     let (counter, term) = (Arc::new(counter), term(&invoices(), fence(7), super::DEADLINE));
     let (mut control, halfway) = Control::new();
     let (ours, grant) = (counter.clone(), term.grant().clone());
     let old = tokio::spawn(async move { ours.increment(&invoices(), &grant, halfway).await });
-    control.reached().await;
+    control.wait_until_halfway().await;
     match trouble {
-        Trouble::Stall | Trouble::Reader => {}
-        Trouble::Drop => old.abort(),
-        Trouble::LostGuard => {
+        Interruption::Stall | Interruption::Reader => {}
+        Interruption::Drop => old.abort(),
+        Interruption::LostGuard => {
             term.end(LostCause::Expired);
             counter.lose_guard(&invoices()).await;
         }
@@ -209,7 +209,7 @@ async fn halfway(counter: impl Counter, trouble: Trouble) {
     let (ours, (_, at_once)) = (counter.clone(), Control::new());
     let mut new = tokio::spawn(async move {
         match trouble {
-            Trouble::Reader => ours.increment(&invoices(), &fence(8), at_once).await,
+            Interruption::Reader => ours.increment(&invoices(), &fence(8), at_once).await,
             _ => ours.write(&invoices(), &fence(8), 100).await,
         }
     });
@@ -220,25 +220,25 @@ async fn halfway(counter: impl Counter, trouble: Trouble) {
     let new = if let Ok(new) = passed { new } else { new.await };
     assert!(matches!(new, Ok(Ok(()))), "the successor was to write: {new:?}");
     let expected = match (trouble, &old) {
-        (Trouble::Reader, Ok(Ok(()))) => 9,
-        (Trouble::Reader, _) => 8,
+        (Interruption::Reader, Ok(Ok(()))) => 9,
+        (Interruption::Reader, _) => 8,
         _ => 100,
     };
     assert_eq!(counter.read(&invoices()).await, Some(expected), "the old writer was told {old:?}");
 }
 
 pub async fn a_writer_that_stalls_halfway_overwrites_no_successor(counter: impl Counter) {
-    halfway(counter, Trouble::Stall).await;
+    halfway(counter, Interruption::Stall).await;
 }
 
 pub async fn a_writer_that_is_dropped_halfway_overwrites_no_successor(counter: impl Counter) {
-    halfway(counter, Trouble::Drop).await;
+    halfway(counter, Interruption::Drop).await;
 }
 
 pub async fn a_writer_that_loses_its_guard_halfway_overwrites_no_successor(counter: impl Counter) {
-    halfway(counter, Trouble::LostGuard).await;
+    halfway(counter, Interruption::LostGuard).await;
 }
 
 pub async fn a_successor_reads_what_was_accepted_before_it(counter: impl Counter) {
-    halfway(counter, Trouble::Reader).await;
+    halfway(counter, Interruption::Reader).await;
 }

@@ -55,7 +55,7 @@ impl Control {
         (Self { reached: reached.1, resumed: resumed.0 }, Halfway { reached: reached.0, resumed: resumed.1 })
     }
 
-    pub(super) async fn reached(&mut self) {
+    pub(super) async fn wait_until_halfway(&mut self) {
         self.reached.changed().await.expect("the write gets halfway");
     }
 

@@ -4,7 +4,7 @@ use super::{Event, Step, What};
 use std::collections::BTreeMap;
 
 /// A claim as the store kept it.
-pub(super) struct Claimed<'a> {
+pub(super) struct ClaimSpan<'a> {
     pub(super) fence: u64,
     /// Its first event.
     pub(super) grant: &'a Event,
@@ -24,8 +24,8 @@ pub(super) fn by_lease(history: &[Event]) -> BTreeMap<&str, Vec<&Event>> {
 }
 
 /// The claims of one lease, in the order of their grants.
-pub(super) fn claims<'a>(events: &[&'a Event]) -> Vec<Claimed<'a>> {
-    let mut claims: Vec<Claimed<'a>> = Vec::new();
+pub(super) fn claims<'a>(events: &[&'a Event]) -> Vec<ClaimSpan<'a>> {
+    let mut claims: Vec<ClaimSpan<'a>> = Vec::new();
     // The earliest moment at which each claim was revoked. A revocation is stamped when it begins, so the holder may have
     // learned of its grant, or sent a last renewal, after that.
     let revoked: BTreeMap<u64, u64> = events
@@ -46,7 +46,7 @@ pub(super) fn claims<'a>(events: &[&'a Event]) -> Vec<Claimed<'a>> {
             (What::Held { by: Step::Renewal, .. }, None) if is_over => {}
             (What::Held { until, .. }, None) => {
                 let end = if is_over { event.at } else { *until };
-                claims.push(Claimed { fence: event.fence, grant: event, last: event, end });
+                claims.push(ClaimSpan { fence: event.fence, grant: event, last: event, end });
             }
             (What::Vacated | What::Revoked, Some(claim)) => {
                 claim.end = event.at;

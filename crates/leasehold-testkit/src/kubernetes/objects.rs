@@ -18,40 +18,40 @@ const API: &str = "coordination.k8s.io/v1";
 /// All leases of the one namespace.
 #[derive(Debug, Default)]
 pub(super) struct Objects {
-    all: Mutex<All>,
+    all: Mutex<State>,
     changed: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
-struct All {
+struct State {
     objects: BTreeMap<String, Value>,
     /// The number of the last change.
     version: u64,
-    history: Vec<Arc<Happened>>,
+    history: Vec<Arc<Change>>,
     /// Changes up to this version are no longer available to watches.
     forgotten: u64,
 }
 
 /// A change.
 #[derive(Debug)]
-pub(super) struct Happened {
+pub(super) struct Change {
     pub(super) version: u64,
     pub(super) before: Option<Value>,
     pub(super) after: Option<Value>,
 }
 
 impl Objects {
-    fn all(&self) -> MutexGuard<'_, All> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn get(&self, name: &str) -> Answer<Value> {
-        self.all().objects.get(name).cloned().ok_or_else(|| Refusal::not_found(name))
+        self.lock().objects.get(name).cloned().ok_or_else(|| Refusal::not_found(name))
     }
 
     /// The selected objects, and the version of that list.
     pub(super) fn list(&self, selector: &Selector) -> (u64, Vec<Value>) {
-        let all = self.all();
+        let all = self.lock();
         (all.version, all.objects.values().filter(|object| selector.selects(object)).cloned().collect())
     }
 
@@ -61,9 +61,9 @@ impl Objects {
             return Err(Refusal::internal("resourceVersion should not be set on objects to be created"));
         }
         rules::check(&object)?;
-        let mut all = self.all();
+        let mut all = self.lock();
         if all.objects.contains_key(&name) {
-            return Err(Refusal::exists(&name));
+            return Err(Refusal::already_exists(&name));
         }
         let uid = AttemptId::random().to_hex();
         let parts = [&uid[..8], &uid[8..12], &uid[12..16], &uid[16..20], &uid[20..]];
@@ -83,10 +83,10 @@ impl Objects {
                 "the name of the object ({}) does not match the name on the URL ({name})",
                 self::name(&object)
             );
-            return Err(Refusal::bad(message));
+            return Err(Refusal::bad_request(message));
         }
         rules::check(&object)?;
-        let mut all = self.all();
+        let mut all = self.lock();
         let given = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
         let (version, uid) = (given("resourceVersion"), given("uid"));
         let Some(before) = all.objects.get(name) else {
@@ -103,10 +103,10 @@ impl Objects {
             return Err(Refusal::other_uid(name, &uid, text(&metadata["uid"])));
         }
         if version.is_empty() {
-            return Err(Refusal::unversioned(name));
+            return Err(Refusal::missing_version(name));
         }
         if metadata["resourceVersion"] != *version {
-            return Err(Refusal::modified(name));
+            return Err(Refusal::version_conflict(name));
         }
         for kept in ["uid", "creationTimestamp", "managedFields"] {
             object["metadata"][kept] = metadata[kept].clone();
@@ -119,7 +119,7 @@ impl Objects {
     }
 
     pub(super) fn delete(&self, name: &str, options: &Value) -> Answer<Value> {
-        let mut all = self.all();
+        let mut all = self.lock();
         let before = all.objects.get(name).ok_or_else(|| Refusal::not_found(name))?;
         for (field, title) in [("uid", "UID"), ("resourceVersion", "ResourceVersion")] {
             let (wanted, is) = (&options["preconditions"][field], &before["metadata"][field]);
@@ -129,19 +129,19 @@ impl Objects {
         }
         let details = json!({ "name": name, "group": "coordination.k8s.io", "kind": "leases", "uid": before["metadata"]["uid"] });
         let before = all.objects.remove(name);
-        self.happened(&mut all, before, None);
+        self.record_change(&mut all, before, None);
         Ok(
             json!({ "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details }),
         )
     }
 
     /// The changes after a version.
-    pub(super) fn since(&self, version: u64) -> Answer<Vec<Arc<Happened>>> {
-        let all = self.all();
+    pub(super) fn since(&self, version: u64) -> Answer<Vec<Arc<Change>>> {
+        let all = self.lock();
         if version < all.forgotten {
-            return Err(Refusal::forgotten(version, all.forgotten));
+            return Err(Refusal::version_expired(version, all.forgotten));
         }
-        Ok(all.history.iter().filter(|happened| happened.version > version).cloned().collect())
+        Ok(all.history.iter().filter(|change| change.version > version).cloned().collect())
     }
 
     pub(super) fn changes(&self) -> watch::Receiver<()> {
@@ -149,7 +149,7 @@ impl Objects {
     }
 
     pub(super) fn forget_history(&self) {
-        let mut all = self.all();
+        let mut all = self.lock();
         // This makes a watch from the present version too old as well.
         all.version += 1;
         all.forgotten = all.version;
@@ -158,16 +158,16 @@ impl Objects {
         self.changed.send_replace(());
     }
 
-    fn put(&self, all: &mut All, mut object: Value) -> Value {
+    fn put(&self, all: &mut State, mut object: Value) -> Value {
         object["metadata"]["resourceVersion"] = (all.version + 1).to_string().into();
         let before = all.objects.insert(name(&object), object.clone());
-        self.happened(all, before, Some(object.clone()));
+        self.record_change(all, before, Some(object.clone()));
         object
     }
 
-    fn happened(&self, all: &mut All, before: Option<Value>, after: Option<Value>) {
+    fn record_change(&self, all: &mut State, before: Option<Value>, after: Option<Value>) {
         all.version += 1;
-        all.history.push(Arc::new(Happened { version: all.version, before, after }));
+        all.history.push(Arc::new(Change { version: all.version, before, after }));
         self.changed.send_replace(());
     }
 }

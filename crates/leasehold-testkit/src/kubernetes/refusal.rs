@@ -50,11 +50,11 @@ impl Refusal {
         Self::new(404, "NotFound", "the server could not find the requested resource".into(), json!({}))
     }
 
-    pub(super) fn exists(name: &str) -> Self {
+    pub(super) fn already_exists(name: &str) -> Self {
         Self::of(409, "AlreadyExists", name, format!("leases.coordination.k8s.io {name:?} already exists"))
     }
 
-    pub(super) fn modified(name: &str) -> Self {
+    pub(super) fn version_conflict(name: &str) -> Self {
         let why =
             "the object has been modified; please apply your changes to the latest version and try again";
         Self::conflict(name, why)
@@ -99,18 +99,18 @@ impl Refusal {
     }
 
     /// An update without a resource version.
-    pub(super) fn unversioned(name: &str) -> Self {
+    pub(super) fn missing_version(name: &str) -> Self {
         let (field, problem) =
             ("metadata.resourceVersion", "Invalid value: 0x0: must be specified for an update");
         let message = format!("leases.coordination.k8s.io {name:?} is invalid: {field}: {problem}");
         Self::of(422, "Invalid", name, message)
     }
 
-    pub(super) fn bad(message: String) -> Self {
+    pub(super) fn bad_request(message: String) -> Self {
         Self::new(400, "BadRequest", message, Value::Null)
     }
 
-    pub(super) fn forgotten(asked: u64, oldest: u64) -> Self {
+    pub(super) fn version_expired(asked: u64, oldest: u64) -> Self {
         Self::new(410, "Expired", format!("too old resource version: {asked} ({oldest})"), Value::Null)
     }
 

@@ -4,7 +4,7 @@ use super::{
     objects::Objects,
     refusal::{Answer, Refusal},
     selector::Selector,
-    telling::Watch,
+    watch::Watch,
 };
 use axum::{
     Json, Router,
@@ -36,7 +36,7 @@ impl Gate {
         *self.allowed.lock().unwrap_or_else(PoisonError::into_inner) = Some(verbs);
     }
 
-    pub(super) fn asked(&self) -> BTreeMap<String, u64> {
+    pub(super) fn request_counts(&self) -> BTreeMap<String, u64> {
         self.asked.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -101,7 +101,7 @@ async fn answer(
 
 fn read(body: &str) -> Answer<Value> {
     let read = if body.is_empty() { Ok(Value::Null) } else { serde_json::from_str(body) };
-    read.map_err(|error| Refusal::bad(format!("the object provided is unrecognized: {error}")))
+    read.map_err(|error| Refusal::bad_request(format!("the object provided is unrecognized: {error}")))
 }
 
 /// The field manager that the client names.
@@ -144,7 +144,7 @@ impl Server {
                 selector,
                 version: text("resourceVersion")
                     .parse()
-                    .map_err(|_| Refusal::bad("invalid resourceVersion".into()))?,
+                    .map_err(|_| Refusal::bad_request("invalid resourceVersion".into()))?,
                 lasts: Duration::from_secs(text("timeoutSeconds").parse().unwrap_or(1_800)),
                 bookmarks: text("allowWatchBookmarks") == "true",
             };

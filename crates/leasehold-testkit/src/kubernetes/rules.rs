@@ -57,7 +57,7 @@ pub(super) fn check(object: &Value) -> Answer<()> {
             let message = format!(
                 "Lease in version \"v1\" cannot be handled as a Lease: parsing time {time:?} as \"2006-01-02T15:04:05.000000Z07:00\""
             );
-            return Err(Refusal::bad(message));
+            return Err(Refusal::bad_request(message));
         }
     }
     Ok(())

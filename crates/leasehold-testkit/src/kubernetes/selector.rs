@@ -5,10 +5,10 @@ use serde_json::Value;
 
 /// Requirements that all must hold.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Selector(Vec<(String, Needs)>);
+pub(super) struct Selector(Vec<(String, Requirement)>);
 
 #[derive(Debug, Clone)]
-enum Needs {
+enum Requirement {
     OneOf(Vec<String>),
     /// An object without the label fits as well.
     NoneOf(Vec<String>),
@@ -29,39 +29,39 @@ impl Selector {
             .map(requirement)
             .collect::<Option<_>>()
             .map(Self)
-            .ok_or_else(|| Refusal::bad(format!("unable to parse requirement: {text}")))
+            .ok_or_else(|| Refusal::bad_request(format!("unable to parse requirement: {text}")))
     }
 
     pub(super) fn selects(&self, object: &Value) -> bool {
         let labels = &object["metadata"]["labels"];
         self.0.iter().all(|(name, needs)| match (needs, labels[name].as_str()) {
-            (Needs::OneOf(values), Some(value)) => values.iter().any(|one| one == value),
-            (Needs::NoneOf(values), Some(value)) => values.iter().all(|one| one != value),
-            (Needs::Some, value) => value.is_some(),
-            (Needs::None, value) => value.is_none(),
-            (Needs::OneOf(_), None) => false,
-            (Needs::NoneOf(_), None) => true,
+            (Requirement::OneOf(values), Some(value)) => values.iter().any(|one| one == value),
+            (Requirement::NoneOf(values), Some(value)) => values.iter().all(|one| one != value),
+            (Requirement::Some, value) => value.is_some(),
+            (Requirement::None, value) => value.is_none(),
+            (Requirement::OneOf(_), None) => false,
+            (Requirement::NoneOf(_), None) => true,
         })
     }
 }
 
-fn requirement(text: &str) -> Option<(String, Needs)> {
+fn requirement(text: &str) -> Option<(String, Requirement)> {
     let values = |text: &str| {
         let values = text.trim().strip_prefix('(')?.strip_suffix(')')?;
         Some(values.split(',').map(|value| value.trim().to_owned()).collect())
     };
     let (name, needs) = if let Some((name, rest)) = text.split_once(" notin ") {
-        (name, Needs::NoneOf(values(rest)?))
+        (name, Requirement::NoneOf(values(rest)?))
     } else if let Some((name, rest)) = text.split_once(" in ") {
-        (name, Needs::OneOf(values(rest)?))
+        (name, Requirement::OneOf(values(rest)?))
     } else if let Some((name, value)) = text.split_once("!=") {
-        (name, Needs::NoneOf(vec![value.to_owned()]))
+        (name, Requirement::NoneOf(vec![value.to_owned()]))
     } else if let Some((name, value)) = text.split_once('=') {
-        (name, Needs::OneOf(vec![value.trim_start_matches('=').to_owned()]))
+        (name, Requirement::OneOf(vec![value.trim_start_matches('=').to_owned()]))
     } else if let Some(name) = text.strip_prefix('!') {
-        (name, Needs::None)
+        (name, Requirement::None)
     } else {
-        (text, Needs::Some)
+        (text, Requirement::Some)
     };
     Some((name.trim().to_owned(), needs))
 }

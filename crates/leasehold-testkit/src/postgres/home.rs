@@ -4,8 +4,8 @@
 //! Creating it takes a second, and copying it less than a tenth of that. All copies have the same system identifier.
 
 use super::{
+    cache::{copy_each, get_or_create},
     flavour::{Programs, finish},
-    kept::{copy_each, kept},
     reachable::identity,
     unprivileged,
 };
@@ -13,7 +13,7 @@ use std::{fs, io, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 /// A new data directory that belongs to the servers' user.
 pub(super) fn new(programs: &Programs, data: &Path) -> io::Result<()> {
-    let made = kept(&format!("data-{}", identity(&programs.program("postgres"))), |place| {
+    let made = get_or_create(&format!("data-{}", identity(&programs.program("postgres"))), |place| {
         let dir = place.parent().unwrap_or(place);
         unprivileged::give(dir, 0o755)?;
         let mut init = Command::new(programs.program("initdb"));

@@ -1,6 +1,6 @@
 //! Programs that `nobody` cannot reach, as below root's home, are run from a copy.
 
-use super::{kept, unprivileged};
+use super::{cache, unprivileged};
 use std::{
     fs,
     hash::{DefaultHasher, Hash, Hasher},
@@ -18,9 +18,9 @@ pub(super) fn reachable(program: &Path) -> io::Result<PathBuf> {
     let prefix = program.ancestors().nth(2).unwrap_or(&program);
     let within = program.strip_prefix(prefix).map_err(io::Error::other)?;
     let name = format!("programs-{}", identity(&program));
-    let moved = kept::folder().join(&name);
-    let copy = kept::kept(&name, |place| {
-        kept::copy(prefix, place)?;
+    let moved = cache::folder().join(&name);
+    let copy = cache::get_or_create(&name, |place| {
+        cache::copy(prefix, place)?;
         let programs = ["bin/postgres", "bin/initdb"].map(|program| place.join(program));
         // A link may lead out of the copy.
         let mut copied = programs.iter().filter(|program| program.is_file() && !program.is_symlink());

@@ -24,13 +24,13 @@ pub struct Lines {
 
 #[derive(Debug)]
 struct Output {
-    received: Mutex<Received>,
+    received: Mutex<Buffer>,
     for_threads: Condvar,
     for_tasks: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Received {
+struct Buffer {
     /// `None` once the output has ended.
     pipe: Option<Arc<OwnedFd>>,
     bytes: Vec<u8>,
@@ -42,7 +42,7 @@ impl Lines {
     /// Reads on a thread of its own, so that a test without a runtime, or with a blocked one, never blocks the process.
     pub(super) fn of(pipe: Option<impl Into<OwnedFd>>) -> io::Result<Self> {
         let pipe: Option<Arc<OwnedFd>> = pipe.map(|pipe| Arc::new(pipe.into()));
-        let received = Mutex::new(Received { pipe: pipe.clone(), ..Received::default() });
+        let received = Mutex::new(Buffer { pipe: pipe.clone(), ..Buffer::default() });
         let output = Arc::new(Output { received, for_threads: Condvar::new(), for_tasks: Notify::new() });
         if let Some(pipe) = pipe {
             ioctl_fionbio(&pipe, true)?;
@@ -126,18 +126,18 @@ impl Lines {
         String::from_utf8_lossy(&self.output.drain().bytes).into_owned()
     }
 
-    pub(super) fn rewound(&self) -> Self {
+    pub(super) fn clone_from_start(&self) -> Self {
         Self { output: self.output.clone(), position: 0 }
     }
 }
 
 impl Output {
-    fn lock(&self) -> MutexGuard<'_, Received> {
+    fn lock(&self) -> MutexGuard<'_, Buffer> {
         self.received.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes what is in the pipe. Callers do it too, so that what they see does not depend on when the thread last ran.
-    fn drain(&self) -> MutexGuard<'_, Received> {
+    fn drain(&self) -> MutexGuard<'_, Buffer> {
         let mut received = self.lock();
         // As large as a pipe, so that one read empties it.
         let mut chunk = vec![0; 64 * 1024];
@@ -156,8 +156,8 @@ impl Output {
     }
 
     /// Blocks until the number of lines is `enough`, the output has ended, or the time is up.
-    fn wait(&self, within: Duration, enough: impl Fn(usize) -> bool) -> MutexGuard<'_, Received> {
-        let waits = |received: &mut Received| received.pipe.is_some() && !enough(received.ends.len());
+    fn wait(&self, within: Duration, enough: impl Fn(usize) -> bool) -> MutexGuard<'_, Buffer> {
+        let waits = |received: &mut Buffer| received.pipe.is_some() && !enough(received.ends.len());
         let (received, waited) = self
             .for_threads
             .wait_timeout_while(self.lock(), within, waits)
@@ -171,7 +171,7 @@ impl Output {
     }
 }
 
-impl Received {
+impl Buffer {
     fn append(&mut self, bytes: &[u8]) {
         let ends = (self.bytes.len() + 1..).zip(bytes).filter(|(_, byte)| **byte == b'\n');
         self.ends.extend(ends.map(|(end, _)| end));

@@ -17,7 +17,7 @@ const PORTS: Range<u16> = 12_000..22_000;
 const LOCK_OFFSET: u16 = 10_000;
 const ATTEMPTS: usize = 100;
 /// How many results of [`free_port`] stay reserved. Each takes a file descriptor.
-const KEPT: usize = 64;
+const MAX_RESERVED: usize = 64;
 
 /// A TCP port of this host, reserved until this is dropped.
 #[derive(Debug)]
@@ -48,6 +48,6 @@ pub fn free_port() -> io::Result<u16> {
     let number = port.number;
     let mut reserved = RESERVED.lock().unwrap_or_else(PoisonError::into_inner);
     reserved.push_front(port);
-    reserved.truncate(KEPT);
+    reserved.truncate(MAX_RESERVED);
     Ok(number)
 }

@@ -13,7 +13,7 @@ pub(super) struct SkewedClock {
 
 impl SkewedClock {
     /// What this clock shows at a time of the world.
-    pub(super) fn shows(self, world: u64) -> Moment {
+    pub(super) fn local_time(self, world: u64) -> Moment {
         let local = u128::from(world) * u128::from(self.rate) / MILLION;
         Moment::from_nanos(self.origin + local as u64)
     }
@@ -34,8 +34,11 @@ mod tests {
         for rate in [980_000, 1_000_000, 1_000_001, 1_020_000] {
             let clock = SkewedClock { origin: 12_345, rate };
             for world in [0, 1, 7, 999_999_999, 1_000_000_001, 86_400_000_000_000] {
-                let reached = clock.reaches(clock.shows(world));
-                assert!(reached <= world && clock.shows(reached) >= clock.shows(world), "{rate} {world}");
+                let reached = clock.reaches(clock.local_time(world));
+                assert!(
+                    reached <= world && clock.local_time(reached) >= clock.local_time(world),
+                    "{rate} {world}"
+                );
             }
         }
     }

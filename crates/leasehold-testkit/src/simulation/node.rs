@@ -22,7 +22,7 @@ pub(super) struct Node {
     pub(super) role: Role,
     /// Whether the operating system has stopped it. Its inputs wait meanwhile.
     pub(super) paused: bool,
-    pub(super) deferred: Vec<Note>,
+    pub(super) deferred: Vec<Input>,
     /// Cut off from the network until then.
     pub(super) cut_until: u64,
     /// The present timer of each machine. Older ones are ignored.
@@ -72,7 +72,7 @@ pub(super) struct Releasing {
     /// Whether its lease was lost, and not given up.
     pub(super) lost: bool,
     /// What the release leaves for the next term, once it was sent.
-    pub(super) leaves: Option<ReleaseOptions>,
+    pub(super) options: Option<ReleaseOptions>,
 }
 
 /// One unit of work, and when it began by the world's time.
@@ -84,7 +84,7 @@ pub(super) struct Unit {
 
 /// The inputs of a replica's process.
 #[derive(Debug, Clone)]
-pub(super) enum Note {
+pub(super) enum Input {
     Wake {
         timer: u64,
     },

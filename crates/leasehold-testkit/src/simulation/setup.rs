@@ -22,7 +22,7 @@ pub struct Setup {
     pub calm: Duration,
     /// What is broken on purpose.
     pub mutant: Option<Mutant>,
-    pub(super) weather: Weather,
+    pub(super) network: NetworkProfile,
     /// The largest difference in clock rate between a replica and the store, in millionths. Within the margin.
     pub(super) drift: u64,
     /// Whether claims end with their holder's process.
@@ -35,7 +35,7 @@ pub struct Setup {
 
 /// What the network does to messages, in chances per thousand.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Weather {
+pub(super) struct NetworkProfile {
     pub(super) loss: u64,
     pub(super) duplicate: u64,
     pub(super) straggle: u64,
@@ -44,7 +44,7 @@ pub(super) struct Weather {
     pub(super) longest: Duration,
 }
 
-impl Weather {
+impl NetworkProfile {
     pub(super) const CALM: Self = Self {
         loss: 0,
         duplicate: 0,
@@ -63,7 +63,7 @@ impl Setup {
         let ttl = [500, 2000, 5000][dice.below(3) as usize] * MS;
         let timing = Timing::new(ttl).expect("a valid ttl");
         let rough = dice.below(4);
-        let weather = Weather {
+        let network = NetworkProfile {
             loss: [0, 20, 80, 250][dice.below(1 + rough) as usize],
             duplicate: [0, 20, 100, 200][dice.below(1 + rough) as usize],
             straggle: [0, 20, 100, 200][dice.below(1 + rough) as usize],
@@ -75,9 +75,9 @@ impl Setup {
             nodes: 2 + dice.below(4) as usize,
             timing,
             chaos: ttl * 14,
-            calm: bound(&timing) + ttl * 4,
+            calm: progress_bound(&timing) + ttl * 4,
             mutant,
-            weather,
+            network,
             drift: [0, 1_000, 20_000][dice.below(3) as usize],
             crash_witness: dice.per_mille(300),
             fault_every: dice.between(ttl / 2, ttl * 3),
@@ -89,10 +89,10 @@ impl Setup {
     /// held (one ttl), and the longest back-off of a campaign.
     #[must_use]
     pub fn bound(&self) -> Duration {
-        bound(&self.timing)
+        progress_bound(&self.timing)
     }
 }
 
-fn bound(timing: &Timing) -> Duration {
+fn progress_bound(timing: &Timing) -> Duration {
     timing.ttl() + Duration::from_secs(5)
 }

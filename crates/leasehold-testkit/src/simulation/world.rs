@@ -6,10 +6,10 @@ use super::{
     Setup,
     clock::SkewedClock,
     dice::Dice,
-    node::{Node, Note, Pending, Role},
+    node::{Input, Node, Pending, Role},
     queue::Queue,
     resource::Resource,
-    setup::Weather,
+    setup::NetworkProfile,
     store::{Answer, Request, Store},
 };
 use crate::history::{Event, What};
@@ -19,10 +19,10 @@ use std::{collections::BTreeMap, time::Duration};
 /// The whole state at one moment.
 pub(super) struct World {
     pub(super) setup: Setup,
-    weather: Weather,
+    network: NetworkProfile,
     dice: Dice,
     now: u64,
-    queue: Queue<Happening>,
+    queue: Queue<Scheduled>,
     name: LeaseName,
     nodes: Vec<Node>,
     /// The candidates, in the order of their arrival.
@@ -37,14 +37,14 @@ pub(super) struct World {
     pub(super) history: Vec<Event>,
 }
 
-/// What is due at some time.
+/// An entry of the event queue.
 #[derive(Debug)]
-enum Happening {
+enum Scheduled {
     /// An input reaches a replica's process.
-    Note {
+    Input {
         node: usize,
         epoch: u64,
-        note: Note,
+        input: Input,
     },
     /// A request reaches the store.
     Request {
@@ -114,7 +114,7 @@ impl World {
         });
         let nodes = nodes.collect();
         Self {
-            weather: setup.weather,
+            network: setup.network,
             now: 0,
             queue: Queue::new(),
             nodes,
@@ -136,31 +136,31 @@ impl World {
     pub(super) fn run(&mut self) {
         self.plan_faults();
         let end = (self.setup.chaos + self.setup.calm).as_nanos() as u64;
-        while let Some((at, happening)) = self.queue.next(end) {
+        while let Some((at, scheduled)) = self.queue.next(end) {
             self.now = at;
-            match happening {
-                Happening::Note { node, epoch, note } => self.note(node, epoch, note),
-                Happening::Request { node, epoch, number, request } => {
+            match scheduled {
+                Scheduled::Input { node, epoch, input } => self.on_input(node, epoch, input),
+                Scheduled::Request { node, epoch, number, request } => {
                     self.serve(node, epoch, number, &request);
                 }
-                Happening::Write(claim) => {
+                Scheduled::Write(claim) => {
                     let event = self.resource.write(at, &claim);
                     self.history.push(event);
                 }
-                Happening::Fault(fault) => self.strike(fault),
+                Scheduled::Fault(fault) => self.inject(fault),
             }
         }
         self.now = end;
     }
 
-    /// What a replica's own clock shows.
-    fn local(&self, node: usize) -> Moment {
-        self.nodes[node].clock.shows(self.now)
+    /// The present time on a replica's own clock.
+    fn local_now(&self, node: usize) -> Moment {
+        self.nodes[node].clock.local_time(self.now)
     }
 
-    fn note_at(&mut self, node: usize, at: u64, note: Note) {
+    fn deliver_at(&mut self, node: usize, at: u64, input: Input) {
         let epoch = self.nodes[node].epoch;
-        self.queue.add(at.max(self.now), Happening::Note { node, epoch, note });
+        self.queue.add(at.max(self.now), Scheduled::Input { node, epoch, input });
     }
 
     /// The one timer of a machine: the latest one counts.
@@ -168,7 +168,7 @@ impl World {
         self.nodes[node].timer += 1;
         let timer = self.nodes[node].timer;
         let at = self.nodes[node].clock.reaches(moment);
-        self.note_at(node, at, Note::Wake { timer });
+        self.deliver_at(node, at, Input::Wake { timer });
     }
 
     fn log(&mut self, node: usize, fence: u64, what: What) {
@@ -181,15 +181,15 @@ impl World {
 impl World {
     /// When the copies of a message arrive: none, one, or two.
     fn arrivals(&mut self, node: usize) -> Vec<u64> {
-        let weather = self.weather;
-        if self.nodes[node].cut_until > self.now || self.dice.per_mille(weather.loss) {
+        let network = self.network;
+        if self.nodes[node].cut_until > self.now || self.dice.per_mille(network.loss) {
             return Vec::new();
         }
-        let copies = 1 + usize::from(self.dice.per_mille(weather.duplicate));
+        let copies = 1 + usize::from(self.dice.per_mille(network.duplicate));
         (0..copies)
             .map(|copy| {
-                let straggles = copy > 0 || self.dice.per_mille(weather.straggle);
-                let most = if straggles { weather.longest } else { weather.usual };
+                let straggles = copy > 0 || self.dice.per_mille(network.straggle);
+                let most = if straggles { network.longest } else { network.usual };
                 self.now + self.dice.between(Duration::ZERO, most).as_nanos() as u64
             })
             .collect()
@@ -203,18 +203,18 @@ impl World {
         let epoch = self.nodes[node].epoch;
         for at in self.arrivals(node) {
             let request = request.clone();
-            self.queue.add(at, Happening::Request { node, epoch, number, request });
+            self.queue.add(at, Scheduled::Request { node, epoch, number, request });
         }
         if let Some(within) = within {
-            let at = self.nodes[node].clock.reaches(self.local(node).after(within));
-            self.note_at(node, at, Note::Unanswered { request: number });
+            let at = self.nodes[node].clock.reaches(self.local_now(node).after(within));
+            self.deliver_at(node, at, Input::Unanswered { request: number });
         }
     }
 
     /// A worker writes to the resource, and does not wait.
     fn write(&mut self, node: usize, claim: &Claim) {
         for at in self.arrivals(node) {
-            self.queue.add(at, Happening::Write(claim.clone()));
+            self.queue.add(at, Scheduled::Write(claim.clone()));
         }
     }
 
@@ -228,19 +228,19 @@ impl World {
             false => self.store.serve(Moment::from_nanos(self.now), request, &mut self.history),
         };
         for at in self.arrivals(node) {
-            let note = Note::Answered { request: number, answer: answer.clone() };
-            self.queue.add(at, Happening::Note { node, epoch, note });
+            let input = Input::Answered { request: number, answer: answer.clone() };
+            self.queue.add(at, Scheduled::Input { node, epoch, input });
         }
         let mut changed = self.history.len() > changes;
         // A release in favour of a successor changes more than its claim.
         changed |= matches!(answer, Answer::Release(leasehold_core::Release::Released));
         if changed {
-            self.show();
+            self.notify_watchers();
         }
     }
 
     /// Sends the present state to all watchers: the waiters and the holder.
-    fn show(&mut self) {
+    fn notify_watchers(&mut self) {
         let record = self.store.record(Moment::from_nanos(self.now));
         // A renewal is no news to a watcher.
         debug_assert!(!matches!(&record.state, LeaseState::Held { claim, .. } if claim.name != self.name));
@@ -248,16 +248,16 @@ impl World {
             .filter(|node| matches!(self.nodes[*node].role, Role::Leading(_) | Role::Releasing(_)));
         for node in self.roster.iter().copied().chain(leading).collect::<Vec<_>>() {
             for at in self.arrivals(node) {
-                self.note_at(node, at, Note::Observed(record.clone()));
+                self.deliver_at(node, at, Input::Observed(record.clone()));
             }
         }
     }
 
     /// Sends each candidate its rank.
-    fn rank(&mut self) {
+    fn send_ranks(&mut self) {
         for (before, node) in self.roster.clone().into_iter().enumerate() {
             for at in self.arrivals(node) {
-                self.note_at(node, at, Note::Ranked(before));
+                self.deliver_at(node, at, Input::Ranked(before));
             }
         }
     }
@@ -265,14 +265,14 @@ impl World {
     fn enlist(&mut self, node: usize) {
         if !self.roster.contains(&node) {
             self.roster.push(node);
-            self.rank();
+            self.send_ranks();
         }
     }
 
     fn withdraw(&mut self, node: usize) {
         if self.roster.contains(&node) {
             self.roster.retain(|candidate| *candidate != node);
-            self.rank();
+            self.send_ranks();
         }
     }
 
@@ -290,7 +290,7 @@ impl World {
         let ttl = self.setup.timing.ttl();
         for node in 0..self.nodes.len() {
             let at = self.dice.between(Duration::ZERO, ttl / 4).as_nanos() as u64;
-            self.queue.add(at, Happening::Fault(Fault::Start { node }));
+            self.queue.add(at, Scheduled::Fault(Fault::Start { node }));
         }
         let chaos = self.setup.chaos.as_nanos() as u64;
         let mut at = self.gap(self.setup.fault_every);
@@ -303,16 +303,16 @@ impl World {
                 5..7 => Fault::Cut { node, lasts },
                 _ => Fault::StoreDown { lasts: lasts / 2, refuses: self.dice.per_mille(500) },
             };
-            self.queue.add(at, Happening::Fault(fault));
+            self.queue.add(at, Scheduled::Fault(fault));
             at += self.gap(self.setup.fault_every);
         }
-        self.queue.add(chaos, Happening::Fault(Fault::Heal));
+        self.queue.add(chaos, Scheduled::Fault(Fault::Heal));
         // Leaders also step down in the calm period, and each leaves a vacancy that must be filled.
         let end = chaos + self.setup.calm.as_nanos() as u64;
         let mut at = self.gap(self.setup.step_down_every);
         while at < end {
             let fault = if self.dice.per_mille(600) { Fault::HandOff } else { Fault::StepDown };
-            self.queue.add(at, Happening::Fault(fault));
+            self.queue.add(at, Scheduled::Fault(fault));
             at += self.gap(self.setup.step_down_every);
         }
     }
@@ -321,7 +321,7 @@ impl World {
         self.dice.between(average / 2, average * 3 / 2).as_nanos() as u64
     }
 
-    fn strike(&mut self, fault: Fault) {
+    fn inject(&mut self, fault: Fault) {
         match fault {
             Fault::Start { node } => self.start(node),
             Fault::Pause { node, lasts } => {
@@ -330,14 +330,14 @@ impl World {
                     target.paused = true;
                     let epoch = target.epoch;
                     self.log(node, 0, What::Paused);
-                    self.queue.add(self.now + lasts, Happening::Fault(Fault::Resume { node, epoch }));
+                    self.queue.add(self.now + lasts, Scheduled::Fault(Fault::Resume { node, epoch }));
                 }
             }
             Fault::Resume { node, epoch } => self.resume(node, epoch),
             Fault::Crash { node, lasts } => {
                 if self.nodes[node].is_up() {
                     self.crash(node);
-                    self.queue.add(self.now + lasts, Happening::Fault(Fault::Start { node }));
+                    self.queue.add(self.now + lasts, Scheduled::Fault(Fault::Start { node }));
                 }
             }
             Fault::Cut { node, lasts } => self.nodes[node].cut_until = self.now + lasts,
@@ -345,16 +345,16 @@ impl World {
                 self.store_down_until = self.now + lasts;
                 self.store_refuses = refuses;
             }
-            Fault::StepDown => self.notify_leaders(&Note::StepDown),
-            Fault::HandOff => self.notify_leaders(&Note::HandOff),
+            Fault::StepDown => self.notify_leaders(&Input::StepDown),
+            Fault::HandOff => self.notify_leaders(&Input::HandOff),
             Fault::Heal => self.heal(),
         }
     }
 
-    fn notify_leaders(&mut self, note: &Note) {
+    fn notify_leaders(&mut self, input: &Input) {
         for node in 0..self.nodes.len() {
             if matches!(self.nodes[node].role, Role::Leading(_)) {
-                self.note_at(node, self.now, note.clone());
+                self.deliver_at(node, self.now, input.clone());
             }
         }
     }
@@ -376,7 +376,7 @@ impl World {
         let mut deferred = std::mem::take(&mut self.nodes[node].deferred);
         while !deferred.is_empty() {
             let next = self.dice.below(deferred.len() as u64) as usize;
-            self.note_at(node, self.now, deferred.swap_remove(next));
+            self.deliver_at(node, self.now, deferred.swap_remove(next));
         }
     }
 
@@ -407,12 +407,12 @@ impl World {
         let changes = self.history.len();
         self.store.crash(now, &replica, &mut self.history);
         if self.history.len() > changes {
-            self.show();
+            self.notify_watchers();
         }
     }
 
     fn heal(&mut self) {
-        self.weather = Weather { usual: self.setup.weather.usual, ..Weather::CALM };
+        self.network = NetworkProfile { usual: self.setup.network.usual, ..NetworkProfile::CALM };
         self.store_down_until = 0;
         for node in 0..self.nodes.len() {
             self.nodes[node].cut_until = 0;

@@ -3,7 +3,7 @@
 use super::{
     Shared,
     line::Line,
-    orders::{Counts, Orders, Way},
+    settings::{Counts, Settings, Way},
 };
 use std::{
     io,
@@ -35,23 +35,23 @@ enum End {
 
 /// Serves one client until either side is done, or an order breaks the connection.
 pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
-    let mut orders = shared.orders.subscribe();
-    let generation = orders.borrow_and_update().generation;
-    if orders.borrow().refuse {
+    let mut settings = shared.settings.subscribe();
+    let generation = settings.borrow_and_update().generation;
+    if settings.borrow().refuse {
         Counts::add(&shared.counts.broken, 1);
         return reset(&client);
     }
     let mut answer = None;
-    shared.orders.send_if_modified(|orders| {
-        answer = orders.take_answer();
+    shared.settings.send_if_modified(|settings| {
+        answer = settings.take_answer();
         // Open connections need not wake up for this.
         false
     });
     if let Some(answer) = answer {
         Counts::add(&shared.counts.broken, 1);
         return tokio::select! {
-            _ = turn_away(&mut client, &answer) => {}
-            _ = orders.wait_for(|orders| orders.generation != generation) => reset(&client),
+            _ = reject(&mut client, &answer) => {}
+            _ = settings.wait_for(|settings| settings.generation != generation) => reset(&client),
         };
     }
     let Ok(mut server) = TcpStream::connect(shared.upstream).await else { return reset(&client) };
@@ -65,10 +65,10 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
         let pump = |way| Pump {
             way,
             shared: &shared,
-            orders: shared.orders.subscribe(),
+            settings: shared.settings.subscribe(),
             losing_reply: &losing_reply,
-            forgotten: shared.orders.borrow().forgotten,
-            truncation: shared.orders.borrow().truncation,
+            forgotten: shared.settings.borrow().forgotten,
+            truncation: shared.settings.borrow().truncation,
             carried: 0,
         };
         let up = pump(Way::Up).run(from_client, to_server);
@@ -88,7 +88,7 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
         };
         tokio::select! {
             end = both => end,
-            _ = orders.wait_for(|orders| orders.generation != generation) => End::Reset,
+            _ = settings.wait_for(|settings| settings.generation != generation) => End::Reset,
         }
     };
     if !matches!(end, End::Closed) {
@@ -102,7 +102,7 @@ pub(super) async fn serve(mut client: TcpStream, shared: Arc<Shared>) {
     }
 }
 
-async fn turn_away(client: &mut TcpStream, answer: &[u8]) -> io::Result<u64> {
+async fn reject(client: &mut TcpStream, answer: &[u8]) -> io::Result<u64> {
     client.peek(&mut [0]).await?;
     client.write_all(answer).await?;
     client.shutdown().await?;
@@ -118,7 +118,7 @@ fn reset(stream: &TcpStream) {
 struct Pump<'a> {
     way: Way,
     shared: &'a Shared,
-    orders: watch::Receiver<Orders>,
+    settings: watch::Receiver<Settings>,
     losing_reply: &'a AtomicBool,
     forgotten: u64,
     truncation: u64,
@@ -127,7 +127,7 @@ struct Pump<'a> {
 
 impl Pump<'_> {
     async fn run(mut self, from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> End {
-        let mut line = Line::new(from, self.way, self.orders.clone());
+        let mut line = Line::new(from, self.way, self.settings.clone());
         // The received part of an incomplete command.
         let mut pending = Vec::new();
         loop {
@@ -154,10 +154,11 @@ impl Pump<'_> {
     /// Forwards the end of the stream, unless there is a black hole.
     async fn close(mut self, mut to: WriteHalf<'_>, pending: &[u8]) -> End {
         let way = self.way;
-        if self.orders.borrow().forgotten != self.forgotten {
+        if self.settings.borrow().forgotten != self.forgotten {
             return std::future::pending().await;
         }
-        let open = self.orders.wait_for(|orders| !orders.lane(way).swallow && !orders.lane(way).hold).await;
+        let open =
+            self.settings.wait_for(|settings| !settings.lane(way).swallow && !settings.lane(way).hold).await;
         drop(open);
         let _ = to.write_all(pending).await;
         let _ = to.shutdown().await;
@@ -191,34 +192,34 @@ impl Pump<'_> {
     /// `Some` if a fault waits for this command, with whether its reply is to be lost.
     fn count(&self, command: &[u8]) -> Option<bool> {
         Counts::add(&self.shared.counts.commands, 1);
-        let mut ambush = self.shared.ambush.lock().unwrap_or_else(PoisonError::into_inner);
-        let waiting = ambush.as_mut().filter(|waiting| waiting.waits_for(command))?;
+        let mut trigger = self.shared.trigger.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = trigger.as_mut().filter(|waiting| waiting.waits_for(command))?;
         waiting.left = waiting.left.saturating_sub(1);
         if waiting.left > 0 {
             return None;
         }
-        ambush.take().map(|sprung| sprung.lose_reply)
+        trigger.take().map(|sprung| sprung.lose_reply)
     }
 
     /// Forwards bytes under the present faults. Returns how the connection ends, if they end it.
     async fn pass(&mut self, bytes: &[u8], to: &mut WriteHalf<'_>) -> io::Result<Option<End>> {
         let way = self.way;
-        let delay = self.orders.borrow().lane(way).delay;
+        let delay = self.settings.borrow().lane(way).delay;
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
-        let lane = match self.orders.wait_for(|orders| !orders.lane(way).hold).await {
-            Ok(orders) => {
-                if orders.truncation != self.truncation {
-                    self.truncation = orders.truncation;
+        let lane = match self.settings.wait_for(|settings| !settings.lane(way).hold).await {
+            Ok(settings) => {
+                if settings.truncation != self.truncation {
+                    self.truncation = settings.truncation;
                     self.carried = 0;
                 }
-                orders.lane(way).clone()
+                settings.lane(way).clone()
             }
             // The proxy is gone.
             Err(_) => return Ok(Some(End::Reset)),
         };
-        if lane.swallow || self.orders.borrow().forgotten != self.forgotten {
+        if lane.swallow || self.settings.borrow().forgotten != self.forgotten {
             Counts::add(&self.shared.counts.swallowed, bytes.len());
             return Ok(None);
         }

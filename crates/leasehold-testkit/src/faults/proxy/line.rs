@@ -1,6 +1,6 @@
 //! The latency of one direction of a connection.
 
-use super::orders::{Orders, Way};
+use super::settings::{Settings, Way};
 use std::collections::VecDeque;
 use tokio::{
     io::AsyncReadExt,
@@ -13,15 +13,15 @@ use tokio::{
 pub(super) struct Line<'a> {
     from: ReadHalf<'a>,
     way: Way,
-    orders: watch::Receiver<Orders>,
+    settings: watch::Receiver<Settings>,
     buffer: Vec<u8>,
     /// Each chunk with the time at which it was read. An empty one is the end of the stream.
     in_transit: VecDeque<(Instant, Vec<u8>)>,
 }
 
 impl<'a> Line<'a> {
-    pub(super) fn new(from: ReadHalf<'a>, way: Way, orders: watch::Receiver<Orders>) -> Self {
-        Self { from, way, orders, buffer: vec![0; 16 * 1024], in_transit: VecDeque::new() }
+    pub(super) fn new(from: ReadHalf<'a>, way: Way, settings: watch::Receiver<Settings>) -> Self {
+        Self { from, way, settings, buffer: vec![0; 16 * 1024], in_transit: VecDeque::new() }
     }
 
     /// The next chunk, when it is due. `None` at the end of the stream.
@@ -31,7 +31,7 @@ impl<'a> Line<'a> {
     )]
     pub(super) async fn next(&mut self) -> Option<Vec<u8>> {
         loop {
-            let latency = self.orders.borrow_and_update().lane(self.way).latency;
+            let latency = self.settings.borrow_and_update().lane(self.way).latency;
             let left = self.in_transit.front().map(|(read, _)| latency.saturating_sub(read.elapsed()));
             if left.is_some_and(|left| left.is_zero()) {
                 return self.in_transit.pop_front().map(|(_, chunk)| chunk).filter(|chunk| !chunk.is_empty());
@@ -42,7 +42,7 @@ impl<'a> Line<'a> {
                     self.in_transit.push_back((Instant::now(), self.buffer[..read.unwrap_or(0)].to_vec()));
                 }
                 () = sleep(left.unwrap_or_default()), if left.is_some() => {}
-                Ok(()) = self.orders.changed() => {}
+                Ok(()) = self.settings.changed() => {}
             }
         }
     }

@@ -6,7 +6,7 @@ use crate::{
     history::What,
     simulation::{
         Mutant,
-        node::{Campaigning, Leading, Note, Pending, Releasing, Role, Unit},
+        node::{Campaigning, Input, Leading, Pending, Releasing, Role, Unit},
         store::{Answer, Request},
     },
 };
@@ -26,52 +26,54 @@ fn unreachable(verb: Verb) -> StoreError {
     StoreError::new(StoreErrorKind::Unreachable, verb, ADDRESS)
 }
 
-fn silence() -> StoreError {
+fn release_timeout() -> StoreError {
     StoreError::new(StoreErrorKind::TimedOut(Duration::ZERO), Verb::Release, "simulation:")
 }
 
 // Inputs.
 impl World {
-    pub(super) fn note(&mut self, node: usize, epoch: u64, note: Note) {
+    pub(super) fn on_input(&mut self, node: usize, epoch: u64, input: Input) {
         let receiver = &mut self.nodes[node];
         if receiver.epoch != epoch || !receiver.is_up() {
             return;
         }
         if receiver.paused {
-            receiver.deferred.push(note);
+            receiver.deferred.push(input);
             return;
         }
-        match note {
-            Note::Wake { timer } if timer != receiver.timer => {}
-            Note::Wake { .. } => match receiver.role {
-                Role::Campaigning(_) => self.campaign(node, campaign::Event::Wake),
-                Role::Leading(_) => self.hold(node, tenure::Event::Wake),
+        match input {
+            Input::Wake { timer } if timer != receiver.timer => {}
+            Input::Wake { .. } => match receiver.role {
+                Role::Campaigning(_) => self.step_campaign(node, campaign::Event::Wake),
+                Role::Leading(_) => self.step_tenure(node, tenure::Event::Wake),
                 Role::Down | Role::Resting | Role::Releasing(_) => {}
             },
-            Note::HandoffWake { timer } if timer != receiver.handoff_timer => {}
-            Note::HandoffWake { .. } => self.end_term(node, term_end::Event::Wake),
-            Note::SuccessionWake { timer } if timer != receiver.succession_timer => {}
-            Note::SuccessionWake { .. } => self.succeed(node, successor::Event::Wake),
-            Note::Answered { request, answer } => self.answered(node, request, answer),
-            Note::Unanswered { request } => self.unanswered(node, request),
-            Note::Observed(record) => self.observed(node, record),
-            Note::Ranked(before) => self.campaign(node, campaign::Event::Ranked(before)),
-            Note::BeginWork { fence } => self.begin_work(node, fence),
-            Note::EndWork { unit } => self.end_work(node, unit),
-            Note::StepDown => self.step_down(node),
-            Note::HandOff => self.hand_off(node),
-            Note::Rested if matches!(receiver.role, Role::Resting) => self.begin_campaign(node),
-            Note::Rested => {}
-            Note::Message { from, message } => self.message(node, from, message),
-            Note::Roster(roster) => self.end_term(node, term_end::Event::Candidates(roster)),
-            Note::Joined => {
-                self.end_term(node, term_end::Event::WorkerEnded);
-                self.end_term(node, term_end::Event::WorkerJoined);
+            Input::HandoffWake { timer } if timer != receiver.handoff_timer => {}
+            Input::HandoffWake { .. } => self.step_term_end(node, term_end::Event::Wake),
+            Input::SuccessionWake { timer } if timer != receiver.succession_timer => {}
+            Input::SuccessionWake { .. } => self.step_successor(node, successor::Event::Wake),
+            Input::Answered { request, answer } => self.on_answer(node, request, answer),
+            Input::Unanswered { request } => self.on_timeout(node, request),
+            Input::Observed(record) => self.on_record(node, record),
+            Input::Ranked(before) => self.step_campaign(node, campaign::Event::Ranked(before)),
+            Input::BeginWork { fence } => self.begin_work(node, fence),
+            Input::EndWork { unit } => self.end_work(node, unit),
+            Input::StepDown => self.step_down(node),
+            Input::HandOff => self.hand_off(node),
+            Input::Rested if matches!(receiver.role, Role::Resting) => self.begin_campaign(node),
+            Input::Rested => {}
+            Input::Message { from, message } => self.on_message(node, from, message),
+            Input::Roster(roster) => self.step_term_end(node, term_end::Event::Candidates(roster)),
+            Input::Joined => {
+                self.step_term_end(node, term_end::Event::WorkerEnded);
+                self.step_term_end(node, term_end::Event::WorkerJoined);
             }
-            Note::Resumed => self.end_term(node, term_end::Event::Resumed),
-            Note::Warmed { handoff, warm: true } => self.succeed(node, successor::Event::WarmedUp(handoff)),
-            Note::Warmed { handoff, warm: false } => {
-                self.succeed(node, successor::Event::Unfit { handoff, why: "cold".into() });
+            Input::Resumed => self.step_term_end(node, term_end::Event::Resumed),
+            Input::Warmed { handoff, warm: true } => {
+                self.step_successor(node, successor::Event::WarmedUp(handoff));
+            }
+            Input::Warmed { handoff, warm: false } => {
+                self.step_successor(node, successor::Event::Unfit { handoff, why: "cold".into() });
             }
         }
     }
@@ -86,29 +88,29 @@ impl World {
             me: self.nodes[node].replica.clone(),
             timing: self.setup.timing,
             patience: Patience::Forever,
-            stride: self.setup.weather.usual * 2,
+            stride: self.setup.network.usual * 2,
             floor: self.nodes[node].floor,
             seed: self.dice.number(),
         };
         let (campaign, todo) = Campaign::begin(config);
         self.nodes[node].role = Role::Campaigning(Box::new(Campaigning { campaign, attempt: None }));
-        self.pursue(node, todo);
+        self.apply_campaign_actions(node, todo);
     }
 
     /// Passes an event to the campaign. It is ignored if the replica no longer campaigns.
-    fn campaign(&mut self, node: usize, event: campaign::Event) {
-        let now = self.local(node);
+    fn step_campaign(&mut self, node: usize, event: campaign::Event) {
+        let now = self.local_now(node);
         let Role::Campaigning(state) = &mut self.nodes[node].role else { return };
         let todo = state.campaign.step(now, event);
         let floor = state.campaign.floor();
         self.nodes[node].floor = floor.max(self.nodes[node].floor);
-        self.pursue(node, todo);
+        self.apply_campaign_actions(node, todo);
     }
 
-    fn pursue(&mut self, node: usize, todo: Vec<campaign::Action>) {
+    fn apply_campaign_actions(&mut self, node: usize, todo: Vec<campaign::Action>) {
         for action in todo {
             match action {
-                campaign::Action::Acquire { fresh, floor } => self.request(node, fresh, floor),
+                campaign::Action::Acquire { fresh, floor } => self.send_acquire(node, fresh, floor),
                 campaign::Action::ReadRecord => {
                     let within = self.setup.timing.ttl().max(Duration::from_secs(1));
                     self.send(
@@ -127,14 +129,14 @@ impl World {
                         self.undo(node, Pending::Undo { attempt, until });
                     }
                 }
-                campaign::Action::Won { sent, granted } => self.won(node, sent, granted),
+                campaign::Action::Won { sent, granted } => self.on_won(node, sent, granted),
                 campaign::Action::GiveUp(defeat) => panic!("a campaign for ever gave up: {defeat}"),
             }
         }
     }
 
-    fn request(&mut self, node: usize, fresh: bool, floor: Option<Fence>) {
-        let sent = self.local(node);
+    fn send_acquire(&mut self, node: usize, fresh: bool, floor: Option<Fence>) {
+        let sent = self.local_now(node);
         let fresh_attempt = self.dice.attempt();
         let Role::Campaigning(state) = &mut self.nodes[node].role else { return };
         let attempt = *match (&mut state.attempt, fresh) {
@@ -161,7 +163,7 @@ impl World {
     }
 
     /// Handles an answer, if its request is still pending.
-    fn answered(&mut self, node: usize, request: u64, answer: Answer) {
+    fn on_answer(&mut self, node: usize, request: u64, answer: Answer) {
         let Some(pending) = self.nodes[node].pending.remove(&request) else { return };
         match (pending, answer) {
             (Pending::Acquire { sent, .. }, Answer::Acquire(answer)) => {
@@ -172,17 +174,17 @@ impl World {
                     let inherited = granted.inherited.as_ref().map(|note| note.from().get());
                     self.log(node, granted.claim.fence.get(), What::Granted { sent, inherited });
                 }
-                self.campaign(node, campaign::Event::Answered { sent, answer });
+                self.step_campaign(node, campaign::Event::Answered { sent, answer });
             }
             (Pending::Inspect, Answer::Inspect(record)) => {
-                self.campaign(node, campaign::Event::Observed(record));
+                self.step_campaign(node, campaign::Event::Observed(record));
             }
             (Pending::Renewal { sent, fence }, Answer::Renew(answer)) => {
-                self.renewal_answered(node, sent, fence, answer);
+                self.on_renewal_answer(node, sent, fence, answer);
             }
             (Pending::Release, Answer::Release(_)) => {}
-            (Pending::Releasing, Answer::Release(answer)) => self.parted(node, Some(answer)),
-            (Pending::ReadRecord, Answer::Inspect(record)) => self.observed_in_handoff(node, &record),
+            (Pending::Releasing, Answer::Release(answer)) => self.on_released(node, Some(answer)),
+            (Pending::ReadRecord, Answer::Inspect(record)) => self.on_record_in_handoff(node, &record),
             (Pending::Undo { attempt, until }, Answer::Inspect(record)) => {
                 if let Some(claim) = record.claim()
                     && claim.attempt == attempt
@@ -199,17 +201,17 @@ impl World {
             (Pending::Undo { .. }, Answer::Release(_)) => {}
             (Pending::Acquire { sent, .. }, Answer::Refused) => {
                 let answer = Acquire::Refused(unreachable(Verb::Acquire));
-                self.campaign(node, campaign::Event::Answered { sent, answer });
+                self.step_campaign(node, campaign::Event::Answered { sent, answer });
             }
             (Pending::Inspect, Answer::Refused) => {
-                self.campaign(node, campaign::Event::ReadFailed(unreachable(Verb::Inspect)));
+                self.step_campaign(node, campaign::Event::ReadFailed(unreachable(Verb::Inspect)));
             }
             (Pending::Renewal { sent, fence }, Answer::Refused) => {
-                self.renewal_answered(node, sent, fence, Renew::Refused(unreachable(Verb::Renew)));
+                self.on_renewal_answer(node, sent, fence, Renew::Refused(unreachable(Verb::Renew)));
             }
             (Pending::Release | Pending::ReadRecord, Answer::Refused) => {}
             (Pending::Releasing, Answer::Refused) => {
-                self.parted(node, Some(Release::Refused(unreachable(Verb::Release))));
+                self.on_released(node, Some(Release::Refused(unreachable(Verb::Release))));
             }
             (undo @ Pending::Undo { .. }, Answer::Refused) => self.retry_undo(node, undo),
             (pending, answer) => panic!("{answer:?} answers nothing that waits as {pending:?}"),
@@ -217,7 +219,7 @@ impl World {
     }
 
     /// A request has timed out.
-    fn unanswered(&mut self, node: usize, request: u64) {
+    fn on_timeout(&mut self, node: usize, request: u64) {
         let Some(pending) = self.nodes[node].pending.remove(&request) else { return };
         let silence = |verb| StoreError::new(StoreErrorKind::TimedOut(Duration::ZERO), verb, ADDRESS);
         match pending {
@@ -233,11 +235,11 @@ impl World {
                 } else {
                     Acquire::Unknown(silence(Verb::Acquire))
                 };
-                self.campaign(node, campaign::Event::Answered { sent, answer });
+                self.step_campaign(node, campaign::Event::Answered { sent, answer });
             }
-            Pending::Inspect => self.campaign(node, campaign::Event::ReadFailed(silence(Verb::Inspect))),
+            Pending::Inspect => self.step_campaign(node, campaign::Event::ReadFailed(silence(Verb::Inspect))),
             undo @ Pending::Undo { .. } => self.retry_undo(node, undo),
-            Pending::Releasing => self.parted(node, None),
+            Pending::Releasing => self.on_released(node, None),
             Pending::Acquire { .. } | Pending::Renewal { .. } | Pending::Release | Pending::ReadRecord => {}
         }
     }
@@ -249,7 +251,7 @@ impl World {
         }
     }
 
-    fn won(&mut self, node: usize, sent: Moment, granted: Granted) {
+    fn on_won(&mut self, node: usize, sent: Moment, granted: Granted) {
         self.withdraw(node);
         self.begin_term(node, sent, granted);
     }
@@ -258,7 +260,7 @@ impl World {
 // The tenure, and the work that is done under it.
 impl World {
     fn begin_term(&mut self, node: usize, sent: Moment, granted: Granted) {
-        let now = self.local(node);
+        let now = self.local_now(node);
         let counts_from = if self.setup.mutant == Some(Mutant::DeadlineFromReply) { now } else { sent };
         let Granted { claim, remaining, .. } = granted;
         let seed = self.dice.number();
@@ -270,22 +272,22 @@ impl World {
         self.nodes[node].role = Role::Leading(Box::new(term));
         if !over {
             self.log(node, fence.get(), What::WorkerBegan);
-            self.succeed(node, successor::Event::Granted(fence));
-            self.note_at(node, self.now, Note::BeginWork { fence });
+            self.step_successor(node, successor::Event::Granted(fence));
+            self.deliver_at(node, self.now, Input::BeginWork { fence });
         }
-        self.act(node, todo);
+        self.apply_tenure_actions(node, todo);
     }
 
     /// Passes an event to the tenure.
-    fn hold(&mut self, node: usize, event: tenure::Event) {
-        let now = self.local(node);
+    fn step_tenure(&mut self, node: usize, event: tenure::Event) {
+        let now = self.local_now(node);
         let Role::Leading(term) = &mut self.nodes[node].role else { return };
         let todo = term.tenure.step(now, event);
-        self.act(node, todo);
+        self.apply_tenure_actions(node, todo);
     }
 
-    fn renewal_answered(&mut self, node: usize, sent: Moment, fence: Fence, answer: Renew) {
-        let now = self.local(node);
+    fn on_renewal_answer(&mut self, node: usize, sent: Moment, fence: Fence, answer: Renew) {
+        let now = self.local_now(node);
         let Role::Leading(term) = &self.nodes[node].role else { return };
         if term.claim.fence != fence {
             return;
@@ -296,10 +298,10 @@ impl World {
             Renew::NotHolder(answer) => tenure::Answer::NotHolder(answer),
             Renew::Refused(error) | Renew::Unknown(error) => tenure::Answer::Failed(error),
         };
-        self.hold(node, tenure::Event::Answered { sent, answer });
+        self.step_tenure(node, tenure::Event::Answered { sent, answer });
     }
 
-    fn act(&mut self, node: usize, todo: Vec<tenure::Action>) {
+    fn apply_tenure_actions(&mut self, node: usize, todo: Vec<tenure::Action>) {
         for action in todo {
             let Role::Leading(term) = &self.nodes[node].role else { return };
             let fence = term.claim.fence.get();
@@ -319,14 +321,14 @@ impl World {
                 }
                 tenure::Action::WakeAt(moment) => self.wake_at(node, moment),
                 tenure::Action::Announce(_) | tenure::Action::LastCall { .. } => {}
-                tenure::Action::End(_) => self.lose(node),
+                tenure::Action::End(_) => self.on_lost(node),
             }
         }
     }
 
     /// Begins a unit of work, if the clock allows it: the check at the point of use.
     fn begin_work(&mut self, node: usize, fence: Fence) {
-        let now = self.local(node);
+        let now = self.local_now(node);
         let ttl = self.setup.timing.ttl();
         let lasts = self.dice.between(ttl / 100, ttl / 8).as_nanos() as u64;
         let Role::Leading(term) = &mut self.nodes[node].role else { return };
@@ -336,7 +338,7 @@ impl World {
         self.units += 1;
         let unit = self.units;
         term.unit = Some(Unit { number: unit, from: self.now });
-        self.note_at(node, self.now + lasts, Note::EndWork { unit });
+        self.deliver_at(node, self.now + lasts, Input::EndWork { unit });
     }
 
     /// Writes the result of a unit of work, without another check. A worker that was paused in between writes late, and the
@@ -352,23 +354,23 @@ impl World {
         if leaving {
             self.end_worker(node);
         } else {
-            self.note_at(node, self.now + pause, Note::BeginWork { fence: claim.fence });
+            self.deliver_at(node, self.now + pause, Input::BeginWork { fence: claim.fence });
         }
     }
 
     /// A state of the lease was seen, perhaps an old one.
-    fn observed(&mut self, node: usize, record: LeaseRecord) {
-        self.observed_in_handoff(node, &record);
+    fn on_record(&mut self, node: usize, record: LeaseRecord) {
+        self.on_record_in_handoff(node, &record);
         match &self.nodes[node].role {
             Role::Releasing(_) => {}
             Role::Leading(term) => {
                 let is_older = record.counter.is_some_and(|counter| counter < term.claim.fence);
                 if record.claim() != Some(&term.claim) && !is_older {
-                    self.hold(node, tenure::Event::Recheck);
+                    self.step_tenure(node, tenure::Event::Recheck);
                 }
             }
             Role::Down | Role::Campaigning(_) | Role::Resting => {
-                self.campaign(node, campaign::Event::Observed(record));
+                self.step_campaign(node, campaign::Event::Observed(record));
             }
         }
     }
@@ -392,29 +394,29 @@ impl World {
     }
 
     /// Passes an event to the machine that ends the term.
-    fn end_term(&mut self, node: usize, event: term_end::Event) {
+    fn step_term_end(&mut self, node: usize, event: term_end::Event) {
         let mut next = Some(event);
         while let Some(event) = next.take() {
-            let now = self.local(node);
+            let now = self.local_now(node);
             let todo = match &mut self.nodes[node].role {
                 Role::Leading(term) => term.end.step(now, event),
                 Role::Releasing(releasing) => releasing.end.step(now, event),
                 Role::Down | Role::Campaigning(_) | Role::Resting => return,
             };
             for action in todo {
-                next = self.carry_out(node, action).or(next);
+                next = self.apply_term_end_action(node, action).or(next);
             }
         }
     }
 
     /// Returns what follows at once.
-    fn carry_out(&mut self, node: usize, action: term_end::Action) -> Option<term_end::Event> {
+    fn apply_term_end_action(&mut self, node: usize, action: term_end::Action) -> Option<term_end::Event> {
         match action {
             term_end::Action::ReadCandidates => {
                 let roster = self.roster.iter().map(|n| self.nodes[*n].replica.clone()).collect::<Vec<_>>();
                 let roster = (!self.dice.per_mille(50)).then_some(roster);
                 for at in self.arrivals(node) {
-                    self.note_at(node, at, Note::Roster(roster.clone()));
+                    self.deliver_at(node, at, Input::Roster(roster.clone()));
                 }
             }
             term_end::Action::Send { to, message } => self.send_message(node, &to, &message),
@@ -432,7 +434,7 @@ impl World {
                     && !term.ended
                 {
                     term.leaving = false;
-                    self.note_at(node, self.now, Note::Resumed);
+                    self.deliver_at(node, self.now, Input::Resumed);
                 }
             }
             term_end::Action::KillWorker => self.end_worker(node),
@@ -440,7 +442,7 @@ impl World {
                 self.end_renewer(node, false);
                 return Some(term_end::Event::RenewerEnded);
             }
-            term_end::Action::Release { successor } => return self.part(node, successor),
+            term_end::Action::Release { successor } => return self.release(node, successor),
             term_end::Action::ReadRecord => {
                 let within = self.setup.timing.ttl() / 8;
                 self.send(node, Request::Inspect, Pending::ReadRecord, Some(within));
@@ -449,7 +451,7 @@ impl World {
                 self.nodes[node].handoff_timer += 1;
                 let timer = self.nodes[node].handoff_timer;
                 let at = self.nodes[node].clock.reaches(moment);
-                self.note_at(node, at, Note::HandoffWake { timer });
+                self.deliver_at(node, at, Input::HandoffWake { timer });
             }
             term_end::Action::EndHandoff { ending: Ending::Done { fence, .. }, .. } => {
                 self.log(node, fence.get(), What::HandedOver);
@@ -477,7 +479,7 @@ impl World {
         }
         self.log(node, fence, What::WorkerEnded);
         // Queued, so that the machine's other actions are carried out first.
-        self.note_at(node, self.now, Note::Joined);
+        self.deliver_at(node, self.now, Input::Joined);
     }
 
     /// From here on nothing but the release is left of the term.
@@ -486,21 +488,21 @@ impl World {
             return;
         };
         self.log(node, term.claim.fence.get(), What::RenewerEnded);
-        let releasing = Releasing { end: term.end, claim: term.claim, lost, leaves: None };
+        let releasing = Releasing { end: term.end, claim: term.claim, lost, options: None };
         self.nodes[node].role = Role::Releasing(Box::new(releasing));
     }
 
     /// The renewer ends, and its worker by that.
-    fn lose(&mut self, node: usize) {
+    fn on_lost(&mut self, node: usize) {
         let Role::Leading(term) = &self.nodes[node].role else { return };
         let fence = term.claim.fence.get();
         self.end_worker(node);
         self.end_renewer(node, true);
         self.log(node, fence, What::Lost);
-        self.end_term(node, term_end::Event::RenewerEnded);
+        self.step_term_end(node, term_end::Event::RenewerEnded);
     }
 
-    fn part(&mut self, node: usize, successor: Option<(ReplicaId, Duration)>) -> Option<term_end::Event> {
+    fn release(&mut self, node: usize, successor: Option<(ReplicaId, Duration)>) -> Option<term_end::Event> {
         // Without a successor, the lease is sometimes reserved for a replica that does not know of it.
         let stranger = self.dice.per_mille(300).then(|| self.dice.below(self.nodes.len() as u64) as usize);
         let stranger = stranger.map(|n| (self.nodes[n].replica.clone(), self.setup.timing.ttl() / 2));
@@ -510,31 +512,31 @@ impl World {
         let (claim, lost) = (releasing.claim.clone(), releasing.lost);
         if lost && cut_off {
             // The fault that prevented the renewal also prevents the release, so the claim expires.
-            return Some(term_end::Event::Released(Release::Unknown(silence())));
+            return Some(term_end::Event::Released(Release::Unknown(release_timeout())));
         }
         let fence = claim.fence.get();
-        let repeated = releasing.leaves.is_some();
-        let leaves = releasing.leaves.get_or_insert_with(|| {
+        let repeated = releasing.options.is_some();
+        let options = releasing.options.get_or_insert_with(|| {
             let note = with_note
                 .then(|| leasehold_core::Note::new(claim.fence, fence.to_le_bytes()).expect("a small note"));
             ReleaseOptions { successor: successor.or(stranger), note, ..ReleaseOptions::default() }
         });
-        let leaves = leaves.clone();
+        let options = options.clone();
         if !repeated {
-            self.log(node, fence, What::Releasing { note: leaves.note.is_some() });
+            self.log(node, fence, What::Releasing { note: options.note.is_some() });
             if !lost {
                 self.log(node, 0, What::Unwanted);
             }
         }
         let within = self.setup.timing.ttl() / 8;
-        self.send(node, Request::Release(claim, leaves), Pending::Releasing, Some(within));
+        self.send(node, Request::Release(claim, options), Pending::Releasing, Some(within));
         None
     }
 
     /// Handles the store's answer to the release, or its timeout.
-    fn parted(&mut self, node: usize, answer: Option<Release>) {
-        let answer = answer.unwrap_or_else(|| Release::Unknown(silence()));
-        self.end_term(node, term_end::Event::Released(answer));
+    fn on_released(&mut self, node: usize, answer: Option<Release>) {
+        let answer = answer.unwrap_or_else(|| Release::Unknown(release_timeout()));
+        self.step_term_end(node, term_end::Event::Released(answer));
     }
 
     /// The term is over, and its replica wants another one after a while.
@@ -542,7 +544,7 @@ impl World {
         self.nodes[node].role = Role::Resting;
         if self.setup.mutant != Some(Mutant::OneShotCandidate) {
             let rest = self.dice.between(Duration::ZERO, self.setup.timing.ttl() / 10);
-            self.note_at(node, self.now + rest.as_nanos() as u64, Note::Rested);
+            self.deliver_at(node, self.now + rest.as_nanos() as u64, Input::Rested);
         }
     }
 
@@ -555,7 +557,7 @@ impl World {
             self.log(node, claim.fence.get(), What::Releasing { note: false });
             self.send(node, Request::Release(claim, ReleaseOptions::default()), Pending::Release, None);
         }
-        self.end_term(node, term_end::Event::Leave { within });
+        self.step_term_end(node, term_end::Event::Leave { within });
     }
 }
 
@@ -583,39 +585,39 @@ impl World {
             trace: TraceContext::NONE,
         };
         let id = HandoffId::from_u128(u128::from(self.dice.number()));
-        self.end_term(node, term_end::Event::HandOff { id, ask });
+        self.step_term_end(node, term_end::Event::HandOff { id, ask });
     }
 
     fn send_message(&mut self, node: usize, to: &ReplicaId, message: &HandoffMessage) {
         let from = self.nodes[node].replica.clone();
         let Some(reader) = self.nodes.iter().position(|node| node.replica == *to) else { return };
         for at in self.arrivals(node) {
-            self.note_at(reader, at, Note::Message { from: from.clone(), message: message.clone() });
+            self.deliver_at(reader, at, Input::Message { from: from.clone(), message: message.clone() });
         }
     }
 
     /// Passes a message to the two machines. Each ignores what is not meant for it.
-    fn message(&mut self, node: usize, from: ReplicaId, message: HandoffMessage) {
+    fn on_message(&mut self, node: usize, from: ReplicaId, message: HandoffMessage) {
         if matches!(self.nodes[node].role, Role::Leading(_) | Role::Releasing(_)) {
-            self.end_term(node, term_end::Event::Message { from, message });
+            self.step_term_end(node, term_end::Event::Message { from, message });
         } else {
-            self.succeed(node, successor::Event::Message { from, message });
+            self.step_successor(node, successor::Event::Message { from, message });
         }
     }
 
     /// Passes an event to the successor's machine.
-    fn succeed(&mut self, node: usize, event: successor::Event) {
-        let now = self.local(node);
+    fn step_successor(&mut self, node: usize, event: successor::Event) {
+        let now = self.local_now(node);
         for action in self.nodes[node].successor.step(now, event) {
             match action {
                 successor::Action::WarmUp { handoff, .. } => {
                     let ttl = self.setup.timing.ttl();
                     let lasts = self.dice.between(Duration::ZERO, ttl / 4).as_nanos() as u64;
                     let warm = !self.dice.per_mille(100);
-                    self.note_at(node, self.now + lasts, Note::Warmed { handoff, warm });
+                    self.deliver_at(node, self.now + lasts, Input::Warmed { handoff, warm });
                 }
                 successor::Action::Acquire => match self.nodes[node].role {
-                    Role::Campaigning(_) => self.campaign(node, campaign::Event::Invited),
+                    Role::Campaigning(_) => self.step_campaign(node, campaign::Event::Invited),
                     Role::Resting => self.begin_campaign(node),
                     Role::Down | Role::Leading(_) | Role::Releasing(_) => {}
                 },
@@ -624,7 +626,7 @@ impl World {
                     self.nodes[node].succession_timer += 1;
                     let timer = self.nodes[node].succession_timer;
                     let at = self.nodes[node].clock.reaches(moment);
-                    self.note_at(node, at, Note::SuccessionWake { timer });
+                    self.deliver_at(node, at, Input::SuccessionWake { timer });
                 }
                 successor::Action::StandDown { .. } | successor::Action::Stay { .. } => {}
             }
@@ -632,12 +634,14 @@ impl World {
     }
 
     /// Passes an observed record to the machines of a handoff.
-    fn observed_in_handoff(&mut self, node: usize, record: &LeaseRecord) {
+    fn on_record_in_handoff(&mut self, node: usize, record: &LeaseRecord) {
         let holder: Option<(ReplicaId, Fence)> = record.claim().map(|c| (c.replica.clone(), c.fence));
         match self.nodes[node].role {
-            Role::Releasing(_) | Role::Leading(_) => self.end_term(node, term_end::Event::Observed(holder)),
+            Role::Releasing(_) | Role::Leading(_) => {
+                self.step_term_end(node, term_end::Event::Observed(holder));
+            }
             Role::Campaigning(_) | Role::Resting => {
-                self.succeed(node, successor::Event::Observed(record.clone()));
+                self.step_successor(node, successor::Event::Observed(record.clone()));
             }
             Role::Down => {}
         }

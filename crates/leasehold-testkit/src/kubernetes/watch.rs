@@ -1,7 +1,7 @@
 //! A watch: sends one change per line until the client ends it.
 
 use super::{
-    objects::{Happened, Objects},
+    objects::{Change, Objects},
     selector::Selector,
 };
 use futures_util::{Stream, stream};
@@ -30,13 +30,13 @@ impl Watch {
             let (mut watch, mut changes, ends) = watching?;
             loop {
                 changes.borrow_and_update();
-                let happened = match watch.objects.since(watch.version) {
-                    Ok(happened) => happened,
+                let history = match watch.objects.since(watch.version) {
+                    Ok(history) => history,
                     // The real server also reports this in the body of the answer.
                     Err(refusal) => return Some((Ok(line("ERROR", &refusal.into_value())), None)),
                 };
-                watch.version = happened.last().map_or(watch.version, |last| last.version);
-                let lines: String = happened.iter().filter_map(|happened| watch.told(happened)).collect();
+                watch.version = history.last().map_or(watch.version, |last| last.version);
+                let lines: String = history.iter().filter_map(|change| watch.event_line(change)).collect();
                 if !lines.is_empty() {
                     return Some((Ok(lines), Some((watch, changes, ends))));
                 }
@@ -57,14 +57,14 @@ impl Watch {
     }
 
     /// An object that no longer matches the selector is reported as deleted.
-    fn told(&self, happened: &Happened) -> Option<String> {
+    fn event_line(&self, change: &Change) -> Option<String> {
         let selected = |object: &Option<Value>| object.clone().filter(|object| self.selector.selects(object));
-        match (selected(&happened.before), selected(&happened.after)) {
+        match (selected(&change.before), selected(&change.after)) {
             (None, None) => None,
             (None, Some(object)) => Some(line("ADDED", &object)),
             (Some(_), Some(object)) => Some(line("MODIFIED", &object)),
             (Some(mut object), None) => {
-                object["metadata"]["resourceVersion"] = happened.version.to_string().into();
+                object["metadata"]["resourceVersion"] = change.version.to_string().into();
                 Some(line("DELETED", &object))
             }
         }

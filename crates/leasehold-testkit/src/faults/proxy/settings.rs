@@ -44,7 +44,7 @@ pub(super) struct Lane {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Orders {
+pub(super) struct Settings {
     up: Lane,
     down: Lane,
     pub(super) refuse: bool,
@@ -59,7 +59,7 @@ pub(super) struct Orders {
     pub(super) truncation: u64,
 }
 
-impl Orders {
+impl Settings {
     /// Clears all faults. Open connections stay open.
     pub(super) fn heal(&mut self) {
         *self = Self {
@@ -93,14 +93,14 @@ impl Orders {
 
 /// A fault that breaks the connection of a future command.
 #[derive(Debug, Clone)]
-pub(super) struct Ambush {
+pub(super) struct Trigger {
     pub(super) left: u64,
     pub(super) lose_reply: bool,
     /// The bytes that the command must contain. If empty, any command matches.
     pub(super) word: Vec<u8>,
 }
 
-impl Ambush {
+impl Trigger {
     pub(super) fn waits_for(&self, command: &[u8]) -> bool {
         self.word.is_empty()
             || command.windows(self.word.len()).any(|part| part.eq_ignore_ascii_case(&self.word))

@@ -13,7 +13,7 @@ pub(super) fn folder() -> PathBuf {
 }
 
 /// Returns the cached path, and calls `make` to create it if it is missing.
-pub(super) fn kept(name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
+pub(super) fn get_or_create(name: &str, make: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
     let me = rustix::process::geteuid().as_raw();
     let all = folder();
     if let Err(error) = fs::create_dir(&all)
