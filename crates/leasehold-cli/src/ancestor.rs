@@ -15,7 +15,7 @@ const MAX_DEPTH: usize = 32;
 
 /// What an ancestor held when it started its command. The environment may outlive that, as in a daemon.
 #[derive(PartialEq, Serialize, Deserialize)]
-struct Held {
+struct AncestorLease {
     /// From [`store_id`].
     store: String,
     lease: String,
@@ -31,18 +31,18 @@ fn store_id(url: &str) -> String {
 }
 
 /// What the ancestors hold, the nearest first.
-fn inherited() -> Vec<Held> {
+fn ancestor_leases() -> Vec<AncestorLease> {
     let variable = |name: &str| env::var(name).ok();
     let nearest = || {
         let store = store_id(&config::anchored(&variable("LEASEHOLD_STORE")?));
         let fence = variable("LEASEHOLD_FENCE")?.parse().ok()?;
-        Some(Held { store, lease: variable("LEASEHOLD_NAME")?, fence, gate: None })
+        Some(AncestorLease { store, lease: variable("LEASEHOLD_NAME")?, fence, gate: None })
     };
-    let outer = variable(VARIABLE).and_then(|text| serde_json::from_str::<Vec<Held>>(&text).ok());
+    let outer = variable(VARIABLE).and_then(|text| serde_json::from_str::<Vec<AncestorLease>>(&text).ok());
     nearest().into_iter().chain(outer.unwrap_or_default()).take(MAX_DEPTH).collect()
 }
 
-fn with_variable(order: Order, held: &[Held]) -> Order {
+fn with_variable(order: Order, held: &[AncestorLease]) -> Order {
     match serde_json::to_string(held) {
         Ok(text) if !held.is_empty() => order.with(VARIABLE, text),
         _ => order,
@@ -51,7 +51,7 @@ fn with_variable(order: Order, held: &[Held]) -> Order {
 
 /// Passes what the ancestors hold on to a command.
 pub(crate) fn pass_on(order: Order) -> Order {
-    with_variable(order, &inherited())
+    with_variable(order, &ancestor_leases())
 }
 
 /// Like [`pass_on`], for a command that runs behind a gate.
@@ -63,15 +63,15 @@ pub(crate) fn pass_on_gate(
     fence: Fence,
 ) -> Order {
     let (store, gate) = (store_id(&session.url), Some(resource.as_str().to_owned()));
-    let mut held = inherited();
-    held.insert(0, Held { store, lease: lease.as_str().to_owned(), fence: fence.get(), gate });
+    let mut held = ancestor_leases();
+    held.insert(0, AncestorLease { store, lease: lease.as_str().to_owned(), fence: fence.get(), gate });
     with_variable(order, &held)
 }
 
 /// What the ancestors hold of this lease.
-fn of_lease(session: &Session, name: &LeaseName) -> Vec<Held> {
+fn of_lease(session: &Session, name: &LeaseName) -> Vec<AncestorLease> {
     let store = store_id(&session.url);
-    inherited().into_iter().filter(|held| held.store == store && held.lease == name.as_str()).collect()
+    ancestor_leases().into_iter().filter(|held| held.store == store && held.lease == name.as_str()).collect()
 }
 
 /// Whether an ancestor started its command behind this gate.

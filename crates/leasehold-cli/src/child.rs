@@ -25,7 +25,7 @@ mod status;
 
 pub use crate::terminal::Terminal;
 pub use account::Account;
-pub(crate) use cause::{locate, shown};
+pub(crate) use cause::{display_program, locate};
 pub use guard::Guard;
 pub use keeper::Keeper;
 pub use order::{Order, Variables};
@@ -35,7 +35,7 @@ pub use status::ChildStatus;
 
 use crate::signals::{self, Signals};
 use group::Group;
-use guard::Guarded;
+use guard::GuardHandle;
 use leasehold::store::{BootClock, Clock, Moment};
 use output::Relay;
 use reaper::ProcessState;
@@ -72,7 +72,7 @@ pub struct Child {
     keeper: Keeper,
     terminal: Option<Terminal>,
     /// Ends the group if we are killed or paused.
-    guard: Guarded,
+    guard: GuardHandle,
     /// Reads its output, if that is captured.
     relay: Option<Relay>,
     /// The stops that were reported.
@@ -166,11 +166,11 @@ impl Child {
     ) -> Result<Self, SpawnError> {
         let mut command = order.command();
         parent_death::prepare_child(command.process_group(0), guard.clone(), order.other_user().cloned());
-        let guard = Guarded::new(guard, order.scratch());
+        let guard = GuardHandle::new(guard, order.scratch());
         let failed = |cause: String, source| {
             // The guard may know the group of a fork whose exec failed.
             guard.dismiss();
-            SpawnError { text: format!("{}: {cause}", cause::shown(order.program())), source }
+            SpawnError { text: format!("{}: {cause}", cause::display_program(order.program())), source }
         };
         let relay = order
             .connect_streams(&mut command)
@@ -206,7 +206,7 @@ impl Child {
             }
             if let Some(signal) = state.stopped.filter(|_| state.stops != self.stops_seen) {
                 self.stops_seen = state.stops;
-                if !self.continued_at_once(signal) {
+                if !self.try_continue(signal) {
                     return ChildEvent::Stopped(signal);
                 }
             }
@@ -310,7 +310,7 @@ impl Child {
     }
 
     /// Continues a command that stopped to get the terminal, or that no shell could continue. Returns whether it did.
-    fn continued_at_once(&mut self, signal: i32) -> bool {
+    fn try_continue(&mut self, signal: i32) -> bool {
         let group = self.group.id();
         let asks = signal == Signal::TTIN.as_raw() || signal == Signal::TTOU.as_raw();
         let go_on = match &mut self.terminal {

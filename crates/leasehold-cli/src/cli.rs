@@ -105,9 +105,9 @@ pub struct Parsed {
 /// # Errors
 /// The exit status, after the help, the version or the error was printed.
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, Exit> {
-    matched(arguments).map_err(|error| {
+    try_parse(arguments).map_err(|error| {
         if error.use_stderr() {
-            say::raw(&complaint(error));
+            say::raw(&redact_error(error));
             Exit::Usage
         } else {
             say::answer(&error.render().to_string(), Exit::Done)
@@ -121,7 +121,7 @@ pub fn command() -> clap::Command {
     Cli::command()
 }
 
-fn matched(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result<Parsed, clap::Error> {
+fn try_parse(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result<Parsed, clap::Error> {
     let mut command = command();
     let matches = command.try_get_matches_from_mut(arguments)?;
     refuse_passwords(&command, &matches)?;
@@ -201,7 +201,7 @@ fn render_error(mut error: clap::Error) -> String {
 }
 
 /// Renders an error without secrets. It quotes the input, and a store's URL may have been written in the wrong place.
-pub(crate) fn complaint(error: clap::Error) -> String {
+pub(crate) fn redact_error(error: clap::Error) -> String {
     render_error(error).split_inclusive('\n').map(crate::config::redacted).collect()
 }
 
@@ -216,8 +216,8 @@ fn is_given(matches: &ArgMatches, option: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn parsed(line: &[&str]) -> Parsed {
-        matched(line).unwrap()
+    fn parse_line(line: &[&str]) -> Parsed {
+        try_parse(line).unwrap()
     }
 
     #[test]
@@ -227,18 +227,18 @@ mod tests {
 
     #[test]
     fn the_store_on_the_command_line_is_noticed_wherever_it_stands() {
-        assert!(parsed(&["leasehold", "--store", "sqlite:x", "status"]).store_in_arguments);
-        assert!(parsed(&["leasehold", "status", "--store=sqlite:x"]).store_in_arguments);
+        assert!(parse_line(&["leasehold", "--store", "sqlite:x", "status"]).store_in_arguments);
+        assert!(parse_line(&["leasehold", "status", "--store=sqlite:x"]).store_in_arguments);
         assert!(
-            parsed(&["leasehold", "fence", "check", "r", "1", "--lease", "n", "--store=x"])
+            parse_line(&["leasehold", "fence", "check", "r", "1", "--lease", "n", "--store=x"])
                 .store_in_arguments
         );
-        assert!(!parsed(&["leasehold", "status"]).store_in_arguments);
+        assert!(!parse_line(&["leasehold", "status"]).store_in_arguments);
     }
 
     #[test]
     fn all_after_the_dashes_belongs_to_the_command() {
-        let parsed = parsed(&["leasehold", "run", "n", "--", "env", "--store", "x", "--", "-h"]);
+        let parsed = parse_line(&["leasehold", "run", "n", "--", "env", "--store", "x", "--", "-h"]);
         let Verb::Run(run) = parsed.cli.verb else { panic!("not run") };
         assert_eq!(run.command, ["env", "--store", "x", "--", "-h"]);
         assert!(!parsed.store_in_arguments);

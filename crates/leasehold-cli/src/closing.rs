@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// How long the node may take for those releases.
-pub(crate) const WITHIN: Duration = Duration::from_secs(3);
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A store that is silent for this long is not waited for. It is longer than the search for the result of an unanswered
 /// request.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -18,10 +18,10 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Shuts the node down, for as long as its store answers. A store that was slow to open gets more time.
 pub(crate) async fn close(node: &Node, name: &LeaseName, opened_in: Duration) {
-    let extra = if opened_in > WITHIN { node.store().time_limit() } else { Duration::ZERO };
+    let extra = if opened_in > CLOSE_TIMEOUT { node.store().time_limit() } else { Duration::ZERO };
     tokio::select! {
         biased;
-        _ = node.shutdown(WITHIN + extra) => {}
+        _ = node.shutdown(CLOSE_TIMEOUT + extra) => {}
         () = wait_for_silence(node.store(), name, SILENCE_TIMEOUT + extra / 3) => {}
     }
 }

@@ -25,13 +25,13 @@ const SYSTEM_STATE: &str = "/var/lib";
 pub fn default_store() -> String {
     let root = rustix::process::geteuid().is_root();
     let dir = state_dir(root, env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
-    format!("sqlite:{}", encoded(&dir.join("leasehold/leases.db")))
+    format!("sqlite:{}", percent_encode(&dir.join("leasehold/leases.db")))
 }
 
 /// Makes the paths in a store's URL absolute. The command gets it in `LEASEHOLD_STORE`, and may change its directory.
 #[must_use]
 pub fn anchored(url: &str) -> String {
-    let Ok(here) = env::current_dir().map(|here| encoded(&here)) else { return url.to_owned() };
+    let Ok(here) = env::current_dir().map(|here| percent_encode(&here)) else { return url.to_owned() };
     match (url.strip_prefix("sqlite:"), url.split_once('?')) {
         (Some(path), _) if is_relative(path) => format!("sqlite:{here}/{path}"),
         (None, Some((place, query))) => {
@@ -65,7 +65,7 @@ fn is_relative(rest: &str) -> bool {
 }
 
 /// A path as part of a URL.
-fn encoded(path: &Path) -> String {
+fn percent_encode(path: &Path) -> String {
     let mut url = String::new();
     for &byte in path.as_os_str().as_encoded_bytes() {
         match byte {
@@ -119,12 +119,12 @@ mod tests {
 
     #[test]
     fn a_path_survives_being_part_of_a_url() {
-        assert_eq!(encoded(Path::new("/a b/50%/é?")), "/a%20b/50%25/%C3%A9%3F");
+        assert_eq!(percent_encode(Path::new("/a b/50%/é?")), "/a%20b/50%25/%C3%A9%3F");
         assert_eq!(anchored("sqlite:/abs"), "sqlite:/abs");
         assert_eq!(anchored("sqlite:///abs"), "sqlite:///abs");
         assert_eq!(anchored("sqlite::memory:"), "sqlite::memory:");
         assert_eq!(anchored("redis://h"), "redis://h");
-        let here = encoded(&env::current_dir().unwrap());
+        let here = percent_encode(&env::current_dir().unwrap());
         assert_eq!(anchored("sqlite:x.db?busy_timeout=1s"), format!("sqlite:{here}/x.db?busy_timeout=1s"));
     }
 

@@ -49,7 +49,7 @@ pub(crate) struct Duty {
 
 /// How a duty ended. Nothing of the command is left.
 #[derive(Debug)]
-pub(crate) enum Done {
+pub(crate) enum DutyEnd {
     /// The command exited by itself.
     Exited {
         status: ChildStatus,
@@ -111,17 +111,17 @@ impl Duty {
     /// Runs the command for as long as the term allows.
     ///
     /// Dropping the future kills the command's group, and the term waits until that is gone.
-    pub(crate) async fn perform(&self, term: &Term, signals: &mut Signals) -> Done {
+    pub(crate) async fn perform(&self, term: &Term, signals: &mut Signals) -> DutyEnd {
         if let Some(signal) = signals.pending_end() {
             term.pass_on();
-            return Done::Signalled(signal);
+            return DutyEnd::Signalled(signal);
         }
         let turn = tokio::select! {
             biased;
             turn = self.reaper.turn() => turn,
             _ = term.quiescing() => {
-                self.not_started(term);
-                return Done::Ended(ChildStatus::Signalled(Signal::TERM.as_raw()));
+                self.on_not_started(term);
+                return DutyEnd::Ended(ChildStatus::Signalled(Signal::TERM.as_raw()));
             }
         };
         let trust = term.grant().clone();
@@ -141,15 +141,15 @@ impl Duty {
         let mut child = match started {
             Ok(Some(child)) => child,
             Ok(None) => {
-                span.not_started();
-                self.not_started(term);
+                span.set_not_started();
+                self.on_not_started(term);
                 return wait_to_be_dropped().await;
             }
             Err(error) => {
-                span.not_started();
-                self.not_started(term);
+                span.set_not_started();
+                self.on_not_started(term);
                 say::note(&error);
-                return Done::NotStarted(error.into());
+                return DutyEnd::NotStarted(error.into());
             }
         };
         let may_go_on = || term.check().is_ok();
@@ -170,7 +170,7 @@ impl Duty {
             supervised = supervise(&mut child, signals, self.passing, self.grace, may_go_on, must_end) => supervised,
             never = sending_deadlines => match never {},
         };
-        span.ended(ended.status);
+        span.set_exited(ended.status);
         if left_some && self.is_slot {
             tracing::warn!(lease = %term.name(), "the command left processes in the background, which were ended; let it `wait` for them");
         }
@@ -193,11 +193,11 @@ impl Duty {
         match why {
             _ if has_lapsed => {
                 say::note(format_args!("lease {}: {}", term.name(), Child::LAPSED));
-                Done::Lapsed
+                DutyEnd::Lapsed
             }
-            Some(StopReason::GaveUp(why)) => Done::GaveUp(why),
-            Some(StopReason::Quiesce) => Done::Ended(ended.status),
-            None => Done::Exited {
+            Some(StopReason::GaveUp(why)) => DutyEnd::GaveUp(why),
+            Some(StopReason::Quiesce) => DutyEnd::Ended(ended.status),
+            None => DutyEnd::Exited {
                 status: ended.status,
                 on_request: was_requested(ended.status, passed, child.had_terminal()),
             },
@@ -220,7 +220,7 @@ impl Duty {
         notes.ok()
     }
 
-    fn not_started(&self, term: &Term) {
+    fn on_not_started(&self, term: &Term) {
         self.events.note_end(term.name(), "not-started", None);
         term.pass_on();
     }

@@ -147,7 +147,7 @@ where
 {
     let lines = tracing_subscriber::fmt::layer().with_writer(move || Stderr(wanted.format));
     match wanted.format {
-        Format::Text => lines.fmt_fields(EscapedFields).with_ansi(coloured(wanted.color)).boxed(),
+        Format::Text => lines.fmt_fields(EscapedFields).with_ansi(use_color(wanted.color)).boxed(),
         Format::Json => lines.json().flatten_event(true).boxed(),
     }
 }
@@ -160,7 +160,7 @@ pub fn takes(text: &dyn Display) -> bool {
     true
 }
 
-fn coloured(color: Color) -> bool {
+fn use_color(color: Color) -> bool {
     let set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     match color {
         Color::Always => true,

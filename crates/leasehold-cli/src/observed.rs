@@ -148,7 +148,7 @@ const fn error_type(exit: Exit) -> Option<&'static str> {
 }
 
 /// The current trace, for a request to another replica.
-pub(crate) fn here() -> TraceContext {
+pub(crate) fn current_trace() -> TraceContext {
     trace_of(Context::current().span().span_context())
 }
 
@@ -163,7 +163,7 @@ impl Commands {
             tracer,
             began: now(),
             // The arguments are left out, because they may be secret.
-            program: child::shown(program).rsplit('/').next().unwrap_or_default().to_owned(),
+            program: child::display_program(program).rsplit('/').next().unwrap_or_default().to_owned(),
             term: term.clone(),
         });
         Command { pending, end: Outcome::Killed }
@@ -194,11 +194,11 @@ struct PendingSpan {
 }
 
 impl Command {
-    pub(crate) const fn ended(&mut self, status: ChildStatus) {
+    pub(crate) const fn set_exited(&mut self, status: ChildStatus) {
         self.end = Outcome::Exited(status);
     }
 
-    pub(crate) const fn not_started(&mut self) {
+    pub(crate) const fn set_not_started(&mut self) {
         self.end = Outcome::NotStarted;
     }
 }

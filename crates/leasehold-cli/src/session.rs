@@ -168,7 +168,7 @@ impl Session {
     pub(crate) async fn shut_down(&self, node: &Node, work: Duration) {
         let latency = *self.latency.lock().unwrap_or_else(PoisonError::into_inner);
         let extra = (latency * REQUESTS_AT_THE_END).min(self.store.time_limit());
-        if node.shutdown(work + closing::WITHIN + extra).await >= Stopped::Unconfirmed {
+        if node.shutdown(work + closing::CLOSE_TIMEOUT + extra).await >= Stopped::Unconfirmed {
             say::note("the store did not confirm the end in time, so a lease may stay held until it expires");
         }
     }
@@ -305,14 +305,14 @@ pub(crate) fn store_failed(error: &StoreError) -> Exit {
 pub(crate) fn change_failed(error: &StoreError, made: impl Display) -> Exit {
     let exit = store_failed(error);
     if error.is_unknown() {
-        return unknown(made);
+        return report_unknown(made);
     }
     say::note("nothing was changed");
     exit
 }
 
 /// Reports that a change may have been made.
-pub(crate) fn unknown(made: impl Display) -> Exit {
+pub(crate) fn report_unknown(made: impl Display) -> Exit {
     say::note(format_args!("it is unknown whether {made}; check with `leasehold status`"));
     Exit::Unknown
 }

@@ -55,7 +55,7 @@ impl Signals {
     pub fn listen() -> io::Result<Self> {
         // Read once, because each slot listens anew.
         static AT_START: LazyLock<(u64, bool)> =
-            LazyLock::new(|| (ignored(), fs::File::open("/dev/tty").is_ok()));
+            LazyLock::new(|| (ignored_mask(), fs::File::open("/dev/tty").is_ok()));
         let (ignored, has_terminal) = *AT_START;
         let streams = HANDLED
             .into_iter()
@@ -139,7 +139,7 @@ pub fn pause() {
 }
 
 /// The mask of ignored signals, with bit n-1 for signal n. Zero if it cannot be read.
-fn ignored() -> u64 {
+fn ignored_mask() -> u64 {
     fs::read_to_string("/proc/self/status")
         .ok()
         .and_then(|status| {

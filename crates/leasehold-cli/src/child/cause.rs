@@ -19,7 +19,7 @@ pub(crate) fn locate(program: &OsStr) -> Option<PathBuf> {
 }
 
 /// The program as it may be shown: without the password of an address, or the value of a leading `NAME=VALUE`.
-pub(crate) fn shown(program: &OsStr) -> String {
+pub(crate) fn display_program(program: &OsStr) -> String {
     let program = program.to_string_lossy();
     let program = leasehold::store::name::masked(&program);
     match program.split_once('=') {

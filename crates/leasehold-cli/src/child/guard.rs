@@ -24,7 +24,7 @@
 mod guarded;
 mod watchdog;
 
-pub(super) use guarded::Guarded;
+pub(super) use guarded::GuardHandle;
 
 use leasehold::store::Moment;
 use rustix::{

@@ -3,7 +3,7 @@
 use super::{
     duty, reaper_and_signals,
     scheduled::{
-        CommandEnd, REAP_TIMEOUT, SlotCommand, refused, require_shared_store, schedule_failed,
+        CommandEnd, REAP_TIMEOUT, SlotCommand, require_shared_store, schedule_failed, usage_error,
         with_lease_options,
     },
     timetable, timing,
@@ -57,7 +57,7 @@ pub(super) async fn cron(cron: Cron, common: Common, observed: &Observed) -> Res
 
 /// Reports mistakes before the store is opened.
 fn check(cron: &Cron) -> Result<(), Exit> {
-    let timetable = timetable::of(&cron.when).map_err(refused)?;
+    let timetable = timetable::of(&cron.when).map_err(usage_error)?;
     timetable::unnamed_zone(&cron.when, &timetable).into_iter().for_each(say::note);
     [cron.promised.unused(), cron.when.unused()].into_iter().flatten().for_each(say::note);
     missing_program(cron).into_iter().for_each(say::note);
@@ -69,7 +69,7 @@ pub(super) fn missing_program(cron: &Cron) -> Option<String> {
     let program = cron.command.first().filter(|program| !is_executable(program.as_ref()))?;
     Some(format!(
         "{} is not found or cannot be executed; its first slot will fail",
-        crate::child::shown(program)
+        crate::child::display_program(program)
     ))
 }
 

@@ -12,7 +12,7 @@ mod sources;
 
 use super::{
     cron, duty, reaper_and_signals, schedule,
-    scheduled::{REAP_TIMEOUT, SlotCommand, refused, require_shared_store, schedule_failed},
+    scheduled::{REAP_TIMEOUT, SlotCommand, require_shared_store, schedule_failed, usage_error},
     status::json,
     timetable,
 };
@@ -55,8 +55,8 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
 
 /// Reads the files, and reports all that is wrong with them. This blocks.
 fn load(crontab: &Crontab, is_reload: bool) -> Result<Vec<Job>, Exit> {
-    let mut reader = Reader::new(crontab).map_err(refused)?;
-    let sources = sources::read(&crontab.files, is_reload).map_err(refused)?;
+    let mut reader = Reader::new(crontab).map_err(usage_error)?;
+    let sources = sources::read(&crontab.files, is_reload).map_err(usage_error)?;
     sources.files.iter().for_each(|source| reader.read(source));
     let Reader { jobs, mut problems, .. } = reader;
     if crontab.run.is_some() {
@@ -95,7 +95,7 @@ fn report(problems: &[Problem], crontab: &Crontab) -> Result<(), Exit> {
 }
 
 /// The jobs that a store would refuse.
-fn unsupported(jobs: &[Job], store: &Capabilities) -> Vec<Problem> {
+fn find_unsupported(jobs: &[Job], store: &Capabilities) -> Vec<Problem> {
     let problem = |job: &Job| match job.timing.within(store.min_ttl, store.max_ttl) {
         Err(error) => Some(job.error(format_args!("job {}: {error}", job.cron.holding.name))),
         Ok(_) if job.cron.holding.crash_witness && !store.crash_witness => Some(job.error(format_args!(
@@ -115,7 +115,7 @@ async fn check(crontab: &Crontab, jobs: &[Job], common: Common) -> Result<Exit, 
     if let Some(url) = store {
         let url = without_migration(&url).unwrap_or(url);
         match timeout(CHECK_TIMEOUT, leasehold::connect(&url)).await {
-            Ok(Ok(store)) => report(&unsupported(jobs, store.capabilities()), crontab)?,
+            Ok(Ok(store)) => report(&find_unsupported(jobs, store.capabilities()), crontab)?,
             Ok(Err(error)) => {
                 say::note(format_args!("the options were not checked against the store: {error}"));
             }
@@ -134,7 +134,7 @@ async fn run_by_hand(
 ) -> Result<Exit, Exit> {
     let position = |name: &str| jobs.iter().position(|job| job.cron.holding.name.as_str() == name);
     let Some(found) = position(&format!("{}{name}", crontab.prefix)).or_else(|| position(name)) else {
-        return Err(refused(format_args!(
+        return Err(usage_error(format_args!(
             "the crontab has no job {}: --check lists the names; give the same --prefix as on the hosts",
             masked(name)
         )));
@@ -230,7 +230,7 @@ impl Host<'_> {
 
     /// Does all that can be refused, and changes nothing.
     fn prepare(&self, jobs: Vec<Job>) -> Result<Vec<(Job, Duty)>, Exit> {
-        report(&unsupported(&jobs, self.session.store.capabilities()), &self.crontab)?;
+        report(&find_unsupported(&jobs, self.session.store.capabilities()), &self.crontab)?;
         let with_duty = |job: Job| {
             let Job { cron, timing, .. } = &job;
             let words = cron.command.clone();

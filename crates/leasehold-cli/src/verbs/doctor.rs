@@ -16,7 +16,7 @@ use crate::{
     session::{self, Session},
 };
 use leasehold::store::{Durability, Finding, Reach, Severity, Timing, Verb};
-use measure::{Measured, Spread};
+use measure::{Measurements, Spread};
 use serde_json::json;
 use std::time::Duration;
 
@@ -50,8 +50,8 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let measured = measured.as_ref().ok();
-    let ttl = measured.map(|measured| advised(measured, session.store.capabilities().min_ttl));
-    let report = if doctor.json { in_json } else { in_text };
+    let ttl = measured.map(|measured| advised_ttl(measured, session.store.capabilities().min_ttl));
+    let report = if doctor.json { render_json } else { render_text };
     Ok(say::answer(&report(&session, measured, &findings, ttl), exit))
 }
 
@@ -82,7 +82,7 @@ const LOSS_INTERVAL: Duration = Duration::from_hours(30 * 24);
 const LONGEST_STALLS_IN_TTL: u32 = 100;
 
 /// The shortest ttl to use, rounded up to one that people would write.
-fn advised(measured: &Measured, least: Duration) -> Duration {
+fn advised_ttl(measured: &Measurements, least: Duration) -> Duration {
     let slowest = measured.write.max.max(measured.read.max) + measured.lag.max;
     // From the few stalls of some seconds, the estimate for a month can be hours.
     let for_stalls =
@@ -96,14 +96,14 @@ fn advised(measured: &Measured, least: Duration) -> Duration {
 
 /// About how often a lease with a short ttl would be lost to the lag that was measured. The stalls of a few seconds say little
 /// about much longer ones: such estimates differ by years between two runs. So one stall must have been half as long.
-fn loses(measured: &Measured) -> Option<Duration> {
+fn loss_interval(measured: &Measurements) -> Option<Duration> {
     let short = Timing::new(SHORT_TTL).ok()?;
     measured.stalls.loses(&short).filter(|_| measured.lag.max * 2 >= short.longest_stall())
 }
 
-fn in_json(
+fn render_json(
     session: &Session,
-    measured: Option<&Measured>,
+    measured: Option<&Measurements>,
     findings: &[Finding],
     ttl: Option<Duration>,
 ) -> String {
@@ -128,7 +128,7 @@ fn in_json(
         "read": measured.map(|measured| spread(&measured.read)),
         "write": measured.map(|measured| spread(&measured.write)),
         "runtime_lag": measured.map(|measured| spread(&measured.lag)),
-        "ttl_of_1s_lost_every_s": measured.and_then(loses).map(|every| every.as_secs()),
+        "ttl_of_1s_lost_every_s": measured.and_then(loss_interval).map(|every| every.as_secs()),
         "wall_clock_step_ms": measured.map(|measured| measured.wall_clock_step_ms),
         "findings": found,
         "advised_ttl_ms": ttl.map(ms),
@@ -137,9 +137,9 @@ fn in_json(
     format!("{report}\n")
 }
 
-fn in_text(
+fn render_text(
     session: &Session,
-    measured: Option<&Measured>,
+    measured: Option<&Measurements>,
     findings: &[Finding],
     ttl: Option<Duration>,
 ) -> String {
@@ -184,7 +184,7 @@ fn in_text(
     text
 }
 
-fn measurements(measured: &Measured, mut line: impl FnMut(String)) {
+fn measurements(measured: &Measurements, mut line: impl FnMut(String)) {
     for (what, spread) in
         [("read", &measured.read), ("write", &measured.write), ("runtime lag", &measured.lag)]
     {
@@ -192,7 +192,7 @@ fn measurements(measured: &Measured, mut line: impl FnMut(String)) {
         let (p50, p99, max) = (ms(spread.p50), ms(spread.p99), ms(spread.max));
         line(format!("{what:<11}  median {p50}, p99 {p99}, max {max}"));
     }
-    if let Some(every) = loses(measured) {
+    if let Some(every) = loss_interval(measured) {
         let every = humantime::format_duration(Duration::from_secs(every.as_secs().max(1))).to_string();
         let about = every.split(' ').next().unwrap_or_default();
         line(format!("lag costs    a lease with a ttl of 1s about every {about}"));
@@ -235,7 +235,7 @@ const fn durability(durability: Durability) -> &'static str {
 mod tests {
     use super::*;
 
-    fn measured(write_ms: u64, lag_ms: u64) -> Measured {
+    fn sample(write_ms: u64, lag_ms: u64) -> Measurements {
         let spread = |ms| {
             let max = Duration::from_millis(ms);
             Spread { p50: max, p99: max, max }
@@ -245,19 +245,19 @@ mod tests {
         if lag_ms > 50 {
             (1..150).for_each(|nth| stalls.add(Duration::from_millis(20), lag.max / nth));
         }
-        Measured { samples: 1, read, write, lag, stalls, wall_clock_step_ms: 0 }
+        Measurements { samples: 1, read, write, lag, stalls, wall_clock_step_ms: 0 }
     }
 
     #[test]
     fn the_cost_of_lag_is_estimated_only_from_stalls_that_come_near_it() {
-        assert_eq!(loses(&measured(1, 60)), None);
-        assert!(loses(&measured(1, 500)).is_some());
+        assert_eq!(loss_interval(&sample(1, 60)), None);
+        assert!(loss_interval(&sample(1, 500)).is_some());
     }
 
     #[test]
     fn the_advised_ttl_is_a_round_one_above_what_was_measured() {
         let advised =
-            |write_ms, lag_ms| advised(&measured(write_ms, lag_ms), Duration::from_millis(50)).as_millis();
+            |write_ms, lag_ms| advised_ttl(&sample(write_ms, lag_ms), Duration::from_millis(50)).as_millis();
         assert_eq!(advised(1, 1), 500);
         assert_eq!(advised(20, 0), 1_000);
         assert_eq!(advised(20, 20), 2_000);

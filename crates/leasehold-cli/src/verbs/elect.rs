@@ -7,7 +7,7 @@ use crate::{
     ancestor,
     cli::{Common, Elect, Waiting},
     closing,
-    duty::{Done, Duty},
+    duty::{Duty, DutyEnd},
     exit::Exit,
     observed::Observed,
     say,
@@ -112,7 +112,10 @@ pub(super) async fn elect(elect: Elect, common: Common, observed: &Observed) -> 
     let exit = match reason {
         StopReason::Fatal(exit) => exit,
         StopReason::NotElected if waiting.wait.is_some() => {
-            if !matches!(timeout(closing::WITHIN, session.store.inspect(&holding.name)).await, Ok(Ok(_))) {
+            if !matches!(
+                timeout(closing::CLOSE_TIMEOUT, session.store.inspect(&holding.name)).await,
+                Ok(Ok(_))
+            ) {
                 say_may_be_held(&holding.name);
             }
             Exit::NotAcquired(waiting.conflict_exit_code)
@@ -134,22 +137,22 @@ async fn lead(
     stop: mpsc::UnboundedSender<StopReason>,
 ) -> Result<(), BoxError> {
     let mut signals = Signals::listen()?;
-    let _working = Working::begin(working);
+    let _working = RunningFlag::begin(working);
     match duty.perform(&term, &mut signals).await {
-        Done::Exited { on_request: true, .. } | Done::Signalled(_) => {
+        DutyEnd::Exited { on_request: true, .. } | DutyEnd::Signalled(_) => {
             stop.send(StopReason::Signal).ok();
         }
-        Done::Exited { status, .. } if status.code() != 0 => {
+        DutyEnd::Exited { status, .. } if status.code() != 0 => {
             say::note(format_args!(
                 "lease {}: the command ended with {status}; this host will try to lead again after a pause",
                 term.name()
             ));
             return Err(format!("the command ended with {status}").into());
         }
-        Done::Exited { .. } | Done::Ended(_) => {}
-        Done::Lapsed => return Err(crate::child::Child::LAPSED.into()),
-        Done::GaveUp(why) => return Err(why.into()),
-        Done::NotStarted(exit) => {
+        DutyEnd::Exited { .. } | DutyEnd::Ended(_) => {}
+        DutyEnd::Lapsed => return Err(crate::child::Child::LAPSED.into()),
+        DutyEnd::GaveUp(why) => return Err(why.into()),
+        DutyEnd::NotStarted(exit) => {
             stop.send(StopReason::Fatal(exit)).ok();
         }
     }
@@ -157,16 +160,16 @@ async fn lead(
 }
 
 /// Marks a command as running until it is dropped.
-struct Working(Arc<AtomicBool>);
+struct RunningFlag(Arc<AtomicBool>);
 
-impl Working {
+impl RunningFlag {
     fn begin(working: Arc<AtomicBool>) -> Self {
         working.store(true, Ordering::Relaxed);
         Self(working)
     }
 }
 
-impl Drop for Working {
+impl Drop for RunningFlag {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Relaxed);
     }
@@ -251,5 +254,5 @@ async fn resign(election: &mut Election, session: &Session, node: &Node, grace: 
         }
         false
     };
-    timeout(closing::WITHIN, lost).await.unwrap_or(false)
+    timeout(closing::CLOSE_TIMEOUT, lost).await.unwrap_or(false)
 }

@@ -65,7 +65,7 @@ async fn admit(check: &FenceCheck, session: &Session) -> Result<Exit, Exit> {
     let asked = async { Ok(session.store.admit(&check.resource, &check.lease, check.token).await) };
     Ok(match session.ask(Verb::CheckFence, asked).await? {
         Admit::Accepted => Exit::Done,
-        refusal => refused(check, session, &refusal),
+        refusal => report_refusal(check, session, &refusal),
     })
 }
 
@@ -119,7 +119,7 @@ async fn behind_gate(
             say::note(format_args!("the gate of resource {} is held by another command", check.resource));
             return Exit::NotAcquired(check.conflict_exit_code);
         }
-        Err(refusal) => return refused(check, session, &refusal),
+        Err(refusal) => return report_refusal(check, session, &refusal),
     };
     let exit = run(order, reaper, signals, &guard, check).await;
     // Open the gate before exiting, since others wait for it. If the store does not answer, it expires.
@@ -191,7 +191,7 @@ async fn run(
     Exit::Lost(Exit::LOST)
 }
 
-fn refused(check: &FenceCheck, session: &Session, refusal: &Admit) -> Exit {
+fn report_refusal(check: &FenceCheck, session: &Session, refusal: &Admit) -> Exit {
     match refusal {
         Admit::Stale(stale) => {
             let (presented, highest) = (stale.presented.get(), stale.highest.get());

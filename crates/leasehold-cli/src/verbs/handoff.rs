@@ -14,7 +14,7 @@ use crate::{
     events::ms,
     exit::Exit,
     observed, say,
-    session::{Session, change_failed, store_failed, unknown},
+    session::{Session, change_failed, report_unknown, store_failed},
 };
 use leasehold::{
     ReplicaId,
@@ -115,7 +115,7 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
         // Half of it is for finding a successor, and the first candidate may be dead.
         within: handoff.within.unwrap_or_else(|| DEFAULT_WITHIN.max(exchange * 3)),
         reason: handoff.reason.as_str().into(),
-        trace: observed::here(),
+        trace: observed::current_trace(),
     };
     let mut pending = PendingHandoff {
         session: &session,
@@ -132,7 +132,7 @@ async fn perform(handoff: &Handoff, common: Common, start: Start) -> Result<Repo
     // The leader acts on the request without us.
     let report = pending.follow(inbox).await.map_err(|error| {
         store_failed(&error);
-        unknown(&made)
+        report_unknown(&made)
     })?;
     session.finish();
     Ok(report)

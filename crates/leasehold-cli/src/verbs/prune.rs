@@ -5,7 +5,7 @@ use crate::{
     cli::{Common, Prune},
     exit::Exit,
     say::{self, Unwritten},
-    session::{Session, store_failed, unknown},
+    session::{Session, report_unknown, store_failed},
 };
 use leasehold::store::listing::PruneOptions;
 
@@ -31,7 +31,11 @@ pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
                 say::note(format_args!("stopped after removing {removed} leases; run it again for the rest"));
             }
             // A listing that fails removes nothing.
-            if error.is_unknown() && has_removed { unknown("more was removed than is listed") } else { exit }
+            if error.is_unknown() && has_removed {
+                report_unknown("more was removed than is listed")
+            } else {
+                exit
+            }
         })?;
         (examined, removed) = (examined + step.examined, removed + step.leases.len());
         (marks, in_use) = (marks + step.marks, in_use + step.in_use);

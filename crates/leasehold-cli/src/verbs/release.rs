@@ -29,7 +29,7 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
                 .ok();
             Exit::Done
         }
-        Force::Vacant => vacant(&name, &session).await,
+        Force::Vacant => report_vacant(&name, &session).await,
         Force::Refused(error) => failed(error.with_unknown(false)),
         Force::Unknown(error) => failed(error.with_unknown(true)),
     };
@@ -38,7 +38,7 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
 }
 
 /// No replica holds the lease itself. That is what was wanted, unless the name stands for other leases.
-async fn vacant(name: &LeaseName, session: &Session) -> Exit {
+async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
     let hint = match session.handle.inspect(name).await.map(|record| record.state) {
         Ok(LeaseState::Reserved { successor, remaining }) => {
             let left = humantime::format_duration(Duration::from_secs(remaining.as_secs() + 1));

@@ -5,7 +5,7 @@ use crate::{
     ancestor,
     cli::{Common, Run, Waiting},
     closing,
-    duty::Done,
+    duty::DutyEnd,
     exit::Exit,
     observed::Observed,
     say,
@@ -155,7 +155,7 @@ async fn report_wait(session: &Session, name: &LeaseName, working: &AtomicBool) 
 
 fn exit_status(
     name: &LeaseName,
-    held: Result<Finished<Done>, HoldError>,
+    held: Result<Finished<DutyEnd>, HoldError>,
     waiting: &Waiting,
     lost: Exit,
 ) -> Exit {
@@ -179,10 +179,10 @@ fn exit_status(
     }
     match finished.output {
         // The command is asked to end only when the node shuts down.
-        Done::Exited { status, .. } | Done::Ended(status) => Exit::Child(status),
-        Done::GaveUp(_) | Done::Lapsed => lost,
-        Done::NotStarted(exit) => exit,
-        Done::Signalled(signal) => Exit::Signalled(signal.as_raw()),
+        DutyEnd::Exited { status, .. } | DutyEnd::Ended(status) => Exit::Child(status),
+        DutyEnd::GaveUp(_) | DutyEnd::Lapsed => lost,
+        DutyEnd::NotStarted(exit) => exit,
+        DutyEnd::Signalled(signal) => Exit::Signalled(signal.as_raw()),
     }
 }
 

@@ -4,7 +4,7 @@ mod history;
 mod list;
 
 use super::{
-    scheduled::{SlotCommand, ledger_of, not_found, refused, with_lease_options},
+    scheduled::{SlotCommand, ledger_of, not_found, usage_error, with_lease_options},
     slot::{self, Once},
     status::json,
     timetable::{self, now},
@@ -49,13 +49,13 @@ fn is_expression(text: &str) -> bool {
 async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
     let what = masked(&next.what);
     let (timetable, after) = if is_expression(&next.what) && !has_password(&next.what) {
-        (timetable::of_expression(&next.what, next.tz.as_deref()).map_err(refused)?, now())
+        (timetable::of_expression(&next.what, next.tz.as_deref()).map_err(usage_error)?, now())
     } else if next.tz.is_some() {
-        return Err(refused(format_args!(
+        return Err(usage_error(format_args!(
             "--tz is for expressions, and {what:?} is read as the name of a schedule, which has its own zone: leave --tz out"
         )));
     } else {
-        let name = LeaseName::from_stored(next.what.as_str()).map_err(refused)?;
+        let name = LeaseName::from_stored(next.what.as_str()).map_err(usage_error)?;
         let session = Session::open(common).await?;
         let ledger = ledger_of(&session, &session.existing(&name).await?).await?.ledger;
         if let Some(paused) = &ledger.paused {
@@ -64,7 +64,7 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
         (ledger.definition.timetable.clone(), now().max(ledger.through))
     };
     if timetable.is_external() {
-        return Err(refused(format_args!(
+        return Err(usage_error(format_args!(
             "schedule {what} has no timetable: `leasehold slot` names its slots"
         )));
     }
@@ -87,7 +87,7 @@ pub(super) async fn run(
     let ByHand { holding, at, from, to, at_most_for, lost, command, .. } = &by_hand;
     let name = &holding.name;
     if let Some((from, to)) = from.zip(*to).filter(|(from, to)| from > to) {
-        return Err(refused(format_args!("--from {from} is later than --to {to}: swap them")));
+        return Err(usage_error(format_args!("--from {from} is later than --to {to}: swap them")));
     }
     // Kept outside the backfill, which returns nothing if a signal or a lost lease cuts it short.
     let runs = watch::Sender::new(BTreeMap::new());
@@ -96,7 +96,7 @@ pub(super) async fn run(
             command.send_output_to_stderr();
         }
         let runs = runs.clone();
-        let job = move |run| recorded(command.clone(), run, runs.clone());
+        let job = move |run| run_and_record(command.clone(), run, runs.clone());
         let schedule =
             with_lease_options(node.schedule(name, AtMostOnce), holding, timing).attach(job).await?;
         let timetable = schedule.definition().await?.timetable;
@@ -116,7 +116,7 @@ pub(super) async fn run(
     };
     let performed = slot::perform(once, common, observed, run).await;
     let runs = runs.borrow();
-    let rows: Vec<_> = runs.iter().map(|(slot, outcome)| Row::ended(*slot, outcome, 1)).collect();
+    let rows: Vec<_> = runs.iter().map(|(slot, outcome)| Row::from_outcome(*slot, outcome, 1)).collect();
     let answer = |exit| if by_hand.json { say::answer(&json(&rows), exit) } else { exit };
     let (timetable, exits) = performed.map_err(answer)?;
     if runs.is_empty() {
@@ -124,7 +124,9 @@ pub(super) async fn run(
             Some(next) => format!("the next one is {next}"),
             None => "name one with --at".to_owned(),
         };
-        return Err(refused(format_args!("schedule {name} ({timetable}) has no slot at that time: {hint}")));
+        return Err(usage_error(format_args!(
+            "schedule {name} ({timetable}) has no slot at that time: {hint}"
+        )));
     }
     let exit = if runs.values().all(|outcome| *outcome == SlotOutcome::Done) {
         Exit::Done
@@ -135,7 +137,7 @@ pub(super) async fn run(
     Ok(answer(exit))
 }
 
-async fn recorded(
+async fn run_and_record(
     command: SlotCommand,
     run: Run,
     runs: watch::Sender<BTreeMap<Slot, SlotOutcome>>,

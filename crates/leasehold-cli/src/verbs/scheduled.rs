@@ -3,7 +3,7 @@
 use super::{on_failure::OnFailure, status::named::Composite};
 use crate::{
     cli::{Holding, Promised},
-    duty::{Done, Duty},
+    duty::{Duty, DutyEnd},
     exit::Exit,
     say,
     session::{Session, store_failed},
@@ -88,27 +88,27 @@ impl SlotCommand {
             run.keep_output(tail);
         }
         let status = match done {
-            Done::Exited { status, on_request: true } => {
+            DutyEnd::Exited { status, on_request: true } => {
                 self.report(CommandEnd::Signalled(signal_of(status.code())));
                 return Err("a signal ended the command".into());
             }
-            Done::Signalled(signal) => {
+            DutyEnd::Signalled(signal) => {
                 self.report(CommandEnd::Signalled(signal));
                 return Err("a signal arrived before the command was started".into());
             }
-            Done::Ended(status) if status.code() == 0 => status,
+            DutyEnd::Ended(status) if status.code() == 0 => status,
             // The term is quiescing, so this error counts as an interruption, and the slot stays due.
-            Done::Ended(_) => return Err("the command was told to stop".into()),
-            Done::Lapsed => {
+            DutyEnd::Ended(_) => return Err("the command was told to stop".into()),
+            DutyEnd::Lapsed => {
                 self.report(CommandEnd::Exited(Exit::Lost(Exit::LOST)));
                 return Err(crate::child::Child::LAPSED.into());
             }
-            Done::GaveUp(why) => return Err(why.into()),
-            Done::NotStarted(exit) => {
+            DutyEnd::GaveUp(why) => return Err(why.into()),
+            DutyEnd::NotStarted(exit) => {
                 self.report(CommandEnd::CannotStart(exit));
                 return Err("the command cannot be started here".into());
             }
-            Done::Exited { status, .. } => status,
+            DutyEnd::Exited { status, .. } => status,
         };
         self.report(CommandEnd::Exited(Exit::Child(status)));
         match status.code() {
@@ -166,7 +166,7 @@ pub(super) fn require_shared_store(session: &Session) -> Result<(), Exit> {
 }
 
 /// Reports a usage error.
-pub(super) fn refused(why: impl std::fmt::Display) -> Exit {
+pub(super) fn usage_error(why: impl std::fmt::Display) -> Exit {
     say::note(why);
     Exit::Usage
 }
@@ -181,7 +181,11 @@ pub(super) async fn ledger_of(session: &Session, name: &LeaseName) -> Result<Sto
 
 pub(super) async fn not_found(session: &Session, name: &LeaseName) -> Exit {
     let hint = Composite::find(name, session).await.map(|composite| format!("; this is {composite}"));
-    refused(format_args!("there is no schedule {name} at {}{}", session.address(), hint.unwrap_or_default()))
+    usage_error(format_args!(
+        "there is no schedule {name} at {}{}",
+        session.address(),
+        hint.unwrap_or_default()
+    ))
 }
 
 /// Reports why a schedule cannot run. `slot` reports lost leases itself.

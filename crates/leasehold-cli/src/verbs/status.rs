@@ -43,13 +43,13 @@ struct Row {
     held_for_ms: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     crash_witness: bool,
-    predecessor: Before,
+    predecessor: PreviousTerm,
     /// The candidates, in the order of their turns.
     candidates: Vec<Waiting>,
 }
 
 #[derive(Debug, Serialize)]
-struct Before {
+struct PreviousTerm {
     #[serde(flatten)]
     past: Past,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -94,7 +94,7 @@ impl Row {
             since: None,
             held_for_ms: None,
             crash_witness: false,
-            predecessor: Before::of(&record.predecessor),
+            predecessor: PreviousTerm::of(&record.predecessor),
             candidates: candidates.iter().map(Waiting::of).collect(),
         };
         match &record.state {
@@ -128,7 +128,7 @@ impl Waiting {
     }
 }
 
-impl Before {
+impl PreviousTerm {
     fn of(predecessor: &Predecessor) -> Self {
         let (by, reason) = match predecessor {
             Predecessor::Forced { by, reason, .. } => (Some(by.to_string()), Some(reason.to_string())),

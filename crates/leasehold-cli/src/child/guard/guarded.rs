@@ -12,13 +12,13 @@ use std::{
 
 /// The guard of a command. `None` inside if none could be started yet, or none is needed.
 #[derive(Debug, Clone)]
-pub(in super::super) struct Guarded {
+pub(in super::super) struct GuardHandle {
     // A std mutex, because it is only held for writes that do not block.
     guard: Arc<Mutex<Option<Guard>>>,
     scratch: Option<PathBuf>,
 }
 
-impl Guarded {
+impl GuardHandle {
     pub(in super::super) fn new(guard: Option<Guard>, scratch: Option<&Path>) -> Self {
         Self { guard: Arc::new(Mutex::new(guard)), scratch: scratch.map(Path::to_owned) }
     }

@@ -10,7 +10,7 @@ use super::{
 #[derive(Default)]
 pub(super) struct Annotations {
     pending: Option<Pending>,
-    dropped: Option<Dropped>,
+    dropped: Option<OrphanedAnnotation>,
     near_miss: Option<NearMiss>,
 }
 
@@ -31,7 +31,7 @@ struct MarkedJob {
 }
 
 /// A comment whose job was commented out.
-struct Dropped {
+struct OrphanedAnnotation {
     line: usize,
     job_line: usize,
     commands: Vec<String>,
@@ -75,8 +75,12 @@ impl Annotations {
             self.near_miss = None;
             if let Some(pending) = self.pending.take() {
                 let commands = Vec::new();
-                self.dropped =
-                    Some(Dropped { line: pending.line, job_line: line, commands, is_before_blank: false });
+                self.dropped = Some(OrphanedAnnotation {
+                    line: pending.line,
+                    job_line: line,
+                    commands,
+                    is_before_blank: false,
+                });
             }
             if let Some(dropped) = self.dropped.as_mut().filter(|dropped| !dropped.is_before_blank) {
                 dropped.commands.push(command);
@@ -123,7 +127,7 @@ impl Pending {
     }
 }
 
-impl Dropped {
+impl OrphanedAnnotation {
     fn problem(&self, line: usize, job: &JobLine) -> Option<Problem> {
         let is_legend = |command: &str| {
             let command = command.trim_start_matches(['<', '[']).to_ascii_lowercase();

@@ -23,14 +23,14 @@ const FIELDS: [Field; 6] = [
 ];
 
 /// An expression that a timetable can read.
-pub(super) struct Resolved {
+pub(super) struct ResolvedExpression {
     pub(super) expression: String,
     pub(super) warning: Option<String>,
 }
 
 /// Chooses the values of `~` by `seed`, and shortens steps that are longer than their field. All hosts and versions must choose
 /// the same. Other mistakes stay, for the timetable to refuse.
-pub(super) fn resolve(expression: &str, seed: &str) -> Result<Resolved, String> {
+pub(super) fn resolve(expression: &str, seed: &str) -> Result<ResolvedExpression, String> {
     let mut words: Vec<_> = expression.split(' ').map(str::to_owned).collect();
     let mut warning = None;
     let skipped = match words.len() {
@@ -63,7 +63,7 @@ pub(super) fn resolve(expression: &str, seed: &str) -> Result<Resolved, String> 
         }
         *word = parts.join(",");
     }
-    Ok(Resolved { expression: words.join(" "), warning })
+    Ok(ResolvedExpression { expression: words.join(" "), warning })
 }
 
 impl Field {

@@ -10,7 +10,7 @@ use super::{
     sources::Source,
 };
 use crate::{
-    child::{Account, Order, Variables, shown},
+    child::{Account, Order, Variables, display_program},
     cli::{Cron, Crontab},
     verbs::{cron::missing_program, timetable},
 };
@@ -257,7 +257,7 @@ impl<'a> Reader<'a> {
         }
         // By name, so that an edit of the command does not move the slot.
         let seed = format!("{}{}", self.crontab.prefix, name.unwrap_or(&job.whole_command));
-        let fields::Resolved { expression, warning } = fields::resolve(&job.expression, &seed)?;
+        let fields::ResolvedExpression { expression, warning } = fields::resolve(&job.expression, &seed)?;
         warning.into_iter().for_each(|warning| self.warn(warning));
         if fields::is_never_due(&expression) {
             self.warn(
@@ -284,7 +284,7 @@ impl<'a> Reader<'a> {
             Some(_) => Err(format!("the job must run as {name}: start leasehold as that user, or as root")),
             None => Err(format!(
                 "there is no user {} on this host: create it, or leave out --system if the file has no column of users",
-                shown(name.as_ref())
+                display_program(name.as_ref())
             )),
         }
     }
@@ -316,7 +316,7 @@ impl<'a> Reader<'a> {
                 _ => {}
             }
         }
-        shell.mistake(command, job.input.as_deref()).into_iter().for_each(|mistake| self.warn(mistake));
+        shell.find_mistake(command, job.input.as_deref()).into_iter().for_each(|mistake| self.warn(mistake));
         let is_relative =
             command.program().is_some_and(|program| program.contains('/') && !program.starts_with('/'));
         if is_relative && job.user.is_none() && self.file.variables.contains_key("HOME") {

@@ -84,11 +84,11 @@ pub(super) fn is_reboot(expression: &str) -> bool {
 fn variable(text: &str) -> Option<Line<'_>> {
     let (name, value) = text.split_once('=').map(|(name, value)| (name.trim_ascii(), value.trim_ascii()))?;
     let is_word = !name.contains(|c: char| c.is_whitespace() || c.is_control());
-    let name = unquoted(name).or_else(|| is_word.then_some(name)).filter(|name| !name.is_empty())?;
-    Some(Line::Variable(name, unquoted(value).unwrap_or(value)))
+    let name = strip_quotes(name).or_else(|| is_word.then_some(name)).filter(|name| !name.is_empty())?;
+    Some(Line::Variable(name, strip_quotes(value).unwrap_or(value)))
 }
 
-fn unquoted(text: &str) -> Option<&str> {
+fn strip_quotes(text: &str) -> Option<&str> {
     ['"', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote))
 }
 

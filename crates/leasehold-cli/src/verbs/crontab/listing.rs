@@ -26,7 +26,7 @@ pub(super) fn list(jobs: &[Job], crontab: &Crontab) -> String {
             options.reduce(|all, next| format!("{all} {next}")).unwrap_or_else(table::none),
         ]
     };
-    table::aligned(["LINE", "SCHEDULE", "DUE", "NEXT", "PROMISE", "OPTIONS"], jobs.iter().map(cells))
+    table::render(["LINE", "SCHEDULE", "DUE", "NEXT", "PROMISE", "OPTIONS"], jobs.iter().map(cells))
 }
 
 fn row(job: &Job) -> serde_json::Value {

@@ -1,6 +1,6 @@
 //! Reads the options of a job with the parser of `leasehold cron`.
 
-use crate::cli::{Cron, complaint};
+use crate::cli::{Cron, redact_error};
 use clap::{ArgMatches, Args, FromArgMatches, parser::ValueSource};
 
 /// Options of `cron` that the lines of the file or the command line of `crontab` decide.
@@ -35,10 +35,10 @@ impl JobParser {
     /// Returns the job, and the options that were given for it other than its promise, as they may be shown.
     pub(super) fn parse(&mut self, arguments: &[String]) -> Result<(Cron, Vec<String>), String> {
         let matches = self.0.try_get_matches_from_mut(arguments).map_err(one_line)?;
-        Ok((Cron::from_arg_matches(&matches).map_err(one_line)?, self.given(&matches)))
+        Ok((Cron::from_arg_matches(&matches).map_err(one_line)?, self.given_options(&matches)))
     }
 
-    fn given(&self, matches: &ArgMatches) -> Vec<String> {
+    fn given_options(&self, matches: &ArgMatches) -> Vec<String> {
         let show = |option: &clap::Arg| {
             let (id, long) = (option.get_id().as_str(), option.get_long()?);
             if ["promise", "schedule", "tz"].contains(&long)
@@ -58,7 +58,7 @@ impl JobParser {
 }
 
 fn one_line(error: clap::Error) -> String {
-    let error = complaint(error);
+    let error = redact_error(error);
     let problem = error.trim_start_matches("error: ").lines().take_while(|line| !line.is_empty());
     problem.map(str::trim).collect::<Vec<_>>().join(" ")
 }

@@ -2,7 +2,7 @@
 //!
 //! This is no full parser. Where it is unsure, it neither warns nor changes the command.
 
-use crate::child::{Variables, shown};
+use crate::child::{Variables, display_program};
 use rustix::fs::{Access, access};
 use std::{
     env,
@@ -86,7 +86,7 @@ impl<'a> Shell<'a> {
     }
 
     /// Why the command cannot work as it is meant. `input` is what followed a `%`, if the line has one.
-    pub(super) fn mistake(&self, command: &Command<'_>, input: Option<&str>) -> Option<String> {
+    pub(super) fn find_mistake(&self, command: &Command<'_>, input: Option<&str>) -> Option<String> {
         if !self.is_posix() {
             return None;
         }
@@ -117,7 +117,10 @@ impl<'a> Shell<'a> {
             _ if Path::new(program).is_absolute() => "check its path and its mode",
             _ => "write its path, or set PATH; if it is a user, add --system",
         };
-        Some(format!("{} is not found or cannot be executed on this host: {remedy}", shown(program.as_ref())))
+        Some(format!(
+            "{} is not found or cannot be executed on this host: {remedy}",
+            display_program(program.as_ref())
+        ))
     }
 }
 
@@ -127,7 +130,7 @@ fn missing_directory(command: &Command<'_>) -> Option<String> {
     let directory = file.parent().filter(|directory| matches!(directory.try_exists(), Ok(false)))?;
     Some(format!(
         "the directory {} does not exist on this host, so the output cannot be redirected: create it",
-        shown(directory.as_os_str())
+        display_program(directory.as_os_str())
     ))
 }
 

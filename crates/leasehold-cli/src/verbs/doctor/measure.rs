@@ -8,9 +8,9 @@ use leasehold::{
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// What was measured.
+/// The latencies of the store, and the stalls of this host.
 #[derive(Debug)]
-pub(super) struct Measured {
+pub(super) struct Measurements {
     pub(super) samples: usize,
     pub(super) read: Spread,
     pub(super) write: Spread,
@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 const SLEW_MS: i64 = 20;
 
 /// Reads and writes for as long as asked. The write is a candidacy: it expires by itself, and concerns no lease.
-pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measured, Exit> {
+pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measurements, Exit> {
     let clock = BootClock;
     // A unique name.
     let name = LeaseName::new(format!("leasehold doctor {}", AttemptId::random().to_hex()));
@@ -66,7 +66,7 @@ pub(super) async fn measure(session: &Session, length: Duration) -> Result<Measu
     let wall = jiff::Timestamp::now().duration_since(wall_begun).as_millis();
     session.ask(Verb::Withdraw, session.store.withdraw(&candidacy)).await?;
     let step = i64::try_from(wall - passed.as_millis() as i128).unwrap_or(i64::MAX);
-    Ok(Measured {
+    Ok(Measurements {
         samples: reads.len(),
         read: Spread::of(reads),
         write: Spread::of(writes),

@@ -23,7 +23,7 @@ pub(super) async fn elect(
 ) -> Result<Exit, Exit> {
     let Elect { holding, sharding, command, .. } = elect;
     let timing = timing(&holding)?;
-    Layout::new(&holding.name, count).map_err(refused)?;
+    Layout::new(&holding.name, count).map_err(shards_failed)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::wait_for(common, None, &mut signals).await.map_err(Exit::of_service)?;
     let node = session.node(observed).await?;
@@ -49,7 +49,7 @@ pub(super) async fn elect(
     let running = async {
         let shards = match joining.await {
             Ok(joined) => shards.insert(joined),
-            Err(error) => return refused(error),
+            Err(error) => return shards_failed(error),
         };
         systemd::ready(format!("member of group {}", holding.name));
         store_failed(&shards.failed().await)
@@ -66,7 +66,7 @@ pub(super) async fn elect(
     Ok(exit)
 }
 
-fn refused(error: ShardsError) -> Exit {
+fn shards_failed(error: ShardsError) -> Exit {
     let exit = match &error {
         ShardsError::Store(error) => return store_failed(error),
         ShardsError::NotCreated(_) => Exit::Unreachable,

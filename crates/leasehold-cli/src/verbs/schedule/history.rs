@@ -59,7 +59,7 @@ pub(super) async fn history(asked: History, common: Common) -> Result<Exit, Exit
     for run in ledger.runs.iter().rev() {
         rows.push(Row::open(run, &ledger).with_holder(run, &name, &session).await);
     }
-    rows.extend(ledger.finished().map(|run| Row::past(run, &ledger)));
+    rows.extend(ledger.finished().map(|run| Row::from_past_run(run, &ledger)));
     let mut has_stderr = false;
     for attempt in rows.iter_mut().flat_map(|row| &mut row.failed_attempts) {
         has_stderr |= attempt.stderr.is_some();
@@ -75,7 +75,7 @@ pub(super) async fn history(asked: History, common: Common) -> Result<Exit, Exit
 }
 
 impl Row {
-    pub(super) fn ended(slot: Slot, outcome: &SlotOutcome, attempts: u32) -> Self {
+    pub(super) fn from_outcome(slot: Slot, outcome: &SlotOutcome, attempts: u32) -> Self {
         Self {
             slot,
             outcome: outcome.as_str(),
@@ -89,23 +89,23 @@ impl Row {
         }
     }
 
-    fn past(run: &PastRun, ledger: &Ledger) -> Self {
+    fn from_past_run(run: &PastRun, ledger: &Ledger) -> Self {
         Self {
             replica: Some(run.replica.to_string()),
             ended: Some(run.ended),
             manual: run.is_manual(),
             failed_attempts: ledger.failed_attempts(run).into_iter().map(Attempt::of).collect(),
-            ..Self::ended(run.slot, &run.outcome, run.attempts)
+            ..Self::from_outcome(run.slot, &run.outcome, run.attempts)
         }
     }
 
     fn open(run: &OpenRun, ledger: &Ledger) -> Self {
         let last = ledger.past.iter().find(|past| past.slot == run.slot && !past.is_manual());
-        let row = match last.map(|last| (last.fence, Self::past(last, ledger))) {
+        let row = match last.map(|last| (last.fence, Self::from_past_run(last, ledger))) {
             Some((fence, row)) if fence == run.fence => row,
             earlier => Self {
                 failed_attempts: earlier.map(|(_, row)| row.failed_attempts).unwrap_or_default(),
-                ..Self::ended(run.slot, &SlotOutcome::Done, run.attempts)
+                ..Self::from_outcome(run.slot, &SlotOutcome::Done, run.attempts)
             },
         };
         Self { outcome: run.retry_at.map_or("running", |_| "waiting"), retry_at: run.retry_at, ..row }
@@ -185,7 +185,7 @@ fn text(rows: &[Row]) -> String {
         lines.extend(earlier.iter().map(|attempt| (attempt.cells(), attempt.stderr.as_deref())));
     }
     let headings = ["SLOT", "OUTCOME", "ATTEMPTS", "REPLICA", "ENDED", "WHY"];
-    let table = table::aligned(headings, lines.iter().map(|(cells, _)| cells.clone()));
+    let table = table::render(headings, lines.iter().map(|(cells, _)| cells.clone()));
     let stderr = [None].into_iter().chain(lines.iter().map(|(_, stderr)| *stderr));
     let mut text = String::new();
     for (line, stderr) in table.split_inclusive('\n').zip(stderr) {

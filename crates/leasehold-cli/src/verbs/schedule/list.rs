@@ -7,7 +7,7 @@ use crate::{
     say,
     session::{Session, store_failed},
     verbs::{
-        scheduled::refused,
+        scheduled::usage_error,
         status::{json, schedules, table},
         timetable::now,
     },
@@ -45,7 +45,7 @@ pub(super) async fn list(asked: ListSchedules, common: Common) -> Result<Exit, E
     // A mistyped prefix or address must not look healthy.
     if listed.is_empty() && asked.check {
         let named = prefix.map(|prefix| format!(" whose name begins with {prefix}")).unwrap_or_default();
-        return Err(refused(format_args!("there is no schedule{named} at {}", session.address())));
+        return Err(usage_error(format_args!("there is no schedule{named} at {}", session.address())));
     }
     let (now, mut unreadable) = (now(), None);
     let readable = listed.into_iter().filter_map(|(name, ledger)| {
@@ -61,7 +61,7 @@ pub(super) async fn list(asked: ListSchedules, common: Common) -> Result<Exit, E
     };
     let text = match asked.json {
         true => json(&Vec::from_iter(shown.iter().map(row))),
-        false => fitted(shown.iter().map(|(name, ledger)| cells(name, ledger, now)).collect()),
+        false => fit_table(shown.iter().map(|(name, ledger)| cells(name, ledger, now)).collect()),
     };
     Ok(say::answer(&text, unreadable.unwrap_or(if is_failing { Exit::Failing } else { Exit::Done })))
 }
@@ -123,25 +123,25 @@ fn between(from: Slot, to: Slot) -> String {
 }
 
 /// The table, with timetables and names shortened as far as [`WIDTH`] requires.
-fn fitted(mut lines: Vec<[String; HEADINGS.len()]>) -> String {
+fn fit_table(mut lines: Vec<[String; HEADINGS.len()]>) -> String {
     let [name, state, due, next, succeeded] = std::array::from_fn(|column| {
         lines.iter().map(|line| line[column].width()).fold(HEADINGS[column].len(), usize::max)
     });
     let room = WIDTH - 2 * (HEADINGS.len() - 1) - state - next - succeeded;
     let due = due.min(room.saturating_sub(name).max(MIN_DUE_WIDTH));
-    let names = distinct(&Vec::from_iter(lines.iter().map(|line| &*line[0])), room - due);
+    let names = shorten_names(&Vec::from_iter(lines.iter().map(|line| &*line[0])), room - due);
     for (line, name) in lines.iter_mut().zip(names) {
         line[0] = name;
-        line[2] = shortened(&line[2], due, 0);
+        line[2] = shorten(&line[2], due, 0);
     }
-    table::aligned(HEADINGS, lines.into_iter())
+    table::render(HEADINGS, lines.into_iter())
 }
 
 /// Shortens names to `width` columns. Those that would look alike show where they begin to differ, or else stay whole.
-fn distinct(names: &[&str], width: usize) -> Vec<String> {
+fn shorten_names(names: &[&str], width: usize) -> Vec<String> {
     // The end of a generated name tells it from its neighbours.
-    let mut short: Vec<_> = names.iter().map(|name| shortened(name, width, width / 2)).collect();
-    for group in alike(&short) {
+    let mut short: Vec<_> = names.iter().map(|name| shorten(name, width, width / 2)).collect();
+    for group in duplicate_positions(&short) {
         let first = names[group[0]];
         let shared = |at: &usize| first.bytes().zip(names[*at].bytes()).take_while(|(a, b)| a == b).count();
         let common = group.iter().map(shared).min().unwrap_or(0);
@@ -149,17 +149,17 @@ fn distinct(names: &[&str], width: usize) -> Vec<String> {
         // A few bytes before the difference make it readable.
         let from = first.floor_char_boundary(common.saturating_sub(4));
         for at in group {
-            short[at] = shortened(names[at], head, 0) + &shortened(&names[at][from..], rest, rest / 3);
+            short[at] = shorten(names[at], head, 0) + &shorten(&names[at][from..], rest, rest / 3);
         }
     }
-    for at in alike(&short).into_iter().flatten() {
+    for at in duplicate_positions(&short).into_iter().flatten() {
         names[at].clone_into(&mut short[at]);
     }
     short
 }
 
 /// The positions of each text that occurs more than once.
-fn alike(texts: &[String]) -> Vec<Vec<usize>> {
+fn duplicate_positions(texts: &[String]) -> Vec<Vec<usize>> {
     let mut positions = HashMap::<_, Vec<_>>::new();
     for (at, text) in texts.iter().enumerate() {
         positions.entry(text).or_default().push(at);
@@ -168,7 +168,7 @@ fn alike(texts: &[String]) -> Vec<Vec<usize>> {
 }
 
 /// At most `width` columns of a text, of which up to `tail` are from its end.
-fn shortened(text: &str, width: usize, tail: usize) -> String {
+fn shorten(text: &str, width: usize, tail: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
     }

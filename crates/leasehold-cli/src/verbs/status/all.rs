@@ -37,7 +37,7 @@ pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), E
     while let Some(page) = progress.next(&mut pages, &format!("{read} leases read")).await {
         for record in page.map_err(|error| store_failed(&error))? {
             read += 1;
-            if let Some(record) = listing.report.readable(record) {
+            if let Some(record) = listing.report.skip_damaged(record) {
                 listing.add(record);
             }
         }
@@ -47,7 +47,7 @@ pub(super) async fn read(session: &Session, report: &mut Report) -> Result<(), E
     }
     listing.finish().await?;
     for (name, ledger) in session.store.ledgers("").await.map_err(|error| store_failed(&error))? {
-        let row = report.readable(ledger).map(|ledger| schedules::Row::of(&name, &ledger));
+        let row = report.skip_damaged(ledger).map(|ledger| schedules::Row::of(&name, &ledger));
         report.schedules.extend(row);
     }
     Ok(())

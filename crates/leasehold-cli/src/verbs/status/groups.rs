@@ -11,7 +11,7 @@ use serde::Serialize;
 use std::{collections::BTreeMap, fmt};
 
 /// How many shards a line of the table names.
-const NAMED: usize = 16;
+const MAX_NAMED_SHARDS: usize = 16;
 
 /// A group, known by the lease that marks its layout.
 pub(super) struct Group {
@@ -149,8 +149,8 @@ impl Group {
 impl Row {
     fn cells(&self, member: Option<&Member>) -> [String; 6] {
         let shards = member.map_or(&self.vacant, |member| &member.shards);
-        let mut named: Vec<_> = shards.iter().take(NAMED).map(Shard::to_string).collect();
-        named.extend((shards.len() > NAMED).then(|| "…".to_owned()));
+        let mut named: Vec<_> = shards.iter().take(MAX_NAMED_SHARDS).map(Shard::to_string).collect();
+        named.extend((shards.len() > MAX_NAMED_SHARDS).then(|| "…".to_owned()));
         [
             self.group.clone(),
             member.map_or_else(none, |member| member.replica.clone()),
@@ -170,5 +170,5 @@ pub(super) fn text(rows: &[Row]) -> String {
         lines.extend(row.replicas.iter().map(|member| row.cells(Some(member))));
         lines.extend((!row.vacant.is_empty() || row.replicas.is_empty()).then(|| row.cells(None)));
     }
-    table::aligned(["GROUP", "REPLICA", "STATE", "WEIGHT", "COUNT", "SHARDS"], lines.into_iter())
+    table::render(["GROUP", "REPLICA", "STATE", "WEIGHT", "COUNT", "SHARDS"], lines.into_iter())
 }

@@ -31,11 +31,11 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             places(name, session),
         );
         let candidates = candidates.map_err(|error| store_failed(&error))?;
-        let group = report.readable(group).flatten();
-        let places: Vec<_> = places.into_iter().filter_map(|place| report.readable(place)).collect();
+        let group = report.skip_damaged(group).flatten();
+        let places: Vec<_> = places.into_iter().filter_map(|place| report.skip_damaged(place)).collect();
         let is_composite = group.is_some() || !places.is_empty();
         if let Some((group, shards)) = group {
-            let shards: Vec<_> = shards.into_iter().filter_map(|shard| report.readable(shard)).collect();
+            let shards: Vec<_> = shards.into_iter().filter_map(|shard| report.skip_damaged(shard)).collect();
             report.groups.push(
                 group.row(&shards, &session.ask(Verb::Candidates, store.candidates(&group.roster)).await?),
             );
@@ -45,7 +45,7 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             report.semaphores.push(semaphores::Row::of(name.as_str(), &places, &waiters));
         }
         if let Some(record) =
-            report.readable(record).filter(|record| !is_composite || record.counter.is_some())
+            report.skip_damaged(record).filter(|record| !is_composite || record.counter.is_some())
         {
             warn_of_unknown_shard(&record, session).await;
             rows.push(Row::of(&record, &candidates));
@@ -58,7 +58,7 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             }
             read => read.map(|stored| stored.map(|stored| (*stored.ledger).clone())),
         };
-        let row = report.readable(ledger).flatten().map(|ledger| schedules::Row::of(name, &ledger));
+        let row = report.skip_damaged(ledger).flatten().map(|ledger| schedules::Row::of(name, &ledger));
         report.schedules.extend(row);
     }
     report.print(rows).await

@@ -28,7 +28,7 @@ impl Report {
     }
 
     /// Reports a damaged record and goes on. The exit status shows that the list is incomplete.
-    pub(super) fn readable<T>(&mut self, read: Result<T, StoreError>) -> Option<T> {
+    pub(super) fn skip_damaged<T>(&mut self, read: Result<T, StoreError>) -> Option<T> {
         read.inspect_err(|error| self.exit = store_failed(error)).ok()
     }
 
@@ -37,7 +37,7 @@ impl Report {
         self.flush().await?;
         let (is_json, mut table) = (self.is_json, std::mem::take(&mut self.table));
         self.printing = Some(spawn_blocking(move || {
-            let written = say::out(&if is_json { json(&leases) } else { table.more(&leases) });
+            let written = say::out(&if is_json { json(&leases) } else { table.render_rows(&leases) });
             (table, written)
         }));
         // On a terminal, the progress line must not come between two rows.

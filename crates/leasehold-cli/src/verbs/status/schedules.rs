@@ -18,13 +18,13 @@ pub(crate) struct Row {
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<Slot>,
     /// Slots that are being run, or wait to be tried again.
-    open: Vec<Open>,
+    open: Vec<OpenSlot>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    last: Option<Last>,
+    last: Option<LastRun>,
     /// How many slots failed in a row.
     failures: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
-    paused: Option<Paused>,
+    paused: Option<PauseInfo>,
     revision: u32,
     /// When the last successful run ended.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -41,7 +41,7 @@ pub(crate) struct Row {
 }
 
 #[derive(Debug, Serialize)]
-struct Open {
+struct OpenSlot {
     slot: Slot,
     attempt: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,7 +49,7 @@ struct Open {
 }
 
 #[derive(Debug, Serialize)]
-struct Last {
+struct LastRun {
     slot: Slot,
     outcome: &'static str,
     attempts: u32,
@@ -58,7 +58,7 @@ struct Last {
 }
 
 #[derive(Debug, Serialize)]
-struct Paused {
+struct PauseInfo {
     by: String,
     reason: String,
     since: Slot,
@@ -67,7 +67,7 @@ struct Paused {
 impl Row {
     pub(crate) fn of(name: &LeaseName, ledger: &Ledger) -> Self {
         let now = now();
-        let open = ledger.runs.iter().map(|run| Open {
+        let open = ledger.runs.iter().map(|run| OpenSlot {
             slot: run.slot,
             attempt: run.attempts,
             retry_at: run.retry_at,
@@ -78,7 +78,7 @@ impl Row {
             promise: ledger.definition.promise.as_str(),
             next: ledger.definition.timetable.next(now.max(ledger.through)),
             open: open.collect(),
-            last: ledger.finished().next().map(|run| Last {
+            last: ledger.finished().next().map(|run| LastRun {
                 slot: run.slot,
                 outcome: run.outcome.as_str(),
                 attempts: run.attempts,
@@ -91,7 +91,7 @@ impl Row {
             ahead: ledger.is_ahead(now),
             retired: ledger.retired_at(),
             failures: ledger.failures,
-            paused: ledger.paused.as_ref().map(|paused| Paused {
+            paused: ledger.paused.as_ref().map(|paused| PauseInfo {
                 by: paused.by.to_string(),
                 reason: paused.reason.to_string(),
                 since: paused.since,
@@ -132,7 +132,7 @@ impl Row {
 
 /// One line a schedule, in columns; nothing at all for no schedules.
 pub(super) fn text(rows: &[Row]) -> String {
-    table::aligned(
+    table::render(
         ["SCHEDULE", "DUE", "NEXT", "RUNNING", "LAST", "REPLICA", "SUCCEEDED"],
         rows.iter().map(Row::cells),
     )

@@ -71,5 +71,5 @@ pub(super) fn text(rows: &[Row]) -> String {
         lines.extend(holders.is_empty().then(|| placeless("vacant", none())));
         lines.extend(waiters.iter().map(|waiter| placeless("waiting", waiter.replica.clone())));
     }
-    table::aligned(["SEMAPHORE", "STATE", "REPLICA", "PLACE", "FENCE", "HELD FOR"], lines.into_iter())
+    table::render(["SEMAPHORE", "STATE", "REPLICA", "PLACE", "FENCE", "HELD FOR"], lines.into_iter())
 }

@@ -19,14 +19,14 @@ impl Leases {
         self.widths[0] > 0
     }
 
-    pub(super) fn more(&mut self, rows: &[Row]) -> String {
+    pub(super) fn render_rows(&mut self, rows: &[Row]) -> String {
         let headings = (!self.has_begun() && !rows.is_empty()).then_some(HEADINGS);
         columns(headings, rows.iter().map(cells), &mut self.widths)
     }
 }
 
 /// Lines in columns, under their headings; nothing at all without lines.
-pub(crate) fn aligned<const N: usize>(
+pub(crate) fn render<const N: usize>(
     headings: [&str; N],
     lines: impl ExactSizeIterator<Item = [String; N]>,
 ) -> String {
