@@ -5,7 +5,7 @@
 use crate::{
     groups::{Counts, Groups},
     positions::Positions,
-    schedules::{Schedules, Seen},
+    schedules::{ScheduleGauges, Schedules},
 };
 use opentelemetry::metrics::{Counter, Histogram, Meter, UpDownCounter};
 use std::sync::{
@@ -199,11 +199,11 @@ fn observe(meter: &Meter, positions: &Arc<Positions>) {
 
 fn observe_schedules(meter: &Meter) -> Schedules {
     let schedules = Schedules::default();
-    let register = |name, unit, what, value: fn(&Seen) -> Option<i64>| {
+    let register = |name, unit, what, value: fn(&ScheduleGauges) -> Option<i64>| {
         let schedules = schedules.clone();
         let gauge = meter.i64_observable_gauge(name).with_unit(unit).with_description(what);
         let gauge = gauge.with_callback(move |gauge| {
-            for seen in schedules.seen().values() {
+            for seen in schedules.lock().values() {
                 value(seen).into_iter().for_each(|value| gauge.observe(value, &seen.labels));
             }
         });

@@ -52,7 +52,7 @@ macro_rules! variables {
 }
 
 /// The values that were ignored. They are logged later, because there is no subscriber yet.
-pub(crate) type Ignored = Vec<String>;
+pub(crate) type IgnoredValues = Vec<String>;
 
 impl Environment {
     pub(crate) const fn of_process() -> Self {
@@ -68,7 +68,7 @@ impl Environment {
     }
 
     /// Whether telemetry is disabled completely.
-    pub(crate) fn disabled(&self) -> bool {
+    pub(crate) fn is_disabled(&self) -> bool {
         self.get("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
@@ -81,7 +81,7 @@ impl Environment {
     }
 
     /// Those of the `known` choices that a variable lists.
-    fn choices(&self, name: &str, known: &[&'static str], ignored: &mut Ignored) -> Vec<&'static str> {
+    fn choices(&self, name: &str, known: &[&'static str], ignored: &mut IgnoredValues) -> Vec<&'static str> {
         let (list, mut chosen) = (self.get(name).unwrap_or_default(), Vec::new());
         for value in list.split(',').map(str::trim).filter(|value| !value.is_empty()) {
             match known.iter().find(|known| known.eq_ignore_ascii_case(value)) {
@@ -100,19 +100,22 @@ impl Environment {
         &self,
         names: [&str; 2],
         known: &[&'static str],
-        ignored: &mut Ignored,
+        ignored: &mut IgnoredValues,
     ) -> Option<&'static str> {
         names.into_iter().find_map(|name| self.choices(name, known, ignored).first().copied())
     }
 
     /// Whether spans are sent to a collector.
-    pub(crate) fn traces(&self, ignored: &mut Ignored) -> bool {
+    pub(crate) fn traces(&self, ignored: &mut IgnoredValues) -> bool {
         let exporters = self.choices("OTEL_TRACES_EXPORTER", &["otlp", "none"], ignored);
         exporters.is_empty() || exporters.contains(&"otlp")
     }
 
     /// Whether metrics are sent to a collector, and the address at which Prometheus can read them.
-    pub(crate) fn metrics(&self, ignored: &mut Ignored) -> Result<(bool, Option<SocketAddr>), SetupError> {
+    pub(crate) fn metrics(
+        &self,
+        ignored: &mut IgnoredValues,
+    ) -> Result<(bool, Option<SocketAddr>), SetupError> {
         let exporters = self.choices("OTEL_METRICS_EXPORTER", &["otlp", "prometheus", "none"], ignored);
         let prometheus = exporters.contains(&"prometheus").then(|| self.prometheus()).transpose()?;
         Ok((exporters.is_empty() || exporters.contains(&"otlp"), prometheus))
@@ -140,7 +143,7 @@ impl Environment {
         signal: Signal,
         endpoint: Option<&str>,
         protocol: Option<Protocol>,
-        ignored: &mut Ignored,
+        ignored: &mut IgnoredValues,
     ) -> Result<Route, SetupError> {
         let endpoints @ [own, _] = variables!(signal, "ENDPOINT");
         let (name, base) = match endpoint {

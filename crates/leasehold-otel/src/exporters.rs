@@ -4,7 +4,7 @@
 mod delivery;
 mod http;
 
-pub(crate) use delivery::{Delivery, Watched};
+pub(crate) use delivery::{Delivery, TrackedExporter};
 
 use crate::{
     Protocol, SetupError,
@@ -25,7 +25,7 @@ macro_rules! exporter {
         let mut client = TlsClient::default();
         client.files = tls.clone().unwrap_or_default();
         // For gRPC too, because this says what is wrong with a certificate.
-        let config = client.config().map_err(|reason| failed($signal, &reason))?;
+        let config = client.config().map_err(|reason| exporter_error($signal, &reason))?;
         let built = match protocol {
             Protocol::Grpc => {
                 let exporter = $builder.with_tonic().with_endpoint(endpoint).with_timeout(*timeout);
@@ -39,7 +39,7 @@ macro_rules! exporter {
                 .with_http_client(http::client(config, *timeout, $on))
                 .build(),
         };
-        built.map_err(|error| refused($signal, &error))
+        built.map_err(|error| build_error($signal, &error))
     }};
 }
 
@@ -67,16 +67,16 @@ fn for_grpc(tls: &Tls) -> ClientTlsConfig {
 }
 
 /// The exporter's messages quote the endpoint, which may contain a secret, so only the kind of error is reported.
-fn refused(signal: Signal, error: &ExporterBuildError) -> SetupError {
+fn build_error(signal: Signal, error: &ExporterBuildError) -> SetupError {
     let reason = match error {
         ExporterBuildError::InvalidConfiguration(_) => {
             "its endpoint, headers or compression setting is invalid"
         }
         _ => "its client could not be set up",
     };
-    failed(signal, &reason)
+    exporter_error(signal, &reason)
 }
 
-fn failed(signal: Signal, reason: &dyn std::fmt::Display) -> SetupError {
+fn exporter_error(signal: Signal, reason: &dyn std::fmt::Display) -> SetupError {
     SetupError::Exporter { signal: signal.name(), reason: reason.to_string() }
 }

@@ -50,20 +50,20 @@ impl Flush {
     /// Blocks for at most `within`. A shutdown that hangs is left running on its thread.
     pub(crate) fn perform(self, within: Duration) -> Result<(), Undelivered> {
         let until = BootClock.now().after(within);
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let mut waits = Vec::new();
         // Both run at the same time, so that one cannot use up the time of the other.
         if let Some((provider, Some(delivery))) = self.traces {
             waits.push(delivery.signal());
-            apart(tell.clone(), delivery, move || provider.shutdown_with_timeout(within));
+            spawn_shutdown(sender.clone(), delivery, move || provider.shutdown_with_timeout(within));
         }
         if let Some((provider, Some(delivery))) = self.metrics {
             waits.push(delivery.signal());
-            apart(tell, delivery, move || provider.shutdown_with_timeout(within));
+            spawn_shutdown(sender, delivery, move || provider.shutdown_with_timeout(within));
         }
         let mut outcome = Ok(());
         while !waits.is_empty() {
-            let Ok((delivery, ended)) = told.recv_timeout(until.since(BootClock.now())) else { break };
+            let Ok((delivery, ended)) = receiver.recv_timeout(until.since(BootClock.now())) else { break };
             // An export that still hangs has not failed yet. Only the SDK's own timeout shows it.
             let gave_up = ended.err().filter(|error| !matches!(error, OTelSdkError::AlreadyShutdown));
             let failure = match (delivery.failure(), gave_up) {
@@ -83,12 +83,12 @@ impl Flush {
     }
 }
 
-fn apart(
-    tell: mpsc::Sender<(Delivery, OTelSdkResult)>,
+fn spawn_shutdown(
+    sender: mpsc::Sender<(Delivery, OTelSdkResult)>,
     delivery: Delivery,
     shutdown: impl FnOnce() -> OTelSdkResult + Send + 'static,
 ) {
-    let flush = move || drop(tell.send((delivery, shutdown())));
+    let flush = move || drop(sender.send((delivery, shutdown())));
     // Without a thread, nothing can be sent. The sender is dropped, so the wait ends at once.
     drop(thread::Builder::new().name("telemetry-flush".to_owned()).spawn(flush));
 }

@@ -50,7 +50,7 @@ impl<S: Subscriber> Layer<S> for Refusals {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut resource = Resource::default();
         event.record(&mut resource);
-        self.0.refused(resource.0.as_deref().unwrap_or_default());
+        self.0.record_refusal(resource.0.as_deref().unwrap_or_default());
     }
 }
 

@@ -6,7 +6,7 @@ use crate::{
     groups::Counts,
     labels::Labels,
     positions::Positions,
-    schedules::Seen,
+    schedules::ScheduleGauges,
 };
 use leasehold::{
     LeaseName,
@@ -53,18 +53,18 @@ impl Meter {
         let lease = self.label(&event.lease);
         let to = &self.catalogue;
         match &event.what {
-            Happening::Campaigning => self.place(event, Duration::ZERO),
+            Happening::Campaigning => self.record_position(event, Duration::ZERO),
             Happening::Acquired { predecessor, waited, trusted } => {
-                self.place(event, *trusted);
+                self.record_position(event, *trusted);
                 to.acquire_wait.record(waited.as_secs_f64(), std::slice::from_ref(&lease));
                 to.transitions.add(1, &[lease, KeyValue::new("cause", predecessor.end_reason().as_str())]);
             }
-            Happening::Renewed { remaining } => self.place(event, *remaining),
+            Happening::Renewed { remaining } => self.record_position(event, *remaining),
             Happening::Lost { cause } => {
-                self.ended(event);
+                self.on_term_ended(event);
                 to.losses.add(1, &[lease, KeyValue::new("cause", cause.as_str())]);
             }
-            Happening::Released { .. } => self.ended(event),
+            Happening::Released { .. } => self.on_term_ended(event),
             Happening::Handoff { step, elapsed, gap, .. } => {
                 if let Some(gap) = gap {
                     to.handoff_gap.record(gap.as_secs_f64(), std::slice::from_ref(&lease));
@@ -74,7 +74,7 @@ impl Meter {
                     to.handoff_duration.record(elapsed.as_secs_f64(), &[lease, outcome]);
                 }
             }
-            Happening::StaleRefused { resource, .. } => self.refused(resource),
+            Happening::StaleRefused { resource, .. } => self.record_refusal(resource),
             Happening::SlotsSkipped(range) => {
                 let outcome = KeyValue::new("outcome", SlotOutcome::Skipped(range.why).as_str());
                 to.slot_runs.add(range.count, &[lease, outcome]);
@@ -122,17 +122,17 @@ impl Meter {
                 ..
             } => {
                 let Some(label) = self.leases.own(schedule.as_str()) else { return };
-                let seen = Seen {
+                let seen = ScheduleGauges {
                     labels: [label, KeyValue::new("replica", replica.to_string())],
                     last_success: last_success.map(Slot::unix),
                     oldest_undecided: oldest_undecided.map(Slot::unix),
                     is_paused,
                     is_mismatched,
                 };
-                to.schedules.seen().insert((schedule.clone(), replica.clone()), seen);
+                to.schedules.lock().insert((schedule.clone(), replica.clone()), seen);
             }
             &Measurement::ScheduleEnded { schedule, replica } => {
-                to.schedules.seen().remove(&(schedule.clone(), replica.clone()));
+                to.schedules.lock().remove(&(schedule.clone(), replica.clone()));
             }
             Measurement::CallEnded { lease, outcome, error, took, .. } => {
                 let error_type = KeyValue::new("error.type", error.unwrap_or_default());
@@ -198,19 +198,19 @@ impl Meter {
         self.leases.of(self.catalogue.groups.of(lease).as_ref().unwrap_or(lease).as_str())
     }
 
-    pub(crate) fn refused(&self, resource: &str) {
+    pub(crate) fn record_refusal(&self, resource: &str) {
         self.catalogue.fence_refusals.add(1, &[self.resources.of(resource)]);
     }
 
     /// Records that a term is over. Its candidate may have left by then.
-    fn ended(&self, event: &Event) {
+    fn on_term_ended(&self, event: &Event) {
         if let Some(fence) = event.fence {
             self.positions.set((&event.lease, &event.replica), fence.get(), Duration::ZERO);
         }
     }
 
     /// Records which replica leads.
-    fn place(&self, event: &Event, trusted: Duration) {
+    fn record_position(&self, event: &Event, trusted: Duration) {
         let who = (&event.lease, &event.replica);
         let is_shard = self.catalogue.groups.of(&event.lease).is_some();
         let label = if is_shard { None } else { self.leases.own(event.lease.as_str()) };

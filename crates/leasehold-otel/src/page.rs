@@ -77,7 +77,7 @@ impl Page {
         if self.reload_failed.get().is_some_and(|has_failed| has_failed.load(Ordering::Relaxed)) {
             text.push_str("the crontab was not reloaded; the earlier jobs go on\n");
         }
-        if is_shut_out && self.positions.led(None).is_empty() {
+        if is_shut_out && self.positions.held_leases(None).is_empty() {
             return (StatusCode::SERVICE_UNAVAILABLE, text);
         }
         (StatusCode::OK, if text.is_empty() { "ok\n".to_owned() } else { text })
@@ -87,7 +87,7 @@ impl Page {
     /// the clock, so a process that was paused for too long says no when it resumes.
     fn leadership(&self, of: Option<&str>) -> (StatusCode, String) {
         let mut text = String::new();
-        for (lease, fence) in self.positions.led(of) {
+        for (lease, fence) in self.positions.held_leases(of) {
             let _ = writeln!(text, "leads {lease} under fence {fence}");
         }
         match text.is_empty() {

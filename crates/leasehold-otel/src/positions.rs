@@ -16,12 +16,12 @@ use std::{
 #[derive(Debug)]
 pub(crate) struct Positions {
     clock: Arc<dyn Clock>,
-    known: Mutex<Known>,
+    state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    seats: HashMap<(LeaseName, ReplicaId), Seat>,
+struct State {
+    candidates: HashMap<(LeaseName, ReplicaId), Candidate>,
     /// The fences and deadlines of leases above the limit of labels, only while they are held.
     unlabelled: HashMap<(LeaseName, ReplicaId), (u64, Moment)>,
     obstacles: HashMap<(LeaseName, ReplicaId), Obstacle>,
@@ -29,7 +29,7 @@ struct Known {
 }
 
 #[derive(Debug)]
-struct Seat {
+struct Candidate {
     labels: [KeyValue; 2],
     fence: Option<u64>,
     /// The end of trust; the clock's origin if it does not lead.
@@ -47,14 +47,14 @@ pub(crate) struct Position {
 
 impl Positions {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, known: Mutex::default() }
+        Self { clock, state: Mutex::default() }
     }
 
     /// Records a candidate. A replica that already leads, and campaigns for the same lease again, still leads.
     pub(crate) fn join(&self, (lease, replica): (&LeaseName, &ReplicaId), label: KeyValue) {
-        let mut known = self.known();
-        known.obstacles.remove(&(lease.clone(), replica.clone()));
-        known.seats.entry((lease.clone(), replica.clone())).or_insert_with(|| Seat {
+        let mut state = self.lock();
+        state.obstacles.remove(&(lease.clone(), replica.clone()));
+        state.candidates.entry((lease.clone(), replica.clone())).or_insert_with(|| Candidate {
             labels: [label, KeyValue::new("replica", replica.as_str().to_owned())],
             fence: None,
             until: Moment::ORIGIN,
@@ -65,21 +65,21 @@ impl Positions {
     /// reports of earlier terms are ignored.
     pub(crate) fn set(&self, who: (&LeaseName, &ReplicaId), fence: u64, trusted: Duration) {
         let until = if trusted.is_zero() { Moment::ORIGIN } else { self.clock.now().after(trusted) };
-        let mut known = self.known();
+        let mut state = self.lock();
         let who = (who.0.clone(), who.1.clone());
-        if trusted.is_zero() && known.unlabelled.get(&who).is_some_and(|(held, _)| *held <= fence) {
-            known.unlabelled.remove(&who);
+        if trusted.is_zero() && state.unlabelled.get(&who).is_some_and(|(held, _)| *held <= fence) {
+            state.unlabelled.remove(&who);
         }
-        let seat = known.seats.get_mut(&who);
-        if let Some(seat) = seat.filter(|seat| seat.fence <= Some(fence)) {
-            (seat.until, seat.fence) = (until, Some(fence));
+        let candidate = state.candidates.get_mut(&who);
+        if let Some(candidate) = candidate.filter(|candidate| candidate.fence <= Some(fence)) {
+            (candidate.until, candidate.fence) = (until, Some(fence));
         }
     }
 
     /// Records a leader that has no metrics of its own. A load balancer must find it all the same.
     pub(crate) fn lead_unlabelled(&self, who: (&LeaseName, &ReplicaId), fence: u64, trusted: Duration) {
         let now = self.clock.now();
-        let terms = &mut self.known().unlabelled;
+        let terms = &mut self.lock().unlabelled;
         if terms.len() == terms.capacity() {
             // The end of a term may never be reported.
             terms.retain(|_, (_, until)| *until > now);
@@ -90,11 +90,14 @@ impl Positions {
     }
 
     /// The leases that this process leads at this moment, with their fences: all, or those of one name.
-    pub(crate) fn led(&self, of: Option<&str>) -> Vec<(LeaseName, u64)> {
-        let (now, known) = (self.clock.now(), self.known());
-        let labelled = known.seats.iter().filter_map(|(who, seat)| Some((who, (seat.fence?, seat.until))));
+    pub(crate) fn held_leases(&self, of: Option<&str>) -> Vec<(LeaseName, u64)> {
+        let (now, state) = (self.clock.now(), self.lock());
+        let labelled = state
+            .candidates
+            .iter()
+            .filter_map(|(who, candidate)| Some((who, (candidate.fence?, candidate.until))));
         labelled
-            .chain(known.unlabelled.iter().map(|(who, term)| (who, *term)))
+            .chain(state.unlabelled.iter().map(|(who, term)| (who, *term)))
             .filter(|((lease, _), (_, until))| *until > now && of.is_none_or(|of| lease.as_str() == of))
             .map(|((lease, _), (fence, _))| (lease.clone(), fence))
             .collect()
@@ -103,15 +106,15 @@ impl Positions {
     /// Records that a replica no longer wants a lease. If it still leads, another task of this process holds the lease.
     pub(crate) fn leave(&self, who: (&LeaseName, &ReplicaId)) {
         let now = self.clock.now();
-        let mut known = self.known();
+        let mut state = self.lock();
         let who = (who.0.clone(), who.1.clone());
-        if known.seats.get(&who).is_some_and(|seat| seat.until.since(now).is_zero()) {
-            known.seats.remove(&who);
+        if state.candidates.get(&who).is_some_and(|candidate| candidate.until.since(now).is_zero()) {
+            state.candidates.remove(&who);
         }
     }
 
     pub(crate) fn obstruct(&self, who: (&LeaseName, &ReplicaId), by: Option<&Obstacle>) {
-        let (obstacles, who) = (&mut self.known().obstacles, (who.0.clone(), who.1.clone()));
+        let (obstacles, who) = (&mut self.lock().obstacles, (who.0.clone(), who.1.clone()));
         match by {
             Some(by) => obstacles.insert(who, by.clone()),
             None => obstacles.remove(&who),
@@ -120,34 +123,34 @@ impl Positions {
 
     /// The leases for which this process cannot campaign, and why.
     pub(crate) fn obstacles(&self) -> Vec<(LeaseName, Obstacle)> {
-        self.known().obstacles.iter().map(|((lease, _), by)| (lease.clone(), by.clone())).collect()
+        self.lock().obstacles.iter().map(|((lease, _), by)| (lease.clone(), by.clone())).collect()
     }
 
     pub(crate) fn set_ttl(&self, lease: &LeaseName, label: KeyValue, ttl: Duration) {
-        let mut known = self.known();
-        match known.ttls.get_mut(lease) {
+        let mut state = self.lock();
+        match state.ttls.get_mut(lease) {
             Some((_, known)) => *known = ttl,
-            None => drop(known.ttls.insert(lease.clone(), (label, ttl))),
+            None => drop(state.ttls.insert(lease.clone(), (label, ttl))),
         }
     }
 
     /// All positions at this moment.
     pub(crate) fn now(&self) -> Vec<Position> {
         let now = self.clock.now();
-        let position = |seat: &Seat| Position {
-            labels: seat.labels.clone(),
-            fence: seat.fence,
-            remaining: seat.until.since(now),
+        let position = |candidate: &Candidate| Position {
+            labels: candidate.labels.clone(),
+            fence: candidate.fence,
+            remaining: candidate.until.since(now),
         };
-        self.known().seats.values().map(position).collect()
+        self.lock().candidates.values().map(position).collect()
     }
 
     pub(crate) fn ttls(&self) -> Vec<(KeyValue, Duration)> {
-        self.known().ttls.values().cloned().collect()
+        self.lock().ttls.values().cloned().collect()
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 
 /// The gauges of one schedule on one replica. Times are seconds since 1970.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct ScheduleGauges {
     pub(crate) labels: [KeyValue; 2],
     pub(crate) last_success: Option<i64>,
     pub(crate) oldest_undecided: Option<i64>,
@@ -19,10 +19,10 @@ pub(crate) struct Seen {
 
 /// Clones share the same.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Schedules(Arc<Mutex<HashMap<(LeaseName, ReplicaId), Seen>>>);
+pub(crate) struct Schedules(Arc<Mutex<HashMap<(LeaseName, ReplicaId), ScheduleGauges>>>);
 
 impl Schedules {
-    pub(crate) fn seen(&self) -> MutexGuard<'_, HashMap<(LeaseName, ReplicaId), Seen>> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, HashMap<(LeaseName, ReplicaId), ScheduleGauges>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     Telemetry,
-    environment::{Environment, Ignored, Route, Signal},
+    environment::{Environment, IgnoredValues, Route, Signal},
     error::SetupError,
 };
 use leasehold::store::{BootClock, Clock};
@@ -40,7 +40,7 @@ pub struct Setup {
     pub(crate) sampler: Option<Box<dyn ShouldSample>>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
-    pub(crate) ignored: Ignored,
+    pub(crate) ignored: IgnoredValues,
 }
 
 impl Setup {
@@ -49,7 +49,7 @@ impl Setup {
         Self {
             service: service.to_owned(),
             attributes: Vec::new(),
-            disabled: Environment::of_process().disabled(),
+            disabled: Environment::of_process().is_disabled(),
             traces: false,
             metrics: false,
             endpoint: None,
@@ -61,7 +61,7 @@ impl Setup {
             sampler: None,
             clock: Arc::new(BootClock),
             ready: Box::new(|| true),
-            ignored: Ignored::new(),
+            ignored: IgnoredValues::new(),
         }
     }
 

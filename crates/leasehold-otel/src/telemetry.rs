@@ -3,9 +3,9 @@
 use crate::{
     Setup,
     catalogue::SCOPE,
-    environment::{Ignored, Route, Signal},
+    environment::{IgnoredValues, Route, Signal},
     error::{SetupError, Undelivered},
-    exporters::{self, Delivery, Watched},
+    exporters::{self, Delivery, TrackedExporter},
     flush::{Engine, Flush},
     layer,
     meter::Meter,
@@ -48,7 +48,7 @@ pub struct Telemetry {
     level: LevelFilter,
     address: Option<SocketAddr>,
     flush: Flush,
-    ignored: Ignored,
+    ignored: IgnoredValues,
     warned: Once,
 }
 
@@ -94,7 +94,7 @@ impl Telemetry {
             let delivery = Delivery::new(Signal::Traces);
             let mut provider = SdkTracerProvider::builder()
                 .with_resource(resource.clone())
-                .with_batch_exporter(Watched { exporter, delivery: delivery.clone() });
+                .with_batch_exporter(TrackedExporter { exporter, delivery: delivery.clone() });
             if let Some(sampler) = setup.sampler.take() {
                 provider = provider.with_sampler(sampler);
             }
@@ -127,7 +127,7 @@ impl Telemetry {
         if setup.metrics {
             let exporter = exporters::metrics(&self.route(&mut setup, Signal::Metrics)?, on)?;
             let watched = delivery.insert(Delivery::new(Signal::Metrics)).clone();
-            let mut reader = PeriodicReader::builder(Watched { exporter, delivery: watched });
+            let mut reader = PeriodicReader::builder(TrackedExporter { exporter, delivery: watched });
             if let Some(every) = setup.every {
                 reader = reader.with_interval(every);
             }

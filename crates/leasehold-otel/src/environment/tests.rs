@@ -8,7 +8,7 @@ fn route(environment: fn(&str) -> Option<String>, signal: Signal) -> (Protocol, 
 #[test]
 fn nothing_said_means_a_collector_on_this_host() {
     let environment = Environment(|_| None);
-    assert!(!environment.disabled() && environment.traces(&mut Vec::new()));
+    assert!(!environment.is_disabled() && environment.traces(&mut Vec::new()));
     assert_eq!(environment.metrics(&mut Vec::new()).unwrap(), (true, None));
     assert_eq!(route(|_| None, Signal::Traces), (Protocol::Http, "http://localhost:4318/v1/traces".into()));
 }

@@ -33,7 +33,7 @@ impl Delivery {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn note(&self, result: &OTelSdkResult) {
+    fn record(&self, result: &OTelSdkResult) {
         let (signal, failure) = (self.signal.name(), result.as_ref().err().map(ToString::to_string));
         let before = std::mem::replace(
             &mut *self.failure.lock().unwrap_or_else(PoisonError::into_inner),
@@ -51,15 +51,15 @@ impl Delivery {
 
 /// An exporter whose results are tracked.
 #[derive(Debug)]
-pub(crate) struct Watched<E> {
+pub(crate) struct TrackedExporter<E> {
     pub(crate) exporter: E,
     pub(crate) delivery: Delivery,
 }
 
-impl<E: SpanExporter> SpanExporter for Watched<E> {
+impl<E: SpanExporter> SpanExporter for TrackedExporter<E> {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let result = self.exporter.export(batch).await;
-        self.delivery.note(&result);
+        self.delivery.record(&result);
         result
     }
 
@@ -76,10 +76,10 @@ impl<E: SpanExporter> SpanExporter for Watched<E> {
     }
 }
 
-impl<E: PushMetricExporter> PushMetricExporter for Watched<E> {
+impl<E: PushMetricExporter> PushMetricExporter for TrackedExporter<E> {
     async fn export(&self, metrics: &ResourceMetrics) -> OTelSdkResult {
         let result = self.exporter.export(metrics).await;
-        self.delivery.note(&result);
+        self.delivery.record(&result);
         result
     }
 
