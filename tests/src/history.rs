@@ -54,15 +54,15 @@ impl History {
                 }
                 What::Began { trusted_until, .. } => {
                     // A renewal may precede the worker's first report, and the grant was requested before it was reported.
-                    let sent = self.sent(trusted_until).min(acquired);
-                    self.mark(acquired, &id, fence, self.held(trusted_until, Step::Grant));
+                    let sent = self.earliest_send(trusted_until).min(acquired);
+                    self.mark(acquired, &id, fence, self.held_until(trusted_until, Step::Grant));
                     self.mark(acquired, &id, fence, Happened::Granted { sent, inherited: None });
                     self.mark(acquired, &id, fence, Happened::Trusted { until: trusted_until });
                     self.mark(at, &id, fence, Happened::WorkerBegan);
                 }
-                What::StoodHeld { until } if self.sent(until) > acquired => {
-                    let sent = self.sent(until);
-                    self.mark(sent, &id, fence, self.held(until, Step::Renewal));
+                What::StoodHeld { until } if self.earliest_send(until) > acquired => {
+                    let sent = self.earliest_send(until);
+                    self.mark(sent, &id, fence, self.held_until(until, Step::Renewal));
                     self.mark(sent, &id, fence, Happened::Trusted { until });
                 }
                 What::Trusted { from, to } => self.mark(to, &id, fence, Happened::Worked { from }),
@@ -81,13 +81,13 @@ impl History {
 
     /// The earliest instant at which the request that extended trust to `until` can have been sent. `until` is 0 if the
     /// term was lost before its worker began.
-    const fn sent(&self, until: u64) -> u64 {
+    const fn earliest_send(&self, until: u64) -> u64 {
         (until + self.margin).saturating_sub(self.ttl)
     }
 
     /// Trust ends one margin before the ttl, counted from the sending. So the claim expires in the store no earlier than
     /// this.
-    const fn held(&self, trusted_until: u64, by: Step) -> Happened {
+    const fn held_until(&self, trusted_until: u64, by: Step) -> Happened {
         Happened::Held { until: trusted_until + self.margin, by }
     }
 

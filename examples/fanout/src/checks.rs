@@ -211,54 +211,54 @@ mod tests {
         }
     }
 
-    fn broken(mut evidence: Evidence) -> Vec<usize> {
+    fn failed_checks(mut evidence: Evidence) -> Vec<usize> {
         let checks = evidence.judge();
         checks.iter().enumerate().filter(|(_, c)| !c.kept).map(|(index, _)| index).collect()
     }
 
     #[test]
     fn each_promise_that_is_broken_is_found_and_no_other() {
-        assert_eq!(broken(evidence()), [0; 0]);
+        assert_eq!(failed_checks(evidence()), [0; 0]);
 
         let mut lost = evidence();
         lost.emitted.push(Event { seq: 4, payload: String::new() });
-        assert_eq!(broken(lost), [0]);
+        assert_eq!(failed_checks(lost), [0]);
 
         let mut same_fence = evidence();
         same_fence.timeline.terms[1].fence = same_fence.timeline.terms[0].fence;
         same_fence.timeline.refusals[0].presented = same_fence.timeline.terms[0].fence;
-        assert_eq!(broken(same_fence), [1]);
+        assert_eq!(failed_checks(same_fence), [1]);
 
         let mut overlap = evidence();
         overlap.timeline.terms[1].began = Stamp(1);
-        assert_eq!(broken(overlap), [2]);
+        assert_eq!(failed_checks(overlap), [2]);
         let mut starved = evidence();
         starved.timeline.terms[1].began = Stamp(1);
         starved.timeline.terms[0].end = End::Lost;
-        assert_eq!(broken(starved), [0; 0]);
+        assert_eq!(failed_checks(starved), [0; 0]);
         let mut paused_too_late = evidence();
         paused_too_late.timeline.terms[1].ended = paused_too_late.timeline.to;
-        assert_eq!(broken(paused_too_late), [0; 0]);
+        assert_eq!(failed_checks(paused_too_late), [0; 0]);
 
         let mut unreadable = evidence();
         unreadable.journals[0].1 = Told::audit("/no/such/journal".as_ref());
-        assert_eq!(broken(unreadable), [3]);
+        assert_eq!(failed_checks(unreadable), [3]);
 
         let mut no_refusal = evidence();
         no_refusal.timeline.refusals.clear();
-        assert_eq!(broken(no_refusal), [4]);
+        assert_eq!(failed_checks(no_refusal), [4]);
 
         let with_one_handoff = |asked| {
             let mut evidence = Evidence { asked, ..evidence() };
             evidence.timeline.terms[1].predecessor = HANDED_OFF.to_owned();
             evidence
         };
-        assert_eq!(broken(with_one_handoff(1)), [0; 0]);
-        assert_eq!(broken(with_one_handoff(2)), [6]);
+        assert_eq!(failed_checks(with_one_handoff(1)), [0; 0]);
+        assert_eq!(failed_checks(with_one_handoff(2)), [6]);
 
         let mut missed = evidence();
         missed.missed.push("it did not happen".to_owned());
-        assert_eq!(broken(missed), [5]);
+        assert_eq!(failed_checks(missed), [5]);
     }
 
     #[test]
@@ -266,6 +266,6 @@ mod tests {
         let mut empty = evidence();
         empty.emitted.clear();
         empty.ledgers[0].1 = Ledger::default();
-        assert_eq!(broken(empty), [0]);
+        assert_eq!(failed_checks(empty), [0]);
     }
 }

@@ -100,7 +100,7 @@ impl Outcome {
                 },
                 nobody_led_ms: gap.map(|(_, _, length)| ms(*length)),
                 clients_waited_ms: gap
-                    .map(|(before, after, _)| ms(evidence.waited(before.ended, after.began))),
+                    .map(|(before, after, _)| ms(evidence.longest_wait(before.ended, after.began))),
             }
         });
         let clients = ledgers.iter().map(|(of, ledger)| ClientRow {
@@ -222,7 +222,7 @@ impl Chart {
 
 impl Evidence {
     /// The longest wait for an event around a gap, at clients whose replica ran all the while.
-    fn waited(&self, from: Stamp, to: Stamp) -> Duration {
+    fn longest_wait(&self, from: Stamp, to: Stamp) -> Duration {
         let ran = |of: &str| {
             self.timeline.rows.iter().any(|row| {
                 row.replica == of

@@ -74,7 +74,7 @@ pub async fn play(
     let ledgers = clients.iter().map(|client| (client.of.clone(), client.ledger())).collect();
     // Clients leave first: a server that ends under them would look like a failure.
     drop(clients);
-    run.curtain(&mut missed).await;
+    run.shut_down(&mut missed).await;
     let journals = run
         .stage
         .args
@@ -138,7 +138,7 @@ impl Run {
     /// Act one: SIGKILL. Somebody takes over, and the killed one comes back as an ordinary replica.
     async fn kill_the_leader(&mut self) -> Result<(), Halt> {
         let (leader, fence) = self.leader().await?;
-        let Some(player) = self.players.remove(&leader) else { return Err(gone(&leader)) };
+        let Some(player) = self.players.remove(&leader) else { return Err(missing_leader(&leader)) };
         player.kill().await;
         let patience = PATIENCE + self.stage.args.ttl * 2;
         self.chronicle.wait_for("a successor of the killed leader", patience, above(fence)).await?;
@@ -154,7 +154,7 @@ impl Run {
     /// Act two: SIGSTOP between the check and the write, past the lease, and SIGCONT.
     async fn freeze_the_leader(&mut self) -> Result<(), Halt> {
         let (leader, fence, to) = self.catch_a_delivery().await?;
-        let Some(player) = self.players.get_mut(&leader) else { return Err(gone(&leader)) };
+        let Some(player) = self.players.get_mut(&leader) else { return Err(missing_leader(&leader)) };
         player.freeze(self.stage.store())?;
 
         // The gate that the delivery is for must have met the new fence, or there is nothing to refuse it by.
@@ -211,7 +211,7 @@ impl Run {
     async fn catch_a_delivery(&mut self) -> Result<(String, u64, String), Halt> {
         loop {
             let (leader, fence) = self.leader().await?;
-            let Some(player) = self.players.get_mut(&leader) else { return Err(gone(&leader)) };
+            let Some(player) = self.players.get_mut(&leader) else { return Err(missing_leader(&leader)) };
             player.hold_next_delivery()?;
             let caught = |entries: &[Entry]| {
                 let in_hand = entries.iter().find_map(|e| match &e.what {
@@ -235,8 +235,8 @@ impl Run {
         self.chronicle.wait_for("a leader at work", PATIENCE + self.stage.args.ttl * 2, at_work).await
     }
 
-    /// The end: all replicas are asked to leave, the leader last, so that nobody is elected on the way out.
-    async fn curtain(&mut self, missed: &mut Vec<String>) {
+    /// Asks all replicas to leave, the leader last, so that nobody is elected on the way out.
+    async fn shut_down(&mut self, missed: &mut Vec<String>) {
         let leader = at_work(&self.chronicle.entries()).map(|(leader, _)| leader);
         let (last, first): (Vec<_>, Vec<_>) = std::mem::take(&mut self.players)
             .into_values()
@@ -255,7 +255,7 @@ impl Run {
     }
 }
 
-fn gone(leader: &str) -> Halt {
+fn missing_leader(leader: &str) -> Halt {
     Halt::Stage(io::Error::other(format!("{leader} leads, but there is no such process")))
 }
 

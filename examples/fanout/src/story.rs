@@ -79,7 +79,7 @@ impl Story {
                 self.leader = Some(who.clone());
                 Some((good, format!("leads under fence {fence} ({before}{gap})")))
             }
-            Report::Resumed { .. } if self.handovers > TOLD => None,
+            Report::Resumed { .. } if self.handovers > DETAILED_HANDOFFS => None,
             Report::Resumed { from, .. } => Some((None, format!("reads the feed from event {from} on"))),
             Report::InHand { fence, to, seq, trusted_ms } => Some((
                 odd,
@@ -93,7 +93,7 @@ impl Story {
             }
             Report::Ended { fence, how, .. } => {
                 self.leader_stops(who, *at);
-                if self.handovers > TOLD {
+                if self.handovers > DETAILED_HANDOFFS {
                     return None;
                 }
                 Some((None, format!("leads no more under fence {fence}: {how}")))
@@ -106,7 +106,7 @@ impl Story {
     /// After the first few handoffs, only one in so many is told.
     fn is_old_news(&mut self) -> bool {
         self.handovers += 1;
-        self.handovers > TOLD && !self.handovers.is_multiple_of(EACH)
+        self.handovers > DETAILED_HANDOFFS && !self.handovers.is_multiple_of(EACH)
     }
 
     fn leader_stops(&mut self, who: &str, at: Stamp) {
@@ -117,8 +117,8 @@ impl Story {
     }
 }
 
-/// So many handoffs are told in full.
-const TOLD: u32 = 3;
+/// How many handoffs are described in full.
+const DETAILED_HANDOFFS: u32 = 3;
 /// And then each of these.
 const EACH: u32 = 50;
 

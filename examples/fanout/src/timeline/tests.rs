@@ -8,37 +8,43 @@ const fn at(ms: u64) -> Stamp {
     Stamp(ms * 1_000)
 }
 
-fn said(ms: u64, who: &str, report: Report) -> Entry {
+fn report_entry(ms: u64, who: &str, report: Report) -> Entry {
     Entry { at: at(ms), who: who.to_owned(), what: What::Said(report) }
 }
 
-fn done(ms: u64, who: &str, what: What) -> Entry {
+fn entry(ms: u64, who: &str, what: What) -> Entry {
     Entry { at: at(ms), who: who.to_owned(), what }
 }
 
 fn leading(ms: u64, who: &str, n: u64, predecessor: &str) -> Entry {
-    said(ms, who, Report::Leading { fence: fence(n), predecessor: predecessor.to_owned() })
+    report_entry(ms, who, Report::Leading { fence: fence(n), predecessor: predecessor.to_owned() })
 }
 
 /// Twelve seconds: r1 leads and is killed, r2 leads and is frozen, r3 leads to the end.
 pub(crate) fn story() -> Timeline {
-    let up = |ms, who: &str| said(ms, who, Report::Listening { addr: ([127, 0, 0, 1], 1).into(), last: 0 });
+    let up = |ms, who: &str| {
+        report_entry(ms, who, Report::Listening { addr: ([127, 0, 0, 1], 1).into(), last: 0 })
+    };
     let refused = Report::Refused { presented: fence(2), highest: fence(3), from: "r2".to_owned(), seq: 800 };
     let entries = [
         up(0, "r1"),
         up(0, "r2"),
         up(0, "r3"),
         leading(200, "r1", 1, "none"),
-        done(4_000, "r1", What::Killed),
-        done(4_010, "r1", What::Exited { status: "signal: 9 (SIGKILL)".to_owned(), clean: false }),
+        entry(4_000, "r1", What::Killed),
+        entry(4_010, "r1", What::Exited { status: "signal: 9 (SIGKILL)".to_owned(), clean: false }),
         leading(4_028, "r2", 2, "crashed"),
         up(5_500, "r1"),
-        done(8_000, "r2", What::Stopped),
+        entry(8_000, "r2", What::Stopped),
         leading(9_000, "r3", 3, "expired"),
-        done(9_500, "r2", What::Continued),
-        said(9_501, "r1", refused),
-        said(9_502, "r2", Report::Ended { fence: fence(2), how: "lost".to_owned(), lost: true }),
-        said(12_000, "r3", Report::Ended { fence: fence(3), how: "released".to_owned(), lost: false }),
+        entry(9_500, "r2", What::Continued),
+        report_entry(9_501, "r1", refused),
+        report_entry(9_502, "r2", Report::Ended { fence: fence(2), how: "lost".to_owned(), lost: true }),
+        report_entry(
+            12_000,
+            "r3",
+            Report::Ended { fence: fence(3), how: "released".to_owned(), lost: false },
+        ),
     ];
     Timeline::read(&entries, at(0), at(12_100))
 }

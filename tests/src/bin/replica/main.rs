@@ -99,7 +99,7 @@ async fn live(
     let store = if cast.patient { leasehold_tests::patient(store) } else { store };
     let observing = duties.clone();
     let mut builder = Node::builder(store).replica(cast.replica.as_str()).observe(move |event| {
-        voice.observed(event);
+        voice.on_event(event);
         if let Happening::Handoff { step, .. } = &event.what {
             observing.pass(step.as_str());
         }
@@ -118,7 +118,7 @@ async fn live(
     loop {
         tokio::select! {
             () = signals.wait() => break,
-            ended = ended(&mut owner) => ended?,
+            ended = join_owner(&mut owner) => ended?,
             order = orders.recv() => match order {
                 Some(ProcessOrder::Abandon) => {
                     if let Some(owner) = owner.take() {
@@ -148,7 +148,7 @@ async fn live(
 }
 
 /// Waits for the end of the owner's task. Never resolves if there is no such task.
-async fn ended(owner: &mut Option<JoinHandle<Result<(), BoxError>>>) -> Result<(), BoxError> {
+async fn join_owner(owner: &mut Option<JoinHandle<Result<(), BoxError>>>) -> Result<(), BoxError> {
     match owner {
         Some(task) => {
             let result = task.await;
@@ -177,7 +177,7 @@ async fn elect(node: Node, duties: Arc<Duties>) -> Result<(), BoxError> {
         duties.voice.say(None, What::Declines);
     }
     while let Some(stood) = election.standings().next().await {
-        duties.voice.stood(&stood);
+        duties.voice.on_standing(&stood);
     }
     Ok(())
 }
@@ -196,11 +196,11 @@ async fn hold(node: Node, duties: Arc<Duties>) -> Result<(), BoxError> {
     let doing = duties.clone();
     match lease.hold(move |term| work::lead(term, doing)).await {
         Ok(finished) => {
-            duties.voice.finished(&finished);
+            duties.voice.on_finished(&finished);
             Ok(())
         }
         Err(leasehold::HoldError::Failed { held, error, .. }) => {
-            duties.voice.finished(&held);
+            duties.voice.on_finished(&held);
             Err(error.to_string().into())
         }
         Err(error) => {

@@ -33,14 +33,14 @@ impl Voice {
     }
 
     /// Prints an event of the library.
-    pub(crate) fn observed(self, event: &Event) {
-        let Some(what) = translated(&event.what) else { return };
+    pub(crate) fn on_event(self, event: &Event) {
+        let Some(what) = translate(&event.what) else { return };
         let since_epoch = event.at.duration_since(UNIX_EPOCH).unwrap_or_default();
         let wall_ms = i64::try_from(since_epoch.as_millis()).ok();
         print(&Said { at: now(), wall_ms, fence: event.fence.map(Fence::get), what });
     }
 
-    pub(crate) fn stood(self, stood: &Stood) {
+    pub(crate) fn on_standing(self, stood: &Stood) {
         let what = match &stood.standing {
             // A renewal is not seen here if the next one is late already.
             Standing::Held { until } | Standing::Jeopardy { until, .. } => {
@@ -53,7 +53,7 @@ impl Voice {
         self.say(Some(stood.fence.get()), what);
     }
 
-    pub(crate) fn finished<T>(self, finished: &Finished<T>) {
+    pub(crate) fn on_finished<T>(self, finished: &Finished<T>) {
         let release = finished.release.as_ref().map(|answer| match answer {
             Release::Released => "released".to_owned(),
             Release::NotHolder(_) => "not-holder".to_owned(),
@@ -72,7 +72,7 @@ fn print(said: &Said) {
     let _ = std::io::stdout().lock().write_all(line.as_bytes());
 }
 
-fn translated(happening: &Happening) -> Option<What> {
+fn translate(happening: &Happening) -> Option<What> {
     Some(match happening {
         Happening::Campaigning => What::Campaigning,
         Happening::Acquired { predecessor, waited, trusted } => What::Acquired {

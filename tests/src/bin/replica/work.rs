@@ -29,8 +29,8 @@ pub(crate) async fn lead(term: Term, duties: Arc<Duties>) -> Result<(), BoxError
     if duties.cast.sample {
         sample(term.clone(), duties.voice);
     }
-    let pen = Pen { term, duties, checked: AtomicU64::new(0) };
-    let mut ticks = pen.duties.cast.every.map(|every| {
+    let writer = Writer { term, duties, checked: AtomicU64::new(0) };
+    let mut ticks = writer.duties.cast.every.map(|every| {
         let mut ticks = interval(every.into());
         // After a pause one write is due, not all that were missed.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -39,12 +39,12 @@ pub(crate) async fn lead(term: Term, duties: Arc<Duties>) -> Result<(), BoxError
     let mut written = 0;
     loop {
         tokio::select! {
-            _ = pen.term.quiescing(), if !pen.duties.cast.deaf => return Ok(pen.term.leave_note(format!("left by {fence}").into_bytes())?),
-            order = pen.duties.next() => match order {
-                Order::Write(text) => pen.write(&text).await,
-                Order::WriteUnder(fence, text) => pen.write_under(fence, &text).await,
+            _ = writer.term.quiescing(), if !writer.duties.cast.deaf => return Ok(writer.term.leave_note(format!("left by {fence}").into_bytes())?),
+            order = writer.duties.next() => match order {
+                Order::Write(text) => writer.write(&text).await,
+                Order::WriteUnder(fence, text) => writer.write_under(fence, &text).await,
                 Order::InHand(text) => {
-                    if pen.write_in_hand(&text) {
+                    if writer.write_in_hand(&text) {
                         return Err("the write in hand was refused: this term is over".into());
                     }
                 }
@@ -55,7 +55,7 @@ pub(crate) async fn lead(term: Term, duties: Arc<Duties>) -> Result<(), BoxError
             },
             () = tick(&mut ticks) => {
                 written += 1;
-                pen.write(&format!("line {written}")).await;
+                writer.write(&format!("line {written}")).await;
             }
         }
     }
@@ -105,14 +105,14 @@ fn sample(term: Term, voice: Voice) {
     });
 }
 
-struct Pen {
+struct Writer {
     term: Term,
     duties: Arc<Duties>,
     // When the lease was last found to be trusted.
     checked: AtomicU64,
 }
 
-impl Pen {
+impl Writer {
     fn fence(&self) -> u64 {
         self.term.fence().get()
     }
@@ -147,7 +147,7 @@ impl Pen {
             stream.read_line(&mut answer).await?;
             Ok(answer)
         };
-        self.answered(text, answer.await);
+        self.report_answer(text, answer.await);
     }
 
     /// A write that cannot be cancelled, because it has no await. Returns whether it was refused.
@@ -165,7 +165,7 @@ impl Pen {
             self.duties.await_leave_to_go();
             write_blocking(log, permit.fence(), text)
         });
-        self.answered(text, answer)
+        self.report_answer(text, answer)
     }
 
     fn blocking<T>(&self, work: impl FnOnce() -> T) -> T {
@@ -173,7 +173,7 @@ impl Pen {
     }
 
     /// Reports the answer. Returns whether it was a refusal.
-    fn answered(&self, text: &str, answer: std::io::Result<String>) -> bool {
+    fn report_answer(&self, text: &str, answer: std::io::Result<String>) -> bool {
         let text = text.to_owned();
         let answer = match answer {
             Ok(answer) => answer,
@@ -196,12 +196,12 @@ impl Pen {
             return false;
         };
         self.say(What::Stale { text, presented, highest });
-        self.outranked(presented, highest);
+        self.on_higher_fence(presented, highest);
         true
     }
 
     /// A resource that has seen a higher fence proves that this term is over.
-    fn outranked(&self, presented: u64, highest: u64) {
+    fn on_higher_fence(&self, presented: u64, highest: u64) {
         if presented == self.fence()
             && let (Ok(presented), Ok(highest)) = (Fence::new(presented), Fence::new(highest))
         {
