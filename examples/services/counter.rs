@@ -59,7 +59,8 @@ impl Actor for Counter {
 
     async fn pre_start(&self, _: ActorRef<Msg>, (): ()) -> Result<u64, BoxError> {
         println!("leading under fence token {}", self.term.fence());
-        Ok(self.term.inherited_as(1)?.unwrap_or(0))
+        // An error here would pass an unreadable note on, and fail every replica in turn.
+        Ok(self.term.inherited_as(1).ok().flatten().unwrap_or(0))
     }
 
     async fn handle(&self, _: ActorRef<Msg>, msg: Msg, count: &mut u64) -> Result<(), BoxError> {
