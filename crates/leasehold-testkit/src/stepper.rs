@@ -40,7 +40,7 @@ impl Stepper {
                 Poll::Pending => Poll::Pending,
             }
         });
-        tokio::time::timeout(PATIENCE, stepped).await.expect("the future was not woken for 20 s")
+        tokio::time::timeout(PATIENCE, stepped).await.expect("the future was not woken in time")
     }
 
     /// Calls `attempt` with a stepper of 0, 1, 2, … polls, until it reports that its future has completed. Returns the

@@ -11,8 +11,8 @@ pub struct Plan {
     /// How long a candidate may take to answer, including its warm-up, before the next is asked. The last candidate gets all the
     /// remaining time.
     pub answer: Duration,
-    /// How long the worker may take to finish its unit of work. At most half of an ask's `within`, so that time is left to find a
-    /// successor.
+    /// The time that is reserved for the worker to finish its unit of work, but at most half of an ask's `within`. The worker also
+    /// gets what the search for a successor leaves.
     pub quiesce: Duration,
     /// How long to wait for a killed worker to end.
     pub join: Duration,
