@@ -132,7 +132,7 @@ impl Term {
     /// # Errors
     /// [`UnreadableNote`] if the note is plain bytes, if it has another version of the schema, or if its value does
     /// not fit `T`. The error contains the note, and a warning is logged. Do not let it fail an actor's start: the
-    /// next term would get the same note.
+    /// next term would get the same note. To read several versions without a warning, use [`Note::version`] and [`Note::decode`].
     pub fn inherited_as<T: DeserializeOwned>(&self, version: u32) -> Result<Option<T>, UnreadableNote> {
         let read = self.inherited().map(|note| note.decode(version)).transpose();
         read.inspect_err(
