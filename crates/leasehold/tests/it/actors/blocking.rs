@@ -187,7 +187,8 @@ async fn a_renewer_that_hangs_loses_its_lease() {
     let (a, b) = (a.start().await.unwrap(), node(memory.clone()).start().await.unwrap());
     let election = a.election("l").ttl(ttl).join_within(PATIENCE).max_silence(PATIENCE);
     let election = election.lead_actor(|_| (Idle::<true>, ())).await.unwrap();
-    leads(&election).await;
+    // A notice for an actor that is not made yet is delivered by its start, which would hang in place of the renewer.
+    eventually("the actor has started", async || election.worker::<Idle<true>>().is_some()).await;
     // The failure makes the renewer send a notice.
     faults.next(Verb::Renew, [Fault::Error(StoreErrorKind::Unreachable)]);
     clock.advance(ttl / 3);
