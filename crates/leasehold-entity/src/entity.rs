@@ -27,7 +27,8 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     const VERSION: u32 = 1;
 
     /// The newest version whose rows are read as they are, and keep their version. For a rollout in which no call fails, first
-    /// deploy the new type with this raised, and then raise [`VERSION`](Self::VERSION).
+    /// deploy the new type with this raised, and then raise [`VERSION`](Self::VERSION). Such a row does not pass through
+    /// [`upgrade`](Self::upgrade) again, so the later program must read whatever this one writes into it.
     const READS_UP_TO: u32 = Self::VERSION;
 
     /// The enum of the requests, which is declared with [`protocol!`](leasehold_service::protocol).
