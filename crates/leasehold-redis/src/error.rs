@@ -151,14 +151,19 @@ fn is_no_redis(error: &RedisError) -> bool {
     error.code().is_none() && (error.kind() == ErrorKind::Parse || error.to_string().contains("Parse error"))
 }
 
-/// The code of a refusal. If a script was refused, Redis 6.2 puts the code inside a sentence: `ERR Error running script
-/// (call to …): @user_script: 1: -READONLY You can't …`, or, if the script returns the error, `@user_script: 1:
-/// -READONLY You can't …`.
+/// The code of a refusal. If a command in a script was refused, Redis 6.2 puts the code inside a sentence: `ERR Error running
+/// script (call to …): @user_script: 1: -READONLY You can't …`. The dash is missing if the command itself has failed, as with
+/// `WRONGTYPE`. If the script returns the error, the sentence begins at `@user_script`.
 fn code(error: &RedisError) -> Option<&str> {
     let code = error.code()?;
-    let in_script = code == "ERR" || code.starts_with("@user_script");
-    let hidden = error.detail().filter(|_| in_script).and_then(|said| said.rsplit_once(": -"));
-    hidden.and_then(|(_, said)| said.split(' ').next()).or(Some(code))
+    let after_script = match error.detail() {
+        Some(detail) if code == "ERR" => detail.rsplit_once("@user_script:").map(|(_, rest)| rest),
+        Some(detail) if code.starts_with("@user_script") => detail.rsplit("@user_script:").next(),
+        _ => None,
+    };
+    let is_position = |c: char| c.is_ascii_digit() || ": -".contains(c);
+    let word = after_script.and_then(|rest| rest.trim_start_matches(is_position).split(' ').next());
+    word.filter(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_uppercase())).or(Some(code))
 }
 
 /// A script gets the refusal of a command without a code. These are the texts of Redis up to 7.0, and of later versions
@@ -253,6 +258,10 @@ mod tests {
                     "WRONGPASS invalid username-password pair or user is disabled.",
                     "NOPERM this user has no permissions to run the 'evalsha' command",
                     "WRONGTYPE Operation against a key holding the wrong kind of value",
+                    // Redis 6.2.
+                    "ERR Error running script (call to f_f7): @user_script:61: WRONGTYPE Operation against a key",
+                    "ERR Error running script (call to f_f7): @user_script:61: @user_script: 61: -READONLY You can't",
+                    "@user_script: 61: -MISCONF Errors writing to the AOF file: No space left on device",
                 ],
             ),
             (
