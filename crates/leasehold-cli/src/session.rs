@@ -28,8 +28,6 @@ const REQUESTS_AT_THE_END: u32 = 6;
 
 /// How often `watch` looks for a SQLite file that does not exist yet.
 const CREATION_POLL: Duration = Duration::from_millis(100);
-/// How often it looks for a schema of PostgreSQL, which costs a connection.
-const SCHEMA_POLL: Duration = Duration::from_secs(1);
 
 /// An open store, and this process's identity in it.
 #[derive(Debug)]
@@ -49,18 +47,12 @@ impl Session {
     /// Opens the store and the events file, and reports a failure on stderr.
     ///
     /// A SQLite file that does not exist is read as an empty store. If root created it, the service's user would be locked out.
-    /// So is a PostgreSQL database without the schema that `migrate=yes` would create.
+    /// An address that asks for creation, by `mode=rwc` or PostgreSQL's `migrate=yes`, is followed.
     pub(crate) async fn open(common: Common) -> Result<Self, Exit> {
         let url = store_of(common.store.clone())?;
-        let store = match (absent_file(&url), without_migration(&url)) {
-            (Some(path), _) => Some(empty_store(&path)?),
-            (None, Some(url)) => Some(connect_if_laid_out(&url).await?.unwrap_or_else(|| {
-                say::to_a_person("the store's schema does not exist yet");
-                Arc::new(MemoryStore::default())
-            })),
-            (None, None) => None,
-        };
-        Self::open_at(url, store, common, Some(Duration::ZERO)).await
+        let absent = absent_file(&url).filter(|_| !asks_to_create_file(&url));
+        let empty = absent.map(|path| empty_store(&path)).transpose()?;
+        Self::open_at(url, empty, common, Some(Duration::ZERO)).await
     }
 
     /// Like [`open`](Self::open), for a verb that writes even to an empty store.
@@ -74,15 +66,7 @@ impl Session {
             while absent_file(&self.url).is_some() {
                 sleep(CREATION_POLL).await;
             }
-            self.store = match without_migration(&self.url) {
-                None => connect(&self.url, None).await.map_err(|error| store_failed(&error))?,
-                Some(url) => loop {
-                    match connect(&url, None).await {
-                        Err(error) if lacks_schema(&error) => sleep(SCHEMA_POLL).await,
-                        opened => break opened.map_err(|error| store_failed(&error))?,
-                    }
-                },
-            };
+            self.store = connect(&self.url, None).await?;
             self.handle = StoreHandle::new(self.store.clone());
         }
         Ok(())
@@ -127,7 +111,7 @@ impl Session {
         })?;
         let store = match substitute {
             Some(store) => store,
-            None => connect(&url, at_most).await.map_err(|error| store_failed(&error))?,
+            None => connect(&url, at_most).await?,
         };
         Ok(Self {
             url,
@@ -230,6 +214,12 @@ const fn absent_file(_: &str) -> Option<PathBuf> {
     None
 }
 
+/// Whether a valid address of SQLite has a `mode`, which can only be `rwc`: read, write and create.
+fn asks_to_create_file(url: &str) -> bool {
+    let query = url.split_once('?').map_or("", |(_, query)| query);
+    Parameters::read("", query).is_ok_and(|mut parameters| parameters.take("mode").is_some())
+}
+
 /// Stands in for a file that does not exist yet. One that this user could not create is probably a wrong address.
 fn empty_store(path: &Path) -> Result<SharedStore, Exit> {
     let nearest = path.ancestors().find_map(|folder| Some((folder, folder.metadata().ok()?)));
@@ -256,20 +246,8 @@ pub(crate) fn without_migration(url: &str) -> Option<String> {
     (removed.len() == 1).then(|| format!("{database}?{}", kept.join("&")))
 }
 
-/// Only the text tells this from an earlier layout, which has leases and so must not look empty.
-fn lacks_schema(error: &StoreError) -> bool {
-    matches!(error.kind(), StoreErrorKind::NotLaidOut(why) if why.contains("schema does not exist"))
-}
-
-async fn connect_if_laid_out(url: &str) -> Result<Option<SharedStore>, Exit> {
-    match connect(url, Some(Duration::ZERO)).await {
-        Err(error) if lacks_schema(&error) => Ok(None),
-        opened => opened.map(Some).map_err(|error| store_failed(&error)),
-    }
-}
-
 /// Opens a store, and tries again for as long as that can help.
-async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, StoreError> {
+async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, Exit> {
     let (mut retries, mut was_reported) = (Retries::new(at_most, url.starts_with("sqlite:")), false);
     loop {
         let tried = Instant::now();
@@ -283,7 +261,7 @@ async fn connect(url: &str, at_most: Option<Duration>) -> Result<SharedStore, St
             ),
         };
         let Some(retry) = retries.after(error.kind(), tried.elapsed()) else {
-            return Err(error);
+            return Err(store_failed(&error));
         };
         if retry.is_waiting && !std::mem::replace(&mut was_reported, true) {
             say::note(format_args!("{error}; retrying until the store answers"));

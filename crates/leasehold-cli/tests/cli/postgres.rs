@@ -57,7 +57,7 @@ fn an_empty_database_can_be_laid_out() {
     server.sql("ALTER DATABASE strict SET default_transaction_isolation = 'serializable'");
     in_turn![
         a_database_without_the_layout_is_refused_with_what_to_do(&empty),
-        verbs_that_read_do_not_follow_migrate_in_the_address(&database("read")),
+        a_verb_that_reads_creates_the_schema_only_if_the_address_asks(&database),
         any_number_of_hosts_may_lay_out_a_database_at_once(&strict),
         the_printed_statements_lay_out_a_database_for_a_role_that_may_nothing_else(&server),
     ];
@@ -76,19 +76,20 @@ fn a_database_without_the_layout_is_refused_with_what_to_do(url: &str) {
     assert!(code == 0 && out.contains("worked"), "{code} {out} {err}");
 }
 
-fn verbs_that_read_do_not_follow_migrate_in_the_address(url: &str) {
-    let migrating = format!("{url}?migrate=yes&password={SECRET}");
-    let watch = Running::start(on(&migrating, &["watch", "job"]));
-    watch.wait_until_it_handles_signals();
-    for (line, expected) in [("status", 0), ("schedule list", 0), ("schedule history job", 64)] {
-        let (code, _, err) = output(&mut on(&migrating, &Vec::from_iter(line.split(' '))));
+fn a_verb_that_reads_creates_the_schema_only_if_the_address_asks(database: &impl Fn(&str) -> String) {
+    for (name, line, expected) in
+        [("status", "status", 0), ("list", "schedule list", 0), ("history", "schedule history job", 64)]
+    {
+        let (url, words) = (database(name), Vec::from_iter(line.split(' ')));
+        for _ in 0..2 {
+            let (code, _, err) = output(&mut on(&url, &words));
+            assert!(code == 69 && err.contains("does not exist"), "{line}: {code} {err}");
+        }
+        let (code, _, err) = output(&mut on(&format!("{url}?migrate=yes&password={SECRET}"), &words));
         assert!(code == expected && !err.contains(SECRET), "{line}: {code} {err}");
+        let (code, _, err) = output(&mut on(&url, &["run", "job", "--", "true"]));
+        assert_eq!(code, 0, "after {line}: {err}");
     }
-    let (code, _, err) = output(&mut on(url, &["status"]));
-    assert!(code == 69 && err.contains("does not exist"), "{code} {err}");
-    let _holder = Running::start(on(&migrating, &["run", "job", "--", "sleep", "1000"]));
-    while !watch.line().contains("held by") {}
-    assert!(output(&mut on(&migrating, &["status"])).1.contains("held"));
 }
 
 /// An init container of each pod does it.

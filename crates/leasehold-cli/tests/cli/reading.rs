@@ -32,6 +32,13 @@ fn a_verb_that_needs_an_existing_store_creates_none() {
 }
 
 #[test]
+fn a_verb_that_reads_creates_the_file_if_the_address_asks() {
+    let store = Store::new();
+    let (code, _, stderr) = output(&mut on(&format!("{}&mode=rwc", store.url()), &["status"]));
+    assert_eq!((code, store.path("leases.db").exists()), (0, true), "{stderr}");
+}
+
+#[test]
 fn a_dry_run_names_what_prune_then_removes() {
     let store = Store::new();
     for name in ["old/1", "old/2", "new"] {

@@ -87,8 +87,7 @@ async fn behind_a_pooler_a_crontab_line_sends_no_mail() {
         .await
         .unwrap();
     let address = format!("postgres://postgres@{}/postgres?migrate=yes", pooler.addr());
-    let (code, _, said) = home.run(&address, "", &["run", "job", "--", "true"]);
-    assert!(code == 64 && said.contains("allows no transactions"), "{code} {said}");
+    home.says(&address, "", 64, "allows no transactions");
     assert_eq!(home.run(&server.url(), "", &["doctor", "--migrate"]).0, 0);
     home.sends_no_mail(&address, "");
     home.says(&format!("{}?schema=public", server.url()), "", 69, "leave it out");
