@@ -43,7 +43,7 @@ use rustix::{
     io::Errno,
     process::{Signal, kill_current_process_group},
 };
-use std::{convert::Infallible, io, os::unix::process::CommandExt, sync::Arc, time::Duration};
+use std::{convert::Infallible, io, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -71,6 +71,8 @@ pub struct Child {
     state: watch::Receiver<ProcessState>,
     keeper: Keeper,
     terminal: Option<Terminal>,
+    /// Set for the command of another user, which is kept from our terminal.
+    has_own_session: bool,
     /// Ends the group if we are killed or paused.
     guard: GuardHandle,
     /// Reads its output, if that is captured.
@@ -165,7 +167,8 @@ impl Child {
         terminal: Option<Terminal>,
     ) -> Result<Self, SpawnError> {
         let mut command = order.command();
-        parent_death::prepare_child(command.process_group(0), guard.clone(), order.other_user().cloned());
+        parent_death::prepare_child(&mut command, guard.clone(), order);
+        let has_own_session = order.other_user().is_some();
         let guard = GuardHandle::new(guard, order.scratch());
         let failed = |cause: String, source| {
             // The guard may know the group of a fork whose exec failed.
@@ -188,7 +191,8 @@ impl Child {
             group,
             state,
             keeper,
-            terminal,
+            terminal: terminal.filter(|_| !has_own_session),
+            has_own_session,
             guard,
             relay,
             stops_seen: 0,
@@ -280,9 +284,10 @@ impl Child {
         Suspended::Woken
     }
 
-    /// Whether TSTP is not passed on. At a terminal without job control, the stop would only be undone.
+    /// Whether TSTP is not passed on. At a terminal without job control, the stop would only be undone. In another session,
+    /// the kernel discards it.
     fn ignores_pauses(&self) -> bool {
-        self.terminal.as_ref().is_some_and(|terminal| !terminal.has_job_control())
+        self.has_own_session || self.terminal.as_ref().is_some_and(|terminal| !terminal.has_job_control())
     }
 
     /// Sends TSTP again to a group that is stuck in vfork.
@@ -391,9 +396,6 @@ impl Child {
             keeper.reaper.kill(&group, Some(&keeper)).await;
         }
         let status = self.status().await;
-        if let Some(relay) = self.relay.take() {
-            relay.finish().await;
-        }
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
             if killed || matches!(status, ChildStatus::Signalled(_)) {
@@ -409,8 +411,11 @@ impl Child {
         self.status().await
     }
 
-    /// The status of the command, once its group is gone.
+    /// The status of the command, once its group is gone and its output is read.
     async fn status(&mut self) -> ChildStatus {
+        if let Some(relay) = self.relay.take() {
+            relay.finish().await;
+        }
         match self.state.wait_for(|state| state.ended.is_some()).await.map(|state| state.ended) {
             Ok(Some(status)) => status,
             // Another part of this process has reaped it, so its status is unknown.

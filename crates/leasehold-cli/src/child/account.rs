@@ -1,6 +1,7 @@
 //! The user account under which a command runs.
 
 use nix::unistd::{Gid, Uid, User, geteuid, setgid, setuid};
+use rustix::fs::{Mode, fchmod};
 use std::{
     io,
     os::{fd::AsFd, unix::fs::fchown},
@@ -39,15 +40,40 @@ impl Account {
         self.uid == geteuid()
     }
 
-    /// Whether this process can start commands as this user.
+    /// Whether this process can start and end commands as this user.
     #[must_use]
     pub fn is_usable(&self) -> bool {
-        self.is_current() || (cfg!(target_os = "linux") && geteuid().is_root())
+        self.obstacle().is_none()
     }
 
-    /// Makes the user the owner of an open file.
-    pub(super) fn take_ownership(&self, file: impl AsFd) -> io::Result<()> {
-        fchown(file, Some(self.uid.as_raw()), None)
+    /// What must be done before this process can start and end commands as this user.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        if self.is_current() {
+            return None;
+        }
+        #[cfg(target_os = "linux")]
+        if geteuid().is_root() {
+            use rustix::thread::{CapabilitySet, capabilities};
+            let held = capabilities(None).map_or_else(|_| CapabilitySet::all(), |sets| sets.effective);
+            // Without KILL, a job would outlast its time limit and its lease.
+            let needed = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::KILL;
+            let lacking: Vec<_> =
+                (needed - held).iter_names().map(|(name, _)| format!("CAP_{name}")).collect();
+            if !lacking.is_empty() {
+                return Some(format!("give leasehold {}, or start it as that user", lacking.join(" and ")));
+            }
+            let is_listed = std::path::Path::new("/proc/self/fd").exists();
+            return (!is_listed)
+                .then(|| "mount /proc, so that root's descriptors can be kept from it".to_owned());
+        }
+        Some("start leasehold as that user, or as root".to_owned())
+    }
+
+    /// Lets the user open a pipe of ours again, as `>/dev/stderr` does.
+    pub(super) fn share(&self, pipe: impl AsFd) -> io::Result<()> {
+        // Without CAP_CHOWN. A pipe has no name, so only those who may inspect its holders can reach it.
+        fchown(&pipe, Some(self.uid.as_raw()), None)
+            .or_else(|_| Ok(fchmod(&pipe, Mode::from_raw_mode(0o666))?))
     }
 
     /// Makes this process the user's, for good. It does not allocate, so it may run between fork and exec.
@@ -55,6 +81,14 @@ impl Account {
         #[cfg(target_os = "linux")]
         nix::unistd::setgroups(&self.groups)?;
         setgid(self.gid)?;
-        Ok(setuid(self.uid)?)
+        setuid(self.uid)?;
+        // A change of user keeps the inheritable capabilities, and with some secure bits all of them.
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
+            let none = CapabilitySet::empty();
+            set_capabilities(None, CapabilitySets { effective: none, permitted: none, inheritable: none })?;
+        }
+        Ok(())
     }
 }

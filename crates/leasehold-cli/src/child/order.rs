@@ -1,6 +1,10 @@
 //! What is to be run, and with which environment.
 
-use super::{Account, Capture, Tail, output::Relay};
+use super::{
+    Account, Capture, Tail,
+    output::{Destination, Relay},
+};
+use sha2::{Digest, Sha256};
 use std::{
     collections::BTreeMap,
     env,
@@ -105,6 +109,20 @@ impl Order {
         self.with_input("")
     }
 
+    /// Identifies what it does, on every host, without revealing a password in it. The zone of a crontab belongs to its times.
+    pub(crate) fn digest(&self) -> String {
+        let words = std::iter::once(&self.program).chain(&self.arguments);
+        let words: Vec<_> = words.map(|word| word.as_encoded_bytes()).collect();
+        let variables = self.shared.iter().flat_map(|shared| shared.iter());
+        let variables: Vec<_> = variables
+            .map(|(name, value)| (&**name, &**value))
+            .filter(|(name, _)| *name != "CRON_TZ")
+            .collect();
+        let (input, user) = (self.input.as_deref(), self.user.as_ref().map(|user| &user.name));
+        let text = serde_json::json!([words, variables, input, user]).to_string();
+        Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
     pub(crate) const fn stderr_tail(&self) -> Option<&Tail> {
         self.capture.tail.as_ref()
     }
@@ -114,11 +132,17 @@ impl Order {
         self.user.as_ref().filter(|user| !user.is_current())
     }
 
+    /// The directory of a command that has a user.
+    pub(super) fn home(&self) -> Option<&Path> {
+        let (user, named) = (self.user.as_ref()?, self.shared.as_ref().and_then(|shared| shared.get("HOME")));
+        Some(named.map_or(user.home.as_path(), |home| Path::new(&**home)))
+    }
+
     /// Gives `command` its own input, and pipes for its output, if it needs them.
     pub(super) fn connect_streams(&self, command: &mut Command) -> io::Result<Option<Relay>> {
         match self.input.as_deref() {
-            None => {}
-            Some("") => _ = command.stdin(Stdio::null()),
+            None if self.other_user().is_none() => {}
+            None | Some("") => _ = command.stdin(Stdio::null()),
             Some(input) => {
                 // A file, because a pipe would have to be fed while the command runs.
                 let mut file = memory_file()?;
@@ -127,7 +151,12 @@ impl Order {
                 command.stdin(file);
             }
         }
-        Relay::start(&self.capture, self.output_to_stderr, self.other_user().map(|user| &**user), command)
+        let stdout = match self.output_to_stderr {
+            _ if self.apart => Destination::Null,
+            true => Destination::Stderr,
+            false => Destination::Stdout,
+        };
+        Relay::start(&self.capture, stdout, self.other_user().map(|user| &**user), command)
     }
 
     /// Keeps the variables of the lease under which this program runs, for a command under the same lease.
@@ -190,11 +219,10 @@ impl Order {
         command.envs(
             self.shared.iter().flat_map(|shared| shared.iter()).map(|(name, value)| (&**name, &**value)),
         );
-        if let Some(user) = &self.user {
-            let home = self.shared.as_ref().and_then(|shared| shared.get("HOME"));
-            let home = home.map_or(user.home.as_path(), |home| Path::new(&**home));
+        if let Some((user, home)) = self.user.as_ref().zip(self.home()) {
             command.env("HOME", home).env("LOGNAME", &user.name).env("USER", &user.name);
-            command.current_dir(if home.is_dir() { home } else { Path::new("/") });
+            // Another user enters its home later, with its own rights.
+            command.current_dir(if user.is_current() && home.is_dir() { home } else { Path::new("/") });
         }
         command.envs(self.own.iter().map(|(name, value)| (name, value)));
         command

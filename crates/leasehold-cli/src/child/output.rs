@@ -1,4 +1,5 @@
-//! Passes the output of a command on through pipes, to label its lines or to keep the end of its standard error.
+//! Passes the output of a command on through pipes, to label its lines, to keep the end of its standard error, or to keep
+//! our streams from another user.
 //!
 //! A thread for each command reads the pipes, and a thread for each of our two streams writes. Memory is bounded, and no file
 //! is used. A slow reader of our streams slows the command, as it would without the pipes. One that has stopped reading does
@@ -51,6 +52,14 @@ pub(crate) struct Capture {
     /// The beginning of each line of both streams.
     pub(crate) label: Option<String>,
     pub(crate) tail: Option<Tail>,
+}
+
+/// Where the standard output of a command goes.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Destination {
+    Stdout,
+    Stderr,
+    Null,
 }
 
 /// The end of a command's standard error. Clones share it.
@@ -111,14 +120,16 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    /// Connects the streams of `command` that `capture` needs to pipes, and starts to read them. `None` if it needs none.
+    /// Connects the streams of `command` that need it to pipes, and starts to read them. `None` if none does. Another `user` gets
+    /// none of ours: it could read from a terminal, or overwrite a log.
     pub(super) fn start(
         capture: &Capture,
-        stdout_to_stderr: bool,
+        stdout: Destination,
         user: Option<&Account>,
         command: &mut Command,
     ) -> io::Result<Option<Self>> {
-        if capture.label.is_none() && capture.tail.is_none() {
+        let needs_both = capture.label.is_some() || user.is_some();
+        if !needs_both && capture.tail.is_none() {
             return Ok(None);
         }
         let has_ended = Arc::new(AtomicBool::new(false));
@@ -127,16 +138,18 @@ impl Relay {
             sink.start()?;
             let (pipe, writer) = io::pipe()?;
             if let Some(user) = user {
-                // Only its owner can open a pipe again, as `>/dev/stderr` does. Other writes work without this.
-                user.take_ownership(&writer).ok();
+                // Plain writes work without this.
+                user.share(&writer).ok();
             }
             let (label, has_ended) = (capture.label.clone(), has_ended.clone());
             streams.push(Stream { pipe, sink, label, tail, line: Vec::new(), has_ended });
             io::Result::Ok(writer)
         };
         command.stderr(open(&STDERR, capture.tail.clone())?);
-        if capture.label.is_some() {
-            command.stdout(open(if stdout_to_stderr { &STDERR } else { &STDOUT }, None)?);
+        match stdout {
+            Destination::Stdout if needs_both => _ = command.stdout(open(&STDOUT, None)?),
+            Destination::Stderr if needs_both => _ = command.stdout(open(&STDERR, None)?),
+            _ => {}
         }
         let ((woken, wake), (done, drained)) = (io::pipe()?, oneshot::channel());
         thread::Builder::new().name("leasehold-relay".into()).spawn(move || {

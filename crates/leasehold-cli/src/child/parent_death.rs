@@ -1,33 +1,57 @@
-//! What a child does between fork and exec: it changes its user, asks for the parent-death signal, unblocks all signals,
-//! and sends its group to its guard.
+//! What a child does between fork and exec: it leaves all that is root's behind if it belongs to another user, asks for
+//! the parent-death signal, unblocks all signals, and sends its group to its guard.
 //!
 //! This is the only `unsafe` code of the program. The closure runs in the fork of a process with threads, where only
-//! async-signal-safe calls are allowed. It makes system calls through rustix and nix, and neither allocates nor takes a
+//! async-signal-safe calls are allowed. It makes system calls through rustix, nix and libc, and neither allocates nor takes a
 //! lock.
 //!
 //! The kernel ties the death signal to the *thread* that forked, not to its process. Therefore only a
 //! [`Keeper`](super::Keeper) spawns, whose thread outlives the child.
 
-use super::{Account, Guard};
+use super::{Account, Guard, Order};
 use nix::sys::signal::{SigHandler, SigSet, Signal as NixSignal, signal};
 use rustix::{
+    fs::Mode,
     io::Errno,
-    process::{Pid, getpid, getppid},
+    process::{Pid, chdir, getpid, getppid, setsid, umask},
 };
-use std::{io, os::unix::process::CommandExt, process::Command, sync::Arc};
+use std::{
+    ffi::{CStr, CString},
+    io,
+    os::unix::{ffi::OsStrExt, process::CommandExt},
+    process::Command,
+};
 
-/// Makes the child die with the thread that spawns it, start with no signal blocked, and register with `guard`.
+/// Makes the child lead a new group, die with the thread that spawns it, start with no signal blocked, and register with
+/// `guard`.
 ///
 /// The child must register itself, because this process may be paused or killed when the program has already begun.
 #[allow(unsafe_code, reason = "pre_exec has no safe equivalent; what the closure may do is stated above")]
-pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, user: Option<Arc<Account>>) {
-    let parent = getpid();
-    // SAFETY: the closure only makes async-signal-safe system calls, see the module's text.
+pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: &Order) {
+    let (parent, user) = (getpid(), order.other_user().cloned());
+    let home = order.home().and_then(|home| CString::new(home.as_os_str().as_bytes()).ok());
+    // Another user gets its group with its session, which the leader of a group could not start.
+    if user.is_none() {
+        command.process_group(0);
+    }
+    // SAFETY: the closure only makes async-signal-safe system calls, see the module's text. Those of libc take only numbers
+    // and a null pointer. They close no descriptor, and install no handler.
     unsafe {
         command.pre_exec(move || {
             // First, because a change of user clears the parent-death signal.
             if let Some(user) = &user {
-                user.switch_to()?;
+                #[cfg(target_os = "linux")]
+                {
+                    use nix::libc;
+                    // Not closed at once: the guard's pipe, and the one that reports a failed exec, are still needed.
+                    for_each_descriptor(|fd| _ = libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC))?;
+                    // Ignored signals outlast an exec. The call fails for those that cannot be ignored.
+                    (1..=libc::SIGRTMAX()).for_each(|number| _ = libc::signal(number, libc::SIG_DFL));
+                    // Whoever has root's session keyring may read its keys. Containers forbid the call, for the job too.
+                    let join = libc::c_long::from(libc::KEYCTL_JOIN_SESSION_KEYRING.cast_signed());
+                    libc::syscall(libc::SYS_keyctl, join, std::ptr::null::<libc::c_char>());
+                }
+                start_session_of(user, home.as_deref())?;
             }
             die_with(parent)?;
             // Ours blocks TTOU, see `signals::prepare`, and the standard library passes it on.
@@ -38,6 +62,35 @@ pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, user: O
             Ok(())
         });
     }
+}
+
+/// Leaves our terminal, becomes the user, and enters its home if the user may.
+fn start_session_of(user: &Account, home: Option<&CStr>) -> io::Result<()> {
+    setsid()?;
+    user.switch_to()?;
+    // A stricter mask stays, because it may protect what the job writes.
+    let usual = Mode::WGRP | Mode::WOTH;
+    umask(umask(usual) | usual);
+    if let Some(home) = home {
+        chdir(home).ok();
+    }
+    Ok(())
+}
+
+/// Visits the open descriptors other than the three standard streams.
+#[cfg(target_os = "linux")]
+fn for_each_descriptor(visit: impl Fn(std::os::fd::RawFd)) -> io::Result<()> {
+    use rustix::fs::{OFlags, RawDir, open};
+    let directory =
+        open(c"/proc/self/fd", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+    let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
+    let mut entries = RawDir::new(&directory, &mut buffer);
+    while let Some(entry) = entries.next() {
+        if let Ok(Ok(fd @ 3..)) = entry?.file_name().to_str().map(str::parse) {
+            visit(fd);
+        }
+    }
+    Ok(())
 }
 
 fn die_with(parent: Pid) -> io::Result<()> {

@@ -17,7 +17,8 @@ pub struct Crontab {
     ///
     /// A job runs as its user, in HOME. Only root can run the jobs of other users. Those get the groups of their user, the
     /// variables of the file, and of leasehold's environment only PATH, LANG and TZ. They get neither LEASEHOLD_STORE nor
-    /// notes. Whoever may write to the files can run commands as any user.
+    /// notes, and none of leasehold's descriptors or its terminal. Root refuses files, links and directories that another user
+    /// owns or may write to.
     #[arg(long)]
     pub system: bool,
     /// Options of `cron` for all jobs, as one argument: '--promise at-most-once --missed skip'. Comments in the file

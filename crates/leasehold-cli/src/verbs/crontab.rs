@@ -9,6 +9,7 @@ mod options;
 mod problem;
 mod shell;
 mod sources;
+mod trust;
 
 use super::{
     cron, duty, reaper_and_signals, schedule,
@@ -37,7 +38,7 @@ use leasehold::{
     store::{Capabilities, name::masked},
 };
 use problem::{Problem, Severity};
-use rustix::process::Signal;
+use rustix::process::{Signal, geteuid};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::timeout};
 
@@ -56,7 +57,8 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
 /// Reads the files, and reports all that is wrong with them. This blocks.
 fn load(crontab: &Crontab, is_reload: bool) -> Result<Vec<Job>, Exit> {
     let mut reader = Reader::new(crontab).map_err(usage_error)?;
-    let sources = sources::read(&crontab.files, is_reload).map_err(usage_error)?;
+    let must_be_roots = crontab.system && geteuid().is_root();
+    let sources = sources::read(&crontab.files, is_reload, must_be_roots).map_err(usage_error)?;
     sources.files.iter().for_each(|source| reader.read(source));
     let Reader { jobs, mut problems, .. } = reader;
     if crontab.run.is_some() {

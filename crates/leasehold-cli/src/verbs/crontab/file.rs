@@ -280,8 +280,10 @@ impl<'a> Reader<'a> {
     /// The user of a job in a system crontab.
     fn user(&mut self, name: &str) -> Result<Arc<Account>, String> {
         match self.account(name)? {
-            Some(account) if account.is_usable() => Ok(account),
-            Some(_) => Err(format!("the job must run as {name}: start leasehold as that user, or as root")),
+            Some(account) => match account.obstacle() {
+                None => Ok(account),
+                Some(remedy) => Err(format!("the job must run as {name}: {remedy}")),
+            },
             None => Err(format!(
                 "there is no user {} on this host: create it, or leave out --system if the file has no column of users",
                 display_program(name.as_ref())

@@ -3,6 +3,7 @@
 mod jobs;
 mod reading;
 mod reloading;
+mod users;
 
 use super::operating::column;
 use crate::launch::{Running, Store, eventually, in_shell, output};

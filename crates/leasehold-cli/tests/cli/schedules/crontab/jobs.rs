@@ -116,16 +116,6 @@ fn a_system_job_runs_as_its_user_or_not_at_all() {
 }
 
 #[test]
-#[ignore = "needs root"]
-fn the_job_of_another_user_may_open_its_captured_streams_by_name() {
-    needs::root();
-    let store = Store::new();
-    let text = format!("{NAMED} --label-output\n@every 1s nobody echo x >/dev/stderr && echo y >/dev/stdout");
-    let line = store.host_with(&text, &["--system"]).line();
-    assert!(line.ends_with(" | y"), "{line}");
-}
-
-#[test]
 fn labelled_output_is_complete_and_stays_on_its_stream() {
     let store = Store::new();
     let script = "seq 100000; echo oops >&2; head -c 20000 /dev/zero | tr '\\0' x";

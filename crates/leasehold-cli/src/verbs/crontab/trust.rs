@@ -1,0 +1,81 @@
+//! Checks that only root can change a system crontab, because its jobs may name any user.
+//!
+//! The whole path is checked, with each link on it. Once it has passed, only root can make it lead elsewhere, so the file that is
+//! then opened is still one of root's.
+
+use std::{
+    fs::{self, File, Metadata},
+    io,
+    os::unix::fs::{FileTypeExt, MetadataExt},
+    path::{Component, Path, PathBuf},
+};
+
+/// The limit of Linux for one path.
+const MAX_LINKS: u32 = 40;
+const WRITABLE_BY_OTHERS: u32 = 0o022;
+const STICKY: u32 = 0o1000;
+
+/// Opens a file that only root can change or replace.
+pub(super) fn open(path: &Path) -> io::Result<File> {
+    resolve(path)?;
+    let file = File::open(path)?;
+    check(path, &file.metadata()?, false)?;
+    Ok(file)
+}
+
+/// Checks that only root can add files to a directory, or replace it.
+pub(super) fn check_directory(path: &Path) -> io::Result<()> {
+    let path = resolve(path)?;
+    check(&path, &fs::metadata(&path)?, false)
+}
+
+/// Follows a path as the kernel does, and checks each step.
+fn resolve(path: &Path) -> io::Result<PathBuf> {
+    let (mut reached, mut rest, mut links) = (PathBuf::new(), Path::new(".").join(path), 0);
+    loop {
+        let mut components = rest.components();
+        let Some(component) = components.next() else { return Ok(reached) };
+        let (next, after) = (reached.join(component), components.as_path().to_owned());
+        // Its links lead to what is open already, as from /dev/stdin, and need not be paths.
+        if next == Path::new("/proc") {
+            return Ok(next.join(after));
+        }
+        let found = fs::symlink_metadata(&next)?;
+        if component != Component::RootDir {
+            check(&next, &found, true)?;
+        }
+        if !found.is_symlink() {
+            (reached, rest) = (next, after);
+        } else if links < MAX_LINKS {
+            (rest, links) = (fs::read_link(&next)?.join(after), links + 1);
+        } else {
+            return Err(rustix::io::Errno::LOOP.into());
+        }
+    }
+}
+
+/// A sticky directory such as /tmp may be `on_the_way`, because others cannot replace what root owns in it.
+fn check(path: &Path, found: &Metadata, on_the_way: bool) -> io::Result<()> {
+    let is_writable = found.mode() & WRITABLE_BY_OTHERS != 0 && !found.is_symlink();
+    let is_guarded =
+        || found.is_dir() && ((on_the_way && found.mode() & STICKY != 0) || is_kubelet_volume(path));
+    let (problem, remedy) = match found.uid() {
+        // The mode of /dev/null says nothing about what is read from it.
+        _ if found.file_type().is_char_device() => return Ok(()),
+        0 if !is_writable || is_guarded() => return Ok(()),
+        0 => ("its group or others may write to", "chmod go-w"),
+        _ if found.is_symlink() => ("root does not own the link", "chown -h root"),
+        _ => ("root does not own", "chown root"),
+    };
+    let path = path.display();
+    Err(io::Error::other(format!(
+        "{problem} {path}, so another user could run commands as root: run `{remedy} {path}`, or use a copy in a directory \
+         of root's"
+    )))
+}
+
+/// Kubernetes gives the directory of a ConfigMap or a Secret the mode 777, and mounts it read-only. The link `..data` marks it.
+/// A read-only mount alone proves nothing, because a service may see /etc in that way while others write to it.
+fn is_kubelet_volume(directory: &Path) -> bool {
+    fs::symlink_metadata(directory.join("..data")).is_ok_and(|link| link.is_symlink() && link.uid() == 0)
+}
