@@ -22,6 +22,7 @@ mod reading;
 mod roster;
 mod run;
 mod settings;
+mod versions;
 
 pub use builder::ScheduleBuilder;
 pub use error::ScheduleError;

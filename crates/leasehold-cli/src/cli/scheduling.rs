@@ -125,7 +125,8 @@ pub struct When {
     pub pause_after: Option<u32>,
 
     /// If hosts define the schedule differently, the definition with the highest revision is used. If revisions are equal,
-    /// the one that was started last. When all its hosts are gone, the others go back to their own.
+    /// the one that was started last. Hosts with another command stand by meanwhile. When all hosts of that definition are gone,
+    /// the others go back to their own.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub revision: u32,
 }

@@ -120,7 +120,8 @@ async fn start_with<P: Promise<Done = ()>>(
         .missed(when.missed())
         .overlap(when.overlap())
         .at_least_for(when.at_least_for.unwrap_or(Duration::ZERO))
-        .revision(when.revision);
+        .revision(when.revision)
+        .job_version(command.digest());
     let schedule = match &when.schedule {
         Some(expression) => schedule.cron(expression, when.zone()),
         None => schedule.every(when.every.unwrap_or_default()),

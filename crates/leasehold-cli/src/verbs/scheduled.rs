@@ -61,6 +61,11 @@ impl SlotCommand {
         self.duty.command.send_output_to_stderr();
     }
 
+    /// See [`Order::digest`](crate::child::Order::digest).
+    pub(super) fn digest(&self) -> String {
+        self.duty.command.digest()
+    }
+
     /// Whether a command is running, so that signals are passed to it.
     pub(super) fn is_running(&self) -> bool {
         self.running.load(Ordering::Relaxed) > 0

@@ -63,6 +63,16 @@ fn three_hosts_run_each_slot_once() {
 }
 
 #[test]
+fn a_higher_revision_keeps_out_another_command_but_not_the_same() {
+    let store = Store::new();
+    let mut outdated = Running::start(store.cron(&[], "echo old"));
+    let mut same = Running::start(store.cron(&[], "echo new"));
+    let _newer = Running::start(store.cron(&["--revision=2"], "echo new"));
+    outdated.expect_error("stands by");
+    same.expect_error("this replica uses it");
+}
+
+#[test]
 fn a_killed_hosts_slot_is_run_by_another_under_a_higher_fence() {
     let store = Store::new();
     // Only the first try hangs.

@@ -443,6 +443,32 @@ impl Ledger {
         reports
     }
 
+    /// Gives up the open runs of the author's lane that `is_foreign` selects, because their job is no longer the author's. Those that
+    /// have not been tried are reported as missed. A run under the author's fence or a later one stays.
+    #[doc(hidden)]
+    pub fn give_up_runs(&mut self, author: &Author, is_foreign: impl Fn(Slot) -> bool) -> Vec<SlotReport> {
+        let is_left = |run: &OpenRun| run.lane == author.lane && run.fence < Some(author.fence);
+        let mut reports = Vec::new();
+        while let Some(place) = self.runs.iter().position(|run| is_left(run) && is_foreign(run.slot)) {
+            let OpenRun { slot, attempts: attempt, retry_at, .. } = self.runs[place];
+            if attempt == 0 {
+                let run = self.runs.remove(place);
+                self.hand_on_window(&run);
+                reports.push(SlotReport::skipped(slot, Skipped::Missed));
+                continue;
+            }
+            let outcome = match retry_at {
+                Some(_) => SlotOutcome::Failed(
+                    "the job and its timetable have changed, so it is not tried again".into(),
+                ),
+                None => SlotOutcome::Crashed,
+            };
+            reports.push(SlotReport { slot, attempt, outcome: outcome.clone(), is_open: false });
+            self.close(place, outcome, author);
+        }
+        reports
+    }
+
     /// Claims the time up to now for a run by hand, so that no slot covers it again. While a slot is open or due, that time belongs to the
     /// slot, and the run gets an empty window.
     pub fn begin_by_hand(&mut self, author: &Author) -> Begun {

@@ -3,9 +3,10 @@
 use super::{
     attempt::{AttemptResult, head_start},
     lane::{AttemptEnd, Lane, StandingBy},
-    reading::{Reading, read_ledger, retire},
+    reading::{Reading, is_stalled, read_ledger, retire},
     roster,
     settings::{Settings, lease_name},
+    versions::is_outdated,
 };
 use crate::{
     election::Position,
@@ -20,7 +21,7 @@ use crate::{
 use leasehold_core::{
     Fence, LeaseRecord, StoreError,
     backoff::Backoff,
-    schedule::{Definition, Ledger, Outlook, Slot, StoredLedger},
+    schedule::{Definition, LATE, Ledger, Outlook, Slot, StoredLedger},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
@@ -88,9 +89,11 @@ pub(crate) struct Scheduling {
     notifying: Option<AbortHandle>,
     /// The task that marks the schedule as retired, and whether a job was running when it began.
     retiring: Option<(JoinHandle<()>, bool)>,
-    /// The definition in force, and since when it is known to have no replica.
+    /// The definition in force, if it has no replica, and when this replica goes back to its own.
     abandoned: Option<(Definition, Slot)>,
     is_ahead: bool,
+    /// Whether the definition in force belongs to another job.
+    is_outdated: bool,
     /// Set in the pause after a failure, which no message cuts short.
     is_backing_off: bool,
     alarm: Alarm,
@@ -144,6 +147,7 @@ impl Actor for ScheduleActor {
             retiring: None,
             abandoned: None,
             is_ahead: false,
+            is_outdated: false,
             is_backing_off: false,
             alarm: Alarm::calling(move || drop(me.cast(ScheduleMsg::Wake))),
             following,
@@ -307,8 +311,7 @@ impl Scheduling {
     fn read(&mut self) {
         let (me, settings) = (self.me.clone(), self.args.settings.clone());
         let is_first = self.roster_entry.is_none();
-        // A replica that restarts, or that reaches the store later than this one, has time to come back.
-        let suspect = self.abandoned.clone().filter(|(_, since)| since.plus(SHORT_POLL) <= settings.now());
+        let suspect = self.abandoned.clone().filter(|(_, at)| *at <= settings.now());
         let reading = tokio::spawn(async move {
             let read = read_ledger(&settings, is_first, suspect.map(|(theirs, _)| theirs)).await;
             let _ = me.cast(ScheduleMsg::Read(read));
@@ -327,7 +330,11 @@ impl Scheduling {
         let (settings, in_force) = (&self.args.settings, &ledger.ledger.definition);
         if is_abandoned {
             let earlier = earlier.filter(|(theirs, _)| theirs == in_force);
-            self.abandoned = earlier.or_else(|| Some((in_force.clone(), settings.now())));
+            // A replica that restarts, or that reaches the store later than this one, has time to come back. A stall may come from
+            // an outage, after which the others pause for longer.
+            let patience =
+                if is_stalled(settings, &ledger.ledger) { LATE.as_secs().cast_signed() } else { SHORT_POLL };
+            self.abandoned = earlier.or_else(|| Some((in_force.clone(), settings.now().plus(patience))));
         }
         if self.roster_entry.is_none() {
             self.roster_entry = roster::enter(settings, displaced.is_some());
@@ -349,7 +356,18 @@ impl Scheduling {
     fn publish(&mut self, ledger: &Ledger) {
         let settings = &self.args.settings;
         let differs = ledger.definition != *settings.definition();
-        if differs && self.known.as_ref().is_none_or(|known| known.ledger.definition != ledger.definition) {
+        let was_outdated =
+            std::mem::replace(&mut self.is_outdated, is_outdated(settings, &ledger.definition));
+        let is_news = was_outdated != self.is_outdated
+            || self.known.as_ref().is_none_or(|known| known.ledger.definition != ledger.definition);
+        if is_news && self.is_outdated {
+            let (ours, theirs) = (format!("{:#}", settings.definition()), format!("{:#}", ledger.definition));
+            tracing::warn!(
+                schedule = %settings.name, definition = theirs, ours,
+                "another replica has a newer definition of the schedule, which is not known to have the same job, so this replica \
+                 stands by; update it, or stop the replicas of that definition"
+            );
+        } else if is_news && differs {
             telemetry::schedule_differs(&settings.name, settings.definition(), &ledger.definition, false);
         }
         let is_ahead = ledger.is_ahead(settings.now());
@@ -395,7 +413,7 @@ impl Scheduling {
         if is_quiet {
             self.backoff.reset();
         }
-        if !self.leads() {
+        if self.is_outdated || !self.leads() {
             return;
         }
         let due = outlook.due.filter(|lane| self.is_idle(*lane));

@@ -1,10 +1,10 @@
 //! One attempt under the lease of a lane: claims the next due slot, runs it, and records the outcome.
 
-use super::{Occasion, Run, actor::LONGEST_SLEEP, run::Output, settings::Settings};
+use super::{Occasion, Run, actor::LONGEST_SLEEP, run::Output, settings::Settings, versions};
 use crate::{observe::telemetry, term::Term};
 use leasehold_core::{
     Fence, StoreError, Verb,
-    schedule::{Begun, LATE, Ledger, SlotId, SlotOutcome, StoredLedger},
+    schedule::{Begun, LATE, Ledger, Slot, SlotId, SlotOutcome, StoredLedger, Timetable},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::timeout};
@@ -32,10 +32,35 @@ pub(super) async fn attempt(
     term: Term,
     claimed: impl Fn(StoredLedger) + Send,
 ) -> Result<AttemptResult, StoreError> {
+    // Whether a slot is left from an earlier timetable, and so may be meant for another job.
+    let is_inherited = |in_force: &Timetable, slot: Slot| {
+        let has_slot = |timetable: &Timetable| timetable.next(slot.plus(-1)) == Some(slot);
+        settings.version.is_some() && !has_slot(in_force) && !has_slot(&settings.definition().timetable)
+    };
+    let has_inherited = |ledger: &Ledger| {
+        ledger.runs.iter().any(|run| run.lane == lane && is_inherited(&ledger.definition.timetable, run.slot))
+    };
+    let inherits = match known.as_ref().map(|known| &known.ledger).filter(|ledger| has_inherited(ledger)) {
+        Some(ledger) => {
+            let inherits = versions::inherits_slots(&settings, &ledger.definition).await;
+            Some((ledger.definition.clone(), inherits.inspect_err(|_| term.pass_on())?))
+        }
+        None => None,
+    };
     let is_ending = *settings.ending.borrow();
-    let begin = |ledger: &mut Ledger, now| match is_ending {
-        true => (None, Vec::new()),
-        false => ledger.begin(&Settings::author(lane, &term, now)),
+    // The ledger may have changed since the actor has read it, so the definition is checked with the claim.
+    let begin = |ledger: &mut Ledger, now| {
+        let (author, in_force) = (Settings::author(lane, &term, now), ledger.definition.clone());
+        let mut reports = match inherits.as_ref().filter(|(checked, _)| *checked == in_force) {
+            _ if is_ending || versions::is_outdated(&settings, &in_force) => return (None, Vec::new()),
+            // The next attempt knows this ledger.
+            None if has_inherited(ledger) => return (None, Vec::new()),
+            Some((_, false)) => ledger.give_up_runs(&author, |slot| is_inherited(&in_force.timetable, slot)),
+            _ => Vec::new(),
+        };
+        let (begun, more) = ledger.begin(&author);
+        reports.extend(more);
+        (begun, reports)
     };
     let (begun, ledger) = settings.change(known, Some(&term), begin).await.inspect_err(|_| term.pass_on())?;
     let Some(begun) = begun else {

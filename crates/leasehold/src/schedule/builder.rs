@@ -5,7 +5,9 @@ use super::{
     actor::{ScheduleActor, ScheduleArgs, ScheduleMsg},
     failure::FailureHook,
     job::Job,
+    roster::hash,
     settings::{Settings, lease_name},
+    versions::JobVersion,
 };
 use crate::{
     election::{Election, Position},
@@ -33,6 +35,8 @@ pub struct ScheduleBuilder<P> {
     missed: Missed,
     overlap: Overlap,
     revision: u32,
+    /// The hash of the version.
+    job_version: Option<u64>,
     pause_after: Option<u32>,
     at_least_for: Duration,
     at_most_for: Option<Duration>,
@@ -82,6 +86,8 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// them then use the definition with the highest revision. If revisions are equal, they use that of the replica
     /// that started last. When all replicas of that definition are gone, the others go back to their own. Default 0.
     ///
+    /// Each replica runs its own job at those times. If the job changes too, set a [`job_version`](Self::job_version).
+    ///
     /// A replica that changes the definition sends a message to the others, which follow at once. If that is lost twice, or
     /// they are older than 0.1.4, they follow at their next slot, or within two hours.
     ///
@@ -90,6 +96,23 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// than 0.1.0 that left less than 22 hours ago.
     pub const fn revision(mut self, revision: u32) -> Self {
         self.revision = revision;
+        self
+    }
+
+    /// Names what the job does, such as `"full"` or `"delta"`, so that it never runs at the times of another job. Default: none,
+    /// and the job runs by whichever definition is in force.
+    ///
+    /// While [another definition](Self::revision) is in force, this replica runs slots only if all replicas that had that
+    /// definition within the last day have the same version. Otherwise it stands by, and logs a warning. Likewise, a slot that
+    /// an earlier timetable has left open is given up, unless the earlier definitions had only this version.
+    ///
+    /// Replicas with the same definition share its slots, whatever their versions. Raise the revision to keep the old job out.
+    ///
+    /// If the replicas in force are gone, this one goes back to its own definition, as `revision` describes. If the store has no
+    /// record of them, it does so a minute after the schedule has become overdue. The store gets a hash of `version` that is not
+    /// cryptographic.
+    pub fn job_version(mut self, version: impl AsRef<str>) -> Self {
+        self.job_version = Some(hash(version.as_ref()));
         self
     }
 
@@ -170,6 +193,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             missed: Missed::default(),
             overlap: Overlap::default(),
             revision: 0,
+            job_version: None,
             pause_after: None,
             at_least_for: Duration::ZERO,
             at_most_for: None,
@@ -285,6 +309,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             ctx,
             name,
             job,
+            version: self.job_version.map(JobVersion::new),
             first: Ledger::new(definition, since),
             retry_pause: self.retry_pause,
             on_failure: self.on_failure.clone(),

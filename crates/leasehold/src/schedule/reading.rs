@@ -1,6 +1,6 @@
 //! What a replica changes in the ledger without a lease: the definition, retirement, and the report of an overdue slot.
 
-use super::{Failure, roster, settings::Settings};
+use super::{Failure, roster, settings::Settings, versions};
 use crate::{observe::telemetry, support::seed};
 use leasehold_core::{
     StoreError, Verb,
@@ -29,8 +29,10 @@ pub(super) async fn read_ledger(
     suspect: Option<Definition>,
 ) -> Result<Reading, StoreError> {
     let ours = settings.definition();
+    // First, so that a replica that sees this definition finds its job too.
+    versions::announce(settings).await;
     let abandoned = match suspect {
-        Some(theirs) if roster::is_abandoned(settings, &theirs).await => Some(theirs),
+        Some(theirs) if is_abandoned(settings, &theirs, &settings.fallback_ledger()).await => Some(theirs),
         _ => None,
     };
     // Only a first read that finds the schedule retired needs to know this.
@@ -66,8 +68,18 @@ pub(super) async fn read_ledger(
         telemetry::schedule_differs(&settings.name, ours, before, true);
     }
     let in_force = &ledger.ledger.definition;
-    let is_abandoned = in_force != ours && roster::is_abandoned(settings, in_force).await;
+    versions::compare(settings, in_force).await?;
+    let is_abandoned = in_force != ours && is_abandoned(settings, in_force, &ledger.ledger).await;
     Ok(Reading { ledger, displaced, is_abandoned })
+}
+
+/// Whether this replica stands by, and no other does the work.
+pub(super) fn is_stalled(settings: &Settings, ledger: &Ledger) -> bool {
+    versions::is_outdated(settings, &ledger.definition) && ledger.overdue(settings.now()).is_some()
+}
+
+async fn is_abandoned(settings: &Settings, definition: &Definition, ledger: &Ledger) -> bool {
+    roster::is_abandoned(settings, definition, is_stalled(settings, ledger)).await
 }
 
 /// Puts this replica's definition in force, if it has priority. Returns the one that it has replaced.

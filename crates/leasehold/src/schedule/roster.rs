@@ -1,7 +1,7 @@
 //! Which definitions of a schedule have a living replica.
 //!
 //! Each replica is a candidate on a roster that is named after its definition. One whose definition can displace others also leaves a
-//! marker there, which outlives it. A marker without candidates means that the definition is abandoned. An empty roster means nothing:
+//! marker there, which outlives it. A marker without candidates means that the definition is abandoned. An empty roster alone means nothing:
 //! the store may have lost it, or the replicas are of a version that does not enter.
 //!
 //! The roster also says whom to notify of a change, because a replica that waits for a distant slot reads the ledger seldom.
@@ -26,10 +26,15 @@ pub(super) const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(500);
 /// The kind of the message that asks a replica to read the ledger. It is about the roster, and has no body.
 const LEDGER_CHANGED: &str = "ledger-changed";
 
-/// The name of a definition's roster, by FNV-1a, which is the same in every build.
-fn roster(schedule: &LeaseName, definition: &Definition) -> Option<LeaseName> {
+/// FNV-1a, which is the same in every build.
+pub(super) fn hash(text: &str) -> u64 {
     let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    let hash = format!("{schedule}\n{definition:#}").bytes().fold(0xcbf2_9ce4_8422_2325, mix);
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, mix)
+}
+
+/// The name of a definition's roster.
+fn roster(schedule: &LeaseName, definition: &Definition) -> Option<LeaseName> {
+    let hash = hash(&format!("{schedule}\n{definition:#}"));
     LeaseName::new(format!("definition~{hash:016x}").as_str()).ok()
 }
 
@@ -43,10 +48,11 @@ pub(super) fn enter(settings: &Settings, has_displaced: bool) -> Option<RosterEn
     Some(RosterEntry::keep(&settings.ctx, own, Duration::ZERO, refresh))
 }
 
-/// Whether all replicas that had this definition are known to be gone.
-pub(super) async fn is_abandoned(settings: &Settings, definition: &Definition) -> bool {
+/// Whether all replicas that had this definition are known to be gone. If the work `is_stalled`, an empty roster is proof enough.
+pub(super) async fn is_abandoned(settings: &Settings, definition: &Definition, is_stalled: bool) -> bool {
     let Some(name) = roster(&settings.name, definition) else { return false };
-    settings.ctx.store.candidates(&name).await.is_ok_and(|roster| Marker::is_alone(&roster))
+    let roster = settings.ctx.store.candidates(&name).await;
+    roster.is_ok_and(|roster| Marker::is_alone(&roster) || (is_stalled && roster.is_empty()))
 }
 
 /// The roster of a definition, without its marker.

@@ -3,6 +3,7 @@
 use super::{
     failure::{Failure, FailureHook},
     job::Job,
+    versions::JobVersion,
 };
 use crate::{
     context::Context,
@@ -31,6 +32,7 @@ pub(super) struct Settings {
     /// The name of the schedule, which is also the name of its lease.
     pub(super) name: LeaseName,
     pub(super) job: Job,
+    pub(super) version: Option<JobVersion>,
     /// The initial ledger, with this replica's definition.
     pub(super) first: Ledger,
     pub(super) retry_pause: Option<Duration>,

@@ -8,6 +8,7 @@ mod missed;
 mod model;
 mod operated;
 mod retries;
+mod versions;
 mod who;
 
 use super::stage::Log;

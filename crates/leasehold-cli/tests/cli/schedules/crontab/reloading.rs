@@ -134,3 +134,24 @@ fn a_job_that_is_removed_during_an_outage_is_retired_after_it() {
     drop(outage);
     eventually("the job is retired", || store.is_retired());
 }
+
+#[test]
+fn an_outdated_line_stands_by_and_runs_nothing_at_the_new_times_even_after_a_rollback() {
+    let store = Store::new();
+    let yearly = "# leasehold: job --ttl 1m\n0 3 1 1 * echo >> full\n";
+    let mut outdated = store.host_with(yearly, &[]);
+    eventually("the job is known", || !store.schedule().is_null());
+    // It fails, so that the rollback finds a slot that waits for its retry.
+    let failing =
+        "# leasehold: job --ttl 1m --attempts 99 --retry-pause 1s\n@every 1s echo >> delta; false\n";
+    let canary = store.host_with(failing, &[]);
+    outdated.expect_error("stands by");
+    eventually("the new line runs", || !store.lines("delta").is_empty());
+    fs::write(store.path("crontab"), yearly).unwrap();
+    canary.signal(Signal::HUP);
+    eventually("the old line is in force, and no slot is open", || {
+        let schedule = store.schedule();
+        schedule["due"] == "0 3 1 1 * in UTC" && schedule["open"][0].is_null()
+    });
+    assert_eq!(store.lines("full").len(), 0);
+}
