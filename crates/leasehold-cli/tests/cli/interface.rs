@@ -85,6 +85,7 @@ fn offered() -> BTreeSet<String> {
     of_command("leasehold", &leasehold_cli::cli::command(), &mut lines);
     let exits = [Done, Usage, Unreachable, Internal, Stale, Aborted, Vacated, NotExecutable, NotFound];
     lines.extend(exits.map(|exit| format!("exit {exit:?} {}", exit.code())));
+    lines.extend([Exit::Failing, Exit::Unknown].map(|exit| format!("exit {exit:?} {}", exit.code())));
     lines.extend([format!("exit NotAcquired {}", Exit::NOT_ACQUIRED), format!("exit Lost {}", Exit::LOST)]);
     let (lease, replica) = ("job".try_into().unwrap(), "one".try_into().unwrap());
     for event in every_event() {

@@ -77,6 +77,15 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     let service = leasehold::extension::Instruments::of(&node);
     service.call_ended(&lease, None, "ok", None, TTL);
     service.record(&leasehold::observe::Measurement::Gap { lease: &lease, cause: "lagged" });
+    service.call_ended(&lease, None, "not-delivered", Some("overloaded"), TTL);
+    service.calls_waiting(&lease, 1);
+    service.call_admission(&lease, None, TTL);
+    service.call_admission(&lease, Some("overloaded"), TTL);
+    service.entity_turn(&lease, "call", "changed", TTL);
+    service.entity_commit(1, "ok", TTL);
+    service.entity_cache(&lease, 1, 1, 1);
+    service.entity_alarm(&lease, TTL);
+    rig.telemetry.set_reload_failed(false);
     // Only a node on the default clock measures the lag of its runtime.
     let probed =
         rig.telemetry.observe(Node::builder(Arc::new(MemoryStore::default()))).start().await.unwrap();
