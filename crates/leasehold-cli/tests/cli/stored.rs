@@ -14,6 +14,8 @@ const LAYOUT_1: &str = "883b39d";
 const LAYOUT_2: &str = "393a635";
 /// Also of layout 2. It adds groups of shards and semaphores.
 const WITH_GROUPS: &str = "f1cb9cc";
+/// It adds the failed attempts of a slot, and rosters.
+const WITH_HISTORY: &str = "dcc7307";
 const NOTED: &str = "noted {ä}%";
 const RESOURCE: &str = "disk:{ö}";
 const MIGRATE: &[&str] = &["doctor", "--migrate"];
@@ -66,15 +68,23 @@ fn migrate(url: &str) {
 fn includes(now: &Value, then: &Value) -> bool {
     match then {
         Value::Object(then) => then.iter().all(|(name, then)| includes(&now[name], then)),
+        Value::Array(then) => now.as_array().is_some_and(|now| {
+            now.len() == then.len() && now.iter().zip(then).all(|(now, then)| includes(now, then))
+        }),
         then => now == then,
+    }
+}
+
+#[track_caller]
+fn assert_included(now: &str, then: &str) {
+    for then in objects(then) {
+        assert!(objects(now).any(|now| includes(&now, &then)), "{then} is not in\n{now}");
     }
 }
 
 fn assert_whole(url: &str, release: &str, store: &str) {
     let (then, now) = (fixture(release, &format!("{store}.status.json")), done(url, &["status", "--json"]));
-    for then in objects(&then) {
-        assert!(objects(&now).any(|now| includes(&now, &then)), "{then} is not in\n{now}");
-    }
+    assert_included(&now, &then);
     let last = token(release, store);
     assert_eq!((check(url, last - 1), check(url, last)), (77, 0));
     let script = r#"printf '%s ' $LEASEHOLD_FENCE $LEASEHOLD_PREDECESSOR; cat "$LEASEHOLD_NOTE_IN"; true"#;
@@ -89,8 +99,14 @@ fn assert_whole(url: &str, release: &str, store: &str) {
             |at| output(&mut on(url, &["slot", "nightly", "--at", at, "--ttl=60s", "--", "echo", "ran"])).1;
         assert_eq!([slot("2020-03-01T02:00Z"), slot("2020-03-02T02:00Z")], ["", "ran\n"]);
     }
-    if release == WITH_GROUPS {
+    if [WITH_GROUPS, WITH_HISTORY].contains(&release) {
         assert_group_and_semaphore_are_whole(url, &then);
+    }
+    if release == WITH_HISTORY {
+        // The ledger is written again, and keeps what it had.
+        done(url, &["slot", "failing", "--at=2020-03-02T02:00Z", "--attempts=2", "--ttl=60s", "--", "true"]);
+        let now = done(url, &["schedule", "history", "failing", "--json", "--stderr"]);
+        assert_included(&now, &fixture(release, &format!("{store}.history.json")));
     }
 }
 

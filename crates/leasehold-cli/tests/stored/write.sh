@@ -7,6 +7,7 @@ program=$1 redis=$2 postgres=$3 dir=$(mktemp -d)
 trap 'rm -r "$dir"' EXIT
 
 has_groups() { [[ $("$program" elect --help) == *--shards* ]]; }
+has_history() { [[ $("$program" slot --help) == *--keep-stderr* ]]; }
 
 # Waits until the status of a name has this text.
 await() { until [[ $("$program" status "$1" --json) == *"$2"* ]]; do sleep 0.1; done; }
@@ -32,6 +33,11 @@ fill() {
   "$program" run expired --replica web-2 --ttl 3s -- sh -c 'kill -KILL $PPID' || true
   if "$program" slot --help &>/dev/null; then "$program" slot nightly --replica web-1 --at 2020-03-01T02:00Z -- true; fi
   if has_groups; then fill_groups; fi
+  if has_history; then
+    "$program" slot failing --replica web-1 --at 2020-03-01T02:00Z --attempts 2 --keep-stderr 5 -- \
+      sh -c 'echo "no \"disk\" ä" >&2; exit 3' || true
+    "$program" schedule history failing --json --stderr >"$1.history.json"
+  fi
   sleep 4
   "$program" status --json >"$1.status.json"
 }
@@ -52,6 +58,18 @@ if has_groups; then
   sleep 1
   sqlite3 "$dir/running.db" "SELECT collection, name, item, value FROM entry
     WHERE collection IN ('lease', 'candidate') AND until IS NOT NULL ORDER BY 1, 2, 4" >running.txt
+  kill $(jobs -p) && wait
+fi
+
+# The rosters whose names are hashes: of a schedule's definition, and of the starts and the digests of a large group.
+if has_history; then
+  export LEASEHOLD_STORE=sqlite:$dir/rosters.db
+  "$program" cron yearly --schedule '0 3 1 1 *' --replica cron -- true &
+  "$program" elect large --shards 65 --settle 1ms --replica all -- sleep 1000 &
+  for n in 1 2 3 4; do "$program" elect large --shards 65 --weight 0 --replica "none-$n" -- sleep 1000 & done
+  await large ',63,64]'
+  sleep 5
+  sqlite3 "$dir/rosters.db" "SELECT name, value FROM entry WHERE collection = 'candidate' AND name LIKE '%~%' ORDER BY 1, 2" >rosters.txt
   kill $(jobs -p) && wait
 fi
 

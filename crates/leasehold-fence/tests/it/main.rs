@@ -42,5 +42,7 @@ mod postgres;
 mod redis;
 #[cfg(all(feature = "postgres", feature = "redis", feature = "sqlite"))]
 mod retire;
+#[cfg(all(feature = "postgres", feature = "redis", feature = "sqlite"))]
+mod retired_by_a_release;
 #[cfg(feature = "sqlite")]
 mod sqlite;

@@ -13,9 +13,10 @@ fn the_schemas_of_all_releases_open_whole() {
     let server = runtime.block_on(Postgres::new().start()).unwrap();
     server
         .sql("CREATE ROLE keeper LOGIN; CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE postgres TO keeper");
-    let cases: [(_, fn(&PostgresServer)); 5] = [
+    let cases: [(_, fn(&PostgresServer)); 6] = [
         (LAYOUT_2, |server| assert_whole(&stored(server, LAYOUT_2), LAYOUT_2, "postgres")),
         (WITH_GROUPS, |server| assert_whole(&stored(server, WITH_GROUPS), WITH_GROUPS, "postgres")),
+        (WITH_HISTORY, |server| assert_whole(&stored(server, WITH_HISTORY), WITH_HISTORY, "postgres")),
         ("migration", layout_1_is_migrated_with_its_owner_grants_and_triggers),
         ("fence functions", the_functions_of_fences_are_replaced_and_keep_their_marks),
         ("stopped migration", a_holder_or_a_view_of_the_user_stops_the_migration_and_nothing_is_lost),

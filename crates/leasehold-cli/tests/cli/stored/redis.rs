@@ -23,8 +23,10 @@ async fn stored(release: &str) -> (RedisServer, String) {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn layout_2_opens_whole_and_a_later_one_is_refused() {
-    let (_server, url) = stored(WITH_GROUPS).await;
-    assert_whole(&url, WITH_GROUPS, "redis");
+    for release in [WITH_GROUPS, WITH_HISTORY] {
+        let (_server, url) = stored(release).await;
+        assert_whole(&url, release, "redis");
+    }
     let (server, url) = stored(LAYOUT_2).await;
     assert_whole(&url, LAYOUT_2, "redis");
     assert_eq!(server.cli(&["GETSET", "leasehold:layout", "3"]).text(), "2");

@@ -27,7 +27,7 @@ fn an_hour_from_now() -> (String, i64) {
 
 #[test]
 fn layout_2_opens_whole() {
-    for release in [LAYOUT_2, WITH_GROUPS] {
+    for release in [LAYOUT_2, WITH_GROUPS, WITH_HISTORY] {
         let (_dir, _db, url) = stored(release);
         assert_whole(&url, release, "sqlite");
     }
@@ -38,7 +38,7 @@ fn layout_2_opens_whole() {
 fn members_holders_and_waiters_of_a_release_are_respected() {
     let (_dir, db, url) = stored(WITH_GROUPS);
     let (boot, until) = an_hour_from_now();
-    for line in fixture(WITH_GROUPS, "running.txt").lines() {
+    for line in fixture(WITH_HISTORY, "running.txt").lines() {
         let parts: Vec<_> = line.split('|').collect();
         let insert =
             "REPLACE INTO entry (collection, name, item, value, boot, until) VALUES (?, ?, ?, ?, ?, ?)";
@@ -77,10 +77,8 @@ fn members_holders_and_waiters_are_written_as_a_release_wrote_them() {
         }
         format!("{} {} {value}", parts[0], parts[1])
     };
-    let recorded: Vec<_> = fixture(WITH_GROUPS, "running.txt").lines().map(shape).collect();
-    // The roster of starts is an addition, which that release never reads.
+    let recorded: Vec<_> = fixture(WITH_HISTORY, "running.txt").lines().map(shape).collect();
     let query = "SELECT format('%s|%s||%s', collection, name, value) FROM entry WHERE name != 'expired' \
-                 AND name NOT LIKE 'starts~%' \
                  AND collection IN ('lease', 'candidate') AND until IS NOT NULL ORDER BY collection, name, value";
     let mut query = db.prepare(query).unwrap();
     let mut written = Vec::new();
@@ -96,6 +94,31 @@ fn members_holders_and_waiters_are_written_as_a_release_wrote_them() {
         "SELECT group_concat(name) FROM entry WHERE collection = 'lease' AND name LIKE 'feeds/layout/%'";
     let markers = |db: &Connection| db.query_row(markers, (), |row| row.get::<_, String>(0)).unwrap();
     assert_eq!(markers(&db), markers(&stored(WITH_GROUPS).1));
+}
+
+/// The commands are those by which `write.sh` has made `rosters.txt`. Replicas of two releases find each other only under
+/// the same hashes.
+#[test]
+fn definitions_starts_and_digests_are_announced_as_a_release_announced_them() {
+    let (_dir, db, url) = stored(LAYOUT_2);
+    let elect = |options: &str| {
+        let line = format!("elect large --shards=65 --ttl=60s {options} -- sleep 100");
+        Running::start(on(&url, &line.split(' ').collect::<Vec<_>>()))
+    };
+    let _cron =
+        Running::start(on(&url, &["cron", "yearly", "--schedule=0 3 1 1 *", "--replica=cron", "--", "true"]));
+    let _all = elect("--settle=1ms --replica=all");
+    let _others = [1, 2, 3, 4].map(|n| elect(&format!("--weight=0 --replica=none-{n}")));
+
+    let recorded = fixture(WITH_HISTORY, "rosters.txt");
+    let find = "SELECT count(*) > 0 FROM entry WHERE collection = 'candidate' AND name || '|' || value = ?";
+    let is_announced = |line: &str| db.query_row(find, [line], |row| row.get::<_, bool>(0)).unwrap();
+    let mut missing = Vec::new();
+    blocking_poll_within(PATIENCE, || {
+        missing = recorded.lines().filter(|line| !is_announced(line)).collect();
+        missing.is_empty().then_some(())
+    });
+    assert!(missing.is_empty(), "{missing:#?}");
 }
 
 #[test]
