@@ -9,6 +9,7 @@ mod checkpoints;
 mod cluster;
 mod failures;
 mod proof;
+mod released;
 mod storage;
 mod telemetry;
 mod versions;

@@ -1,4 +1,5 @@
 //! gRPC as plain HTTP/2. It uses none of the crate's own code, so a change there cannot change both sides at once.
+//! The tests of `leasehold-entity` include this file, too.
 
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::join_all;
@@ -16,6 +17,9 @@ use tokio::{
     task::{JoinHandle, JoinSet},
 };
 use tonic::metadata::{BinaryMetadataKey, BinaryMetadataValue, KeyAndValueRef, MetadataMap};
+
+/// Stands in a recording for a text that differs from run to run.
+pub(super) const ANY_TEXT: &str = "*";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Exchange {
@@ -79,20 +83,28 @@ impl Message {
                 // For people to read.
                 ("grpc-message", _) => true,
                 ("leasehold-wait-ms", Some(Value::String(wait))) => wait.parse::<u32>().is_ok(),
+                ("leasehold-size", Some(Value::String(size))) => size.parse() == Ok(self.body.concat().len()),
                 (_, now) => now.is_some_and(|now| includes(now, then)),
             })
         };
-        let json = |text: &String| serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str()));
+        // A keyed call has two lines of JSON.
+        let json = |line: &str| serde_json::from_str(line).unwrap_or_else(|_| Value::from(line));
+        let lines = |message: &Self| -> Vec<Value> {
+            message.body.iter().flat_map(|text| text.split('\n')).map(json).collect()
+        };
+        let (now, then) = (lines(self), lines(recorded));
         has_headers(&self.headers, &recorded.headers)
             && has_headers(&self.trailers, &recorded.trailers)
             && self.body.len() == recorded.body.len()
-            && self.body.iter().zip(&recorded.body).all(|(now, then)| includes(&json(now), &json(then)))
+            && now.len() == then.len()
+            && now.iter().zip(&then).all(|(now, then)| includes(now, then))
     }
 }
 
 fn includes(now: &Value, then: &Value) -> bool {
     match then {
         Value::Object(then) => then.iter().all(|(name, then)| includes(&now[name], then)),
+        Value::String(then) if then == ANY_TEXT => now.is_string(),
         then => now == then,
     }
 }
@@ -161,7 +173,7 @@ impl Recording {
 
 impl Server {
     pub(super) async fn bind() -> Self {
-        let listener = TcpListener::bind(crate::cluster::ANY_PORT).await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         Self { address: listener.local_addr().unwrap(), listener: Some(listener) }
     }
 

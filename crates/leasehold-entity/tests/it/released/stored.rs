@@ -1,0 +1,76 @@
+//! The databases of the release open whole, each with the leases that it kept too.
+
+use super::{Replica, fixture, url_of};
+use crate::cluster::{Cluster, Database};
+use leasehold_entity::Storage;
+use leasehold_testkit::steps::eventually;
+
+const OWNERS: &str =
+    "SELECT fence FROM @owner WHERE lease IN ('carts/shard/0', 'carts/shard/1', 'consumer') ORDER BY lease";
+
+/// `write.sh` has the orders that made the rows.
+async fn assert_whole(cluster: &Cluster, url: &str) {
+    let tokens = || cluster.sql(OWNERS).lines().map(|token| token.parse().unwrap()).collect::<Vec<u64>>();
+    let before = tokens();
+    assert_eq!(before.len(), 3);
+    let mut replica = Replica::of_this_version("new", url).await;
+    for (order, answer) in [
+        ("items ada", "tea \"mïlk\"\\"),
+        ("items {ö}'%", "salt"),
+        ("items eve", "rice"),
+        // Its receipt answers.
+        ("add ada tea order-1", "1"),
+        ("add ada sugar order-2", "3"),
+        ("add eve beans", "2"),
+        ("count", "3"),
+        ("count", "4"),
+    ] {
+        assert_eq!(replica.ask(order).await, answer, "{order}");
+    }
+    eventually("the due alarm has run", async || replica.ask("items due").await == "reminded").await;
+    replica.stop().await;
+    assert_eq!(cluster.sql("SELECT key FROM @alarm"), "later");
+    assert_eq!(cluster.stored("ada"), ["tea", "\"mïlk\"\\", "sugar"]);
+    let after = tokens();
+    assert!(
+        after.len() == 3 && after.iter().zip(&before).all(|(now, then)| now > then),
+        "{before:?} {after:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_sqlite_file_opens_whole() {
+    let cluster = Cluster::sqlite();
+    let Database::Sqlite(dir) = &cluster.database else { unreachable!() };
+    let db = rusqlite::Connection::open(dir.path().join("app.db")).unwrap();
+    db.pragma_update(None, "journal_mode", "WAL").unwrap();
+    db.execute_batch(&fixture("sqlite.sql")).unwrap();
+    assert_whole(&cluster, &format!("{}?busy_timeout=30s", cluster.url())).await;
+}
+
+/// The replica's role owns nothing, and has only the grants of the release.
+#[tokio::test]
+async fn postgres_schemas_open_whole_as_they_are_and_after_an_installation() {
+    let cluster = Cluster::postgres().await;
+    let server = cluster.server();
+    server
+        .sql("CREATE ROLE keeper LOGIN; CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE postgres TO keeper");
+    let restore = || {
+        server.sql("DROP SCHEMA IF EXISTS leasehold, leasehold_entity CASCADE");
+        server.sql(&format!("SET ROLE keeper; {}", fixture("postgres.sql")));
+    };
+    let app = url_of(server, "app");
+
+    restore();
+    // A program that calls this at each start goes on working without the right to change the schema.
+    Storage::install(&app).await.unwrap();
+    assert_whole(&cluster, &app).await;
+
+    restore();
+    Storage::install(&url_of(server, "keeper")).await.unwrap();
+    assert_whole(&cluster, &app).await;
+
+    restore();
+    server.sql(&format!("SET ROLE keeper; {}", Storage::postgres_sql("leasehold").unwrap()));
+    assert_whole(&cluster, &app).await;
+}
