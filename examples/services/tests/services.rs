@@ -13,7 +13,7 @@ use tokio::{
 };
 
 const COUNTER: &str = env!("CARGO_BIN_EXE_counter");
-/// Has the messages of the released example.
+/// The same with `Service`, whose messages are not typed.
 const OLD_FORM: &str = env!("CARGO_BIN_EXE_counter-0-1-3");
 
 /// A replica of the program `first` leads. One of `second` calls it, and then takes over.
@@ -57,9 +57,11 @@ async fn extended_this_version_and_the_last_release_call_each_other() {
         );
         panic!("LEASEHOLD_RELEASED is not set");
     };
-    let released = Path::new(&program).with_file_name("counter");
-    share_a_counter(&released, OLD_FORM.as_ref()).await;
-    share_a_counter(OLD_FORM.as_ref(), &released).await;
+    for ours in [COUNTER, OLD_FORM].map(Path::new) {
+        let released = Path::new(&program).with_file_name(ours.file_name().unwrap());
+        share_a_counter(&released, ours).await;
+        share_a_counter(ours, &released).await;
+    }
 }
 
 #[test]

@@ -15,16 +15,23 @@ pub(super) struct Release {
     /// The programs that the tests of mixed fleets start, and an example. With one, dependencies have the features of our
     /// tests, and are compiled once for both.
     targets: &'static str,
+    /// Programs of our tests that are built with its libraries: the file here, and where its cargo finds it.
+    added: &'static [(&'static str, &'static str)],
 }
 
 pub(super) const LAST: Release = Release {
-    commit: "f1cb9ccc16d511efe6fd55bd4cf8b5509eaebdf3",
-    targets: "--bin=leasehold --bin=counter --example=lease",
+    commit: "dcc73074a87eeed101a6e4128560ffbfc3864df4",
+    targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities",
+    added: &[(
+        "crates/leasehold-entity/tests/it/released/program.rs",
+        "crates/leasehold-entity/examples/entities.rs",
+    )],
 };
 /// The first release with today's layouts. A rollback to it is promised.
 pub(super) const OLDEST_IN_A_FLEET: Release = Release {
     commit: "393a63549bdc22546d9033d71919d45fdcb305f5",
     targets: "--bin=leasehold --example=invoices",
+    added: &[],
 };
 
 impl Release {
@@ -50,9 +57,17 @@ impl Release {
         Ok(source)
     }
 
-    /// Builds its programs, and returns the path of `leasehold`. The others are beside it.
+    /// Builds its programs, and returns the path of `leasehold`. The others are beside it, or there in `examples`.
     pub(super) fn program(&self) -> Result<PathBuf> {
         let source = self.source()?;
+        for (ours, theirs) in self.added {
+            let (text, copy) = (fs::read(crate::root().join(ours)).context(*ours)?, source.join(theirs));
+            // A file that is written again is compiled again.
+            if fs::read(&copy).ok().as_ref() != Some(&text) {
+                fs::create_dir_all(copy.parent().context("a file has a folder")?)?;
+                fs::write(copy, text)?;
+            }
+        }
         let products = source.join("target");
         step::run(
             cargo(&source, &products)
