@@ -13,11 +13,12 @@ use crate::{step, tools};
 const NO_TOOL: Verdict = "skipped: its tool cannot be installed; the cause and the remedy are above";
 
 /// Cheap and frequent failures come first.
-const STEPS: [Step; 8] = [
+const STEPS: [Step; 9] = [
     ("merges", merges),
     ("fmt", fmt),
     ("clippy", clippy),
     ("rustdoc", rustdoc),
+    ("api", api),
     ("deny", deny),
     ("book", book),
     ("links", links),
@@ -59,6 +60,13 @@ fn rustdoc() -> Result<Verdict> {
             // Not `--bins`: the page of a program would replace that of a library with its name.
             .args(words("--bin carts --bin counter --bin leasehold-bench --bin replica --bin xtask")),
     )?;
+    Ok(OK)
+}
+
+/// It reads the pages of `rustdoc`. If that step has just run, cargo finds nothing to do.
+fn api() -> Result<Verdict> {
+    rustdoc()?;
+    crate::compat::api()?;
     Ok(OK)
 }
 

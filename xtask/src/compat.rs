@@ -1,5 +1,6 @@
 //! What a release offered is still there. The release is taken from the git history.
 
+mod api;
 mod release;
 mod semver;
 mod snapshots;
@@ -9,6 +10,11 @@ use std::process::Command;
 use anyhow::Result;
 
 use release::{LAST, OLDEST_IN_A_FLEET};
+
+/// The step `api` of `check`, once the documentation is built.
+pub(crate) fn api() -> Result<()> {
+    api::check()
+}
 
 /// The step `snapshots` of `check`.
 pub(crate) fn snapshots() -> Result<&'static str> {

@@ -2,7 +2,7 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `check` | the gate of every change: unfinished merges, format, lints, docs, dependencies, book, links, snapshots |
+//! | `check` | the gate of every change: unfinished merges, format, lints, docs, released names, dependencies, book, links, snapshots |
 //! | `release` | the gate of a release: features, compatibility, packages, the extended tests |
 //! | `gate` | runs the steps of a gate, and prints the summary |
 //! | `package` | a step of `release`: the packages, used from outside the checkout |
@@ -43,7 +43,7 @@ Usage: cargo xtask <VERB>
   test --extended [ARG…]
                   the tests that only a release needs: mixed fleets, other server versions, slow servers, chaos
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
-                  merges fmt clippy rustdoc deny book links snapshots
+                  merges fmt clippy rustdoc api deny book links snapshots
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
                   features semver package extended
   fix             format, and apply the lint fixes a machine can make

@@ -25,7 +25,7 @@ case "$CARGO_PKG_NAME" in "" | @compared@) RUSTC_BOOTSTRAP=1 exec rustdoc "$@" ;
 const RUSTDOC_FLAGS: &str = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
 
 /// The published libraries, each with its features and what they enable.
-type Libraries = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
+pub(super) type Libraries = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
 
 pub(super) fn check() -> Result<()> {
     let source = LAST.source()?;
@@ -54,7 +54,7 @@ pub(super) fn check() -> Result<()> {
     Ok(())
 }
 
-fn libraries(workspace: &Path) -> Result<Libraries> {
+pub(super) fn libraries(workspace: &Path) -> Result<Libraries> {
     let metadata =
         stdout(step::cargo().current_dir(workspace).args(["metadata", "--no-deps", "--format-version=1"]))?;
     let metadata: Value = serde_json::from_str(&metadata)?;

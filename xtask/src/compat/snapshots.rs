@@ -7,8 +7,11 @@ use anyhow::{Context, Result, ensure};
 use super::release::stdout;
 use crate::step;
 
-const SNAPSHOTS: [&str; 2] =
-    ["crates/leasehold-cli/tests/cli/interface.txt", "crates/leasehold-otel/tests/telemetry/metrics.txt"];
+const SNAPSHOTS: [&str; 3] = [
+    "crates/leasehold-cli/tests/cli/interface.txt",
+    "crates/leasehold-otel/tests/telemetry/metrics.txt",
+    super::api::SNAPSHOT,
+];
 
 pub(super) fn have_only_grown() -> Result<()> {
     for path in SNAPSHOTS {

@@ -1,0 +1,114 @@
+//! The released names of the libraries, against the pages that the step `rustdoc` has built.
+//!
+//! This costs no further build, so every change can be held to it. It sees only names: `semver` checks the rest.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+
+/// One path in each line. A line `hidden PATH` excuses an item that has left the documentation, with its members.
+pub(super) const SNAPSHOT: &str = "tests/released/api.txt";
+
+/// The anchors of a page that are members of its item.
+const MEMBERS: [&str; 7] =
+    ["variant", "structfield", "method", "tymethod", "associatedconstant", "associatedtype", "reexport"];
+/// The sections from which on a page shows the members of other items.
+const FOREIGN: [&str; 6] = [
+    "deref-methods",
+    "trait-implementations",
+    "synthetic-implementations",
+    "blanket-implementations",
+    "foreign-impls",
+    "implementors",
+];
+
+pub(super) fn check() -> Result<()> {
+    let mut offered = BTreeSet::new();
+    for library in super::semver::libraries(crate::root())?.keys() {
+        let name = library.replace('-', "_");
+        collect(&crate::target().join("doc").join(&name), &name, &mut offered)?;
+    }
+    let path = crate::root().join(SNAPSHOT);
+    let released = fs::read_to_string(&path).context(SNAPSHOT)?;
+    let gone = missing(&released, &offered);
+    ensure!(
+        gone.is_empty(),
+        "users rely on these names; keep them, if only as deprecated ones: {gone:#?}\n\
+         If one has only left the documentation, add the line `hidden PATH` to {SNAPSHOT}"
+    );
+    if std::env::var_os("LEASEHOLD_RECORD_INTERFACE").is_some() {
+        offered.extend(released.lines().map(str::to_owned));
+        fs::write(path, offered.into_iter().map(|line| line + "\n").collect::<String>())?;
+    }
+    Ok(())
+}
+
+fn missing<'a>(released: &'a str, offered: &BTreeSet<String>) -> Vec<&'a str> {
+    let hidden: Vec<_> = released.lines().filter_map(|line| line.strip_prefix("hidden ")).collect();
+    let is_hidden = |path: &str| {
+        let mut rests = hidden.iter().filter_map(|item| path.strip_prefix(item));
+        rests.any(|rest| rest.is_empty() || rest.starts_with("::"))
+    };
+    let paths = released.lines().filter(|line| !line.starts_with("hidden "));
+    paths.filter(|path| !offered.contains(*path) && !is_hidden(path)).collect()
+}
+
+/// Adds the paths of a module and of all that is in it.
+fn collect(folder: &Path, module: &str, paths: &mut BTreeSet<String>) -> Result<()> {
+    for entry in fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if entry.file_type()?.is_dir() {
+            collect(&entry.path(), &format!("{module}::{name}"), paths)?;
+            continue;
+        }
+        let item = match name.split('.').collect::<Vec<_>>()[..] {
+            ["index", "html"] => module.to_owned(),
+            [_kind, item, "html"] => format!("{module}::{item}"),
+            _ => continue,
+        };
+        let page = fs::read_to_string(entry.path())?;
+        // An item of a private module has a page there, which only leads to its public one.
+        if !page.contains("http-equiv=\"refresh\"") {
+            paths.extend(members(&page).map(|member| format!("{item}::{member}")));
+            paths.insert(item);
+        }
+    }
+    Ok(())
+}
+
+fn members(page: &str) -> impl Iterator<Item = String> {
+    let anchors = page.split(" id=\"").skip(1).filter_map(|rest| rest.split('"').next());
+    anchors.take_while(|anchor| !FOREIGN.iter().any(|section| anchor.starts_with(section))).filter_map(
+        |anchor| {
+            // An anchor that occurs again is numbered: `method.new-1`.
+            match anchor.split('-').next()?.split('.').collect::<Vec<_>>()[..] {
+                [kind, name] if MEMBERS.contains(&kind) => Some(name.to_owned()),
+                ["variant", variant, "field", name] => Some(format!("{variant}::{name}")),
+                _ => None,
+            }
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_has_its_own_members_and_not_those_of_its_traits() {
+        let page = r#"<h2 id="variants"><a id="variant.Lost"><a id="variant.Lost.fields">
+            <a id="variant.Lost.field.cause"><a id="method.new-1">
+            <h2 id="trait-implementations"><a id="method.clone">"#;
+        assert_eq!(members(page).collect::<Vec<_>>(), ["Lost", "Lost::cause", "new"]);
+    }
+
+    #[test]
+    fn a_renamed_item_is_missing_and_a_hidden_one_is_not() {
+        let released = "a::End\na::End::Lost\na::Old\na::Old::new\na::Older\nhidden a::Old\n";
+        let offered = ["a::End", "a::End::Gone"].map(str::to_owned).into();
+        assert_eq!(missing(released, &offered), ["a::End::Lost", "a::Older"]);
+    }
+}
