@@ -17,6 +17,8 @@ use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
 
 /// How often a change is decided again because another client wrote first. Each time, that other client made progress.
 const MAX_ATTEMPTS: usize = 64;
+/// By how many milliseconds a new fence may be ahead of the server's clock without a pause. Tokio's timers are too coarse for less.
+const MAX_LEAD: u64 = 4;
 
 impl<D: Driver> Shared<D> {
     /// Changes a lease: decides on its last known state and swaps; after a conflict, decides again.
@@ -59,7 +61,10 @@ impl<D: Driver> Shared<D> {
                     Some(version) => (Swap::extend(key.clone(), version.clone(), ttl), None, answer),
                     None => return Err(StoreErrorKind::Other.into()),
                 },
-                Decision::Write(next, answer) => (write_swap(&key, &seen, &next), Some(next), answer),
+                Decision::Write(next, answer) => {
+                    self.pace(&seen, &next).await;
+                    (write_swap(&key, &seen, &next), Some(next), answer)
+                }
             };
             let ttl = swap.ttl;
             let swapped = self.swap(swap).await;
@@ -141,6 +146,19 @@ impl<D: Driver> Shared<D> {
         Fence::new(time.saturating_sub(1)).ok()
     }
 
+    /// Keeps the fences of a busy lease from running ahead of the clock, on which [`clock_floor`](Self::clock_floor) relies (I2).
+    ///
+    /// The write is made on condition that the previous term is still the last, so the pause lies between the two, whichever
+    /// processes have them. It does not wait for the clock to catch up, because that may have been set back by hours.
+    async fn pace(&self, seen: &Snapshot, next: &Next) {
+        let is_new_term = next.lease.holder().is_some() && next.lease.fence > seen.lease.fence;
+        let is_ahead = |(fence, floor): (Fence, Fence)| fence.get() > floor.get() + 1 + MAX_LEAD;
+        if is_new_term && next.lease.fence.zip(self.clock_floor()).is_some_and(is_ahead) {
+            // Boxed, because every operation would carry the timer.
+            Box::pin(tokio::time::sleep(Duration::from_millis(1))).await;
+        }
+    }
+
     fn check_ttl(&self, ttl: Duration) -> Result<(), DriverError> {
         let Capabilities { min_ttl, max_ttl, .. } = *self.driver.capabilities();
         Ok(bounds::ttl_within(ttl, min_ttl..=max_ttl)?)
@@ -190,6 +208,7 @@ impl<D: Driver> Shared<D> {
         let seen = self.cache.recall(name);
         let (released, next, granted) =
             seen.lease.release_and_acquire(seen.liveness, self.driver.time(), (claim, options), &request)?;
+        self.pace(&seen, &next).await;
         let acquired = match self.swap(write_swap(&key, &seen, &next)).await {
             Ok(Swapped::Done(version)) => {
                 let seen = Snapshot::new(Arc::new(next.lease), Some(version), Liveness::Live(request.ttl));

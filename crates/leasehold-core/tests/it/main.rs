@@ -9,4 +9,5 @@ mod properties;
 mod public_types;
 mod scripts;
 mod timetable;
+mod tokens;
 mod typed_notes;
