@@ -79,7 +79,7 @@ pub enum HoldError {
         /// The reason: another replica holds the lease, the time is over, or the store failed.
         defeat: Defeat,
     },
-    /// The lease was lost, and the work was dropped before its end.
+    /// The lease was lost. The work was dropped before its end if [`is_unknown`](Self::is_unknown), and otherwise never began.
     #[error(transparent)]
     Lost(Lost),
     /// The work returned an error. The lease was released after that.
@@ -101,14 +101,16 @@ pub enum HoldError {
         /// The message of the panic.
         message: Arc<str>,
     },
-    /// The node was stopped. The work was dropped before its end, or never started.
-    #[error("the work under lease {name} was stopped, because its node was stopped; it may have run in part")]
+    /// The node was stopped. The work was dropped before its end if [`is_unknown`](Self::is_unknown), and otherwise never began.
+    #[error("the work under lease {name} {}", if name.is_unbegun() { NEVER_BEGAN } else { CUT_OFF })]
     Stopped {
         /// The lease.
         name: LeaseName,
     },
 }
 
+const NEVER_BEGAN: &str = "never began, because its node was stopped";
+const CUT_OFF: &str = "was stopped, because its node was stopped; it may have run in part";
 const MAY_BE_HELD: &str = "; the work did not run, but the lease may be held until its ttl ends";
 
 /// The error of the work often repeats why the lease was lost.
@@ -125,7 +127,19 @@ impl HoldError {
     /// Whether the work may have run, at least in part. If not, it certainly never began.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
-        !matches!(self, Self::Config(_) | Self::NotAcquired { .. })
+        match self {
+            Self::Config(_) | Self::NotAcquired { .. } => false,
+            Self::Stopped { name } | Self::Lost(Lost { name, .. }) => !name.is_unbegun(),
+            Self::Failed { .. } | Self::Panicked { .. } => true,
+        }
+    }
+
+    /// Records whether the work had begun when it was stopped or its lease was lost.
+    pub(crate) fn with_begun(mut self, has_begun: bool) -> Self {
+        if let Self::Stopped { name } | Self::Lost(Lost { name, .. }) = &mut self {
+            *name = name.clone().with_unbegun(!has_begun);
+        }
+        self
     }
 
     pub(crate) const fn not_acquired(name: LeaseName, defeat: Defeat) -> Self {

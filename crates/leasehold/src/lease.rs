@@ -148,13 +148,18 @@ impl Lease {
         let (lend, lent) = oneshot::channel();
         let nesting = self.nesting();
         let holding = self.begin(WorkSite::Caller(lend))?;
+        let mut has_begun = false;
+        let work = |term| {
+            has_begun = true;
+            nesting.enclose(term, work)
+        };
         let returned = match lent.await {
-            Ok(lent) => lent.run(|term| nesting.enclose(term, work)).await,
+            Ok(lent) => lent.run(work).await,
             Err(_) => None,
         };
         let ended = holding.join().await;
         let returned = returned.transpose().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        conclude(ended?, returned.map(Ok))
+        ended.and_then(|ended| conclude(ended, returned.map(Ok))).map_err(|error| error.with_begun(has_begun))
     }
 
     /// Like [`hold`](Self::hold). `begun` receives a handle to stop it.
@@ -172,7 +177,10 @@ impl Lease {
         let work = move |term| nesting.enclose(term, work);
         let holding = self.begin(WorkSite::Worker(Arc::new(TaskFactory::new(once(work, &returned)))))?;
         begun(&holding.stop);
-        conclude(holding.join().await?, returned.take())
+        let ended = holding.join().await;
+        // The worker of a node that was killed may still be on its way.
+        let has_begun = !returned.take_start();
+        ended.and_then(|ended| conclude(ended, returned.take())).map_err(|error| error.with_begun(has_begun))
     }
 
     /// The terms around this call. Logs if the call would wait for one of them.
@@ -208,7 +216,7 @@ impl Lease {
             begun: ctx.now(),
             is_quiet: settings.is_quiet,
         };
-        let Some(inbox) = Inbox::open(ctx) else { return Err(HoldError::Stopped { name }) };
+        let Some(inbox) = Inbox::open(ctx) else { return Err(HoldError::Stopped { name }.with_begun(false)) };
         let ((feed, standings), stop) = (Standings::open(), inbox.stop_handle());
         // Taken here, because tasks do not start in the order of their callers.
         let ticket = wait.map(|wait| {

@@ -1,12 +1,14 @@
 //! Names of leases, replicas and resources, and their rules.
 
 mod password;
+mod unbegun;
 
 #[doc(hidden)]
 pub use password::{has_password, masked};
 
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use std::{fmt, sync::Arc};
+use unbegun::Unbegun;
 
 /// The longest name, in bytes of UTF-8.
 pub const MAX_NAME_BYTES: usize = 200;
@@ -63,11 +65,11 @@ fn check(what: &'static str, text: &str) -> Result<(), NameError> {
 }
 
 macro_rules! name {
-    ($(#[$doc:meta])* $name:ident, $what:literal) => {
+    ($(#[$doc:meta])* $name:ident, $what:literal $(, $remark:ty)?) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
         #[serde(into = "String")]
-        pub struct $name(Arc<str>);
+        pub struct $name(Arc<str> $(, $remark)?);
 
         impl $name {
             /// Checks a name: 1 to [`MAX_NAME_BYTES`] bytes of UTF-8 without control characters, and without an address
@@ -91,7 +93,7 @@ macro_rules! name {
             pub fn from_stored(text: impl Into<Arc<str>>) -> Result<Self, NameError> {
                 let text = text.into();
                 check($what, &text)?;
-                Ok(Self(text))
+                Ok(Self(text $(, <$remark>::default())?))
             }
 
             /// The name, unchanged.
@@ -161,7 +163,7 @@ macro_rules! name {
 
 name! {
     /// The name of a lease: a job that only one replica may do at a time.
-    LeaseName, "lease"
+    LeaseName, "lease", Unbegun
 }
 name! {
     /// The name of a running process, in readable form.

@@ -11,15 +11,25 @@ use std::{
 pub(crate) type SharedError = Arc<dyn Error + Send + Sync>;
 
 /// The result of the work, once it has returned. Clones share the same result.
-pub(crate) struct ResultSlot<T>(Arc<Mutex<Option<Result<T, SharedError>>>>);
+pub(crate) struct ResultSlot<T>(Arc<Mutex<Slot<T>>>);
+
+struct Slot<T> {
+    may_start: bool,
+    result: Option<Result<T, SharedError>>,
+}
 
 impl<T> ResultSlot<T> {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(None)))
+        Self(Arc::new(Mutex::new(Slot { may_start: true, result: None })))
+    }
+
+    /// True for the first caller only. If that is not the worker, the work never begins.
+    pub(crate) fn take_start(&self) -> bool {
+        std::mem::take(&mut lock(&self.0).may_start)
     }
 
     pub(crate) fn take(&self) -> Option<Result<T, SharedError>> {
-        lock(&self.0).take()
+        lock(&self.0).result.take()
     }
 }
 
@@ -44,13 +54,12 @@ where
     move |term| {
         let (work, returned) = (lock(&work).take(), returned.clone());
         Box::pin(async move {
-            // There is only one term, so the work is always present.
-            let Some(work) = work else { return Ok(()) };
+            let Some(work) = work.filter(|_| returned.take_start()) else { return Ok(()) };
             let result = work(term).await.into_result().map_err(SharedError::from);
             // The caller receives the error itself; observers of the term receive its text.
             let ended =
                 result.as_ref().map_or_else(|error| Err(BoxError::from(error.to_string())), |_| Ok(()));
-            *lock(&returned.0) = Some(result);
+            lock(&returned.0).result = Some(result);
             ended
         })
     }

@@ -182,6 +182,34 @@ async fn nothing_is_started_on_a_node_that_was_shut_down() {
     assert_eq!(stage.faults.total(), requests, "the store is left alone");
 }
 
+#[tokio::test(start_paused = true)]
+async fn work_that_never_began_is_told_from_work_that_was_cut_off() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let hold = || node.lease("l").hold(|_| pending::<()>());
+    let scoped = || node.lease("s").hold_scoped(|_| pending::<Result<(), ()>>());
+    let place = || node.semaphore("p", 1).hold(|_, _| pending::<()>());
+    let tried = async {
+        sleep(SECOND).await;
+        stage.faults.always(Verb::Acquire, Fault::Slow(SECOND));
+        tokio::join!(node.lease("t").try_once().hold(|_| pending::<()>()), async {
+            sleep(MS).await;
+            node.shutdown(4 * SECOND).await
+        })
+    };
+    let (a, b, c, d, e, f, (g, _)) =
+        tokio::join!(biased; hold(), scoped(), place(), hold(), scoped(), place(), tried);
+    let cut_off = [a.err(), b.err(), c.err()].map(|error| (error, true));
+    let unbegun = [d.err(), e.err(), f.err(), g.err(), hold().await.err(), scoped().await.err()];
+    for (error, has_begun) in cut_off.into_iter().chain(unbegun.map(|error| (error, false))) {
+        let error = error.unwrap();
+        let HoldError::Stopped { name } = &error else { panic!("{error:?}") };
+        assert_eq!(*name, name_of(name.as_str()));
+        assert_eq!(error.clone().is_unknown(), has_begun, "{error}");
+        assert_eq!(error.to_string().contains("may have run"), has_begun, "{error}");
+    }
+}
+
 /// The last handle is the end, in the background: released, not left to expire.
 #[tokio::test(start_paused = true)]
 async fn dropping_the_last_handle_ends_everything() {
