@@ -7,7 +7,8 @@
 //!        ├─ cluster      what is followed there
 //!        ├─ replicas     connections that are kept waiting for replicas
 //!        ├─ sentinels    which primary they name, before a connection and after each answer
-//!        └─ servers      opens the connections
+//!        ├─ servers      opens the connections
+//!        └─ shards       whether one address hides several servers
 //! ```
 //!
 //! A request continues after its caller has stopped waiting. So a silent connection is noticed even if every caller is
@@ -19,16 +20,17 @@ mod connection;
 mod replicas;
 mod sentinels;
 mod servers;
+mod shards;
 
 pub(crate) use connection::Connection;
 
 use crate::{
     config::{Config, Target},
-    error::{failure, failure_at, is_cross_slot, is_lost, may_have_written, not_connected},
+    error::{failure, failure_at, is_lost, may_have_written, not_connected},
     names::Names,
     script::Request,
 };
-use futures_util::future::{FutureExt, Shared as SharedFuture, join_all};
+use futures_util::future::{FutureExt, Shared as SharedFuture, join, join_all};
 use leasehold_core::{
     AttemptId, BootClock, BoxFuture, Clock, StoreErrorKind,
     backoff::{Retry, until},
@@ -38,12 +40,10 @@ use redis::{ErrorKind, FromRedisValue, RedisError, Value, aio::PubSub};
 use replicas::Replicas;
 use sentinels::{Sentinels, failover_error};
 use servers::{Primaries, Servers};
+use shards::Shards;
 use std::{
     pin::Pin,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll},
     time::Duration,
 };
@@ -64,8 +64,7 @@ struct Inner {
     batcher: Batcher<Arc<Request>, batch::Outcome>,
     replicas: Replicas,
     sentinels: watch::Sender<Sentinels>,
-    /// Whether the server has refused keys of several slots in one request.
-    has_slots: AtomicBool,
+    shards: Shards,
     // A std mutex, because it is never held across an await.
     state: Mutex<State>,
 }
@@ -141,7 +140,7 @@ impl Client {
             batcher: Batcher::default(),
             replicas: Replicas::default(),
             sentinels: Sentinels::of(&config.target),
-            has_slots: AtomicBool::new(false),
+            shards: Shards::default(),
             state: Mutex::new(State::on_current_runtime()),
         }));
         match client.connection().await {
@@ -179,14 +178,9 @@ impl Client {
         matches!(self.config().target, Target::Sentinel { .. })
     }
 
-    /// Whether all keys of a request must have one slot: in a Cluster, and behind a proxy that hides one.
-    pub(crate) fn is_sharded(&self) -> bool {
-        self.is_to_a_cluster() || self.0.has_slots.load(Ordering::Relaxed)
-    }
-
     /// If a repetition is refused, this says nothing about the first attempt (I7).
     fn to_driver_error(&self, error: &RedisError, request: &Request, is_repeated: bool) -> DriverError {
-        self.0.has_slots.fetch_or(is_cross_slot(error), Ordering::Relaxed);
+        self.note_slots(error);
         let failure = failure_at(error, &String::from_utf8_lossy(request.first_key()));
         let is_unknown =
             failure.is_unknown() || is_repeated || request.is_script() && may_have_written(error);
@@ -341,7 +335,8 @@ impl Client {
         }
         if !self.is_to_a_cluster() {
             // For operators who read `CLIENT LIST`. Ignore a server that does not allow it.
-            connection.ask(&redis::cmd("CLIENT").arg("SETNAME").arg("leasehold").into()).await.ok();
+            let name = redis::cmd("CLIENT").arg("SETNAME").arg("leasehold").into();
+            join(self.probe_shards(connection.clone()), connection.ask(&name)).await.1.ok();
         }
         Ok(connection)
     }

@@ -16,7 +16,7 @@ use crate::{
     diagnose,
     entry::StoredEntry,
     error::{failure, failure_at},
-    script::{GET, LIST, Request},
+    script::{GET, LIST, READ_SECOND, Request},
     session::Session,
     subscription::RedisSubscription,
 };
@@ -144,9 +144,9 @@ impl RedisDriver {
         Ok(Some(stored).filter(|stored| key.collection.is_permanent() || stored.entry.liveness.is_live()))
     }
 
-    /// The number of entries in one request. In a Cluster, they are usually in different slots.
+    /// The number of entries in one request. With shards, they are usually on different servers.
     fn entries_per_request(&self) -> usize {
-        if self.client.is_sharded() { 1 } else { MAX_ENTRIES_PER_SCRIPT }
+        if self.client.is_one_server() { MAX_ENTRIES_PER_SCRIPT } else { 1 }
     }
 
     async fn get_all(&self, keys: &[Key]) -> Vec<Found> {
@@ -244,7 +244,7 @@ impl RedisDriver {
 
     /// Most leases of a large store have no candidates. `false` also if the user or the server cannot ask for all at once.
     async fn are_missing(&self, groups: &[Key]) -> bool {
-        if groups.len() <= 1 || self.client.is_sharded() {
+        if groups.len() <= 1 || !self.client.is_one_server() {
             return false;
         }
         let names: Vec<_> = groups.iter().map(|group| self.client.names().key(group)).collect();
@@ -426,9 +426,9 @@ impl Driver for RedisDriver {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        let was_sharded = self.client.is_sharded();
+        let had_slots = self.client.has_slots();
         let found = self.get_all(keys).await;
-        if was_sharded == self.client.is_sharded() { found } else { self.get_all(keys).await }
+        if had_slots == self.client.has_slots() { found } else { self.get_all(keys).await }
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
@@ -438,17 +438,27 @@ impl Driver for RedisDriver {
     }
 
     async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
-        let name = self.client.names().attachment(key);
-        let answer = self.client.ask(redis::cmd("GET").arg(name)).await;
+        let names = self.client.names();
+        let request: Request = match self.client.is_one_server() || self.client.has_slots() {
+            true => redis::cmd("GET").arg(names.attachment(key)).into(),
+            // It was written on the server of its entry, and a proxy may ignore the hash tag.
+            false => redis::cmd("EVAL")
+                .arg(READ_SECOND)
+                .arg(2)
+                .arg(names.key(key))
+                .arg(names.attachment(key))
+                .into(),
+        };
+        let answer = self.client.ask(request).await;
         let value = answer.map_err(|error| error.with_unknown(false))?.value;
         let bytes = Option::<Vec<u8>>::from_redis_value(value);
         Ok(bytes.map_err(|error| DriverError::refused(StoreErrorKind::Other).because(error))?.map(Into::into))
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
-        let was_sharded = self.client.is_sharded();
+        let had_slots = self.client.has_slots();
         let answers = self.swap_all(swaps).await;
-        if was_sharded == self.client.is_sharded() {
+        if had_slots == self.client.has_slots() {
             return answers;
         }
         // The server has just shown that it has slots. What it refused is sent again, slot by slot.

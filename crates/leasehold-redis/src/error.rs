@@ -69,7 +69,8 @@ pub(crate) fn not_connected(error: &RedisError, by_tls: bool) -> DriverError {
 /// No answer came in time.
 pub(crate) fn timeout_error(waited: std::time::Duration, by_tls: bool) -> DriverError {
     let error = DriverError::refused(StoreErrorKind::TimedOut(waited));
-    if by_tls { error.because(WITHOUT_TLS) } else { error }
+    let slow = "for a slow server, raise timeout= in the address";
+    if by_tls { error.because(format!("{WITHOUT_TLS}; {slow}")) } else { error.because(slow) }
 }
 
 /// Such a server takes the TLS handshake for an incomplete request, and waits for the rest.

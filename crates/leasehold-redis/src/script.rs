@@ -46,6 +46,9 @@ static BATCH: LazyLock<Script> = LazyLock::new(|| {
     Script::new(text, None)
 });
 
+/// Reads a string on the server to which a proxy sends another key.
+pub(crate) const READ_SECOND: &str = "return redis.call('GET', KEYS[2])";
+
 /// The most keys and arguments, and their bytes, of a call in a batch. A larger call gains little there, and would delay the others.
 const SMALL: (usize, usize) = (16, 4_096);
 

@@ -16,8 +16,7 @@ impl Client {
     /// Sends a request, with those of other callers if it can. See [`ask_alone`](Self::ask_alone) for repetitions.
     pub(crate) async fn ask(&self, request: impl Into<Request>) -> Result<Answer, DriverError> {
         let request = Arc::new(request.into());
-        // With shards, the keys of a script must be in one slot.
-        let caller = (request.fits_a_batch() && !self.is_sharded()).then(|| self.0.batcher.enter());
+        let caller = (request.fits_a_batch() && self.is_one_server()).then(|| self.0.batcher.enter());
         if let Some(caller) = caller.as_ref().filter(|caller| caller.has_company()) {
             let spawn = |batch| drop(self.spawn(self.clone().send_batch(batch)));
             if let Some(answer) = caller.join(request.clone(), spawn).await? {

@@ -100,10 +100,13 @@ impl Servers {
             return self.connect_to(&self.single_client()?, response_timeout).await;
         };
         let limits = ClusterConfig::new()
-            .set_connection_timeout(self.config.limits.connect(2))
+            .set_connection_timeout(self.config.limits.connect(self.handshake()))
             .set_response_timeout(response_timeout);
-        let connection =
-            self.with_connect_timeout(3, || client.get_async_connection_with_config(limits.clone())).await?;
+        let connection = self
+            .with_connect_timeout(2 * self.handshake() - 1, || {
+                client.get_async_connection_with_config(limits.clone())
+            })
+            .await?;
         Ok(Connection::Cluster(Cluster {
             connection,
             limit: response_timeout.max(self.config.limits.request()),
@@ -122,12 +125,14 @@ impl Servers {
         // The client's own limit does not include the TLS handshake with a server that accepts the connection, but then
         // stays silent.
         let connecting = || server.get_multiplexed_async_connection_with_config(&limits);
-        self.with_connect_timeout(2, connecting).await.map(|connection| Connection::Server(connection, None))
+        self.with_connect_timeout(self.handshake(), connecting)
+            .await
+            .map(|connection| Connection::Server(connection, None))
     }
 
     /// A connection for messages from a server.
     pub(super) async fn listen(&self, server: &Client) -> Result<PubSub, DriverError> {
-        self.with_connect_timeout(2, || server.get_async_pubsub()).await
+        self.with_connect_timeout(self.handshake(), || server.get_async_pubsub()).await
     }
 
     /// The server of an address that names only one.
@@ -169,6 +174,11 @@ impl Servers {
         nodes.sort();
         nodes.dedup();
         Ok(Primaries { nodes, is_complete: covered >= SLOTS })
+    }
+
+    /// How many times the time to connect one connection may take. TLS adds one or two round trips to those of TCP and the login.
+    fn handshake(&self) -> u32 {
+        if self.config.tls.is_some() { 3 } else { 2 }
     }
 
     /// Gives up after this many times the time to connect.

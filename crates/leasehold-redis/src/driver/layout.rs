@@ -200,7 +200,7 @@ impl RedisDriver {
     async fn convert(&self, key: &Key) -> Result<(), DriverError> {
         let names = self.client.names();
         // First, so that no interruption leaves a lease that is not listed.
-        if let Some([set, hash]) = names.index(key.collection).filter(|_| !self.client.is_sharded())
+        if let Some([set, hash]) = names.index(key.collection).filter(|_| !self.client.has_slots())
             && self.client.ask(redis::cmd("SADD").arg(set).arg(&*key.group)).await.is_err()
         {
             self.client.ask(redis::cmd("HSET").arg(hash).arg(&*key.group).arg("")).await?;

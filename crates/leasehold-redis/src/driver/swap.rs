@@ -61,8 +61,8 @@ impl RedisDriver {
         let names = self.client.names();
         let key = names.key(&swap.key);
         let comes_or_goes = swap.condition == Condition::Absent || swap.write == Write::Delete;
-        // With shards, the index would be on another server than the entry.
-        let index = names.index(swap.key.collection).filter(|_| comes_or_goes && !self.client.is_sharded());
+        // The index would be in another slot than the entry.
+        let index = names.index(swap.key.collection).filter(|_| comes_or_goes && !self.client.has_slots());
         let is_indexed = index.is_some();
         // A grant is confirmed. A release must succeed whatever an old program has written.
         let is_checked = swap.key.collection == Collection::Lease && (swap.confirmed || comes_or_goes);

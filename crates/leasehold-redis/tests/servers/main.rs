@@ -22,6 +22,7 @@ mod repeats;
 mod replicas;
 mod restricted;
 mod sentinels;
+mod sharded;
 mod subscriptions;
 mod switchover;
 mod trouble;

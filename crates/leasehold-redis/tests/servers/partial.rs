@@ -41,7 +41,9 @@ async fn a_write_that_stays_is_not_reported_as_refused(flavour: Flavour) {
         matches!(&answer, Acquire::Unknown(error) if *error.kind() == StoreErrorKind::Denied),
         "I7: {answer:?}"
     );
-    assert_eq!(keys(&server), ["leasehold:{job}:lease"]);
+    // The probe of its connection stays too, until it expires.
+    let stored: Vec<_> = keys(&server).into_iter().filter(|key| !key.ends_with(":probe")).collect();
+    assert_eq!(stored, ["leasehold:{job}:lease"]);
     for missing in ["-pttl", "-pexpire"] {
         let store = open(&user(&server, &[missing])).await;
         let key = Key::new(Collection::Candidate, missing, "me");

@@ -1,0 +1,92 @@
+//! Finds out whether one address hides several servers.
+//!
+//! A Cluster refuses a script with keys of several slots. But a proxy such as Envoy or twemproxy sends a script to the server of its
+//! first key, where the other keys look absent. So a script has the keys of several leases only if there is known to be one server.
+
+use super::{Client, Connection};
+use crate::{error::is_cross_slot, script::READ_SECOND};
+use leasehold_core::AttemptId;
+use redis::{Pipeline, RedisError, Value, aio::MultiplexedConnection};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// How many random keys are tried. With two equal servers, all of them are on one with a probability of 2^-64.
+const PROBES: usize = 64;
+/// The expiry of a probe whose connection ends before it is deleted.
+const PROBE_TTL_MS: u32 = 60_000;
+
+/// What is known about the servers behind an address. At first, that is nothing.
+#[derive(Default)]
+pub(super) struct Shards {
+    /// Whether the server has refused keys of several slots in one request.
+    has_slots: AtomicBool,
+    is_one: AtomicBool,
+    are_several: AtomicBool,
+}
+
+impl Client {
+    /// Whether all keys of a request must have one slot: in a Cluster, and behind a proxy that hides one.
+    pub(crate) fn has_slots(&self) -> bool {
+        self.is_to_a_cluster() || self.0.shards.has_slots.load(Relaxed)
+    }
+
+    /// Whether the keys are known to be on several servers, so that no index has all names.
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.has_slots() || self.0.shards.are_several.load(Relaxed)
+    }
+
+    /// Whether a script is known to reach all keys.
+    pub(crate) fn is_one_server(&self) -> bool {
+        !self.has_slots() && (self.has_sentinels() || self.0.shards.is_one.load(Relaxed))
+    }
+
+    pub(super) fn note_slots(&self, error: &RedisError) {
+        self.0.shards.has_slots.fetch_or(is_cross_slot(error), Relaxed);
+    }
+
+    /// Tests a new connection. Without a result, what an earlier one has shown stays.
+    pub(super) async fn probe_shards(&self, connection: Connection) {
+        let Connection::Server(mut connection, None) = connection else { return };
+        let mut is_one = self.do_scripts_see(&mut connection, &self.random_key(), true).await;
+        if matches!(is_one, Ok(None)) {
+            // For a client that cannot write. This key is the second choice, because a server that once had it keeps its copy.
+            is_one = self.do_scripts_see(&mut connection, &self.names().layout(), false).await;
+        }
+        match is_one {
+            Ok(Some(is_one)) => {
+                self.0.shards.is_one.store(is_one, Relaxed);
+                self.0.shards.are_several.store(!is_one, Relaxed);
+            }
+            Ok(None) => {}
+            Err(error) => self.note_slots(&error),
+        }
+    }
+
+    /// Whether scripts find `key` whatever their first key is; `None` if it does not exist. This takes one round trip.
+    async fn do_scripts_see(
+        &self,
+        connection: &mut MultiplexedConnection,
+        key: &str,
+        is_temporary: bool,
+    ) -> Result<Option<bool>, RedisError> {
+        let mut pipeline = Pipeline::new();
+        if is_temporary {
+            pipeline.cmd("SET").arg(key).arg(1).arg("PX").arg(PROBE_TTL_MS);
+        }
+        for _ in 0..PROBES {
+            pipeline.cmd("EVAL").arg(READ_SECOND).arg(2).arg(self.random_key()).arg(key);
+        }
+        // Last, so that a key that was evicted meanwhile is not taken for one on another server.
+        pipeline.cmd("GET").arg(key);
+        if is_temporary {
+            pipeline.cmd("DEL").arg(key);
+        }
+        let answers = connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?;
+        let reads = answers.into_iter().skip(is_temporary.into()).take(PROBES + 1);
+        let mut found = reads.map(Value::extract_error).collect::<Result<Vec<_>, _>>()?;
+        Ok(found.pop().filter(|value| *value != Value::Nil).map(|_| !found.contains(&Value::Nil)))
+    }
+
+    fn random_key(&self) -> String {
+        self.names().tagged_name(&AttemptId::random().to_hex()[..16], "probe")
+    }
+}
