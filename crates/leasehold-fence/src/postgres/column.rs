@@ -89,7 +89,10 @@ impl FenceColumn {
         }
         let found = tx.query_typed(&self.select, &[(key, key_type)]).await.map_err(refused)?;
         let Some(row) = found.first() else {
-            return Err(FencedError::failed(format!("there is no row with this key in {}", self.table)));
+            return Err(FencedError::failed(format!(
+                "there is no row with this key in {}, or row security hides it",
+                self.table
+            )));
         };
         // It is NULL here only if another program has reset it since the UPDATE.
         let highest = row.try_get::<_, Option<i64>>(0).map_err(refused)?.unwrap_or_default();

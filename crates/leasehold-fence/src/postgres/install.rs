@@ -10,7 +10,7 @@ use tokio_postgres::{
 /// Makes the marks of fences and of slots in a schema that is there, unless they are there already.
 ///
 /// Any number of processes may call this at once, at each start for example. The role must own the schema, or the marks must be there. Another
-/// role leaves the functions of release 0.1.3 as they are.
+/// role leaves the functions of releases 0.1.3 and 0.1.4 as they are.
 ///
 /// # Errors
 /// [`FencedError`] with what the server said. The call can be repeated.
@@ -38,10 +38,11 @@ pub(crate) const LOCK: &str =
     "SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
 
 /// Whether the schema `$1` has the table of slots, and functions with all the [`bodies`] `$2`. For a role that may not replace
-/// them, the [`released_bodies`] `$3` will do.
+/// them, the [`released_bodies`] `$3` will do. Release 0.1.4 has the same bodies, so it leaves ours alone, but lacks a setting.
 pub(crate) const ARE_CURRENT: &str =
     "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.slot_mark') IS NOT NULL
-      AND (pg_catalog.array_agg(p.prosrc) OPERATOR(pg_catalog.@>) $2 OR pg_catalog.array_agg(p.prosrc)
+      AND (pg_catalog.array_agg(p.prosrc) FILTER (WHERE NOT p.prosecdef OR p.proconfig OPERATOR(pg_catalog.@>) '{row_security=off}')
+        OPERATOR(pg_catalog.@>) $2 OR pg_catalog.array_agg(p.prosrc)
         FILTER (WHERE NOT pg_catalog.pg_has_role(p.proowner, 'USAGE')) OPERATOR(pg_catalog.@>) $3) IS TRUE
     FROM pg_catalog.pg_proc p WHERE p.pronamespace OPERATOR(pg_catalog.=) pg_catalog.to_regnamespace($1)";
 

@@ -1,5 +1,5 @@
 -- Fenced writes, checked in the transaction that makes them. A stale fence token raises an exception, so a transaction
--- whose author ignores it cannot be committed.
+-- whose author ignores it cannot be committed. A function that reads marks fails if row security could hide one.
 
 -- The highest fence token of a lease that each resource has accepted. It never decreases.
 CREATE TABLE IF NOT EXISTS @schema@.mark (
@@ -13,7 +13,7 @@ CREATE TABLE IF NOT EXISTS @schema@.mark (
 -- (not a fence token), LH005 (the mark is not a fence token) or 55P03 (another session is in the way). Until the
 -- transaction ends, no higher token is accepted, so its writes cannot follow those of a newer holder.
 CREATE OR REPLACE FUNCTION @schema@.fenced(resource pg_catalog.text, lease pg_catalog.text, presented bigint)
-RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = off
 AS $$
 DECLARE
   highest bigint;
@@ -104,7 +104,7 @@ END$$;
 -- leasehold.fence, or the setting that the trigger names as its third argument. Without a token, the write is refused
 -- (LH002), and so it is if leasehold.issued says that the token is from another lease.
 CREATE OR REPLACE FUNCTION @schema@.guard() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = off
 AS $$
 DECLARE
   setting CONSTANT text := coalesce(TG_ARGV[2], 'leasehold.fence');

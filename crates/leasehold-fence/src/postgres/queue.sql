@@ -9,7 +9,7 @@
 -- Unlike place, which is that of earlier releases, tokens depends on the schema.
 
 CREATE OR REPLACE FUNCTION @schema@.highest(resource pg_catalog.text, lease pg_catalog.text)
-RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = off
 AS $$
 BEGIN
   RETURN (SELECT m.fence FROM @schema@.mark m WHERE m.resource = highest.resource AND m.lease = highest.lease);

@@ -7,7 +7,7 @@
 -- Refuses a new mark below its floor. As a trigger, it also binds the functions of earlier releases. It runs after the
 -- insert, which has waited for any removal of the same mark, and keeps out any other mark of that name.
 CREATE OR REPLACE FUNCTION @schema@.check_floor() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = off
 AS $$
 DECLARE
   highest bigint;
@@ -29,7 +29,7 @@ END$$;
 -- that are being raised. The first call creates the trigger, so a database that retires nothing does not pay for it.
 -- New marks queue behind that step, which is why it waits only briefly.
 CREATE OR REPLACE FUNCTION @schema@.retire_marks(prefix pg_catalog.text, lowest bigint, highest bigint)
-RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '5s'
+RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = off SET lock_timeout = '5s'
 AS $$
 DECLARE
   removed bigint;

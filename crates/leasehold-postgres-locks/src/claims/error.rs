@@ -14,8 +14,10 @@ pub enum ClaimError {
     /// The row is not claimed: this claim was already finished or given back.
     #[error("the row is no longer claimed: this claim was already finished or given back")]
     NotClaimed,
-    /// The row does not exist any more.
-    #[error("the row no longer exists; it was finished, or deleted by another program")]
+    /// The row does not exist any more, or row security hides it from this role.
+    #[error(
+        "the row no longer exists; it was finished, or deleted by another program, unless row security hides it"
+    )]
     NoRow,
     /// The row's fence is out of range, or is the highest possible one. The row was claimed, and is free again
     /// after the ttl.

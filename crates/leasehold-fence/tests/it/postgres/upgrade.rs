@@ -78,3 +78,24 @@ async fn old_and_new_programs_work_with_old_and_new_functions_and_need_no_new_gr
         assert_fenced(&server, 8).await;
     }
 }
+
+/// I1. The functions of release 0.1.4 have the same bodies, and lack only the setting.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_mark_or_floor_that_row_security_hides_is_an_error_once_the_functions_are_replaced() {
+    let (server, schema) = (server().await, Identifier::new("leasehold").unwrap());
+    let released = marks_sql(&schema).replace(" SET row_security = off", "");
+    with_roles(&server).sql(&format!("SET ROLE keeper; {released}"));
+    assert_fenced(&server, 7).await;
+    assert_eq!(server.sql("SELECT leasehold.retire_marks('it', 1, 7)"), "1");
+    install_marks(&mut client(&url_of(&server, "app")).await, &schema).await.unwrap();
+    install_marks(&mut client(&url_of(&server, "keeper")).await, &schema).await.unwrap();
+    server.sql(
+        "ALTER TABLE leasehold.mark ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
+         CREATE POLICY named ON leasehold.mark USING (resource !~ 'floor')",
+    );
+    for adapter in ADAPTERS {
+        let late = adapter.write(&url_of(&server, "app"), &invoices(), fence(6), ready(())).await;
+        assert!(late.unwrap_err().to_string().contains("row-level security"));
+    }
+}

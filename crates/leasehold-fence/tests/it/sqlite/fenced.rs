@@ -2,8 +2,8 @@
 
 use leasehold_core::{LostCause, fenced::Writer};
 use leasehold_fence::{
-    Fence, FencedError, Mark,
-    sqlite::{accept, write},
+    Fence, FencedError, Mark, Retirement,
+    sqlite::{accept, retire, write},
 };
 use leasehold_testkit::fenced::{Counter, Halfway, Resource, term};
 use rusqlite::{Connection, OptionalExtension, TransactionBehavior};
@@ -165,4 +165,17 @@ fn work_that_commits_itself_is_not_said_to_be_rolled_back() {
     let (rows, mark) = (Rows::new(), prices());
     let written = write(&mut rows.open(), &mark, fence(1), |tx| tx.execute_batch("COMMIT"));
     assert!(matches!(written, Err(FencedError::Unknown(_))), "{written:?}");
+}
+
+#[test]
+fn marks_and_floors_hold_in_a_file_in_utf_16() {
+    let mut db = Connection::open_in_memory().unwrap();
+    db.execute_batch("PRAGMA encoding = 'UTF-16le'").unwrap();
+    let mark = Mark::new("stock", "ü🦀/1").unwrap();
+    let present =
+        |db: &mut _, number| write(db, &mark, Fence::new(number).unwrap(), |tx| tx.execute_batch(""));
+    present(&mut db, 7).unwrap();
+    assert!(matches!(present(&mut db, 6), Err(FencedError::Stale(_))));
+    assert_eq!(retire(&mut db, &Retirement::of("ü🦀/").unwrap()).unwrap(), 1);
+    assert!(matches!(present(&mut db, 6), Err(FencedError::Stale(_))), "I1");
 }
