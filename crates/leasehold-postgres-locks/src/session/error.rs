@@ -35,7 +35,9 @@ pub enum NotLocked {
         key: Key,
     },
     /// The server did not answer.
-    #[error("{key} was not locked: the server did not answer within {within:?}")]
+    #[error(
+        "{key} was not locked: the server did not answer within {within:?}; if its logins are slow, raise connect_timeout"
+    )]
     TimedOut {
         /// The lock.
         key: Key,
@@ -66,6 +68,14 @@ pub enum NotLocked {
     /// The lock was granted, but its connection ended before it could be used.
     #[error(transparent)]
     Lost(SessionLost),
+    /// The wait for a synchronous standby was cancelled. After a failover, the lock's fence token could be issued again.
+    #[error(
+        "{key} was not locked: the wait for a synchronous standby was cancelled; check pg_stat_replication"
+    )]
+    Unreplicated {
+        /// The lock.
+        key: Key,
+    },
 }
 
 impl NotLocked {

@@ -1,9 +1,16 @@
 //! The connection of a lock, and the task that runs it.
 
 use crate::error_text::said;
-use std::{sync::Arc, time::Duration};
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::{sync::watch, task::JoinHandle};
-use tokio_postgres::{Client, Config, Error, Socket, tls::MakeTlsConnect};
+use tokio_postgres::{AsyncMessage, Client, Config, Error, Socket, tls::MakeTlsConnect};
 
 /// A connection that is closed when this is dropped.
 pub(super) struct OpenSession {
@@ -12,6 +19,7 @@ pub(super) struct OpenSession {
     pub(super) backend: i32,
     driver: JoinHandle<()>,
     ended: watch::Receiver<Option<Arc<str>>>,
+    is_unreplicated: Arc<AtomicBool>,
 }
 
 impl OpenSession {
@@ -20,16 +28,27 @@ impl OpenSession {
         M: MakeTlsConnect<Socket>,
         M::Stream: Send + 'static,
     {
-        let (client, connection) = config.connect(tls).await?;
+        let (client, mut connection) = config.connect(tls).await?;
         let (tell, ended) = watch::channel(None);
+        let is_unreplicated = Arc::<AtomicBool>::default();
+        let is_warned = is_unreplicated.clone();
         let driver = tokio::spawn(async move {
-            let why = match connection.await {
-                Ok(()) => "it was closed".to_owned(),
-                Err(error) => said(&error),
+            let why = loop {
+                match poll_fn(|cx| connection.poll_message(cx)).await {
+                    // By its origin, because the server translates its messages.
+                    Some(Ok(AsyncMessage::Notice(notice)))
+                        if notice.routine() == Some("SyncRepWaitForLSN") =>
+                    {
+                        is_warned.store(true, Ordering::Release);
+                    }
+                    Some(Ok(_)) => {}
+                    Some(Err(error)) => break said(&error),
+                    None => break "it was closed".to_owned(),
+                }
             };
             tell.send_replace(Some(why.into()));
         });
-        let mut opened = Self { client, backend: 0, driver, ended };
+        let mut opened = Self { client, backend: 0, driver, ended, is_unreplicated };
         opened.backend = opened.backend().await?;
         Ok(opened)
     }
@@ -37,6 +56,11 @@ impl OpenSession {
     /// The server process that answers now.
     pub(super) async fn backend(&self) -> Result<i32, Error> {
         crate::pooler::backend(&self.client).await
+    }
+
+    /// Whether a commit has stopped waiting for a synchronous standby. The server only warns of that.
+    pub(super) fn is_unreplicated(&self) -> bool {
+        self.is_unreplicated.load(Ordering::Acquire)
     }
 
     /// Why the connection has ended; `None` if it is open.
@@ -63,7 +87,8 @@ impl OpenSession {
         self.client
             .batch_execute(&format!(
                 "SET idle_session_timeout = 0; SET statement_timeout = 0; SET tcp_keepalives_idle = {idle};
-                 SET tcp_keepalives_interval = {interval}; SET tcp_keepalives_count = 2; SET tcp_user_timeout = {ms}"
+                 SET tcp_keepalives_interval = {interval}; SET tcp_keepalives_count = 2; SET tcp_user_timeout = {ms};
+                 SET client_min_messages = warning"
             ))
             .await?;
         // The number of a fence must be on the disk before it is used.

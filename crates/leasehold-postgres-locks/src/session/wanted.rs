@@ -14,7 +14,7 @@ pub const MIN_SILENCE: Duration = Duration::from_secs(4);
 /// The longest [`silence`](WantedLock::silence).
 pub const MAX_SILENCE: Duration = Duration::from_secs(60 * 60);
 
-/// The timeout of each step to the lock, except the wait for the lock itself.
+/// The timeout of each step to the lock, except the wait for the lock itself. A longer `connect_timeout` applies to logins.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of a session lock.
@@ -75,12 +75,11 @@ impl WantedLock {
         if !(MIN_SILENCE..=MAX_SILENCE).contains(&self.silence) {
             return Err(NotLocked::Silence(self.silence));
         }
-        let opened = self.with_timeout(STEP_TIMEOUT, self.connect_to_primary(config, tls.clone())).await?;
+        let login = STEP_TIMEOUT.max(config.get_connect_timeout().copied().unwrap_or_default());
+        let opened = self.with_timeout(login, self.connect_to_primary(config, tls.clone())).await?;
         // A second connection that is slow says nothing about a pooler.
         let other = self
-            .with_timeout(STEP_TIMEOUT, async {
-                OpenSession::open(config, tls).await.map_err(self.error_mapper())
-            })
+            .with_timeout(login, async { OpenSession::open(config, tls).await.map_err(self.error_mapper()) })
             .await?;
         self.with_timeout(2 * STEP_TIMEOUT, self.configure(&opened, other)).await?;
         self.lock(&opened).await?;
@@ -177,6 +176,9 @@ impl WantedLock {
             .await
             .and_then(|rows| rows.first().map_or(Ok(0), |row| row.try_get::<_, i64>(0)))
             .map_err(self.error_mapper())?;
+        if opened.is_unreplicated() {
+            return Err(NotLocked::Unreplicated { key: self.key.clone() });
+        }
         Fence::new(number.unsigned_abs()).map_err(NotLocked::Fence)
     }
 }

@@ -125,3 +125,14 @@ async fn a_lock_that_was_unlocked_in_its_own_session_is_lost(server: &PostgresSe
     server.sql("DROP FUNCTION early.pg_backend_pid()");
     try_lock(server).await.expect("it is free, though the session lives");
 }
+
+/// I2: a standby that is promoted would issue the same token again.
+#[tokio::test]
+async fn a_token_that_the_synchronous_standby_lacks_is_not_used() {
+    let mut server = Postgres::new().config("client_min_messages", "error").start().await.unwrap();
+    server.sql("ALTER SYSTEM SET synchronous_standby_names = 'missing'");
+    server.restart().await.unwrap();
+    let cancel = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    let (taken, ()) = tokio::join!(try_lock(&server), server.until(cancel, "1"));
+    assert!(taken.unwrap_err().to_string().contains("synchronous standby"));
+}
