@@ -100,7 +100,7 @@ impl Connection {
         self.is_silent.load(Ordering::Relaxed)
     }
 
-    /// An answer takes too long for a lease. Later requests use another connection, and this one closes after its last
+    /// It has failed, or an answer takes too long for a lease. Later requests use another connection, and this one closes after its last
     /// answer.
     pub(crate) fn doubt(&self) {
         self.is_doubted.store(true, Ordering::Relaxed);

@@ -13,6 +13,9 @@ use tokio_postgres::error::{DbError, Severity, SqlState};
 /// How long a request waits for a row that another transaction has locked, and the least for any other lock.
 pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How a read fails if row security applies to it: see [`unless_hidden`](crate::statements::unless_hidden).
+pub(crate) const HIDDEN: SqlState = SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE;
+
 /// Why a request returned no rows.
 #[derive(Debug)]
 pub(crate) enum Fault {
@@ -119,6 +122,9 @@ impl Fault {
 /// The error of the client or server, in one line. The error chain would repeat it. The server's details are left out,
 /// because they may contain stored data.
 pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
+    if error.code() == Some(&HIDDEN) {
+        return "row security could hide leases from this role; disable it on the store's tables, or give the role BYPASSRLS".to_owned();
+    }
     if let Some(error) = error.as_db_error() {
         let mut said = format!("{}: {} ({})", error.severity(), error.message(), error.code().code());
         if let Some(advice) = advice(code(error)) {
@@ -202,7 +208,8 @@ fn kind_of(error: &DbError) -> StoreErrorKind {
         Some(PermanentError::Like(_)) | None => {}
     }
     match *code(error) {
-        SqlState::INSUFFICIENT_PRIVILEGE
+        HIDDEN
+        | SqlState::INSUFFICIENT_PRIVILEGE
         | SqlState::INVALID_PASSWORD
         | SqlState::INVALID_AUTHORIZATION_SPECIFICATION => return StoreErrorKind::Denied,
         SqlState::READ_ONLY_SQL_TRANSACTION => return StoreErrorKind::ReadOnly,

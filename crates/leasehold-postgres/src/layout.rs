@@ -8,7 +8,7 @@ use crate::{
     error::{Fault, NOT_LAID_OUT},
     pool::Pool,
     server::Server,
-    statements::{Effect, Statement, Statements},
+    statements::{Effect, Statement, Statements, unless_hidden},
 };
 use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError, format::not_migrated};
 use leasehold_fence::postgres::{Identifier, marks_sql};
@@ -180,7 +180,8 @@ async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<SchemaCon
         (true, false, true) => return Ok(SchemaContent::Earlier),
         _ => return Ok(SchemaContent::Foreign),
     }
-    let version = Statements::read(format!("SELECT version FROM {}.layout", schema.quoted()));
+    let layout = format!("{}.layout", schema.quoted());
+    let version = Statements::read(format!("SELECT version FROM {layout} {}", unless_hidden(&layout)));
     let rows = connection.query(&version, &[]).await?;
     Ok(SchemaContent::Version(rows.first().map_or(Ok(0), |row| row.try_get(0))?))
 }

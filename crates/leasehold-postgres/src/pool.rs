@@ -252,11 +252,8 @@ impl Pool {
                 let is_unknown = error.is_unknown() || earlier.is_some();
                 error.with_unknown(is_unknown && statement.effect != Effect::None)
             };
-            let answer = match connection {
-                Ok(connection) => connection.query_or_doubt(statement, values, patience).await,
-                Err(error) => return Err(blame(error.with_unknown(false), &earlier)),
-            };
-            let fault = match answer {
+            let connection = connection.map_err(|error| blame(error.with_unknown(false), &earlier))?;
+            let fault = match connection.query_or_doubt(statement, values, patience).await {
                 Ok(rows) => return Ok(Answer { rows, earlier }),
                 Err(fault) => fault,
             };
@@ -268,7 +265,8 @@ impl Pool {
             // no time for a second one.
             let may_again = fault.ends_connection() && !matches!(fault, Fault::Silence(_)) && !is_second;
             if fault.ends_connection() {
-                slot.abandon_connection();
+                // The slot may have another one by now, which must stay.
+                connection.doubt();
             }
             let error = blame(fault.into(), &earlier);
             if !may_again || (statement.effect == Effect::Once && error.is_unknown()) {
@@ -364,15 +362,6 @@ impl Slot {
         let state = self.lock();
         let connection = state.connecting.as_ref().and_then(Shared::peek);
         connection.map_or(0, |made| made.as_ref().map_or(0, |connection| connection.pending_requests()))
-    }
-
-    /// Drops the slot's connection, whose server can no longer be used.
-    fn abandon_connection(&self) {
-        let mut state = self.lock();
-        // Keep a silent connection in mind, because its backend must be ended.
-        if !matches!(state.connecting.as_ref().and_then(Shared::peek), Some(Ok(one)) if one.is_silent()) {
-            state.connecting = None;
-        }
     }
 
     /// Returns its connection, and opens one if there is none.

@@ -10,7 +10,7 @@ use crate::{
 };
 use leasehold_core::{
     AttemptId, BootClock, Clock, Moment, StoreErrorKind,
-    driver::{ServerClock, link::Limits},
+    driver::{DriverError, ServerClock, link::Limits},
 };
 use std::{
     sync::{
@@ -162,10 +162,15 @@ impl Server {
             client.password(&*password.reveal());
         }
         let tls = if self.config.tls.files.is_in_files() { &self.config.tls.connector()? } else { &self.tls };
-        // TLS, SCRAM and the check for a primary each take round trips.
-        let limit = self.limits.connect(4);
+        // With TLS, SCRAM and the check for a primary, a login takes eight round trips. Each may take a tenth of the ttl.
+        let limit = self.limits.connect(6);
         // Longer than each host has, so that a silent one does not hide the refusal of another.
-        self.limits.open(5, || log_in(&client, tls, limit)).await.unwrap_or(Err(Fault::Silence(limit)))
+        match self.limits.open(7, || log_in(&client, tls, limit)).await {
+            None | Some(Err(Fault::Silence(_))) => Err(DriverError::refused(StoreErrorKind::TimedOut(limit))
+                .because("the login took too long; for a slow server, raise connect_timeout in the address")
+                .into()),
+            Some(login) => login,
+        }
     }
 
     /// Opens a connection for notifications.

@@ -32,6 +32,16 @@ pub(crate) enum Effect {
     Once,
 }
 
+/// The end of a query of `table`. It fails with [`HIDDEN`](crate::error::HIDDEN) if row security applies, so that a hidden row is
+/// never taken for a missing one. A write that finds no row is followed by a read.
+///
+/// `row_security = off` would not reach a session behind a pooler, and the planner drops any condition beside a policy that is false.
+pub(crate) fn unless_hidden(table: &str) -> String {
+    format!(
+        "OFFSET CASE WHEN pg_catalog.row_security_active('{table}'::pg_catalog.regclass::pg_catalog.oid) THEN '-1' ELSE 0 END"
+    )
+}
+
 /// The statements for one schema.
 pub(crate) struct Statements {
     /// `$1`, `$2`, `$3`: collections, names, items.
@@ -85,6 +95,7 @@ impl Statements {
         let [eq, ne, gt, ge, le, plus] =
             ["=", "<>", ">", ">=", "<=", "+"].map(|name| format!("OPERATOR(pg_catalog.{name})"));
         let table = format!("{}.entry", schema.quoted());
+        let visible = unless_hidden(&table);
         let class = channel::lock_class(schema);
         let now = "pg_catalog.clock_timestamp()";
         let after = |secs: &str| format!("{now} {plus} pg_catalog.make_interval(secs => {secs})");
@@ -178,21 +189,21 @@ impl Statements {
                 Effect::None,
                 format!(
                     "SELECT a.place, {columns} FROM unnest($1, $2, $3) WITH ORDINALITY AS a (collection, name, item, place) \
-                     JOIN {table} e ON {} WHERE {primary}",
+                     JOIN {table} e ON {} WHERE {primary} {visible}",
                     same("a")
                 ),
                 &many[..3],
             ),
             attachment: often(
                 Effect::None,
-                format!("SELECT e.attachment FROM {table} e WHERE {key} AND {primary}"),
+                format!("SELECT e.attachment FROM {table} e WHERE {key} AND {primary} {visible}"),
                 &keys,
             ),
             list_group: often(
                 Effect::None,
                 format!(
                     "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
-                     WHERE e.collection {eq} $1 AND e.name {eq} $2 AND {primary} ORDER BY e.created"
+                     WHERE e.collection {eq} $1 AND e.name {eq} $2 AND {primary} ORDER BY e.created {visible}"
                 ),
                 &keys[..2],
             ),
@@ -201,7 +212,7 @@ impl Statements {
                 format!(
                     "SELECT a.place, {columns}, e.name, e.item FROM unnest($1, $2) WITH ORDINALITY AS a (collection, name, place), \
                        LATERAL (SELECT * FROM {table} e WHERE e.collection {eq} a.collection AND e.name {eq} a.name OFFSET 0) e \
-                     WHERE {primary} ORDER BY e.created"
+                     WHERE {primary} ORDER BY e.created {visible}"
                 ),
                 &many[..2],
             ),
@@ -210,7 +221,7 @@ impl Statements {
                 format!(
                     "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
                      WHERE e.collection {eq} $1 AND e.name {ge} $2 AND pg_catalog.starts_with(e.name, $2) AND {primary} \
-                     ORDER BY e.created"
+                     ORDER BY e.created {visible}"
                 ),
                 &keys[..2],
             ),
@@ -220,7 +231,7 @@ impl Statements {
                 format!(
                     "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
                      WHERE e.collection {eq} $1 AND e.name {ge} $2 AND ($3 IS NULL OR e.name {gt} $2 OR e.item {gt} $3) \
-                     AND {primary} ORDER BY e.name, e.item LIMIT (SELECT {PAGE})"
+                     AND {primary} ORDER BY e.name, e.item LIMIT (SELECT {PAGE}) {visible}"
                 ),
                 &keys,
             ),

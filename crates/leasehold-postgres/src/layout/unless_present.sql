@@ -6,6 +6,12 @@ BEGIN
   -- One installation at a time.
   PERFORM pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold layout', 0));
   PERFORM pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0));
+  -- Above READ COMMITTED, the snapshot is older than the locks. It lacks the tables of an installation that had them first.
+  IF pg_catalog.to_regclass('@schema@.entry') IS NOT NULL AND NOT EXISTS (SELECT FROM pg_catalog.pg_class c
+    WHERE c.oid OPERATOR(pg_catalog.=) pg_catalog.to_regclass('@schema@.entry')::pg_catalog.oid)
+  THEN
+    RETURN;
+  END IF;
   present := ARRAY(SELECT c.relname FROM pg_catalog.pg_class c
     WHERE c.relnamespace OPERATOR(pg_catalog.=) pg_catalog.to_regnamespace('@schema@')::pg_catalog.oid
       AND c.relkind OPERATOR(pg_catalog.=) 'r');

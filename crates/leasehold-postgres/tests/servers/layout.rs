@@ -1,8 +1,9 @@
 //! The schema: made once by however many, printed for others, and used with no more rights than it takes.
 
-use crate::common::{config, lay_out, open, refused, request, round, win};
+use crate::common::{TTL, client, config, keep, lay_out, open, refused, renew, request, round, win};
 use leasehold_core::{
-    Acquire, FenceChecks, LeaseStore, Predecessor, Release, ReleaseOptions, Scope, StoreErrorKind,
+    Acquire, FenceChecks, LeaseStore, Predecessor, Release, ReleaseOptions, Renew, Roster, Scope,
+    StoreErrorKind,
 };
 use leasehold_postgres::{PostgresStore, Schema, grants_sql, layout_sql, migrate};
 use leasehold_testkit::postgres::{PgBouncer, PoolMode, Postgres, PostgresServer};
@@ -19,6 +20,8 @@ async fn every_case_holds() {
         a_user_of_the_store_can_do_nothing_but_use_it(server.reset()),
         an_earlier_layout_is_named_and_not_half_used(server.reset()),
         nothing_is_found_by_a_search_path(server.reset()),
+        the_printed_text_is_a_guest_in_concurrent_serializable_migrations(server.reset()),
+        a_lease_that_row_security_hides_is_an_error(server.reset()),
     );
 }
 
@@ -189,5 +192,63 @@ async fn nothing_is_found_by_a_search_path(server: &PostgresServer) {
         assert_eq!(store.list("j").await.unwrap().len(), 1);
         store.diagnose().await.unwrap();
         assert_eq!(store.release(&granted.claim, &ReleaseOptions::default()).await, Release::Released);
+    }
+}
+
+async fn the_printed_text_is_a_guest_in_concurrent_serializable_migrations(server: &PostgresServer) {
+    const SETTINGS: &str =
+        "SELECT string_agg(name || setting, ' ') FROM pg_settings WHERE name !~ '^plpgsql'";
+    let marks = leasehold_fence::postgres::marks_sql(&"leasehold".try_into().unwrap());
+    let (sql, migrations) =
+        (layout_sql(&Schema::default()) + &marks, [client(server).await, client(server).await]);
+    let mut settings = Vec::new();
+    for migration in &migrations {
+        migration
+            .batch_execute("BEGIN ISOLATION LEVEL SERIALIZABLE; SET LOCAL lock_timeout = '7s'")
+            .await
+            .unwrap();
+        // This takes the snapshot, as a wait for the other migration would.
+        settings.push(migration.query_one(SETTINGS, &[]).await.unwrap().get::<_, String>(0));
+    }
+    for (migration, before) in migrations.iter().zip(settings) {
+        migration.batch_execute(&sql).await.unwrap();
+        assert_eq!(migration.query_one(SETTINGS, &[]).await.unwrap().get::<_, String>(0), before);
+        migration.batch_execute("COMMIT").await.unwrap();
+    }
+    round(&open(&server.url()).await, "job").await;
+}
+
+async fn a_lease_that_row_security_hides_is_an_error(server: &PostgresServer) {
+    lay_out(server).await;
+    server.sql(&format!("CREATE ROLE app LOGIN; {}", grants_sql(&Schema::default(), "app").unwrap()));
+    let as_app = format!("host=127.0.0.1 port={} user=app", server.addr().port());
+    let pooler = PgBouncer::new(PoolMode::Transaction).config("[databases]\npostgres", &as_app);
+    let pooler = pooler.in_front_of(server).await.unwrap();
+    for (name, url) in [("direct", server.url()), ("pooled", pooler.url())] {
+        let url = url.replace("postgres@", "app@");
+        let store = open(&url).await;
+        let claim = win(&store, name).await.claim;
+        server.sql("ALTER TABLE leasehold.entry ENABLE ROW LEVEL SECURITY");
+        let Renew::Refused(renewal) = renew(&store, &claim).await else {
+            panic!("{name}: it is not refused")
+        };
+        let Release::Refused(release) = store.release(&claim, &ReleaseOptions::default()).await else {
+            panic!("{name}: it is not refused")
+        };
+        let mut errors = vec![renewal, release, store.inspect(&claim.name).await.unwrap_err()];
+        errors.extend([store.list("").await.unwrap_err(), store.candidates(&claim.name).await.unwrap_err()]);
+        errors.push(store.prune(TTL).await.unwrap_err());
+        server.sql("ALTER TABLE leasehold.layout ENABLE ROW LEVEL SECURITY");
+        errors.push(PostgresStore::open(&url).await.unwrap_err());
+        for error in errors {
+            assert!(
+                *error.kind() == StoreErrorKind::Denied && error.to_string().contains("row security"),
+                "{error}"
+            );
+        }
+        server.sql(
+            "ALTER TABLE leasehold.entry DISABLE ROW LEVEL SECURITY; ALTER TABLE leasehold.layout DISABLE ROW LEVEL SECURITY",
+        );
+        keep(&store, &claim).await;
     }
 }

@@ -1,10 +1,13 @@
 //! Who comes, by which way, and how the other side is known.
 
-use crate::common::{eventually, note_sessions, open, prepared, round, server, with};
-use leasehold_core::StoreErrorKind;
+use crate::common::{TTL, eventually, keep, note_sessions, open, prepared, round, server, win, with};
+use leasehold_core::{LeaseStore, Renew, Renewal, StoreErrorKind};
 use leasehold_postgres::PostgresStore;
-use leasehold_testkit::postgres::{PgBouncer, PoolMode, Postgres};
-use std::process::Command;
+use leasehold_testkit::{
+    faults::{Direction, Proxy},
+    postgres::{PgBouncer, PoolMode, Postgres},
+};
+use std::{process::Command, time::Duration};
 
 #[tokio::test]
 async fn a_wrong_password_is_denied_and_shown_nowhere() {
@@ -32,7 +35,7 @@ async fn a_dead_host_does_not_hide_what_a_live_one_says() {
     round(&open(&with_dead_host(pooler.url())).await, "job").await;
 }
 
-/// With the default limits: the login at the silent host ends after 20 s, and the whole attempt would after 25 s.
+/// With the default limits: the login at the silent host ends after 30 s, and the whole attempt would after 35 s.
 #[tokio::test]
 async fn real_deadline_a_silent_host_does_not_hide_what_a_live_one_says() {
     let server = Postgres::new().password("right").start().await.unwrap();
@@ -162,4 +165,40 @@ async fn a_release_does_not_wait_for_a_slow_login() {
     server.sql("ALTER SYSTEM SET pre_auth_delay = 60");
     server.sql("SELECT pg_reload_conf()");
     crate::common::release(&store, &claim).await;
+}
+
+#[tokio::test]
+async fn a_login_that_is_too_slow_names_its_limit() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("postgres://app@{}/app?connect_timeout=2", silent.local_addr().unwrap());
+    let error = PostgresStore::open(&address).await.unwrap_err().to_string();
+    assert!(error.contains("connect_timeout") && !error.contains("response_timeout"), "{error}");
+}
+
+#[tokio::test]
+async fn extended_real_deadline_a_server_with_tls_may_be_slow() {
+    let server = server(Postgres::new().tls().password("right")).await;
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    proxy.latency(Direction::Down, Duration::from_secs(3));
+    PostgresStore::open(&server.url_at(proxy.addr())).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_lost_connection_causes_one_login_however_many_requests_it_had() {
+    let server = server(Postgres::new()).await;
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let store = open(&server.url_at(proxy.addr())).await;
+    let renewal = [Renewal { claim: win(&store, "job").await.claim, ttl: TTL }];
+    keep(&store, &renewal[0].claim).await;
+    let (logins, broken) = (proxy.connections(), proxy.broken());
+    proxy.blackhole(Direction::Up);
+    let renewing = futures_util::future::join_all((0..20).map(|_| store.renew(&renewal)));
+    let (answers, ()) = tokio::join!(biased; renewing, async {
+        eventually("they are sent", async || proxy.swallowed() > 0).await;
+        proxy.reset();
+        eventually("the connection is reset", async || proxy.broken() > broken).await;
+        proxy.heal();
+    });
+    assert!(answers.iter().flatten().all(|answer| matches!(answer, Renew::Renewed { .. })), "{answers:?}");
+    assert_eq!(proxy.connections() - logins, 1);
 }
