@@ -134,10 +134,11 @@ impl Link {
     /// Begins with the member after the present one.
     async fn open(&self) -> Result<Session, DriverError> {
         let (limits, count, password) = (self.limits(), self.config.members.len(), self.password());
-        if self.config.tls.is_some() || self.config.sasl == Some(true) {
-            self.open_tunnels()
-                .await
-                .map_err(|error| DriverError::refused(StoreErrorKind::Other).because(error))?;
+        // Other connections also work without a tunnel, only slower.
+        if let Err(error) = self.open_tunnels().await
+            && (self.config.tls.is_some() || self.config.sasl == Some(true))
+        {
+            return Err(DriverError::refused(StoreErrorKind::Other).because(error));
         }
         let present = self.session.borrow().as_ref().map(|session| session.member);
         let first = present.map_or_else(|| AttemptId::random().as_bytes()[0].into(), |member| member + 1);
@@ -164,18 +165,12 @@ impl Link {
         self.tunnels.get_or_try_init(|| Tunnels::open(&self.config.members, self.config.tls.as_ref())).await
     }
 
-    /// The client does not tell why a login has failed, so each remedy is tried: a tunnel, then SASL.
+    /// The client does not tell why a login has failed, so SASL is tried next.
     async fn connect(&self, member: usize) -> Result<(Client, usize), Error> {
-        let has_failed = |tried: &Result<_, _>| {
-            self.config.login.is_some() && !matches!(tried, Ok(_) | Err(Error::Timeout))
-        };
-        let was_direct = !self.tunnels.initialized();
-        let mut tried = Box::pin(self.log_in(member, self.config.sasl == Some(true))).await;
-        if has_failed(&tried) && was_direct && self.open_tunnels().await.is_ok() {
-            tried = Box::pin(self.log_in(member, false)).await;
-        }
-        if has_failed(&tried) && self.config.sasl.is_none() {
-            tried = Box::pin(self.log_in(member, true)).await.or(tried);
+        let tried = Box::pin(self.log_in(member, self.config.sasl == Some(true))).await;
+        let has_failed = self.config.login.is_some() && !matches!(tried, Ok(_) | Err(Error::Timeout));
+        if has_failed && self.config.sasl.is_none() {
+            return Box::pin(self.log_in(member, true)).await.or(tried);
         }
         tried
     }

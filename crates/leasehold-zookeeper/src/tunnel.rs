@@ -1,4 +1,4 @@
-//! What the client cannot do on a connection: TLS, and a login in the right order.
+//! What the client cannot do on a connection: TLS, a login in the right order, and `TCP_NODELAY`.
 //!
 //! The client's own TLS brings a second provider of cryptography, with which other users of rustls in the same program panic. It
 //! takes no stream of ours either. So it connects to ports on the loopback address, from which this process forwards.
@@ -13,7 +13,7 @@ use std::{
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, tcp::ReadHalf},
     task::{JoinSet, spawn_blocking},
     time::{sleep, timeout},
 };
@@ -101,9 +101,24 @@ async fn relay(mut client: TcpStream, member: impl AsyncRead + AsyncWrite) -> io
     timeout(HANDSHAKE_TIMEOUT, session).await??;
     // A silent member never closes its side.
     tokio::select! {
-        ended = copy(&mut requests, &mut to_member) => ended.map(drop),
+        ended = forward_requests(requests, to_member) => ended,
         ended = copy(&mut answers, &mut to_client) => ended.map(drop),
     }
+}
+
+async fn forward_requests(
+    mut requests: ReadHalf<'_>,
+    mut to_member: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
+    let mut buffer = vec![0; 8_192];
+    while let count @ 1.. = requests.read(&mut buffer).await? {
+        // The client's socket holds the next request back until this one is acknowledged, which Linux would delay by 40 ms.
+        #[cfg(target_os = "linux")]
+        requests.as_ref().set_quickack(true).ok();
+        to_member.write_all(&buffer[..count]).await?;
+        to_member.flush().await?;
+    }
+    Ok(())
 }
 
 const SOCKETS: &str = "/proc/self/net/tcp";
