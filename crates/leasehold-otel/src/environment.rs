@@ -183,7 +183,10 @@ impl Environment {
         let is_secure = endpoint.get(..8).is_some_and(|scheme| scheme.eq_ignore_ascii_case("https://"));
         let tls = is_secure.then(|| self.tls(signal)).transpose()?;
         let timeout = self.first(variables!(signal, "TIMEOUT")).and_then(|(_, ms)| ms.parse().ok());
-        Ok(Route { protocol, endpoint, timeout: Duration::from_millis(timeout.unwrap_or(10_000)), tls })
+        // Zero means no limit. The exporters need a number, so they get 24 days.
+        let timeout =
+            timeout.map_or(10_000, |ms| if ms == 0 { u64::from(i32::MAX.unsigned_abs()) } else { ms });
+        Ok(Route { protocol, endpoint, timeout: Duration::from_millis(timeout), tls })
     }
 
     fn tls(&self, signal: Signal) -> Result<Tls, SetupError> {

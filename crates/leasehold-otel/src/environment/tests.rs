@@ -78,3 +78,10 @@ fn only_grpc_takes_an_endpoint_without_a_scheme_and_is_encrypted_unless_told_oth
     assert!(with("https://c:4317").unwrap().tls.is_some(), "the scheme decides");
     assert!(with("c:4318").is_err());
 }
+
+#[test]
+fn a_timeout_of_zero_is_no_limit() {
+    let zero = Environment(|name| (name == "OTEL_EXPORTER_OTLP_TIMEOUT").then(|| "0".to_owned()));
+    let timeout = zero.route(Signal::Traces, None, None, &mut Vec::new()).unwrap().timeout;
+    assert!(timeout > Duration::from_hours(24), "{timeout:?}");
+}
