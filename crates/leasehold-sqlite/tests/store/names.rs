@@ -67,3 +67,16 @@ async fn odd_resources_have_gates_of_their_own() {
         assert_eq!(again, Admit::Accepted, "{name}");
     }
 }
+
+#[tokio::test]
+async fn an_empty_file_in_utf_16_is_a_store_like_any_other() {
+    let (_dir, path) = crate::support::home();
+    let empty = "PRAGMA encoding = 'UTF-16le'; CREATE TABLE t (a); DROP TABLE t";
+    crate::support::raw(&path).execute_batch(empty).unwrap();
+    let store = open(&path).await;
+    for name in ["ü/🦀", "ü/a", "ü", "Ā", "z"] {
+        let claim = won(store.acquire(&request(name, "ñ")).await).claim;
+        assert_eq!(open(&path).await.inspect(&claim.name).await.unwrap().claim(), Some(&claim));
+    }
+    assert_eq!(store.list("ü/").await.unwrap().iter().flatten().count(), 2);
+}
