@@ -171,7 +171,8 @@ pub enum Gap {
     /// The subscriber fell behind by more than the [buffer](crate::NetworkBuilder::event_buffer_bytes).
     #[error("events are missing, because the subscriber fell behind")]
     Lagged,
-    /// A term could not be read to its end. This is reported when the next leader is reached.
+    /// A term could not be read to its end, which is reported when the next leader is reached. Or no leader was reached for 30 s,
+    /// the store or the database was restored, or the entities have moved to another group.
     #[error("events may be missing, because a leader was lost")]
     LeaderLost,
     /// An event does not fit the subscriber's type, or a new leader refuses the subscriber. A warning has the details.

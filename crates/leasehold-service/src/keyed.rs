@@ -4,7 +4,8 @@
 //! JSON of the event. Replicas of different releases exchange both, so only add to them.
 
 use crate::{
-    CallError, Reason,
+    CallError, Protocol, Reason,
+    method::Descriptor,
     reply::{self, Answer, Port},
 };
 use bytes::Bytes;
@@ -41,6 +42,12 @@ impl KeyedCall {
     #[must_use]
     pub fn header(&self) -> &[u8] {
         &self.body[self.divide + 1..]
+    }
+
+    /// The name of the request's variant, if its JSON begins with one.
+    #[must_use]
+    pub fn variant<P: Protocol>(&self) -> Option<&'static str> {
+        Descriptor::of::<P>().method(&self.body).name
     }
 
     /// When the caller stops waiting.

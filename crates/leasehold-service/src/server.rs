@@ -216,7 +216,7 @@ impl Server {
             loop {
                 let opened = self.opened.notified();
                 match self.find(to) {
-                    Ok(admission) if !until_open || admission.line.is_open() => return Ok(admission.info()),
+                    Ok(admission) if !until_open || admission.line.is_open() => return admission.info(),
                     Ok(_) | Err(Reason::NotReady) if until_open && !self.is_closing() => opened.await,
                     other => return other.and(Err(Reason::NotReady)),
                 }

@@ -57,12 +57,18 @@ struct Endpoint {
 pub(super) struct Route {
     pub(super) link: Link,
     pub(super) info: TermInfo,
+    pub(super) replica: ReplicaId,
     _peer: Arc<AsyncMutex<Peer>>,
 }
 
 impl Route {
     pub(super) const fn fence(&self) -> Fence {
         self.link.to.fence
+    }
+
+    /// Tells its term from all others. The token alone does not, because a restored store issues it again.
+    pub(super) const fn term(&self) -> (AttemptId, Fence) {
+        (self.link.to.process, self.fence())
     }
 }
 
@@ -108,9 +114,19 @@ impl Client {
         let mut obstacle = Reason::NoAddress(replica.clone());
         while let Some(probed) = probes.next().await {
             match probed {
-                (_, Ok((link, info))) => return Ok(Arc::new(Route { link, info, _peer: peer })),
-                // Only the process that has the term knows its protocol.
-                (_, Err(reason @ (Reason::Version { .. } | Reason::Protocol { .. }))) => return Err(reason),
+                (_, Ok((link, info))) => {
+                    return Ok(Arc::new(Route { link, info, replica: replica.clone(), _peer: peer }));
+                }
+                // Only the process that has the term gives these answers.
+                (
+                    _,
+                    Err(
+                        reason @ (Reason::Version { .. }
+                        | Reason::Protocol { .. }
+                        | Reason::Layout(_)
+                        | Reason::Database(_)),
+                    ),
+                ) => return Err(reason),
                 (0, Err(reason)) => obstacle = reason,
                 (_, Err(_)) => {}
             }

@@ -2,17 +2,27 @@
 //!
 //! There is no gap between two terms if the first was read to its end, and the second names it as its predecessor. The
 //! stream is always read, so that a slow subscriber cannot fill the connection's window.
+//!
+//! A term whose token is not higher is followed only if the store confirms it. The store has then lost its counter.
 
 use super::{client::Route, target::Target};
-use crate::{Gap, Reason, TARGET, Task, ring::Ring, wire::Batch};
+use crate::{Gap, Reason, TARGET, Task, lock, ring::Ring, wire::Batch};
 use bytes::Bytes;
 use futures_util::StreamExt;
-use leasehold::{Fence, Leader};
+use leasehold::{
+    Fence, Leader, ReplicaId,
+    store::{AttemptId, Claim},
+};
 use std::{
-    sync::{Arc, Weak},
+    pin::pin,
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
-use tokio::{sync::Mutex, time::sleep};
+use tokio::time::{sleep, timeout};
+
+/// After this long without a leader, subscribers get a gap. There may never be another one: entities can have moved to a new group.
+const LONGEST_VACANCY: Duration = Duration::from_secs(30);
+const RETRY: Duration = Duration::from_millis(250);
 
 /// An event with its fence token and sequence number.
 pub(super) type Item = Result<(Fence, u64, Bytes), Gap>;
@@ -34,27 +44,28 @@ impl Hub {
         Arc::new(Self { target, relay: Mutex::default() })
     }
 
-    /// The relay, and the position from which a new subscriber reads.
+    /// Reaches the leader. Returns the relay, and the position from which a new subscriber reads.
     pub(super) async fn join(&self) -> Result<(Arc<Relay>, u64), Reason> {
-        let (target, mut shared) = (&self.target, self.relay.lock().await);
-        if let Some(relay) = shared.upgrade() {
-            let end = relay.items.end();
-            return Ok((relay, end));
-        }
-        let (fence, next) = loop {
-            let route = target.route(0).await?;
+        let target = &self.target;
+        let (route, next) = loop {
+            let route = target.route(|_| true).await?;
             let probed = tokio::select! {
                 probed = route.link.probe(false) => probed,
                 () = target.wait_for_next_term(route.fence()) => Err(Reason::LeaderLost),
             };
             match probed {
-                Ok(info) => break (route.fence(), info.next_event),
+                Ok(info) => break (route, info.next_event),
                 Err(reason) => target.on_route_failed(&route, reason),
             }
         };
+        let mut shared = lock(&self.relay);
+        if let Some(relay) = shared.upgrade() {
+            let end = relay.items.end();
+            return Ok((relay, end));
+        }
         let client = &target.leases.client;
         let items = Arc::new(Ring::new(target.limits.event_bytes));
-        let reader = Reader { target: target.clone(), items: items.clone(), fence, next, is_complete: false };
+        let reader = Reader { target: target.clone(), items: items.clone(), at: Position::of(&route, next) };
         let relay = Arc::new(Relay {
             target: target.clone(),
             items,
@@ -68,28 +79,49 @@ impl Hub {
 struct Reader {
     target: Arc<Target>,
     items: Arc<Ring<Item>>,
+    at: Position,
+}
+
+/// How far a term was read.
+struct Position {
+    process: AttemptId,
+    replica: ReplicaId,
     fence: Fence,
     next: u64,
-    /// Whether the term of `fence` was read to its end.
+    /// Whether it was read to its end.
     is_complete: bool,
+}
+
+impl Position {
+    fn of(route: &Route, next: u64) -> Self {
+        let (process, fence) = route.term();
+        Self { process, replica: route.replica.clone(), fence, next, is_complete: false }
+    }
+
+    fn is_in(&self, route: &Route) -> bool {
+        route.term() == (self.process, self.fence)
+    }
+
+    /// The lowest fence token that may have unread events.
+    fn lowest(&self) -> u64 {
+        self.fence.get() + u64::from(self.is_complete)
+    }
 }
 
 impl Reader {
     async fn run(mut self) {
-        let (target, mut refusal) = (self.target.clone(), None);
+        let target = self.target.clone();
         loop {
-            let latest = match target.route(self.lowest()).await {
-                Ok(route) => route,
-                Err(reason) => {
-                    if refusal.replace(reason.clone()).as_ref() != Some(&reason) {
-                        tracing::warn!(target: TARGET, lease = %target.name, %reason, "the leader refuses a subscription");
-                        self.gap(Gap::Unreadable);
-                    }
-                    sleep(Duration::from_millis(250)).await;
-                    continue;
+            let latest = {
+                let mut next = pin!(self.next_route());
+                let found = timeout(LONGEST_VACANCY, &mut next).await;
+                if let Ok(route) = found {
+                    route
+                } else {
+                    self.gap(Gap::LeaderLost);
+                    next.await
                 }
             };
-            refusal = None;
             for route in self.unread_terms(latest).await.iter().rev() {
                 let reason = tokio::select! {
                     biased;
@@ -101,9 +133,31 @@ impl Reader {
         }
     }
 
-    /// The lowest fence token that may have unread events.
-    fn lowest(&self) -> u64 {
-        self.fence.get() + u64::from(self.is_complete)
+    /// Waits for the latest term, while it may have unread events.
+    async fn next_route(&self) -> Arc<Route> {
+        let (Self { target, at, .. }, mut refusal) = (self, None);
+        loop {
+            match target.route(|route| !(at.is_complete && at.is_in(route))).await {
+                Ok(route) if route.fence() > at.fence || at.is_in(&route) => return route,
+                // The watch may only be late, and this leader a former one.
+                Ok(route) => {
+                    let record = target.leases.client.store.inspect(&target.name).await;
+                    let is_it =
+                        |claim: &Claim| claim.fence == route.fence() && claim.replica == route.replica;
+                    if record.is_ok_and(|record| record.claim().is_some_and(is_it)) {
+                        tracing::warn!(target: TARGET, lease = %target.name, "the fence tokens have gone back, as after a restore of the store");
+                        return route;
+                    }
+                }
+                Err(reason) => {
+                    if refusal.replace(reason.clone()).as_ref() != Some(&reason) {
+                        tracing::warn!(target: TARGET, lease = %target.name, %reason, "the leader refuses a subscription");
+                        self.gap(Gap::Unreadable);
+                    }
+                }
+            }
+            sleep(RETRY).await;
+        }
     }
 
     /// `route`, and the unread terms before it that can still be reached. A watch may skip short terms.
@@ -111,7 +165,7 @@ impl Reader {
         let lost = self.target.view.borrow().lost;
         let mut terms = vec![route.clone()];
         while let Some((replica, fence)) = route.info.predecessor.clone()
-            && (self.lowest()..route.fence().get()).contains(&fence.get())
+            && (self.at.lowest()..route.fence().get()).contains(&fence.get())
             && Some(fence) != lost
             && let Ok(earlier) = self.target.route_to_ended(&Leader { replica, fence }).await
         {
@@ -124,23 +178,23 @@ impl Reader {
     /// Reads a term for as long as that is possible, and says why it stopped.
     async fn read(&mut self, route: &Route) -> Reason {
         let fence = route.fence();
-        if fence != self.fence {
-            let follows = route.info.predecessor.as_ref().is_some_and(|(_, before)| *before == self.fence);
-            if !(follows && self.is_complete) {
+        if !self.at.is_in(route) {
+            let follows = route.info.predecessor == Some((self.at.replica.clone(), self.at.fence));
+            if !(follows && self.at.is_complete) {
                 self.gap(Gap::LeaderLost);
             }
-            (self.fence, self.next, self.is_complete) = (fence, 0, false);
+            self.at = Position::of(route, 0);
         }
-        let mut batches = match route.link.subscribe(self.next).await {
+        let mut batches = match route.link.subscribe(self.at.next).await {
             Ok(batches) => batches,
             Err(reason) => return reason,
         };
         while let Some(Batch { first, events }) = batches.next().await {
-            if first != self.next {
+            if first != self.at.next {
                 self.gap(Gap::Lagged);
             }
-            self.is_complete = events.is_empty();
-            self.next = first + events.len() as u64;
+            self.at.is_complete = events.is_empty();
+            self.at.next = first + events.len() as u64;
             self.items.push(events.into_iter().zip(first..).map(|(event, sequence)| {
                 let size = event.len();
                 (Ok((fence, sequence, event)), size)
@@ -148,7 +202,11 @@ impl Reader {
             // Subscribers on this thread get their turn before the buffer is overwritten.
             tokio::task::yield_now().await;
         }
-        if self.is_complete { Reason::NotReady } else { Reason::Unreachable("its events broke off".into()) }
+        if self.at.is_complete {
+            Reason::NotReady
+        } else {
+            Reason::Unreachable("its events broke off".into())
+        }
     }
 
     fn gap(&self, gap: Gap) {

@@ -23,7 +23,8 @@ const CREDITS: usize = 256;
 /// How much a subscriber takes from the shared buffer at once.
 const READ_BYTES: usize = 16 << 10;
 
-/// A published event. Its `(fence, sequence)` is higher than that of all events before it.
+/// A published event. Its `(fence, sequence)` is higher than that of all events before it, unless the store has lost its
+/// counter. There is a [`Gap`] then.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event<T> {

@@ -82,7 +82,7 @@ impl Target {
         }
         let span = tracing::info_span!(target: TARGET, "service.wait", lease = %self.name, reason = Empty);
         let wait = Wait { target: self, span: &span, first: self.obstacle() };
-        let route = self.route(0).instrument(span.clone()).await?;
+        let route = self.route(|_| true).instrument(span.clone()).await?;
         if let Some(trace) = &route.info.trace {
             self.leases.client.instruments.link(&span, &TraceContext::parse(trace));
         }
@@ -90,13 +90,13 @@ impl Target {
         Ok(route)
     }
 
-    /// Waits for a route to a term whose fence token is at least `lowest`.
-    pub(super) async fn route(&self, lowest: u64) -> Result<Arc<Route>, Reason> {
+    /// Waits for a route that is `wanted`.
+    pub(super) async fn route(&self, wanted: impl Fn(&Route) -> bool) -> Result<Arc<Route>, Reason> {
         let mut state = self.resolver.state.subscribe();
         self.resolver.wanted.notify_one();
         loop {
             match &*state.borrow_and_update() {
-                State::Found(route) if route.fence().get() >= lowest => return Ok(route.clone()),
+                State::Found(route) if wanted(route) => return Ok(route.clone()),
                 State::Refused(reason) => return Err(reason.clone()),
                 State::Found(_) | State::Searching(_) => {}
             }
@@ -136,7 +136,7 @@ impl Target {
     pub(super) async fn wait_for_next_term(&self, fence: Fence) {
         let is_lost = |view: &View| view.lost == Some(fence);
         let is_over =
-            |view: &View| is_lost(view) || view.leader.as_ref().is_some_and(|leader| leader.fence > fence);
+            |view: &View| is_lost(view) || view.leader.as_ref().is_some_and(|leader| leader.fence != fence);
         let was_lost = self.view.clone().wait_for(is_over).await.is_ok_and(|view| is_lost(&view));
         sleep(if was_lost { AFTER_LOSS } else { AFTER_RELEASE }).await;
     }

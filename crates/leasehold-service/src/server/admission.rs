@@ -28,7 +28,7 @@ use leasehold::{
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -43,6 +43,8 @@ pub(crate) struct Admission {
     pub(super) events: Ring<Bytes>,
     /// Events of entities that wait for their commit.
     pub(super) promised: AtomicUsize,
+    /// Set if another group serves its entities: what callers and subscribers are told.
+    pub(super) retirement: OnceLock<Reason>,
     pub(super) line: Arc<Line>,
     /// For the requests of this term.
     requests: Arc<Budget>,
@@ -64,6 +66,7 @@ impl Admission {
         let admission = Arc::new(Self {
             events: Ring::new(offer.limits.event_bytes),
             promised: AtomicUsize::new(0),
+            retirement: OnceLock::new(),
             line,
             requests: offer.requests.share(),
             predecessor: term.predecessor().ended().map(|ended| (ended.replica.clone(), ended.fence)),
@@ -77,13 +80,21 @@ impl Admission {
         &self.line.term.grant
     }
 
-    pub(super) fn info(&self) -> TermInfo {
-        TermInfo {
+    pub(super) fn info(&self) -> Result<TermInfo, Reason> {
+        if let Some(reason) = self.retirement.get() {
+            return Err(reason.clone());
+        }
+        Ok(TermInfo {
             predecessor: self.predecessor.clone(),
             next_event: self.events.end(),
             shards: self.line.offer.shards,
             trace: self.trace.traceparent().map(|parent| parent.to_string()),
-        }
+        })
+    }
+
+    /// An empty event is a gap for the subscribers of all keys.
+    pub(super) fn publish_gap(&self) {
+        self.events.push([(Bytes::new(), 0)]);
     }
 
     pub(super) fn check_protocol(&self, to: &Recipient) -> Result<(), Reason> {
@@ -295,8 +306,8 @@ impl Drop for Control {
         let Admission { line, events, promised, .. } = &*self.admission;
         line.end();
         if promised.load(Relaxed) > 0 {
-            // Their turns may have been committed. An empty event is a gap for the subscribers of all keys.
-            events.push([(Bytes::new(), 0)]);
+            // Their turns may have been committed.
+            self.admission.publish_gap();
         }
         events.close();
         if line.term.is_overdue.load(Relaxed) && (!line.is_drained() || line.term.has_cut_calls.load(Relaxed))

@@ -1,7 +1,7 @@
 //! How an actor publishes.
 
 use super::admission::Admission;
-use crate::{Protocol, PublishError, keyed::key_prefix, wire};
+use crate::{Protocol, PublishError, Reason, keyed::key_prefix, wire};
 use bytes::Bytes;
 use std::{
     fmt,
@@ -55,6 +55,12 @@ impl Outlet {
     /// Announces events. If the term ends before they are [settled](Self::settle), subscribers get a gap.
     pub fn promise(&self) {
         self.0.promised.fetch_add(1, Relaxed);
+    }
+
+    /// Says that the events of these keys go elsewhere. Subscribers get a gap, and new ones are refused with `reason`.
+    pub fn retire(&self, reason: Reason) {
+        let _ = self.0.retirement.set(reason);
+        self.0.publish_gap();
     }
 
     /// Publishes what was promised; nothing, if the turn is known to have had no effect.

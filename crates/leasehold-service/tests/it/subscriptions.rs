@@ -6,10 +6,13 @@ use crate::{
 };
 use leasehold::{
     ractor::{Actor, ActorProcessingErr, ActorRef},
-    store::Verb,
+    store::{
+        Verb,
+        driver::{Condition, Driver, Key, Swap},
+    },
 };
 use leasehold_service::{Credit, Event, Gap, Reason, Subscription, Transport};
-use leasehold_testkit::faults::Fault;
+use leasehold_testkit::{faults::Fault, steps::round};
 use std::ops::RangeInclusive;
 use tokio::{
     sync::mpsc,
@@ -83,6 +86,45 @@ async fn a_lost_leader_is_a_gap_and_its_later_events_are_ignored() {
         assert_eq!(a.proxy.call(add("stale")).await, Ok(10 + n), "it does not know yet");
         b.proxy.call(add("new")).await.unwrap();
         assert_eq!(next(&mut events).await, Ok(n), "I1");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_leader_a_subscriber_gets_one_gap_and_a_further_one_is_refused() {
+    let cluster = Cluster::new();
+    let (a, counter) = (cluster.replica("a").await, cluster.caller(Transport::in_process()).await);
+    let mut events = counter.subscribe().await.unwrap();
+    let _ = a.node.shutdown(MINUTE).await;
+    assert_eq!(counter.subscribe().await.unwrap_err(), Reason::NoLeader);
+    assert_eq!(next(&mut events).await, Err(Gap::LeaderLost));
+    timeout(60 * MINUTE, events.recv()).await.unwrap_err();
+    let count = cluster.replica("b").await.proxy.call(add("later")).await.unwrap();
+    assert_eq!(next(&mut events).await, Ok(count));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_store_that_issues_tokens_again_is_a_gap() {
+    // The token after the restore is the same as before it, or lower.
+    for later_terms in [1, 4] {
+        let cluster = Cluster::new();
+        let (driver, key) = (cluster.store.driver(), Key::lease(&"counter".try_into().unwrap()));
+        let read = async || driver.get(std::slice::from_ref(&key)).await.remove(0).unwrap().unwrap();
+        round(&*cluster.store, "counter").await;
+        let backup = read().await.value;
+        for _ in 1..later_terms {
+            round(&*cluster.store, "counter").await;
+        }
+        let (a, counter) = (cluster.replica("a").await, cluster.caller(Transport::in_process()).await);
+        let (mut events, before) = (counter.subscribe().await.unwrap(), a.election.leading());
+        let _ = a.node.shutdown(MINUTE).await;
+        let unchanged = Condition::Unchanged { version: read().await.version, live: false };
+        driver.compare_and_swap(&[Swap::put(key.clone(), unchanged, backup, None)]).await;
+
+        let again = cluster.replica("a").await;
+        let count = counter.call(add("restored")).await.unwrap();
+        assert!(again.election.leading() <= before);
+        assert_eq!(timeout(5 * SECOND, events.recv()).await.unwrap(), Err(Gap::LeaderLost));
+        assert_eq!(next(&mut events).await, Ok(count));
     }
 }
 
