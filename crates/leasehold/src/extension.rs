@@ -14,7 +14,7 @@ use crate::{
     ElectionBuilder, Node, Term,
     observe::{Measurement, measurement::Meters, telemetry::Traces},
 };
-use leasehold_core::{LeaseName, TraceContext};
+use leasehold_core::{LeaseName, SharedStore, TraceContext};
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -41,6 +41,19 @@ pub fn interrupted(term: &Term) {
 #[must_use]
 pub const fn node_of(election: &ElectionBuilder) -> &Node {
     &election.node
+}
+
+/// The store that has granted a term. `None` under a session lock, and when its node has ended.
+#[must_use]
+pub fn store_of(term: &Term) -> Option<SharedStore> {
+    term.scope.store.as_ref()?.upgrade()
+}
+
+/// The name of the semaphore, if the term is one of its places.
+#[must_use]
+pub fn semaphore_of(term: &Term) -> Option<&str> {
+    let (semaphore, _) = term.name().as_str().rsplit_once("/place/")?;
+    term.scope.is_place.load(Ordering::Relaxed).then_some(semaphore)
 }
 
 /// The span in which to pass an intercepted `Quiesce` on.

@@ -6,6 +6,7 @@
 //! | `GROUP/database` | the id of the database in which a member keeps its entities | 0 |
 //! | `holdings~HASH` | a member of a large group, under the id of its entry in `GROUP/members` | the digest of its shards |
 //! | `leasehold/address/REPLICA` | the URL of a process | 0 |
+//! | `leasehold/store-id` | `store`; the id of the entry is that under which databases of entities know this store | 0 |
 //! | `definition~HASH` | a replica with that definition of a schedule | 0; or -1 for the marker that outlives it |
 //! | `starts~HASH` | a member of a group, once for each process that has not left it in order | 0 |
 //!

@@ -72,7 +72,7 @@ impl Semaphore {
         F: FnOnce(u32, Term) -> Fut + Send + 'static,
         Fut: Future<Output = R> + Send + 'static,
     {
-        self.lease().hold(|term| work(place_of(&term), term))
+        self.lease().hold(|term| work(take_place(&term), term))
     }
 
     /// Like [`Lease::hold_scoped`]: the work may borrow, and keeps its error type.
@@ -84,7 +84,7 @@ impl Semaphore {
         F: FnOnce(u32, Term) -> Fut,
         Fut: Future<Output = Result<T, E>>,
     {
-        self.lease().hold_scoped(|term| work(place_of(&term), term)).await
+        self.lease().hold_scoped(|term| work(take_place(&term), term)).await
     }
 
     fn lease(self) -> Lease {
@@ -115,6 +115,8 @@ fn places(name: &str, limit: u32) -> Result<LeaseChoice, ConfigError> {
     Ok(LeaseChoice { roster: LeaseName::new(format!("{name}/waiters"))?, places, name })
 }
 
-fn place_of(term: &Term) -> u32 {
+/// Marks the term as that of a place, and returns the number of the place.
+fn take_place(term: &Term) -> u32 {
+    term.scope.is_place.store(true, std::sync::atomic::Ordering::Relaxed);
     term.name().as_str().rsplit('/').next().and_then(|place| place.parse().ok()).unwrap_or_default()
 }

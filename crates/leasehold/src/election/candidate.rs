@@ -376,7 +376,8 @@ impl Candidate {
         let trace = std::mem::take(&mut self.acquired_in);
         let (clock, app) = (self.ctx.clock.clone(), self.ctx.app.clone());
         let max_note = self.ctx.store.capabilities().max_note;
-        let scope = Scope::new(grant, predecessor, inherited, max_note, trace, clock, app);
+        let mut scope = Scope::new(grant, predecessor, inherited, max_note, trace, clock, app);
+        scope.store = Some(Arc::downgrade(self.ctx.store.shared()));
         Win { sent, remaining, scope: Arc::new(scope) }
     }
 }

@@ -2,13 +2,13 @@
 
 use super::{Gate, Intercepted, belongings::Belongings, progress::Progress};
 use crate::support::reply::Callback;
-use leasehold_core::{Clock, GrantWriter, Moment, Note, Predecessor, Stale, TraceContext, WorkEnd};
+use leasehold_core::{Clock, GrantWriter, Moment, Note, Predecessor, Stale, Store, TraceContext, WorkEnd};
 use ractor::RpcReplyPort;
 use std::{
     any::Any,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -25,6 +25,10 @@ pub(crate) type WarmUpOutput = Box<dyn Any + Send>;
 /// The state that the worker and the holder of a term share.
 pub(crate) struct Scope {
     pub(crate) grant: GrantWriter,
+    /// `None` under a session lock. A term that its user keeps must not keep the connections open.
+    pub(crate) store: Option<Weak<dyn Store>>,
+    /// Whether the lease is a place of a semaphore.
+    pub(crate) is_place: AtomicBool,
     pub(crate) predecessor: Predecessor,
     pub(crate) inherited: Option<Note>,
     /// The trace of the acquire, which later spans of the term link to.
@@ -102,6 +106,8 @@ impl Scope {
         let now = clock.now().as_nanos();
         Self {
             grant,
+            store: None,
+            is_place: AtomicBool::new(false),
             predecessor,
             inherited,
             acquired_in,
