@@ -35,6 +35,19 @@ pub(crate) trait Database: Send + Sync {
     /// The random id that the tables got when they were made, and what tells them from a copy on the same server or host.
     fn id(&self) -> Answer<'_, String>;
 
+    /// The name under which users find one of the tables.
+    fn table(&self, name: &str) -> String;
+
+    /// Whether there is a table `lease_store`, which release 0.1.4 does not make. It can come and go at any time, by an
+    /// installation or a restore.
+    fn has_lease_stores(&self) -> Answer<'_, bool> {
+        Box::pin(std::future::ready(Ok(true)))
+    }
+
+    /// Runs a rare statement that both databases understand, and whose values and columns are texts. `@` stands for what the names
+    /// of the tables begin with, and `@instance` for a text that differs in a copy of the database.
+    fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>>;
+
     /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of the kind's group.
     fn assign<'a>(
         &'a self,

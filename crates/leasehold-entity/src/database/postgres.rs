@@ -1,11 +1,15 @@
 //! Entities in PostgreSQL. Each request is one call of a function in `postgres.sql`. So a paused process holds no lock, and a
 //! pooler can lend any session.
+//!
+//! A row that a function does not see counts as missing. So `postgres_call.sql` calls it only if the tables are whole: a restore
+//! makes their keys after it has loaded their rows, and no policy may hide a row from this role. That check is no part of the
+//! functions, because those may have been installed by an earlier release.
 
 use super::{
     AlarmSearch, Answer, Database, Fault, FaultKind, OwnerRow, PROCESS, Part, Read, Record, State, Table,
     check_layout, leases, millis,
 };
-use crate::StorageError;
+use crate::{StorageError, TARGET};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use leasehold::{shards::Layout, store::StoreErrorKind};
@@ -13,6 +17,7 @@ use leasehold_postgres::{
     Config, Schema,
     extension::{Failure, Query, Session},
 };
+use md5::{Digest, Md5};
 use std::{borrow::Cow, sync::Arc, time::Duration};
 use tokio_postgres::{
     Row,
@@ -26,13 +31,21 @@ const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mod
 /// What `commit_batch` raises if the row of a key is locked.
 const ROW_LOCKED: &str = "LH001";
 
+/// Only a warning shows that a commit has stopped waiting for a standby.
+const FOR_WRITES: &str = "set_config('client_min_messages', 'warning', true)";
+/// A policy that is added while a read waits for the table then makes it fail. Writes cannot have this, because the user's
+/// triggers may rely on policies.
+const FOR_READS: &str = "set_config('row_security', bool_or(row_security_active(t))::text, true)";
+/// How often a statement is sent that fails to serialize. Behind a pooler, the role decides on the isolation level.
+const TRIES: usize = 10;
+
 pub(crate) struct Postgres {
     address: Arc<str>,
+    schema: String,
     commits: Session,
     reads: Session,
     /// For all that no call waits for.
     background: Session,
-    id: Query,
     assign: Query,
     commit: Query,
     read: Query,
@@ -59,10 +72,12 @@ impl Postgres {
     pub(crate) async fn connect(url: &str, installs: bool) -> Result<Self, StorageError> {
         let config = Config::parse(url).map_err(invalid)?;
         let (schema, session) = (schema_of(config.schema()), || Session::new(&config).map_err(invalid));
-        let function = |name: &str, place, types: &[&[Type]]| {
+        let function = |name: &str, place, setting, types: &[&[Type]]| {
             let types = types.concat();
             let parameters: Vec<_> = (1..=types.len()).map(|number| format!("${number}")).collect();
-            Query::new(format!("SELECT * FROM \"{schema}\".{name}({})", parameters.join(", ")), &types, place)
+            let sql = include_str!("postgres_call.sql").replace("@schema@", &format!("\"{schema}\""));
+            let sql = sql.replace("@function@", name).replace("@parameters@", &parameters.join(", "));
+            Query::new(sql.replace("@setting@", setting), &types, place)
         };
         const TEXTS: Type = Type::TEXT_ARRAY;
         const NUMBERS: Type = Type::INT8_ARRAY;
@@ -78,30 +93,44 @@ impl Postgres {
             commits: session()?,
             reads: session()?,
             background,
-            id: Query::new(
-                format!(
-                    "SELECT pg_catalog.md5(pg_catalog.concat(id, pg_catalog.current_database())) FROM \"{schema}\".layout"
-                ),
-                &[],
-                None,
+            assign: function("assign", None, FOR_WRITES, &[&[Type::TEXT, Type::TEXT, TEXTS, Type::TEXT]]),
+            commit: function("commit_batch", Some(0), FOR_WRITES, &commit),
+            read: function("read_batch", Some(0), FOR_READS, &[&[TEXTS; 4]]),
+            due: function(
+                "due_alarms",
+                Some(0),
+                FOR_READS,
+                &[&[Type::TEXT, Type::INT8, NUMBERS, TEXTS, Type::INT8]],
             ),
-            assign: function("assign", None, &[&[Type::TEXT, Type::TEXT, TEXTS, Type::TEXT]]),
-            commit: function("commit_batch", Some(0), &commit),
-            read: function("read_batch", Some(0), &[&[TEXTS; 4]]),
-            due: function("due_alarms", Some(0), &[&[Type::TEXT, Type::INT8, NUMBERS, TEXTS, Type::INT8]]),
-            sweep: function("sweep_receipts", Some(1), &[&[Type::INT8]]),
+            sweep: function("sweep_receipts", Some(1), FOR_WRITES, &[&[Type::INT8]]),
+            schema,
         };
         if installs || database.background.migrates() {
             let install = Query::new(install_sql(config.schema().as_str())?, &[], None);
-            database.query(&database.background, &install, &[]).await?;
+            database.send(&database.background, &install, &[]).await?;
         }
-        database.check(&schema).await.map(|()| database)
+        database.check().await.map(|()| database)
     }
 
-    async fn check(&self, schema: &str) -> Result<(), StorageError> {
+    async fn check(&self) -> Result<(), StorageError> {
+        let schema = &self.schema;
         let version = Query::new(format!("SELECT version FROM \"{schema}\".layout"), &[], None);
         match self.background.query(&version, &[]).await {
-            Ok(rows) => check_layout(&self.address, rows.first().map_or(Ok(0), |row| get(row, 0))?),
+            Ok(rows) => {
+                if let Some(row) = rows.first() {
+                    check_layout(&self.address, get(row, 0)?)?;
+                }
+                self.read_rows(Vec::new()).await?;
+                if rows.is_empty() {
+                    let why = "shows no row: it was emptied, or row security hides it";
+                    return Err(self.obstacle(&self.table("layout"), why).into());
+                }
+                if !self.has_lease_stores().await? {
+                    let remedy = "call `Storage::install` as their owner, or have the text of `Storage::postgres_sql` run again";
+                    tracing::warn!(target: TARGET, remedy, "the tables of the entities cannot yet refuse a second store of leases");
+                }
+                Ok(())
+            }
             Err(Failure { refusal: Some(refusal), .. }) if *refusal.code() == SqlState::UNDEFINED_TABLE => {
                 Err(StorageError::Config(format!(
                     "{} has no tables for entities in the schema {schema}: call `Storage::install`, add `migrate=true` to the \
@@ -116,13 +145,51 @@ impl Postgres {
         }
     }
 
-    async fn query(
+    async fn send(
         &self,
         on: &Session,
         query: &Query,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
-        on.query(query, values).await.map_err(|failure| self.fault(failure))
+        let mut tries = 1;
+        loop {
+            match on.query(query, values).await {
+                Err(Failure { refusal: Some(refusal), is_unknown: false, .. })
+                    if *refusal.code() == SqlState::T_R_SERIALIZATION_FAILURE && tries < TRIES =>
+                {
+                    tries += 1
+                }
+                answer => return answer.map_err(|failure| self.fault(failure)),
+            }
+        }
+    }
+
+    /// Calls a function through `postgres_call.sql`.
+    async fn call(
+        &self,
+        on: &Session,
+        query: &Query,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, Fault> {
+        let mut rows = self.send(on, query, values).await?;
+        let first = rows.first().ok_or_else(|| schema_fault("no row"))?;
+        if let Some(table) = first.try_get::<_, Option<&str>>("unfinished").map_err(schema_fault)? {
+            return Err(self.obstacle(table, "has no primary key; a restore may be running"));
+        }
+        if let Some(table) = first.try_get::<_, Option<&str>>("hidden").map_err(schema_fault)? {
+            let why = "has row security that may hide rows from this role: give the role a policy for all commands with \
+                `USING (true)`, and no restrictive one";
+            return Err(self.obstacle(table, why));
+        }
+        // The outer join has one row even if the function returns none.
+        if matches!(first.try_get::<_, Option<i64>>(0), Ok(None)) {
+            rows.clear();
+        }
+        Ok(rows)
+    }
+
+    fn obstacle(&self, table: &str, why: &str) -> Fault {
+        Fault { kind: FaultKind::Unavailable, why: format!("in {}, {table} {why}", self.address) }
     }
 
     fn fault(&self, Failure { error, is_unknown, refusal }: Failure) -> Fault {
@@ -174,7 +241,7 @@ impl Postgres {
             let owner = |fence| Ok(OwnerRow { fence, process: get(row, 2)?, sequence: get(row, 3)? });
             Ok((index(row, parts.len())?, get::<Option<i64>>(row, 1)?.map(owner).transpose()?))
         };
-        self.query(&self.commits, &self.commit, &values).await?.iter().map(unwritten).collect()
+        self.call(&self.commits, &self.commit, &values).await?.iter().map(unwritten).collect()
     }
 
     async fn read_rows(&self, reads: Vec<Read>) -> Result<Vec<Option<Record>>, Fault> {
@@ -189,7 +256,7 @@ impl Postgres {
             .unzip();
         let (kinds, keys): (Vec<_>, Vec<_>) = reads.iter().map(|read| (&*read.kind, &*read.key)).unzip();
         let mut found: Vec<_> = reads.iter().map(|_| None).collect();
-        for row in self.query(&self.reads, &self.read, &[&tables, &kinds, &keys, &ids]).await? {
+        for row in self.call(&self.reads, &self.read, &[&tables, &kinds, &keys, &ids]).await? {
             let (at, first, second) = (index(&row, reads.len())?, get(&row, 1)?, get::<i64>(&row, 3)?);
             let json = Bytes::copy_from_slice(get::<&str>(&row, 2)?.as_bytes());
             found[at] = Some(match reads[at].of {
@@ -212,8 +279,37 @@ impl Database for Postgres {
 
     fn id(&self) -> Answer<'_, String> {
         Box::pin(async move {
-            let rows = self.query(&self.background, &self.id, &[]).await?;
-            get(rows.first().ok_or_else(|| schema_fault("no row"))?, 0)
+            let mut rows = self.query("SELECT concat(id, current_database()) FROM @layout", &[]).await?;
+            let id = rows.pop().ok_or_else(|| schema_fault("no row"))?.concat();
+            // Replicas of all releases compare this hash. A server in FIPS mode would refuse to compute it.
+            Ok(Md5::digest(id).iter().map(|byte| format!("{byte:02x}")).collect())
+        })
+    }
+
+    fn table(&self, name: &str) -> String {
+        format!("{}.{name}", self.schema)
+    }
+
+    fn has_lease_stores(&self) -> Answer<'_, bool> {
+        Box::pin(async move {
+            let found = self.query("SELECT '' WHERE to_regclass('@lease_store') IS NOT NULL", &[]).await?;
+            Ok(!found.is_empty())
+        })
+    }
+
+    fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
+        // A restored dump has another oid, and a database that was made from a template has another name.
+        let sql = sql.replace("@instance", "concat(current_database(), '/', '@layout'::regclass::oid)");
+        let query = Query::new(
+            sql.replace('@', &format!("\"{}\".", self.schema)),
+            &vec![Type::TEXT; values.len()],
+            None,
+        );
+        let values: Vec<_> = values.iter().copied().map(str::to_owned).collect();
+        Box::pin(async move {
+            let values: Vec<_> = values.iter().map(|value| value as &(dyn ToSql + Sync)).collect();
+            let rows = self.send(&self.background, &query, &values).await?;
+            rows.iter().map(|row| (0..row.len()).map(|at| get(row, at)).collect()).collect()
         })
     }
 
@@ -225,7 +321,7 @@ impl Database for Postgres {
     ) -> Answer<'a, (String, i64)> {
         Box::pin(async move {
             let values: [&(dyn ToSql + Sync); 4] = [&kind, &to.name().as_str(), &leases(to), &replacing];
-            let rows = self.query(&self.background, &self.assign, &values).await?;
+            let rows = self.call(&self.background, &self.assign, &values).await?;
             let row = rows.first().ok_or_else(|| schema_fault("no row"))?;
             Ok((get(row, 1)?, get(row, 2)?))
         })
@@ -248,14 +344,14 @@ impl Database for Postgres {
             let AlarmSearch { kind, count, shards, except, limit } = search;
             let values: [&(dyn ToSql + Sync); 5] =
                 [&&*kind, &i64::from(count), &shards, &except, &i64::from(limit)];
-            let rows = self.query(&self.background, &self.due, &values).await?;
+            let rows = self.call(&self.background, &self.due, &values).await?;
             rows.iter().map(|row| Ok((get(row, 0)?, get::<i64>(row, 1)? as u32))).collect()
         })
     }
 
     fn sweep(&self, limit: u32) -> Answer<'_, u32> {
         Box::pin(async move {
-            let rows = self.query(&self.background, &self.sweep, &[&i64::from(limit)]).await?;
+            let rows = self.call(&self.background, &self.sweep, &[&i64::from(limit)]).await?;
             rows.first().map_or(Ok(0), |row| Ok(get::<i64>(row, 0)? as u32))
         })
     }

@@ -4,21 +4,29 @@
 --   GRANT USAGE ON SCHEMA @schema@ TO app;
 --   GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA @schema@ TO app;
 DO $install$
+DECLARE
+  path pg_catalog.text := pg_catalog.current_setting('search_path');
+  grant_statement pg_catalog.text;
 BEGIN
 PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
 PERFORM pg_advisory_xact_lock(hashtextextended('leasehold entities', 0));
-IF EXISTS (SELECT FROM pg_tables WHERE schemaname = '@name@' AND tablename = 'layout') THEN
-  RETURN;
-END IF;
+
+<<layout_1>>
+BEGIN
+EXIT layout_1 WHEN EXISTS (SELECT FROM pg_tables WHERE schemaname = '@name@' AND tablename = 'layout');
 IF current_setting('server_encoding') NOT IN ('UTF8', 'SQL_ASCII') THEN
   RAISE 'entities need a database with the encoding UTF8, so that any text can be stored';
 END IF;
-IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '@name@') THEN
-  CREATE SCHEMA @schema@;
-END IF;
-
--- By the id, replicas notice that they were given different databases.
-CREATE TABLE @schema@.layout (version bigint NOT NULL, id text NOT NULL);
+BEGIN
+  IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '@name@') THEN
+    CREATE SCHEMA @schema@;
+  END IF;
+  -- By the id, replicas notice that they were given different databases.
+  CREATE TABLE @schema@.layout (version bigint NOT NULL, id text NOT NULL);
+EXCEPTION WHEN duplicate_schema OR duplicate_table OR unique_violation THEN
+  -- The snapshot of this transaction is older than the lock, whose last holder has made them.
+  EXIT layout_1;
+END;
 INSERT INTO @schema@.layout VALUES (1, gen_random_uuid());
 
 -- The states, and the checkpoints under the kind 'checkpoint'. Query them, but do not change them: owners keep them in memory.
@@ -225,5 +233,38 @@ BEGIN
   GET DIAGNOSTICS deleted = ROW_COUNT;
   RETURN deleted;
 END $$;
+END layout_1;
 
+-- What was added since release 0.1.4, which ignores it. Entities work without it.
+<<additions>>
+BEGIN
+EXIT additions WHEN to_regclass('@schema@.lease_store') IS NOT NULL;
+EXIT additions WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1);
+
+-- The store of leases whose replicas use each kind, with an empty `lease`, and each checkpoint.
+CREATE TABLE @schema@.lease_store (
+  kind         text COLLATE "C",
+  lease        text COLLATE "C",
+  id           text NOT NULL,
+  address      text NOT NULL,
+  instance     text NOT NULL, -- tells this database from a copy
+  is_contested boolean NOT NULL DEFAULT false,
+  objections   bigint NOT NULL DEFAULT 0,
+  PRIMARY KEY (kind, lease)
+);
+CREATE INDEX ON @schema@.lease_store (id) WHERE is_contested;
+
+-- Roles get the rights that they have on the owner rows.
+FOR grant_statement IN
+  SELECT format('GRANT %s ON %s TO %s', a.privilege_type, '@schema@.lease_store',
+    CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END)
+  FROM pg_class c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a WHERE c.oid = '@schema@.owner'::regclass
+LOOP
+  EXECUTE grant_statement;
+END LOOP;
+EXCEPTION WHEN duplicate_table OR insufficient_privilege OR read_only_sql_transaction THEN
+  RAISE WARNING 'the tables of the entities were not upgraded: %', SQLERRM;
+END additions;
+
+PERFORM set_config('search_path', path, true);
 END $install$;

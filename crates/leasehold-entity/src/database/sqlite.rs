@@ -3,8 +3,8 @@
 //! Requests run on tokio's blocking threads, for which a paused clock waits.
 
 use super::{
-    AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, OwnerRow, PROCESS, Part, Read, Record,
-    State, Table, check_layout, leases, millis,
+    AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, LAYOUT, OwnerRow, PROCESS, Part, Read,
+    Record, State, Table, check_layout, leases, millis,
 };
 use crate::{StorageError, lock};
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use leasehold::{
 use leasehold_sqlite::{Config, SqliteStore};
 use rusqlite::{
     Connection, ErrorCode, OpenFlags, OptionalExtension, Params, Row, TransactionBehavior, params,
+    params_from_iter,
 };
 use std::{
     collections::HashSet,
@@ -27,6 +28,8 @@ use std::{
 /// How often a request tries to get the lock of the file, with a pause of 1 ms. SQLite's own pauses grow to 100 ms, and a
 /// process that commits without a break would then shut out the others.
 const TRIES: i32 = 4000;
+
+const UTF_8: &str = "UTF-8";
 
 type Shared = Arc<Mutex<Connection>>;
 
@@ -52,9 +55,15 @@ impl Sqlite {
         let config = Config::parse(url).map_err(|error| StorageError::Config(error.to_string()))?;
         let path = config.path().to_owned();
         let address = format!("sqlite:{}", path.display());
-        // A store of leases refuses a file that has only other tables. So it makes the file, which can then have both.
         let file = path.clone();
-        if blocking(&address, move || is_empty(&file)).await? {
+        let (is_empty, encoding) = blocking(&address, move || inspect(&file)).await?;
+        if encoding != UTF_8 {
+            return Err(StorageError::Config(format!(
+                "{address} has the encoding {encoding}, but entities need {UTF_8}: give them a file of their own"
+            )));
+        }
+        // A store of leases refuses a file that has only other tables. So it makes the file, which can then have both.
+        if is_empty {
             SqliteStore::open(url).await.map_err(|error| StorageError::Database(error.to_string()))?;
         }
         let (writer, reader) = blocking(&address, move || Ok((connect(&path)?, connect(&path)?))).await?;
@@ -67,7 +76,11 @@ impl Sqlite {
             if first(db, find, (), |_| Ok(()))?.is_none() {
                 db.execute_batch(include_str!("sqlite.sql"))?;
             }
-            Ok(first(db, "SELECT version FROM leasehold_entity_layout", (), |row| row.get(0))?.unwrap_or(0))
+            let version = first(db, "SELECT version FROM leasehold_entity_layout", (), |row| row.get(0))?;
+            if version == Some(LAYOUT) {
+                db.execute_batch(include_str!("sqlite_additions.sql"))?;
+            }
+            Ok(version.unwrap_or(0))
         });
         check_layout(&self.address, version.await?).map(|()| self)
     }
@@ -92,15 +105,16 @@ impl Sqlite {
     }
 }
 
-/// Another process may be creating it.
-fn is_empty(path: &Path) -> rusqlite::Result<bool> {
+/// Whether the file has no tables, and its encoding. This changes nothing. Another process may be creating the file.
+fn inspect(path: &Path) -> rusqlite::Result<(bool, String)> {
     if !path.metadata().is_ok_and(|file| file.len() > 0) {
-        return Ok(true);
+        return Ok((true, UTF_8.into()));
     }
-    lock(&*connect(path)?).query_row("SELECT count(*) = 0 FROM sqlite_schema", (), |row| row.get(0))
+    let sql = "SELECT (SELECT count(*) = 0 FROM sqlite_schema), encoding FROM pragma_encoding";
+    open_file(path)?.query_row(sql, (), |row| Ok((row.get(0)?, row.get(1)?)))
 }
 
-fn connect(path: &Path) -> rusqlite::Result<Shared> {
+fn open_file(path: &Path) -> rusqlite::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     #[allow(unused_mut, reason = "it depends on the version of rusqlite")]
     let mut connection = Connection::open_with_flags(path, flags)?;
@@ -108,10 +122,20 @@ fn connect(path: &Path) -> rusqlite::Result<Shared> {
         std::thread::sleep(Duration::from_millis(1));
         tries < TRIES
     }))?;
+    Ok(connection)
+}
+
+fn connect(path: &Path) -> rusqlite::Result<Shared> {
+    let connection = open_file(path)?;
     // fullfsync: on macOS, an ordinary fsync does not reach the disk.
     connection
         .execute_batch("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;")?;
     Ok(Arc::new(Mutex::new(connection)))
+}
+
+/// Tells the file from a copy. Its path would not, because that can differ between containers.
+fn inode(db: &Connection) -> u64 {
+    db.path().and_then(|path| std::fs::metadata(path).ok()).map_or(0, |file| file.ino())
 }
 
 async fn blocking<T: Send + 'static>(
@@ -141,9 +165,25 @@ impl Database for Sqlite {
     fn id(&self) -> Answer<'_, String> {
         self.transaction(false, |db, _| {
             let id: String = db.query_row("SELECT id FROM leasehold_entity_layout", (), |row| row.get(0))?;
-            // Not the path, which can differ between containers.
-            let file = db.path().and_then(|path| std::fs::metadata(path).ok());
-            Ok(format!("{id}-{}", file.map_or(0, |file| file.ino())))
+            Ok(format!("{id}-{}", inode(db)))
+        })
+    }
+
+    fn table(&self, name: &str) -> String {
+        format!("leasehold_entity_{name}")
+    }
+
+    fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
+        let (values, prefix): (Vec<_>, _) =
+            (values.iter().copied().map(str::to_owned).collect(), self.table(""));
+        self.transaction(!sql.starts_with("SELECT"), move |db, _| {
+            let sql =
+                sql.replace("@instance", &format!("'{}'", inode(db))).replace('@', &prefix).replace('$', "?");
+            let mut statement = db.prepare_cached(&sql)?;
+            let columns = statement.column_count();
+            statement
+                .query_map(params_from_iter(values), |row| (0..columns).map(|at| row.get(at)).collect())?
+                .collect()
         })
     }
 
