@@ -20,8 +20,8 @@ pub(crate) struct CacheLimits {
 
 pub(crate) struct Cache {
     limits: CacheLimits,
-    /// The least recently used first. `None` for a key that has no row.
-    entries: LinkedHashMap<CacheKey, (Option<State>, Instant)>,
+    /// The least recently used first.
+    entries: LinkedHashMap<CacheKey, (State, Instant)>,
     bytes: usize,
 }
 
@@ -30,15 +30,15 @@ impl Cache {
         Self { limits, entries: LinkedHashMap::new(), bytes: 0 }
     }
 
-    pub(crate) fn take(&mut self, key: &CacheKey) -> Option<Option<State>> {
+    pub(crate) fn take(&mut self, key: &CacheKey) -> Option<State> {
         let (state, _) = self.entries.remove(key)?;
-        self.bytes -= size(key, state.as_ref());
+        self.bytes -= size(key, &state);
         Some(state)
     }
 
     /// The key must not be in the cache.
-    pub(crate) fn put(&mut self, key: CacheKey, state: Option<State>) {
-        self.bytes += size(&key, state.as_ref());
+    pub(crate) fn put(&mut self, key: CacheKey, state: State) {
+        self.bytes += size(&key, &state);
         self.entries.insert(key, (state, Instant::now()));
         while self.entries.len() > self.limits.entities || self.bytes > self.limits.bytes {
             self.evict();
@@ -56,11 +56,11 @@ impl Cache {
 
     fn evict(&mut self) {
         if let Some((key, (state, _))) = self.entries.pop_front() {
-            self.bytes -= size(&key, state.as_ref());
+            self.bytes -= size(&key, &state);
         }
     }
 }
 
-fn size((_, key): &CacheKey, state: Option<&State>) -> usize {
-    key.len() + state.map_or(0, |state| state.json.len())
+fn size((_, key): &CacheKey, state: &State) -> usize {
+    key.len() + state.json.len()
 }

@@ -1,14 +1,20 @@
 //! A stored value for any elected worker or shard.
 
 use crate::{
-    Storage, StorageError,
+    Storage, StorageError, TARGET,
     committer::{Lineage, Owner, Writes},
-    database::{CHECKPOINT, Record, State, Table},
+    database::{CHECKPOINT, Read, Record, State, Table},
+    lease_store::{LeaseStore, Rows},
+    storage::retry_pauses,
     turn::{encode, parse},
 };
-use leasehold::Term;
+use leasehold::{Semaphore, Term, extension};
 use serde::{Serialize, de::DeserializeOwned};
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, Once},
+};
+use tokio::time::sleep;
 
 /// One value for each lease, such as the offset of a consumer. Unlike a note, it survives a crash. Only the term that has
 /// claimed it last can save it. Created by [`Storage::checkpoint`].
@@ -32,6 +38,8 @@ use std::{fmt, sync::Arc};
 pub struct Checkpoint {
     owner: Arc<Owner>,
     saved: Option<State>,
+    /// `None` under a session lock.
+    _lease_store: Option<Arc<LeaseStore>>,
 }
 
 impl Storage {
@@ -40,8 +48,30 @@ impl Storage {
     ///
     /// # Errors
     /// [`StorageError::Lost`] if the term is over. [`StorageError::Stale`] if a term with a higher fence token has claimed the
-    /// checkpoint; this term is then [ended](Term::outranked).
+    /// checkpoint; this term is then [ended](Term::outranked). [`StorageError::Config`] if the checkpoint belongs to a lease of
+    /// this name in another store, or if the term is a place of a semaphore, which unrelated work gets in turn.
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
+        let lease_store = extension::store_of(term).map(|store| self.lease_store(&store));
+        let allowed = async {
+            self.refuse_place(term).await?;
+            let mut pauses = retry_pauses();
+            while let Some(lease_store) = &lease_store {
+                match lease_store.bind(Rows::Checkpoint(term.name())).await {
+                    Err(StorageError::Database(error)) => {
+                        tracing::debug!(target: TARGET, lease = %term.name(), error, "a checkpoint waits for its claim");
+                        sleep(pauses.next_delay()).await;
+                    }
+                    bound => return bound,
+                }
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            () = term.ended() => {}
+            allowed = Box::pin(allowed) => allowed?,
+        }
+        term.check()?;
         let owner = Owner::new(self, CHECKPOINT.into(), term.clone(), None);
         owner.claim().await?;
         let saved = match owner.read(&term.name().as_str().into(), vec![Table::State]).await?.pop().flatten()
@@ -49,7 +79,27 @@ impl Storage {
             Some(Record::State(state)) => Some(state),
             _ => None,
         };
-        Ok(Checkpoint { owner, saved })
+        Ok(Checkpoint { owner, saved, _lease_store: lease_store })
+    }
+
+    /// Release 0.1.4 gave each place a checkpoint. The semaphores that have used this keep it.
+    async fn refuse_place(&self, term: &Term) -> Result<(), StorageError> {
+        static WARNING: Once = Once::new();
+        let Some(semaphore) = extension::semaphore_of(term) else { return Ok(()) };
+        let owner_row = |place| Read {
+            kind: CHECKPOINT.into(),
+            key: format!("{semaphore}/place/{place}").into(),
+            of: Table::Owner,
+        };
+        let why = format!(
+            "a place of the semaphore {semaphore} goes to any caller, which would load another's checkpoint: hold a lease with \
+             the name of the work, and use its term"
+        );
+        if self.read((0..Semaphore::MAX_LIMIT).map(owner_row).collect()).await.iter().all(Option::is_none) {
+            return Err(StorageError::Config(why));
+        }
+        WARNING.call_once(|| tracing::warn!(target: TARGET, "{why}"));
+        Ok(())
     }
 }
 

@@ -59,7 +59,7 @@ pub(crate) struct Owner {
     /// Why it can commit no more.
     end: OnceLock<StorageError>,
     /// Whether its owner row is gone.
-    is_retired: AtomicBool,
+    lacks_row: AtomicBool,
 }
 
 /// The changes of one key that build on each other. If one is rejected, so are all later ones.
@@ -101,9 +101,9 @@ impl Owner {
         served: Option<(Outlet, Instruments)>,
     ) -> Arc<Self> {
         let (last, next) = (AtomicI64::new(0), AtomicI64::new(0));
-        let (end, is_retired) = (OnceLock::new(), AtomicBool::new(false));
+        let (end, lacks_row) = (OnceLock::new(), AtomicBool::new(false));
         let number = new_sequence().unsigned_abs();
-        Arc::new(Self { storage: storage.clone(), kind, term, number, served, last, next, end, is_retired })
+        Arc::new(Self { storage: storage.clone(), kind, term, number, served, last, next, end, lacks_row })
     }
 
     /// Must succeed before the first read. A write of a former owner is then either seen by that read, or refused.
@@ -151,8 +151,8 @@ impl Owner {
         Ok(self.term.check().map(drop)?)
     }
 
-    pub(crate) fn is_retired(&self) -> bool {
-        self.is_retired.load(SeqCst)
+    pub(crate) fn lacks_row(&self) -> bool {
+        self.lacks_row.load(SeqCst)
     }
 
     fn is_leaving(&self) -> bool {
@@ -183,9 +183,9 @@ impl Owner {
     fn check_unwritten(&self, part: &Part, row: Option<OwnerRow>) -> Result<(), StorageError> {
         let lease = &part.lease;
         let Some(row) = row else {
-            self.is_retired.store(true, SeqCst);
+            self.lacks_row.store(true, SeqCst);
             return Err(StorageError::Unclaimed(format!(
-                "{lease} no longer owns rows of the kind `{}`: another group has replaced its own",
+                "the owner row of {lease} for the kind `{}` is gone, as during a restore",
                 part.kind
             )));
         };
@@ -230,7 +230,7 @@ impl Owner {
             .await;
         match found.pop().flatten() {
             Some(Record::Owner { fence, sequence }) if (fence, sequence) >= committed => return Ok(found),
-            // The group may have been replaced, and then the commit says so.
+            // A commit finds out whether the row is gone, or only this connection lacks it.
             None => self.confirm(&Lineage::new(key.clone())).await?,
             Some(_) => {}
         }

@@ -12,8 +12,8 @@ use std::{fmt, sync::Arc, time::Duration};
 /// The state of one key, and its handlers. A key gets its row with its first change, and until then begins each turn as `Default`.
 ///
 /// A *turn* is one run of [`handle`](Self::handle) or [`alarm`](Self::alarm). The turns of a key run one after the other. Each
-/// begins with the state as it is read from its JSON, so a field that serde skips is not kept. JSON has no NaN and no infinity:
-/// such a float fails the turn, but in an `Option` it becomes `None`.
+/// begins with the state as it is read from its JSON, so a field that serde skips is not kept. A value that JSON would change
+/// to `null` fails the turn: a NaN, an infinity, `Some(None)` or `Some(())`. Variants of an untagged enum must differ in their JSON.
 ///
 /// A turn that returns `Err`, panics, takes [too long](crate::Host::turn_timeout) or exceeds a limit changes nothing, and
 /// concerns no other key. Its caller gets [`Failed`](leasehold_service::CallError::Failed), with the first 500 bytes of the

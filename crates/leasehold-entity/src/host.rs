@@ -4,23 +4,27 @@ use crate::{
     Entity, ServeError, Storage, StorageError,
     cache::CacheLimits,
     check_name,
-    database::CHECKPOINT,
+    database::{CHECKPOINT, FaultKind},
+    lease_store::Rows,
     proxy::check_count,
-    shard::{KEEP_RECEIPT, Kind, Settings, Shard},
+    shard::{KEEP_RECEIPT, Kind, Settings, Shard, other_group},
+    storage::retry_pauses,
     turn::RunnerOf,
 };
 use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry,
-    extension::Instruments,
     shards::{Layout, Shards, ShardsBuilder},
     store::{AttemptId, Candidacy},
 };
 use leasehold_service::{Network, NetworkError, extension};
 use std::{fmt, sync::Arc, time::Duration};
+use tokio::time::sleep;
 
 const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
 /// How long the database of a replica that has crashed still counts as that of its group.
 const DATABASE_TTL: Duration = Duration::from_secs(15);
+/// How often a kind is assigned while the outcome is unknown.
+const ASSIGN_TRIES: u32 = 5;
 
 /// The settings for one kind of entity on this replica. Created by [`Storage::host`].
 #[must_use = "nothing happens until `serve` is called"]
@@ -79,7 +83,7 @@ impl<E: Entity> Host<E> {
 
     /// Takes this kind over from the group `former`, to change the number of shards. No row is moved. The former group can
     /// commit nothing from then on, and its callers fail until they use the new name and count. Once that has happened, this
-    /// setting does nothing. Replicas of the former group stay out of service until they are restarted.
+    /// setting does nothing. Subscribers of the former group get a gap.
     pub fn replacing(mut self, former: impl Into<String>) -> Self {
         self.settings.replacing = Some(former.into());
         self
@@ -91,27 +95,47 @@ impl<E: Entity> Host<E> {
     /// The group's warm-up is replaced by a check of the database.
     ///
     /// # Errors
-    /// [`ServeError`] for a setting that cannot work, a network that does not listen, a kind that belongs to another group, a
-    /// database other than that of the group's running replicas, or a database or store that does not answer.
+    /// [`ServeError`] for a setting that cannot work, a network that does not listen, a kind that belongs to another group or
+    /// to another store of leases, a database other than that of the group's running replicas, or a database or store that does
+    /// not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, shared, settings } = self;
         extension::check(network, shards.node())?;
         let layout = check_settings(E::KIND, &settings, &shards)?;
-        // The former group must not be retired for one that cannot be joined.
         layout.check(shards.node().store()).await?;
+        let (replacing, lease_store) =
+            (settings.replacing.clone(), storage.lease_store(shards.node().store()));
+        lease_store.check(Rows::Kind(E::KIND)).await?;
+        if let Some([group, count]) = other_group(&storage, E::KIND, &layout).await?
+            && replacing.as_ref() != Some(&group)
+        {
+            return Err(belongs_to(E::KIND, &group, count).into());
+        }
         let announced = announce_database(&storage, shards.node(), &layout).await?;
-        assign(&storage, E::KIND, &layout, settings.replacing.as_deref()).await?;
         let runner = Box::new(RunnerOf::<E>(Arc::new(shared)));
-        let instruments = Instruments::of(shards.node());
-        let kind = Kind::start(E::KIND, storage.clone(), settings, layout, runner, instruments, announced);
+        let kind =
+            Kind::new(E::KIND, storage.clone(), settings, layout.clone(), runner, shards.node(), announced);
 
-        let unfit = storage.0.health.unfit.subscribe();
+        let (unfit, database) = (storage.0.health.unfit.subscribe(), storage.0.database.clone());
         let shards = shards.warm_up(move |_| {
-            let storage = storage.clone();
-            async move { storage.0.database.read(Vec::new()).await.map(drop).map_err(StorageError::from) }
+            let database = database.clone();
+            async move { database.read(Vec::new()).await.map(drop).map_err(StorageError::from) }
         });
-        let make = move |index, term, outlet| Shard::new(kind.clone(), index, term, outlet) as _;
-        Ok(extension::serve::<E::Protocol>(network, shards, unfit, make).await?)
+        let of_shards = kind.clone();
+        let make = move |index, term, outlet| Shard::new(of_shards.clone(), index, term, outlet) as _;
+        let shards = extension::serve::<E::Protocol>(network, shards, unfit, make).await?;
+
+        // Last, so that the former group is not retired for one that cannot be joined.
+        let assigned = async {
+            lease_store.bind(Rows::Kind(E::KIND)).await?;
+            assign(&storage, E::KIND, &layout, replacing.as_deref()).await
+        };
+        if let Err(error) = assigned.await {
+            let _ = shards.stop(Duration::ZERO).await;
+            return Err(error.into());
+        }
+        kind.start();
+        Ok(shards)
     }
 }
 
@@ -175,14 +199,26 @@ async fn assign(
     layout: &Layout,
     replacing: Option<&str>,
 ) -> Result<(), StorageError> {
-    let (group, count) = storage.0.database.assign(kind, layout, replacing).await?;
+    let (mut pauses, mut tries) = (retry_pauses(), 1);
+    let (group, count) = loop {
+        match storage.0.database.assign(kind, layout, replacing).await {
+            // The former group may be retired already.
+            Err(fault) if fault.kind == FaultKind::Unknown && tries < ASSIGN_TRIES => tries += 1,
+            answer => break answer?,
+        }
+        sleep(pauses.next_delay()).await;
+    };
     if (group.as_str(), count) != (layout.name().as_str(), layout.count().into()) {
-        return Err(StorageError::Config(format!(
-            "the entities of the kind `{kind}` belong to the group `{group}`, with {count} shards: use that name and count, or \
-             move them to a group of a new name with `.replacing({group:?})`"
-        )));
+        return Err(belongs_to(kind, &group, count));
     }
     Ok(())
+}
+
+fn belongs_to(kind: &str, group: &str, count: impl fmt::Display) -> StorageError {
+    StorageError::Config(format!(
+        "the entities of the kind `{kind}` belong to the group `{group}`, with {count} shards: use that name and count, or move \
+         them to a group of a new name with `.replacing({group:?})`"
+    ))
 }
 
 impl<E: Entity> fmt::Debug for Host<E> {

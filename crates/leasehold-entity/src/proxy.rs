@@ -113,8 +113,11 @@ pub struct EntityRef<P> {
 
 impl<P: Protocol> EntityRef<P> {
     /// A clone whose calls have this id, such as the idempotency key of an HTTP request. Once a call to this entity with the id
-    /// is committed, all others with it get the same reply, and have no effect, whatever their request. That holds for
-    /// [24 hours](crate::Host::keep_receipts), and for all processes. An id has 1 to 200 bytes, and no NUL.
+    /// is committed, all others with it get the same reply, and have no effect, whatever their arguments. That holds
+    /// for [24 hours](crate::Host::keep_receipts), and for all processes. An id has 1 to 200 bytes, and no NUL.
+    ///
+    /// Another variant of the protocol under a used id is refused as [`Malformed`](Reason::Malformed). That needs serde's
+    /// default form of an enum, without `tag` or `untagged`.
     #[must_use]
     pub fn once(&self, id: impl AsRef<str>) -> Self {
         Self { id: Some(id.as_ref().into()), ..self.clone() }

@@ -8,13 +8,15 @@
 //! A key is *active* until its last turn is committed. Then only its state is kept, in the cache.
 
 mod alarms;
+mod assignment;
 mod key_task;
 mod kind;
 
+pub(crate) use assignment::other_group;
 pub(crate) use kind::{KEEP_RECEIPT, Kind, Settings};
 
 use crate::{
-    MAX_CALLS_OF_KEY, StorageError, TARGET,
+    MAX_CALLS_OF_KEY, StorageError,
     committer::{Lineage, Owner},
     database::{Receipt, State},
     lock,
@@ -36,7 +38,7 @@ use leasehold_service::{
 use std::{
     any::Any,
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, Mutex, Once, OnceLock},
     time::Duration,
 };
 use tokio::{
@@ -56,6 +58,9 @@ pub(crate) struct Shard {
     actor: OnceLock<ActorRef<extension::Input>>,
     keys: Mutex<Keys>,
     is_idle: Notify,
+    /// Set if the kind belongs to another group or store: what callers are told.
+    retirement: OnceLock<Reason>,
+    end: Once,
 }
 
 #[derive(Default)]
@@ -104,16 +109,25 @@ impl Shard {
         let served = Some((outlet.clone(), kind.instruments.clone()));
         let owner = Owner::new(&kind.storage, kind.name.clone(), term, served);
         let (actor, keys) = (OnceLock::new(), Mutex::default());
-        Arc::new(Self { kind, index, owner, outlet, actor, keys, is_idle: Notify::new() })
+        let (retirement, end) = (OnceLock::new(), Once::new());
+        Arc::new(Self { kind, index, owner, outlet, actor, keys, is_idle: Notify::new(), retirement, end })
     }
 
     /// Why no turn may begin.
     fn refusal(&self) -> Option<Reason> {
-        match self.owner.check() {
-            Err(error) if self.owner.is_retired() => Some(Reason::Layout(error.to_string())),
-            Ok(()) if !self.outlet.is_closed() => None,
-            _ => Some(Reason::NotReady),
+        let is_over = || self.owner.check().is_err() || self.outlet.is_closed();
+        self.retirement.get().cloned().or_else(|| is_over().then_some(Reason::NotReady))
+    }
+
+    async fn claim(&self) -> Result<(), StorageError> {
+        self.kind.is_assigned.wait().await;
+        let retirement = lock(&self.kind.retirement).clone();
+        if let Some(reason) = retirement {
+            self.retire(&reason);
+        } else if let Err(error) = self.owner.claim().await {
+            self.retire_if_replaced(error).await?;
         }
+        Ok(())
     }
 
     fn queue_alarm(self: &Arc<Self>, alarm: RunningAlarm) {
@@ -127,7 +141,7 @@ impl Shard {
         }
         let active = keys.active.entry(key).or_insert_with_key(|key| Active {
             lineage: Lineage::new(key.clone()),
-            state: lock(&self.kind.cache).take(&(self.owner.number, key.clone())),
+            state: lock(&self.kind.cache).take(&(self.owner.number, key.clone())).map(Some),
             queue: VecDeque::with_capacity(1),
             has_task: false,
             has_changed: false,
@@ -155,8 +169,9 @@ impl Shard {
             && active.uncommitted.is_empty()
             && let Some(idle) = keys.active.remove(key)
         {
-            // After a rejection, the state has changes that the row lacks.
-            if let Some(state) = idle.state.filter(|_| idle.lineage.rejection.get().is_none()) {
+            // After a rejection, the state has changes that the row lacks. A missing row is not remembered, because a restore may
+            // be about to load it.
+            if let Some(state) = idle.state.flatten().filter(|_| idle.lineage.rejection.get().is_none()) {
                 lock(&self.kind.cache).put((self.owner.number, key.clone()), state);
             }
             if keys.active.is_empty() && self.outlet.is_closed() {
@@ -166,13 +181,43 @@ impl Shard {
         result
     }
 
-    /// The owner can commit no more. A replaced group stays, so that its callers are told why they fail.
-    fn end(&self, error: StorageError) {
-        if self.owner.is_retired() {
-            let log = || tracing::error!(target: TARGET, %error, "this replica refuses all calls to these entities");
-            self.kind.retirement.call_once(log);
-        } else if let Some(actor) = self.actor.get() {
-            let _ = actor.cast(extension::Input::Fail(error.into()));
+    /// The owner can commit no more.
+    fn end(self: &Arc<Self>, error: StorageError) {
+        self.end.call_once(|| {
+            if matches!(error, StorageError::Unclaimed(_)) {
+                // The rows are no longer what the events have said. A promise that is never settled is a gap.
+                self.outlet.promise();
+            }
+            let shard = self.clone();
+            self.owner.term.spawn(async move {
+                if let Err(error) = shard.retire_if_replaced(error).await {
+                    shard.fail(error.into());
+                }
+            });
+        });
+    }
+
+    /// A missing owner row alone proves nothing, because a restore also removes it.
+    async fn retire_if_replaced(&self, error: StorageError) -> Result<(), StorageError> {
+        if self.owner.lacks_row()
+            && let Some(reason) = self.kind.check_assignment().await?
+        {
+            self.retire(&reason);
+            return Ok(());
+        }
+        Err(error)
+    }
+
+    fn retire(&self, reason: &Reason) {
+        if self.retirement.set(reason.clone()).is_ok() {
+            self.outlet.retire(reason.clone());
+        }
+    }
+
+    /// Ends the term, so that the next one claims the rows again.
+    fn fail(&self, error: BoxError) {
+        if let Some(actor) = self.actor.get() {
+            let _ = actor.cast(extension::Input::Fail(error));
         }
     }
 }
@@ -194,10 +239,7 @@ impl Handler for Shard {
     fn start(self: Arc<Self>, actor: ActorRef<extension::Input>) -> BoxFuture<'static, Result<(), BoxError>> {
         Box::pin(async move {
             let late = |_| format!("the database did not confirm the claim within {CLAIM_WITHIN:?}");
-            match timeout(CLAIM_WITHIN, self.owner.claim()).await.map_err(late)? {
-                Err(error) if self.owner.is_retired() => self.end(error),
-                claimed => claimed?,
-            }
+            timeout(CLAIM_WITHIN, self.claim()).await.map_err(late)??;
             self.actor.get_or_init(|| actor);
             lock(&self.kind.shards).insert(self.index, Arc::downgrade(&self));
             Ok(())
@@ -206,6 +248,9 @@ impl Handler for Shard {
 
     fn handle(self: Arc<Self>, request: Box<dyn Any + Send>) {
         let Ok(inner) = request.downcast::<KeyedCall>().map(|call| *call) else { return };
+        if let Some(reason) = self.retirement.get() {
+            return inner.refuse(reason.clone());
+        }
         match decode(inner.header()).and_then(Header::validate) {
             // Two owners of one key would overwrite each other.
             Ok(Header { key, .. }) if self.kind.layout.shard_of(&*key) != self.index => {

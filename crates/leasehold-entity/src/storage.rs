@@ -5,6 +5,7 @@ use crate::{
     committer::Committer,
     database::{Database, Read, Record},
     health::{Connection, Health},
+    lease_store::LeaseStore,
 };
 use leasehold::store::{
     backoff::Backoff,
@@ -12,10 +13,11 @@ use leasehold::store::{
 };
 use std::{
     fmt,
-    sync::{Arc, Weak},
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 use tokio::{
+    runtime::Handle,
     sync::{mpsc, oneshot},
     time::{Instant, sleep},
 };
@@ -38,6 +40,8 @@ pub(crate) struct Inner {
     pub(crate) database: Arc<dyn Database>,
     pub(crate) health: Arc<Health>,
     pub(crate) committer: Committer,
+    pub(crate) lease_stores: Mutex<Vec<Weak<LeaseStore>>>,
+    pub(crate) runtime: Handle,
     reader: mpsc::UnboundedSender<Reading>,
 }
 
@@ -47,19 +51,19 @@ impl Storage {
     /// * `postgres://…`, with the feature `postgres`. The tables must be [installed](Self::install), unless the address has
     ///   `migrate=true`. They are in the schema `leasehold_entity`, or with `schema=NAME` in `NAME_entity`.
     /// * `sqlite:PATH`, for the processes of one host. The file and the tables, whose names begin with `leasehold_entity_`, are
-    ///   created if they are missing. The file may have other tables, and is switched to a write-ahead log. A new file also
-    ///   gets the tables of a store, so that it can keep the leases too.
+    ///   created if they are missing. The file may have other tables, must be in UTF-8, and is switched to a write-ahead log. A
+    ///   new file also gets the tables of a store, so that it can keep the leases too.
     /// * `memory:`, for tests: a new database that only clones share. Its alarms follow tokio's clock, which may be paused.
     ///
     /// # Errors
-    /// [`StorageError`] if the address is invalid, if the database cannot be reached, or if its tables are missing or belong to
-    /// a later release. No error shows a password.
+    /// [`StorageError`] if the address is invalid, if the database cannot be reached, if row security may hide rows from the
+    /// role, or if the tables are missing or belong to a later release. No error shows a password.
     pub async fn connect(url: &str) -> Result<Self, StorageError> {
         Box::pin(Self::open(url, false)).await
     }
 
-    /// Like [`connect`](Self::connect), but first creates the tables if they are missing. Any number of processes may do so at
-    /// once. On PostgreSQL, the role must own the schema, or have the right to create it.
+    /// Like [`connect`](Self::connect), but first creates the tables that are missing. Any number of processes may do so at
+    /// once, also beside running replicas. On PostgreSQL, the role must own the schema, or have the right to create it.
     ///
     /// # Errors
     /// Like [`connect`](Self::connect).
@@ -67,8 +71,8 @@ impl Storage {
         Box::pin(Self::open(url, true)).await
     }
 
-    /// The SQL that [`install`](Self::install) runs on PostgreSQL, for your own migrations. It begins with the rights that other
-    /// roles need. `schema` is that of the address, by default `leasehold`.
+    /// The SQL that [`install`](Self::install) runs on PostgreSQL, for your own migrations, whose settings it leaves as they
+    /// were. It begins with the rights that other roles need. `schema` is that of the address, by default `leasehold`.
     ///
     /// # Errors
     /// [`StorageError::Config`] for an invalid name.
@@ -84,7 +88,8 @@ impl Storage {
         let (health, (reader, readings)) = (Arc::<Health>::default(), mpsc::unbounded_channel());
         tokio::spawn(read_all(database.clone(), health.clone(), readings));
         let committer = Committer::start(database.clone(), health.clone());
-        let inner = Arc::new(Inner { database, health, committer, reader });
+        let (lease_stores, runtime) = (Mutex::default(), Handle::current());
+        let inner = Arc::new(Inner { database, health, committer, lease_stores, runtime, reader });
         tokio::spawn(sweep(Arc::downgrade(&inner)));
         Ok(Self(inner))
     }

@@ -4,6 +4,7 @@ use crate::{
     Entity, MAX_JSON_BYTES, Turn,
     committer::{Lineage, Owner},
     database::State,
+    null_options,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -71,12 +72,18 @@ pub(crate) struct Input<'a> {
 }
 
 pub(crate) trait Runner: Send + Sync {
+    fn variant(&self, call: &KeyedCall) -> Option<&'static str>;
+
     fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Reason>>;
 }
 
 pub(crate) struct RunnerOf<E: Entity>(pub(crate) Arc<E::Shared>);
 
 impl<E: Entity> Runner for RunnerOf<E> {
+    fn variant(&self, call: &KeyedCall) -> Option<&'static str> {
+        call.variant::<E::Protocol>()
+    }
+
     fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Reason>> {
         let caught = AssertUnwindSafe(run::<E>(&self.0, input)).catch_unwind();
         caught
@@ -151,13 +158,23 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(
 ) -> Result<Option<Bytes>, String> {
     let json =
         serde_json::to_vec(value).map_err(|why| format!("the {what} cannot be written as JSON: {why}"))?;
-    if unchanged == Some(&json) {
+    let null_options =
+        if memchr::memmem::find(&json, b"null").is_some() { null_options::count(value) } else { 0 };
+    let is_unchanged = unchanged == Some(&json);
+    if is_unchanged && null_options == 0 {
         return Ok(None);
     }
     check_size(what, json.len())?;
     // A NaN, for example, is written as `null`.
-    parse::<T>(&json).map_err(|why| format!("the {what} could not be read again: {why}"))?;
-    Ok(Some(json.into_boxed_slice().into()))
+    let again = parse::<T>(&json).map_err(|why| format!("the {what} could not be read again: {why}"))?;
+    // A type may have its own way to read them.
+    if null_options > 0 && null_options::count(&again) < null_options {
+        return Err(format!(
+            "the {what} has a `Some` that JSON writes as `null`, such as `Some(None)` or `Some(f64::NAN)`; it would be read again \
+             as `None`"
+        ));
+    }
+    Ok((!is_unchanged).then(|| json.into_boxed_slice().into()))
 }
 
 fn check_size(what: &str, bytes: usize) -> Result<(), String> {

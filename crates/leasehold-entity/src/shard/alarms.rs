@@ -1,7 +1,7 @@
 //! Finds the due alarms of this process's shards, and queues a turn for each. That turn checks the alarm again.
 
 use super::Kind;
-use crate::{database::AlarmSearch, lock};
+use crate::database::AlarmSearch;
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, Weak},
@@ -47,9 +47,8 @@ pub(super) async fn poll(kind: Weak<Kind>) {
 
 /// Returns how many it has queued.
 async fn queue_due(kind: &Kind, all: &watch::Sender<HashSet<Arc<str>>>) -> usize {
-    let led: Vec<_> =
-        lock(&kind.shards).iter().filter_map(|(index, shard)| Some((*index, shard.upgrade()?))).collect();
-    let open: HashMap<_, _> = led.into_iter().filter(|(_, shard)| shard.refusal().is_none()).collect();
+    let open = kind.led_shards().into_iter().filter(|shard| shard.refusal().is_none());
+    let open: HashMap<_, _> = open.map(|shard| (shard.index, shard)).collect();
     if open.is_empty() {
         return 0;
     }

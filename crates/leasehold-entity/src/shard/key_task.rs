@@ -6,6 +6,7 @@ use crate::{
     committer::{Lineage, Writes},
     database::{Alarm, Receipt, Record, State, Table},
     proxy::Attempt,
+    receipt,
     turn::{Input, Outcome, truncate_error, turn_error},
 };
 use bytes::Bytes;
@@ -27,7 +28,7 @@ const SHED_EVERY: Duration = Duration::from_millis(50);
 const FINISH_WITHIN: Duration = Duration::from_secs(1);
 const LONGEST_ALARM_PAUSE: Duration = Duration::from_mins(5);
 
-/// By call id: the reply, or that there has been none.
+/// By call id: the text of its receipt, or that it has none.
 type Replies = HashMap<Arc<str>, Option<Bytes>>;
 
 pub(super) struct KeyTask {
@@ -75,14 +76,18 @@ impl KeyTask {
         if let Some(receipts) = receipts {
             self.receipts = receipts;
         }
-        if let Some(Some(reply)) = self.receipts.get(&call.id) {
-            self.report(&span, "call", "repeated", Duration::ZERO);
-            return self.submit(
-                Writes::default(),
-                Vec::new(),
-                span,
-                AfterCommit::Answer(call.inner, Ok(reply.clone())),
-            );
+        // The proxy's own ids belong to one request.
+        let variant =
+            (call.attempt == Attempt::Once).then(|| self.shard.kind.runner.variant(&call.inner)).flatten();
+        if let Some(Some(receipt)) = self.receipts.get(&call.id) {
+            let reply = receipt::reply_for(receipt, variant).ok_or_else(|| {
+                let variant = variant.unwrap_or_default();
+                Reason::Malformed(format!(
+                    "its call id was used for another request than `{variant}`: give each its own id"
+                ))
+            });
+            self.report(&span, "call", if reply.is_ok() { "repeated" } else { "failed" }, Duration::ZERO);
+            return self.submit(Writes::default(), Vec::new(), span, AfterCommit::Answer(call.inner, reply));
         }
 
         match self.turn(stored, Some(&call.inner), &span).await {
@@ -90,14 +95,20 @@ impl KeyTask {
                 // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have one.
                 let has_receipt = outcome.has_effect() || call.attempt != Attempt::First;
                 let Outcome { state, alarm, events, reply } = outcome;
-                if let Some(known) = self.receipts.get_mut(&call.id).filter(|_| has_receipt) {
-                    *known = Some(reply.clone());
-                }
                 let keep = match call.attempt {
                     Attempt::Once => self.shard.kind.settings.keep_receipts,
                     Attempt::First | Attempt::Repeated => KEEP_RECEIPT,
                 };
-                let receipt = has_receipt.then(|| Receipt { id: call.id, reply: reply.clone(), keep });
+                let receipt = has_receipt.then(|| Receipt {
+                    id: call.id,
+                    reply: receipt::encode(&reply, variant),
+                    keep,
+                });
+                if let Some(receipt) = &receipt
+                    && let Some(known) = self.receipts.get_mut(&receipt.id)
+                {
+                    *known = Some(receipt.reply.clone());
+                }
                 let alarm = alarm.map(|delay| delay.map(|delay| self.alarm_in(delay, 0)));
                 let writes = Writes { state, alarm, receipt, held_bytes: reply.len() };
                 call.inner.begin();

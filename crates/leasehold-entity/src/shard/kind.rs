@@ -1,23 +1,25 @@
 //! What the shards of one kind of entity share in a process.
 
-use super::{Shard, alarms};
+use super::{Shard, alarms, assignment};
 use crate::{
     Storage,
     cache::{Cache, CacheLimits},
     database::SLOTS,
+    lease_store::LeaseStore,
     lock,
     turn::Runner,
 };
-use leasehold::{RosterEntry, extension::Instruments, shards::Layout};
+use leasehold::{Node, RosterEntry, extension::Instruments, shards::Layout};
+use leasehold_service::Reason;
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, Once, Weak,
+        Arc, Mutex, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::{sync::SetOnce, time::sleep};
 
 /// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
@@ -46,39 +48,53 @@ pub(crate) struct Kind {
     pub(super) loads: AtomicU64,
     /// Those that have claimed their rows.
     pub(super) shards: Mutex<HashMap<u32, Weak<Shard>>>,
-    /// Logs that the group was replaced.
-    pub(super) retirement: Once,
+    pub(super) lease_store: Arc<LeaseStore>,
+    /// Terms wait for this, because a group is joined before it gets its kind.
+    pub(super) is_assigned: SetOnce<()>,
+    /// Set while the kind belongs to another group or store: what callers are told.
+    pub(super) retirement: Mutex<Option<Reason>>,
     _database: RosterEntry,
 }
 
 impl Kind {
-    /// Starts the search for alarms and the trimming of the cache. Both end with the kind, as does the entry that names its `database`.
-    pub(crate) fn start(
+    /// The entry that names its `database` ends with the kind.
+    pub(crate) fn new(
         name: &str,
         storage: Storage,
         settings: Settings,
         layout: Layout,
         runner: Box<dyn Runner>,
-        instruments: Instruments,
+        node: &Node,
         database: RosterEntry,
     ) -> Arc<Self> {
-        let kind = Arc::new(Self {
+        Arc::new(Self {
             name: name.into(),
             slots: Layout::new("slots", SLOTS).expect("the name and the count are valid constants"),
             cache: Mutex::new(Cache::new(settings.cache)),
             loads: AtomicU64::new(0),
             shards: Mutex::default(),
-            retirement: Once::new(),
+            lease_store: storage.lease_store(node.store()),
+            is_assigned: SetOnce::new(),
+            retirement: Mutex::default(),
+            instruments: Instruments::of(node),
             _database: database,
             storage,
             settings,
             layout,
             runner,
-            instruments,
-        });
-        tokio::spawn(alarms::poll(Arc::downgrade(&kind)));
-        tokio::spawn(trim_cache(Arc::downgrade(&kind), kind.instruments.clone(), kind.layout.clone()));
-        kind
+        })
+    }
+
+    /// Lets terms claim their rows, and starts the tasks that end with the kind.
+    pub(crate) fn start(self: &Arc<Self>) {
+        let _ = self.is_assigned.set(());
+        tokio::spawn(assignment::follow(Arc::downgrade(self)));
+        tokio::spawn(alarms::poll(Arc::downgrade(self)));
+        tokio::spawn(trim_cache(Arc::downgrade(self), self.instruments.clone(), self.layout.clone()));
+    }
+
+    pub(super) fn led_shards(&self) -> Vec<Arc<Shard>> {
+        lock(&self.shards).values().filter_map(Weak::upgrade).collect()
     }
 }
 

@@ -8,13 +8,14 @@ use futures_util::future::join_all;
 use leasehold_entity::Entities;
 use leasehold_service::{CallError, Network, Reason, Transport, call};
 use leasehold_testkit::steps::{eventually, within};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 on_both!(
     a_reply_means_that_the_row_has_the_change,
     concurrent_calls_of_one_key_form_one_sequence,
     a_read_writes_nothing,
     a_call_id_takes_effect_once_on_any_replica,
+    a_call_id_is_refused_for_another_variant,
     a_shard_that_comes_back_reads_its_entities_again,
     any_text_is_stored_and_read_back,
     a_deleted_entity_starts_anew_and_its_receipts_stay,
@@ -78,6 +79,24 @@ async fn a_call_id_takes_effect_once_on_any_replica(cluster: Cluster) {
     assert_eq!(add(&b.carts.key("ada").once("order-1"), "tea").await, Ok(replies[1]));
     assert_eq!(items(&read).await.len(), 3, "a read gets its first reply too");
     assert_eq!(cluster.stored("ada").len(), 4);
+}
+
+async fn a_call_id_is_refused_for_another_variant(cluster: Cluster) {
+    let a = cluster.replica("a").await;
+    let order = a.carts.key("ada").once("order");
+    let (first, while_uncommitted) = tokio::join!(biased; add(&order, "tea"), order.tell(Msg::Delete));
+    for refused in [while_uncommitted, order.tell(Msg::Delete).await, call!(order, Msg::Items).map(drop)] {
+        let is_told =
+            matches!(&refused, Err(CallError::NotDelivered(why)) if why.to_string().contains("call id"));
+        assert!(is_told, "{refused:?}");
+    }
+    assert_eq!((first, add(&order, "other arguments").await), (Ok(1), Ok(1)));
+    assert_eq!(cluster.stored("ada"), ["tea"]);
+
+    // Release 0.1.4 passes the stored reply on as it is, and stores no variant.
+    assert_eq!(serde_json::from_str::<usize>(&cluster.sql("SELECT reply FROM @receipt")).unwrap(), 1);
+    cluster.sql("UPDATE @receipt SET reply = '7'");
+    assert_eq!(add(&order, "tea").await, Ok(7));
 }
 
 async fn a_shard_that_comes_back_reads_its_entities_again(cluster: Cluster) {
@@ -182,6 +201,25 @@ async fn a_cutover_keeps_the_states_and_refuses_the_former_group(cluster: Cluste
     let long_ago = if cluster.url().starts_with("sqlite") { "0" } else { "'2000-01-01'" };
     cluster.sql(&format!("UPDATE @alarm SET due_at = {long_ago}"));
     eventually("the alarm has run", async || cluster.stored("ada") == ["tea", "milk", "alarm"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_group_tells_its_subscribers_and_serves_again_if_it_gets_the_kind_back() {
+    let cluster = Cluster::memory().await;
+    let (a, storage) = (cluster.replica("a").await, cluster.storage().await);
+    let old = a.carts.key("ada");
+    let mut events = old.subscribe().await.unwrap();
+    let node = cluster.node("b").await;
+    let network = network(&node).await;
+    let host = || storage.host::<Cart>((cluster.probe.clone(), a.carts.clone()));
+    let _more = host().replacing("carts").serve(&network, group(&node, "more", 16)).await.unwrap();
+    add(&Entities::<Msg>::new(&network, "more", 16).unwrap().key("ada"), "tea").await.unwrap();
+    timeout(5 * SECOND, events.recv()).await.unwrap().unwrap_err();
+    assert!(matches!(old.subscribe().await, Err(Reason::Layout(why)) if why.contains("replaced")));
+
+    let idle = group(&node, "carts", SHARDS).weight(0);
+    let _back = host().replacing("more").serve(&network, idle).await.unwrap();
+    eventually("the former group serves", async || add(&old, "milk").await == Ok(2)).await;
 }
 
 /// The owner's lease is valid throughout, so only the database can stop it.

@@ -21,6 +21,8 @@ pub(crate) struct Cart {
     /// Its order differs each time that it is read.
     counts: HashMap<String, u32>,
     weight: f64,
+    #[serde(default)]
+    discount: Option<f64>,
     /// What the next alarms do, the last first.
     on_alarm: Vec<Then>,
 }
@@ -34,6 +36,7 @@ pub(crate) enum Msg {
     SetAlarm(Duration, Vec<Then>),
     CancelAlarm,
     Delete,
+    SetDiscountToNan,
     Whom(Reply<(String, Option<String>)>),
 }
 
@@ -97,6 +100,7 @@ impl Entity for Cart {
             }
             Msg::CancelAlarm => turn.cancel_alarm(),
             Msg::Delete => turn.delete(),
+            Msg::SetDiscountToNan => self.discount = Some(f64::NAN),
             Msg::Whom(reply) => {
                 let user = reply.metadata("user").map(str::to_owned);
                 reply.send((turn.key().into(), user));

@@ -2,18 +2,25 @@
 
 use crate::cluster::{Cluster, on_both};
 use futures_util::FutureExt;
-use leasehold::{Election, Node, Term};
+use leasehold::{Election, Node, Term, store::Verb};
 use leasehold_entity::StorageError;
-use leasehold_testkit::steps::{TTL, within};
+use leasehold_testkit::{
+    faults::{Fault, FaultyStore},
+    steps::{TTL, expire, within},
+};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
+use std::collections::HashMap;
 
 on_both!(
     the_next_term_loads_what_was_saved_last,
     a_former_term_cannot_save_even_before_its_successor_has,
     a_second_claim_of_one_term_voids_the_first,
     a_value_that_cannot_be_stored_or_read_changes_nothing,
+    a_place_of_a_semaphore_has_no_checkpoint_unless_an_earlier_release_made_one,
 );
 
-async fn lead(node: &Node) -> (Election, Term) {
+pub(crate) async fn lead(node: &Node) -> (Election, Term) {
     let (sender, mut terms) = tokio::sync::mpsc::unbounded_channel();
     let work = move |term: Term| {
         sender.send(term.clone()).ok();
@@ -39,16 +46,17 @@ async fn the_next_term_loads_what_was_saved_last(cluster: Cluster) {
 }
 
 async fn a_former_term_cannot_save_even_before_its_successor_has(cluster: Cluster) {
-    // With a store of its own, the former term does not learn that it is over. The successor's token is the higher one.
-    let (other, storage) = (Cluster::sqlite(), cluster.storage().await);
-    let (a, b) = (other.node("a").await, cluster.node("b").await);
+    let ((store, faults), storage) = (FaultyStore::new(cluster.store.clone()), cluster.storage().await);
+    faults.always(Verb::Watch, Fault::Deaf);
+    let (a, b) = (Node::builder(store).replica("a").start().await.unwrap(), cluster.node("b").await);
     let (_a, former) = lead(&a).await;
-    let _ = lead(&b).await.0.stop(TTL).await;
-    let (_b, successor) = lead(&b).await;
-    assert!(successor.fence() > former.fence());
-
     let mut checkpoint = storage.checkpoint(&former).await.unwrap();
     checkpoint.save(1, &1).await.unwrap();
+
+    // The former term does not learn that it is over.
+    faults.always(Verb::Renew, Fault::Hang);
+    expire(cluster.store.driver(), "consumer").await;
+    let (_b, successor) = lead(&b).await;
     assert_eq!(storage.checkpoint(&successor).await.unwrap().load(1).unwrap(), Some(1));
     assert!(matches!(checkpoint.save(1, &2).await, Err(StorageError::Stale(_))));
     within(former.ended()).await;
@@ -79,4 +87,55 @@ async fn a_value_that_cannot_be_stored_or_read_changes_nothing(cluster: Cluster)
     );
     assert!(matches!(checkpoint.load::<String>(2), Err(StorageError::Unreadable(_))));
     assert_eq!((checkpoint.version(), checkpoint.load(2).unwrap()), (Some(2), Some(1.5)));
+}
+
+async fn a_place_of_a_semaphore_has_no_checkpoint_unless_an_earlier_release_made_one(cluster: Cluster) {
+    let (node, storage) = (cluster.node("a").await, cluster.storage().await);
+    let load = async |term: Term| storage.checkpoint(&term).await?.load::<u64>(1);
+    let in_a_place = async || {
+        Box::pin(node.semaphore("exports", 3).hold_scoped(|_, term| load(term))).await.unwrap().output
+    };
+    let refusal = in_a_place().await.unwrap_err();
+    assert!(matches!(&refusal, StorageError::Config(why) if why.contains("semaphore")), "{refusal}");
+    let lease = Box::pin(node.lease("parking/place/0").hold_scoped(load)).await;
+    assert_eq!(lease.unwrap().output.unwrap(), None);
+
+    cluster.sql("INSERT INTO @owner (kind, lease) VALUES ('checkpoint', 'exports/place/2')");
+    cluster.sql("INSERT INTO @state VALUES ('checkpoint', 'exports/place/0', 1, '7000')");
+    assert_eq!(in_a_place().await.unwrap(), Some(7000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_that_json_would_change_is_refused() {
+    #[derive(Serialize, Deserialize)]
+    struct Patch {
+        #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+        name: Option<Option<String>>,
+    }
+    fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<String>>, D::Error> {
+        Option::deserialize(from).map(Some)
+    }
+    #[derive(Serialize, Deserialize)]
+    enum Nested {
+        Newtype(Wrapper),
+        Tuple(u8, Option<()>),
+        Struct { all: Vec<HashMap<String, (Option<Option<u8>>,)>> },
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Wrapper(Option<Value>);
+
+    let cluster = Cluster::memory().await;
+    let (node, storage) = (cluster.node("a").await, cluster.storage().await);
+    let (_election, term) = lead(&node).await;
+    let mut checkpoint = storage.checkpoint(&term).await.unwrap();
+    let deep = |value| Nested::Struct { all: vec![HashMap::from([("null".into(), (value,))])] };
+    for lossy in [Nested::Newtype(Wrapper(Some(Value::Null))), Nested::Tuple(1, Some(())), deep(Some(None))] {
+        let saved = checkpoint.save(1, &lossy).await;
+        assert!(matches!(&saved, Err(StorageError::Invalid(why)) if why.contains("`None`")), "{saved:?}");
+    }
+    checkpoint.save(1, &Some(f32::INFINITY)).await.unwrap_err();
+    for kept in [Nested::Newtype(Wrapper(Some(json!([null])))), deep(None), deep(Some(Some(1)))] {
+        checkpoint.save(1, &kept).await.unwrap();
+    }
+    checkpoint.save(1, &Patch { name: Some(None) }).await.unwrap();
 }

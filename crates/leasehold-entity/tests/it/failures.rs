@@ -35,6 +35,8 @@ async fn a_turn_that_fails_changes_nothing_and_ends_no_term(cluster: Cluster) {
     ] {
         assert_failed(call!(ada, Msg::Try, then), cause);
     }
+    // Its JSON is that of the state before.
+    assert_failed(ada.tell(Msg::SetDiscountToNan).await, "read again as `None`");
     assert_eq!(add(&ada, "milk").await, Ok(2));
     assert_eq!((cluster.stored("ada"), cluster.sql(TERMS)), (vec!["tea".into(), "milk".into()], terms));
 }
@@ -105,18 +107,18 @@ async fn an_outside_effect_can_wait_for_the_turns_before_it() {
     let storage = leasehold_entity::Storage::install(&cluster.server().url_at(proxy.addr())).await.unwrap();
     let a = cluster.serve(cluster.node("a").await, &storage, |host| host).await;
     let ada = a.carts.key("ada");
-    items(&ada).await;
+    add(&ada, "bread").await.unwrap();
     proxy.hold(Direction::Up);
     let observe = async {
         eventually("the second turn has begun", async || cluster.probe.turns() == 3).await;
-        assert_eq!((cluster.stored("ada").len(), cluster.probe.gate.available_permits()), (0, 0));
+        assert_eq!((cluster.stored("ada").len(), cluster.probe.gate.available_permits()), (1, 0));
         proxy.heal();
         drop(cluster.probe.gate.acquire().await);
-        assert_eq!(cluster.stored("ada")[0], "tea");
+        assert_eq!(cluster.stored("ada")[1], "tea");
     };
     let second = async { call!(ada, Msg::Try, Then::AwaitCommit) };
     let (first, second, ()) = tokio::join!(biased; add(&ada, "tea"), second, observe);
-    assert_eq!((first, second), (Ok(1), Ok("done".into())));
+    assert_eq!((first, second), (Ok(2), Ok("done".into())));
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,8 +5,10 @@ use crate::{
     cluster::{Cluster, Database, MINUTE, SECOND, add, group, items, network, on_both},
 };
 use futures_util::future::join_all;
+use leasehold::store::{LeaseStore, StoreErrorKind, Verb};
 use leasehold_entity::{Entities, Host, Storage};
 use leasehold_testkit::{
+    faults::{Fault, FaultyStore},
     postgres::{PgBouncer, PoolMode, Postgres},
     steps::eventually,
 };
@@ -99,6 +101,24 @@ async fn a_setting_that_cannot_work_is_refused_and_assigns_nothing() {
         assert!(error.contains(cause), "{error}");
     }
     assert_eq!(cluster.sql("SELECT count(*) FROM @assignment"), "0");
+}
+
+#[tokio::test]
+async fn a_start_that_fails_changes_nothing() {
+    let cluster = Cluster::sqlite();
+    let (a, storage) = (cluster.replica("a").await, cluster.storage().await);
+    let (store, faults) = FaultyStore::new(cluster.store.clone());
+    let node = leasehold::Node::builder(store).replica("b").start().await.unwrap();
+    let network = network(&node).await;
+    let host = || storage.host::<Cart>((cluster.probe.clone(), a.carts.clone()));
+
+    host().serve(&network, group(&node, "more", 4)).await.unwrap_err();
+    host().replacing("carts").serve(&network, group(&node, "more", 8).ttl(Duration::ZERO)).await.unwrap_err();
+    assert!(cluster.store.list("more").await.unwrap().is_empty());
+    faults.always(Verb::Watch, Fault::Error(StoreErrorKind::Other));
+    host().replacing("carts").serve(&network, group(&node, "more", 16)).await.unwrap_err();
+    assert_eq!(cluster.sql("SELECT group_name FROM @assignment"), "carts");
+    assert_eq!(add(&a.carts.key("ada"), "tea").await, Ok(1));
 }
 
 #[tokio::test]

@@ -1,0 +1,123 @@
+//! Finds the values that JSON cannot tell from `None`: `Some(None)`, `Some(())`, `Some(f64::NAN)` and the like.
+
+use serde::{Serialize, Serializer, ser};
+use serde_json::Error;
+use std::fmt::Display;
+
+/// How many `Some` in `value` are written as `null`.
+pub(crate) fn count(value: &impl Serialize) -> usize {
+    let mut counter = Counter(0);
+    // Writing the JSON has the same error.
+    let _ = value.serialize(&mut counter);
+    counter.0
+}
+
+/// Writes nothing. Each method returns whether its value is `null` in JSON.
+struct Counter(usize);
+
+/// Methods whose result does not depend on their arguments.
+macro_rules! constant {
+    ($result:expr; $($method:ident($($type:ty),*)),*) => {$(
+        fn $method(self $(, _: $type)*) -> Result<bool, Error> {
+            Ok($result)
+        }
+    )*};
+}
+
+/// Methods that begin a value with parts.
+macro_rules! compound {
+    ($($method:ident($($type:ty),*)),*) => {$(
+        fn $method(self $(, _: $type)*) -> Result<Self, Error> {
+            Ok(self)
+        }
+    )*};
+}
+
+type Name = &'static str;
+
+impl Serializer for &mut Counter {
+    type Ok = bool;
+    type Error = Error;
+    type SerializeSeq = Self;
+    type SerializeTuple = Self;
+    type SerializeTupleStruct = Self;
+    type SerializeTupleVariant = Self;
+    type SerializeMap = Self;
+    type SerializeStruct = Self;
+    type SerializeStructVariant = Self;
+
+    constant!(true; serialize_none(), serialize_unit(), serialize_unit_struct(Name));
+    constant!(
+        false; serialize_bool(bool), serialize_char(char), serialize_str(&str), serialize_bytes(&[u8]),
+        serialize_i8(i8), serialize_i16(i16), serialize_i32(i32), serialize_i64(i64), serialize_i128(i128),
+        serialize_u8(u8), serialize_u16(u16), serialize_u32(u32), serialize_u64(u64), serialize_u128(u128),
+        serialize_unit_variant(Name, u32, Name)
+    );
+    compound!(
+        serialize_seq(Option<usize>),
+        serialize_tuple(usize),
+        serialize_map(Option<usize>),
+        serialize_tuple_struct(Name, usize),
+        serialize_tuple_variant(Name, u32, Name, usize),
+        serialize_struct(Name, usize),
+        serialize_struct_variant(Name, u32, Name, usize)
+    );
+
+    fn serialize_f32(self, value: f32) -> Result<bool, Error> {
+        Ok(!value.is_finite())
+    }
+
+    fn serialize_f64(self, value: f64) -> Result<bool, Error> {
+        Ok(!value.is_finite())
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<bool, Error> {
+        let is_null = value.serialize(&mut *self)?;
+        self.0 += usize::from(is_null);
+        Ok(is_null)
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: Name, value: &T) -> Result<bool, Error> {
+        value.serialize(self)
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        _: Name,
+        _: u32,
+        _: Name,
+        value: &T,
+    ) -> Result<bool, Error> {
+        value.serialize(self).map(|_| false)
+    }
+
+    fn collect_str<T: Display + ?Sized>(self, _: &T) -> Result<bool, Error> {
+        Ok(false)
+    }
+}
+
+/// Visits the parts of a value.
+macro_rules! parts {
+    ($($trait:ident: $($method:ident($($type:ty)?)),+);*) => {$(
+        impl ser::$trait for &mut Counter {
+            type Ok = bool;
+            type Error = Error;
+
+            $(fn $method<T: Serialize + ?Sized>(&mut self, $(_: $type,)? part: &T) -> Result<(), Error> {
+                part.serialize(&mut **self).map(drop)
+            })+
+
+            constant!(false; end());
+        }
+    )*};
+}
+
+parts!(
+    SerializeSeq: serialize_element();
+    SerializeTuple: serialize_element();
+    SerializeTupleStruct: serialize_field();
+    SerializeTupleVariant: serialize_field();
+    SerializeMap: serialize_key(), serialize_value();
+    SerializeStruct: serialize_field(Name);
+    SerializeStructVariant: serialize_field(Name)
+);

@@ -1,0 +1,33 @@
+//! The text of a receipt: the JSON of the reply, and for a call with `once` a hash of the request's variant.
+//!
+//! Release 0.1.4 shares the table, and passes the whole text on to callers. So the hash is written as trailing white space,
+//! which JSON ignores, and which a reply does not have otherwise.
+
+use bytes::Bytes;
+
+const DIGITS: &[u8; 4] = b" \t\n\r";
+
+pub(crate) fn encode(reply: &Bytes, variant: Option<&str>) -> Bytes {
+    variant.map_or_else(|| reply.clone(), |variant| [&reply[..], &hash(variant)].concat().into())
+}
+
+/// The reply, unless it is known to be that of another variant.
+pub(crate) fn reply_for(receipt: &Bytes, variant: Option<&str>) -> Option<Bytes> {
+    let (reply, stored) = receipt.split_at(receipt.trim_ascii_end().len());
+    let fits = stored.is_empty() || variant.is_none_or(|variant| stored == hash(variant));
+    fits.then(|| receipt.slice_ref(reply))
+}
+
+/// FNV-1a with 32 bits, in base 4, the lowest digit first.
+fn hash(variant: &str) -> [u8; 16] {
+    let hash = variant
+        .bytes()
+        .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    std::array::from_fn(|place| DIGITS[(hash >> (2 * place)) as usize % 4])
+}
+
+#[test]
+fn the_hash_keeps_its_format() {
+    // 0xe40c292c is FNV's own test vector for "a".
+    assert_eq!(encode(&Bytes::from_static(b"7"), Some("a")), "7 \r\n \t\n\n  \r   \t\n\r");
+}

@@ -1,0 +1,65 @@
+//! Which group serves a kind. A group that has lost its kind keeps its leases, so that its callers are told why they fail.
+
+use super::Kind;
+use crate::{Storage, StorageError, TARGET, lease_store::Rows, lock, turn::truncate_error};
+use leasehold::shards::Layout;
+use leasehold_service::Reason;
+use std::{sync::Weak, time::Duration};
+use tokio::time::sleep;
+
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// The name and the count of the group that has the kind, if that is not `own`.
+pub(crate) async fn other_group(
+    storage: &Storage,
+    kind: &str,
+    own: &Layout,
+) -> Result<Option<[String; 2]>, StorageError> {
+    const FIND: &str = "SELECT group_name, CAST(shards AS text) FROM @assignment WHERE kind = $1";
+    let group = storage.0.database.query(FIND, &[kind]).await?.pop().and_then(|row| row.try_into().ok());
+    Ok(group.filter(|group| *group != [own.name().as_str().to_owned(), own.count().to_string()]))
+}
+
+impl Kind {
+    /// Asks the database whether the kind belongs to another group or store, and returns what callers are then told.
+    pub(super) async fn check_assignment(&self) -> Result<Option<Reason>, StorageError> {
+        let retirement = if let Some([group, count]) =
+            other_group(&self.storage, &self.name, &self.layout).await?
+        {
+            Some(Reason::Layout(format!(
+                "the group `{group}`, with {count} shards, has replaced `{}` for the entities of the kind `{}`",
+                self.layout.name(),
+                self.name
+            )))
+        } else {
+            match self.lease_store.bind(Rows::Kind(&self.name)).await {
+                Err(StorageError::Config(why)) => Some(Reason::Database(truncate_error(why))),
+                bound => bound.map(|()| None)?,
+            }
+        };
+        let before = std::mem::replace(&mut *lock(&self.retirement), retirement.clone());
+        if let Some(error) = retirement.as_ref().filter(|_| before.is_none()) {
+            tracing::error!(target: TARGET, %error, "this replica refuses all calls to these entities");
+        }
+        Ok(retirement)
+    }
+}
+
+/// Also without calls, because subscribers must learn that their events go elsewhere.
+pub(super) async fn follow(kind: Weak<Kind>) {
+    loop {
+        sleep(CHECK_EVERY).await;
+        let Some(kind) = kind.upgrade() else { return };
+        // The sweep of receipts has the same connection, and reports its failures.
+        let Ok(retirement) = kind.check_assignment().await else { continue };
+        for shard in kind.led_shards() {
+            match &retirement {
+                Some(reason) => shard.retire(reason),
+                None if shard.retirement.get().is_some() => {
+                    shard.fail("its group has got the kind back".into())
+                }
+                None => {}
+            }
+        }
+    }
+}
