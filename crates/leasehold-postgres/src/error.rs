@@ -13,7 +13,7 @@ use tokio_postgres::error::{DbError, Severity, SqlState};
 /// How long a request waits for a row that another transaction has locked, and the least for any other lock.
 pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How a read fails if row security applies to it: see [`unless_hidden`](crate::statements::unless_hidden).
+/// How a read fails if row security may hide rows from it: see [`unless_hidden`](crate::statements::unless_hidden).
 pub(crate) const HIDDEN: SqlState = SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE;
 
 /// Why a request returned no rows.
@@ -123,7 +123,7 @@ impl Fault {
 /// because they may contain stored data.
 pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
     if error.code() == Some(&HIDDEN) {
-        return "row security could hide leases from this role; disable it on the store's tables, or give the role BYPASSRLS".to_owned();
+        return "row security could hide leases from this role; give the role a policy with USING (true) on the store's tables, and no restrictive one".to_owned();
     }
     if let Some(error) = error.as_db_error() {
         let mut said = format!("{}: {} ({})", error.severity(), error.message(), error.code().code());

@@ -1,5 +1,7 @@
 //! A connection for `leasehold-entity`, with the logins, time limits and reconnection of a store. Not for other users.
 
+pub use crate::statements::may_hide_rows;
+
 use crate::{
     Config,
     error::Fault,

@@ -32,14 +32,27 @@ pub(crate) enum Effect {
     Once,
 }
 
-/// The end of a query of `table`. It fails with [`HIDDEN`](crate::error::HIDDEN) if row security applies, so that a hidden row is
+/// The condition that row security may hide rows of a table from this role. `table` is an expression for its oid. A role that has
+/// `USING (true)` for each command, and no restrictive policy, sees all rows.
+#[must_use]
+pub fn may_hide_rows(table: &str) -> String {
+    let eq = "OPERATOR(pg_catalog.=)";
+    format!(
+        "pg_catalog.row_security_active({table}) AND (SELECT pg_catalog.bool_and(p.polpermissive) \
+           AND pg_catalog.string_agg(p.polcmd::pg_catalog.text, '' ORDER BY p.polcmd) \
+             FILTER (WHERE pg_catalog.pg_get_expr(p.polqual, p.polrelid) {eq} 'true') OPERATOR(pg_catalog.~) '[*]|d.*r.*w' \
+         FROM pg_catalog.pg_policy p WHERE p.polrelid {eq} {table} \
+           AND EXISTS (SELECT FROM pg_catalog.unnest(p.polroles) r WHERE r {eq} '0' OR pg_catalog.pg_has_role(r, 'USAGE'))) IS NOT TRUE"
+    )
+}
+
+/// The end of a query of `table`. It fails with [`HIDDEN`](crate::error::HIDDEN) if rows may be hidden, so that such a row is
 /// never taken for a missing one. A write that finds no row is followed by a read.
 ///
 /// `row_security = off` would not reach a session behind a pooler, and the planner drops any condition beside a policy that is false.
 pub(crate) fn unless_hidden(table: &str) -> String {
-    format!(
-        "OFFSET CASE WHEN pg_catalog.row_security_active('{table}'::pg_catalog.regclass::pg_catalog.oid) THEN '-1' ELSE 0 END"
-    )
+    let is_hidden = may_hide_rows(&format!("'{table}'::pg_catalog.regclass::pg_catalog.oid"));
+    format!("OFFSET CASE WHEN {is_hidden} THEN '-1' ELSE 0 END")
 }
 
 /// The statements for one schema.

@@ -8,6 +8,7 @@
 //! | `leasehold/address/REPLICA` | the URL of a process | 0 |
 //! | `leasehold/store-id` | `store`; the id of the entry is that under which databases of entities know this store | 0 |
 //! | `definition~HASH` | a replica with that definition of a schedule | 0; or -1 for the marker that outlives it |
+//! | `versions~HASH` | a replica of a schedule; the id of the entry has the hashes of its definition and its job | 0 |
 //! | `starts~HASH` | a member of a group, once for each process that has not left it in order | 0 |
 //!
 //! The candidates for leases are refreshed apart, by the messenger. They come in thousands, and these entries must not wait for them.

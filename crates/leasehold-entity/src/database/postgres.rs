@@ -15,7 +15,7 @@ use futures_util::FutureExt;
 use leasehold::{shards::Layout, store::StoreErrorKind};
 use leasehold_postgres::{
     Config, Schema,
-    extension::{Failure, Query, Session},
+    extension::{Failure, Query, Session, may_hide_rows},
 };
 use md5::{Digest, Md5};
 use std::{borrow::Cow, sync::Arc, time::Duration};
@@ -77,7 +77,11 @@ impl Postgres {
             let parameters: Vec<_> = (1..=types.len()).map(|number| format!("${number}")).collect();
             let sql = include_str!("postgres_call.sql").replace("@schema@", &format!("\"{schema}\""));
             let sql = sql.replace("@function@", name).replace("@parameters@", &parameters.join(", "));
-            Query::new(sql.replace("@setting@", setting), &types, place)
+            Query::new(
+                sql.replace("@setting@", setting).replace("@may_hide_rows@", &may_hide_rows("t::oid")),
+                &types,
+                place,
+            )
         };
         const TEXTS: Type = Type::TEXT_ARRAY;
         const NUMBERS: Type = Type::INT8_ARRAY;
@@ -177,7 +181,7 @@ impl Postgres {
             return Err(self.obstacle(table, "has no primary key; a restore may be running"));
         }
         if let Some(table) = first.try_get::<_, Option<&str>>("hidden").map_err(schema_fault)? {
-            let why = "has row security that may hide rows from this role: give the role a policy for all commands with \
+            let why = "has row security that may hide rows from this role: give the role a policy with \
                 `USING (true)`, and no restrictive one";
             return Err(self.obstacle(table, why));
         }

@@ -246,6 +246,12 @@ async fn a_lease_that_row_security_hides_is_an_error(server: &PostgresServer) {
                 "{error}"
             );
         }
+        server.sql(&format!(
+            "CREATE POLICY {name} ON leasehold.layout TO app USING (true);
+             CREATE POLICY {name} ON leasehold.entry TO app USING (true)"
+        ));
+        assert!(open(&url).await.inspect(&claim.name).await.unwrap().claim().is_some(), "{name}");
+        server.sql(&format!("DROP POLICY {name} ON leasehold.layout; DROP POLICY {name} ON leasehold.entry"));
         server.sql(
             "ALTER TABLE leasehold.entry DISABLE ROW LEVEL SECURITY; ALTER TABLE leasehold.layout DISABLE ROW LEVEL SECURITY",
         );
