@@ -59,12 +59,8 @@ impl Account {
             let needed = CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::KILL;
             let lacking: Vec<_> =
                 (needed - held).iter_names().map(|(name, _)| format!("CAP_{name}")).collect();
-            if !lacking.is_empty() {
-                return Some(format!("give leasehold {}, or start it as that user", lacking.join(" and ")));
-            }
-            let is_listed = std::path::Path::new("/proc/self/fd").exists();
-            return (!is_listed)
-                .then(|| "mount /proc, so that root's descriptors can be kept from it".to_owned());
+            let remedy = || format!("give leasehold {}, or start it as that user", lacking.join(" and "));
+            return (!lacking.is_empty()).then(remedy);
         }
         Some("start leasehold as that user, or as root".to_owned())
     }

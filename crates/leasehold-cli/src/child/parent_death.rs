@@ -2,8 +2,7 @@
 //! the parent-death signal, unblocks all signals, and sends its group to its guard.
 //!
 //! This is the only `unsafe` code of the program. The closure runs in the fork of a process with threads, where only
-//! async-signal-safe calls are allowed. It makes system calls through rustix, nix and libc, and neither allocates nor takes a
-//! lock.
+//! async-signal-safe calls are allowed. It makes system calls through libraries that neither allocate nor take a lock for them.
 //!
 //! The kernel ties the death signal to the *thread* that forked, not to its process. Therefore only a
 //! [`Keeper`](super::Keeper) spawns, whose thread outlives the child.
@@ -34,23 +33,11 @@ pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: 
     if user.is_none() {
         command.process_group(0);
     }
-    // SAFETY: the closure only makes async-signal-safe system calls, see the module's text. Those of libc take only numbers
-    // and a null pointer. They close no descriptor, and install no handler.
+    // SAFETY: the closure only makes async-signal-safe system calls, see the module's text.
     unsafe {
         command.pre_exec(move || {
             // First, because a change of user clears the parent-death signal.
             if let Some(user) = &user {
-                #[cfg(target_os = "linux")]
-                {
-                    use nix::libc;
-                    // Not closed at once: the guard's pipe, and the one that reports a failed exec, are still needed.
-                    for_each_descriptor(|fd| _ = libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC))?;
-                    // Ignored signals outlast an exec. The call fails for those that cannot be ignored.
-                    (1..=libc::SIGRTMAX()).for_each(|number| _ = libc::signal(number, libc::SIG_DFL));
-                    // Whoever has root's session keyring may read its keys. Containers forbid the call, for the job too.
-                    let join = libc::c_long::from(libc::KEYCTL_JOIN_SESSION_KEYRING.cast_signed());
-                    libc::syscall(libc::SYS_keyctl, join, std::ptr::null::<libc::c_char>());
-                }
                 start_session_of(user, home.as_deref())?;
             }
             die_with(parent)?;
@@ -64,8 +51,17 @@ pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: 
     }
 }
 
-/// Leaves our terminal, becomes the user, and enters its home if the user may.
+/// Leaves all that is root's behind, becomes the user, and enters its home if the user may.
 fn start_session_of(user: &Account, home: Option<&CStr>) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    {
+        // Not closed at once: the guard's pipe, and the one that reports a failed exec, are still needed.
+        close_fds::set_fds_cloexec(3, &[]);
+        // Whoever has root's session keyring may read its keys. Containers forbid the call, for the job too.
+        keyutils::Keyring::join_anonymous_session().ok();
+    }
+    // Ignored signals outlast an exec. The call fails for those that cannot be ignored.
+    NixSignal::iterator().for_each(|each| _ = set_ignored(each, false));
     setsid()?;
     user.switch_to()?;
     // A stricter mask stays, because it may protect what the job writes.
@@ -73,22 +69,6 @@ fn start_session_of(user: &Account, home: Option<&CStr>) -> io::Result<()> {
     umask(umask(usual) | usual);
     if let Some(home) = home {
         chdir(home).ok();
-    }
-    Ok(())
-}
-
-/// Visits the open descriptors other than the three standard streams.
-#[cfg(target_os = "linux")]
-fn for_each_descriptor(visit: impl Fn(std::os::fd::RawFd)) -> io::Result<()> {
-    use rustix::fs::{OFlags, RawDir, open};
-    let directory =
-        open(c"/proc/self/fd", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-    let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
-    let mut entries = RawDir::new(&directory, &mut buffer);
-    while let Some(entry) = entries.next() {
-        if let Ok(Ok(fd @ 3..)) = entry?.file_name().to_str().map(str::parse) {
-            visit(fd);
-        }
     }
     Ok(())
 }
@@ -102,12 +82,17 @@ fn die_with(parent: Pid) -> io::Result<()> {
 
 /// The child leads its group by now. The standard library has reset PIPE to its default, so a guard that is gone would kill
 /// the child.
-#[allow(unsafe_code, reason = "signal(2) is async-signal-safe; no handler of ours is installed")]
 fn register_with(guard: &Guard) {
-    // SAFETY: only "ignore", and then whatever was there before.
-    if let Ok(before) = unsafe { signal(NixSignal::SIGPIPE, SigHandler::SigIgn) } {
+    if let Ok(was_ignored) = set_ignored(NixSignal::SIGPIPE, true) {
         guard.set_group(getpid());
-        // SAFETY: as above.
-        unsafe { signal(NixSignal::SIGPIPE, before) }.ok();
+        set_ignored(NixSignal::SIGPIPE, was_ignored).ok();
     }
+}
+
+/// Ignores a signal, or gives it its default. Returns whether it was ignored before.
+#[allow(unsafe_code, reason = "signal(2) is async-signal-safe; no handler of ours is installed")]
+fn set_ignored(which: NixSignal, is_ignored: bool) -> nix::Result<bool> {
+    let handler = if is_ignored { SigHandler::SigIgn } else { SigHandler::SigDfl };
+    // SAFETY: neither runs any code, and the former handler is not called.
+    unsafe { signal(which, handler) }.map(|before| matches!(before, SigHandler::SigIgn))
 }

@@ -161,7 +161,7 @@ impl Postgres {
                 Err(Failure { refusal: Some(refusal), is_unknown: false, .. })
                     if *refusal.code() == SqlState::T_R_SERIALIZATION_FAILURE && tries < TRIES =>
                 {
-                    tries += 1
+                    tries += 1;
                 }
                 answer => return answer.map_err(|failure| self.fault(failure)),
             }

@@ -56,7 +56,7 @@ pub(super) async fn follow(kind: Weak<Kind>) {
             match &retirement {
                 Some(reason) => shard.retire(reason),
                 None if shard.retirement.get().is_some() => {
-                    shard.fail("its group has got the kind back".into())
+                    shard.fail("its group has got the kind back".into());
                 }
                 None => {}
             }
