@@ -190,14 +190,12 @@ async fn a_lost_connection_causes_one_login_however_many_requests_it_had() {
     let store = open(&server.url_at(proxy.addr())).await;
     let renewal = [Renewal { claim: win(&store, "job").await.claim, ttl: TTL }];
     keep(&store, &renewal[0].claim).await;
-    let (logins, broken) = (proxy.connections(), proxy.broken());
-    proxy.blackhole(Direction::Up);
+    let logins = proxy.connections();
+    proxy.forget();
     let renewing = futures_util::future::join_all((0..20).map(|_| store.renew(&renewal)));
     let (answers, ()) = tokio::join!(biased; renewing, async {
         eventually("they are sent", async || proxy.swallowed() > 0).await;
         proxy.reset();
-        eventually("the connection is reset", async || proxy.broken() > broken).await;
-        proxy.heal();
     });
     assert!(answers.iter().flatten().all(|answer| matches!(answer, Renew::Renewed { .. })), "{answers:?}");
     assert_eq!(proxy.connections() - logins, 1);

@@ -82,7 +82,8 @@ async fn requests_are_by_the_page_and_undone_work_is_an_error() {
     site.url = format!("redis://{}?{PATIENT}", proxy.addr());
     let orders = orders(&site, MANY).await;
     site.ok("status");
-    assert!(proxy.commands() < 60, "{} requests", proxy.commands());
+    // Beside the 67 commands, sent at once, with which a connection is tested for shards.
+    assert!(proxy.commands() < 67 + 60, "{} requests", proxy.commands());
 
     // One name needs no listing, and no right to other names.
     server.cli(&["ACL", "SETUSER", "one", "on", ">secret", "+@all", "~leasehold:{order-000007}:*"]);
