@@ -91,6 +91,8 @@ pub(crate) struct Scheduling {
     retiring: Option<(JoinHandle<()>, bool)>,
     /// The definition in force, if it has no replica, and when this replica goes back to its own.
     abandoned: Option<(Definition, Slot)>,
+    /// How far the ledger had come under this replica's definition, unless another has replaced that since.
+    own_through: Option<Slot>,
     is_ahead: bool,
     /// Whether the definition in force belongs to another job.
     is_outdated: bool,
@@ -146,6 +148,7 @@ impl Actor for ScheduleActor {
             notifying: None,
             retiring: None,
             abandoned: None,
+            own_through: None,
             is_ahead: false,
             is_outdated: false,
             is_backing_off: false,
@@ -241,6 +244,12 @@ impl Scheduling {
         if self.is_ending() {
             return;
         }
+        let Ledger { definition, through, .. } = &*ledger.ledger;
+        self.own_through = match definition == self.args.settings.definition() {
+            true => Some(*through),
+            // A ledger that has gone back was restored, and its definition is no newer one.
+            false => self.own_through.filter(|own| through < own),
+        };
         self.publish(&ledger.ledger);
         self.known = Some(ledger);
         self.step();
@@ -310,10 +319,10 @@ impl Scheduling {
 
     fn read(&mut self) {
         let (me, settings) = (self.me.clone(), self.args.settings.clone());
-        let is_first = self.roster_entry.is_none();
+        let (is_first, own_through) = (self.roster_entry.is_none(), self.own_through);
         let suspect = self.abandoned.clone().filter(|(_, at)| *at <= settings.now());
         let reading = tokio::spawn(async move {
-            let read = read_ledger(&settings, is_first, suspect.map(|(theirs, _)| theirs)).await;
+            let read = read_ledger(&settings, is_first, own_through, suspect.map(|(theirs, _)| theirs)).await;
             let _ = me.cast(ScheduleMsg::Read(read));
         });
         self.reading = Some(reading.abort_handle());
@@ -336,8 +345,11 @@ impl Scheduling {
                 if is_stalled(settings, &ledger.ledger) { LATE.as_secs().cast_signed() } else { SHORT_POLL };
             self.abandoned = earlier.or_else(|| Some((in_force.clone(), settings.now().plus(patience))));
         }
-        if self.roster_entry.is_none() {
-            self.roster_entry = roster::enter(settings, displaced.is_some());
+        match &self.roster_entry {
+            None => self.roster_entry = roster::enter(settings, displaced.is_some()),
+            // A restore has removed it.
+            Some(entry) if displaced.is_some() => entry.refresh(),
+            Some(_) => {}
         }
         if let Some(displaced) = displaced {
             let settings = settings.clone();

@@ -22,10 +22,12 @@ pub(crate) struct Reading {
     pub(super) is_abandoned: bool,
 }
 
-/// Reads the ledger, and creates it if there is none. `suspect` is a definition that was found abandoned a while ago.
+/// Reads the ledger, and creates it if there is none. One that is behind `own_through` was restored, and gets this replica's
+/// definition as at its start. `suspect` is a definition that was found abandoned a while ago.
 pub(super) async fn read_ledger(
     settings: &Settings,
     is_first: bool,
+    own_through: Option<Slot>,
     suspect: Option<Definition>,
 ) -> Result<Reading, StoreError> {
     let ours = settings.definition();
@@ -48,7 +50,8 @@ pub(super) async fn read_ledger(
                 Some(true) => ledger.reinstate(Some(now.plus(-LATE.as_secs().cast_signed()))),
                 Some(false) => ledger.reinstate(Some(now)),
             };
-            let (displaced, skipped) = define(ledger, ours, is_first, abandoned.as_ref(), now);
+            let is_latest = is_first || own_through.is_some_and(|own| ledger.through < own);
+            let (displaced, skipped) = define(ledger, ours, is_latest, abandoned.as_ref(), now);
             reports.extend(skipped);
             let hook = settings.on_failure.as_ref();
             let overdue = hook.and_then(|_| ledger.report_overdue(&settings.ctx.replica, now));
@@ -86,7 +89,7 @@ async fn is_abandoned(settings: &Settings, definition: &Definition, ledger: &Led
 fn define(
     ledger: &mut Ledger,
     ours: &Definition,
-    is_first: bool,
+    is_latest: bool,
     abandoned: Option<&Definition>,
     now: Slot,
 ) -> (Option<Definition>, Vec<SlotReport>) {
@@ -97,7 +100,7 @@ fn define(
         let from = ours.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1));
         (Some(theirs), ledger.redefine(ours, from))
     } else if ours.revision > theirs.revision
-        || (is_first && ours.revision == theirs.revision && *ours != theirs)
+        || (is_latest && ours.revision == theirs.revision && *ours != theirs)
     {
         (Some(theirs), ledger.redefine(ours, now))
     } else {

@@ -5,7 +5,10 @@ use super::{MINUTE, Runs, minutely, reports};
 use leasehold::{
     Node,
     schedule::{AtLeastOnce, AtMostOnce, Run, Schedule, Timetable},
-    store::{StoreErrorKind, Verb, schedule::change},
+    store::{
+        StoreErrorKind, Verb,
+        schedule::{Ledger, change},
+    },
 };
 use leasehold_testkit::Fault;
 use tokio::time::sleep;
@@ -88,4 +91,24 @@ async fn a_replica_that_stands_by_takes_over_when_no_other_is_known_and_nothing_
     assert_eq!((schedule.definition().await.unwrap().timetable, runs.slots()), (theirs, vec![]));
     sleep(MINUTE * 10).await;
     assert_eq!(runs.slots().into_iter().filter(|slot| *slot != 10).collect::<Vec<_>>(), [20]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_definition_that_a_restore_has_undone_is_put_in_force_again() {
+    for version in ["full", "delta"] {
+        let (stage, runs, name) = (Stage::new(), Runs::default(), name_of("minutely"));
+        let _old = old(&stage.node("a").await, &Runs::default()).await;
+        let mut backup = None;
+        change(&*stage.store, &name, None, || unreachable!(), |ledger| backup = Some(ledger.clone()))
+            .await
+            .unwrap();
+        let newer = minutely(&stage.node("b").await, AtMostOnce).job_version(version);
+        let newer = newer.run(runs.job(MS)).await.unwrap();
+        sleep(MINUTE * 2 + SECOND * 30).await;
+        let restore = |ledger: &mut Ledger| *ledger = backup.clone().unwrap();
+        change(&*stage.store, &name, None, || unreachable!(), restore).await.unwrap();
+        sleep(MINUTE * 3).await;
+        assert_eq!(newer.definition().await.unwrap().timetable, Timetable::every(MINUTE).unwrap());
+        assert!(version == "full" || runs.slots().ends_with(&[4, 5]), "{:?}", runs.slots());
+    }
 }
