@@ -14,6 +14,7 @@
 
 mod account;
 mod cause;
+pub(crate) mod descriptors;
 mod group;
 mod guard;
 mod keeper;

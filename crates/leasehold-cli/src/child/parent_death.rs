@@ -7,7 +7,7 @@
 //! The kernel ties the death signal to the *thread* that forked, not to its process. Therefore only a
 //! [`Keeper`](super::Keeper) spawns, whose thread outlives the child.
 
-use super::{Account, Guard, Order};
+use super::{Account, Guard, Order, descriptors};
 use nix::sys::signal::{SigHandler, SigSet, Signal as NixSignal, signal};
 use rustix::{
     fs::Mode,
@@ -40,6 +40,7 @@ pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: 
             if let Some(user) = &user {
                 start_session_of(user, home.as_deref())?;
             }
+            descriptors::restore_limit();
             die_with(parent)?;
             // Ours blocks TTOU, see `signals::prepare`, and the standard library passes it on.
             SigSet::empty().thread_set_mask()?;

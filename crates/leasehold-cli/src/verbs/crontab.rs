@@ -50,7 +50,10 @@ pub(super) async fn crontab(crontab: Crontab, common: Common, observed: &Observe
     match &crontab.run {
         Some(name) => run_by_hand(&crontab, name, jobs, common, observed).await,
         None if crontab.check => check(&crontab, &jobs, common).await,
-        None => serve(crontab, jobs, common, observed).await,
+        None => {
+            crate::child::descriptors::raise_limit();
+            serve(crontab, jobs, common, observed).await
+        }
     }
 }
 

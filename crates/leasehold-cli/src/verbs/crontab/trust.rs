@@ -3,6 +3,7 @@
 //! The whole path is checked, with each link on it. Once it has passed, only root can make it lead elsewhere, so the file that is
 //! then opened is still one of root's.
 
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use std::{
     fs::{self, File, Metadata},
     io,
@@ -78,4 +79,5 @@ fn check(path: &Path, found: &Metadata, on_the_way: bool) -> io::Result<()> {
 /// A read-only mount alone proves nothing, because a service may see /etc in that way while others write to it.
 fn is_kubelet_volume(directory: &Path) -> bool {
     fs::symlink_metadata(directory.join("..data")).is_ok_and(|link| link.is_symlink() && link.uid() == 0)
+        && statvfs(directory).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY))
 }

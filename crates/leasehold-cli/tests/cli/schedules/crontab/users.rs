@@ -93,6 +93,20 @@ fn the_job_of_another_user_may_open_its_streams_by_name() {
 
 #[test]
 #[ignore = "needs root"]
+fn many_jobs_run_at_once_under_a_low_limit_of_descriptors_and_get_that_limit() {
+    needs::root();
+    let store = Store::new();
+    let job =
+        |n| format!("# leasehold: job{n} --ttl 1m --attempts 1\n@every 1s nobody ulimit -n; sleep 1000\n");
+    fs::write(store.path("crontab"), (0..12).map(job).collect::<String>()).unwrap();
+    let host = Running::start(store.system("ulimit -S -n 48; exec", "crontab"));
+    for _ in 0..12 {
+        assert_eq!(host.line(), "48");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
 fn a_job_that_root_could_not_start_or_end_is_refused() {
     needs::root();
     let store = Store::new();
@@ -138,6 +152,7 @@ fn root_refuses_a_system_crontab_that_others_could_change() {
 #[ignore = "needs root"]
 fn a_config_map_is_trusted_and_each_reload_checks_again() {
     needs::root();
+    needs::namespaces(&["--mount"]);
     let store = Store::new();
     // As the kubelet lays it out: the directory is open to all, and only its mount is read-only.
     let publish = |version: &str, owner| {
@@ -152,7 +167,11 @@ fn a_config_map_is_trusted_and_each_reload_checks_again() {
     publish("first", 0);
     symlink("..data/jobs", store.path("map/jobs")).unwrap();
     store.chmod("map", 0o2777);
-    let mut host = Running::start(store.system("exec", "map"));
+    let (code, _, stderr) = output(&mut store.system("", "map --check"));
+    assert!(code == 64 && stderr.contains("chmod go-w"), "it is not read-only: {stderr}");
+    let mount = r#"mount --bind map pod && mount -o remount,bind,ro pod && exec "$0" "$@""#;
+    let mut host =
+        Running::start(store.system(&format!("mkdir pod; exec unshare --mount sh -c '{mount}'"), "pod"));
     eventually("the job runs", || !store.lines("first").is_empty());
     publish("foreign", NOBODY);
     host.signal(Signal::HUP);

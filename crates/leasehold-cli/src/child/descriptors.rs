@@ -1,0 +1,20 @@
+//! The limit of open descriptors. Each running job needs several of ours, and the usual soft limit is only 1,024.
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::sync::OnceLock;
+
+static ORIGINAL: OnceLock<Rlimit> = OnceLock::new();
+
+/// Raises the soft limit of this process to the hard one, if the system allows that.
+pub(crate) fn raise_limit() {
+    let original = *ORIGINAL.get_or_init(|| getrlimit(Resource::Nofile));
+    setrlimit(Resource::Nofile, Rlimit { current: original.maximum, ..original }).ok();
+}
+
+/// Gives a child the limit that this process began with, because `select` cannot use higher descriptors. This may run between
+/// fork and exec.
+pub(super) fn restore_limit() {
+    if let Some(original) = ORIGINAL.get() {
+        setrlimit(Resource::Nofile, *original).ok();
+    }
+}
