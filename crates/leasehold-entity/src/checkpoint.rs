@@ -54,12 +54,14 @@ impl Storage {
         let lease_store = extension::store_of(term).map(|store| self.lease_store(&store));
         let allowed = async {
             self.refuse_place(term).await?;
-            let mut pauses = retry_pauses();
+            let mut pauses = None;
             while let Some(lease_store) = &lease_store {
                 match lease_store.bind(Rows::Checkpoint(term.name())).await {
                     Err(StorageError::Database(error)) => {
-                        tracing::debug!(target: TARGET, lease = %term.name(), error, "a checkpoint waits for its claim");
-                        sleep(pauses.next_delay()).await;
+                        if pauses.is_none() {
+                            tracing::warn!(target: TARGET, lease = %term.name(), error, "a checkpoint waits for its database or store");
+                        }
+                        sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await;
                     }
                     bound => return bound,
                 }

@@ -185,7 +185,7 @@ impl Owner {
         let Some(row) = row else {
             self.lacks_row.store(true, SeqCst);
             return Err(StorageError::Unclaimed(format!(
-                "the owner row of {lease} for the kind `{}` is gone, as during a restore",
+                "the owner row of {lease} for the kind `{}` is gone. If a restore has not brought it back, restart a replica",
                 part.kind
             )));
         };

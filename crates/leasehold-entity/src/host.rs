@@ -21,8 +21,8 @@ use std::{fmt, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
-/// How long the database of a replica that has crashed still counts as that of its group.
-const DATABASE_TTL: Duration = Duration::from_secs(15);
+/// How long the database and the kind of a replica that has crashed still count as those of its group.
+const ROSTER_TTL: Duration = Duration::from_secs(15);
 /// How often a kind is assigned while the outcome is unknown.
 const ASSIGN_TRIES: u32 = 5;
 
@@ -82,8 +82,8 @@ impl<E: Entity> Host<E> {
     }
 
     /// Takes this kind over from the group `former`, to change the number of shards. No row is moved. The former group can
-    /// commit nothing from then on, and its callers fail until they use the new name and count. Once that has happened, this
-    /// setting does nothing. Subscribers of the former group get a gap.
+    /// commit nothing from then on, and its callers fail until they use the new name and count. While the new group has the kind,
+    /// this setting does nothing. Subscribers of the former group get a gap.
     pub fn replacing(mut self, former: impl Into<String>) -> Self {
         self.settings.replacing = Some(former.into());
         self
@@ -96,7 +96,7 @@ impl<E: Entity> Host<E> {
     ///
     /// # Errors
     /// [`ServeError`] for a setting that cannot work, a network that does not listen, a kind that belongs to another group or
-    /// to another store of leases, a database other than that of the group's running replicas, or a database or store that does
+    /// to another store of leases, a database or kind other than that of the group's running replicas, or a database or store that does
     /// not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, shared, settings } = self;
@@ -111,7 +111,7 @@ impl<E: Entity> Host<E> {
         {
             return Err(belongs_to(E::KIND, &group, count).into());
         }
-        let announced = announce_database(&storage, shards.node(), &layout).await?;
+        let announced = announce(&storage, E::KIND, shards.node(), &layout).await?;
         let runner = Box::new(RunnerOf::<E>(Arc::new(shared)));
         let kind =
             Kind::new(E::KIND, storage.clone(), settings, layout.clone(), runner, shards.node(), announced);
@@ -162,33 +162,46 @@ fn check_settings(kind: &str, settings: &Settings, shards: &ShardsBuilder) -> Re
     Ok(layout)
 }
 
-/// Each replica names its database in the roster `GROUP/database`, and the first one decides. A replica with another
-/// database would serve its keys from the default.
-async fn announce_database(
+/// Each replica names its database and its kind in a roster of the group. One with another database or kind would serve the keys
+/// of its shards from the default.
+async fn announce(
     storage: &Storage,
+    kind: &str,
     node: &Node,
     layout: &Layout,
-) -> Result<RosterEntry, ServeError> {
+) -> Result<[RosterEntry; 2], ServeError> {
     let (database, group) = (&storage.0.database, layout.name());
     let id = database.id().await.map_err(StorageError::from)?;
-    let announced = async {
-        let (name, id) = (LeaseName::new(format!("{group}/database"))?, ReplicaId::new(id)?);
-        let own = Candidacy { name: name.clone(), replica: id.clone(), id: AttemptId::random(), priority: 0 };
-        let entry = RosterEntry::announce(node, own, DATABASE_TTL).await?;
-        let is_first =
-            node.store_handle().candidates(&name).await?.first().is_none_or(|first| first.replica == id);
-        Ok::<_, NetworkError>((entry, is_first))
-    };
-    match announced.await? {
-        (entry, true) => Ok(entry),
-        (entry, false) => {
+    let of_database = agree(node, format!("{group}/database"), &id).await?.map_err(|_| {
+        StorageError::Config(format!(
+            "the other replicas of the group {group} keep their entities in another database than {}: give all the same one. To \
+             begin with a new database, stop them all, and wait for {ROSTER_TTL:?}",
+            database.address()
+        ))
+    })?;
+    let of_kind = agree(node, format!("{group}/kind"), &kind.replace(char::is_control, "?")).await?.map_err(|other| {
+        StorageError::Config(format!(
+            "the other replicas of the group {group} serve the kind `{other}`, not `{kind}`: give each kind a group of its own"
+        ))
+    })?;
+    Ok([of_database, of_kind])
+}
+
+/// Enters `value` into a roster, whose first entry decides. If that has another value, it is returned.
+async fn agree(
+    node: &Node,
+    roster: String,
+    value: &str,
+) -> Result<Result<RosterEntry, ReplicaId>, NetworkError> {
+    let (name, value) = (LeaseName::new(roster)?, ReplicaId::from_stored(value)?);
+    let own = Candidacy { name: name.clone(), replica: value.clone(), id: AttemptId::random(), priority: 0 };
+    let entry = RosterEntry::announce(node, own, ROSTER_TTL).await?;
+    match node.store_handle().candidates(&name).await?.into_iter().next() {
+        Some(first) if first.replica != value => {
             entry.withdraw().await;
-            Err(ServeError::Storage(StorageError::Config(format!(
-                "the other replicas of the group {group} keep their entities in another database than {}: give all the same \
-                 one. To begin with a new database, stop them all, and wait for {DATABASE_TTL:?}",
-                database.address()
-            ))))
+            Ok(Err(first.replica))
         }
+        _ => Ok(Ok(entry)),
     }
 }
 

@@ -49,6 +49,8 @@ use tracing::Span;
 
 /// A term that cannot claim its rows makes way for another replica.
 const CLAIM_WITHIN: Duration = Duration::from_secs(10);
+/// How long a handoff waits for the database, so that its subscribers need no gap.
+const VERIFY_WITHIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Shard {
     kind: Arc<Kind>,
@@ -126,8 +128,21 @@ impl Shard {
             self.retire(&reason);
         } else if let Err(error) = self.owner.claim().await {
             self.retire_if_replaced(error).await?;
+        } else {
+            // The database may lose commits whose events have left. So the term ends with a gap, unless `stop` rules that out.
+            self.outlet.promise();
         }
         Ok(())
+    }
+
+    /// Whether the database is found to have this term's last commit. If it lacks it, the term ends.
+    async fn verify_commits(self: &Arc<Self>) -> bool {
+        if self.retirement.get().is_some() {
+            return false;
+        }
+        let lease = self.owner.term.name().as_str().into();
+        let read = timeout(VERIFY_WITHIN, self.owner.read(&lease, Vec::new())).await;
+        read.is_ok_and(|read| read.map_err(|error| self.end(error)).is_ok())
     }
 
     fn queue_alarm(self: &Arc<Self>, alarm: RunningAlarm) {
@@ -184,10 +199,6 @@ impl Shard {
     /// The owner can commit no more.
     fn end(self: &Arc<Self>, error: StorageError) {
         self.end.call_once(|| {
-            if matches!(error, StorageError::Unclaimed(_)) {
-                // The rows are no longer what the events have said. A promise that is never settled is a gap.
-                self.outlet.promise();
-            }
             let shard = self.clone();
             self.owner.term.spawn(async move {
                 if let Err(error) = shard.retire_if_replaced(error).await {
@@ -273,6 +284,9 @@ impl Handler for Shard {
         Box::pin(async move {
             while !lock(&self.keys).active.is_empty() {
                 self.is_idle.notified().await;
+            }
+            if self.kind.storage.0.health.failure().is_none() && self.verify_commits().await {
+                self.outlet.settle("", &[]);
             }
         })
     }

@@ -55,6 +55,11 @@ impl<T: Clone> Ring<T> {
         })
     }
 
+    /// Whether a reader waits for the next item.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.state.receiver_count() > 0
+    }
+
     pub(crate) fn close(&self) {
         self.state.send_modify(|state| state.is_closed = true);
     }

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `GROUP/members` | a member | its weight, negated in quarantine; or `i32::MIN` while the group has just started |
 //! | `GROUP/database` | the id of the database in which a member keeps its entities | 0 |
+//! | `GROUP/kind` | the kind of a member's entities | 0 |
 //! | `holdings~HASH` | a member of a large group, under the id of its entry in `GROUP/members` | the digest of its shards |
 //! | `leasehold/address/REPLICA` | the URL of a process | 0 |
 //! | `leasehold/store-id` | `store`; the id of the entry is that under which databases of entities know this store | 0 |

@@ -34,14 +34,16 @@ const ROW_LOCKED: &str = "LH001";
 /// Only a warning shows that a commit has stopped waiting for a standby.
 const FOR_WRITES: &str = "set_config('client_min_messages', 'warning', true)";
 /// A policy that is added while a read waits for the table then makes it fail. Writes cannot have this, because the user's
-/// triggers may rely on policies.
-const FOR_READS: &str = "set_config('row_security', bool_or(row_security_active(t))::text, true)";
+/// triggers may rely on policies. The time limit is that of commits, for the reason that `postgres.sql` gives.
+const FOR_READS: &str = "set_config('row_security', bool_or(row_security_active(t))::text, true), set_config('lock_timeout', '500ms', true)";
 /// How often a statement is sent that fails to serialize. Behind a pooler, the role decides on the isolation level.
 const TRIES: usize = 10;
 
 pub(crate) struct Postgres {
     address: Arc<str>,
     schema: String,
+    /// Whether the role may call `pg_control_system`, as all may by default.
+    may_identify_server: bool,
     commits: Session,
     reads: Session,
     /// For all that no call waits for.
@@ -92,7 +94,7 @@ impl Postgres {
             &[NUMBERS, TEXTS, TEXTS, TEXTS, NUMBERS],
         ];
         let background = session()?;
-        let database = Self {
+        let mut database = Self {
             address: background.address(),
             commits: session()?,
             reads: session()?,
@@ -108,12 +110,16 @@ impl Postgres {
             ),
             sweep: function("sweep_receipts", Some(1), FOR_WRITES, &[&[Type::INT8]]),
             schema,
+            may_identify_server: false,
         };
         if installs || database.background.migrates() {
             let install = Query::new(install_sql(config.schema().as_str())?, &[], None);
             database.send(&database.background, &install, &[]).await?;
         }
-        database.check().await.map(|()| database)
+        database.check().await?;
+        let may = "SELECT '' WHERE has_function_privilege('pg_control_system()', 'EXECUTE')";
+        database.may_identify_server = !database.query(may, &[]).await?.is_empty();
+        Ok(database)
     }
 
     async fn check(&self) -> Result<(), StorageError> {
@@ -302,8 +308,12 @@ impl Database for Postgres {
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
-        // A restored dump has another oid, and a database that was made from a template has another name.
-        let sql = sql.replace("@instance", "concat(current_database(), '/', '@layout'::regclass::oid)");
+        // Neither changes in a failover or in a restore into the same database.
+        let instance = match self.may_identify_server {
+            true => "concat(current_database(), '/', (SELECT system_identifier FROM pg_control_system()))",
+            false => "current_database()::text",
+        };
+        let sql = sql.replace("@instance", instance);
         let query = Query::new(
             sql.replace('@', &format!("\"{}\".", self.schema)),
             &vec![Type::TEXT; values.len()],

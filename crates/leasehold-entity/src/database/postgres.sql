@@ -254,6 +254,9 @@ CREATE TABLE @schema@.lease_store (
 );
 CREATE INDEX ON @schema@.lease_store (id) WHERE is_contested;
 
+-- A restore in one transaction locks the tables in another order. Commits give up before it would be taken for a deadlock.
+ALTER FUNCTION @schema@.commit_batch SET lock_timeout = '500ms';
+
 -- Roles get the rights that they have on the owner rows.
 FOR grant_statement IN
   SELECT format('GRANT %s ON %s TO %s', a.privilege_type, '@schema@.lease_store',

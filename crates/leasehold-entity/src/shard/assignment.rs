@@ -1,7 +1,8 @@
 //! Which group serves a kind. A group that has lost its kind keeps its leases, so that its callers are told why they fail.
 
-use super::Kind;
+use super::{Kind, Shard};
 use crate::{Storage, StorageError, TARGET, lease_store::Rows, lock, turn::truncate_error};
+use futures_util::future::join_all;
 use leasehold::shards::Layout;
 use leasehold_service::Reason;
 use std::{sync::Weak, time::Duration};
@@ -45,14 +46,15 @@ impl Kind {
     }
 }
 
-/// Also without calls, because subscribers must learn that their events go elsewhere.
+/// Also without calls, because subscribers must learn that their events go elsewhere, or were undone by a restore.
 pub(super) async fn follow(kind: Weak<Kind>) {
     loop {
         sleep(CHECK_EVERY).await;
         let Some(kind) = kind.upgrade() else { return };
         // The sweep of receipts has the same connection, and reports its failures.
         let Ok(retirement) = kind.check_assignment().await else { continue };
-        for shard in kind.led_shards() {
+        let shards = kind.led_shards();
+        for shard in &shards {
             match &retirement {
                 Some(reason) => shard.retire(reason),
                 None if shard.retirement.get().is_some() => {
@@ -61,5 +63,7 @@ pub(super) async fn follow(kind: Weak<Kind>) {
                 None => {}
             }
         }
+        join_all(shards.iter().filter(|shard| shard.outlet.has_subscribers()).map(Shard::verify_commits))
+            .await;
     }
 }

@@ -53,11 +53,11 @@ pub(crate) struct Kind {
     pub(super) is_assigned: SetOnce<()>,
     /// Set while the kind belongs to another group or store: what callers are told.
     pub(super) retirement: Mutex<Option<Reason>>,
-    _database: RosterEntry,
+    _announced: [RosterEntry; 2],
 }
 
 impl Kind {
-    /// The entry that names its `database` ends with the kind.
+    /// The `announced` entries end with the kind.
     pub(crate) fn new(
         name: &str,
         storage: Storage,
@@ -65,7 +65,7 @@ impl Kind {
         layout: Layout,
         runner: Box<dyn Runner>,
         node: &Node,
-        database: RosterEntry,
+        announced: [RosterEntry; 2],
     ) -> Arc<Self> {
         Arc::new(Self {
             name: name.into(),
@@ -77,7 +77,7 @@ impl Kind {
             is_assigned: SetOnce::new(),
             retirement: Mutex::default(),
             instruments: Instruments::of(node),
-            _database: database,
+            _announced: announced,
             storage,
             settings,
             layout,

@@ -2,13 +2,21 @@
 
 use crate::{
     cart::Msg,
+    checkpoints::lead,
     cluster::{Cluster, MINUTE, SECOND, add, items, on_both},
 };
+use leasehold::Node;
+use leasehold_entity::StorageError;
 use leasehold_service::call;
-use leasehold_testkit::steps::{eventually, within};
+use leasehold_testkit::steps::{eventually, poll, within};
 use std::process::Command;
+use tokio_postgres::NoTls;
 
-on_both!(shards_whose_owner_rows_were_missing_for_a_while_serve_again, a_missing_row_is_not_remembered);
+on_both!(
+    shards_whose_owner_rows_were_missing_for_a_while_serve_again,
+    a_missing_row_is_not_remembered,
+    a_subscriber_learns_of_lost_commits_without_a_call_and_in_a_handoff,
+);
 
 /// Runs `pg_dump` or `pg_restore` on the cluster's database.
 fn run(cluster: &Cluster, program: &str, arguments: &[&str]) -> String {
@@ -47,6 +55,64 @@ async fn calls_wait_for_the_end_of_a_restore_and_subscribers_get_a_gap() {
     assert_eq!(add(&ada, "milk").await, Ok(2));
     assert_eq!(cluster.stored("ada"), ["tea", "milk"]);
     within(events.recv()).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn a_restored_database_still_belongs_to_its_store() {
+    let (cluster, dir) = (Cluster::postgres().await, tempfile::tempdir().unwrap());
+    let (dump, storage) = (dir.path().join("dump").display().to_string(), cluster.storage().await);
+    let node = cluster.node("a").await;
+    let (election, term) = lead(&node).await;
+    storage.checkpoint(&term).await.unwrap();
+    let _ = election.stop(MINUTE).await;
+    run(&cluster, "pg_dump", &["--format=custom", "--schema=leasehold_entity", "--file", &dump]);
+    run(&cluster, "pg_restore", &["--clean", &dump]);
+
+    let staging =
+        Node::connect(&format!("sqlite:{}/leases.db?busy_timeout=30s", dir.path().display())).await.unwrap();
+    let (_election, term) = lead(&staging).await;
+    assert!(matches!(storage.checkpoint(&term).await, Err(StorageError::Config(_))));
+}
+
+#[tokio::test]
+async fn replicas_give_way_to_a_transaction_that_locks_their_tables_in_another_order() {
+    let cluster = Cluster::postgres().await;
+    let a = cluster.replica("a").await;
+    let ada = a.carts.key("ada").timeout(2 * MINUTE);
+    add(&ada, "tea").await.unwrap();
+    cluster.until("SELECT count(*) FROM @owner WHERE fence = 0", "0").await;
+    let (restore, connection) = tokio_postgres::connect(&cluster.url(), NoTls).await.unwrap();
+    tokio::spawn(connection);
+    restore.batch_execute("BEGIN; LOCK leasehold_entity.receipt").await.unwrap();
+    let restoring = async {
+        // Two commits, or one that has waited for longer than the server does before it looks for a deadlock.
+        let waits = "SELECT query_start, now() - query_start > interval '1.5 s' FROM pg_stat_activity
+            WHERE wait_event_type = 'Lock' AND query LIKE '%commit_batch%'";
+        let first =
+            poll("a commit waits", async || Some(cluster.sql(waits)).filter(|row| !row.is_empty())).await;
+        eventually("it goes on waiting", async || ![&first[..], ""].contains(&&cluster.sql(waits)[..])).await;
+        // Longer than a stall of the test, and shorter than the 5 s for which release 0.1.4 waits.
+        restore.batch_execute("SET LOCAL deadlock_timeout = '3s'; LOCK leasehold_entity.state; COMMIT").await
+    };
+    let (added, restored) = tokio::join!(add(&ada, "milk"), restoring);
+    restored.unwrap();
+    assert_eq!(added, Ok(2));
+}
+
+async fn a_subscriber_learns_of_lost_commits_without_a_call_and_in_a_handoff(cluster: Cluster) {
+    let (a, b) = (cluster.replica("a").await, cluster.replica("b").await);
+    b.drain_to(&a).await;
+    let ada = b.carts.key("ada");
+    let mut events = ada.subscribe().await.unwrap();
+    for hands_over in [true, false] {
+        add(&ada, "tea").await.unwrap();
+        while within(events.recv()).await.is_err() {}
+        cluster.sql("UPDATE @owner SET sequence = sequence - 1");
+        if hands_over {
+            a.drain_to(&b).await;
+        }
+        within(events.recv()).await.unwrap_err();
+    }
 }
 
 async fn shards_whose_owner_rows_were_missing_for_a_while_serve_again(cluster: Cluster) {

@@ -176,3 +176,12 @@ async fn a_replica_with_another_database_is_refused_while_the_others_run() {
     tokio::time::sleep(15 * SECOND).await;
     let _shards = host().serve(&network, group(&node, "carts", 2)).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_serves_only_one_kind() {
+    let cluster = Cluster::memory().await;
+    let (_a, node) = (cluster.replica("a").await, cluster.node("b").await);
+    let host = cluster.storage().await.host::<crate::versions::Account>(());
+    let error = host.serve(&network(&node).await, group(&node, "carts", 2)).await.unwrap_err().to_string();
+    assert!(error.contains("serve the kind `cart`"), "{error}");
+}

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 on_both!(a_row_is_upgraded_with_its_next_change_and_never_replaced_by_the_default);
 
 #[derive(Serialize, Deserialize)]
-enum Msg {
+pub(crate) enum Msg {
     Deposit(u64, Reply<u64>),
 }
 
@@ -17,7 +17,7 @@ protocol!(Msg, name = "account");
 
 /// Version 1 was a number of euros. Version 3 is announced.
 #[derive(Default, Serialize, Deserialize)]
-struct Account {
+pub(crate) struct Account {
     cents: u64,
 }
 

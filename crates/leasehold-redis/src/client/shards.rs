@@ -1,6 +1,6 @@
 //! Finds out whether one address hides several servers.
 //!
-//! A Cluster refuses a script with keys of several slots. But a proxy such as Envoy or twemproxy sends a script to the server of its
+//! A Cluster refuses a script with keys of several slots. But a proxy such as Envoy sends a script to the server of its
 //! first key, where the other keys look absent. So a script has the keys of several leases only if there is known to be one server.
 
 use super::{Client, Connection};

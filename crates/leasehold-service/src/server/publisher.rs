@@ -52,6 +52,12 @@ impl Outlet {
         self.0.line.term.is_closed.load(Relaxed)
     }
 
+    /// Whether a subscriber has read all events, and waits for more.
+    #[must_use]
+    pub fn has_subscribers(&self) -> bool {
+        self.0.events.is_awaited()
+    }
+
     /// Announces events. If the term ends before they are [settled](Self::settle), subscribers get a gap.
     pub fn promise(&self) {
         self.0.promised.fetch_add(1, Relaxed);
