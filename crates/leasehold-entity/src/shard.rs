@@ -30,6 +30,7 @@ use leasehold::{
     BoxError, Term,
     extension::{self, Handler},
     ractor::ActorRef,
+    store::EndReason,
 };
 use leasehold_service::{
     Reason,
@@ -131,6 +132,10 @@ impl Shard {
         } else {
             // The database may lose commits whose events have left. So the term ends with a gap, unless `stop` rules that out.
             self.outlet.promise();
+            // Nobody has watched the database since the last term, unless that has handed over.
+            if !matches!(self.owner.term.predecessor().end_reason(), EndReason::None | EndReason::HandedOff) {
+                self.outlet.publish_gap();
+            }
         }
         Ok(())
     }

@@ -3,10 +3,10 @@
 use crate::{
     cart::Msg,
     checkpoints::lead,
-    cluster::{Cluster, MINUTE, SECOND, add, items, on_both},
+    cluster::{Cluster, MINUTE, SECOND, SHARDS, add, items, network, on_both},
 };
 use leasehold::Node;
-use leasehold_entity::StorageError;
+use leasehold_entity::{Entities, StorageError};
 use leasehold_service::call;
 use leasehold_testkit::steps::{eventually, poll, within};
 use std::process::Command;
@@ -124,6 +124,19 @@ async fn shards_whose_owner_rows_were_missing_for_a_while_serve_again(cluster: C
     call!(ada.timeout(SECOND), Msg::Items).unwrap_err();
     cluster.sql("INSERT INTO @owner SELECT * FROM backup");
     assert_eq!(add(&ada, "milk").await, Ok(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_gets_a_gap_if_a_backup_may_have_been_restored_while_no_replica_ran() {
+    let cluster = Cluster::memory().await;
+    let (a, gateway) = (cluster.replica("a").await, cluster.node("gateway").await);
+    let ada = Entities::<Msg>::new(&network(&gateway).await, "carts", SHARDS).unwrap().key("ada");
+    let mut events = ada.subscribe().await.unwrap();
+    let _ = a.node.shutdown(MINUTE).await;
+    let _b = cluster.replica("b").await;
+    add(&ada, "tea").await.unwrap();
+    within(events.recv()).await.unwrap_err();
+    assert_eq!(within(events.recv()).await.unwrap().value, "tea");
 }
 
 async fn a_missing_row_is_not_remembered(cluster: Cluster) {

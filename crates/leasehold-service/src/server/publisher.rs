@@ -63,6 +63,11 @@ impl Outlet {
         self.0.promised.fetch_add(1, Relaxed);
     }
 
+    /// Tells the subscribers of all keys that events may be missing here.
+    pub fn publish_gap(&self) {
+        self.0.publish_gap();
+    }
+
     /// Says that the events of these keys go elsewhere. Subscribers get a gap, and new ones are refused with `reason`.
     pub fn retire(&self, reason: Reason) {
         let _ = self.0.retirement.set(reason);
