@@ -157,7 +157,8 @@ async fn a_worker_that_sees_the_loss_first_has_lost_and_not_failed() {
         .start()
         .await
         .unwrap();
-    let election = node.election("l").lead(async |term: Term| -> Result<(), Lost> {
+    // The jitter after a loss is at most a tenth of the ttl. The pause after a failure is at least half a second.
+    let election = node.election("l").ttl(SECOND).lead(async |term: Term| -> Result<(), Lost> {
         loop {
             term.check()?;
             sleep(MS).await;
@@ -165,10 +166,10 @@ async fn a_worker_that_sees_the_loss_first_has_lost_and_not_failed() {
     });
     let election = election.await.unwrap();
     let first = leads(&election).await;
-    // No timer is due for another virtual second; only the clock has moved.
+    // No timer is due yet; only the clock has moved.
     clock.advance(TTL);
     until("it was told", || log.count("lost") == 1).await;
     let lost = log.first(|what| matches!(what, Happening::Lost { cause: LostCause::Expired })).unwrap();
     until("it leads again", || election.leading().is_some_and(|fence| fence > first)).await;
-    assert!(Instant::now() < lost + SECOND, "back at once: {:?} after the loss", Instant::now() - lost);
+    assert!(Instant::now() < lost + SECOND / 4, "back at once: {:?} after the loss", Instant::now() - lost);
 }
