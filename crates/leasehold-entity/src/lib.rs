@@ -58,6 +58,8 @@ mod committer;
 mod database;
 mod entity;
 mod error;
+#[doc(hidden)]
+pub mod extension;
 mod health;
 mod host;
 mod lease_store;

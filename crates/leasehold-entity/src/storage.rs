@@ -84,14 +84,17 @@ impl Storage {
     async fn open(url: &str, installs: bool) -> Result<Self, StorageError> {
         let url = normalize(url).map_err(|error| StorageError::Config(error.to_string()))?;
         let url = if url == "sqlite::memory:" { "memory:" } else { &url };
-        let database = open_database(url, installs).await?;
+        Ok(Self::on(open_database(url, installs).await?))
+    }
+
+    pub(crate) fn on(database: Arc<dyn Database>) -> Self {
         let (health, (reader, readings)) = (Arc::<Health>::default(), mpsc::unbounded_channel());
         tokio::spawn(read_all(database.clone(), health.clone(), readings));
         let committer = Committer::start(database.clone(), health.clone());
         let (lease_stores, runtime) = (Mutex::default(), Handle::current());
         let inner = Arc::new(Inner { database, health, committer, lease_stores, runtime, reader });
         tokio::spawn(sweep(Arc::downgrade(&inner)));
-        Ok(Self(inner))
+        Self(inner)
     }
 
     /// Reads together with the other keys that wait. It tries until it succeeds, or is dropped.

@@ -1,14 +1,15 @@
-//! What `leasehold-entity` needs of calls and events. Not for other users.
+//! What `leasehold-entity` and `leasehold-test-cluster` need of calls and events. Not for other users.
 
 pub use crate::{
     keyed::{Header, HeldReply, KeyedCall},
     server::Outlet,
+    transport::{Io, Sockets},
     wire::decode,
 };
 
 use crate::{
-    CallError, Network, NetworkError, Protocol, Proxy, Reason, Subscription, keyed::key_prefix, proxy::Form,
-    server::Adapter,
+    CallError, Network, NetworkError, Protocol, Proxy, Reason, Subscription, Transport, keyed::key_prefix,
+    proxy::Form, server::Adapter,
 };
 use leasehold::{
     Node, Term,
@@ -18,6 +19,11 @@ use leasehold::{
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tokio::sync::watch;
+
+/// A transport like [`Transport::insecure_plaintext`], over other sockets than those of the operating system.
+pub fn transport(sockets: Arc<dyn Sockets>) -> Transport {
+    Transport::simulated(sockets)
+}
 
 /// Makes a keyed call, and repeats it while its outcome is unknown.
 pub async fn call<P: Protocol, T: DeserializeOwned>(

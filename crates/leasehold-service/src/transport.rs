@@ -6,15 +6,18 @@ mod certificate;
 mod tls;
 
 use crate::{NetworkError, Reason, TARGET};
+use futures_util::future::BoxFuture;
 use http::uri::Authority;
 use std::{
-    io,
+    fmt, io,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream, lookup_host},
+    sync::mpsc::UnboundedReceiver,
 };
 
 /// How replicas reach each other. All of them must make the same choice. An address in the store never weakens it.
@@ -27,11 +30,43 @@ enum Kind {
     Loopback,
     Plaintext,
     #[cfg(feature = "tls")]
-    Tls(std::sync::Arc<tls::Tls>),
+    Tls(Arc<tls::Tls>),
+    Simulated(Arc<dyn Sockets>),
 }
 
-pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
+/// One end of a connection.
+pub trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
+
+/// Stands in for the TCP of one host.
+pub trait Sockets: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
+    /// The connections that others make, until the receiver is dropped.
+    fn listen(&self) -> UnboundedReceiver<Box<dyn Io>>;
+
+    /// Connects to `HOST:PORT`.
+    fn dial(&self, address: &str) -> BoxFuture<'_, io::Result<Box<dyn Io>>>;
+}
+
+pub(crate) enum Listener {
+    Tcp(TcpListener),
+    Simulated(UnboundedReceiver<Box<dyn Io>>, SocketAddr),
+}
+
+impl Listener {
+    pub(crate) async fn accept(&mut self) -> io::Result<(Box<dyn Io>, SocketAddr)> {
+        match self {
+            Self::Tcp(listener) => {
+                let (stream, peer) = listener.accept().await?;
+                // It fails only for a connection that has broken already.
+                let _ = stream.set_nodelay(true);
+                Ok((Box::new(stream), peer))
+            }
+            Self::Simulated(accepted, own) => {
+                Ok((accepted.recv().await.ok_or(io::ErrorKind::NotConnected)?, *own))
+            }
+        }
+    }
+}
 
 /// What others would make of this replica's certificate now.
 #[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "never made"))]
@@ -66,6 +101,10 @@ impl Transport {
         Self(Kind::InProcess)
     }
 
+    pub(crate) fn simulated(sockets: Arc<dyn Sockets>) -> Self {
+        Self(Kind::Simulated(sockets))
+    }
+
     pub(crate) const fn is_in_process(&self) -> bool {
         matches!(self.0, Kind::InProcess)
     }
@@ -73,7 +112,7 @@ impl Transport {
     pub(crate) const fn scheme(&self) -> &'static str {
         match self.0 {
             Kind::InProcess => "in-process:",
-            Kind::Loopback | Kind::Plaintext => "http://",
+            Kind::Loopback | Kind::Plaintext | Kind::Simulated(_) => "http://",
             #[cfg(feature = "tls")]
             Kind::Tls(_) => "https://",
         }
@@ -89,18 +128,22 @@ impl Transport {
         Ok(found)
     }
 
-    pub(crate) async fn bind(&self, address: &str) -> Result<(TcpListener, SocketAddr), NetworkError> {
+    pub(crate) async fn bind(&self, address: &str) -> Result<(Listener, SocketAddr), NetworkError> {
         match &self.0 {
             Kind::Plaintext => {
                 tracing::warn!(target: TARGET, address, "listening without TLS: whoever reaches the port can call");
             }
             #[cfg(feature = "tls")]
             Kind::Tls(tls) => tls.check_own_certificate()?,
-            Kind::InProcess | Kind::Loopback => {}
+            Kind::InProcess | Kind::Loopback | Kind::Simulated(_) => {}
         }
         let bound = async {
+            if let Kind::Simulated(sockets) = &self.0 {
+                let own = address.parse().map_err(io::Error::other)?;
+                return Ok((Listener::Simulated(sockets.listen(), own), own));
+            }
             let listener = TcpListener::bind(&*self.resolve(address).await?).await?;
-            listener.local_addr().map(|bound| (listener, bound))
+            listener.local_addr().map(|bound| (Listener::Tcp(listener), bound))
         };
         bound.await.map_err(|error| NetworkError::Listen { address: address.into(), error })
     }
@@ -149,13 +192,12 @@ impl Transport {
     }
 
     /// Also returns the verified certificate of the peer, as DER.
-    pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<(Box<dyn Io>, Option<Vec<u8>>)> {
-        stream.set_nodelay(true)?;
+    pub(crate) async fn accept(&self, stream: Box<dyn Io>) -> io::Result<(Box<dyn Io>, Option<Vec<u8>>)> {
         #[cfg(feature = "tls")]
         if let Kind::Tls(tls) = &self.0 {
             return tls.accept(stream).await;
         }
-        Ok((Box::new(stream), None))
+        Ok((stream, None))
     }
 
     /// What follows the scheme, if that is the scheme of this transport.
@@ -169,6 +211,9 @@ impl Transport {
     pub(crate) async fn dial(&self, url: &str) -> Result<Box<dyn Io>, Reason> {
         let address = self.address_in(url)?;
         let dialled = async {
+            if let Kind::Simulated(sockets) = &self.0 {
+                return sockets.dial(address).await;
+            }
             let stream = TcpStream::connect(&*self.resolve(address).await?).await?;
             stream.set_nodelay(true)?;
             #[cfg(feature = "tls")]

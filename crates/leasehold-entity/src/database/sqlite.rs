@@ -1,6 +1,6 @@
 //! Entities in a SQLite file, or in memory.
 //!
-//! Requests run on tokio's blocking threads, for which a paused clock waits.
+//! Requests to a file run on tokio's blocking threads, for which a paused clock waits.
 
 use super::{
     AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, LAYOUT, OwnerRow, PROCESS, Part, Read,
@@ -96,12 +96,20 @@ impl Sqlite {
             false => (self.reader.clone(), TransactionBehavior::Deferred),
         };
         let now = millis(self.clock.time().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
-        Box::pin(blocking(&self.address, move || {
+        let run = move || {
             let mut connection = lock(&connection);
             let transaction = connection.transaction_with_behavior(behavior)?;
             let value = work(&transaction, now)?;
             transaction.commit().map(|()| value)
-        }))
+        };
+        if !Arc::ptr_eq(&self.reader, &self.writer) {
+            return Box::pin(blocking(&self.address, run));
+        }
+        // Nothing blocks in memory, and another thread would make the order of a test's tasks depend on the machine.
+        Box::pin(async move {
+            tokio::task::yield_now().await;
+            run().map_err(|error| fault(&self.address, &error))
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{Caller, Server, grpc};
 use crate::{
     TARGET, Transport,
+    transport::{Io, Listener},
     wire::{KEEP_ALIVE, STREAMS},
 };
 use futures_util::FutureExt;
@@ -10,7 +11,6 @@ use hyper::{server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::{convert::Infallible, io, pin::pin, sync::Arc, time::Duration};
 use tokio::{
-    net::{TcpListener, TcpStream},
     sync::Notify,
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -26,7 +26,7 @@ const CONNECTION_WINDOW: u32 = STREAMS * 4 * 256 * 2;
 /// Strangers must not be able to fill the log.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
-pub(crate) async fn run(socket: TcpListener, transport: Transport, server: Arc<Server>) {
+pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<Server>) {
     let mut connections = JoinSet::new();
     let mut warned: Option<Instant> = None;
     loop {
@@ -64,7 +64,7 @@ pub(crate) async fn run(socket: TcpListener, transport: Transport, server: Arc<S
     let _ = timeout(FLUSH, async { while connections.join_next().await.is_some() {} }).await;
 }
 
-async fn serve(stream: TcpStream, transport: Transport, server: Arc<Server>) -> io::Result<()> {
+async fn serve(stream: Box<dyn Io>, transport: Transport, server: Arc<Server>) -> io::Result<()> {
     let (stream, certificate) = timeout(HANDSHAKE, transport.accept(stream)).await??;
     let caller = Arc::new(Caller::new(certificate, Some(server.replies.share())));
     let used = Notify::new();

@@ -124,7 +124,7 @@ impl Tls {
         lock(&self.last_good).chain[0].to_vec()
     }
 
-    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<(Box<dyn Io>, Option<Vec<u8>>)> {
+    pub(super) async fn accept(&self, stream: Box<dyn Io>) -> io::Result<(Box<dyn Io>, Option<Vec<u8>>)> {
         match self.reload().await.acceptor.accept(stream).into_fallible().await {
             Ok(stream) => {
                 let peer =

@@ -1,0 +1,147 @@
+//! What `leasehold-test-cluster` needs of a database. Not for other users.
+
+use crate::{
+    Storage,
+    database::{
+        AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, OwnerRow, Part, Read, Record, Table,
+    },
+};
+use leasehold::shards::Layout;
+use std::{sync::Arc, time::Duration};
+use tokio::time::sleep;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verb {
+    Commit,
+    Read,
+    SearchAlarms,
+    Other,
+}
+
+/// A request on its way to the database.
+#[derive(Debug)]
+pub struct Request {
+    pub verb: Verb,
+    /// The entities whose states it writes or reads.
+    pub keys: Vec<Arc<str>>,
+    /// Of the states that it writes.
+    pub bytes: usize,
+}
+
+/// How a request fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Failure {
+    Unavailable,
+    /// By the server's time limit.
+    Cancelled,
+    Rejected,
+    Unknown,
+}
+
+/// What happens to a request.
+#[derive(Debug)]
+pub struct Fate {
+    /// `None` if it is never carried out. Only a commit can be carried out after its answer.
+    pub runs_after: Option<Duration>,
+    pub answers_after: Duration,
+    pub failure: Option<Failure>,
+}
+
+/// The database of `storage`, as another process would use it. `decide` sees each request.
+pub fn intercept(storage: &Storage, decide: impl Fn(&Request) -> Fate + Send + Sync + 'static) -> Storage {
+    Storage::on(Arc::new(Intercepted { storage: storage.clone(), decide: Box::new(decide) }))
+}
+
+struct Intercepted {
+    storage: Storage,
+    decide: Box<dyn Fn(&Request) -> Fate + Send + Sync>,
+}
+
+impl Intercepted {
+    fn inner(&self) -> &Arc<dyn Database> {
+        &self.storage.0.database
+    }
+
+    fn without_keys<'a, T: Send + 'a>(&self, verb: Verb, request: Answer<'a, T>) -> Answer<'a, T> {
+        meet((self.decide)(&Request { verb, keys: Vec::new(), bytes: 0 }), request)
+    }
+}
+
+fn meet<'a, T: Send + 'a>(fate: Fate, request: Answer<'a, T>) -> Answer<'a, T> {
+    Box::pin(async move {
+        let (mut left, mut answer) = (fate.answers_after, None);
+        if let Some(delay) = fate.runs_after.filter(|delay| *delay <= left) {
+            sleep(delay).await;
+            (left, answer) = (left - delay, Some(request.await));
+        }
+        sleep(left).await;
+        let (kind, why) = match (fate.failure, answer) {
+            (None, Some(answer)) => return answer,
+            (Some(Failure::Unavailable), _) => (FaultKind::Unavailable, "is not available"),
+            (Some(Failure::Cancelled), _) => (FaultKind::Unavailable, "has cancelled a slow statement"),
+            (Some(Failure::Rejected), _) => (FaultKind::Rejected, "rejects a row"),
+            (Some(Failure::Unknown) | None, _) => (FaultKind::Unknown, "has not answered"),
+        };
+        Err(Fault { kind, why: format!("the simulated database {why}") })
+    })
+}
+
+impl Database for Intercepted {
+    fn address(&self) -> &str {
+        self.inner().address()
+    }
+
+    fn id(&self) -> Answer<'_, String> {
+        self.without_keys(Verb::Other, self.inner().id())
+    }
+
+    fn table(&self, name: &str) -> String {
+        self.inner().table(name)
+    }
+
+    fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
+        self.without_keys(Verb::Other, self.inner().query(sql, values))
+    }
+
+    fn assign<'a>(
+        &'a self,
+        kind: &'a str,
+        to: &'a Layout,
+        replacing: Option<&'a str>,
+    ) -> Answer<'a, (String, i64)> {
+        self.without_keys(Verb::Other, self.inner().assign(kind, to, replacing))
+    }
+
+    fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
+        let states = parts.iter().filter(|part| &*part.kind != CHECKPOINT).flat_map(|part| &part.states);
+        let bytes = states.clone().flat_map(|(_, state)| state).map(|state| state.json.len()).sum();
+        let keys = states.map(|(key, _)| key.clone()).collect();
+        let (fate, database) =
+            ((self.decide)(&Request { verb: Verb::Commit, keys, bytes }), self.inner().clone());
+        let commit = Box::pin(async move { database.commit(parts).await });
+        let Some(delay) = fate.runs_after.filter(|delay| *delay > fate.answers_after) else {
+            return meet(fate, commit);
+        };
+        // It arrives even if its sender has crashed by then.
+        self.storage.0.runtime.spawn(async move {
+            sleep(delay).await;
+            commit.await
+        });
+        meet(fate, Box::pin(std::future::pending()))
+    }
+
+    fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
+        let states = reads.iter().filter(|read| matches!(read.of, Table::State) && &*read.kind != CHECKPOINT);
+        let request =
+            Request { verb: Verb::Read, keys: states.map(|read| read.key.clone()).collect(), bytes: 0 };
+        meet((self.decide)(&request), Box::pin(async move { self.inner().read(reads).await }))
+    }
+
+    fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
+        self.without_keys(Verb::SearchAlarms, self.inner().due(search))
+    }
+
+    fn sweep(&self, limit: u32) -> Answer<'_, u32> {
+        self.without_keys(Verb::Other, self.inner().sweep(limit))
+    }
+}

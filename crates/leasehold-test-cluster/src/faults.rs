@@ -1,0 +1,162 @@
+//! The faults, and how a seed chooses them.
+
+use crate::lock;
+use leasehold_entity::extension::Verb;
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
+use std::{
+    fmt,
+    ops::RangeInclusive,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+/// The number of a replica, from 1.
+pub(crate) type Host = u8;
+/// The host of the test itself. It shares only the faults of all.
+pub(crate) const CLIENT: Host = 0;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Fault {
+    /// `None` for all.
+    pub(crate) host: Option<Host>,
+    pub(crate) kind: Kind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum Kind {
+    /// Without its host, nothing tells the store and the peers.
+    Crash {
+        with_host: bool,
+    },
+    Pause,
+    Shutdown {
+        within: Duration,
+    },
+    SlowLinks {
+        latency: Duration,
+    },
+    /// No other host gets a new connection.
+    Firewall {
+        is_silent: bool,
+        stops_itself: bool,
+        breaks_connections: bool,
+    },
+    CutLinks,
+    CutLinkTo(Host),
+    SlowStore {
+        latency: Duration,
+    },
+    StoreDown {
+        hangs: bool,
+    },
+    LossyStore,
+    SlowDatabase {
+        latency: Duration,
+        per_row: Duration,
+        per_kib: Duration,
+        statement_timeout: Option<Duration>,
+    },
+    DatabaseDown {
+        hangs: bool,
+    },
+    DatabaseRefuses(Verb),
+    /// It loses requests and answers, and commits late.
+    LossyDatabase,
+    /// The row of the entity that was written last.
+    BadRow {
+        is_rejected: bool,
+    },
+}
+
+/// The faults that are in force, each with a number.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Active(pub(crate) Arc<Mutex<Vec<(u64, Fault)>>>);
+
+impl Active {
+    /// The latest fault of `host` for which `pick` has a value.
+    pub(crate) fn find<T>(&self, host: Host, pick: impl Fn(Kind) -> Option<T>) -> Option<T> {
+        let all = lock(&self.0);
+        all.iter()
+            .rev()
+            .filter(|(_, fault)| fault.host.is_none_or(|of| of == host))
+            .find_map(|(_, fault)| pick(fault.kind))
+    }
+
+    pub(crate) fn has(&self, host: Host, is_wanted: impl Fn(Kind) -> bool) -> bool {
+        self.find(host, |kind| is_wanted(kind).then_some(())).is_some()
+    }
+}
+
+pub(crate) fn millis(rng: &mut StdRng, range: RangeInclusive<u64>) -> Duration {
+    Duration::from_millis(rng.random_range(range))
+}
+
+impl Fault {
+    /// A fault under which everything still works.
+    pub(crate) fn slow(rng: &mut StdRng, replicas: Host) -> Self {
+        let kind = match rng.random_range(0..3) {
+            0 => Kind::SlowLinks { latency: millis(rng, 20..=300) },
+            1 => Kind::SlowStore { latency: millis(rng, 20..=300) },
+            _ => Kind::SlowDatabase {
+                latency: millis(rng, 0..=200),
+                per_row: millis(rng, 0..=60),
+                per_kib: millis(rng, 0..=20),
+                statement_timeout: rng.random_bool(0.5).then_some(Duration::from_secs(1)),
+            },
+        };
+        Self { host: rng.random_bool(0.5).then(|| rng.random_range(1..=replicas)), kind }
+    }
+
+    pub(crate) fn any(rng: &mut StdRng, replicas: Host) -> Self {
+        let (host, flag) = (rng.random_range(1..=replicas), rng.random());
+        let (kind, may_hit_all) = match rng.random_range(0..20) {
+            0..3 => return Self::slow(rng, replicas),
+            3 | 4 => (Kind::Crash { with_host: flag }, false),
+            5 | 6 => (Kind::Pause, false),
+            7 | 8 => (Kind::Shutdown { within: millis(rng, 1000..=20_000) }, false),
+            9 | 10 => {
+                let (stops_itself, breaks_connections) = (rng.random(), rng.random_bool(0.7));
+                (Kind::Firewall { is_silent: flag, stops_itself, breaks_connections }, false)
+            }
+            11 => (Kind::CutLinks, true),
+            12 => (Kind::CutLinkTo((host + rng.random_range(1..=replicas)) % (replicas + 1)), false),
+            13 | 14 => (Kind::StoreDown { hangs: flag }, true),
+            15 => (Kind::LossyStore, true),
+            16 => (Kind::DatabaseDown { hangs: flag }, true),
+            17 => {
+                let verb = [Verb::Commit, Verb::Read, Verb::SearchAlarms].choose(rng);
+                (Kind::DatabaseRefuses(*verb.expect("there are three")), true)
+            }
+            18 => (Kind::LossyDatabase, true),
+            _ => return Self { host: None, kind: Kind::BadRow { is_rejected: flag } },
+        };
+        Self { host: Some(host).filter(|_| !may_hit_all || rng.random_bool(0.7)), kind }
+    }
+
+    /// Whether the client must be served in spite of it, if the replica `spared` has no worse fault.
+    pub(crate) fn may_last(self, spared: Host) -> bool {
+        match self.kind {
+            Kind::SlowLinks { .. }
+            | Kind::SlowStore { .. }
+            | Kind::SlowDatabase { .. }
+            | Kind::BadRow { .. } => true,
+            // A leader that some can reach stays.
+            Kind::CutLinkTo(_) => false,
+            _ => self.host.is_some_and(|host| host != spared),
+        }
+    }
+}
+
+pub(crate) fn name(host: Host) -> String {
+    if host == CLIENT { "client".into() } else { format!("r{host}") }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let host = self.host.map_or_else(|| "all".into(), name);
+        match self.kind {
+            Kind::CutLinkTo(to) => write!(f, "{host}: CutLinkTo({})", name(to)),
+            kind => write!(f, "{host}: {kind:?}"),
+        }
+    }
+}

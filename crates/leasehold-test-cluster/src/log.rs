@@ -1,0 +1,82 @@
+//! The faults of a run and the log messages of its replicas, in their order.
+
+use crate::faults::{Host, name};
+use std::{cell::RefCell, fmt::Write, time::Duration};
+use tracing::{
+    Event, Level, Metadata, Subscriber,
+    field::Field,
+    span::{Attributes, Id, Record},
+};
+
+/// How many of the last log messages a failure shows.
+const SHOWN: usize = 60;
+
+#[derive(Default)]
+pub(crate) struct Log {
+    pub(crate) now: Duration,
+    /// Whose tasks are running.
+    pub(crate) host: Host,
+    /// Whether each is a log message, and its text.
+    lines: Vec<(bool, String)>,
+}
+
+thread_local! {
+    /// A run stays on one thread.
+    pub(crate) static LOG: RefCell<Log> = RefCell::default();
+}
+
+impl Log {
+    pub(crate) fn push(&mut self, is_message: bool, text: &str) {
+        self.lines.push((is_message, format!("{:8.2} s  {text}\n", self.now.as_secs_f64())));
+    }
+
+    pub(crate) fn show(&self, is_whole: bool) -> String {
+        let mut hidden = self
+            .lines
+            .iter()
+            .filter(|(is_message, _)| *is_message && !is_whole)
+            .count()
+            .saturating_sub(SHOWN);
+        let shown = self.lines.iter().filter(|(is_message, _)| {
+            let is_hidden = *is_message && hidden > 0;
+            hidden -= usize::from(is_hidden);
+            !is_hidden
+        });
+        shown.map(|(_, text)| text.as_str()).collect()
+    }
+}
+
+/// Takes no spans, because they would cost more time than the calls.
+pub(crate) struct Recorder;
+
+impl Subscriber for Recorder {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        !metadata.is_span() && *metadata.level() <= Level::INFO
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let mut fields = String::new();
+        event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| {
+            let _ = if field.name() == "message" {
+                write!(fields, " {value:?}")
+            } else {
+                write!(fields, " {field}={value:?}")
+            };
+        });
+        LOG.with_borrow_mut(|log| {
+            log.push(true, &format!("    {} {}{fields}", name(log.host), event.metadata().level()))
+        });
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}

@@ -1,0 +1,97 @@
+//! A service with entities, an elected actor, checkpoints, holds and a schedule. Each run checks safety and progress.
+
+mod history;
+mod loads;
+mod progress;
+mod service;
+
+use crate::{MS, SECOND};
+use history::Client;
+use leasehold::BoxError;
+use leasehold_test_cluster::Cluster;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use service::Settings;
+use std::{ops::Range, sync::Arc};
+
+const ROUNDS: usize = 3;
+
+#[test]
+fn safety_and_progress_hold_under_seeded_faults() {
+    run(0..200);
+}
+
+/// `cargo xtask release` runs this in an optimised build. `LEASEHOLD_FIRST_SEED` chooses other seeds.
+#[test]
+#[ignore = "takes long"]
+fn role_of_a_hundred_thousand_faults() {
+    let first = std::env::var("LEASEHOLD_FIRST_SEED").map_or(1000, |seed| seed.parse().unwrap());
+    let mut faults = 0;
+    for first in (first..).step_by(200) {
+        faults += run(first..first + 200);
+        println!(
+            "{faults} faults up to seed {}; the longest stall was {:?}",
+            first + 199,
+            progress::longest_stall()
+        );
+        if faults >= 100_000 {
+            break;
+        }
+    }
+}
+
+fn run(seeds: Range<u64>) -> u64 {
+    leasehold_test_cluster::run(seeds, simulate)
+}
+
+async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
+    let rng = &mut StdRng::seed_from_u64(cluster.seed().reverse_bits());
+    let settings = Settings {
+        replicas: rng.random_range(2..=4),
+        ttl: [6, 6, 15][rng.random_range(0..3)] * SECOND,
+        cached: [0, 1000][rng.random_range(0..2)],
+        crash_witness: rng.random(),
+    };
+    cluster.note(format_args!("{settings:?}"));
+    let shared = Arc::new(service::Shared::new(settings));
+    let of_replicas = shared.clone();
+    cluster
+        .start(settings.replicas, async move |replica| {
+            Box::pin(service::start(replica, of_replicas.clone())).await
+        })
+        .await;
+    let client = Client::new(cluster, shared)?;
+    client.follow_events().await?;
+    tokio::time::sleep(3 * SECOND).await;
+
+    let is_slow = rng.random();
+    if is_slow {
+        cluster.slow_down();
+    }
+    loads::any(&client, rng, !is_slow).await.map_err(|why| format!("I19, I21: {why}"))?;
+
+    let mut background = StdRng::seed_from_u64(rng.random());
+    let rounds = async {
+        for _ in 0..ROUNDS {
+            let load = async {
+                tokio::time::sleep(rng.random_range(0..3000) * MS).await;
+                if rng.random_bool(0.3) {
+                    // Its calls may fail now, but must not stop the service.
+                    let _ = loads::any(&client, rng, false).await;
+                }
+                std::future::pending().await
+            };
+            tokio::select! {
+                () = cluster.disturb() => {}
+                () = load => {}
+            }
+            progress::check(&client).await.map_err(|why| format!("I19: {why}"))?;
+        }
+        cluster.heal().await;
+        Ok::<_, BoxError>(progress::check(&client).await.map_err(|why| format!("I20: {why}"))?)
+    };
+    tokio::select! {
+        checked = rounds => checked?,
+        () = loads::background(&client, &mut background) => {}
+    }
+    client.check_history().await
+}

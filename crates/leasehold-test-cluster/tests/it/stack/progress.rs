@@ -1,0 +1,93 @@
+//! Checks that each part of the service does new work within the bound of `docs/invariants.md`.
+
+use super::{
+    history::Client,
+    service::{ALARM, GROUPS, SHARDS, Then},
+};
+use crate::SECOND;
+use futures_util::future::try_join_all;
+use std::{sync::Mutex, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+
+/// Beyond one ttl.
+const BOUND: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+static LONGEST_STALL: Mutex<(Duration, String)> = Mutex::new((Duration::ZERO, String::new()));
+
+/// Of all runs so far, beyond one ttl.
+pub(super) fn longest_stall() -> (Duration, String) {
+    LONGEST_STALL.lock().unwrap().clone()
+}
+
+pub(super) async fn eventually<T>(
+    client: &Client<'_>,
+    what: &str,
+    attempt: impl AsyncFn() -> Result<T, String>,
+) -> Result<T, String> {
+    let (began, ttl, mut obstacle) = (Instant::now(), client.shared.settings.ttl, "no answer".to_owned());
+    let attempts = async {
+        loop {
+            match attempt().await {
+                Ok(value) => return value,
+                Err(why) => obstacle = why,
+            }
+            sleep(SECOND).await;
+        }
+    };
+    let value = timeout(ttl + BOUND, attempts)
+        .await
+        .map_err(|_| format!("{what} is not served after {:?}: {obstacle}", ttl + BOUND))?;
+    let (stall, mut longest) = (began.elapsed().saturating_sub(ttl), LONGEST_STALL.lock().unwrap());
+    if stall > longest.0 {
+        *longest = (stall, format!("{what}, seed {}", client.cluster.seed()));
+    }
+    Ok(value)
+}
+
+pub(super) async fn check(client: &Client<'_>) -> Result<(), String> {
+    let shared = &client.shared;
+    let shards = (0..GROUPS.len()).flat_map(|kind| (0..SHARDS).map(move |shard| (kind, shard)));
+    let entities = try_join_all(shards.map(async |(kind, shard)| {
+        let armed = std::cell::OnceCell::new();
+        let call_and_alarm = async || {
+            if armed.get().is_none() {
+                let key = client.new_key(kind, shard);
+                client
+                    .append(&key, Then::Alarm(SECOND / 2), CALL_TIMEOUT)
+                    .await
+                    .map_err(|error| error.to_string())?;
+                armed.get_or_init(|| key);
+                sleep(2 * SECOND).await;
+            }
+            let entries =
+                client.read(armed.get().unwrap(), CALL_TIMEOUT).await.map_err(|error| error.to_string())?;
+            entries.contains(&ALARM).then_some(()).ok_or_else(|| "an alarm has not run".into())
+        };
+        eventually(client, &format!("shard {shard} of {}", GROUPS[kind]), call_and_alarm).await
+    }));
+    let desk = eventually(client, "the elected actor", async || {
+        client.work(Duration::ZERO, Duration::ZERO, CALL_TIMEOUT).await.map_err(|error| error.to_string())
+    });
+    let counts = || {
+        let record = shared.record();
+        [
+            record.offsets[0],
+            record.offsets[1],
+            record.slots.len() as u64,
+            record.holds.values().sum::<u32>().into(),
+        ]
+    };
+    let before = counts();
+    shared.hog.send_replace(None);
+    let parts = ["shard 0 of the feed", "shard 1 of the feed", "the schedule", "the held lease"]
+        .into_iter()
+        .enumerate();
+    let others = try_join_all(parts.map(async |(at, what)| {
+        eventually(client, what, async || {
+            (counts()[at] > before[at]).then_some(()).ok_or_else(|| "it stands still".into())
+        })
+        .await
+    }));
+    tokio::try_join!(entities, desk, others).map(drop)
+}
