@@ -1,6 +1,6 @@
 //! The caller's side.
 
-use crate::{MAX_CALLS_OF_KEY, check_name, database::SLOTS, lock};
+use crate::{check_name, database::SLOTS};
 use leasehold::store::AttemptId;
 use leasehold_service::{
     CallError, Network, NetworkError, Protocol, Proxy, Reason, Reply, Sharded, Subscription, extension,
@@ -10,10 +10,9 @@ use serde::{
     de::{DeserializeOwned, IgnoredAny},
 };
 use std::{
-    collections::HashMap,
     fmt,
     sync::{
-        Arc, LazyLock, Mutex,
+        Arc, LazyLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -46,35 +45,6 @@ pub(crate) enum Attempt {
 /// It watches the leases of the group, so make it once, and clone it. It needs no database.
 pub struct Entities<P> {
     shards: Sharded<P>,
-    pending: Arc<Pending>,
-}
-
-/// The unfinished calls of each key, so that one key cannot use up what its shard may have pending.
-#[derive(Default)]
-struct Pending(Mutex<HashMap<Arc<str>, usize>>);
-
-/// One unfinished call.
-struct Place<'a>(&'a Pending, &'a str);
-
-impl Pending {
-    fn enter<'a>(&'a self, key: &'a Arc<str>) -> Option<Place<'a>> {
-        let mut counts = lock(&self.0);
-        let count = counts.entry(key.clone()).or_default();
-        (*count < MAX_CALLS_OF_KEY).then(|| {
-            *count += 1;
-            Place(self, key)
-        })
-    }
-}
-
-impl Drop for Place<'_> {
-    fn drop(&mut self) {
-        let mut counts = lock(&self.0.0);
-        match counts.get_mut(self.1) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(counts.remove(self.1)),
-        }
-    }
 }
 
 impl<P: Protocol> Entities<P> {
@@ -84,7 +54,7 @@ impl<P: Protocol> Entities<P> {
     /// [`NetworkError`] for an invalid name, a count that is no power of two up to 4,096, or a limit that is out of range.
     pub fn new(network: &Network, name: impl AsRef<str>, count: u32) -> Result<Self, NetworkError> {
         check_count(count).map_err(NetworkError::Config)?;
-        Ok(Self { shards: network.sharded(name, count)?, pending: Arc::default() })
+        Ok(Self { shards: network.sharded(name, count)? })
     }
 
     /// The entity with this key. This is cheap. Keys are compared byte by byte. One has 1 to 200 bytes and no NUL; calls to
@@ -92,7 +62,7 @@ impl<P: Protocol> Entities<P> {
     #[must_use]
     pub fn key(&self, key: impl AsRef<str>) -> EntityRef<P> {
         let key = key.as_ref();
-        EntityRef { proxy: self.shards.key(key), key: key.into(), id: None, pending: self.pending.clone() }
+        EntityRef { proxy: self.shards.key(key), key: key.into(), id: None }
     }
 }
 
@@ -108,7 +78,6 @@ pub struct EntityRef<P> {
     proxy: Proxy<P>,
     key: Arc<str>,
     id: Option<Arc<str>>,
-    pending: Arc<Pending>,
 }
 
 impl<P: Protocol> EntityRef<P> {
@@ -171,9 +140,8 @@ impl<P: Protocol> EntityRef<P> {
     }
 
     async fn send<T: DeserializeOwned>(&self, request: P::Request) -> Result<T, CallError> {
-        let _place = self.pending.enter(&self.key).ok_or(CallError::NotDelivered(Reason::Overloaded))?;
         let id = self.id.clone().unwrap_or_else(new_call_id);
-        let header = |is_repeated| {
+        let write = &|is_repeated| {
             let attempt = match self.id {
                 Some(_) => Attempt::Once,
                 None if is_repeated => Attempt::Repeated,
@@ -182,7 +150,7 @@ impl<P: Protocol> EntityRef<P> {
             let header = Header { key: self.key.clone(), id: id.clone(), attempt }.validate()?;
             serde_json::to_vec(&header).map_err(|error| Reason::Malformed(error.to_string()))
         };
-        extension::call(&self.proxy, request, &header).await
+        extension::call(&self.proxy, request, &extension::Header { key: &self.key, write }).await
     }
 }
 
@@ -204,18 +172,13 @@ fn new_call_id() -> Arc<str> {
 
 impl<P> Clone for Entities<P> {
     fn clone(&self) -> Self {
-        Self { shards: self.shards.clone(), pending: self.pending.clone() }
+        Self { shards: self.shards.clone() }
     }
 }
 
 impl<P> Clone for EntityRef<P> {
     fn clone(&self) -> Self {
-        Self {
-            proxy: self.proxy.clone(),
-            key: self.key.clone(),
-            id: self.id.clone(),
-            pending: self.pending.clone(),
-        }
+        Self { proxy: self.proxy.clone(), key: self.key.clone(), id: self.id.clone() }
     }
 }
 

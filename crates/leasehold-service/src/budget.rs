@@ -3,11 +3,12 @@
 //! A share may hold as much as its parent has left. So one alone gets half, `n` that are stuck get `1 / (n + 1)` each, and the
 //! rest stays free for others. Switches share their buffers this way (Choudhury and Hahne's dynamic thresholds).
 
-use crate::Reason;
+use crate::{Reason, lock};
 use std::{
+    collections::HashMap,
     iter::successors,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
 };
@@ -29,7 +30,7 @@ pub(crate) struct Budget {
 /// Bytes that count until this is dropped.
 pub(crate) struct Charge {
     budget: Arc<Budget>,
-    bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 impl Budget {
@@ -74,6 +75,62 @@ impl Drop for Charge {
     fn drop(&mut self) {
         for budget in self.budget.path() {
             budget.used.fetch_sub(self.bytes, Relaxed);
+        }
+    }
+}
+
+/// Shares the calls and bytes of one shard among its keys, at the caller and at the owner.
+///
+/// The rule is that of [`Budget`]: a key may hold as much as is left, and a little in any case. But there can be any number of
+/// keys, so that little has to come out of the budget too. Keys that have more leave half of it free, and those that have any
+/// call a quarter.
+pub(crate) struct KeyShares {
+    calls: usize,
+    /// The calls of all keys, and what each holds.
+    held: Mutex<(usize, HashMap<Arc<str>, Held>)>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Held {
+    calls: usize,
+    bytes: usize,
+}
+
+/// A call that counts for its key until this is dropped.
+pub(crate) struct Place {
+    shares: Arc<KeyShares>,
+    key: Arc<str>,
+    bytes: usize,
+}
+
+impl KeyShares {
+    pub(crate) fn new(calls: usize) -> Arc<Self> {
+        Arc::new(Self { calls, held: Mutex::default() })
+    }
+
+    /// Takes a call that has its `charge` on the shard's budget, if its key may have one more.
+    pub(crate) fn enter(self: &Arc<Self>, key: &Arc<str>, charge: &Charge) -> Result<Place, Reason> {
+        let (all, by_key) = &mut *lock(&self.held);
+        let (own, budget) = (by_key.entry(key.clone()).or_default(), &charge.budget);
+        let Held { calls, bytes } = Held { calls: own.calls + 1, bytes: own.bytes + charge.bytes };
+        let has_place =
+            calls <= (GUARANTEED / LEAST_REQUEST).min(self.calls / 2) || calls + *all <= self.calls;
+        let leaves = if bytes <= GUARANTEED { budget.limit / 4 } else { budget.limit / 2 + own.bytes };
+        if own.calls > 0 && !(has_place && budget.has_room(leaves)) {
+            return Err(Reason::Overloaded);
+        }
+        (*own, *all) = (Held { calls, bytes }, *all + 1);
+        Ok(Place { shares: self.clone(), key: key.clone(), bytes: charge.bytes })
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let (all, by_key) = &mut *lock(&self.shares.held);
+        *all -= 1;
+        match by_key.get_mut(&self.key) {
+            Some(own) if own.calls > 1 => *own = Held { calls: own.calls - 1, bytes: own.bytes - self.bytes },
+            _ => drop(by_key.remove(&self.key)),
         }
     }
 }

@@ -4,17 +4,36 @@
 //! JSON of the event. Replicas of different releases exchange both, so only add to them.
 
 use crate::{
-    CallError, Protocol, Reason,
+    CallError, Protocol, Reason, lock,
     method::Descriptor,
     reply::{self, Answer, Port},
+    wire,
 };
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
-use std::fmt;
+use serde::{Deserialize, de::DeserializeOwned};
+use std::{fmt, sync::Arc};
 use tokio::{sync::oneshot, time::Instant};
 
-/// Makes the header of an attempt. It is told whether the outcome of an earlier attempt is unknown.
-pub type Header<'a> = dyn Fn(bool) -> Result<Vec<u8>, Reason> + Send + Sync + 'a;
+/// What accompanies a keyed call.
+pub struct Header<'a> {
+    /// The key.
+    pub key: &'a Arc<str>,
+    /// Makes the header of an attempt: a JSON object with the `key`. It is told whether the outcome of an earlier attempt is unknown.
+    pub write: &'a (dyn Fn(bool) -> Result<Vec<u8>, Reason> + Send + Sync),
+}
+
+/// Without the key, which may be a secret.
+impl fmt::Debug for Header<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Header")
+    }
+}
+
+/// What this crate reads of a header.
+#[derive(Deserialize)]
+struct Key {
+    key: Arc<str>,
+}
 
 pub(crate) fn key_prefix(key: &str) -> Vec<u8> {
     serde_json::to_vec(key).unwrap_or_default()
@@ -34,6 +53,12 @@ impl KeyedCall {
         let why = "the leader serves entities; call them through `Entities`";
         let found = body.iter().rposition(|byte| *byte == b'\n').zip(port.call.deadline);
         let (divide, deadline) = found.ok_or_else(|| Reason::Malformed(why.into()))?;
+        // Before the line, so that the excess of one key is never in the way of others.
+        let Key { key } = wire::decode(&body[divide + 1..])?;
+        let mut permits = lock(&port.call.permits);
+        permits.key =
+            permits.request.as_ref().map(|charge| port.call.term.keys.enter(&key, charge)).transpose()?;
+        drop(permits);
         port.is_pristine = true;
         Ok(Self { body: body.to_vec(), divide, port, deadline })
     }

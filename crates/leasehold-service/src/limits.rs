@@ -83,6 +83,8 @@ service_limits! {
 
     /// The unfinished calls of a proxy and its clones; with shards, for each shard. Further calls fail at once. Default: 1,024.
     /// At most 16,384.
+    ///
+    /// The keys of entities share it: each may have as many calls as are left, and 16 even beyond it, or half of it if that is less.
     max_pending_calls(calls: usize) => pending_calls = calls;
 
     /// The casts that one actor has accepted and not yet begun, together with the calls between them. Further ones wait in
@@ -90,8 +92,10 @@ service_limits! {
     /// Default: 8. At most 16,384.
     max_queued_calls(calls: usize) => queued_calls = calls;
 
-    /// The unused [`Reply`](crate::Reply)s of one actor, including those that it keeps or has passed on. Further calls wait in
-    /// line. Default: 1,024. At most 16,384.
+    /// The unused [`Reply`](crate::Reply)s of one actor, including those that it keeps or has passed on. Long polls do not count,
+    /// nor do calls that were abandoned a second ago. Further calls wait in line. Default: 1,024. At most 16,384.
+    ///
+    /// The keys of entities share it like [`max_pending_calls`](Self::max_pending_calls), and further calls are refused.
     max_admitted_calls(calls: usize) => admitted_calls = calls;
 
     /// The latest events that each term, and each proxy with subscribers, keeps for those that are behind. An event counts
@@ -99,7 +103,8 @@ service_limits! {
     event_buffer_bytes(bytes: usize) => event_bytes = bytes;
 
     /// The longest time that a call waits at the leader for a busy actor. A call that would wait longer is refused as
-    /// [`Overloaded`](crate::Reason::Overloaded). Default, and at most: three quarters of the time that the call has left.
+    /// [`Overloaded`](crate::Reason::Overloaded). Default, and at most: nine tenths of the time that the call can spare,
+    /// and three quarters under overload.
     max_wait(wait: Duration) => wait = Some(wait);
 
     /// The longest time for which unanswered calls delay the stop of an actor. Default, and at most: half of the time to stop.

@@ -163,8 +163,15 @@ impl<P: Protocol> Proxy<P> {
         let envelope = Envelope { is_cast, wait: Duration::ZERO, trace, metadata: self.metadata.clone() };
         let sent = async {
             let request = request.map_err(NotDelivered)?;
-            let _place = target.pending.try_acquire().map_err(|_| NotDelivered(Reason::Overloaded))?;
-            let _bytes = target.budget.reserve(request.len()).map_err(NotDelivered)?;
+            let charge = target.budget.reserve(request.len()).map_err(NotDelivered)?;
+            let _place = match form {
+                Form::Keyed(header) => {
+                    (Some(target.keys.enter(header.key, &charge).map_err(NotDelivered)?), None)
+                }
+                Form::Call | Form::Cast => {
+                    (None, Some(target.pending.try_acquire().map_err(|_| NotDelivered(Reason::Overloaded))?))
+                }
+            };
             read(&self.deliver(request, form, envelope, began + self.timeout, &span).await?).map_err(Unknown)
         };
         // Boxed, so that the handlers of callers stay small.
@@ -186,7 +193,7 @@ impl<P: Protocol> Proxy<P> {
         let reason = loop {
             let payload = Payload::new(match form {
                 Form::Keyed(header) => {
-                    let header = header(unknown > 0).map_err(NotDelivered)?;
+                    let header = (header.write)(unknown > 0).map_err(NotDelivered)?;
                     [&request[..], b"\n", &header].concat().into()
                 }
                 Form::Call | Form::Cast => request.clone(),

@@ -6,7 +6,8 @@
 use crate::{
     CallError::{self, NotDelivered, Unknown},
     Peer, Reason,
-    budget::{Budget, Charge},
+    budget::{Budget, Charge, KeyShares, Place},
+    limits::Limits,
     lock,
     wire::{self, Metadata},
 };
@@ -21,7 +22,7 @@ use std::{
     fmt, io,
     marker::PhantomData,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -32,7 +33,8 @@ use tokio::{
 
 /// Takes the answer to one call, like ractor's `RpcReplyPort`. If it is dropped, the outcome of the call is unknown.
 ///
-/// The call counts as [admitted](crate::NetworkBuilder::max_admitted_calls) while this exists. You can pass it to a task or
+/// The call counts as [admitted](crate::NetworkBuilder::max_admitted_calls) while this exists, but for at most a second after it
+/// was [abandoned](Self::is_abandoned). You can pass it to a task or
 /// another actor: the stop of the actor waits for it, for the time to [drain](crate::NetworkBuilder::drain).
 pub struct Reply<T> {
     port: Option<Port>,
@@ -101,12 +103,25 @@ impl<T> Reply<T> {
     /// Declares that the call only waits, and has had no effect. A stop does not wait for it. If the term ends before
     /// the answer, the call counts as not delivered, and its proxy sends it to the next leader. So the outcome can be
     /// `NotDelivered` although the handler has run: do not mark a call that changes anything.
+    ///
+    /// A long poll does not count as admitted, so it cannot keep out the call that would answer it. It counts against
+    /// [`max_buffered_bytes`](crate::NetworkBuilder::max_buffered_bytes) until it is abandoned. If the polls of this actor have
+    /// a third of that, the call is refused as [`Overloaded`](Reason::Overloaded), and this reply is closed.
     #[must_use = "dropping a reply ends the call"]
     pub fn long_poll(mut self) -> Self {
-        if let Some(port) = &mut self.port {
-            port.is_pristine = true;
-            lock(&port.call.permits).awaited = None;
+        let Some(port) = &mut self.port else { return self };
+        port.is_pristine = true;
+        let mut permits = lock(&port.call.permits);
+        // The turn of an entity is no poll, whatever its handler says.
+        if permits.key.is_none() {
+            permits.leave_line();
+            let bytes = permits.request.take().filter(|_| !port.is_closed()).map(|charge| charge.bytes);
+            match bytes.map(|bytes| port.call.term.polls.reserve(bytes)).transpose() {
+                Ok(charge) => permits.request = charge,
+                Err(reason) => drop(port.answer.take().map(|answer| answer.send(Err(NotDelivered(reason))))),
+            }
         }
+        drop(permits);
         self
     }
 
@@ -125,12 +140,29 @@ impl<T> fmt::Debug for Reply<T> {
 pub(crate) struct TermState {
     pub(crate) grant: Grant,
     pub(crate) max_bytes: usize,
+    pub(crate) keys: Arc<KeyShares>,
+    /// The long polls' share of the term's requests.
+    polls: Arc<Budget>,
     /// Whether admission has closed.
     pub(crate) is_closed: AtomicBool,
     /// Whether the time to drain ran out.
     pub(crate) is_overdue: AtomicBool,
     /// Whether a caller was left without an answer after that.
     pub(crate) has_cut_calls: AtomicBool,
+}
+
+impl TermState {
+    pub(crate) fn new(grant: Grant, limits: &Limits, requests: &Arc<Budget>) -> Self {
+        Self {
+            grant,
+            max_bytes: limits.message_bytes,
+            keys: KeyShares::new(limits.admitted_calls),
+            polls: requests.share(),
+            is_closed: false.into(),
+            is_overdue: false.into(),
+            has_cut_calls: false.into(),
+        }
+    }
 }
 
 /// One call at the leader. It lives until its message has left the mailbox, and its [`Reply`] is gone.
@@ -144,16 +176,32 @@ pub(crate) struct Call {
     pub(crate) replies: Option<Arc<Budget>>,
     /// Whether it was refused when its message was already in the mailbox.
     pub(crate) is_withdrawn: AtomicBool,
+    /// The line reads it when the handler has returned.
+    pub(crate) answered: Arc<OnceLock<Instant>>,
     pub(crate) permits: Mutex<Permits>,
-    pub(crate) _request: Charge,
 }
 
-/// What an admitted call holds.
+/// What a call holds.
 #[derive(Default)]
 pub(crate) struct Permits {
-    /// A stop waits for it. It is freed first, so that whoever gets the room also gets this.
+    /// A stop waits for it.
     pub(crate) awaited: Option<OwnedSemaphorePermit>,
-    pub(crate) _room: Option<OwnedSemaphorePermit>,
+    pub(crate) room: Option<OwnedSemaphorePermit>,
+    /// What a keyed call has instead of `room`.
+    pub(crate) key: Option<Place>,
+    pub(crate) request: Option<Charge>,
+}
+
+impl Permits {
+    /// The call is no longer admitted.
+    pub(crate) fn leave_line(&mut self) {
+        (self.awaited, self.room) = (None, None);
+    }
+
+    /// Frees all that other calls may need.
+    pub(crate) fn free(&mut self) {
+        (self.request, self.room) = (None, None);
+    }
 }
 
 #[derive(Default)]
@@ -185,6 +233,7 @@ impl Port {
 
     /// `encode` is given the largest size of a message.
     pub(crate) fn answer(mut self, encode: impl FnOnce(usize) -> Result<Bytes, Reason>) {
+        let _ = self.call.answered.set(Instant::now());
         let Some(answer) = self.answer.take().filter(|answer| !answer.is_closed()) else { return };
         let Call { term, replies, .. } = &*self.call;
         let trusted = term.grant.check().map_err(|_| Reason::LeaderLost);

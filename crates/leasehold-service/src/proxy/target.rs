@@ -7,7 +7,12 @@ use super::{
     client::{Route, Search},
     leases::{Leases, View, backoff},
 };
-use crate::{Reason, TARGET, Task, budget::Budget, limits::Limits, method::Descriptor};
+use crate::{
+    Reason, TARGET, Task,
+    budget::{Budget, KeyShares},
+    limits::Limits,
+    method::Descriptor,
+};
 use leasehold::{Fence, Leader, LeaseName, store::TraceContext};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -36,6 +41,8 @@ pub(super) struct Target {
     pub(super) protocol: Descriptor,
     pub(super) limits: Limits,
     pub(super) pending: Semaphore,
+    /// What keyed calls have instead of `pending`.
+    pub(super) keys: Arc<KeyShares>,
     pub(super) budget: Arc<Budget>,
     pub(super) leases: Arc<Leases>,
     pub(super) name: LeaseName,
@@ -68,6 +75,7 @@ impl Target {
             protocol,
             limits,
             pending: Semaphore::new(limits.pending_calls),
+            keys: KeyShares::new(limits.pending_calls),
             budget: settings.budget.share(),
             leases: leases.clone(),
             view: leases.view(&name),

@@ -6,15 +6,12 @@
 //!                          └─ Resume, confirmed ┘
 //! ```
 
-use super::{
-    Caller, Offer,
-    line::{Flow, Line},
-};
+use super::{Caller, Offer, line::Line};
 use crate::{
     CallError::{self, NotDelivered},
     Reason, TARGET,
     budget::{Budget, Charge},
-    reply::{Answer, Call, Port, TermState},
+    reply::{Answer, Call, Permits, Port, TermState},
     ring::Ring,
     wire::{Envelope, Recipient, TermInfo},
 };
@@ -28,7 +25,7 @@ use leasehold::{
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -54,13 +51,8 @@ pub(crate) struct Admission {
 
 impl Admission {
     pub(super) fn begin(term: &Term, offer: &Arc<Offer>, opened: Arc<Notify>) -> Arc<Self> {
-        let state = TermState {
-            grant: term.grant().clone(),
-            max_bytes: offer.limits.message_bytes,
-            is_closed: false.into(),
-            is_overdue: false.into(),
-            has_cut_calls: false.into(),
-        };
+        let requests = offer.requests.share();
+        let state = TermState::new(term.grant().clone(), &offer.limits, &requests);
         let line = Arc::new(Line::new(offer.clone(), Arc::new(state)));
         let intercepted = extension::intercept(term, line.clone());
         let admission = Arc::new(Self {
@@ -68,7 +60,7 @@ impl Admission {
             promised: AtomicUsize::new(0),
             retirement: OnceLock::new(),
             line,
-            requests: offer.requests.share(),
+            requests,
             predecessor: term.predecessor().ended().map(|ended| (ended.replica.clone(), ended.fence)),
             trace: term.trace().clone(),
         });
@@ -156,23 +148,27 @@ impl Admission {
         span: &Span,
     ) -> Result<Answer, CallError> {
         let Line { offer, term, .. } = &*self.line;
+        let deadline = Instant::now() + envelope.timeout();
         let call = Arc::new(Call {
             term: term.clone(),
-            deadline: (!envelope.is_cast).then(|| Instant::now() + envelope.timeout()),
+            deadline: (!envelope.is_cast).then_some(deadline),
             peer: caller.peer.clone(),
             metadata: envelope.metadata.clone(),
             replies: if envelope.is_cast { None } else { caller.replies(term.grant.name()) },
             is_withdrawn: false.into(),
-            permits: Mutex::default(),
-            _request: charge,
+            answered: Arc::default(),
+            permits: Mutex::new(Permits { request: Some(charge), ..Permits::default() }),
         });
         let (port, mut answered) = Port::new(call.clone());
         let message = catch_unwind(AssertUnwindSafe(|| (offer.adapter.decode)(&request, port)))
             .unwrap_or_else(|_| {
                 Err(Reason::Malformed("the leader panicked while it read the request".into()))
             });
-        let flow = Flow { caller: caller.id, method: offer.protocol.method(&{ request }).index };
-        let joined = message.and_then(|message| self.line.join(call, message, envelope, flow, span));
+        let method = offer.protocol.method(&{ request }).index;
+        // Before the ticket, so that a call which is dropped has left the line by then.
+        let mut waiter =
+            Waiter { line: &self.line, call: (!envelope.is_cast).then(|| Arc::downgrade(&call)) };
+        let joined = message.and_then(|message| self.line.join(call, message, envelope, method, span));
         let mut ticket = joined.map_err(|reason| self.record_refusal(reason))?;
 
         let latest_start = ticket.latest_start;
@@ -193,9 +189,16 @@ impl Admission {
             None => ticket.expire().await,
         }
         .map_err(NotDelivered)?;
+        let answer = match answer {
+            Some(answer) => Ok(answer),
+            None => timeout_at(deadline, &mut answered).await,
+        };
+        waiter.call.take_if(|_| answer.is_ok());
+        // A caller that is paused or cut off does not say that its time is up.
+        drop(waiter);
         match answer {
-            Some(answer) => answer,
-            None => answered.await,
+            Ok(answer) => answer,
+            Err(_) => answered.await,
         }
         .unwrap_or(Err(CallError::Unknown(Reason::NoReply)))
     }
@@ -204,6 +207,21 @@ impl Admission {
     fn record_refusal(&self, reason: Reason) -> CallError {
         self.line.offer.instruments.call_admission(self.line.label(), Some(reason.kind()), Duration::ZERO);
         NotDelivered(reason)
+    }
+}
+
+/// Abandons a call when it is dropped.
+struct Waiter<'a> {
+    line: &'a Line,
+    /// Until it is answered.
+    call: Option<Weak<Call>>,
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        if let Some(call) = &self.call {
+            self.line.abandon(call);
+        }
     }
 }
 

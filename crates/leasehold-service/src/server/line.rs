@@ -3,7 +3,7 @@
 //! ```text
 //! waiting ──► admitted ──► mailbox ──► handler
 //!    ▲           │
-//!    └─ parked ◄─┘   while its connection has too many unread replies
+//!    └─ parked ◄─┘   while its connection has too many unread replies, or its caller is likely to leave
 //! ```
 //!
 //! Nothing can be taken out of a ractor mailbox. So a call enters it only when the actor is free, and until then can be refused
@@ -12,7 +12,7 @@
 use super::{Offer, actor::Message, estimate::Estimate};
 use crate::{
     Reason, TARGET, lock,
-    reply::{Call, Permits, TermState},
+    reply::{Call, TermState},
     wire::Envelope,
 };
 use leasehold::{
@@ -21,28 +21,24 @@ use leasehold::{
 };
 use std::{
     any::Any,
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     mem::take,
-    sync::{Arc, Mutex, Once, atomic::Ordering::Relaxed},
+    sync::{Arc, Mutex, Once, OnceLock, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
 use tokio::{
     sync::{Notify, Semaphore, oneshot},
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 use tracing::Span;
 
 /// How often parked calls are tried again. Waking them for each written reply would slow down the callers that do read.
 const PARKED_FOR: Duration = Duration::from_millis(5);
-/// For how many flows the patience is kept.
-const MAX_FLOWS: usize = 1024;
-
-/// The requests of one kind from one connection.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Flow {
-    pub(super) caller: u64,
-    pub(super) method: usize,
-}
+/// How long work keeps its place after its caller has gone. At once, callers that leave could start any number of tasks. Never,
+/// and replies that the actor keeps would block the message that makes it drop them.
+const ABANDONED_FOR: Duration = Duration::from_secs(1);
+/// More calls than a stop can have to wait for.
+const MAX_AWAITED: u32 = 1 << 28;
 
 pub(super) struct Line {
     pub(super) offer: Arc<Offer>,
@@ -50,10 +46,11 @@ pub(super) struct Line {
     state: Mutex<State>,
     /// For unanswered calls.
     room: Arc<Semaphore>,
-    /// For those of them that a stop waits for.
+    /// For the calls that a stop waits for. Their work may go on after their callers have gone.
     awaited: Arc<Semaphore>,
     lacks_room: Notify,
     has_parked: Notify,
+    has_abandoned: Notify,
     mailbox_emptied: Notify,
     warned: Once,
 }
@@ -72,41 +69,49 @@ struct State {
     mailbox: VecDeque<Entry>,
     /// The withdrawn calls in the actor's mailbox.
     withdrawn: usize,
-    /// Since when the actor handles a message, and the method, unless the message is its own.
-    running: Option<(Instant, Option<usize>)>,
+    /// Whether the actor handles a message, which may be its own.
+    is_busy: bool,
+    running: Option<Running>,
     estimates: Vec<Estimate>,
     /// For each method, whether its calls can be recognised when they leave the mailbox. Found out with the first of them.
     is_recognised: Vec<Option<bool>>,
     /// The sum of the entries' costs.
     backlog: Duration,
-    /// How long callers stayed who waited for most of that time, and then left while their calls ran. It stands in for the
-    /// timeout of their flow, and is forgotten when the actor is idle.
-    patience: HashMap<Flow, Estimate>,
+    /// How long the latest caller stayed who waited for most of that time, and then dropped its call while it ran. It is
+    /// forgotten when the actor is idle.
+    patience: Option<Duration>,
+    /// Calls that nobody waits for, and when they lose their places.
+    abandoned: VecDeque<(Instant, Weak<Call>)>,
 }
 
 impl State {
-    /// How long a call may wait, if the callers of its flow are known to leave early.
-    fn patient_for(&self, flow: Flow, now: Instant) -> Option<Duration> {
-        let stay = Some(self.patience.get(&flow)?.get(now)).filter(|stay| !stay.is_zero())?;
-        Some(stay.saturating_sub(self.estimates[flow.method].margin(stay, now).max(stay / 4)))
+    /// A call whose caller is likely to leave before the answer lets the others pass, until it has outstayed such callers.
+    /// This is only a guess, so it must not cost the call its answer.
+    fn yields_until(&self, entry: &Entry, now: Instant) -> Option<Instant> {
+        let patience = self.patience?;
+        let from = entry.arrived + patience.saturating_sub((patience / 4).max(entry.cost * 3 / 2));
+        let until = entry.arrived + patience * 5 / 4;
+        let has_time = until - entry.arrived < entry.latest_start - until;
+        let is_followed = !self.admitted.is_empty() || !self.waiting.is_empty();
+        (!entry.is_cast() && (from..until).contains(&now) && has_time && is_followed).then_some(until)
     }
 
-    /// The caller of a call that has begun is gone.
-    fn on_abandoned(&mut self, flow: Flow, arrived: Instant, began: Instant, now: Instant) {
-        if began - arrived <= now - began {
-            return;
-        }
-        if self.patience.len() >= MAX_FLOWS {
-            self.patience.clear();
-        }
-        self.patience.entry(flow).or_default().add(now - arrived, now);
-        // The calls behind it have waited almost as long, and would be wasted too.
-        let Some(wait) = self.patient_for(flow, now) else { return };
-        let behind = self.admitted.values_mut().chain(self.waiting.values_mut());
-        for entry in behind.filter(|entry| entry.flow == flow && !entry.is_cast()) {
-            entry.latest_start = entry.latest_start.min(entry.arrived + wait);
-        }
+    /// Whether a call that has waited no longer has the time that it needs.
+    fn lacks_time(&self, entry: &Entry, now: Instant) -> bool {
+        let needs = || self.estimates[entry.method].needs(entry.timeout, now);
+        !entry.is_cast() && now > entry.arrived && now - entry.arrived + needs() > entry.timeout
     }
+}
+
+/// The request that the actor handles. It must not keep the call's permits.
+struct Running {
+    method: usize,
+    cost: Duration,
+    timeout: Duration,
+    /// Zero for a cast, which cannot be late any more.
+    waited: Duration,
+    began: Instant,
+    answered: Arc<OnceLock<Instant>>,
 }
 
 struct Entry {
@@ -115,10 +120,12 @@ struct Entry {
     /// Until it is in the mailbox.
     message: Option<Message>,
     variant: u64,
-    flow: Flow,
+    method: usize,
     /// How long the actor is expected to take for it.
     cost: Duration,
+    timeout: Duration,
     arrived: Instant,
+    earliest_start: Instant,
     latest_start: Instant,
     /// Until the cast is admitted, the call has begun, or either is refused. It tells when the request was delivered.
     verdict: Option<oneshot::Sender<Result<Instant, Reason>>>,
@@ -136,6 +143,10 @@ impl Entry {
     fn is_late(&self, now: Instant) -> bool {
         self.verdict.is_some() && now > self.latest_start
     }
+
+    fn must_park(&self, now: Instant) -> bool {
+        now < self.earliest_start || self.call.replies.as_ref().is_some_and(|replies| !replies.has_room(1))
+    }
 }
 
 /// A place in the line. Dropping it cancels the request, unless that is too late.
@@ -144,8 +155,7 @@ pub(super) struct Ticket<'a> {
     /// Until there is a verdict.
     id: Option<u64>,
     verdict: oneshot::Receiver<Result<Instant, Reason>>,
-    /// `None` for a cast.
-    flow: Option<Flow>,
+    is_cast: bool,
     arrived: Instant,
     pub(super) latest_start: Instant,
 }
@@ -172,23 +182,26 @@ impl Drop for Ticket<'_> {
         let Some(id) = self.id else { return };
         let state = &mut *lock(&self.line.state);
         self.line.withdraw(state, id, None);
-        if let (Some(flow), Ok(Ok(began))) = (self.flow, self.verdict.try_recv()) {
-            state.on_abandoned(flow, self.arrived, began, Instant::now());
+        if !self.is_cast
+            && let Ok(Ok(began)) = self.verdict.try_recv()
+            && began - self.arrived > began.elapsed()
+        {
+            state.patience = Some(self.arrived.elapsed());
         }
     }
 }
 
 impl Line {
     pub(super) fn new(offer: Arc<Offer>, term: Arc<TermState>) -> Self {
-        let permits = || Arc::new(Semaphore::new(offer.limits.admitted_calls));
         let estimates = vec![Estimate::default(); offer.protocol.methods()];
         let is_recognised = vec![None; estimates.len()];
         Self {
             state: Mutex::new(State { estimates, is_recognised, ..State::default() }),
-            room: permits(),
-            awaited: permits(),
+            room: Arc::new(Semaphore::new(offer.limits.admitted_calls)),
+            awaited: Arc::new(Semaphore::new(MAX_AWAITED as usize)),
             lacks_room: Notify::new(),
             has_parked: Notify::new(),
+            has_abandoned: Notify::new(),
             mailbox_emptied: Notify::new(),
             warned: Once::new(),
             offer,
@@ -211,29 +224,30 @@ impl Line {
         call: Arc<Call>,
         message: Message,
         envelope: &Envelope,
-        flow: Flow,
+        method: usize,
         span: &Span,
     ) -> Result<Ticket<'_>, Reason> {
         let (now, variant) = (Instant::now(), (self.offer.adapter.variant)(&*message));
         let state = &mut *lock(&self.state);
         self.actor(state).ok_or(Reason::NotReady)?;
         if !envelope.is_cast {
-            state.is_recognised[flow.method].get_or_insert_with(|| {
+            state.is_recognised[method].get_or_insert_with(|| {
                 call.is_withdrawn.store(true, Relaxed);
                 let is_recognised = (self.offer.adapter.is_withdrawn)(&*message);
                 call.is_withdrawn.store(false, Relaxed);
                 is_recognised
             });
         }
-        let cost = state.estimates[flow.method].get(now);
+        let timeout = envelope.timeout();
         let ahead = state.mailbox.len() + state.admitted.len() + state.waiting.len();
-        let is_free = ahead == 0 && state.running.is_none() && self.room.available_permits() > 0;
-        let wait = if is_free {
-            state.patience.clear();
-            envelope.wait
+        let wait = if ahead == 0 && !state.is_busy && self.room.available_permits() > 0 {
+            state.patience = None;
+            Estimate::default().allowed_wait(timeout, now)
         } else {
-            self.allowed_wait(state, envelope, flow, ahead, now)?
+            self.allowed_wait(state, envelope, method, ahead, now)
+                .inspect_err(|_| state.estimates[method].on_late(timeout, now))?
         };
+        let cost = state.estimates[method].cost(timeout, now);
 
         let (id, latest_start, (sender, verdict)) = (state.next_id, now + wait, oneshot::channel());
         let entry = Entry {
@@ -241,9 +255,11 @@ impl Line {
             call,
             message: Some(message),
             variant,
-            flow,
+            method,
             cost,
+            timeout,
             arrived: now,
+            earliest_start: now,
             latest_start,
             verdict: Some(sender),
             span: span.clone().or_current(),
@@ -262,8 +278,14 @@ impl Line {
                 Some(tracing::info_span!(target: TARGET, parent: span, "service.queue", %lease, ahead));
             self.offer.instruments.calls_waiting(self.label(), 1);
         }
-        let flow = (!envelope.is_cast).then_some(flow);
-        Ok(Ticket { line: self, id: Some(id), verdict, flow, arrived: now, latest_start })
+        Ok(Ticket {
+            line: self,
+            id: Some(id),
+            verdict,
+            is_cast: envelope.is_cast,
+            arrived: now,
+            latest_start,
+        })
     }
 
     /// How long a request may wait for a busy actor. Fails if it is expected to wait longer.
@@ -271,27 +293,29 @@ impl Line {
         &self,
         state: &State,
         envelope: &Envelope,
-        flow: Flow,
+        method: usize,
         ahead: usize,
         now: Instant,
     ) -> Result<Duration, Reason> {
-        let limits = &self.offer.limits;
-        let mut allowed = envelope.wait.min(limits.wait.unwrap_or(Duration::MAX));
+        let (limits, estimate, timeout) = (&self.offer.limits, &state.estimates[method], envelope.timeout());
         let mut expected = state.backlog;
-        if let Some((since, Some(method))) = state.running {
-            expected += state.estimates[method].get(now).saturating_sub(now - since);
+        if let Some(running) = &state.running {
+            expected += running.cost.saturating_sub(now - running.began);
         }
-        if envelope.is_cast {
+        if estimate.is_overloaded(timeout, now) {
+            // So that few of those who wait are refused in the end.
+            expected += expected / 8;
+        }
+        let allowed = if envelope.is_cast {
             // It waits only until it is among the first `queued_calls`.
             let before = (ahead + 1).saturating_sub(limits.queued_calls);
             expected = expected.mul_f64(before as f64 / (ahead + 1) as f64);
+            Estimate::default().allowed_wait(timeout, now)
         } else {
-            let timeout = envelope.timeout();
-            allowed = allowed.min(timeout.saturating_sub(state.estimates[flow.method].margin(timeout, now)));
-            allowed = allowed.min(state.patient_for(flow, now).unwrap_or(allowed));
-        }
-        // With a margin too, so that few of those who wait are refused in the end.
-        if expected + expected / 8 > allowed { Err(Reason::Overloaded) } else { Ok(allowed) }
+            estimate.allowed_wait(timeout, now)
+        };
+        let allowed = allowed.min(limits.wait.unwrap_or(Duration::MAX));
+        if expected > allowed { Err(Reason::Overloaded) } else { Ok(allowed) }
     }
 
     /// Moves requests toward the actor, as far as they can go.
@@ -304,14 +328,15 @@ impl Line {
         }
         loop {
             self.admit(state, now);
-            let is_free = state.running.is_none() && state.mailbox.is_empty();
+            let is_free = !state.is_busy && state.mailbox.is_empty();
             let next = state.admitted.first_entry().filter(|next| is_free || next.get().is_cast());
             let Some(mut entry) = next.map(|next| next.remove()) else { return };
-            if entry.is_late(now) {
+            entry.earliest_start = state.yields_until(&entry, now).unwrap_or(entry.arrived);
+            if entry.is_late(now) || state.lacks_time(&entry, now) {
                 self.refuse(state, entry, Some(Reason::Overloaded), now);
-            } else if entry.call.replies.as_ref().is_some_and(|replies| !replies.has_room(1)) {
-                // It must not hold up the calls of other connections.
-                *lock(&entry.call.permits) = Permits::default();
+            } else if entry.must_park(now) {
+                // It must not hold up other calls.
+                lock(&entry.call.permits).leave_line();
                 state.backlog -= take(&mut entry.cost);
                 state.parked.insert(entry.id, entry);
                 self.has_parked.notify_one();
@@ -331,7 +356,7 @@ impl Line {
                 continue;
             }
             let Ok(room) = self.room.clone().try_acquire_owned() else {
-                if state.mailbox.is_empty() && state.admitted.is_empty() && state.running.is_none() {
+                if state.mailbox.is_empty() && state.admitted.is_empty() && !state.is_busy {
                     let why = "the actor has `max_admitted_calls` unused replies, so further calls wait";
                     self.warned.call_once(
                         || tracing::warn!(target: TARGET, lease = %self.term.grant.name(), "{why}"),
@@ -340,8 +365,11 @@ impl Line {
                 return self.lacks_room.notify_one();
             };
             let mut entry = next.remove();
-            let awaited = self.awaited.clone().try_acquire_owned().ok();
-            *lock(&entry.call.permits) = Permits { awaited, _room: Some(room) };
+            let mut permits = lock(&entry.call.permits);
+            permits.awaited = self.awaited.clone().try_acquire_owned().ok();
+            // A keyed call has its place already.
+            permits.room = permits.key.is_none().then_some(room);
+            drop(permits);
             if entry.is_cast() {
                 self.decide(&mut entry, Ok(()), now);
             }
@@ -375,6 +403,11 @@ impl Line {
 
     fn refuse(&self, state: &mut State, mut entry: Entry, reason: Option<Reason>, now: Instant) {
         state.backlog -= entry.cost;
+        let estimate = &mut state.estimates[entry.method];
+        // Those that were given a margin do not count, or an overload could renew itself for ever.
+        if reason == Some(Reason::Overloaded) && !estimate.is_overloaded(entry.timeout, entry.arrived) {
+            estimate.on_late(entry.timeout, now);
+        }
         self.decide(&mut entry, Err(reason), now);
     }
 
@@ -401,13 +434,28 @@ impl Line {
             self.advance(state, now);
         } else if let Some(entry) =
             state.mailbox.iter_mut().find(|entry| entry.id == id && entry.verdict.is_some())
-            && state.is_recognised[entry.flow.method] == Some(true)
+            && state.is_recognised[entry.method] == Some(true)
         {
             // It is behind the actor's own messages, and will be skipped.
             entry.call.is_withdrawn.store(true, Relaxed);
             lock(&entry.call.permits).awaited = None;
             state.withdrawn += 1;
             self.decide(entry, Err(reason), now);
+        }
+    }
+
+    /// Frees what a call holds whose caller has gone, or whose time is up. A stop still waits for its work.
+    pub(super) fn abandon(&self, call: &Weak<Call>) {
+        let Some(held) = call.upgrade() else { return };
+        let mut permits = lock(&held.permits);
+        if permits.key.is_some() {
+            // Its shard drops it without a further message, and has its bytes until then.
+        } else if permits.awaited.is_none() {
+            permits.free();
+        } else {
+            drop(permits);
+            lock(&self.state).abandoned.push_back((Instant::now() + ABANDONED_FOR, call.clone()));
+            self.has_abandoned.notify_one();
         }
     }
 
@@ -443,11 +491,11 @@ impl Line {
     /// Waits until all admitted calls are answered, except for long polls.
     pub(super) async fn wait_until_drained(&self) {
         // The semaphore would keep the permits for this wait, so admission must be closed.
-        let _ = self.awaited.acquire_many(self.offer.limits.admitted_calls as u32).await;
+        let _ = self.awaited.acquire_many(MAX_AWAITED).await;
     }
 
     pub(super) fn is_drained(&self) -> bool {
-        self.awaited.available_permits() == self.offer.limits.admitted_calls
+        self.awaited.available_permits() == MAX_AWAITED as usize
     }
 
     /// Waits until the actor has begun all requests. Admission must be closed.
@@ -466,20 +514,32 @@ impl Line {
                 self.advance(&mut lock(&self.state), Instant::now());
             }
         };
-        let replies = async {
+        let parked = async {
             loop {
                 self.has_parked.notified().await;
                 sleep(PARKED_FOR).await;
-                let state = &mut *lock(&self.state);
-                let has_room = |entry: &Entry| entry.call.replies.as_ref().is_none_or(|of| of.has_room(1));
-                state.waiting.extend(state.parked.extract_if(.., |_, entry| has_room(entry)));
-                self.advance(state, Instant::now());
+                let (state, now) = (&mut *lock(&self.state), Instant::now());
+                state.waiting.extend(state.parked.extract_if(.., |_, entry| !entry.must_park(now)));
+                self.advance(state, now);
                 if !state.parked.is_empty() {
                     self.has_parked.notify_one();
                 }
             }
         };
-        tokio::join!(room, replies);
+        let abandoned = async {
+            loop {
+                let next = lock(&self.state).abandoned.pop_front();
+                let Some((at, call)) = next else {
+                    self.has_abandoned.notified().await;
+                    continue;
+                };
+                sleep_until(at).await;
+                if let Some(call) = call.upgrade() {
+                    lock(&call.permits).free();
+                }
+            }
+        };
+        tokio::join!(room, parked, abandoned);
     }
 }
 
@@ -490,7 +550,7 @@ impl Gate for Line {
         if state.is_over {
             return false;
         }
-        state.running = Some((now, None));
+        state.is_busy = true;
         if let Some(id) = state.mailbox.front().filter(|first| first.is_late(now)).map(|first| first.id) {
             self.withdraw(state, id, Some(Reason::Overloaded));
         }
@@ -500,7 +560,14 @@ impl Gate for Line {
             state.mailbox.pop_front_if(|first| first.variant == (adapter.variant)(message))
         {
             state.backlog -= entry.cost;
-            state.running = Some((now, Some(entry.flow.method).filter(|_| !is_skipped)));
+            state.running = (!is_skipped).then(|| Running {
+                method: entry.method,
+                cost: entry.cost,
+                timeout: entry.timeout,
+                waited: if entry.is_cast() { Duration::ZERO } else { now - entry.arrived },
+                began: now,
+                answered: entry.call.answered.clone(),
+            });
             self.decide(&mut entry, Ok(()), now);
             if state.actor.is_none() && state.mailbox.is_empty() {
                 self.mailbox_emptied.notify_one();
@@ -512,8 +579,10 @@ impl Gate for Line {
 
     fn leave(&self) {
         let (state, now) = (&mut *lock(&self.state), Instant::now());
-        if let Some((since, Some(method))) = state.running.take() {
-            state.estimates[method].add(now - since, now);
+        state.is_busy = false;
+        if let Some(Running { method, timeout, waited, began, answered, .. }) = state.running.take() {
+            let took = *answered.get().unwrap_or(&now) - began;
+            state.estimates[method].add(timeout, waited, took, now - began, now);
         }
         self.advance(state, now);
     }

@@ -22,6 +22,8 @@ pub(crate) enum Jobs {
         reply: Reply<u64>,
     },
     Note(u64),
+    /// Works for so many milliseconds before the answer, and so many after it.
+    Linger(u64, u64, Reply<()>),
     /// A task answers after so many milliseconds.
     Defer(u64, Reply<()>),
     /// A long poll, which is answered with the fence token once that is at least this one.
@@ -113,6 +115,11 @@ impl Actor for Desk {
             }
             Jobs::Hidden { id, reply } => reply.send(work(id, 0).await),
             Jobs::Note(id) => _ = work(id, 100).await,
+            Jobs::Linger(before, after, reply) => {
+                work(0, before).await;
+                reply.send(());
+                work(0, after).await;
+            }
             Jobs::Defer(ms, reply) => {
                 (self.journal)("deferred");
                 self.term.spawn(async move {

@@ -42,7 +42,7 @@ pub(crate) async fn block(jobs: &Proxy<Jobs>, seconds: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn an_overloaded_actor_answers_at_its_capacity_and_the_excess_is_refused_at_once() {
-    // Twice and ten times the capacity; then with a handler that needs more than the last quarter of a call's time.
+    // Twice and ten times the capacity; then with a handler that needs much of a call's time.
     for (work_ms, every_ms) in [(50, 25), (50, 5), (400, 40)] {
         let cluster = Cluster::new();
         let a = cluster.replica("a").await;
@@ -123,6 +123,78 @@ async fn impatient_calls_cause_no_refusals_while_the_actor_keeps_up() {
         });
         assert!(first.is_ok() && dropped.is_err() && later.iter().all(Result::is_ok), "{later:?}");
         sleep(SECOND / 10).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_fit_their_timeout_are_answered() {
+    // Each caller awaits its calls in turn. They take so long until the answer, and so long after it.
+    for callers in [&[(700, 0), (2, 0)][..], &[(700, 20)], &[(100, 600)], &[(850, 0), (0, 0)], &[(300, 0); 3]]
+    {
+        let a = Cluster::new().office("a").await;
+        let jobs = a.jobs.timeout(SECOND);
+        join_all(callers.iter().map(async |(before, after)| {
+            for _ in 0..30 {
+                assert_eq!(call!(jobs, Jobs::Linger, *before, *after), Ok(()), "{callers:?}");
+            }
+        }))
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_overload_ends_although_the_actor_stays_busy() {
+    let a = Cluster::new().office("a").await;
+    let (jobs, began) = (a.jobs.timeout(SECOND), Instant::now());
+    join_all((0..5).map(async |_| call!(jobs, Jobs::Work, 0, 700))).await;
+    join_all([700, 2].map(async |ms| {
+        while began.elapsed() < MINUTE {
+            let end = call!(jobs, Jobs::Work, 0, ms);
+            assert!(end.is_ok() || began.elapsed() < 12 * SECOND, "{end:?}");
+            sleep(SECOND / 1000).await;
+        }
+    }))
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn callers_that_give_up_cost_patient_ones_of_the_same_proxy_no_call() {
+    let a = Cluster::new().office("a").await;
+    let impatient = load(3000, 5, |n| {
+        let jobs = a.jobs.clone();
+        timeout(Duration::from_millis(60 + n % 20), async move { call!(jobs, Jobs::Work, n, 20) })
+    });
+    let patient = load(150, 100, |n| {
+        let jobs = a.jobs.clone();
+        async move { call!(jobs, Jobs::Work, n, 20) }
+    });
+    let (_, patient) = tokio::join!(impatient, patient);
+    assert!(patient.iter().all(|(end, took)| end.is_ok() && *took < SECOND), "{patient:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn kept_replies_do_not_stop_a_service() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a").await;
+    let network = Network::builder(&node, Transport::in_process()).max_buffered_bytes(1 << 20);
+    let a = cluster.serve_desk(&node, &network.max_admitted_calls(64).start().await.unwrap(), "jobs").await;
+    let (_node, other) = cluster.network("other", Transport::in_process()).await;
+    let other = other.proxy::<Jobs>("jobs").unwrap().timeout(5 * SECOND);
+    let is_served = async || call!(a.jobs.timeout(2 * SECOND), Jobs::Upload, "x".repeat(100_000)).is_ok();
+    for _ in 0..3 {
+        let polls = join_all((0..200).map(async |_| call!(other, Jobs::AwaitFence, 2)));
+        let (polls, meanwhile) = tokio::join!(polls, sleep(SECOND).then(|()| is_served()));
+        assert!(meanwhile, "waiting polls leave room for the call that would answer them");
+        assert!(polls.iter().filter(|end| **end == Err(Unknown(Reason::Timeout))).count() > 64);
+
+        // Running work keeps its place for a second after its caller has gone.
+        let before = cluster.handled().len();
+        for _ in 0..3 {
+            join_all((0..64).map(|_| timeout(SECOND / 4, other.ask(|reply| Jobs::Defer(600_000, reply)))))
+                .await;
+        }
+        assert_eq!(cluster.handled().len() - before, 64);
+        assert!(is_served().await);
     }
 }
 
