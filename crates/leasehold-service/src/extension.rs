@@ -2,7 +2,7 @@
 
 pub use crate::{
     keyed::{Header, HeldReply, KeyedCall},
-    server::Outlet,
+    server::{Estimate, Outlet},
     transport::{Io, Sockets},
     wire::decode,
 };

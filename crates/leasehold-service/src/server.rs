@@ -9,6 +9,7 @@ pub(crate) mod listener;
 mod publisher;
 
 pub(crate) use actor::{Adapter, ServiceWorker};
+pub use estimate::Estimate;
 pub use publisher::{Outlet, Publisher};
 
 use crate::{
@@ -31,10 +32,7 @@ use leasehold::{
 };
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, atomic::AtomicBool},
     time::Duration,
 };
 use tokio::{
@@ -86,8 +84,6 @@ pub(crate) struct Offer {
 
 /// The other end of a connection.
 pub(crate) struct Caller {
-    /// Unique in this process.
-    id: u64,
     peer: Option<Peer>,
     /// The connection's share of the unwritten replies, and each lease's share of that. `None` within a process.
     replies: Option<Arc<Budget>>,
@@ -96,9 +92,7 @@ pub(crate) struct Caller {
 
 impl Caller {
     fn new(certificate: Option<Vec<u8>>, replies: Option<Arc<Budget>>) -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let id = NEXT.fetch_add(1, Relaxed);
-        Self { id, peer: certificate.map(Peer::new), replies, by_lease: Mutex::default() }
+        Self { peer: certificate.map(Peer::new), replies, by_lease: Mutex::default() }
     }
 
     /// A proxy in this process. It has the identity that it would show to another process.

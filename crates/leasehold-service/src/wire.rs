@@ -61,7 +61,7 @@ pub(crate) struct Recipient {
 /// What accompanies a request to the actor.
 pub(crate) struct Envelope {
     pub(crate) is_cast: bool,
-    /// How long it may wait for the actor: three quarters of the caller's time. The rest is for the answer or the refusal.
+    /// Three quarters of the caller's time, which is how long a leader of release 0.1.4 lets it wait.
     pub(crate) wait: Duration,
     pub(crate) trace: TraceContext,
     pub(crate) metadata: Option<Arc<Metadata>>,
