@@ -85,9 +85,6 @@ const TARGET: &str = "leasehold::entity";
 /// The largest state, checkpoint or reply, in bytes of JSON.
 const MAX_JSON_BYTES: usize = 256 << 10;
 
-/// The calls that may wait for one key at its owner, and at each caller: half of what a shard has room for by default.
-const MAX_CALLS_OF_KEY: usize = 512;
-
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // No code of users runs under these locks.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

@@ -16,7 +16,7 @@ pub(crate) use assignment::other_group;
 pub(crate) use kind::{KEEP_RECEIPT, Kind, Settings};
 
 use crate::{
-    MAX_CALLS_OF_KEY, StorageError,
+    StorageError,
     committer::{Lineage, Owner},
     database::{Receipt, State},
     lock,
@@ -95,15 +95,15 @@ struct Call {
     inner: KeyedCall,
     id: Arc<str>,
     attempt: Attempt,
-    /// The rest of the caller's time is for the turn and its commit, or for a refusal.
-    latest_start: Instant,
+    /// The name of the request's variant.
+    variant: Option<&'static str>,
+    arrived: Instant,
     parent: Span,
 }
 
 impl Call {
-    fn is_late(&self, expected: Duration) -> bool {
-        let now = Instant::now();
-        self.inner.is_cancelled() || now > self.latest_start || now + expected * 3 / 2 > self.inner.deadline()
+    fn timeout(&self) -> Duration {
+        self.inner.deadline() - self.arrived
     }
 }
 
@@ -167,12 +167,7 @@ impl Shard {
             has_changed: false,
             uncommitted: VecDeque::new(),
         });
-        match job {
-            Job::Call(call) if active.queue.len() >= MAX_CALLS_OF_KEY => {
-                return call.inner.refuse(Reason::Overloaded);
-            }
-            job => active.queue.push_back(job),
-        }
+        active.queue.push_back(job);
         if !std::mem::replace(&mut active.has_task, true) {
             let lineage = active.lineage.clone();
             drop(keys);
@@ -273,12 +268,9 @@ impl Handler for Shard {
                 inner.refuse(Reason::Layout("the key belongs to another shard".into()));
             }
             Ok(Header { key, id, attempt }) => {
-                let now = Instant::now();
-                let latest_start = now + inner.deadline().saturating_duration_since(now) * 3 / 4;
-                self.queue(
-                    key,
-                    Job::Call(Call { inner, id, attempt, latest_start, parent: Span::current() }),
-                );
+                let (variant, arrived, parent) =
+                    (self.kind.runner.variant(&inner), Instant::now(), Span::current());
+                self.queue(key, Job::Call(Call { inner, id, attempt, variant, arrived, parent }));
             }
             Err(reason) => inner.refuse(reason),
         }

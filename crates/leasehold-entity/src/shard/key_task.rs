@@ -5,24 +5,28 @@ use crate::{
     StorageError, TARGET,
     committer::{Lineage, Writes},
     database::{Alarm, Receipt, Record, State, Table},
+    lock,
     proxy::Attempt,
     receipt,
     turn::{Input, Outcome, truncate_error, turn_error},
 };
 use bytes::Bytes;
-use leasehold_service::{Reason, extension::KeyedCall};
+use leasehold_service::{
+    Reason,
+    extension::{Estimate, KeyedCall},
+};
 use std::{
     collections::HashMap,
     future::poll_fn,
     pin::{Pin, pin},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
     task::Poll,
     time::Duration,
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{Instrument, Span, field::Empty};
 
-/// How often a key that is held up refuses the calls that it can no longer answer in time.
+/// How often a key that is held up looks for calls that are cancelled, or that it can no longer answer in time.
 const SHED_EVERY: Duration = Duration::from_millis(50);
 /// How long a turn may hold up the handoff of its shard. It is then dropped, and runs again at the successor.
 const FINISH_WITHIN: Duration = Duration::from_secs(1);
@@ -36,13 +40,13 @@ pub(super) struct KeyTask {
     lineage: Arc<Lineage>,
     /// What is known of the queued calls.
     receipts: Replies,
-    /// The times of the last two turns. The shorter is expected of the next, so that one stall refuses nothing.
-    took: [Duration; 2],
+    /// By variant. The task ends when the key is idle, and an overload ends with it.
+    estimates: Mutex<HashMap<Option<&'static str>, Estimate>>,
 }
 
 impl KeyTask {
     pub(super) fn new(shard: Arc<Shard>, lineage: Arc<Lineage>) -> Self {
-        Self { shard, lineage, receipts: Replies::new(), took: [Duration::ZERO; 2] }
+        Self { shard, lineage, receipts: Replies::new(), estimates: Mutex::default() }
     }
 
     pub(super) async fn run(mut self) {
@@ -77,8 +81,7 @@ impl KeyTask {
             self.receipts = receipts;
         }
         // The proxy's own ids belong to one request.
-        let variant =
-            (call.attempt == Attempt::Once).then(|| self.shard.kind.runner.variant(&call.inner)).flatten();
+        let variant = call.variant.filter(|_| call.attempt == Attempt::Once);
         if let Some(Some(receipt)) = self.receipts.get(&call.id) {
             let reply = receipt::reply_for(receipt, variant).ok_or_else(|| {
                 let variant = variant.unwrap_or_default();
@@ -90,7 +93,17 @@ impl KeyTask {
             return self.submit(Writes::default(), Vec::new(), span, AfterCommit::Answer(call.inner, reply));
         }
 
-        match self.turn(stored, Some(&call.inner), &span).await {
+        let began = Instant::now();
+        let result = self.turn(stored, Some(&call.inner), &span).await;
+        let (waited, took) = (began - call.arrived, began.elapsed());
+        lock(&self.estimates).entry(call.variant).or_default().add(
+            call.timeout(),
+            waited,
+            took,
+            took,
+            began + took,
+        );
+        match result {
             Ok(outcome) => {
                 // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have one.
                 let has_receipt = outcome.has_effect() || call.attempt != Attempt::First;
@@ -147,7 +160,7 @@ impl KeyTask {
         Ok((state, receipts))
     }
 
-    async fn alarm(&mut self, running: RunningAlarm) {
+    async fn alarm(&self, running: RunningAlarm) {
         let prepare = async {
             // An uncommitted turn may have moved or cancelled the alarm.
             let (state, is_settled) =
@@ -213,7 +226,7 @@ impl KeyTask {
     }
 
     async fn turn(
-        &mut self,
+        &self,
         stored: Option<State>,
         call: Option<&KeyedCall>,
         span: &Span,
@@ -243,8 +256,7 @@ impl KeyTask {
                 "failed"
             }
         };
-        self.took = [self.took[1], began.elapsed()];
-        self.report(span, if call.is_some() { "call" } else { "alarm" }, outcome, self.took[1]);
+        self.report(span, if call.is_some() { "call" } else { "alarm" }, outcome, began.elapsed());
         result
     }
 
@@ -258,17 +270,25 @@ impl KeyTask {
         if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await {
             return Ok(value);
         }
+        let mut next = Instant::now() + SHED_EVERY;
         loop {
-            if let Ok(value) = Box::pin(timeout(SHED_EVERY, work.as_mut())).await {
+            if let Ok(value) = Box::pin(timeout_at(next, work.as_mut())).await {
                 return Ok(value);
             }
+            let now = Instant::now();
+            next = now + SHED_EVERY;
             self.update(|active| {
                 for job in std::mem::take(&mut active.queue) {
                     match job {
                         Job::Call(call) if let Some(reason) = self.refusal(&call) => {
                             call.inner.refuse(reason);
                         }
-                        job => active.queue.push_back(job),
+                        Job::Call(call) => {
+                            // The refusal of a call with a short timeout must not be late too.
+                            next = next.min(self.latest_start(&call, now).max(now + SHED_EVERY / 10));
+                            active.queue.push_back(Job::Call(call));
+                        }
+                        alarm @ Job::Alarm(_) => active.queue.push_back(alarm),
                     }
                 }
             });
@@ -282,8 +302,22 @@ impl KeyTask {
     fn refusal(&self, call: &Call) -> Option<Reason> {
         let failure = || self.shard.kind.storage.0.health.failure();
         let cause = || failure().map_or(Reason::Overloaded, |why| Reason::Database(truncate_error(why)));
-        let is_late = || call.is_late(self.took[0].min(self.took[1])).then(cause);
+        let is_late = || (call.inner.is_cancelled() || self.is_late(call)).then(cause);
         self.shard.refusal().or_else(|| self.lineage.rejection.get().map(turn_error)).or_else(is_late)
+    }
+
+    fn is_late(&self, call: &Call) -> bool {
+        let now = Instant::now();
+        let is_late = now > self.latest_start(call, now);
+        if is_late {
+            lock(&self.estimates).entry(call.variant).or_default().on_late(call.timeout(), now);
+        }
+        is_late
+    }
+
+    fn latest_start(&self, call: &Call, now: Instant) -> Instant {
+        call.arrived
+            + lock(&self.estimates).entry(call.variant).or_default().allowed_wait(call.timeout(), now)
     }
 
     /// Makes the turn's state the key's, and passes the turn to the committer.

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use leasehold_entity::Entities;
 use leasehold_service::{CallError, Network, Reason, Transport, call};
 use leasehold_testkit::steps::{eventually, within};
+use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 on_both!(
@@ -296,6 +297,64 @@ async fn the_receipt_of_a_call_id_lasts_as_long_as_it_is_set_to() {
     for (wait, count) in [(SECOND, 1), (9 * MINUTE, 1), (2 * MINUTE, 2)] {
         sleep(wait).await;
         assert_eq!(add(&order, "tea").await, Ok(count));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_fit_their_timeout_get_their_turn() {
+    let a = Cluster::memory().await.replica("a").await;
+    let ada = a.carts.key("ada");
+    items(&ada).await;
+    for turn in [700, 850].map(Duration::from_millis) {
+        // Each write arrives shortly before the one before it ends, and each read soon after one has begun.
+        join_all((0..20).map(async |n| {
+            sleep((turn * n).saturating_sub(SECOND / 50)).await;
+            let hasty = ada.timeout(SECOND);
+            let read = async {
+                sleep(SECOND / 25).await;
+                call!(hasty, Msg::Items)
+            };
+            let ends = tokio::join!(async { call!(hasty, Msg::Try, Then::Sleep(turn)) }, read);
+            assert!(matches!(ends, (Ok(_), Ok(_))), "{turn:?}, {n}: {ends:?}");
+        }))
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hanging_keys_cost_the_others_of_their_shard_no_call() {
+    for (hanging, limit, bytes) in [(3, 1024, 0), (6, 64, 0), (50, 64, 0), (50, 1024, 30_000)] {
+        let cluster = Cluster::memory().await;
+        let mut proxies = Vec::new();
+        for id in ["a", "b", "c"] {
+            let node = cluster.node(id).await;
+            let network = Network::builder(&node, Transport::in_process()).max_buffered_bytes(32 << 20);
+            let network = network.max_pending_calls(limit).max_admitted_calls(limit).start().await.unwrap();
+            proxies.push((Entities::<Msg>::new(&network, "carts", 1).unwrap(), network, node));
+        }
+        let (carts, network, node) = &proxies[0];
+        let host = cluster.storage().await.host::<Cart>((cluster.probe.clone(), carts.clone()));
+        let _shards = host.serve(network, group(node, "carts", 1)).await.unwrap();
+        items(&carts.key("ada")).await;
+        // One after the other, so that each takes all that it can get.
+        for key in 0..hanging {
+            for n in 0..(if key < 6 { 600 } else { 30 }) {
+                let cart = proxies[n % 3].0.key(key.to_string());
+                tokio::spawn(async move {
+                    if n < 3 {
+                        call!(cart, Msg::Try, Then::Hang).is_ok()
+                    } else {
+                        add(&cart, "x".repeat(bytes)).await.is_ok()
+                    }
+                });
+            }
+            sleep(SECOND / 100).await;
+        }
+        for (carts, ..) in &proxies {
+            let ada = carts.key("ada").timeout(SECOND);
+            let ends = join_all((0..16).map(|_| add(&ada, "tea"))).await;
+            assert!(ends.iter().all(Result::is_ok), "{hanging} keys, limit {limit}: {ends:?}");
+        }
     }
 }
 
