@@ -34,8 +34,8 @@ use tokio::{
 /// Takes the answer to one call, like ractor's `RpcReplyPort`. If it is dropped, the outcome of the call is unknown.
 ///
 /// The call counts as [admitted](crate::NetworkBuilder::max_admitted_calls) while this exists, but for at most a second after it
-/// was [abandoned](Self::is_abandoned). You can pass it to a task or
-/// another actor: the stop of the actor waits for it, for the time to [drain](crate::NetworkBuilder::drain).
+/// was [abandoned](Self::is_abandoned). You can pass it to a task or another actor: the stop of the actor waits for it, for the
+/// time to [drain](crate::NetworkBuilder::drain).
 pub struct Reply<T> {
     port: Option<Port>,
     value: PhantomData<fn(T)>,

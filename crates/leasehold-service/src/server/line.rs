@@ -34,8 +34,8 @@ use tracing::Span;
 
 /// How often parked calls are tried again. Waking them for each written reply would slow down the callers that do read.
 const PARKED_FOR: Duration = Duration::from_millis(5);
-/// How long work keeps its place after its caller has gone. At once, callers that leave could start any number of tasks. Never,
-/// and replies that the actor keeps would block the message that makes it drop them.
+/// How long work keeps its place after its caller has gone. With no time, callers that leave could start any number of tasks.
+/// With no limit, replies that the actor keeps would block the message that makes it drop them.
 const ABANDONED_FOR: Duration = Duration::from_secs(1);
 /// More calls than a stop can have to wait for.
 const MAX_AWAITED: u32 = 1 << 28;
