@@ -69,7 +69,8 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
 /// not at all.
 pub struct Turn<E: Entity> {
     pub(crate) shared: Arc<E::Shared>,
-    pub(crate) owner: Arc<Owner>,
+    /// `None` in a [`TestEntity`](crate::TestEntity).
+    pub(crate) owner: Option<Arc<Owner>>,
     pub(crate) lineage: Arc<Lineage>,
     pub(crate) effects: Effects,
 }
@@ -116,12 +117,18 @@ impl<E: Entity> Turn<E> {
     /// # Errors
     /// If those turns may not have been committed. Return the error.
     pub async fn committed(&self) -> Result<(), BoxError> {
-        Ok(self.owner.confirm(&self.lineage).await?)
+        let Some(owner) = &self.owner else { return Ok(()) };
+        Ok(owner.confirm(&self.lineage).await?)
     }
 }
 
 impl<E: Entity> fmt::Debug for Turn<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Turn({} in {})", E::KIND, self.owner.term.name())
+        write!(
+            f,
+            "Turn({} in {})",
+            E::KIND,
+            self.owner.as_ref().map_or("a test", |owner| owner.term.name().as_str())
+        )
     }
 }

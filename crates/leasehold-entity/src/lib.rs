@@ -45,6 +45,7 @@
 //! * [`Entity`] and [`Turn`]: what you implement, and what its handlers are given.
 //! * [`Storage`]: the database. [`Host`] serves one kind of entity from it.
 //! * [`Entities`] and [`EntityRef`]: the side of the callers.
+//! * [`TestEntity`]: runs the handlers of one entity in your tests.
 //! * [`Checkpoint`]: a stored value for any elected worker or shard.
 //!
 //! The features `sqlite`, which is on by default, and `postgres` add the databases. A program that only calls needs neither.
@@ -68,6 +69,7 @@ mod proxy;
 mod receipt;
 mod shard;
 mod storage;
+mod test_entity;
 mod turn;
 
 pub use checkpoint::Checkpoint;
@@ -76,6 +78,7 @@ pub use error::{ServeError, StorageError};
 pub use host::Host;
 pub use proxy::{Entities, EntityRef};
 pub use storage::Storage;
+pub use test_entity::TestEntity;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

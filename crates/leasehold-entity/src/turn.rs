@@ -63,7 +63,8 @@ impl Outcome {
 }
 
 pub(crate) struct Input<'a> {
-    pub(crate) owner: &'a Arc<Owner>,
+    /// `None` in a test of the handler alone.
+    pub(crate) owner: Option<&'a Arc<Owner>>,
     pub(crate) lineage: &'a Arc<Lineage>,
     pub(crate) stored: Option<State>,
     /// `None` for an alarm.
@@ -100,7 +101,7 @@ async fn run<E: Entity>(shared: &Arc<E::Shared>, input: Input<'_>) -> Result<Out
     // Not the stored JSON: it may be that of an older version, and each hash map has an order of its own.
     let before = serde_json::to_vec(&entity).ok();
 
-    let (shared, owner, lineage) = (shared.clone(), owner.clone(), lineage.clone());
+    let (shared, owner, lineage) = (shared.clone(), owner.cloned(), lineage.clone());
     let mut turn = Turn::<E> { shared, owner, lineage, effects: Effects::default() };
     let handled = match request {
         Some(request) => entity.handle(request, &mut turn).await,
@@ -129,7 +130,7 @@ async fn run<E: Entity>(shared: &Arc<E::Shared>, input: Input<'_>) -> Result<Out
     Ok(Outcome { state, alarm, events, reply })
 }
 
-fn read<E: Entity>(State { version, json }: &State) -> Result<E, String> {
+pub(crate) fn read<E: Entity>(State { version, json }: &State) -> Result<E, String> {
     let newest = E::READS_UP_TO.max(E::VERSION);
     let read = match u32::try_from(*version) {
         Ok(old) if old < E::VERSION => {

@@ -4,13 +4,20 @@
 //! JSON of the event. Replicas of different releases exchange both, so only add to them.
 
 use crate::{
-    CallError, Protocol, Reason, lock,
+    CallError, Protocol, Reason,
+    budget::Budget,
+    limits::Limits,
+    lock,
     method::Descriptor,
-    reply::{self, Answer, Port},
+    reply::{self, Answer, Call, Port, TermState},
     wire,
 };
 use bytes::Bytes;
-use serde::{Deserialize, de::DeserializeOwned};
+use leasehold::{
+    Fence, LeaseName, ReplicaId, TokioClock,
+    store::{AttemptId, Claim, GrantWriter, Moment},
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{fmt, sync::Arc};
 use tokio::{sync::oneshot, time::Instant};
 
@@ -61,6 +68,29 @@ impl KeyedCall {
         drop(permits);
         port.is_pristine = true;
         Ok(Self { body: body.to_vec(), divide, port, deadline })
+    }
+
+    /// A call without a caller, a header or a lease, to run a handler in a test. It has the default limits.
+    pub fn detached(request: &impl Serialize) -> Result<Self, Reason> {
+        let mut body = wire::encode(request, Limits::DEFAULT.message_bytes)?.to_vec();
+        let divide = body.len();
+        body.push(b'\n');
+        let (name, replica) =
+            (LeaseName::new("test").expect("a valid name"), ReplicaId::new("test").expect("a valid id"));
+        let claim = Claim { name, replica, attempt: AttemptId::random(), fence: Fence::FIRST };
+        let grant = GrantWriter::new(claim, Moment::from_nanos(u64::MAX), Arc::new(TokioClock::new()));
+        let deadline = Instant::now() + crate::proxy::DEFAULT_TIMEOUT;
+        let call = Call {
+            term: Arc::new(TermState::new(grant.grant().clone(), &Limits::DEFAULT, &Budget::new(0))),
+            deadline: Some(deadline),
+            peer: None,
+            metadata: None,
+            replies: None,
+            is_withdrawn: false.into(),
+            answered: Arc::default(),
+            permits: std::sync::Mutex::default(),
+        };
+        Ok(Self { body, divide, port: Port::new(Arc::new(call)).0, deadline })
     }
 
     /// The bytes after the request.

@@ -58,7 +58,7 @@ pub(crate) enum Form<'a> {
 }
 
 /// Outlasts a takeover at the default ttl.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const LONGEST_TIMEOUT: Duration = Duration::from_hours(30 * 24);
 /// How often an idempotent call is repeated. Without a limit, a request that crashes the actor would crash every leader.
 const REPEATS: u32 = 3;

@@ -241,7 +241,13 @@ impl KeyTask {
         let on_unreadable = &|| self.update(|active| drop(active.state.take_if(|_| !active.has_changed)));
         let turn = timeout(
             limit,
-            kind.runner.run(Input { owner, lineage: &self.lineage, stored, call, on_unreadable }),
+            kind.runner.run(Input {
+                owner: Some(owner),
+                lineage: &self.lineage,
+                stored,
+                call,
+                on_unreadable,
+            }),
         );
         let result = self.await_while_shedding(pin!(turn), is_cut).instrument(span.clone()).await?;
         let result =

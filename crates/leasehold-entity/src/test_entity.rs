@@ -1,0 +1,153 @@
+//! Runs the turns of one entity alone, and keeps what a commit would store.
+
+use crate::{
+    Entity,
+    committer::Lineage,
+    database::State,
+    turn::{self, Input, Outcome, Runner, RunnerOf},
+};
+use bytes::Bytes;
+use leasehold_service::{
+    CallError, Protocol, Reason, Reply,
+    extension::{KeyedCall, decode},
+};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use std::{fmt, sync::Arc, time::Duration};
+
+/// One entity without a node, network or storage, to test its handlers. [`call!`](leasehold_service::call) works with it.
+///
+/// A turn runs as it does at an owner: all values pass through JSON, the limits of size apply, and a turn that fails changes
+/// nothing. But it has no time limit, and [`Turn::committed`](crate::Turn::committed) returns at once.
+///
+/// ```
+/// # use leasehold::BoxError;
+/// # use leasehold_entity::{Entity, TestEntity, Turn};
+/// # use leasehold_service::{Reply, call, protocol};
+/// # use std::time::Duration;
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # enum Msg { Add(u8, Reply<u8>) }
+/// # protocol!(Msg, name = "counter", event = u8);
+/// # #[derive(Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+/// # struct Counter(u8);
+/// # impl Entity for Counter {
+/// #     const KIND: &str = "counter";
+/// #     type Protocol = Msg;
+/// #     type Shared = ();
+/// #     async fn handle(&mut self, Msg::Add(n, reply): Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+/// #         turn.committed().await?;
+/// #         turn.publish(&n);
+/// #         turn.alarm_in(Duration::from_secs(n.into()));
+/// #         self.0 = self.0.checked_add(n).ok_or("too much")?;
+/// #         Ok(reply.send(self.0))
+/// #     }
+/// #     async fn alarm(&mut self, turn: &mut Turn<Self>) -> Result<(), BoxError> { Ok(turn.delete()) }
+/// # }
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), BoxError> {
+/// let mut counter = TestEntity::new("ada", ()).with_state(&Counter(2));
+/// assert_eq!(call!(counter, Msg::Add, 5)?, 7);
+/// assert!(call!(counter, Msg::Add, 255).is_err());
+/// assert_eq!(counter.state(), Some(Counter(7)));
+/// assert_eq!(counter.take_events(), [5]);
+/// assert_eq!(counter.alarm(), Some(Duration::from_secs(5)));
+///
+/// counter.run_alarm().await?; // deletes the entity
+/// assert_eq!((counter.state(), counter.alarm()), (None, None));
+/// # Ok(())
+/// # }
+/// ```
+pub struct TestEntity<E: Entity> {
+    runner: RunnerOf<E>,
+    lineage: Arc<Lineage>,
+    stored: Option<State>,
+    alarm: Option<Duration>,
+    events: Vec<Bytes>,
+}
+
+impl<E: Entity> TestEntity<E> {
+    /// An entity that has no row yet. Its turns get `shared` as from [`Storage::host`](crate::Storage::host).
+    pub fn new(key: impl AsRef<str>, shared: E::Shared) -> Self {
+        let (runner, lineage) = (RunnerOf(Arc::new(shared)), Lineage::new(key.as_ref().into()));
+        Self { runner, lineage, stored: None, alarm: None, events: Vec::new() }
+    }
+
+    /// Gives it a row with this state.
+    ///
+    /// # Panics
+    /// If a turn could not store that state.
+    #[must_use]
+    pub fn with_state(self, state: &E) -> Self {
+        let json = turn::encode("state", state, None).expect("a state that can be stored");
+        Self { stored: json.map(|json| State { version: E::VERSION.into(), json }), ..self }
+    }
+
+    /// Runs one turn, like [`EntityRef::ask`](crate::EntityRef::ask).
+    ///
+    /// # Errors
+    /// [`CallError::Failed`] if the turn fails; another if the request or the reply does not get through JSON.
+    pub async fn ask<T: DeserializeOwned>(
+        &mut self,
+        request: impl FnOnce(Reply<T>) -> E::Protocol,
+    ) -> Result<T, CallError> {
+        let call = KeyedCall::detached(&request(Reply::none())).map_err(CallError::NotDelivered)?;
+        decode(&self.turn(Some(&call)).await?).map_err(CallError::Unknown)
+    }
+
+    /// Like [`ask`](Self::ask), for a request without a [`Reply`].
+    ///
+    /// # Errors
+    /// Like [`ask`](Self::ask).
+    pub async fn tell(&mut self, request: E::Protocol) -> Result<(), CallError> {
+        self.ask::<IgnoredAny>(|_| request).await.map(drop)
+    }
+
+    /// Runs [`Entity::alarm`] now, whether or not an alarm is set. It never runs by itself.
+    ///
+    /// # Errors
+    /// [`CallError::Failed`] if the turn fails.
+    pub async fn run_alarm(&mut self) -> Result<(), CallError> {
+        self.turn(None).await.map(drop)
+    }
+
+    /// The state in its row. `None` before its first change, and after a deletion.
+    #[must_use]
+    pub fn state(&self) -> Option<E> {
+        // A turn has read it once before it was stored.
+        turn::read(self.stored.as_ref()?).ok()
+    }
+
+    /// The delay with which its alarm was set, if it has one.
+    #[must_use]
+    pub const fn alarm(&self) -> Option<Duration> {
+        self.alarm
+    }
+
+    /// The events that were published since the last call of this.
+    ///
+    /// # Panics
+    /// If an event cannot be read from its JSON.
+    pub fn take_events(&mut self) -> Vec<<E::Protocol as Protocol>::Event> {
+        self.events.drain(..).map(|json| decode(&json).expect("an event that subscribers can read")).collect()
+    }
+
+    async fn turn(&mut self, call: Option<&KeyedCall>) -> Result<Bytes, CallError> {
+        let stored = self.stored.clone();
+        let input = Input { owner: None, lineage: &self.lineage, stored, call, on_unreadable: &|| () };
+        let Outcome { state, alarm, events, reply } =
+            self.runner.run(input).await.map_err(|reason| match reason {
+                Reason::Turn(_) => CallError::Failed(reason),
+                _ => CallError::NotDelivered(reason),
+            })?;
+        self.stored = state.unwrap_or_else(|| self.stored.take());
+        // An alarm that has run is cleared, unless its turn has set it again.
+        self.alarm = alarm.unwrap_or_else(|| call.and(self.alarm));
+        self.events.extend(events);
+        Ok(reply)
+    }
+}
+
+impl<E: Entity> fmt::Debug for TestEntity<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "TestEntity({})", E::KIND)
+    }
+}
