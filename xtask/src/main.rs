@@ -3,7 +3,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `check` | the gate of every change: unfinished merges, format, lints, docs, released names, dependencies, book, links, snapshots |
-//! | `release` | the gate of a release: features, compatibility, packages, the extended tests |
+//! | `release` | the gate of a release: features, compatibility, packages, the extended tests, seeded faults |
 //! | `gate` | runs the steps of a gate, and prints the summary |
 //! | `package` | a step of `release`: the packages, used from outside the checkout |
 //! | `compat` | the comparison with earlier releases |
@@ -45,7 +45,7 @@ Usage: cargo xtask <VERB>
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
                   merges fmt clippy rustdoc api deny book links snapshots
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
-                  features semver package extended
+                  features semver package extended faults
   fix             format, and apply the lint fixes a machine can make
   chaos STORE [--minutes N] [--seed S]
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was

@@ -4,10 +4,15 @@ use anyhow::{Result, ensure};
 
 use crate::gate::{self, OK, Step, Verdict, cargo};
 use crate::test::{self, Tier};
-use crate::{compat, package};
+use crate::{compat, package, step};
 
-const STEPS: [Step; 4] =
-    [("features", features), ("semver", compat::semver), ("package", package::run), ("extended", extended)];
+const STEPS: [Step; 5] = [
+    ("features", features),
+    ("semver", compat::semver),
+    ("package", package::run),
+    ("extended", extended),
+    ("faults", faults),
+];
 
 /// Runs the steps named, or all.
 ///
@@ -31,6 +36,12 @@ fn features() -> Result<Verdict> {
         ))?;
     }
     cargo("clippy --locked --package leasehold-cli --no-default-features -- -D warnings")
+}
+
+fn faults() -> Result<Verdict> {
+    let line = "test --locked --profile simulation --package leasehold-test-cluster --test it stack:: -- --nocapture";
+    step::run(step::cargo().args(gate::words(line)).env("LEASEHOLD_FAULTS", "100000").env_remove("LEASEHOLD_SEED"))?;
+    Ok(OK)
 }
 
 fn extended() -> Result<Verdict> {

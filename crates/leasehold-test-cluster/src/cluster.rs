@@ -17,6 +17,8 @@ use tokio::time::{sleep, timeout};
 const MAX_REPLICAS: usize = 200;
 /// The time that each replica has to stop in a rolling restart, and to start.
 const RESTART_STEP: Duration = Duration::from_secs(10);
+/// The bound of I20, at the default ttl.
+const RECOVERY: Duration = Duration::from_secs(75);
 
 /// What the process of one replica has when it starts. All replicas have the same store and the same database, in memory.
 #[derive(Debug, Clone)]
@@ -87,8 +89,8 @@ impl Cluster {
         }
     }
 
-    /// Runs `work` under one [round of faults](Self::disturb) after the other, and then [heals](Self::heal) the cluster.
-    /// Faults take simulated time, so let the work last for a minute or more.
+    /// Runs `work` under one [round of faults](Self::disturb) after the other. Then it [heals](Self::heal) the cluster, and gives it
+    /// 75 s to recover. Faults take simulated time, so let the work last for a minute or more.
     pub async fn with_faults<T>(&self, work: impl Future<Output = T>) -> T {
         let rounds = async {
             loop {
@@ -100,6 +102,7 @@ impl Cluster {
             never = rounds => never,
         };
         self.heal().await;
+        sleep(RECOVERY).await;
         output
     }
 

@@ -11,36 +11,24 @@ use leasehold::BoxError;
 use leasehold_test_cluster::Cluster;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use service::Settings;
-use std::{ops::Range, sync::Arc};
+use std::sync::Arc;
 
 const ROUNDS: usize = 3;
+/// How many seeds run between two reports.
+const SEEDS: u64 = 200;
 
+/// It goes on until there were `LEASEHOLD_FAULTS` faults. `LEASEHOLD_FIRST_SEED` chooses other seeds.
 #[test]
 fn safety_and_progress_hold_under_seeded_faults() {
-    run(0..200);
-}
-
-/// `cargo xtask release` runs this in an optimised build. `LEASEHOLD_FIRST_SEED` chooses other seeds.
-#[test]
-#[ignore = "takes long"]
-fn role_of_a_hundred_thousand_faults() {
-    let first = std::env::var("LEASEHOLD_FIRST_SEED").map_or(1000, |seed| seed.parse().unwrap());
+    let setting = |name| std::env::var(name).map_or(0, |number| number.parse().unwrap());
     let mut faults = 0;
-    for first in (first..).step_by(200) {
-        faults += run(first..first + 200);
-        println!(
-            "{faults} faults up to seed {}; the longest stall was {:?}",
-            first + 199,
-            progress::longest_stall()
-        );
-        if faults >= 100_000 {
+    for first in (setting("LEASEHOLD_FIRST_SEED")..).step_by(SEEDS as usize) {
+        faults += leasehold_test_cluster::run(first..first + SEEDS, simulate);
+        println!("{faults} faults before seed {}; the longest stall: {:?}", first + SEEDS, progress::longest_stall());
+        if faults >= setting("LEASEHOLD_FAULTS") {
             break;
         }
     }
-}
-
-fn run(seeds: Range<u64>) -> u64 {
-    leasehold_test_cluster::run(seeds, simulate)
 }
 
 async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {

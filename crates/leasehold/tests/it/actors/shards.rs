@@ -8,4 +8,3 @@ mod layouts;
 mod metered;
 mod partitions;
 mod saturation;
-mod simulation;
