@@ -46,11 +46,15 @@ impl Storage {
     /// Claims the checkpoint of the term's lease, and reads it. From then on, no former term can save it, and neither can an
     /// earlier [`Checkpoint`] of this term. While the database fails, this waits.
     ///
+    /// From this call on, the term's election or group needs the database. If that fails for this replica, the lease is handed to
+    /// one for which it works, and the worker has 5 s to end.
+    ///
     /// # Errors
     /// [`StorageError::Lost`] if the term is over. [`StorageError::Stale`] if a term with a higher fence token has claimed the
     /// checkpoint; this term is then [ended](Term::outranked). [`StorageError::Config`] if the checkpoint belongs to a lease of
     /// this name in another store, or if the term is a place of a semaphore, which unrelated work gets in turn.
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
+        extension::needs(term, self.0.health.unfit.subscribe());
         let lease_store = extension::store_of(term).map(|store| self.lease_store(&store));
         let allowed = async {
             self.refuse_place(term).await?;

@@ -1,7 +1,6 @@
 //! Finds out whether this replica can be called, and whether a successor can.
 //!
-//! A certificate that callers would refuse is certain. An address that does not answer is not: behind some kinds of NAT, a
-//! process cannot dial its own address although all others can. So a request from any other process outweighs that.
+//! This checks the certificate, and dials. [`Witnesses`](leasehold::extension::Witnesses) decides whom to dial, and what follows.
 
 use crate::{
     Reason, TARGET, Transport, lock,
@@ -13,14 +12,15 @@ use futures_util::{
     future::{BoxFuture, WeakShared, select_ok},
 };
 use leasehold::{
-    ReplicaId,
+    Node, ReplicaId,
     extension::{Health, Unfit},
+    presence::Address,
     store::AttemptId,
 };
 use std::{
     collections::HashMap,
     future::pending,
-    sync::{Arc, Mutex, atomic::Ordering},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::{
@@ -28,12 +28,12 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// The interval between two checks of the certificate, and of the address.
+/// The interval between two checks of the certificate.
 const EVERY: Duration = Duration::from_secs(3);
-/// The time to connect and to get an answer.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// How often a replica that cannot dial itself looks for requests of others.
-const LISTEN_EVERY: Duration = Duration::from_millis(250);
+/// The time to connect and to get an answer, which takes three round trips with TLS.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// How soon after its expiry a certificate is checked.
+const AFTER_EXPIRY: Duration = Duration::from_millis(250);
 /// The interval between two warnings of a certificate that expires soon.
 const WARN_EVERY: Duration = Duration::from_secs(3600);
 
@@ -41,27 +41,36 @@ type PeerProbe = BoxFuture<'static, Result<(), Arc<str>>>;
 
 /// The health of a network that listens at `url`, and the future that keeps it up to date. That future never ends.
 pub(crate) fn monitor(
+    node: &Node,
     client: Arc<Client>,
     transport: Transport,
-    server: Arc<Server>,
+    server: &Server,
     url: String,
-) -> (Health, impl Future<Output = ()> + Send) {
+) -> (Health, impl Future<Output = ()> + Send + use<>) {
     let (unfit, own) = watch::channel(None);
     let others = PeerProbes { client, transport: transport.clone(), reaching: Mutex::default() };
-    let monitor = Monitor { transport, server, url, findings: Mutex::default(), unfit };
-    let run = async move {
-        if !monitor.transport.is_in_process() {
-            tokio::join!(monitor.watch_certificate(), monitor.watch_address());
-        }
-        pending::<()>().await;
+    let health = Health::new(own, move |replica| others.reach(replica));
+    if transport.is_in_process() {
+        return (health, pending().left_future());
+    }
+    let monitor = Arc::new(Monitor { transport: transport.clone(), findings: Mutex::default(), unfit });
+    let (process, judged) = (server.process, monitor.clone());
+    let dial = move |at: Address| {
+        let transport = transport.clone();
+        async move { answers(&transport, &at.url, at.process, at.process == process).await }.boxed()
     };
-    (Health::new(own, move |replica| others.reach(replica)), run)
+    let report = move |why: Option<String>| {
+        judged.update_findings(|findings| {
+            findings.address = why.map(|why| format!("{why}; check `advertise`"))
+        });
+    };
+    let knocking = server.witnesses.run(node, Address { process, url }, dial, report);
+    let run = async move { tokio::join!(knocking, monitor.watch_certificate()).0 };
+    (health.witnessed_by(server.witnesses.clone()), run.right_future())
 }
 
 struct Monitor {
     transport: Transport,
-    server: Arc<Server>,
-    url: String,
     findings: Mutex<Findings>,
     unfit: watch::Sender<Option<Unfit>>,
 }
@@ -87,54 +96,15 @@ impl Monitor {
                 }
             }
             // Replicas often share a certificate, and none of them should then take the others for fit.
-            sleep(left.map_or(EVERY, |left| EVERY.min(left + LISTEN_EVERY))).await;
+            sleep(left.map_or(EVERY, |left| EVERY.min(left + AFTER_EXPIRY))).await;
         }
-    }
-
-    async fn watch_address(&self) {
-        // An address that has worked gets a second try.
-        let mut grace = Duration::ZERO;
-        loop {
-            if let Err(reason) = self.dial_itself().await {
-                let answers = async {
-                    sleep(EVERY).await;
-                    while self.dial_itself().await.is_err() {
-                        sleep(EVERY).await;
-                    }
-                };
-                tokio::select! {
-                    () = answers => self.update_findings(|findings| findings.address = None),
-                    () = self.report_unreachable(&reason, grace) => {}
-                }
-            }
-            grace = EVERY + ANSWER_WITHIN;
-            sleep(EVERY).await;
-        }
-    }
-
-    async fn dial_itself(&self) -> Result<(), Reason> {
-        let answered = answers(&self.transport, &self.url, self.server.process).await;
-        if answered.is_err() && !can_call(&self.transport).await { Ok(()) } else { answered }
-    }
-
-    /// Reports the address, until another process gets through. It never ends.
-    async fn report_unreachable(&self, reason: &Reason, grace: Duration) {
-        self.server.reached.store(false, Ordering::Relaxed);
-        sleep(grace).await;
-        let why = format!("{}; check `advertise`", at_address(reason));
-        while !self.server.reached.load(Ordering::Relaxed) {
-            self.update_findings(|findings| findings.address = Some(why.clone()));
-            sleep(LISTEN_EVERY).await;
-        }
-        self.update_findings(|findings| findings.address = None);
-        pending::<()>().await;
     }
 
     fn update_findings(&self, change: impl FnOnce(&mut Findings)) {
         let mut findings = lock(&self.findings);
         change(&mut findings);
         let why = findings.certificate.as_deref().or(findings.address.as_deref());
-        let unfit = why.map(|why| Unfit { why: why.into(), is_certain: findings.certificate.is_some() });
+        let unfit = why.map(|why| Unfit { why: why.into(), is_certain: true });
         if *self.unfit.borrow() == unfit {
             return;
         }
@@ -168,7 +138,6 @@ impl PeerProbes {
     }
 }
 
-/// Fails only if the other replica is the likely cause.
 async fn reach(client: Arc<Client>, transport: Transport, replica: ReplicaId) -> Result<(), Arc<str>> {
     let Ok(addresses) = client.addresses(&replica).await else { return Ok(()) };
     if addresses.is_empty() {
@@ -178,22 +147,17 @@ async fn reach(client: Arc<Client>, transport: Transport, replica: ReplicaId) ->
         return Ok(());
     }
     // The address of a process that has crashed stays until it expires.
-    let tries = addresses.iter().map(|(process, url)| answers(&transport, url, *process).boxed());
-    let answered = select_ok(tries).await.map(drop);
-    match answered {
-        Err(reason) if can_call(&transport).await => Err(at_address(&reason).into()),
-        _ => Ok(()),
-    }
+    let tries = addresses.iter().map(|(process, url)| answers(&transport, url, *process, false).boxed());
+    select_ok(tries).await.map(drop).map_err(Arc::from)
 }
 
-async fn answers(transport: &Transport, url: &str, process: AttemptId) -> Result<(), Reason> {
+async fn answers(transport: &Transport, url: &str, process: AttemptId, is_own: bool) -> Result<(), String> {
     let silent = |_| Err(Reason::Unreachable(format!("{url} does not answer")));
-    timeout(ANSWER_WITHIN, Box::pin(probe_listener(transport, url, process))).await.unwrap_or_else(silent)
-}
-
-/// A replica whose certificate listeners refuse learns nothing by dialling.
-async fn can_call(transport: &Transport) -> bool {
-    transport.check_certificate().await.is_none_or(|certificate| certificate.can_call)
+    let probe = Box::pin(probe_listener(transport, url, process, is_own));
+    let Err(reason) = timeout(ANSWER_WITHIN, probe).await.unwrap_or_else(silent) else { return Ok(()) };
+    // A replica whose certificate listeners refuse learns nothing by dialling.
+    let can_call = transport.check_certificate().await.is_none_or(|certificate| certificate.can_call);
+    if can_call { Err(at_address(&reason)) } else { Ok(()) }
 }
 
 /// The text of a `Reason` speaks of the leader.

@@ -182,9 +182,8 @@ impl Network {
         make: impl Fn(K, Term, Publisher<P>) -> (W, W::Arguments) + Send + Sync + 'static,
     ) -> Result<Shards<K>, NetworkError> {
         let (server, mut health) = self.server(shards.node())?;
-        if let Some((both, follow)) = unfit.map(|unfit| health.and(unfit)) {
-            tokio::spawn(follow);
-            health = both;
+        if let Some(unfit) = unfit {
+            (health, _) = health.and(unfit);
         }
         // `lead_actor` refuses an invalid name.
         let group = LeaseName::new(shards.group()).ok().map(|name| (name, shards.count()));
@@ -286,7 +285,7 @@ impl NetworkBuilder {
             .map_err(|_| NetworkError::Config(format!("cannot advertise {url:?}: it exceeds 200 bytes")))?;
         let entry = RosterEntry::announce(&node, entry, ADDRESS_TTL).await?;
         let client = Client::new(&node, transport.clone(), limits, Some(server.clone()));
-        let (health, monitor) = health::monitor(client.clone(), transport.clone(), server.clone(), url);
+        let (health, monitor) = health::monitor(&node, client.clone(), transport.clone(), &server, url);
         let listening = socket.map(|socket| tokio::spawn(listener::run(socket, transport, server.clone())));
         let (mut shutdown, stopped) = (extension::shutdown_hook(&node), node.stopped());
         tokio::spawn(async move {

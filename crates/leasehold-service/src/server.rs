@@ -27,7 +27,7 @@ use futures_util::{
 };
 use leasehold::{
     LeaseName, Node, ReplicaId, Term,
-    extension::Instruments,
+    extension::{Instruments, Witnesses},
     store::{AttemptId, EndReason},
 };
 use std::{
@@ -55,8 +55,7 @@ pub(crate) struct Server {
     pub(crate) process: AttemptId,
     /// A term has begun after a failure, in which the store may have lost this address.
     pub(crate) recovered: Notify,
-    /// Whether a request for this process has come over the network.
-    pub(crate) reached: AtomicBool,
+    pub(crate) witnesses: Witnesses,
     pub(crate) replica: ReplicaId,
     max_connections: usize,
     instruments: Instruments,
@@ -85,6 +84,8 @@ pub(crate) struct Offer {
 /// The other end of a connection.
 pub(crate) struct Caller {
     peer: Option<Peer>,
+    /// Whether a request for this process has come over it.
+    is_used: AtomicBool,
     /// The connection's share of the unwritten replies, and each lease's share of that. `None` within a process.
     replies: Option<Arc<Budget>>,
     by_lease: Mutex<HashMap<LeaseName, Arc<Budget>>>,
@@ -92,7 +93,7 @@ pub(crate) struct Caller {
 
 impl Caller {
     fn new(certificate: Option<Vec<u8>>, replies: Option<Arc<Budget>>) -> Self {
-        Self { peer: certificate.map(Peer::new), replies, by_lease: Mutex::default() }
+        Self { peer: certificate.map(Peer::new), is_used: false.into(), replies, by_lease: Mutex::default() }
     }
 
     /// A proxy in this process. It has the identity that it would show to another process.
@@ -119,7 +120,7 @@ impl Server {
             process: AttemptId::random(),
             replica: node.replica().clone(),
             max_connections: limits.connections,
-            reached: AtomicBool::new(false),
+            witnesses: Witnesses::default(),
             recovered: Notify::new(),
             instruments: Instruments::of(node),
             requests: Budget::new(limits.buffered_bytes),

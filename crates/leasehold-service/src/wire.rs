@@ -24,6 +24,11 @@ pub(crate) const CALL: &str = "/leasehold.v1.Service/Call";
 pub(crate) const CAST: &str = "/leasehold.v1.Service/Cast";
 pub(crate) const SUBSCRIBE: &str = "/leasehold.v1.Service/Subscribe";
 
+/// The lease of a probe that only asks whether a process answers.
+pub(crate) const KNOCK: &str = "leasehold/knock";
+/// The same from that process itself.
+pub(crate) const OWN_KNOCK: &str = "leasehold/own-knock";
+
 /// Metadata: the [`Recipient`].
 pub(crate) const RECIPIENT: &str = "leasehold-recipient-bin";
 /// Metadata: the size of the message, so that it can be refused unread.

@@ -105,7 +105,7 @@ pub(crate) struct ElectionArgs {
     pub(crate) leader: watch::Sender<Option<Leader>>,
     pub(crate) warm_up: Option<WarmUp>,
     pub(crate) preference: Option<Preference>,
-    pub(crate) health: Option<Health>,
+    pub(crate) health: Health,
     pub(crate) last_end: WorstEnd,
 }
 
@@ -117,8 +117,10 @@ pub(crate) struct Electing {
     succession: Box<Succession>,
     // Set while this replica leads.
     preference_check: Option<PreferenceCheck>,
-    // Set while this replica leads a service.
+    // Set while this replica leads.
     health_check: Option<JoinSet<()>>,
+    // Set for a service, unless its group has the ring.
+    _ring: Option<JoinSet<()>>,
     changes: Changes,
     // Set while this replica rests.
     following: Option<Following>,
@@ -144,6 +146,8 @@ enum Phase {
 const SHORTEST_REST: Duration = Duration::from_secs(1);
 /// The longest pause after workers that ended quickly.
 const LONGEST_REST: Duration = Duration::from_secs(60);
+/// The same for a shard whose worker has failed, which is vacant for so long after the cause has ended.
+const LONGEST_SHARD_REST: Duration = Duration::from_secs(20);
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for ElectionActor {
@@ -161,6 +165,7 @@ impl Actor for ElectionActor {
         let rest_alarm = alarm(&me, || ElectionMsg::Begin);
         let succession = Box::new(Succession::new(&args, me));
         Ok(Electing {
+            _ring: handoffs::keep_ring(&args),
             args,
             phase: Phase::Resting,
             succession,
@@ -312,7 +317,7 @@ impl Electing {
         let (me, alarm) = (me.clone(), alarm(me, || CampaignMsg::Wake.into()));
         let me = Callback::new(move |msg: CampaignMsg| drop(me.cast(msg.into())));
         let (ctx, health) = (self.args.ctx.clone(), self.args.health.clone());
-        let candidate = Candidate::begin_checked(ctx, me, alarm, options, None, health);
+        let candidate = Candidate::begin_checked(ctx, me, alarm, options, None, Some(health));
         self.phase = Phase::Campaigning(Box::new(candidate));
         // The new campaign has its own subscription.
         self.following = None;
@@ -380,6 +385,7 @@ impl Electing {
         if !assumed_in.is_none() {
             let _ = win.scope.assumed_in.set(assumed_in);
         }
+        let _ = win.scope.health.set(self.args.health.clone());
         let owner = me.clone();
         let args = HolderArgs {
             ctx: self.args.ctx.clone(),
@@ -390,7 +396,7 @@ impl Electing {
             remaining: win.remaining,
             owner: Callback::new(move |news| drop(owner.cast(ElectionMsg::Term(news)))),
         };
-        let holder = LeaseHolder { factory: self.args.factory.clone(), health: self.args.health.clone() };
+        let holder = LeaseHolder { factory: self.args.factory.clone() };
         let (holder, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
         self.phase = Phase::Leading(holder);
         self.start_preference_checks(me);
@@ -447,6 +453,9 @@ impl Electing {
             // The lease was lost. Campaign again at once, with some jitter, even if the worker noticed the
             // loss first and gave up.
             _ if !report.cause.is_voluntary() => self.rest.jitter(spread),
+            WorkerOutcome::Failed(_) | WorkerOutcome::NotStarted(_) if self.args.options.pacer.is_some() => {
+                self.rest.next_delay().min(LONGEST_SHARD_REST)
+            }
             // The worker ended by itself: it had nothing to do, or failed. The growing pause prevents a hot
             // loop.
             WorkerOutcome::Finished | WorkerOutcome::Failed(_) | WorkerOutcome::NotStarted(_) => {

@@ -4,7 +4,7 @@ mod entities;
 mod plain;
 
 pub use crate::{
-    health::{Health, Unfit},
+    health::{Health, Unfit, Witnesses},
     term::{Gate, Intercepted, panic_text},
 };
 pub use entities::{Handler, HandlerActor, Input};
@@ -35,6 +35,14 @@ pub fn intercept(term: &Term, gate: Arc<dyn Gate>) -> mpsc::UnboundedReceiver<In
 /// the term can still call this when it is dropped.
 pub fn interrupted(term: &Term) {
     term.scope.interrupted.store(true, Ordering::Relaxed);
+}
+
+/// From now on, this replica is unfit for the term's election, or for its whole group, while `check` says so. This outlasts the term.
+/// It has no effect on a lease that is held once.
+pub fn needs(term: &Term, check: watch::Receiver<Option<Unfit>>) {
+    if let Some(health) = term.scope.health.get() {
+        health.need(check);
+    }
 }
 
 /// The node that an election would run on.

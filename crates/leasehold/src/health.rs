@@ -1,116 +1,212 @@
-//! Only a replica that can be called should lead a service.
+//! Whether a replica is fit to lead.
 //!
-//! An unfit replica lets the others acquire the lease first, and hands it over if one of them can be reached and is ready.
-//! It never gives the lease up to nobody, so leadership cannot flap between unfit replicas.
+//! It is unfit while there is fresh evidence that it cannot do the work. It then lets the others acquire the lease first, and
+//! hands it over to one that is ready. It never gives the lease up to nobody, and declines handoffs, so leadership cannot
+//! circle among unfit replicas.
+
+mod probes;
+mod witness;
+
+pub(crate) use probes::Probes;
+pub(crate) use witness::Ring;
+pub use witness::Witnesses;
 
 use crate::{
     handoff::{Asker, Progress},
     support::{reply::Callback, seed},
 };
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
     BoxFuture, ReplicaId, TraceContext,
     backoff::Backoff,
-    handoff::{Ask, HandoffId, Otherwise, To},
+    handoff::{Ask, HandoffId, Otherwise, Step, To},
 };
 use std::{fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::{Semaphore, mpsc, watch},
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 /// The time for the handoff of an unfit leader.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(30);
+/// How much later others may notice the beginning or the end of a fault that all share.
+const SHARED_WITHIN: Duration = Duration::from_secs(3);
 /// The first and the longest pause after a handoff that found no successor.
-const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
-/// How many leases an unfit replica hands over at once. An inbox holds 256 messages.
+const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(7));
+/// For how many leases an unfit replica seeks a successor at once. An inbox holds 256 messages.
 const MAX_HANDOFFS: usize = 32;
+/// How long a replica that joins others waits to be reached by one. Those of release 0.1.4 may never try.
+pub(crate) const NEW_FOR: Duration = Duration::from_secs(20);
 
-/// Why a replica cannot be called.
+/// Why a replica cannot do its work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unfit {
     /// The cause and its remedy, for people.
     pub why: Arc<str>,
-    /// If not, others may reach it after all. It then accepts a handoff from a leader that has reached it.
+    /// Ignored: every unfit replica declines handoffs.
     pub is_certain: bool,
 }
 
+/// Says whether a replica is unfit, for as long as its sender exists.
+pub(crate) type Check = watch::Receiver<Option<Unfit>>;
 type Reach = dyn Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync;
 
-/// Whether this replica and others can be called. One is shared by all elections of a network.
+/// The fitness of this replica for one election, or for the elections of one group.
 #[derive(Clone)]
 pub struct Health(Arc<Checks>);
 
 struct Checks {
-    own: watch::Receiver<Option<Unfit>>,
-    reach: Box<Reach>,
-    handoffs: Semaphore,
+    /// Set for a service.
+    network: Option<Network>,
+    /// What the workers cannot do without, such as a database.
+    needs: watch::Sender<Vec<Check>>,
+    /// False while a group has no member that could take over.
+    has_successor: watch::Sender<bool>,
+    handoffs: Arc<Semaphore>,
+}
+
+#[derive(Clone)]
+struct Network {
+    own: Check,
+    reach: Arc<Reach>,
+    witnesses: Option<Witnesses>,
+}
+
+impl Default for Health {
+    fn default() -> Self {
+        Self::of(None, Vec::new(), Arc::new(Semaphore::new(MAX_HANDOFFS)))
+    }
 }
 
 impl Health {
-    /// `reach` tries another replica's address, and must end by itself.
+    /// The health of a service. `reach` tries another replica's address, and must end by itself.
     pub fn new(
         own: watch::Receiver<Option<Unfit>>,
         reach: impl Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Send + Sync + 'static,
     ) -> Self {
-        Self(Arc::new(Checks { own, reach: Box::new(reach), handoffs: Semaphore::new(MAX_HANDOFFS) }))
+        let network = Network { own, reach: Arc::new(reach), witnesses: None };
+        Self::of(Some(network), Vec::new(), Arc::new(Semaphore::new(MAX_HANDOFFS)))
     }
 
-    /// The same, but also unfit while `other` says so. The future keeps it up to date, and ends when it is no longer used.
+    fn of(network: Option<Network>, needs: Vec<Check>, handoffs: Arc<Semaphore>) -> Self {
+        let (needs, has_successor) = (watch::Sender::new(needs), watch::Sender::new(true));
+        Self(Arc::new(Checks { network, needs, has_successor, handoffs }))
+    }
+
+    /// The same, for a network whose replicas knock at each other.
+    #[must_use]
+    pub fn witnessed_by(&self, witnesses: Witnesses) -> Self {
+        let network = self.0.network.clone().map(|network| Network { witnesses: Some(witnesses), ..network });
+        Self::of(network, Vec::new(), self.0.handoffs.clone())
+    }
+
+    /// The same, but also unfit while `other` says so. Earlier releases of `leasehold-service` spawn the future, which is empty.
     pub fn and(
         &self,
-        mut other: watch::Receiver<Option<Unfit>>,
+        other: watch::Receiver<Option<Unfit>>,
     ) -> (Self, impl Future<Output = ()> + Send + use<>) {
-        let (first, mut own) = (self.clone(), self.0.own.clone());
-        let (sender, both) = watch::channel(own.borrow().clone().or_else(|| other.borrow().clone()));
-        let follow = async move {
-            loop {
-                tokio::select! {
-                    Ok(()) = own.changed() => {}
-                    Ok(()) = other.changed() => {}
-                    () = sender.closed() => return,
-                }
-                sender.send_replace(own.borrow().clone().or_else(|| other.borrow().clone()));
-            }
-        };
-        (Self::new(both, move |replica| first.reach(replica)), follow)
+        let both = self.fork();
+        both.need(other);
+        (both, async {})
     }
 
-    /// Why this replica declines handoffs, if it does.
+    /// A copy for another election or group, whose needs are its own from now on.
+    pub(crate) fn fork(&self) -> Self {
+        Self::of(self.0.network.clone(), self.0.needs.borrow().clone(), self.0.handoffs.clone())
+    }
+
+    /// From now on, this replica is also unfit while `check` says so.
+    pub(crate) fn need(&self, check: Check) {
+        self.0.needs.send_if_modified(|needs| {
+            needs.retain(|need| need.has_changed().is_ok());
+            let is_new = !needs.iter().any(|need| need.same_channel(&check));
+            needs.extend(is_new.then_some(check));
+            is_new
+        });
+    }
+
+    /// Why this replica is unfit, if it is.
     pub(crate) fn refusal(&self) -> Option<Arc<str>> {
-        self.0.own.borrow().as_ref().filter(|unfit| unfit.is_certain).map(|unfit| unfit.why.clone())
+        self.0.network.as_ref().and_then(|network| finding(&network.own)).or_else(|| self.unmet_need())
+    }
+
+    pub(crate) fn unmet_need(&self) -> Option<Arc<str>> {
+        self.0.needs.borrow().iter().find_map(finding)
     }
 
     pub(crate) fn is_fit(&self) -> bool {
-        self.0.own.borrow().is_none()
+        self.refusal().is_none()
+    }
+
+    pub(crate) fn witnesses(&self) -> Option<&Witnesses> {
+        self.0.network.as_ref()?.witnesses.as_ref()
+    }
+
+    /// Whether others should reach this replica, and none ever has.
+    pub(crate) fn is_unproven(&self) -> bool {
+        self.witnesses().is_some_and(|witnesses| !witnesses.was_reached())
+    }
+
+    pub(crate) fn set_has_successor(&self, has: bool) {
+        self.0.has_successor.send_if_modified(|had| std::mem::replace(had, has) != has);
+    }
+
+    /// Resolves after the next change since this call.
+    fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let (mut needs, mut has_successor) = (self.0.needs.subscribe(), self.0.has_successor.subscribe());
+        let mut checks = needs.borrow().clone();
+        checks.extend(self.0.network.as_ref().map(|network| network.own.clone()));
+        checks.retain(|check| check.has_changed().is_ok());
+        checks.iter_mut().for_each(Check::mark_unchanged);
+        async move {
+            let mut checks: FuturesUnordered<_> = checks.iter_mut().map(Check::changed).collect();
+            tokio::select! {
+                Some(_) = checks.next() => {}
+                _ = needs.changed() => {}
+                _ = has_successor.changed() => {}
+            }
+        }
     }
 
     /// Calls `changed` after each change of this replica's health.
     pub(crate) async fn follow(self, changed: impl Fn()) {
-        let mut own = self.0.own.clone();
-        while own.changed().await.is_ok() {
-            changed();
-        }
-    }
-
-    pub(crate) fn reach(&self, replica: &ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> {
-        (self.0.reach)(replica)
+        let proven = async {
+            if let Some(witnesses) = self.witnesses() {
+                witnesses.until_reached().await;
+                changed();
+            }
+        };
+        let others = async {
+            loop {
+                let next = self.changed();
+                changed();
+                next.await;
+            }
+        };
+        tokio::join!(proven, others);
     }
 
     /// Asks for a handoff again and again while this replica is unfit.
     pub(crate) async fn step_aside(self, hand_off: impl Fn(Box<Ask>, Asker)) {
-        let (mut own, mut pause) = (self.0.own.clone(), Backoff::new(RETRY.0, RETRY.1, seed::fresh()));
-        while own.wait_for(Option::is_some).await.is_ok() {
-            // The leader that has just reached this replica may end a doubt, and others may be about to find the same fault.
-            sleep(RETRY.0).await;
-            let turn = self.0.handoffs.acquire().await;
-            let Some(unfit) = own.borrow().clone() else { continue };
+        let (mut pause, mut slow) = (Backoff::new(RETRY.0, RETRY.1, seed::fresh()), Vec::new());
+        let reason = || self.refusal().filter(|_| *self.0.has_successor.borrow());
+        loop {
+            let changed = self.changed();
+            if reason().is_none() {
+                changed.await;
+                continue;
+            }
+            sleep(SHARED_WITHIN).await;
+            let mut turn = self.0.handoffs.acquire().await.ok();
+            let Some(reason) = reason() else { continue };
             let ask = Box::new(Ask {
-                to: To::Anyone,
+                // A candidate that was too slow among others gets all the time when it is asked alone.
+                to: slow.pop().map_or(To::Anyone, To::Replica),
                 within: HANDOFF_TIMEOUT,
                 otherwise: Otherwise::LeadOn,
                 stay: Duration::ZERO,
                 by: "its health check".into(),
-                reason: unfit.why,
+                reason,
                 trace: TraceContext::NONE,
             });
             let (sender, mut steps) = mpsc::unbounded_channel();
@@ -119,15 +215,29 @@ impl Health {
                 progress: Callback::new(move |step| drop(sender.send(step))),
             };
             hand_off(ask, asker);
-            while let Some(Progress::Step { .. }) = steps.recv().await {}
+            let mut is_chosen = false;
+            loop {
+                match timeout(RETRY.0, steps.recv()).await {
+                    Ok(Some(Progress::Step { step: Step::Silent(replica), .. })) => slow.push(replica),
+                    Ok(Some(Progress::Step { step, .. })) => is_chosen |= step == Step::Quiescing,
+                    Ok(_) => break,
+                    // A worker that is slow to end must not hold up the other leases.
+                    Err(_) => drop(turn.take_if(|_| is_chosen)),
+                }
+            }
             drop(turn);
             sleep(pause.next_delay()).await;
         }
     }
 }
 
+fn finding(check: &Check) -> Option<Arc<str>> {
+    check.has_changed().ok()?;
+    check.borrow().as_ref().map(|unfit| unfit.why.clone())
+}
+
 impl fmt::Debug for Health {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Health({:?})", *self.0.own.borrow())
+        write!(f, "Health({:?})", self.refusal())
     }
 }

@@ -7,6 +7,7 @@
 //! | `GROUP/kind` | the kind of a member's entities | 0 |
 //! | `holdings~HASH` | a member of a large group, under the id of its entry in `GROUP/members` | the digest of its shards |
 //! | `leasehold/address/REPLICA` | the URL of a process | 0 |
+//! | `complaints~PROCESS` | a replica that cannot connect to that process | 1 if it can connect to another; else 0 |
 //! | `leasehold/store-id` | `store`; the id of the entry is that under which databases of entities know this store | 0 |
 //! | `definition~HASH` | a replica with that definition of a schedule | 0; or -1 for the marker that outlives it |
 //! | `versions~HASH` | a replica of a schedule; the id of the entry has the hashes of its definition and its job | 0 |
@@ -103,6 +104,39 @@ impl Address {
             .rev()
             .map(|entry| Self { process: entry.id, url: entry.replica.to_string() })
             .collect())
+    }
+}
+
+/// A replica's word that it cannot connect to a process.
+pub(crate) struct Complaint {
+    pub(crate) by: ReplicaId,
+    pub(crate) reaches_others: bool,
+}
+
+impl Complaint {
+    pub(crate) const TTL: Duration = Duration::from_secs(15);
+
+    fn roster(about: AttemptId) -> LeaseName {
+        LeaseName::new(format!("complaints~{}", String::from(about))).expect("a short name")
+    }
+
+    /// Keeps it in the store until the entry is dropped. `filed` is the entry of the previous call.
+    pub(crate) fn file(&self, ctx: &Context, about: AttemptId, filed: Option<RosterEntry>) -> RosterEntry {
+        let priority = self.reaches_others.into();
+        if let Some(filed) = filed {
+            filed
+                .candidacy
+                .send_if_modified(|entry| std::mem::replace(&mut entry.priority, priority) != priority);
+            return filed;
+        }
+        let (name, ttl) = (Self::roster(about), Self::TTL.max(ctx.store.capabilities().min_ttl));
+        let entry = Candidacy { name, replica: self.by.clone(), id: AttemptId::random(), priority };
+        RosterEntry::keep(ctx, entry, Duration::ZERO, Refresh { ttl, longest: ttl, times: 3, marker: None })
+    }
+
+    pub(crate) async fn read(store: &StoreHandle, about: AttemptId) -> Result<Vec<Self>, StoreError> {
+        let entries = store.candidates(&Self::roster(about)).await?.into_iter();
+        Ok(entries.map(|entry| Self { by: entry.replica, reaches_others: entry.priority > 0 }).collect())
     }
 }
 

@@ -33,8 +33,8 @@
 //! | a replica shuts down | it hands over 32 shards at a time, or more, so that all have begun after a quarter of its time |
 //! | a replica crashes, is paused or is cut off | the standbys take over after the ttl; after a crash with a crash witness, at once |
 //! | a standby is gone too | with a crash witness, others take over at once. Otherwise it takes up to 1⅓ ttls, and up to three on a store without a clock |
-//! | a worker fails or returns | the standby takes over. After a failure, the shard is not moved for balance for 30 s. A shard that fails everywhere is retried by each replica after pauses of up to 60 s, and displaces no other |
-//! | three times, a shard fails on a replica within 30 s and then works elsewhere | the replica is in *quarantine* for 1 minute, doubling up to 16: it keeps its shards, and gets no more unless no other replica takes any |
+//! | a worker fails or returns | the standby takes over. After a failure, the shard is not moved for balance for 30 s. A shard that fails everywhere is retried by each replica after pauses of up to 20 s, and displaces no other |
+//! | three times, a shard fails on a replica within 30 s and then works on one that had no failure | the replica is in *quarantine* for 1 minute, doubling up to 16: it keeps its shards, and gets only those that have failed and stay vacant for half a ttl. If all members are in quarantine for 5 s, it ends |
 //! | a replica has crashed twice in a row under one id | it starts in quarantine, which doubles with each further crash. A crash counts for 20 to 30 minutes, or until the replica leaves the group in order |
 //! | an operator hands a shard over | it can go only to its standby, and the group then restores its balance |
 //!

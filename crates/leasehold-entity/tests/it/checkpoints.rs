@@ -3,10 +3,10 @@
 use crate::cluster::{Cluster, on_both};
 use futures_util::FutureExt;
 use leasehold::{Election, Node, Term, store::Verb};
-use leasehold_entity::StorageError;
+use leasehold_entity::{Storage, StorageError};
 use leasehold_testkit::{
-    faults::{Fault, FaultyStore},
-    steps::{TTL, expire, within},
+    faults::{Fault, FaultyStore, Proxy},
+    steps::{TTL, eventually, expire, within},
 };
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
@@ -138,4 +138,24 @@ async fn a_value_that_json_would_change_is_refused() {
         checkpoint.save(1, &kept).await.unwrap();
     }
     checkpoint.save(1, &Patch { name: Some(None) }).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_worker_whose_checkpoint_waits_for_the_database_moves_to_a_replica_that_has_it() {
+    let cluster = Cluster::postgres().await;
+    let proxy = Proxy::start(cluster.server().addr()).await.unwrap();
+    let cut_off = Storage::install(&cluster.server().url_at(proxy.addr())).await.unwrap();
+    proxy.refuse();
+    proxy.reset();
+    let mut replicas = Vec::new();
+    for (id, storage) in [("a", cut_off), ("b", cluster.storage().await)] {
+        let (node, save) = (cluster.node(id).await, move |term| {
+            let storage = storage.clone();
+            async move { storage.checkpoint(&term).await?.save(1, &1).await }
+        });
+        let election = node.election("consumer").ttl(TTL).lead(save).await.unwrap();
+        eventually("a replica leads", async || election.leader().is_some()).await;
+        replicas.push((node, election));
+    }
+    cluster.until("SELECT state FROM @state", "1").await;
 }

@@ -17,7 +17,10 @@ use leasehold::{
 };
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::{
@@ -26,8 +29,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// The time to connect and probe.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The time to connect and probe, and that after it has run out, because the link may only be slow.
+const PATIENCE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(12));
 
 /// What the proxies of a network share.
 pub(crate) struct Client {
@@ -51,6 +54,7 @@ struct Endpoint {
     process: AttemptId,
     url: String,
     connection: AsyncMutex<Option<Connection>>,
+    was_silent: AtomicBool,
 }
 
 /// A term that has answered a probe.
@@ -107,8 +111,11 @@ impl Client {
         let mut probes = FuturesUnordered::new();
         for (age, endpoint) in self.endpoints(&peer, search).await?.into_iter().enumerate() {
             probes.push(async move {
+                let patience = if endpoint.was_silent.load(Relaxed) { PATIENCE.1 } else { PATIENCE.0 };
+                let probed = timeout(patience, self.probe(&endpoint, search)).await;
+                endpoint.was_silent.store(probed.is_err(), Relaxed);
                 let silent = |_| Err(Reason::Unreachable(format!("{} does not answer", endpoint.url)));
-                (age, timeout(PATIENCE, self.probe(&endpoint, search)).await.unwrap_or_else(silent))
+                (age, probed.unwrap_or_else(silent))
             });
         }
         let mut obstacle = Reason::NoAddress(replica.clone());
@@ -166,7 +173,12 @@ impl Client {
                     let endpoints = entries.into_iter().map(|Address { process, url }| {
                         let known = peer.endpoints.iter().find(|known| known.process == process).cloned();
                         known.unwrap_or_else(|| {
-                            Arc::new(Endpoint { process, url, connection: AsyncMutex::default() })
+                            Arc::new(Endpoint {
+                                process,
+                                url,
+                                connection: AsyncMutex::default(),
+                                was_silent: false.into(),
+                            })
                         })
                     });
                     peer.endpoints = endpoints.collect();

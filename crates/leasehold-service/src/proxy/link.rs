@@ -58,8 +58,9 @@ pub(crate) async fn probe_listener(
     transport: &Transport,
     url: &str,
     process: AttemptId,
+    is_own: bool,
 ) -> Result<(), Reason> {
-    let lease = LeaseName::new("leasehold/knock").expect("a valid name");
+    let lease = LeaseName::new(if is_own { wire::OWN_KNOCK } else { wire::KNOCK }).expect("a valid name");
     let to = Recipient { process, lease, fence: Fence::FIRST, version: 0, protocol: None };
     match Link::new(Connection::dial(transport, url).await?, to)?.probe(false).await {
         Ok(_) | Err(Reason::NotReady) => Ok(()),

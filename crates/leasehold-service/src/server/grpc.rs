@@ -49,8 +49,10 @@ async fn dispatch(
     let to: Recipient = binary(wire::RECIPIENT)
         .and_then(|json| wire::decode(&json).ok())
         .ok_or_else(|| lacks(wire::RECIPIENT))?;
-    if to.process == server.process && !server.reached.load(Relaxed) {
-        server.reached.store(true, Relaxed);
+    // An open connection may outlast the fault that keeps new ones out, so each counts once.
+    if to.process == server.process && !caller.is_used.load(Relaxed) && to.lease.as_str() != wire::OWN_KNOCK {
+        caller.is_used.store(true, Relaxed);
+        server.witnesses.on_connection();
     }
     if !matches!(method, wire::CALL | wire::CAST) {
         return Box::pin(control(server, &to, method, body)).await.map_err(NotDelivered);

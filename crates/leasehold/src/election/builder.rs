@@ -161,6 +161,9 @@ impl ElectionBuilder {
         let longest_end = settings.join_within + settings.release_within + settings.taking_over();
         let last_end = WorstEnd::default();
         let ctx = ctx.clone();
+        // The elections of a group share theirs.
+        let health = self.health.map(|health| if self.group.is_some() { health } else { health.fork() });
+        let health = health.unwrap_or_default();
         let args = ElectionArgs {
             ctx,
             options,
@@ -171,7 +174,7 @@ impl ElectionBuilder {
             leader,
             warm_up: self.warm_up,
             preference: self.preference,
-            health: self.health,
+            health,
             last_end: last_end.clone(),
         };
         let actor = match self.group {

@@ -12,6 +12,7 @@ use crate::{
         watcher::WatcherMsg,
     },
     context::Context,
+    health::{NEW_FOR, Witnesses},
     observe::event::Happening,
     queue,
     support::{alarm::Alarm, reply::Callback, seed},
@@ -302,7 +303,7 @@ impl Candidate {
             _ => std::mem::take(&mut self.mode),
         };
         let request = StoreClientMsg::Acquire { request, mode, within, done };
-        if !fresh || self.health.as_ref().is_none_or(Health::is_fit) {
+        if !fresh || !self.health.as_ref().is_some_and(|health| self.gives_way(health)) {
             return self.send(request);
         }
         let me = self.me.clone();
@@ -311,6 +312,13 @@ impl Candidate {
         let head_start = HEAD_START.max(self.ctx.store.capabilities().wake_up * 8);
         self.ctx.set_alarm(&mut alarm, self.ctx.now().after(head_start));
         self.held_back = Some(Box::new((request, alarm)));
+    }
+
+    /// A replica that has joined others gives way too, until one of them has reached it.
+    fn gives_way(&self, health: &Health) -> bool {
+        let is_new = self.enlisted && self.ctx.now().since(self.options.begun) < NEW_FOR;
+        !health.is_fit()
+            || is_new && health.is_unproven() && health.witnesses().is_some_and(Witnesses::has_peers)
     }
 
     fn send_held_back(&mut self) {

@@ -1,7 +1,7 @@
 //! How an election comes to hand over: by a request from its own process or by message, for a candidate of higher priority, or
-//! because this replica cannot be called.
+//! because this replica is unfit.
 
-use super::{Electing, ElectionMsg, Phase, alarm};
+use super::{Electing, ElectionArgs, ElectionMsg, Phase, alarm};
 use crate::{
     client::messenger::MessengerMsg,
     handoff::{Asker, Handover, Progress},
@@ -23,11 +23,14 @@ use leasehold_core::{
 };
 use ractor::ActorRef;
 use std::time::Duration;
+use tokio::{task::JoinSet, time::sleep};
 
 /// How many requests to follow a term are kept until it begins.
 const MAX_EARLY_FOLLOWERS: usize = 16;
 /// How long a handoff to a preferred candidate may take. It is not urgent.
 const PREFERRED_HANDOFF_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often the replicas of a service read who the others are.
+const RING_EVERY: Duration = Duration::from_secs(4);
 
 /// The search for a preferred candidate, during one term.
 pub(super) struct PreferenceCheck {
@@ -191,12 +194,27 @@ impl Electing {
     }
 
     pub(super) fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>) {
-        if let Some(health) = self.args.health.clone() {
-            let me = me.clone();
-            let hand_off = move |ask, asker| drop(me.cast(ElectionMsg::HandOff { ask, asker }));
-            self.health_check.get_or_insert_default().spawn(health.step_aside(hand_off));
-        }
+        let me = me.clone();
+        let hand_off = move |ask, asker| drop(me.cast(ElectionMsg::HandOff { ask, asker }));
+        self.health_check.get_or_insert_default().spawn(self.args.health.clone().step_aside(hand_off));
     }
+}
+
+/// Keeps the leader and the candidates of a service in a ring, so that they knock at each other.
+pub(super) fn keep_ring(args: &ElectionArgs) -> Option<JoinSet<()>> {
+    let ring = args.health.witnesses().filter(|_| args.options.pacer.is_none())?.ring();
+    let (ctx, name, leader) = (args.ctx.clone(), args.options.name.clone(), args.leader.subscribe());
+    let mut task = JoinSet::new();
+    task.spawn(async move {
+        loop {
+            if let Ok(line) = ctx.store.candidates(&name).await {
+                let (leader, line) = (leader.borrow(), line.iter().map(|candidate| &candidate.replica));
+                ring.set(&ctx.replica, line.chain(leader.as_ref().map(|leader| &leader.replica)));
+            }
+            sleep(RING_EVERY.max(ctx.store.capabilities().wake_up * 4)).await;
+        }
+    });
+    Some(task)
 }
 
 /// Converts progress to a message. A requester gets the id of its own request, even if it joined an existing handoff.

@@ -67,7 +67,7 @@ pub(super) struct Succession {
     warm_up: Option<WarmUp>,
     warming: Option<AbortHandle>,
     warmed: Option<WarmUpOutput>,
-    health: Option<Health>,
+    health: Health,
     /// Whether the worker has a start that can take time, or fail.
     has_start: bool,
     alarm: Alarm,
@@ -199,7 +199,7 @@ impl Succession {
             for action in todo {
                 match action {
                     Action::WarmUp { handoff, within, .. } => {
-                        if let Some(why) = self.health.as_ref().and_then(Health::refusal) {
+                        if let Some(why) = self.health.refusal() {
                             more.extend(self.machine.step(self.ctx.now(), Event::Unfit { handoff, why }));
                             continue;
                         }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     election::{ElectionBuilder, Pacer, WarmUp},
-    health::Health,
+    health::{Health, NEW_FOR},
     lease_options::LeaseOptions,
     node::Node,
     presence::Share,
@@ -246,6 +246,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
 impl UntypedBuilder {
     async fn join(self, lead: Box<Lead>) -> Result<GroupArgs, ShardsError> {
         let Self { node, group, keys, options, weight, settle, move_within, warm_up, health } = self;
+        let health = health.unwrap_or_default().fork();
         let (names, leases, partitions) = match keys {
             Keys::Count(count) => {
                 let layout = Layout::new(group, count)?;
@@ -281,7 +282,8 @@ impl UntypedBuilder {
         if is_quarantined {
             tracing::warn!(group = %names.group, crashes = start.crashes(), "this replica keeps crashing; it takes no shards for a while");
         }
-        let share = Share::new(weight, is_quarantined);
+        let new_until = Instant::now() + if is_idle { Duration::ZERO } else { NEW_FOR };
+        let share = Share::new(weight, is_quarantined || !is_idle && health.is_unproven());
         let (presence, roster) =
             with_retries(|| Presence::enter(&node, &names, share, ttl, starting)).await?;
 
@@ -314,8 +316,19 @@ impl UntypedBuilder {
         };
         let reconciler = Reconciler::new(&node, &names.group, presence.id(), ttl);
         let report = watch::Sender::new(Report::default());
-        let settings =
-            Settings { node, names, elect, weight, health, move_within, begin_at, begin_by, watched, report };
+        let settings = Settings {
+            node,
+            names,
+            elect,
+            weight,
+            health,
+            new_until,
+            move_within,
+            begin_at,
+            begin_by,
+            watched,
+            report,
+        };
         Ok(GroupArgs { settings, view, reconciler, presence, marker, start, quarantine, watch, partitions })
     }
 }

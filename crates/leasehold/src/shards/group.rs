@@ -15,7 +15,7 @@ use super::{
 use crate::{
     client::handle::Subscription,
     election::Position,
-    health::Health,
+    health::{Health, Ring, Witnesses},
     node::Node,
     observe::measurement::Measurement,
     presence::Share,
@@ -23,8 +23,8 @@ use crate::{
     support::{alarm::Alarm, supervision::ended_child},
 };
 use leasehold_core::{
-    Candidacy, LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind,
-    Verb, campaign::Defeat, timing::MAX_TTL,
+    LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind, Verb,
+    campaign::Defeat, timing::MAX_TTL,
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
@@ -70,7 +70,9 @@ pub(super) struct Settings {
     pub(super) names: Names,
     pub(super) elect: Box<Elect>,
     pub(super) weight: u16,
-    pub(super) health: Option<Health>,
+    pub(super) health: Health,
+    /// Until then, a replica that has joined a running group takes no shards before another process has reached it.
+    pub(super) new_until: Instant,
     pub(super) move_within: Duration,
     /// Nothing is claimed before this, so that replicas that start together see each other first.
     pub(super) begin_at: Instant,
@@ -113,8 +115,8 @@ pub(super) struct Group {
     leaving: Option<Leaving>,
     standbys_at: Option<Instant>,
     alarm: Alarm<Instant>,
-    /// The tries to reach the members in quarantine.
-    probes: JoinSet<()>,
+    /// Set for a service.
+    ring: Option<Ring>,
     _sources: JoinSet<()>,
 }
 
@@ -157,8 +159,7 @@ impl Actor for GroupActor {
     ) -> Result<Box<Group>, ActorProcessingErr> {
         let GroupArgs { settings, view, reconciler, presence, marker, start, quarantine, watch, partitions } =
             *args;
-        let (share, announced) =
-            watch::channel(Share::new(settings.weight, quarantine.is_on(Instant::now())));
+        let (share, announced) = watch::channel(presence.share());
         let mut sources = JoinSet::new();
         sources.spawn(presence.run(announced, me.clone()));
         sources.spawn(sources::follow_leases(watch, Scope::Live(settings.watched.clone()), me.clone()));
@@ -167,14 +168,13 @@ impl Actor for GroupActor {
         if let Some(partitions) = partitions {
             sources.spawn(sources::follow_partitions(partitions, settings.names.clone(), me.clone()));
         }
-        if let Some(health) = settings.health.clone() {
-            let me = me.clone();
-            sources.spawn(health.follow(move || drop(me.cast(GroupMsg::Steer))));
-        }
+        let group = me.clone();
+        sources.spawn(settings.health.clone().follow(move || drop(group.cast(GroupMsg::Steer))));
         me.cast(GroupMsg::Steer)?;
         Ok(Box::new(Group {
             me: me.clone(),
             standbys_at: Some(settings.begin_at),
+            ring: settings.health.witnesses().map(Witnesses::ring),
             settings,
             view,
             reconciler,
@@ -187,7 +187,6 @@ impl Actor for GroupActor {
             share: Some(share),
             leaving: None,
             alarm: Alarm::calling(move || drop(me.cast(GroupMsg::Steer))),
-            probes: JoinSet::new(),
             _sources: sources,
         }))
     }
@@ -219,7 +218,6 @@ impl Group {
         match msg {
             GroupMsg::Steer => return self.steer(now),
             GroupMsg::Roster(roster) => {
-                self.probe_quarantined(&roster);
                 let me = self.settings.node.replica();
                 if let Some(leaving) = &mut self.leaving {
                     leaving.is_announced |= roster
@@ -306,19 +304,6 @@ impl Group {
         }
     }
 
-    /// A member that cannot dial its own address is in quarantine until another process gets through. No caller would try,
-    /// because it has no shards.
-    fn probe_quarantined(&mut self, roster: &[Candidacy]) {
-        while self.probes.try_join_next().is_some() {}
-        let Some(health) = self.settings.health.as_ref().filter(|_| self.probes.is_empty()) else { return };
-        for entry in roster.iter().filter(|entry| entry.replica != *self.settings.node.replica()) {
-            if matches!(Share::of(entry), Some(Share::Quarantined(_))) {
-                let reaching = health.reach(&entry.replica);
-                self.probes.spawn(async move { drop(reaching.await) });
-            }
-        }
-    }
-
     fn fail(&self, why: String) {
         let Settings { node, names, report, .. } = &self.settings;
         tracing::error!(group = %names.group, why, "this replica leaves the group, because it runs with another layout");
@@ -379,6 +364,12 @@ impl Group {
         let with_standbys = self.standbys_at.take_if(|at| *at <= now).is_some();
         let share = self.announce(now);
         self.view.update(share, now);
+        if let Some(ring) = &self.ring {
+            ring.set(self.settings.node.replica(), self.view.members.keys());
+        }
+        self.settings
+            .health
+            .set_has_successor(self.view.has_other(|share| matches!(share, Share::Active(_))));
         let vacant = self.view.shards.values().filter(|shard| shard.is_vacant()).count();
         self.measure(vacant, now);
         if with_standbys {
@@ -422,8 +413,14 @@ impl Group {
             }
         }
         let weight = if self.leaving.is_some() { 0 } else { self.settings.weight };
-        let is_unfit = self.settings.health.as_ref().is_some_and(|health| !health.is_fit());
-        let share = Share::new(weight, is_unfit || self.quarantine.is_on(now));
+        let Settings { health, new_until, .. } = &self.settings;
+        // The members are not known before the first steering.
+        let has_better =
+            self.view.members.is_empty() || self.view.has_other(|share| matches!(share, Share::Active(_)));
+        let is_shared = !has_better && self.view.has_other(|share| matches!(share, Share::Quarantined(_)));
+        self.quarantine.on_members(is_shared, now);
+        let is_new = has_better && now < *new_until && health.is_unproven();
+        let share = Share::new(weight, !health.is_fit() || is_new || self.quarantine.is_on(now));
         if let Some(announced) = &self.share {
             announced.send_if_modified(|announced| std::mem::replace(announced, share) != share);
         }
@@ -449,7 +446,13 @@ impl Group {
 
     fn campaign(&mut self, with_standbys: bool, now: Instant) {
         let (view, taker) = (&self.view, self.view.taker());
-        let role = |shard| taker.map_or(Role::None, |taker| view.role(shard, taker, now));
+        let is_reserve =
+            self.quarantine.is_on(now) && self.settings.weight > 0 && self.settings.health.is_fit();
+        let role = |shard| match taker {
+            Some(taker) => view.role(shard, taker, now),
+            None if is_reserve && view.is_left_over(shard, now) => Role::Claim,
+            None => Role::None,
+        };
         for (name, candidate) in &mut self.candidates {
             let is_needless = view.shards.get(name).is_none_or(|shard| {
                 let is_due = taker.is_none() || with_standbys && !candidate.is_kept(now);

@@ -10,6 +10,8 @@ const SHORTEST: Duration = Duration::from_secs(60);
 const LONGEST: Duration = Duration::from_secs(16 * 60);
 /// After this long without a strike or a quarantine, the earlier ones no longer count.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10 * 60);
+/// A quarantine ends if all members have been in one for so long.
+const SHARED_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Quarantine {
@@ -17,6 +19,7 @@ pub(super) struct Quarantine {
     last_strike: Option<Instant>,
     until: Option<Instant>,
     length: Duration,
+    shared_since: Option<Instant>,
 }
 
 impl Quarantine {
@@ -32,6 +35,14 @@ impl Quarantine {
 
     pub(super) fn is_on(&self, now: Instant) -> bool {
         self.until.is_some_and(|until| now < until)
+    }
+
+    /// `is_shared` says that the other members are in quarantine too. They may be unfit, and this one is then the best.
+    pub(super) fn on_members(&mut self, is_shared: bool, now: Instant) {
+        self.shared_since = (is_shared && self.is_on(now)).then(|| self.shared_since.unwrap_or(now));
+        if self.shared_since.is_some_and(|since| now >= since + SHARED_FOR) {
+            self.until = Some(now);
+        }
     }
 
     /// A shard failed here, and works on another replica. Returns the length of the quarantine that this begins.

@@ -62,6 +62,11 @@ impl Presence {
         self.own.id
     }
 
+    /// The share with which this replica has entered.
+    pub(super) fn share(&self) -> Share {
+        Share::of(&self.own).expect("the entry of a member")
+    }
+
     fn is_twin(&self, entry: &Candidacy) -> bool {
         entry.replica == self.own.replica && entry.id != self.own.id && Share::of(entry).is_some()
     }

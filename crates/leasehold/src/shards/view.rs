@@ -54,6 +54,8 @@ pub(super) struct View {
     avoided: HashMap<ReplicaId, Instant>,
     /// When these members last won a vacant shard. They are working through their share, and need no help.
     claiming: HashMap<ReplicaId, Instant>,
+    /// When a worker last failed on these members, of a shard that had not failed elsewhere.
+    failures: HashMap<ReplicaId, Instant>,
     has_targets: bool,
     has_standbys: bool,
     /// The members that have published no digest.
@@ -74,8 +76,10 @@ pub(super) struct Shard {
     since: Instant,
     /// Since when no member holds it.
     vacant_since: Option<Instant>,
-    /// Set if it last failed here: how long it must run elsewhere to show that this replica is the cause.
+    /// Set if it last failed here alone: how long it must run elsewhere to show that this replica is the cause.
     trial: Option<Duration>,
+    /// The replicas on which it has failed since it last worked; at most two.
+    failed_on: Vec<ReplicaId>,
     target: Option<ReplicaId>,
     standby: Option<ReplicaId>,
     is_watched: bool,
@@ -112,6 +116,7 @@ impl Shard {
             since: now,
             vacant_since: Some(now),
             trial: None,
+            failed_on: Vec::new(),
             target: None,
             standby: None,
             is_watched: false,
@@ -162,6 +167,7 @@ impl View {
             takers: Vec::new(),
             avoided: HashMap::new(),
             claiming: HashMap::new(),
+            failures: HashMap::new(),
             has_targets: false,
             has_standbys: false,
             without_digest: BTreeSet::new(),
@@ -224,7 +230,19 @@ impl View {
             let has_failed = stickiness == Stickiness::Failed && lasted < PROBATION;
             // Terms before the first plan are those of an earlier process.
             let was_here = ended.replica == self.me && shard.target.is_some();
-            shard.trial = (has_failed && was_here).then(|| lasted * 2 + PROOF);
+            if !has_failed {
+                shard.failed_on.clear();
+            }
+            if stickiness == Stickiness::Failed
+                && shard.failed_on.len() < 2
+                && !shard.failed_on.contains(&ended.replica)
+            {
+                shard.failed_on.push(ended.replica.clone());
+            }
+            // A shard that fails on several replicas says nothing about any of them.
+            let is_alone = shard.failed_on.len() == 1;
+            self.failures.extend(is_alone.then(|| (ended.replica.clone(), now)));
+            shard.trial = (has_failed && was_here && is_alone).then(|| lasted * 2 + PROOF);
             // A member that loses shards against the plan may be dead or leaving, which the roster shows later.
             let pause = match record.predecessor {
                 _ if has_failed => Some(PAUSE_AFTER_FAILURE),
@@ -256,13 +274,16 @@ impl View {
         true
     }
 
-    /// Counts the shards that failed here, and have worked elsewhere since the last call.
+    /// Counts the shards that failed here, and have worked since the last call on a replica that had no failures of its own.
     pub(super) fn take_strikes(&mut self, now: Instant) -> usize {
         let proven = self.shards.values_mut().filter(|shard| {
             shard.trial.is_some_and(|trial| now >= shard.since + trial)
                 && shard.holder().is_some_and(|holder| *holder != self.me)
         });
-        proven.filter_map(|shard| shard.trial.take()).count()
+        self.failures.retain(|_, at| now < *at + PROBATION);
+        let is_shared =
+            |shard: &Shard| shard.holder().is_some_and(|holder| self.failures.contains_key(holder));
+        proven.filter_map(|shard| shard.trial.take().filter(|_| !is_shared(shard))).count()
     }
 
     /// Brings the members and the vacancies up to date. `share` is this replica's.
@@ -376,6 +397,17 @@ impl View {
         let mine = score(shard.hash, me.hash);
         let before = self.takers.iter().filter(|(_, other)| score(shard.hash, other.hash) > mine);
         rounds > 0 && before.count() < 1 << rounds.min(16)
+    }
+
+    /// Whether the members that take shards have left this one vacant, so that one in quarantine should try it.
+    pub(super) fn is_left_over(&self, shard: &Shard, now: Instant) -> bool {
+        let has_failed = shard.stickiness == Stickiness::Failed;
+        shard.holder() == Some(&self.me)
+            || has_failed && shard.vacant_since.is_some_and(|since| now >= since + self.patience)
+    }
+
+    pub(super) fn has_other(&self, with: impl Fn(Share) -> bool) -> bool {
+        self.members.iter().any(|(replica, share)| *replica != self.me && with(*share))
     }
 
     /// The other replica that should lead a shard.

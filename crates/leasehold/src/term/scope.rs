@@ -1,7 +1,7 @@
 //! The state that the worker and the holder of a term share.
 
 use super::{Gate, Intercepted, belongings::Belongings, progress::Progress};
-use crate::support::reply::Callback;
+use crate::{health::Health, support::reply::Callback};
 use leasehold_core::{Clock, GrantWriter, Moment, Note, Predecessor, Stale, Store, TraceContext, WorkEnd};
 use ractor::RpcReplyPort;
 use std::{
@@ -66,6 +66,8 @@ pub(crate) struct Scope {
     outranked: OnceLock<Callback<Stale>>,
     pub(crate) interceptor: OnceLock<mpsc::UnboundedSender<Intercepted>>,
     pub(crate) gate: OnceLock<Arc<dyn Gate>>,
+    /// Set for the term of an election.
+    pub(crate) health: OnceLock<Health>,
 }
 
 /// The request that the worker end.
@@ -132,6 +134,7 @@ impl Scope {
             outranked: OnceLock::new(),
             interceptor: OnceLock::new(),
             gate: OnceLock::new(),
+            health: OnceLock::new(),
         }
     }
 

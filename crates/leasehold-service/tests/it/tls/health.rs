@@ -2,7 +2,7 @@
 
 use super::NAME;
 use crate::{
-    cluster::{ANY_PORT, Cluster, MINUTE, Replica, SECOND},
+    cluster::{ANY_PORT, Cluster, MINUTE, ProxiedPort, Replica, SECOND},
     counter::{Counter, add},
 };
 use leasehold::{
@@ -118,6 +118,20 @@ async fn a_leader_with_a_wrong_port_hands_over() {
     let b = cluster.serve(cluster.node("b").await, Transport::loopback(), |n| n).await;
     leads(&b).await;
     assert_eq!(cluster.caller(Transport::loopback()).await.call(add(1)).await, Ok(2));
+}
+
+#[tokio::test]
+async fn an_open_connection_does_not_excuse_a_leader_that_takes_no_new_ones() {
+    let (cluster, port) = (Cluster::new(), ProxiedPort::new().await);
+    let set = |n: leasehold_service::NetworkBuilder| n.listen(port.listen).advertise(port.proxy.addr());
+    let _a = cluster.serve(cluster.node("a").await, Transport::loopback(), set).await;
+    let b = cluster.serve(cluster.node("b").await, Transport::loopback(), |n| n).await;
+    assert_eq!(b.proxy.call(add(0)).await, Ok(1));
+    port.proxy.refuse();
+    eventually("the standby leads", async || {
+        b.proxy.call(add(1)).await.is_ok() && b.election.leading().is_some()
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -261,8 +275,9 @@ async fn role_of_a_replica_behind_nat() {
     let mut entry =
         cluster.store.candidates(&"leasehold/address/a".try_into().unwrap()).await.unwrap().remove(0);
     entry.replica = format!("https://{}", a.network.local_addr().unwrap()).as_str().try_into().unwrap();
-    for _ in 0..120 {
-        tokio::time::sleep(SECOND).await;
+    for _ in 0..24 {
+        // Longer than a replica takes to judge its address.
+        tokio::time::sleep(5 * SECOND).await;
         cluster.store.announce(&entry, TTL).await.unwrap();
         let _ = cluster.caller(transport.clone()).await.timeout(5 * SECOND).call(add(0)).await;
     }

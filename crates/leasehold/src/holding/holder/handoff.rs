@@ -8,6 +8,7 @@ use super::{
 use crate::{
     client::{messenger::MessengerMsg, store_client::StoreClientMsg},
     handoff::{Asker, Handover, Progress},
+    health::{Health, Probes},
     observe::{
         event::Happening,
         telemetry::{Traces, integer},
@@ -16,7 +17,7 @@ use crate::{
 };
 use leasehold_core::{
     Candidacy, LeaseRecord, LostCause, ReplicaId, Standing, StoreError, TraceContext, WorkEnd,
-    handoff::{Ask, Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, wire},
+    handoff::{Ask, Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, To, wire},
     term_end::{Event, Phase},
 };
 use std::{sync::Arc, time::Duration};
@@ -54,7 +55,10 @@ impl HeldTerm {
         self.observers.askers.push(asker);
         if self.end.phase() == Phase::Working && self.end.handoff().is_none() {
             let (leaves, latency) = (ask.otherwise == Otherwise::Leave, self.scope.latency());
-            self.end = self.settings.term_end(self.claim(), latency, leaves);
+            let health = self.scope.health.get();
+            let is_stuck = health.and_then(Health::unmet_need).is_some();
+            self.probes = health.and_then(|health| Probes::new(health, ask.within));
+            self.end = self.settings.term_end(self.claim(), latency, leaves, is_stuck);
             // The search for a successor could not succeed, and would take the time of the release.
             self.skips_search = leaves && latency >= SLOW && latency * REQUESTS_OF_A_SEARCH > ask.within / 2;
         }
@@ -77,12 +81,13 @@ impl HeldTerm {
 
     /// A candidate for a service is asked only after it has answered at its address.
     pub(super) fn send_if_reachable(&self, to: ReplicaId, message: HandoffMessage) {
-        let (Some(health), MessageKind::Propose { .. }) = (&self.health, &message.kind) else {
+        let (Some(probes), MessageKind::Propose { .. }) = (self.probes.clone(), &message.kind) else {
             return self.send(to, &message);
         };
-        let (reaching, me) = (health.reach(&to), self.me.clone());
+        let me = self.me.clone();
         self.ctx.app.spawn(async move {
-            me.call(HolderMsg::Reached { to, proposal: Box::new(message), result: reaching.await });
+            let result = probes.check(&to).await;
+            me.call(HolderMsg::Reached { to, proposal: Box::new(message), result });
         });
     }
 
@@ -110,10 +115,18 @@ impl HeldTerm {
     }
 
     pub(super) fn read_candidates(&self) {
-        let me = self.me.clone();
+        let (me, ctx) = (self.me.clone(), self.ctx.clone());
+        let has_choice = self.observers.handoff.as_ref().is_some_and(|handoff| handoff.to == To::Anyone);
+        let probes = self.probes.clone().filter(|_| has_choice);
         let done = Reply::new(move |line: Option<Vec<Candidacy>>| {
-            let line = line.map(|line| line.into_iter().map(|c| c.replica).collect());
-            me.call(HolderMsg::Candidates(line));
+            match (line.map(|line| line.into_iter().map(|c| c.replica).collect::<Vec<_>>()), probes) {
+                (Some(mut line), Some(probes)) => drop(ctx.app.clone().spawn(async move {
+                    line.retain(|replica| *replica != ctx.replica);
+                    probes.choose(&mut line).await;
+                    me.call(HolderMsg::Candidates(Some(line)));
+                })),
+                (line, _) => me.call(HolderMsg::Candidates(line)),
+            }
         });
         let name = self.claim().name.clone();
         let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name, done });

@@ -7,6 +7,8 @@ use std::{sync::Arc, time::Duration};
 
 /// A message is written, announced, listed, read and removed, and may wait for one other request.
 const REQUESTS_OF_A_MESSAGE: u32 = 6;
+/// The time to finish for a worker that lacks what it needs. It probably waits for that, and would use any time in vain.
+const STUCK_WITHIN: Duration = Duration::from_secs(5);
 
 /// The settings for every term of a lease or election.
 #[derive(Debug, Clone)]
@@ -27,11 +29,13 @@ pub(crate) struct Settings {
 
 impl Settings {
     /// The state machine of a term whose worker runs, if a renewal takes `latency`.
-    pub(super) fn term_end(&self, claim: &Claim, latency: Duration, leaves: bool) -> TermEnd {
+    pub(super) fn term_end(&self, claim: &Claim, latency: Duration, leaves: bool, is_stuck: bool) -> TermEnd {
         let mut plan = self.plan(latency);
         if leaves {
             // A process that is about to exit cannot wait longer for each candidate. Its successor still needs the whole window.
             plan.answer = self.plan(Duration::ZERO).answer;
+        } else if is_stuck {
+            plan.quiesce = STUCK_WITHIN;
         }
         TermEnd::new(claim.replica.clone(), claim.name.clone(), claim.fence, plan)
     }

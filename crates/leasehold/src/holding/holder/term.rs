@@ -4,7 +4,7 @@ use super::{HolderArgs, HolderMsg, Settings, TermNews, TermReport, observers::Ob
 use crate::{
     client::{messenger::MessengerMsg, store_client::ReleaseRequest, watcher::WatcherMsg},
     context::Context,
-    health::Health,
+    health::Probes,
     holding::renewer::{KillOnDrop, Order, Renewer, RenewerArgs, RenewerMsg, RenewerNews, WorkerCell},
     observe::{
         event::{Happening, WorkerOutcome},
@@ -43,8 +43,8 @@ pub(crate) struct HeldTerm {
     is_watched: bool,
     /// Whether the handoff in progress asks no candidate.
     pub(super) skips_search: bool,
-    /// Set for a service, whose successor must be reachable.
-    pub(super) health: Option<Health>,
+    /// Set by each handoff of a service, whose successor must be reachable.
+    pub(super) probes: Option<Arc<Probes>>,
     /// Set for a hold that has waited in a queue, whose next caller may take the lease with the release.
     pub(crate) ticket: Option<Box<Ticket>>,
     /// Set while the renewer runs.
@@ -89,7 +89,8 @@ impl HeldTerm {
     /// `me` receives the messages for [`on`](Self::on), and `alarm` the times for [`HolderMsg::Wake`].
     pub(crate) fn new(me: Callback<HolderMsg>, alarm: Alarm, args: HolderArgs) -> Self {
         let HolderArgs { ctx, settings, scope, standings, owner, sent, remaining } = args;
-        let (end, acquired_at) = (settings.term_end(scope.grant.claim(), Duration::ZERO, false), ctx.now());
+        let (end, acquired_at) =
+            (settings.term_end(scope.grant.claim(), Duration::ZERO, false, false), ctx.now());
         scope.set_latency(acquired_at.since(sent));
         scope.belongings.traced_by(ctx.traces.clone());
         let holder = me.clone();
@@ -105,7 +106,7 @@ impl HeldTerm {
             alarm,
             is_watched: false,
             skips_search: false,
-            health: None,
+            probes: None,
             ticket: None,
             renewer: None,
             worker: HeldWorker::default(),

@@ -1,7 +1,8 @@
 //! Crashes, outages, and workers that fail.
 
 use super::fleet::{DOWN, Fleet, SETTLED};
-use crate::actors::stage::{MS, SECOND, TTL};
+use crate::actors::stage::{MS, SECOND, TTL, name_of, until};
+use leasehold::store::Roster;
 use tokio::time::sleep;
 
 #[tokio::test(start_paused = true)]
@@ -170,4 +171,38 @@ async fn a_restart_under_one_id_waits_for_the_settle_time() {
     assert_eq!(fleet.loads(), [0, 3, 3]);
     sleep(10 * SECOND).await;
     fleet.assert_balanced();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_that_all_share_quarantines_nobody() {
+    for outage in [50 * MS, 40 * SECOND, 90 * SECOND] {
+        let mut fleet = Fleet::new(30);
+        fleet.record().fails = Some(|_, _| true);
+        for id in ["a", "b", "c"] {
+            fleet.join(id).await;
+        }
+        until("a term begins", || !fleet.record().terms.is_empty()).await;
+        sleep(outage).await;
+        fleet.record().fails = None;
+        sleep(25 * SECOND).await;
+        assert_eq!(fleet.loads().iter().sum::<usize>(), 30, "{outage:?}");
+        let members = fleet.stage.memory.candidates(&name_of("g/members")).await.unwrap();
+        assert!(members.iter().all(|member| member.priority != -1), "{outage:?}: {members:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_in_quarantine_takes_the_shards_that_no_other_can_run() {
+    let mut fleet = Fleet::of(1, 8).await;
+    for _ in 0..5 {
+        fleet.join("crashed").await;
+        fleet.kill(&["crashed"], true).await;
+    }
+    fleet.join("crashed").await;
+    fleet.record().fails = Some(|replica, _| replica == "r0");
+    for shard in 0..8 {
+        fleet.stage.force(&format!("g/shard/{shard}")).await;
+    }
+    sleep(30 * SECOND).await;
+    assert_eq!(fleet.loads(), [8, 0]);
 }
