@@ -390,7 +390,7 @@ impl Electing {
         let args = HolderArgs {
             ctx: self.args.ctx.clone(),
             settings: self.args.settings.clone(),
-            scope: win.scope,
+            scope: win.scope.clone(),
             standings: self.args.standings.clone(),
             sent: win.sent,
             remaining: win.remaining,
@@ -400,7 +400,7 @@ impl Electing {
         let (holder, _) = Actor::spawn_linked(None, holder, args, me.get_cell()).await?;
         self.phase = Phase::Leading(holder);
         self.start_preference_checks(me);
-        self.start_health_checks(me);
+        self.start_health_checks(me, win.scope);
         self.replay_follow_requests();
         // Assumed until the term's report arrives, because the holder may be killed before it can report.
         self.args.last_end.add(Stopped::Unconfirmed);

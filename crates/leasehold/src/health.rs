@@ -14,6 +14,7 @@ pub use witness::Witnesses;
 use crate::{
     handoff::{Asker, Progress},
     support::{reply::Callback, seed},
+    term::Scope,
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
@@ -29,6 +30,8 @@ use tokio::{
 
 /// The time for the handoff of an unfit leader.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(30);
+/// On a slow store, it has the time of so many requests. Half is for the search, of which two messages take twelve.
+const HANDOFF_REQUESTS: u32 = 32;
 /// How much later others may notice the beginning or the end of a fault that all share.
 const SHARED_WITHIN: Duration = Duration::from_secs(3);
 /// The first and the longest pause after a handoff that found no successor.
@@ -187,7 +190,7 @@ impl Health {
     }
 
     /// Asks for a handoff again and again while this replica is unfit.
-    pub(crate) async fn step_aside(self, hand_off: impl Fn(Box<Ask>, Asker)) {
+    pub(crate) async fn step_aside(self, term: Arc<Scope>, hand_off: impl Fn(Box<Ask>, Asker)) {
         let (mut pause, mut slow) = (Backoff::new(RETRY.0, RETRY.1, seed::fresh()), Vec::new());
         let reason = || self.refusal().filter(|_| *self.0.has_successor.borrow());
         loop {
@@ -202,7 +205,7 @@ impl Health {
             let ask = Box::new(Ask {
                 // A candidate that was too slow among others gets all the time when it is asked alone.
                 to: slow.pop().map_or(To::Anyone, To::Replica),
-                within: HANDOFF_TIMEOUT,
+                within: HANDOFF_TIMEOUT.max(term.latency() * HANDOFF_REQUESTS),
                 otherwise: Otherwise::LeadOn,
                 stay: Duration::ZERO,
                 by: "its health check".into(),

@@ -11,6 +11,7 @@ use crate::{
         alarm::Alarm,
         reply::{Callback, Reply},
     },
+    term::Scope,
 };
 use leasehold_core::{
     Candidacy, Message, ReplicaId, TraceContext,
@@ -22,7 +23,7 @@ use leasehold_core::{
     },
 };
 use ractor::ActorRef;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::{task::JoinSet, time::sleep};
 
 /// How many requests to follow a term are kept until it begins.
@@ -193,10 +194,10 @@ impl Electing {
         self.args.preference.unwrap_or_default().stay
     }
 
-    pub(super) fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>) {
+    pub(super) fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>, term: Arc<Scope>) {
         let me = me.clone();
         let hand_off = move |ask, asker| drop(me.cast(ElectionMsg::HandOff { ask, asker }));
-        self.health_check.get_or_insert_default().spawn(self.args.health.clone().step_aside(hand_off));
+        self.health_check.get_or_insert_default().spawn(self.args.health.clone().step_aside(term, hand_off));
     }
 }
 

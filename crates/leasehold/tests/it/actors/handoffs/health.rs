@@ -1,6 +1,6 @@
 //! Elections that are told whether their replica can be called, as those of `leasehold-service` are.
 
-use super::super::stage::{SECOND, Stage, TTL, leads};
+use super::super::stage::{MS, SECOND, Stage, TTL, leads};
 use super::player::{Player, obliging, player};
 use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
 use leasehold::{
@@ -194,4 +194,23 @@ async fn shards_leave_a_replica_that_lacks_what_its_workers_need_unless_all_do()
     replicas[1].1.send_replace(None);
     sleep(15 * SECOND).await;
     assert_eq!(replicas[1].0.leading().len(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unfit_leader_that_cannot_dial_hands_over_through_a_slow_store() {
+    let (stage, mut replicas) = (Stage::new(), Vec::new());
+    for id in ["a", "b"] {
+        let (player, (sender, own)) = (player(&stage, id).await, watch::channel(None));
+        player.faults.everything(&leasehold_testkit::Fault::Slow(4900 * MS));
+        let election = player
+            .node
+            .election("l")
+            .ttl(6 * TTL)
+            .health(Health::new(own, |_| Box::pin(std::future::pending())));
+        replicas.push((election.lead(obliging).await.unwrap(), sender, player));
+        sleep(30 * SECOND).await;
+    }
+    replicas[0].1.send_replace(expired());
+    sleep(90 * SECOND).await;
+    assert!(replicas[1].0.leading().is_some());
 }
