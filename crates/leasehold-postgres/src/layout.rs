@@ -8,7 +8,7 @@ use crate::{
     error::{Fault, NOT_LAID_OUT},
     pool::Pool,
     server::Server,
-    statements::{Effect, Statement, Statements, unless_hidden},
+    statements::{Access, Effect, Statement, Statements, unless_hidden},
 };
 use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError, format::not_migrated};
 use leasehold_fence::postgres::{Identifier, marks_sql};
@@ -181,7 +181,8 @@ async fn find(connection: &Arc<Connection>, schema: &Schema) -> Result<SchemaCon
         _ => return Ok(SchemaContent::Foreign),
     }
     let layout = format!("{}.layout", schema.quoted());
-    let version = Statements::read(format!("SELECT version FROM {layout} {}", unless_hidden(&layout)));
+    let version =
+        Statements::read(format!("SELECT version FROM {layout} {}", unless_hidden(Access::Read, &layout)));
     let rows = connection.query(&version, &[]).await?;
     Ok(SchemaContent::Version(rows.first().map_or(Ok(0), |row| row.try_get(0))?))
 }

@@ -32,16 +32,32 @@ pub(crate) enum Effect {
     Once,
 }
 
+/// What the store does with a table.
+#[derive(Clone, Copy)]
+pub(crate) enum Access {
+    Read,
+    ReadWrite,
+}
+
 /// The condition that row security may hide rows of a table from this role. `table` is an expression for its oid. A role that has
 /// `USING (true)` for each command, and no restrictive policy, sees all rows.
 #[must_use]
 pub fn may_hide_rows(table: &str) -> String {
+    may_hide_rows_from(Access::ReadWrite, table)
+}
+
+fn may_hide_rows_from(access: Access, table: &str) -> String {
     let eq = "OPERATOR(pg_catalog.=)";
+    // Patterns of `polcmd`: the policies that apply, and those that are needed.
+    let (applies, needed) = match access {
+        Access::Read => ("[*r]", "[*r]"),
+        Access::ReadWrite => (".", "[*]|d.*r.*w"),
+    };
     format!(
         "pg_catalog.row_security_active({table}) AND (SELECT pg_catalog.bool_and(p.polpermissive) \
            AND pg_catalog.string_agg(p.polcmd::pg_catalog.text, '' ORDER BY p.polcmd) \
-             FILTER (WHERE pg_catalog.pg_get_expr(p.polqual, p.polrelid) {eq} 'true') OPERATOR(pg_catalog.~) '[*]|d.*r.*w' \
-         FROM pg_catalog.pg_policy p WHERE p.polrelid {eq} {table} \
+             FILTER (WHERE pg_catalog.pg_get_expr(p.polqual, p.polrelid) {eq} 'true') OPERATOR(pg_catalog.~) '{needed}' \
+         FROM pg_catalog.pg_policy p WHERE p.polrelid {eq} {table} AND p.polcmd::pg_catalog.text OPERATOR(pg_catalog.~) '{applies}' \
            AND EXISTS (SELECT FROM pg_catalog.unnest(p.polroles) r WHERE r {eq} '0' OR pg_catalog.pg_has_role(r, 'USAGE'))) IS NOT TRUE"
     )
 }
@@ -50,8 +66,8 @@ pub fn may_hide_rows(table: &str) -> String {
 /// never taken for a missing one. A write that finds no row is followed by a read.
 ///
 /// `row_security = off` would not reach a session behind a pooler, and the planner drops any condition beside a policy that is false.
-pub(crate) fn unless_hidden(table: &str) -> String {
-    let is_hidden = may_hide_rows(&format!("'{table}'::pg_catalog.regclass::pg_catalog.oid"));
+pub(crate) fn unless_hidden(access: Access, table: &str) -> String {
+    let is_hidden = may_hide_rows_from(access, &format!("'{table}'::pg_catalog.regclass::pg_catalog.oid"));
     format!("OFFSET CASE WHEN {is_hidden} THEN '-1' ELSE 0 END")
 }
 
@@ -108,7 +124,7 @@ impl Statements {
         let [eq, ne, gt, ge, le, plus] =
             ["=", "<>", ">", ">=", "<=", "+"].map(|name| format!("OPERATOR(pg_catalog.{name})"));
         let table = format!("{}.entry", schema.quoted());
-        let visible = unless_hidden(&table);
+        let visible = unless_hidden(Access::ReadWrite, &table);
         let class = channel::lock_class(schema);
         let now = "pg_catalog.clock_timestamp()";
         let after = |secs: &str| format!("{now} {plus} pg_catalog.make_interval(secs => {secs})");

@@ -247,10 +247,18 @@ async fn a_lease_that_row_security_hides_is_an_error(server: &PostgresServer) {
             );
         }
         server.sql(&format!(
-            "CREATE POLICY {name} ON leasehold.layout TO app USING (true);
-             CREATE POLICY {name} ON leasehold.entry TO app USING (true)"
+            "CREATE POLICY {name} ON leasehold.layout FOR SELECT TO app USING (true);
+             CREATE POLICY {name} ON leasehold.entry FOR SELECT TO app USING (true)"
+        ));
+        // The layout is only read, but entries are written too.
+        let error = open(&url).await.inspect(&claim.name).await.unwrap_err();
+        assert_eq!(*error.kind(), StoreErrorKind::Denied, "{error}");
+        server.sql(&format!(
+            "DROP POLICY {name} ON leasehold.entry; CREATE POLICY {name} ON leasehold.entry TO app USING (true);
+             CREATE POLICY frozen ON leasehold.layout AS RESTRICTIVE FOR UPDATE TO app USING (false)"
         ));
         assert!(open(&url).await.inspect(&claim.name).await.unwrap().claim().is_some(), "{name}");
+        server.sql("DROP POLICY frozen ON leasehold.layout");
         server.sql(&format!("DROP POLICY {name} ON leasehold.layout; DROP POLICY {name} ON leasehold.entry"));
         server.sql(
             "ALTER TABLE leasehold.entry DISABLE ROW LEVEL SECURITY; ALTER TABLE leasehold.layout DISABLE ROW LEVEL SECURITY",
