@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Mutex, mpsc},
+    sync::{Mutex, mpsc, watch},
     time::{Instant, sleep, timeout},
 };
 use tonic::{
@@ -38,8 +38,9 @@ const MAX_THROTTLED_RETRIES: u32 = 5;
 /// Connects when needed, and again after a failure.
 pub(crate) struct Link {
     config: Config,
+    connection: watch::Sender<Option<Connection>>,
     // Tokio's mutex, because it is held during a connection attempt. So of many callers, only one connects.
-    connection: Mutex<ConnectionState>,
+    attempts: Mutex<Attempts>,
     token: Credentials<Token, Failure>,
     /// How often all members were tried without success.
     refusals: AtomicUsize,
@@ -47,10 +48,10 @@ pub(crate) struct Link {
     doubted: AtomicUsize,
 }
 
-/// The connection, and how many members were tried before it.
+/// The attempts to connect.
 #[derive(Default)]
-struct ConnectionState {
-    connection: Option<Connection>,
+struct Attempts {
+    /// How many members were tried.
     count: usize,
     /// The error of the last attempt.
     refused: Option<Failure>,
@@ -71,7 +72,8 @@ impl Link {
         config.members.iter().try_for_each(|member| config.endpoint(member).map(drop))?;
         Ok(Self {
             config: config.clone(),
-            connection: Mutex::default(),
+            connection: watch::Sender::new(None),
+            attempts: Mutex::default(),
             token: Credentials::default(),
             refusals: AtomicUsize::new(0),
             doubted: AtomicUsize::new(0),
@@ -160,7 +162,7 @@ impl Link {
     /// Asks each member separately: the connected one over the shared connection, the others over new ones.
     pub(crate) async fn call_each<R: Request>(&self, request: R) -> Vec<Result<R::Response, Failure>> {
         let members = &self.config.members;
-        let latest = self.connection.lock().await.connection.clone();
+        let latest = self.connection.borrow().clone();
         let asked = members.iter().enumerate().map(async |(at, member)| {
             let known = latest.as_ref().filter(|latest| latest.number % members.len() == at);
             if let Some(connection) = known
@@ -202,13 +204,26 @@ impl Link {
 
     /// Returns the current connection, or opens one to the next member that accepts it.
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
-        let refusals = self.refusals.load(Ordering::Acquire);
-        let mut latest = self.connection.lock().await;
-        let doubted = self.doubted.load(Ordering::Relaxed);
-        latest.connection.take_if(|latest| latest.number < doubted);
-        if let Some(connection) = &latest.connection {
-            return Ok(connection.clone());
+        // Not under the mutex: it wakes one waiter at a time, so a line that has formed would last for as long as the load.
+        let opened = async {
+            let mut connection = self.connection.subscribe();
+            let is_usable = |known: &Option<_>| known.as_ref().is_some_and(|known| self.is_latest(known));
+            connection.wait_for(is_usable).await.ok()?.clone()
+        };
+        tokio::select! {
+            biased;
+            Some(connection) = opened => Ok(connection),
+            connected = self.reconnect() => connected,
         }
+    }
+
+    async fn reconnect(&self) -> Result<Connection, Failure> {
+        let refusals = self.refusals.load(Ordering::Acquire);
+        let mut latest = self.attempts.lock().await;
+        if let Some(connection) = self.connection.borrow().clone().filter(|known| self.is_latest(known)) {
+            return Ok(connection);
+        }
+        self.connection.send_replace(None);
         // All callers that waited for this attempt share its error. Otherwise each of them would start another attempt,
         // one after another.
         if let (Some(failure), true) = (&latest.refused, refusals != self.refusals.load(Ordering::Acquire)) {
@@ -229,7 +244,8 @@ impl Link {
         match connecting.await {
             Some(Ok(connection)) => {
                 latest.count = connection.number + 1;
-                return Ok(latest.connection.insert(connection).clone());
+                self.connection.send_replace(Some(connection.clone()));
+                return Ok(connection);
             }
             failed => latest.refused = failed.and_then(Result::err),
         }
@@ -363,4 +379,23 @@ fn request<T>(message: T, token: Token) -> tonic::Request<T> {
 
 fn requests_of(requests: mpsc::UnboundedReceiver<Watch>) -> impl Stream<Item = Watch> {
     stream::unfold(requests, async |mut requests| Some((requests.recv().await?, requests)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::{net::TcpListener, pin::pin};
+
+    #[tokio::test]
+    async fn no_request_waits_for_others_once_there_is_a_connection() {
+        let member = TcpListener::bind("127.0.0.1:0").unwrap();
+        let config = Config::parse(&format!("etcd://{}", member.local_addr().unwrap())).unwrap();
+        let link = Link::new(&config).unwrap();
+        let [mut first, mut second, mut third] =
+            [pin!(link.connect()), pin!(link.connect()), pin!(link.connect())];
+        assert!([&mut first, &mut second, &mut third].into_iter().all(|call| call.now_or_never().is_none()));
+        assert!(first.await.is_ok());
+        assert!(third.now_or_never().is_some() && link.connect().now_or_never().is_some());
+    }
 }
