@@ -13,7 +13,7 @@ use leasehold_core::{
     driver::{Liveness, ServerClock},
 };
 use std::time::Duration;
-use tokio::sync::Mutex;
+use tokio::sync::RwLock;
 use zookeeper_client::{Client, CreateMode, Error, Stat};
 
 const CLOCK: &str = "/clock";
@@ -26,7 +26,8 @@ const SKEW: Duration = Duration::from_mins(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Clock {
-    leader_time: Mutex<Option<LeaderTime>>,
+    // A mutex would wake one request at a time, so a line that has formed would last for as long as the load.
+    leader_time: RwLock<Option<LeaderTime>>,
     /// The time for fence tokens, which is never behind the leader's clock.
     server: ServerClock,
 }
@@ -55,11 +56,13 @@ impl Clock {
         client: &Client,
         zxid: i64,
     ) -> Result<LeaderTime, Error> {
-        let mut leader_time = self.leader_time.lock().await;
-        if let Some(leader_time) = *leader_time
-            && BootClock.now().since(leader_time.at) < MAX_TIME_AGE
-            && leader_time.covers(zxid)
-        {
+        let is_usable =
+            |time: &LeaderTime| BootClock.now().since(time.at) < MAX_TIME_AGE && time.covers(zxid);
+        if let Some(leader_time) = self.leader_time.read().await.filter(is_usable) {
+            return Ok(leader_time);
+        }
+        let mut leader_time = self.leader_time.write().await;
+        if let Some(leader_time) = leader_time.filter(is_usable) {
             return Ok(leader_time);
         }
         loop {
@@ -81,7 +84,7 @@ impl Clock {
 
     /// Our own writes also report the time, which saves a request.
     pub(crate) fn on_write(&self, stat: &Stat, asked: Moment) {
-        if let Ok(mut leader_time) = self.leader_time.try_lock()
+        if let Ok(mut leader_time) = self.leader_time.try_write()
             && let Some(leader_time) = &mut *leader_time
             && leader_time.term == term(stat.mzxid)
         {

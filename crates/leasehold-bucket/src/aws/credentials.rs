@@ -19,7 +19,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::Mutex;
+use tokio::sync::RwLock;
 
 /// Credentials with less time left are replaced, as by the client's own providers.
 const MARGIN: Duration = Duration::from_mins(5);
@@ -33,12 +33,13 @@ pub(super) struct Cached {
     source: Source,
     wire: Wire,
     /// With the moment at which they came, and the time for which they are used.
-    last: Mutex<Option<(Arc<AwsCredential>, Moment, Duration)>>,
+    // A mutex would wake one request at a time, so a line that has formed would last for as long as the load.
+    last: RwLock<Option<(Arc<AwsCredential>, Moment, Duration)>>,
 }
 
 impl Cached {
     pub(super) fn new(source: Source, wire: Wire) -> Self {
-        Self { source, wire, last: Mutex::default() }
+        Self { source, wire, last: RwLock::default() }
     }
 }
 
@@ -53,11 +54,16 @@ impl CredentialProvider for Cached {
 
     fn get_credential<'a: 'c, 'c>(&'a self) -> BoxFuture<'c, Result<Arc<AwsCredential>>> {
         Box::pin(async {
-            let mut last = self.last.lock().await;
-            if let Some((keys, came, used_for)) = &*last
-                && BootClock.now().since(*came) < *used_for
-            {
-                return Ok(keys.clone());
+            let usable = |last: &Option<(Arc<AwsCredential>, Moment, Duration)>| {
+                let (keys, came, used_for) = last.as_ref()?;
+                (BootClock.now().since(*came) < *used_for).then(|| keys.clone())
+            };
+            if let Some(keys) = usable(&*self.last.read().await) {
+                return Ok(keys);
+            }
+            let mut last = self.last.write().await;
+            if let Some(keys) = usable(&last) {
+                return Ok(keys);
             }
             let (keys, valid) = self.source.fetch(&self.wire).await.map_err(to_client_error)?;
             let used_for = match self.source {
