@@ -38,11 +38,16 @@ impl<T: Copy + Ord> Alarm<T> {
 
     /// Replaces the deadline by `at`, which comes after `wait`.
     pub(crate) fn set_on(&mut self, runtime: &Handle, at: T, wait: Duration) {
-        self.clear();
+        self.ring_after(runtime, async move { tokio::time::sleep(wait).await });
         self.at = Some(at);
+    }
+
+    /// Replaces the deadline by the end of `wait`.
+    pub(crate) fn ring_after(&mut self, runtime: &Handle, wait: impl Future<Output = ()> + Send + 'static) {
+        self.clear();
         if let Some(ring) = self.ring.clone() {
             let timer = runtime.spawn(async move {
-                tokio::time::sleep(wait).await;
+                wait.await;
                 ring.call(());
             });
             self.timer = Some(timer.abort_handle());
