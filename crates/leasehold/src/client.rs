@@ -4,5 +4,6 @@ pub(crate) mod calls;
 pub(crate) mod floors;
 pub(crate) mod handle;
 pub(crate) mod messenger;
+pub(crate) mod pauses;
 pub(crate) mod store_client;
 pub(crate) mod watcher;

@@ -2,7 +2,7 @@
 
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "hidden, and the store documents its verbs")]
 
-use crate::support::seed;
+use super::pauses::{Pauses, Recovery};
 use futures_util::{
     FutureExt, StreamExt,
     stream::{self, BoxStream},
@@ -10,12 +10,12 @@ use futures_util::{
 use leasehold_core::{
     Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Inbox, LeaseName, LeaseRecord,
     Mark, Message, NameSet, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope, SharedStore,
-    StoreError, StoreErrorKind, Verb, Watch, WatchEvent, backoff::Backoff,
+    StoreError, StoreErrorKind, Verb, Watch, WatchEvent,
 };
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use tokio::{
     sync::Semaphore,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 
 /// The limit for a store whose own limit is shorter, or that has none.
@@ -29,13 +29,15 @@ pub struct StoreHandle {
     store: SharedStore,
     min_limit: Duration,
     in_flight: Arc<Semaphore>,
+    recovery: Arc<Recovery>,
 }
 
 impl StoreHandle {
     /// Wraps a store. A node has its own handle: [`Node::store_handle`](crate::Node::store_handle).
     #[must_use]
     pub fn new(store: SharedStore) -> Self {
-        Self { store, min_limit: MIN_LIMIT, in_flight: Arc::new(Semaphore::new(MAX_IN_FLIGHT)) }
+        let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
+        Self { store, min_limit: MIN_LIMIT, in_flight, recovery: Arc::default() }
     }
 
     /// The same handle, for a caller that would rather ask again than wait 10 s. A slow server still gets its time.
@@ -64,6 +66,15 @@ impl StoreHandle {
         self.store.time_limit()
     }
 
+    /// Pauses between the attempts of a task, which end early when the store answers any request of this node.
+    pub(crate) fn pauses(&self, first: Duration, longest: Duration) -> Pauses {
+        Pauses::new(self.recovery.clone(), first, longest)
+    }
+
+    fn on_answer(&self) {
+        self.recovery.answered.notify_waiters();
+    }
+
     /// How long an operation may take. It changes with the store's own limit, which follows the ttls in use.
     #[must_use]
     pub fn limit(&self, verb: Verb) -> Duration {
@@ -85,7 +96,7 @@ impl StoreHandle {
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        self.call(verb, None, self.limit(verb), operation).await?
+        self.call(verb, None, self.limit(verb), operation).await?.inspect(|_| self.on_answer())
     }
 
     async fn call_for_lease<T, F>(
@@ -97,7 +108,7 @@ impl StoreHandle {
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        self.call(verb, Some(lease), self.limit(verb), request).await?
+        self.call(verb, Some(lease), self.limit(verb), request).await?.inspect(|_| self.on_answer())
     }
 
     async fn call<F: Future>(
@@ -136,7 +147,11 @@ impl StoreHandle {
     pub(crate) async fn acquire(&self, request: &AcquireRequest, within: Duration) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
         let answer = self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request));
-        answer.await.unwrap_or_else(acquire_failed)
+        let answer = answer.await.unwrap_or_else(acquire_failed);
+        if matches!(answer, Acquire::Granted(_) | Acquire::Held(_)) {
+            self.on_answer();
+        }
+        answer
     }
 
     /// Like [`acquire`](Self::acquire), but `None` for a free lease that was held before.
@@ -170,6 +185,9 @@ impl StoreHandle {
                 Ok(answers) => (answers, self.panic_error(Verb::Renew)),
                 Err(error) => (Vec::new(), error),
             };
+        if answers.iter().any(|answer| matches!(answer, Renew::Renewed { .. })) {
+            self.on_answer();
+        }
         let unanswered = renewals.iter().skip(answers.len());
         answers.extend(unanswered.map(|renewal| Renew::Unknown(error.clone().on(&renewal.claim.name))));
         answers
@@ -253,8 +271,9 @@ impl StoreHandle {
     }
 
     fn keep_open(&self, scope: Scope, watch: Option<Watch>) -> Subscription {
-        let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5), seed::fresh());
-        let watching = WatchState { store: self.clone(), scope, watch, backoff, pause: None, reported: None };
+        let pauses = self.pauses(Duration::from_millis(100), Duration::from_secs(5));
+        let watching =
+            WatchState { store: self.clone(), scope, watch, pauses, has_ended: false, reported: None };
         let events =
             stream::unfold(watching, |mut watching| async { Some((watching.next().await, watching)) });
         Subscription(events.boxed())
@@ -290,9 +309,9 @@ struct WatchState {
     store: StoreHandle,
     scope: Scope,
     watch: Option<Watch>,
-    backoff: Backoff,
-    /// The pause before the next opening.
-    pause: Option<Duration>,
+    pauses: Pauses,
+    /// Whether the next opening follows a pause.
+    has_ended: bool,
     reported: Option<StoreError>,
 }
 
@@ -302,13 +321,14 @@ impl WatchState {
             let event = match &mut self.watch {
                 Some(watch) => watch.next().await,
                 None => {
-                    if let Some(pause) = self.pause.take() {
-                        sleep(pause).await;
+                    if self.has_ended {
+                        // Boxed, because every watch would carry it.
+                        Box::pin(self.pauses.pause()).await;
                     }
                     match self.store.open(&self.scope).await {
                         Ok(watch) => {
                             self.watch = Some(watch);
-                            self.backoff.reset();
+                            self.pauses.reset();
                             continue;
                         }
                         Err(error) => Some(WatchEvent::Trouble(error)),
@@ -316,7 +336,7 @@ impl WatchState {
                 }
             };
             if event.is_none() || self.watch.is_none() {
-                (self.watch, self.pause) = (None, Some(self.backoff.next_delay()));
+                (self.watch, self.has_ended) = (None, true);
             }
             match event {
                 Some(WatchEvent::State(record)) => {

@@ -13,7 +13,7 @@ use crate::{
     observe::telemetry,
     support::reply::{Callback, Reply},
 };
-use leasehold_core::{AttemptId, Candidacy, LeaseName, Message, ReplicaId, handoff::request};
+use leasehold_core::{AttemptId, Candidacy, LeaseName, Message, ReplicaId, Retry, handoff::request};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{
     collections::{BTreeMap, HashMap},
@@ -44,11 +44,14 @@ pub(crate) enum MessengerMsg {
     Announce,
     /// Candidacies may be due for a refresh.
     Refresh,
+    /// The pause after a failed announcement is over.
+    Retry,
     /// The candidates before each of ours.
     Ranked(Vec<(AttemptId, Rank)>),
     /// An announcement has finished.
     BatchAnnounced {
         batch: u64,
+        should_retry: bool,
     },
     /// Pass the messages about a lease to this reader.
     Subscribe {
@@ -116,7 +119,7 @@ impl Actor for Messenger {
         args: MessengerArgs,
     ) -> Result<Messaging, ActorProcessingErr> {
         Ok(Messaging {
-            candidacies: Candidacies::new(me.clone()),
+            candidacies: Candidacies::new(me.clone(), &args.store),
             me,
             store: args.store.with_min_limit(MIN_TIMEOUT),
             replica: args.replica,
@@ -142,9 +145,10 @@ impl Actor for Messenger {
             }
             MessengerMsg::Announce => messaging.announce(),
             MessengerMsg::Refresh => messaging.candidacies.refresh(),
+            MessengerMsg::Retry => messaging.candidacies.retry(),
             MessengerMsg::Ranked(places) => messaging.candidacies.on_ranks(places),
-            MessengerMsg::BatchAnnounced { batch } => {
-                for left in messaging.candidacies.on_announced(batch) {
+            MessengerMsg::BatchAnnounced { batch, should_retry } => {
+                for left in messaging.candidacies.on_announced(batch, should_retry) {
                     messaging.withdraw(left);
                 }
             }
@@ -199,10 +203,12 @@ impl Messaging {
             names.entry(candidacy.name.clone()).or_default().push(candidacy.id);
         }
         let task = self.spawn(async move {
+            let mut should_retry = false;
             if let Some((first, _)) = fresh.first()
                 && let Err(error) = store.announce(&fresh).await
             {
                 telemetry::roster_request_failed(&first.name, &error);
+                should_retry = error.retry() == Retry::Soon;
             }
             let (store, me) = (&store, &me);
             let reading =
@@ -210,7 +216,7 @@ impl Messaging {
                     let _ = me.cast(MessengerMsg::Ranked(read_ranks(store, &name, ids).await));
                 });
             reading.await;
-            let _ = me.cast(MessengerMsg::BatchAnnounced { batch });
+            let _ = me.cast(MessengerMsg::BatchAnnounced { batch, should_retry });
         });
         self.candidacies.start_batch(batch, task);
     }

@@ -9,6 +9,7 @@ use super::{
     versions::is_outdated,
 };
 use crate::{
+    client::pauses::Pauses,
     election::Position,
     error::HoldError,
     lease::{Lease, StopHandle},
@@ -16,16 +17,17 @@ use crate::{
     node::WeakNode,
     observe::{Measurement, telemetry},
     presence::RosterEntry,
-    support::{alarm::Alarm, seed},
+    support::alarm::Alarm,
 };
 use leasehold_core::{
-    Fence, LeaseRecord, StoreError,
-    backoff::Backoff,
+    Fence, LeaseRecord, Retry, StoreError,
+    campaign::Defeat,
     schedule::{Definition, LATE, Ledger, Outlook, Slot, StoredLedger},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 use tokio::{
+    runtime::Handle,
     sync::watch,
     task::{AbortHandle, JoinHandle},
 };
@@ -100,7 +102,7 @@ pub(crate) struct Scheduling {
     is_backing_off: bool,
     alarm: Alarm,
     following: Option<AbortHandle>,
-    backoff: Backoff,
+    pauses: Pauses,
     stopping: Option<(Duration, Arc<str>)>,
 }
 
@@ -136,6 +138,7 @@ impl Actor for ScheduleActor {
             roster::Subscription::start(&args.settings, move || drop(notified.cast(ScheduleMsg::Refresh)));
         Ok(Scheduling {
             me: me.clone(),
+            pauses: args.settings.ctx.store.pauses(PAUSES.0, PAUSES.1),
             args,
             known: None,
             is_fresh: false,
@@ -154,7 +157,6 @@ impl Actor for ScheduleActor {
             is_backing_off: false,
             alarm: Alarm::calling(move || drop(me.cast(ScheduleMsg::Wake))),
             following,
-            backoff: Backoff::new(PAUSES.0, PAUSES.1, seed::fresh()),
             stopping: None,
         })
     }
@@ -256,22 +258,20 @@ impl Scheduling {
     }
 
     /// A temporary failure: tries again after a pause.
-    fn back_off(&mut self, error: &dyn std::error::Error) {
+    fn back_off(&mut self, error: &dyn std::error::Error, retry: Retry) {
         telemetry::schedule_request_failed(&self.args.settings.name, error);
         (self.is_backing_off, self.asleep) = (true, None);
-        let pause = self.backoff.next_delay();
-        self.wake_after(pause);
+        match retry {
+            Retry::Soon => self.alarm.ring_after(&Handle::current(), self.pauses.pause()),
+            _ => self.alarm.ring_after(&Handle::current(), self.pauses.full_pause()),
+        }
     }
 
     /// Sleeps until the next slot, but not too long, because the clock may be set.
     fn sleep(&mut self, next: Slot) {
         let until = next.until(self.args.settings.ctx.wall_clock.time());
         let pause =
-            if until > LONGEST_SLEEP { LONGEST_SLEEP } else { until + self.backoff.jitter(self.args.jitter) };
-        self.wake_after(pause);
-    }
-
-    fn wake_after(&mut self, pause: Duration) {
+            if until > LONGEST_SLEEP { LONGEST_SLEEP } else { until + self.pauses.jitter(self.args.jitter) };
         let ctx = &self.args.settings.ctx;
         self.alarm.clear();
         self.alarm.set_by(ctx.now().after(pause), pause);
@@ -334,7 +334,7 @@ impl Scheduling {
         let earlier = self.abandoned.take();
         let Reading { ledger, displaced, is_abandoned } = match read {
             Ok(reading) => reading,
-            Err(error) => return self.back_off(&error),
+            Err(error) => return self.back_off(&error, error.retry()),
         };
         let (settings, in_force) = (&self.args.settings, &ledger.ledger.definition);
         if is_abandoned {
@@ -423,7 +423,7 @@ impl Scheduling {
         self.asleep = Some(now..next);
         self.sleep(next);
         if is_quiet {
-            self.backoff.reset();
+            self.pauses.reset();
         }
         if self.is_outdated || !self.leads() {
             return;
@@ -494,17 +494,22 @@ impl Scheduling {
         }
         match end {
             AttemptEnd::Held(Ok(AttemptResult { ledger, failed })) => {
-                self.backoff.reset();
+                self.pauses.reset();
                 self.failed.insert(lane, failed);
                 self.on_write(ledger);
             }
-            AttemptEnd::Held(Err(error)) => self.back_off(&error),
+            AttemptEnd::Held(Err(error)) => self.back_off(&error, error.retry()),
             AttemptEnd::Busy => {
                 self.stand_by(lane);
                 self.refresh();
             }
             AttemptEnd::Failed(HoldError::Stopped { .. }) => self.me.stop(None),
-            AttemptEnd::Failed(error) => self.back_off(&error),
+            AttemptEnd::Failed(error) => match &error {
+                HoldError::NotAcquired { defeat: Defeat::Store(cause), .. } => {
+                    self.back_off(&error, cause.retry())
+                }
+                _ => self.back_off(&error, Retry::Soon),
+            },
         }
     }
 

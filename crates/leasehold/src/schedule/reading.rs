@@ -1,10 +1,9 @@
 //! What a replica changes in the ledger without a lease: the definition, retirement, and the report of an overdue slot.
 
 use super::{Failure, roster, settings::Settings, versions};
-use crate::{observe::telemetry, support::seed};
+use crate::observe::telemetry;
 use leasehold_core::{
     StoreError, Verb,
-    backoff::Backoff,
     schedule::{Definition, LATE, Ledger, Slot, SlotReport, StoredLedger},
 };
 use std::{sync::Arc, time::Duration};
@@ -114,10 +113,10 @@ pub(super) async fn retire(settings: Arc<Settings>) {
     let Err(error) = mark_retired(&settings).await else { return };
     tracing::warn!(schedule = %settings.name, %error, "the removal of the schedule is not recorded yet; retrying");
     tokio::spawn(async move {
-        let mut backoff = Backoff::new(RETIRE_PAUSES.0, RETIRE_PAUSES.1, seed::fresh());
+        let mut pauses = settings.ctx.store.pauses(RETIRE_PAUSES.0, RETIRE_PAUSES.1);
         let retry = async {
             loop {
-                tokio::time::sleep(backoff.next_delay()).await;
+                pauses.pause().await;
                 if mark_retired(&settings).await.is_ok() {
                     break;
                 }

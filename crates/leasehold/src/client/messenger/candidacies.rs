@@ -4,19 +4,24 @@
 //! for a thousand leases costs as many requests as waiting for one.
 
 use super::{MessengerMsg, Rank};
-use crate::support::{alarm::Alarm, reply::Callback, seed};
-use leasehold_core::{AttemptId, Candidacy, backoff::Backoff};
+use crate::{
+    client::{handle::StoreHandle, pauses::Pauses},
+    support::{alarm::Alarm, reply::Callback},
+};
+use leasehold_core::{AttemptId, Candidacy};
 use ractor::ActorRef;
 use std::{
     collections::{BTreeSet, HashMap},
     time::Duration,
 };
-use tokio::{task::AbortHandle, time::Instant};
+use tokio::{runtime::Handle, task::AbortHandle, time::Instant};
 
 /// The shortest refresh interval, for very short leases.
 const SHORTEST_REFRESH: Duration = Duration::from_secs(5);
 /// The longest refresh interval, for very long leases, so that the order of waiters stays accurate.
 const LONGEST_REFRESH: Duration = Duration::from_secs(600);
+/// The longest pause after a failed announcement.
+const LONGEST_RETRY: Duration = Duration::from_secs(30);
 
 pub(super) struct Candidacies {
     me: ActorRef<MessengerMsg>,
@@ -28,8 +33,10 @@ pub(super) struct Candidacies {
     batches: HashMap<u64, Batch>,
     last_batch: u64,
     alarm: Alarm<Instant>,
-    // Spreads the refreshes of processes that started together, for example by a deployment.
-    spread: Backoff,
+    /// The candidacies to announce again after a pause, because their entries may be missing.
+    failed: BTreeSet<AttemptId>,
+    retry: Alarm,
+    pauses: Pauses,
 }
 
 /// What follows each announcement of a candidacy.
@@ -66,7 +73,8 @@ struct Batch {
 }
 
 impl Candidacies {
-    pub(super) fn new(me: ActorRef<MessengerMsg>) -> Self {
+    pub(super) fn new(me: ActorRef<MessengerMsg>, store: &StoreHandle) -> Self {
+        let retrying = me.clone();
         Self {
             me: me.clone(),
             entries: HashMap::new(),
@@ -75,8 +83,9 @@ impl Candidacies {
             batches: HashMap::new(),
             last_batch: 0,
             alarm: Alarm::calling(move || drop(me.cast(MessengerMsg::Refresh))),
-            // Only its jitter is used.
-            spread: Backoff::new(Duration::ZERO, Duration::ZERO, seed::fresh()),
+            failed: BTreeSet::new(),
+            retry: Alarm::calling(move || drop(retrying.cast(MessengerMsg::Retry))),
+            pauses: store.pauses(SHORTEST_REFRESH, LONGEST_RETRY),
         }
     }
 
@@ -161,10 +170,18 @@ impl Candidacies {
     }
 
     /// An announcement has finished, successfully or not. Returns the candidacies to withdraw.
-    pub(super) fn on_announced(&mut self, batch: u64) -> Vec<Candidacy> {
+    pub(super) fn on_announced(&mut self, batch: u64, should_retry: bool) -> Vec<Candidacy> {
         let Some(Batch { ids, left, .. }) = self.batches.remove(&batch) else { return Vec::new() };
-        // One jitter for the batch. With one for each, the earliest of many would always decide.
-        let (now, early) = (Instant::now(), self.spread.jitter(Duration::from_millis(500)).as_secs_f64());
+        if should_retry {
+            if self.failed.is_empty() {
+                self.retry.ring_after(&Handle::current(), self.pauses.pause());
+            }
+            self.failed.extend(&ids);
+        } else {
+            self.pauses.reset();
+        }
+        // The jitter spreads processes that started together. With one for each entry, the earliest of many would always decide.
+        let (now, early) = (Instant::now(), self.pauses.jitter(Duration::from_millis(500)).as_secs_f64());
         for id in ids {
             if let Some(entry) = self.entries.get_mut(&id) {
                 let at = now + entry.every.mul_f64(1.0 - early);
@@ -194,6 +211,19 @@ impl Candidacies {
             }
         }
         self.set_timer();
+    }
+
+    /// Repeats the announcements that have failed.
+    pub(super) fn retry(&mut self) {
+        for id in std::mem::take(&mut self.failed) {
+            if let Some(entry) = self.entries.get_mut(&id)
+                && let State::Due(at) = entry.state
+            {
+                self.due.remove(&(at, id));
+                entry.state = State::Fresh;
+                self.announce(id);
+            }
+        }
     }
 
     fn set_timer(&mut self) {

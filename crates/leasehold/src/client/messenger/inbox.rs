@@ -1,7 +1,7 @@
 //! Reading this replica's messages.
 
 use super::MessengerMsg;
-use crate::{client::handle::StoreHandle, observe::telemetry, support::seed};
+use crate::{client::handle::StoreHandle, observe::telemetry};
 use leasehold_core::{NameSet, ReplicaId};
 use ractor::ActorRef;
 use std::time::Duration;
@@ -15,15 +15,11 @@ pub(super) fn read(
     me: ActorRef<MessengerMsg>,
 ) -> AbortHandle {
     let task = tokio::spawn(async move {
-        let mut backoff = leasehold_core::backoff::Backoff::new(
-            Duration::from_millis(200),
-            Duration::from_secs(10),
-            seed::fresh(),
-        );
+        let mut pauses = store.pauses(Duration::from_millis(200), Duration::from_secs(10));
         loop {
             match store.inbox_about(&replica, leases.clone()).await {
                 Ok(mut inbox) => {
-                    backoff.reset();
+                    pauses.reset();
                     while let Some(message) = inbox.next().await {
                         if me.cast(MessengerMsg::Received(message)).is_err() {
                             return;
@@ -32,7 +28,7 @@ pub(super) fn read(
                 }
                 Err(error) => telemetry::inbox_failed(&error),
             }
-            tokio::time::sleep(backoff.next_delay()).await;
+            pauses.pause().await;
         }
     });
     task.abort_handle()

@@ -7,6 +7,7 @@ mod length;
 mod missed;
 mod model;
 mod operated;
+mod outages;
 mod retries;
 mod versions;
 mod who;
