@@ -24,7 +24,7 @@ use crate::{
     },
 };
 use leasehold_core::{AttemptId, Candidacy, Fence, Held, LeaseName, LeaseRecord, Moment, campaign::Obstacle};
-use roster::{QUEUE_BYTES, WAITER_BYTES, id_under};
+use roster::{LAST, QUEUE_BYTES, WAITER_BYTES, id_under};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{
@@ -76,6 +76,10 @@ struct Queue {
     expects_new: Option<Arc<AtomicBool>>,
     /// The callers that have no entry in the roster yet, with their ttls.
     unlisted: BTreeMap<Key, Duration>,
+    /// The ttl of the caller that was listed last.
+    ttl: Duration,
+    /// This queue's entry that asks for longer turns.
+    extension: Option<AttemptId>,
     is_watching: bool,
     /// Set while somebody waits.
     alarm: Option<Alarm>,
@@ -208,6 +212,8 @@ impl QueueMap {
                     expects_new: may_be_new.then(|| self.expects_new.clone()),
                     callers: HashMap::new(),
                     unlisted: BTreeMap::new(),
+                    ttl: Duration::ZERO,
+                    extension: None,
                     is_watching: false,
                     alarm: None,
                 }))
@@ -223,6 +229,21 @@ impl Queue {
         }
     }
 
+    fn extend(&mut self, ctx: &Context, turn: Duration) {
+        self.withdraw_extension(ctx);
+        let id = *self.extension.insert(self.turns.roster.extension_id(turn));
+        let (name, replica) = (self.wanted.roster.clone(), ctx.replica.clone());
+        let (candidacy, announced) = (Candidacy { name, replica, id, priority: LAST }, Callback::new(drop));
+        let announced = AfterAnnounce::Tell(announced);
+        let _ = ctx.messenger.cast(MessengerMsg::Enlist { candidacy, ttl: self.ttl, announced });
+    }
+
+    fn withdraw_extension(&mut self, ctx: &Context) {
+        if let Some(id) = self.extension.take() {
+            let _ = ctx.messenger.cast(MessengerMsg::Withdraw { id });
+        }
+    }
+
     fn leave(&mut self, ctx: &Context, now: Moment, key: Key) {
         self.turns.leave(now, key);
         if let (Some((id, _)), None) = (self.callers.remove(&key), self.unlisted.remove(&key)) {
@@ -230,6 +251,7 @@ impl Queue {
         }
         if self.callers.is_empty() {
             self.alarm = None;
+            self.withdraw_extension(ctx);
             if std::mem::take(&mut self.is_watching) {
                 let id = seed::of(self.turns.roster.id);
                 for name in self.wanted.places.iter().cloned() {
@@ -267,6 +289,7 @@ impl Handle {
                     queue.callers[&key].1.call(Turn { place: 0, mode: AcquireMode::IfNew });
                 }
                 Action::Enlist => self.enlist(queue),
+                Action::Extend(turn) => queue.extend(&self.ctx, turn),
                 Action::Watch => self.watch(queue),
                 Action::ReadRoster => {
                     let (name, done) = (queue.wanted.roster.clone(), Reply::new(self.on(Turns::roster_read)));
@@ -302,6 +325,7 @@ impl Handle {
 
     fn enlist(&self, queue: &mut Queue) {
         for (key, ttl) in std::mem::take(&mut queue.unlisted) {
+            queue.ttl = ttl;
             let (name, replica) = (queue.wanted.roster.clone(), self.ctx.replica.clone());
             let candidacy = Candidacy { name, replica, id: queue.callers[&key].0, priority: key.0.0 };
             let announced =

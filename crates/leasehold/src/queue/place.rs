@@ -55,6 +55,11 @@ impl Place {
         }
     }
 
+    /// For how long it has been free.
+    pub(super) fn idle(&self, now: Moment) -> Duration {
+        if let State::Free { since } = self.state { now.since(since) } else { Duration::ZERO }
+    }
+
     /// Whether this node holds it or asks for it.
     pub(super) fn is_local(&self) -> bool {
         self.asker.is_some() || self.ours.is_some_and(|ours| self.progress == (Some(ours), 0))

@@ -2,9 +2,15 @@
 //!
 //! The id of a waiter begins with four bytes of its queue and four of its own. Its attempts begin with the same eight, so
 //! every claim shows which waiter has left, and the others move up without a request.
+//!
+//! A queue whose waiters miss their turns adds an *extension*: an entry whose id says how long a turn it needs. So only the living get
+//! more time, and all nodes know of it. It has the lowest priority, so versions that do not know it do not wait for it.
 
 use leasehold_core::{AttemptId, Candidacy, Moment, ReplicaId};
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    time::Duration,
+};
 
 /// More nodes than this before a waiter do not make it wait longer for a free lease.
 const MAX_NODES: usize = 32;
@@ -27,11 +33,24 @@ fn waiter_of(id: AttemptId) -> [u8; WAITER_BYTES] {
     std::array::from_fn(|at| id.as_bytes()[at])
 }
 
+/// The priority of an extension.
+pub(super) const LAST: i32 = i32::MIN;
+/// In the id of an extension, this follows the bytes of the queue. Then come the milliseconds.
+const EXTENSION: [u8; 6] = *b"extend";
+
+/// The length of the turn, if the entry is an extension.
+fn extension_of(entry: &Candidacy) -> Option<Duration> {
+    let millis = entry.id.as_bytes()[QUEUE_BYTES..].strip_prefix(&EXTENSION)?.first_chunk()?;
+    (entry.priority == LAST).then(|| Duration::from_millis(u16::from_be_bytes(*millis).into()))
+}
+
 /// The waiters of other nodes that come first.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ahead {
     pub(super) waiters: usize,
     pub(super) nodes: u32,
+    /// The longest turn that one of these nodes has asked for.
+    pub(super) extension: Duration,
 }
 
 #[derive(Debug)]
@@ -43,6 +62,8 @@ struct Entry {
     ignored: Option<Moment>,
     /// The number of the reading since which this node waits for it.
     known_since: u64,
+    /// The extension of its queue.
+    extension: Option<(Duration, AttemptId)>,
 }
 
 #[derive(Debug)]
@@ -58,6 +79,8 @@ pub(super) struct Roster {
     readings: u64,
     /// The number of the reading on which this node's last turn was given.
     turn_reading: u64,
+    /// The longest turn that any node has asked for.
+    pub(super) extension: Duration,
 }
 
 impl Roster {
@@ -71,7 +94,19 @@ impl Roster {
             is_contended: false,
             readings: 0,
             turn_reading: 0,
+            extension: Duration::ZERO,
         }
+    }
+
+    /// A new id for an extension of this queue.
+    pub(super) fn extension_id(&self, turn: Duration) -> AttemptId {
+        let millis = u16::try_from(turn.as_millis()).unwrap_or(u16::MAX).to_be_bytes();
+        let mut id = *id_under(self.id, QUEUE_BYTES).as_bytes();
+        id[QUEUE_BYTES..]
+            .iter_mut()
+            .zip(EXTENSION.into_iter().chain(millis))
+            .for_each(|(to, byte)| *to = byte);
+        AttemptId::from_bytes(id)
     }
 
     fn is_ours(&self, id: AttemptId) -> bool {
@@ -86,18 +121,25 @@ impl Roster {
     pub(super) fn read(&mut self, now: Moment, mut entries: Vec<Candidacy>, waits: &HashSet<AttemptId>) {
         self.served.retain(|_, until| now < *until);
         self.is_contended = entries.iter().any(|entry| !self.is_ours(entry.id));
+        // The latest of a queue counts.
+        let extension = |entry: &Candidacy| Some((queue_of(entry.id), (extension_of(entry)?, entry.id)));
+        let extensions: HashMap<_, _> = entries.iter().filter_map(extension).collect();
+        self.extension = extensions.values().map(|(turn, _)| *turn).max().unwrap_or_default();
         entries.retain(|entry| match self.is_ours(entry.id) {
             true => waits.contains(&entry.id),
-            false => !self.served.contains_key(&waiter_of(entry.id)),
+            false => !self.served.contains_key(&waiter_of(entry.id)) && extension_of(entry).is_none(),
         });
         self.listed = entries.iter().map(|entry| entry.id).filter(|id| self.is_ours(*id)).collect();
         let known = self.entries.drain(..).filter(|entry| entry.ignored.is_none_or(|until| now < until));
         let mut known: HashMap<_, _> = known.map(|entry| (entry.candidacy.id, entry)).collect();
         self.readings += 1;
         for candidacy in entries {
-            self.entries.push_back(match known.remove(&candidacy.id) {
+            let extension = extensions.get(&queue_of(candidacy.id)).copied();
+            // A new extension shows that the waiter lives, so it is no longer ignored.
+            let known = known.remove(&candidacy.id).filter(|entry| entry.extension == extension);
+            self.entries.push_back(match known {
                 Some(entry) => Entry { candidacy, ..entry },
-                None => Entry { candidacy, passed: 0, ignored: None, known_since: self.readings },
+                None => Entry { candidacy, passed: 0, ignored: None, known_since: self.readings, extension },
             });
         }
     }
@@ -112,7 +154,8 @@ impl Roster {
     /// The node's entries are interchangeable, because a store may list those of one request in any order.
     /// Ignored nodes count if a waiter is behind them: it may not ignore them, and must not be passed while it waits for them.
     pub(super) fn ahead(&self, priority: i32, mut asking: usize, enough: usize) -> Ahead {
-        let (mut ahead, mut nodes) = (Ahead { waiters: 0, nodes: 0 }, Vec::new());
+        let (mut nodes, mut extension) = (Vec::new(), Duration::ZERO);
+        let mut ahead = Ahead { waiters: 0, nodes: 0, extension };
         for entry in self.entries.iter().take_while(|entry| entry.candidacy.priority >= priority) {
             let id = entry.candidacy.id;
             if self.is_ours(id) {
@@ -123,8 +166,9 @@ impl Roster {
             if nodes.len() < MAX_NODES && !nodes.contains(&queue_of(id)) {
                 nodes.push(queue_of(id));
             }
+            extension = entry.extension.map_or(extension, |(turn, _)| turn.max(extension));
             if entry.ignored.is_none() {
-                ahead = Ahead { waiters: ahead.waiters + 1, nodes: nodes.len() as u32 };
+                ahead = Ahead { waiters: ahead.waiters + 1, nodes: nodes.len() as u32, extension };
                 if nodes.len() == MAX_NODES && ahead.waiters >= enough {
                     break;
                 }
@@ -139,8 +183,21 @@ impl Roster {
         entries.take(asking + 1).all(|entry| self.is_ours(entry.candidacy.id))
     }
 
+    /// Whether the attempt belongs to another node, which has no waiter before the first of this one.
+    pub(super) fn overtakes(&self, attempt: AttemptId) -> bool {
+        let first = self.position(|entry| queue_of(entry.id) == queue_of(attempt) || self.is_ours(entry.id));
+        !self.is_ours(attempt) && first.is_some_and(|first| self.is_ours(self.entries[first].candidacy.id))
+    }
+
     /// An attempt was granted. Its waiter is ignored until `until`, and so are those that have now been passed `passes` times.
-    pub(super) fn record_grant(&mut self, attempt: AttemptId, passes: usize, until: Moment) {
+    /// One with an extension is passed only by a grant that `has_waited` for so long.
+    pub(super) fn record_grant(
+        &mut self,
+        attempt: AttemptId,
+        passes: usize,
+        until: Moment,
+        has_waited: impl Fn(Duration) -> bool,
+    ) {
         if !self.is_ours(attempt) {
             self.is_contended = true;
             self.served.insert(waiter_of(attempt), until);
@@ -154,7 +211,7 @@ impl Roster {
         let last = if self.is_ours(attempt) { self.turn_reading } else { self.readings };
         for entry in self.entries.range_mut(..before.unwrap_or(0)).filter(|entry| entry.known_since <= last) {
             entry.passed += 1;
-            if entry.passed >= passes {
+            if entry.extension.map_or(entry.passed >= passes, |(turn, _)| has_waited(turn)) {
                 entry.ignored.get_or_insert(until);
             }
         }

@@ -16,6 +16,10 @@ const FRESH: Duration = Duration::from_millis(50);
 const AGING: Duration = Duration::from_millis(25);
 /// The least time that a node has to take its turn before it is passed.
 const TURN: Duration = Duration::from_millis(100);
+/// The requests that a turn may need: to learn of the release, to read the roster twice, and three for the lease.
+const REQUESTS_OF_A_TURN: u32 = 6;
+/// A turn that is missed doubles up to this. Only slow requests make it longer.
+const LONGEST_TURN: Duration = Duration::from_secs(10);
 /// For how many turns a node that missed one is passed without a wait.
 const IGNORED_TURNS: u32 = 10;
 /// When the first nodes look whether those before them still wait.
@@ -34,6 +38,8 @@ pub(super) enum Action {
     AskIfNew(Key),
     /// Somebody has to wait: enter all waiters in the roster.
     Enlist,
+    /// Ask the other nodes for turns of this length.
+    Extend(Duration),
     /// Another node has a lease or comes first, so only the store can tell when that ends.
     Watch,
     ReadRoster,
@@ -46,7 +52,9 @@ struct Waiter {
     id: AttemptId,
     /// The longest time for which it leaves a free lease to others.
     patience: Duration,
+    since: Moment,
     is_asking: bool,
+    was_refused: bool,
 }
 
 #[derive(Debug)]
@@ -62,6 +70,13 @@ pub(super) struct Turns {
     read: Option<(Moment, u64)>,
     /// The same for the request in flight.
     reading: Option<(Moment, u64)>,
+    /// How long the last reading took.
+    latency: Duration,
+    /// The turn that this node needs, and the one that it has yet to ask for.
+    own_turn: Duration,
+    extension: Option<Duration>,
+    /// If this node is still overtaken then, its turn is too short.
+    extend_at: Option<Moment>,
     /// Whether the roster is known to have changed, or will be needed soon.
     is_outdated: bool,
     /// Whether there is one place, which this node has neither seen nor asked for.
@@ -81,6 +96,10 @@ impl Turns {
             roster: Roster::new(),
             read: None,
             reading: None,
+            latency: Duration::ZERO,
+            own_turn: stride.max(TURN),
+            extension: None,
+            extend_at: None,
             is_outdated: false,
             may_be_new,
             obstacle: None,
@@ -90,6 +109,7 @@ impl Turns {
     /// `wait` is the waiter's time limit.
     pub(super) fn join(&mut self, now: Moment, id: AttemptId, priority: i32, wait: Duration) -> Key {
         if self.waiters.is_empty() {
+            (self.own_turn, self.extend_at) = (self.stride.max(TURN), None);
             // Nothing was watched while nobody waited.
             self.places
                 .iter_mut()
@@ -99,7 +119,8 @@ impl Turns {
         }
         self.arrivals += 1;
         let key = (Reverse(priority), self.arrivals);
-        self.waiters.insert(key, Waiter { id, patience: wait / 3, is_asking: false });
+        self.waiters
+            .insert(key, Waiter { id, patience: wait / 3, since: now, is_asking: false, was_refused: false });
         key
     }
 
@@ -113,7 +134,7 @@ impl Turns {
     /// A waiter's request is over. It keeps its position.
     pub(super) fn on_answer(&mut self, now: Moment, key: Key, held: Option<Held>) {
         let Some(waiter) = self.waiters.get_mut(&key).filter(|waiter| waiter.is_asking) else { return };
-        waiter.is_asking = false;
+        (waiter.is_asking, waiter.was_refused) = (false, held.is_some());
         if let Some(place) = self.places.iter_mut().find(|place| place.is_asked_by(waiter.id)) {
             place.on_answer(now, held.as_ref());
         }
@@ -130,10 +151,11 @@ impl Turns {
         fence: Fence,
         remaining: Duration,
     ) {
-        self.places[place].ours = Some(fence);
+        let idle = self.places[place].idle(now);
+        (self.places[place].ours, self.extend_at) = (Some(fence), None);
         self.on_answer(now, key, Some(Held { by: self.me.clone(), fence, remaining, reserved: false }));
         if let Some(waiter) = self.waiters.get(&key) {
-            self.record_grant(now, waiter.id);
+            self.record_grant(now, waiter.id, idle);
         }
     }
 
@@ -141,14 +163,28 @@ impl Turns {
         self.places[place].on_term_ended(now, fence);
     }
 
-    fn record_grant(&mut self, now: Moment, attempt: AttemptId) {
+    /// `idle` is the time for which the place was free.
+    fn record_grant(&mut self, now: Moment, attempt: AttemptId, idle: Duration) {
         // Waiters for several places ask at the same time, so being passed once or twice means nothing there.
         let passes = self.places.len().min(3);
-        self.roster.record_grant(attempt, passes, now.after(self.stride.max(TURN) * IGNORED_TURNS));
+        let until = now.after(self.stride.max(TURN).max(self.roster.extension) * IGNORED_TURNS);
+        let patience = self.waiters.values().next().map_or(Duration::MAX, |waiter| waiter.patience);
+        // Half a turn, because nodes see the same events at different times.
+        self.roster
+            .record_grant(attempt, passes, until, |turn| passes == 1 || idle >= patience.min(turn / 2));
+    }
+
+    /// A waiter from behind this node's own has begun a term.
+    fn on_overtaken(&mut self, now: Moment) {
+        if now >= *self.extend_at.get_or_insert(now.after(self.own_turn)) {
+            self.own_turn = (self.own_turn * 2).min(LONGEST_TURN).max(self.latency * REQUESTS_OF_A_TURN);
+            // One turn for the extension to take effect, and one to use it.
+            (self.extension, self.extend_at) = (Some(self.own_turn), Some(now.after(self.own_turn * 2)));
+        }
     }
 
     pub(super) fn on_record(&mut self, now: Moment, place: usize, record: &LeaseRecord, is_read: bool) {
-        let known = self.places[place].term();
+        let (known, idle) = (self.places[place].term(), self.places[place].idle(now));
         if !self.places[place].on_record(now, record, &self.me, is_read) {
             return;
         }
@@ -161,7 +197,10 @@ impl Turns {
         }
         let (by, reserved) = match &record.state {
             LeaseState::Held { claim, .. } => {
-                self.record_grant(now, claim.attempt);
+                if known != record.counter && self.roster.overtakes(claim.attempt) {
+                    self.on_overtaken(now);
+                }
+                self.record_grant(now, claim.attempt, idle);
                 (&claim.replica, false)
             }
             LeaseState::Reserved { successor, .. } => (successor, true),
@@ -181,13 +220,15 @@ impl Turns {
 
     /// A waiter's entry was written or refreshed.
     pub(super) fn on_announced(&mut self, key: Key) {
-        self.is_outdated |= self.next().is_some_and(|(next, _)| next == key);
+        self.is_outdated |= self.next().is_none_or(|(next, _)| key <= next);
     }
 
     /// `None` if the roster could not be read.
     pub(super) fn roster_read(&mut self, now: Moment, entries: Option<Vec<Candidacy>>) {
-        self.read = self.reading.take().map(|(_, arrivals)| (now, arrivals));
+        let reading = self.reading.take();
+        self.read = reading.map(|(_, arrivals)| (now, arrivals));
         if let Some(entries) = entries {
+            self.latency = reading.map_or(self.latency, |(begun, _)| now.since(begun));
             self.roster.read(now, entries, &self.waiters.values().map(|waiter| waiter.id).collect());
         }
     }
@@ -203,7 +244,7 @@ impl Turns {
 
     /// What to do after any change. `expects_new` says that a lease which may be new probably is.
     pub(super) fn advance(&mut self, now: Moment, expects_new: bool) -> Vec<Action> {
-        let mut todo = Vec::new();
+        let mut todo = Vec::from_iter(self.extension.take().map(Action::Extend));
         while let Some((key, waiter)) = self.next() {
             if std::mem::take(&mut self.may_be_new) {
                 self.ask(key, waiter, 0);
@@ -259,14 +300,25 @@ impl Turns {
             places.filter_map(|(at, place)| Some((place.free_since()?, at))).collect();
         let ahead = self.roster.ahead(key.0.0, self.listed_before(key), free.len());
         let age = self.age_of_roster(now, key);
+        if !self.roster.extension.is_zero() {
+            // The place of a slow waiter must stay the same while others become free.
+            free.sort_unstable();
+        }
         let mut place = free.get(ahead.waiters).map(|(_, place)| *place);
-        free.sort_unstable();
-        if let (None, Some(&(since, longest_free))) = (place, free.first()) {
-            let passes_at = since.after((self.stride.max(TURN) * ahead.nodes).min(waiter.patience));
+        if let (None, Some(&(since, longest_free))) = (place, free.iter().min()) {
+            let turns = self.stride.max(TURN) * ahead.nodes + ahead.extension;
+            let passes_at = since.after(turns.min(waiter.patience));
             if is_due(now, passes_at, todo) {
                 place = Some(longest_free);
             } else if self.reading.is_none() && is_due(now, self.next_look(since, ahead.nodes), todo) {
                 self.read_roster(now, todo);
+            }
+        }
+        // To try the places one by one would take a slow node long.
+        if place.is_none() || (waiter.was_refused && now.since(waiter.since) >= self.stride.max(TURN)) {
+            todo.push(Action::Enlist);
+            if !self.places.iter().all(Place::is_local) {
+                todo.push(Action::Watch);
             }
         }
         if place.is_some() {
@@ -279,10 +331,6 @@ impl Turns {
             let within = ROSTER_WITHIN.max(self.stride).min(waiter.patience);
             let enough = self.read_roster(now, todo).after(within);
             return place.filter(|_| is_due(now, enough, todo));
-        }
-        todo.push(Action::Enlist);
-        if !self.places.iter().all(Place::is_local) {
-            todo.push(Action::Watch);
         }
         if self.is_outdated || (self.read.is_some() && age == Duration::MAX) {
             self.read_roster(now, todo);

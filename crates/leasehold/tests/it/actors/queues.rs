@@ -189,6 +189,71 @@ async fn nodes_that_wait_for_dead_waiters_at_different_times_do_not_pass_each_ot
     }
 }
 
+/// Keeps the lease, or each place, busy with two callers of a node that no fault touches.
+async fn keep_busy(stage: &Stage, journal: &Journal, places: u32, takes: Duration) {
+    let near = stage.sound("near").await;
+    for _ in 0..2 * places {
+        let (journal, near) = (journal.clone(), near.clone());
+        tokio::spawn(async move { while journal.call(&near, places, 0, takes).await.is_ok() {} });
+        sleep(7 * MS).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_distant_waiter_gets_its_turn_beside_a_busy_node() {
+    for (request, is_late) in [(120 * MS, true), (120 * MS, false), (500 * MS, true), (SECOND, false)] {
+        for places in [1, 3] {
+            let fault = if is_late { Fault::Late(request) } else { Fault::Slow(request) };
+            let (stage, journal) = (Stage::new(), Journal::default());
+            keep_busy(&stage, &journal, places, 45 * MS).await;
+            stage.faults.everything(&fault);
+            let far = journal.call(&stage.node("far").await, places, 1, MS);
+            sleep(10 * request + 400 * MS).await;
+            assert!(journal.order().contains(&1), "{fault:?}, {places} places");
+            far.await.unwrap();
+            sleep(request).await;
+            let roster = name_of(if places == 1 { "l" } else { "l/waiters" });
+            let left = stage.memory.candidates(&roster).await.unwrap();
+            assert!(left.iter().all(|entry| entry.replica.as_str() == "near"), "I11");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_turn_grows_until_it_is_enough_and_costs_little_after_a_crash() {
+    for places in [1, 3] {
+        let (stage, journal) = (Stage::new(), Journal::default());
+        keep_busy(&stage, &journal, places, 170 * MS).await;
+        // The roster is quick, so it does not show how long a turn must be.
+        stage.faults.always(Verb::Acquire, Fault::Slow(SECOND));
+        let far = stage.node("far").await;
+        let calls: Vec<_> = (0..30).map(|_| journal.call(&far, places, 1, MS)).collect();
+        sleep(10 * SECOND).await;
+        assert!(journal.order().iter().filter(|who| **who == 1).count() >= 5, "{places} places");
+        stage.faults.everything(&Fault::Hang);
+        calls.iter().for_each(JoinHandle::abort);
+        sleep(TTL + 2 * SECOND).await;
+        let before = journal.order().len();
+        sleep(20 * SECOND).await;
+        let holds = journal.order().len() - before;
+        // Of 117, two turns of 1.7 s may be lost.
+        assert!(holds >= 95 * places as usize, "{holds} holds of {places} places");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_could_not_be_listed_tries_again_long_before_its_refresh() {
+    let (stage, journal) = (Stage::new(), Journal::default());
+    let _holder = journal.call(&stage.sound("a").await, 1, 0, 600 * SECOND);
+    sleep(MS).await;
+    stage.faults.always(Verb::Announce, Fault::LoseRequest);
+    tokio::spawn(stage.node("b").await.lease("l").ttl(60 * TTL).hold(async |_| ()));
+    sleep(60 * SECOND).await;
+    stage.faults.heal();
+    sleep(30 * SECOND).await;
+    assert_eq!(stage.memory.candidates(&name_of("l")).await.unwrap().len(), 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_wait_of_zero_asks_once() {
     let node = Stage::new().node("a").await;
