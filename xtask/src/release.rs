@@ -40,7 +40,9 @@ fn features() -> Result<Verdict> {
 
 fn faults() -> Result<Verdict> {
     let line = "test --locked --profile simulation --package leasehold-test-cluster --test it stack:: -- --nocapture";
-    step::run(step::cargo().args(gate::words(line)).env("LEASEHOLD_FAULTS", "100000").env_remove("LEASEHOLD_SEED"))?;
+    step::run(
+        step::cargo().args(gate::words(line)).env("LEASEHOLD_FAULTS", "100000").env_remove("LEASEHOLD_SEED"),
+    )?;
     Ok(OK)
 }
 

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use leasehold::{BoxError, Node};
 use leasehold_entity::Storage;
 use leasehold_service::Network;
-use rand::{RngExt, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use std::{any::Any, cell::RefCell, fmt, ops::Deref, rc::Rc, time::Duration};
 use tokio::time::{sleep, timeout};
 
@@ -115,13 +115,14 @@ impl Cluster {
     /// If there is no replica.
     pub async fn disturb(&self) {
         let (mut rng, replicas) = self.begin_round();
-        let (spared, mut at) = (rng.random_range(1..=replicas), Duration::ZERO);
+        let count = if replicas > 2 { rng.random_range(1..=2) } else { 1 };
+        let (spared, mut at) = ((1..=replicas).sample(&mut rng, count), Duration::ZERO);
         let planned: Vec<_> = (0..rng.random_range(2..=8))
             .map(|_| {
                 let fault = Fault::any(&mut rng, replicas);
                 let longest = [500, 5000, 20_000][rng.random_range(0..3)];
                 let (length, lasts) =
-                    (millis(&mut rng, 20..=longest), fault.may_last(spared) && rng.random_bool(0.6));
+                    (millis(&mut rng, 20..=longest), fault.may_last(&spared) && rng.random_bool(0.6));
                 at += millis(&mut rng, 0..=2000);
                 (at, fault, (!lasts).then_some(length))
             })

@@ -133,8 +133,8 @@ impl Fault {
         Self { host: Some(host).filter(|_| !may_hit_all || rng.random_bool(0.7)), kind }
     }
 
-    /// Whether the client must be served in spite of it, if the replica `spared` has no worse fault.
-    pub(crate) fn may_last(self, spared: Host) -> bool {
+    /// Whether the client must be served in spite of it, if the `spared` replicas are at worst slow.
+    pub(crate) fn may_last(self, spared: &[Host]) -> bool {
         match self.kind {
             Kind::SlowLinks { .. }
             | Kind::SlowStore { .. }
@@ -142,7 +142,9 @@ impl Fault {
             | Kind::BadRow { .. } => true,
             // A leader that some can reach stays.
             Kind::CutLinkTo(_) => false,
-            _ => self.host.is_some_and(|host| host != spared),
+            // Two replicas that cannot reach each other need a third to tell which is cut off.
+            Kind::CutLinks if spared.len() < 2 => false,
+            _ => self.host.is_some_and(|host| !spared.contains(&host)),
         }
     }
 }

@@ -24,7 +24,11 @@ fn safety_and_progress_hold_under_seeded_faults() {
     let mut faults = 0;
     for first in (setting("LEASEHOLD_FIRST_SEED")..).step_by(SEEDS as usize) {
         faults += leasehold_test_cluster::run(first..first + SEEDS, simulate);
-        println!("{faults} faults before seed {}; the longest stall: {:?}", first + SEEDS, progress::longest_stall());
+        println!(
+            "{faults} faults before seed {}; the longest stall: {:?}",
+            first + SEEDS,
+            progress::longest_stall()
+        );
         if faults >= setting("LEASEHOLD_FAULTS") {
             break;
         }
