@@ -106,6 +106,11 @@ impl Owner {
         Arc::new(Self { storage: storage.clone(), kind, term, number, served, last, next, end, lacks_row })
     }
 
+    /// Waits until another turn may begin.
+    pub(crate) async fn room(&self) {
+        self.storage.0.committer.room().await;
+    }
+
     /// Must succeed before the first read. A write of a former owner is then either seen by that read, or refused.
     pub(crate) async fn claim(self: &Arc<Self>) -> Result<(), StorageError> {
         // The first part of an owner is its claim.
@@ -122,7 +127,7 @@ impl Owner {
         lineage: &Arc<Lineage>,
         writes: Writes,
     ) -> Result<(), StorageError> {
-        self.storage.0.committer.room().await;
+        self.room().await;
         let (sender, result) = oneshot::channel();
         self.submit(lineage, writes, Span::current(), |result| drop(sender.send(result)));
         result.await.unwrap_or_else(|_| Err(runtime_ended()))

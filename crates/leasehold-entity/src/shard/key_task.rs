@@ -156,7 +156,7 @@ impl KeyTask {
                 **reply = Some(json);
             }
         }
-        self.shard.kind.storage.0.committer.room().await;
+        self.shard.owner.room().await;
         Ok((state, receipts))
     }
 
@@ -169,7 +169,7 @@ impl KeyTask {
                 self.shard.owner.confirm(&self.lineage).await.ok()?;
             }
             let (state, mut found) = self.read(state, vec![Table::Alarm]).await.ok()?;
-            self.shard.kind.storage.0.committer.room().await;
+            self.shard.owner.room().await;
             Some((state, found.pop()??))
         };
         let prepared = self.await_while_shedding(pin!(prepare), || self.shard.refusal()).await.ok().flatten();
