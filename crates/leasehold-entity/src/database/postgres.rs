@@ -1,9 +1,11 @@
-//! Entities in PostgreSQL. Each request is one call of a function in `postgres.sql`. So a paused process holds no lock, and a
-//! pooler can lend any session.
+//! Entities in PostgreSQL. Each request is one statement, so a paused process holds no lock, and a pooler can lend any session.
+//! All but the rare ones call a function of `postgres.sql`.
 //!
 //! A row that a function does not see counts as missing. So `postgres_call.sql` calls it only if the tables are whole: a restore
 //! makes their keys after it has loaded their rows, and no policy may hide a row from this role. That check is no part of the
-//! functions, because those may have been installed by an earlier release.
+//! functions, because those of an earlier release stay until their owner installs again.
+//!
+//! A session's time limit covers a whole request, even while its bytes still flow. So batches must be made to fit it.
 
 use super::{
     AlarmSearch, Answer, Database, Fault, FaultKind, OwnerRow, PROCESS, Part, Read, Record, State, Table,
@@ -27,7 +29,7 @@ use tokio_postgres::{
 
 /// Plans are kept, so none may depend on a table that is still small.
 const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
-    SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off";
+    SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off";
 /// What `commit_batch` raises if the row of a key is locked.
 const ROW_LOCKED: &str = "LH001";
 
@@ -192,7 +194,9 @@ impl Postgres {
             return Err(self.obstacle(table, why));
         }
         // The outer join has one row even if the function returns none.
-        if matches!(first.try_get::<_, Option<i64>>(0), Ok(None)) {
+        if matches!(first.try_get::<_, Option<i64>>(0), Ok(None))
+            || matches!(first.try_get::<_, Option<&str>>(0), Ok(None))
+        {
             rows.clear();
         }
         Ok(rows)

@@ -92,19 +92,50 @@ BEGIN
   RETURN QUERY SELECT * FROM @schema@.assignment WHERE kind = of_kind;
 END $$;
 
+CREATE FUNCTION @schema@.due_alarms(of_kind text, shard_count bigint, shards bigint[], except_keys text[], most bigint)
+RETURNS TABLE (its_key text, its_slot bigint) LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  RETURN QUERY SELECT key, slot FROM @schema@.alarm
+    WHERE kind = of_kind AND due_at <= now() AND slot % shard_count = ANY (shards) AND key NOT IN (SELECT unnest(except_keys))
+    ORDER BY due_at LIMIT most;
+END $$;
+
+CREATE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+DECLARE
+  deleted bigint;
+BEGIN
+  DELETE FROM @schema@.receipt WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM @schema@.receipt WHERE expires_at < now() ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED));
+  GET DIAGNOSTICS deleted = ROW_COUNT;
+  RETURN deleted;
+END $$;
+END layout_1;
+
+-- What was added or improved since release 0.1.4. Its replicas work with it, and later ones work without it.
+<<additions>>
+BEGIN
+EXIT additions WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1);
+
+-- Release 0.1.4 has the same two functions with other plans. A plain join would scan the whole index of a table that was analysed
+-- while it was empty. `LATERAL` rules that out, and so does `= ANY` on the first column. An alarm is looked up in the order of the
+-- keys, which only its primary key has.
+IF NOT EXISTS (SELECT FROM pg_proc WHERE pronamespace = '@schema@'::regnamespace AND proname = 'commit_batch'
+  AND 'enable_sort=off' = ANY (proconfig)) THEN
 -- Commits a batch: one part for each term. States, alarms and receipts name their part by its position.
--- Returns the owner rows of the parts that it has not written.
-CREATE FUNCTION @schema@.commit_batch(
+-- Returns the owner rows of the parts that it has not written. A restore in one transaction locks the tables in another order, so
+-- it gives up before that would be taken for a deadlock.
+CREATE OR REPLACE FUNCTION @schema@.commit_batch(
   sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
   s_part bigint[], s_key text[], s_version bigint[], s_state text[],
   a_part bigint[], a_key text[], a_slot bigint[], a_millis bigint[], a_failures bigint[],
   r_part bigint[], r_key text[], r_id text[], r_reply text[], r_millis bigint[])
 RETURNS TABLE (at_position bigint, its_fence bigint, its_process text, its_sequence bigint)
-LANGUAGE plpgsql @settings@ SET lock_timeout = '5s' AS $$
+LANGUAGE plpgsql @settings@ SET lock_timeout = '500ms' AS $$
 DECLARE
   written bigint[] := '{}';
   moment timestamptz := clock_timestamp();
   ignored text;
+  places tid[];
 BEGIN
   IF pg_is_in_recovery() THEN
     RAISE read_only_sql_transaction USING MESSAGE = 'this server is a standby, and may lag';
@@ -122,7 +153,7 @@ BEGIN
     WITH accepted AS (
       UPDATE @schema@.owner o SET fence = p.fence, process = sender, sequence = p.sequence
       FROM unnest(kinds, leases, fences, previous_numbers, numbers) WITH ORDINALITY p(kind, lease, fence, previous, sequence, n)
-      WHERE o.kind = p.kind AND o.lease = p.lease AND p.sequence IS DISTINCT FROM p.previous AND CASE
+      WHERE o.kind = ANY (ARRAY[p.kind]) AND o.lease = p.lease AND p.sequence IS DISTINCT FROM p.previous AND CASE
         WHEN p.previous IS NULL THEN o.fence < p.fence OR o.fence = p.fence AND o.process = sender AND o.sequence < p.sequence
         ELSE o.fence = p.fence AND o.process = sender AND o.sequence = p.previous END
       RETURNING p.n)
@@ -141,7 +172,7 @@ BEGIN
       END IF;
       IF array_position(s_version, NULL) IS NOT NULL THEN
         DELETE FROM @schema@.state t USING unnest(s_part, s_key, s_version) s(part, key, version)
-          WHERE s.part = ANY (written) AND s.version IS NULL AND t.kind = kinds[s.part] AND t.key = s.key;
+          WHERE s.part = ANY (written) AND s.version IS NULL AND t.kind = ANY (ARRAY[kinds[s.part]]) AND t.key = s.key;
       END IF;
       IF cardinality(a_part) > 0 THEN
         INSERT INTO @schema@.alarm
@@ -149,8 +180,10 @@ BEGIN
           FROM unnest(a_part, a_key, a_slot, a_millis, a_failures) a(part, key, slot, millis, failures)
           WHERE a.part = ANY (written) AND a.millis IS NOT NULL
           ON CONFLICT (kind, key) DO UPDATE SET due_at = excluded.due_at, failures = excluded.failures;
-        DELETE FROM @schema@.alarm t USING unnest(a_part, a_key, a_millis) a(part, key, millis)
-          WHERE a.part = ANY (written) AND a.millis IS NULL AND t.kind = kinds[a.part] AND t.key = a.key;
+        places := ARRAY(SELECT t.ctid FROM unnest(a_part, a_key, a_millis) a(part, key, millis), LATERAL (
+          SELECT ctid FROM @schema@.alarm WHERE kind = kinds[a.part] AND key BETWEEN a.key AND a.key
+            AND a.part = ANY (written) AND a.millis IS NULL ORDER BY key FOR UPDATE) t);
+        DELETE FROM @schema@.alarm WHERE ctid = ANY (places);
       END IF;
       IF cardinality(r_part) > 0 THEN
         INSERT INTO @schema@.receipt
@@ -161,10 +194,10 @@ BEGIN
     EXCEPTION WHEN lock_not_available THEN
       -- It may also have been the lock for extending a table.
       BEGIN
-        PERFORM FROM unnest(s_part, s_key) s(part, key)
-          JOIN @schema@.state t ON t.kind = kinds[s.part] AND t.key = s.key FOR UPDATE OF t NOWAIT;
-        PERFORM FROM unnest(a_part, a_key) a(part, key)
-          JOIN @schema@.alarm t ON t.kind = kinds[a.part] AND t.key = a.key FOR UPDATE OF t NOWAIT;
+        PERFORM FROM unnest(s_part, s_key) s(part, key), LATERAL (
+          SELECT FROM @schema@.state WHERE kind = kinds[s.part] AND key = s.key FOR UPDATE NOWAIT) t;
+        PERFORM FROM unnest(a_part, a_key) a(part, key), LATERAL (
+          SELECT FROM @schema@.alarm WHERE kind = kinds[a.part] AND key BETWEEN a.key AND a.key ORDER BY key FOR UPDATE NOWAIT) t;
       EXCEPTION WHEN lock_not_available THEN
         RAISE SQLSTATE 'LH001' USING MESSAGE = 'another transaction has locked its row';
       END;
@@ -178,16 +211,16 @@ BEGIN
     UPDATE @schema@.owner o SET sequence = o.sequence
       FROM unnest(kinds, leases, previous_numbers, numbers) WITH ORDINALITY p(kind, lease, previous, sequence, n)
       WHERE p.n <> ALL (written) AND p.sequence IS DISTINCT FROM p.previous
-        AND o.kind = p.kind AND o.lease = p.lease AND o.process = sender AND o.sequence = p.sequence;
+        AND o.kind = ANY (ARRAY[p.kind]) AND o.lease = p.lease AND o.process = sender AND o.sequence = p.sequence;
   END IF;
   RETURN QUERY SELECT p.n, o.fence, o.process, o.sequence
     FROM unnest(kinds, leases) WITH ORDINALITY p(kind, lease, n)
-    LEFT JOIN @schema@.owner o ON o.kind = p.kind AND o.lease = p.lease
+    LEFT JOIN LATERAL (SELECT * FROM @schema@.owner WHERE kind = p.kind AND lease = p.lease OFFSET 0) o ON true
     WHERE p.n <> ALL (written);
 END $$;
 
 -- Reads states ('s'), receipts ('r'), due alarms ('a') and owner rows ('o'). Each row has the position of what was asked for.
-CREATE FUNCTION @schema@.read_batch(tables text[], kinds text[], keys text[], ids text[])
+CREATE OR REPLACE FUNCTION @schema@.read_batch(tables text[], kinds text[], keys text[], ids text[])
 RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint)
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
@@ -195,51 +228,27 @@ BEGIN
     RAISE read_only_sql_transaction USING MESSAGE = 'this server is a standby, and may lag';
   END IF;
   RETURN QUERY SELECT w.n, t.fence, ''::text, t.sequence
-    FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n)
-    JOIN @schema@.owner t ON t.kind = w.kind AND t.lease = w.key WHERE w.source = 'o';
+    FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n),
+    LATERAL (SELECT * FROM @schema@.owner WHERE kind = w.kind AND lease = w.key OFFSET 0) t WHERE w.source = 'o';
   IF 's' = ANY (tables) THEN
     RETURN QUERY SELECT w.n, t.version, t.state::text, 0::bigint
-      FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n)
-      JOIN @schema@.state t ON t.kind = w.kind AND t.key = w.key WHERE w.source = 's';
+      FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n),
+      LATERAL (SELECT * FROM @schema@.state WHERE kind = w.kind AND key = w.key OFFSET 0) t WHERE w.source = 's';
   END IF;
   IF 'r' = ANY (tables) THEN
     RETURN QUERY SELECT w.n, 0::bigint, t.reply, 0::bigint
-      FROM unnest(tables, kinds, keys, ids) WITH ORDINALITY w(source, kind, key, id, n)
-      JOIN @schema@.receipt t ON t.call_id = w.id AND t.kind = w.kind AND t.key = w.key WHERE w.source = 'r';
+      FROM unnest(tables, kinds, keys, ids) WITH ORDINALITY w(source, kind, key, id, n),
+      LATERAL (SELECT * FROM @schema@.receipt WHERE call_id = w.id AND kind = w.kind AND key = w.key OFFSET 0) t WHERE w.source = 'r';
   END IF;
   IF 'a' = ANY (tables) THEN
-    -- `OFFSET 0` keeps the planner from searching all due alarms for each key.
     RETURN QUERY SELECT w.n, t.failures, ''::text, (extract(epoch FROM now() - t.due_at) * 1000)::bigint
       FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n),
-      LATERAL (SELECT * FROM @schema@.alarm a WHERE a.kind = w.kind AND a.key = w.key OFFSET 0) t
+      LATERAL (SELECT * FROM @schema@.alarm WHERE kind = w.kind AND key BETWEEN w.key AND w.key ORDER BY key OFFSET 0) t
       WHERE w.source = 'a' AND t.due_at <= now();
   END IF;
 END $$;
-
-CREATE FUNCTION @schema@.due_alarms(of_kind text, shard_count bigint, shards bigint[], except_keys text[], most bigint)
-RETURNS TABLE (its_key text, its_slot bigint) LANGUAGE plpgsql @settings@ SET enable_sort = off AS $$
-BEGIN
-  RETURN QUERY SELECT key, slot FROM @schema@.alarm
-    WHERE kind = of_kind AND due_at <= now() AND slot % shard_count = ANY (shards) AND key NOT IN (SELECT unnest(except_keys))
-    ORDER BY due_at LIMIT most;
-END $$;
-
-CREATE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ SET enable_sort = off AS $$
-DECLARE
-  deleted bigint;
-BEGIN
-  DELETE FROM @schema@.receipt WHERE ctid = ANY (ARRAY(
-    SELECT ctid FROM @schema@.receipt WHERE expires_at < now() ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED));
-  GET DIAGNOSTICS deleted = ROW_COUNT;
-  RETURN deleted;
-END $$;
-END layout_1;
-
--- What was added since release 0.1.4, which ignores it. Entities work without it.
-<<additions>>
-BEGIN
+END IF;
 EXIT additions WHEN to_regclass('@schema@.lease_store') IS NOT NULL;
-EXIT additions WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1);
 
 -- The store of leases whose replicas use each kind, with an empty `lease`, and each checkpoint.
 CREATE TABLE @schema@.lease_store (
@@ -253,9 +262,6 @@ CREATE TABLE @schema@.lease_store (
   PRIMARY KEY (kind, lease)
 );
 CREATE INDEX ON @schema@.lease_store (id) WHERE is_contested;
-
--- A restore in one transaction locks the tables in another order. Commits give up before it would be taken for a deadlock.
-ALTER FUNCTION @schema@.commit_batch SET lock_timeout = '500ms';
 
 -- Roles get the rights that they have on the owner rows.
 FOR grant_statement IN
