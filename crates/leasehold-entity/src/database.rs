@@ -124,6 +124,13 @@ pub(crate) struct OwnerRow {
     pub(crate) sequence: i64,
 }
 
+impl OwnerRow {
+    /// Whether the term of the part has claimed it.
+    pub(crate) fn is_of(&self, part: &Part) -> bool {
+        self.fence == part.fence && self.process == *PROCESS
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct State {
     pub(crate) version: i64,

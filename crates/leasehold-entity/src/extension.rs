@@ -49,7 +49,7 @@ pub struct Fate {
 
 /// The database of `storage`, as another process would use it. `decide` sees each request.
 pub fn intercept(storage: &Storage, decide: impl Fn(&Request) -> Fate + Send + Sync + 'static) -> Storage {
-    Storage::on(Arc::new(Intercepted { storage: storage.clone(), decide: Box::new(decide) }))
+    Storage::new(Arc::new(Intercepted { storage: storage.clone(), decide: Box::new(decide) }))
 }
 
 struct Intercepted {
@@ -123,7 +123,7 @@ impl Database for Intercepted {
             return meet(fate, commit);
         };
         // It arrives even if its sender has crashed by then.
-        self.storage.0.runtime.spawn(async move {
+        self.storage.0.health.runtime.spawn(async move {
             sleep(delay).await;
             commit.await
         });

@@ -1,21 +1,43 @@
 //! Notices that the database cannot be used. The replica then hands its shards to one that can use it, if there is any.
+//!
+//! A replica is unfit while it has fresh evidence: one sort of request has kept failing or hanging, or a task keeps panicking.
 
 use crate::{TARGET, database::Fault, lock};
+use futures_util::FutureExt;
 use leasehold::extension::Unfit;
-use std::{sync::Mutex, time::Duration};
-use tokio::{sync::watch, time::Instant};
+use std::{
+    collections::BTreeMap,
+    panic::AssertUnwindSafe,
+    sync::{Arc, Mutex, Weak},
+    time::Duration,
+};
+use tokio::{
+    runtime::Handle,
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 /// A shorter outage moves no shard.
 const UNFIT_AFTER: Duration = Duration::from_secs(5);
-/// A replica without shards sends nothing on two of its connections, so their failures must not count for ever.
 const FORGET_AFTER: Duration = Duration::from_secs(15);
+const TICK: Duration = Duration::from_secs(1);
+/// After how many ticks a request counts as failing, and one that follows a failure. A pause of the process is only one tick.
+const PATIENCE: (u32, u32) = (6, 2);
 
-/// Each can fail alone, for example if the server accepts no new connections.
-#[derive(Clone, Copy)]
-pub(crate) enum Connection {
-    Commits,
-    Reads,
-    Background,
+pub(crate) struct Health {
+    checks: Mutex<BTreeMap<u64, Evidence>>,
+    pub(crate) unfit: watch::Sender<Option<Unfit>>,
+    pub(crate) runtime: Handle,
+}
+
+/// Reports on one sort of request. Each can fail alone, so the success of another proves nothing.
+pub(crate) struct Check(Arc<Health>, u64);
+
+struct Evidence {
+    what: &'static str,
+    /// The ticks since the running request was sent.
+    waited: Option<u32>,
+    outage: Option<Outage>,
 }
 
 struct Outage {
@@ -24,46 +46,151 @@ struct Outage {
     failed_last: Instant,
 }
 
-#[derive(Default)]
-pub(crate) struct Health {
-    outages: Mutex<[Option<Outage>; 3]>,
-    pub(crate) unfit: watch::Sender<Option<Unfit>>,
+impl Health {
+    pub(crate) fn start() -> Arc<Self> {
+        let (checks, unfit, runtime) = (Mutex::default(), watch::Sender::default(), Handle::current());
+        let health = Arc::new(Self { checks, unfit, runtime });
+        tokio::spawn(Watchdog(Arc::downgrade(&health)).run());
+        health
+    }
+
+    /// The latest error of a request that still fails.
+    pub(crate) fn failure(&self) -> Option<String> {
+        lock(&self.checks).values().find_map(|check| Some(check.outage.as_ref()?.why.clone()))
+    }
+
+    pub(crate) fn check(self: &Arc<Self>, what: &'static str) -> Check {
+        let mut checks = lock(&self.checks);
+        let number = checks.last_key_value().map_or(0, |(last, _)| last + 1);
+        checks.insert(number, Evidence { what, waited: None, outage: None });
+        Check(self.clone(), number)
+    }
+
+    /// Runs a task on the runtime of the storage, which may outlive the caller's. After a panic, it is started again.
+    pub(crate) fn supervise<F: Future<Output = ()> + Send>(
+        self: &Arc<Self>,
+        what: &'static str,
+        task: impl Fn(Check) -> F + Send + 'static,
+    ) {
+        let panics = self.check(what);
+        self.runtime.spawn(async move {
+            while AssertUnwindSafe(task(panics.0.check(what))).catch_unwind().await.is_err() {
+                panics.record(Some("its task has panicked"));
+                sleep(TICK).await;
+            }
+        });
+    }
+
+    fn judge(&self, checks: &BTreeMap<u64, Evidence>) {
+        let cause = checks.values().find_map(|Evidence { what, outage, .. }| {
+            let lasting =
+                outage.as_ref().filter(|outage| outage.failed_last - outage.began >= UNFIT_AFTER)?;
+            Some(format!("it cannot use the database of the entities ({what}: {})", lasting.why))
+        });
+        if cause.is_some() != self.unfit.borrow().is_some() {
+            if let Some(error) = &cause {
+                tracing::warn!(target: TARGET, error, "the database still fails; this replica leads only if no other can");
+            }
+            self.unfit.send_replace(cause.map(|why| Unfit { why: why.into(), is_certain: true }));
+        }
+    }
 }
 
-impl Health {
-    /// The latest error of a connection that still fails.
-    pub(crate) fn failure(&self) -> Option<String> {
-        lock(&self.outages).iter().flatten().next().map(|outage| outage.why.clone())
-    }
-
-    /// Records how a request that was sent at `sent` has ended.
-    pub(crate) fn record(&self, on: Connection, sent: Instant, fault: Option<&Fault>) {
-        let mut outages = lock(&self.outages);
-        let was_failing = outages.iter().any(Option::is_some);
-        if fault.is_none() && !was_failing {
-            return;
+impl Evidence {
+    fn fail(&mut self, why: String) {
+        if self.outage.is_none() {
+            tracing::warn!(target: TARGET, request = self.what, error = why, "the database of the entities has failed; calls wait for it");
         }
         let now = Instant::now();
-        let Some(Fault { why, .. }) = fault else {
-            outages[on as usize] = None;
-            outages
-                .iter_mut()
-                .for_each(|other| _ = other.take_if(|other| now - other.failed_last > FORGET_AFTER));
-            if outages.iter().all(Option::is_none) {
-                tracing::info!(target: TARGET, "the database of the entities answers again");
-                self.unfit.send_if_modified(|unfit| unfit.take().is_some());
-            }
-            return;
-        };
-        if !was_failing {
-            tracing::warn!(target: TARGET, error = why, "the database of the entities has failed; calls wait for it");
+        let began = self.outage.as_ref().map_or(now, |outage| outage.began);
+        self.outage = Some(Outage { why, began, failed_last: now });
+    }
+}
+
+impl Check {
+    /// Awaits an answer. While it takes too long, that counts as a failure.
+    pub(crate) async fn wait<T>(&self, answer: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+        let set = |to| std::mem::replace(&mut lock(&self.0.checks).get_mut(&self.1)?.waited, to);
+        set(Some(0));
+        let answer = answer.await;
+        if set(None) >= Some(PATIENCE.0) && answer.is_ok() {
+            self.record(None);
         }
-        let began = outages[on as usize].as_ref().map_or(sent, |outage| outage.began);
-        outages[on as usize] = Some(Outage { why: why.clone(), began, failed_last: now });
-        if now - began >= UNFIT_AFTER && self.unfit.borrow().is_none() {
-            tracing::warn!(target: TARGET, error = why, "the database still fails; this replica leads only if no other can");
-            let why = format!("it cannot use the database of the entities ({why})").into();
-            self.unfit.send_replace(Some(Unfit { why, is_certain: true }));
+        answer
+    }
+
+    /// Awaits an answer, and records it.
+    pub(crate) async fn run<T>(&self, answer: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+        let answer = self.wait(answer).await;
+        self.record(answer.as_ref().err().map(|fault| &*fault.why));
+        answer
+    }
+
+    pub(crate) fn record(&self, failure: Option<&str>) {
+        let mut checks = lock(&self.0.checks);
+        let Some(own) = checks.get_mut(&self.1) else { return };
+        match failure {
+            Some(why) => own.fail(why.to_owned()),
+            None if own.outage.take().is_none() => return,
+            None => {
+                tracing::info!(target: TARGET, request = own.what, "the database of the entities answers again")
+            }
+        }
+        self.0.judge(&checks);
+    }
+}
+
+impl Drop for Check {
+    fn drop(&mut self) {
+        lock(&self.0.checks).remove(&self.1);
+    }
+}
+
+/// Notices requests that hang, so that they need no timers, and lets evidence expire.
+struct Watchdog(Weak<Health>);
+
+impl Watchdog {
+    async fn run(self) {
+        loop {
+            sleep(TICK).await;
+            let Some(health) = self.0.upgrade() else { return };
+            let mut checks = lock(&health.checks);
+            for check in checks.values_mut() {
+                check.outage.take_if(|outage| outage.failed_last.elapsed() > FORGET_AFTER);
+                check.waited = check.waited.map(|ticks| ticks.saturating_add(1));
+                match &mut check.outage {
+                    Some(outage) if check.waited >= Some(PATIENCE.1) => outage.failed_last = Instant::now(),
+                    None if check.waited >= Some(PATIENCE.0) => check.fail("it does not answer".into()),
+                    _ => {}
+                }
+            }
+            health.judge(&checks);
         }
     }
+}
+
+pub(crate) const RUNTIME_ENDED: &str = "the runtime on which the `Storage` was made has ended";
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        if let Some(health) = self.0.upgrade() {
+            health.unfit.send_replace(Some(Unfit { why: RUNTIME_ENDED.into(), is_certain: true }));
+        }
+    }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_request_that_hangs_is_evidence_and_evidence_expires() {
+    let health = Health::start();
+    let (check, is_unfit) = (health.check("reads"), || health.unfit.borrow().is_some());
+    let hanging = async {
+        sleep(9 * TICK).await;
+        assert!(!is_unfit());
+        sleep(3 * TICK).await;
+        Err::<(), _>(Fault { kind: crate::database::FaultKind::Unknown, why: String::new() })
+    };
+    assert!(check.run(hanging).await.is_err() && is_unfit());
+    sleep(FORGET_AFTER + 2 * TICK).await;
+    assert!(!is_unfit());
 }

@@ -106,7 +106,8 @@ impl<E: Entity> Host<E> {
         let (replacing, lease_store) =
             (settings.replacing.clone(), storage.lease_store(shards.node().store()));
         lease_store.check(Rows::Kind(E::KIND)).await?;
-        if let Some([group, count]) = other_group(&storage, E::KIND, &layout).await?
+        if let Some([group, count]) =
+            other_group(&storage, E::KIND, &layout).await.map_err(StorageError::from)?
             && replacing.as_ref() != Some(&group)
         {
             return Err(belongs_to(E::KIND, &group, count).into());

@@ -6,7 +6,8 @@
 
 use crate::{
     Storage, StorageError, TARGET,
-    database::{CHECKPOINT, Database},
+    database::{CHECKPOINT, Database, Fault},
+    health::Check,
     lock,
 };
 use leasehold::{
@@ -15,7 +16,10 @@ use leasehold::{
 };
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, Weak},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
@@ -45,6 +49,7 @@ pub(crate) struct LeaseStore {
     store: StoreHandle,
     /// Its ids that this process has met. It has several if processes have chosen one at the same time.
     ids: Mutex<BTreeSet<AttemptId>>,
+    lacks_table: AtomicBool,
 }
 
 /// All entities of a kind, or one checkpoint.
@@ -77,10 +82,11 @@ impl Storage {
             all.iter().filter_map(Weak::upgrade).find(|known| Arc::ptr_eq(known.store.shared(), store));
         known.unwrap_or_else(|| {
             let (database, store) = (self.0.database.clone(), StoreHandle::new(store.clone()));
-            let new = Arc::new(LeaseStore { database, store, ids: Mutex::default() });
+            let new =
+                Arc::new(LeaseStore { database, store, ids: Mutex::default(), lacks_table: false.into() });
             all.push(Arc::downgrade(&new));
-            // The term that asks first may run on a runtime that ends before the others.
-            self.0.runtime.spawn(defend(Arc::downgrade(&new)));
+            let weak = Arc::downgrade(&new);
+            self.0.health.supervise("the search for contests", move |check| defend(weak.clone(), check));
             new
         })
     }
@@ -98,14 +104,11 @@ impl LeaseStore {
     }
 
     async fn decide(&self, rows: Rows<'_>, binds: bool) -> Result<(), StorageError> {
-        if !self.database.has_lease_stores().await? {
-            return Ok(());
-        }
         for _ in 0..ROUNDS {
             match self.find(rows).await? {
                 Some(binding) if self.is_own(&binding).await? => return Ok(()),
                 Some(binding) => self.contest(rows, binding).await?,
-                None if binds => self.put(rows, None).await?,
+                None if binds && !self.lacks_table.load(Relaxed) => self.put(rows, None).await?,
                 None => return Ok(()),
             }
         }
@@ -154,8 +157,20 @@ impl LeaseStore {
         ))
     }
 
+    /// Finds no rows if the table is missing. Only a failure raises that question.
+    async fn select(&self, sql: &'static str, values: &[&str]) -> Result<Vec<Vec<String>>, Fault> {
+        if !self.lacks_table.load(Relaxed)
+            && let Ok(rows) = self.database.query(sql, values).await
+        {
+            return Ok(rows);
+        }
+        let has_table = self.database.has_lease_stores().await?;
+        self.lacks_table.store(!has_table, Relaxed);
+        if has_table { self.database.query(sql, values).await } else { Ok(Vec::new()) }
+    }
+
     async fn find(&self, rows: Rows<'_>) -> Result<Option<Binding>, StorageError> {
-        let row = self.database.query(FIND, &rows.key()).await?.pop();
+        let row = self.select(FIND, &rows.key()).await?.pop();
         let read = |row: Vec<String>| {
             let [id, address, objections] = row.try_into().ok()?;
             Some(Binding { id: AttemptId::from_hex(&id)?, address, objections })
@@ -225,8 +240,8 @@ impl LeaseStore {
     }
 }
 
-/// Objects to contests, and keeps the ids in the store. Others report the failures of the database and the store.
-async fn defend(weak: Weak<LeaseStore>) {
+/// Objects to contests, and keeps the ids in the store. Others report the failures of the store.
+async fn defend(weak: Weak<LeaseStore>, check: Check) {
     let mut announced = Instant::now();
     loop {
         sleep(OBJECT_EVERY).await;
@@ -234,7 +249,7 @@ async fn defend(weak: Weak<LeaseStore>) {
         if lock(&own.ids).is_empty() {
             continue;
         }
-        let mut contested = own.database.query(CONTESTED, &[]).await.unwrap_or_default().concat();
+        let mut contested = check.run(own.select(CONTESTED, &[])).await.unwrap_or_default().concat();
         contested.retain(|id| AttemptId::from_hex(id).is_some_and(|id| lock(&own.ids).contains(&id)));
         if !contested.is_empty() || announced.elapsed() >= own.id_ttl() / 24 {
             announced = Instant::now();
@@ -243,7 +258,7 @@ async fn defend(weak: Weak<LeaseStore>) {
             tokio::spawn(async move { own.announce().await });
         }
         for id in contested {
-            let _ = own.database.query(OBJECT, &[&id]).await;
+            let _ = check.run(own.database.query(OBJECT, &[&id])).await;
         }
     }
 }

@@ -4,8 +4,10 @@ use crate::{
     StorageError,
     committer::Committer,
     database::{Database, Read, Record},
-    health::{Connection, Health},
+    health::{Check, Health},
     lease_store::LeaseStore,
+    limit::Limit,
+    queue::{Cause, Item, Queue},
 };
 use leasehold::store::{
     backoff::Backoff,
@@ -17,7 +19,6 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    runtime::Handle,
     sync::{mpsc, oneshot},
     time::{Instant, sleep},
 };
@@ -25,9 +26,10 @@ use tokio::{
 /// For how many keys one request reads.
 const READ_KEYS: usize = 256;
 const SWEEP_EVERY: Duration = Duration::from_secs(2);
-const SWEEP_RECEIPTS: u32 = 5000;
+const SWEEP_RECEIPTS: usize = 5000;
 
-type Reading = (Vec<Read>, oneshot::Sender<Vec<Option<Record>>>);
+/// The rows of one key, and then the owner row of its lease.
+struct Reading(Vec<Read>, oneshot::Sender<Vec<Option<Record>>>);
 
 /// The database that keeps entities and checkpoints. The leases may be in any store, also in the same database.
 ///
@@ -41,7 +43,6 @@ pub(crate) struct Inner {
     pub(crate) health: Arc<Health>,
     pub(crate) committer: Committer,
     pub(crate) lease_stores: Mutex<Vec<Weak<LeaseStore>>>,
-    pub(crate) runtime: Handle,
     reader: mpsc::UnboundedSender<Reading>,
 }
 
@@ -84,25 +85,33 @@ impl Storage {
     async fn open(url: &str, installs: bool) -> Result<Self, StorageError> {
         let url = normalize(url).map_err(|error| StorageError::Config(error.to_string()))?;
         let url = if url == "sqlite::memory:" { "memory:" } else { &url };
-        Ok(Self::on(open_database(url, installs).await?))
+        Ok(Self::new(open_database(url, installs).await?))
     }
 
-    pub(crate) fn on(database: Arc<dyn Database>) -> Self {
-        let (health, (reader, readings)) = (Arc::<Health>::default(), mpsc::unbounded_channel());
-        tokio::spawn(read_all(database.clone(), health.clone(), readings));
-        let committer = Committer::start(database.clone(), health.clone());
-        let (lease_stores, runtime) = (Mutex::default(), Handle::current());
-        let inner = Arc::new(Inner { database, health, committer, lease_stores, runtime, reader });
-        tokio::spawn(sweep(Arc::downgrade(&inner)));
+    /// Starts the tasks of a storage on the current runtime.
+    pub(crate) fn new(database: Arc<dyn Database>) -> Self {
+        let (health, (reader, readings)) = (Health::start(), mpsc::unbounded_channel());
+        let (of_reads, readings) = (database.clone(), Arc::new(tokio::sync::Mutex::new(readings)));
+        health.supervise("reads", move |check| {
+            let (database, readings) = (of_reads.clone(), readings.clone());
+            async move { read_all(&*database, Queue::new(&mut *readings.lock().await, check, READ_KEYS)).await }
+        });
+        let (committer, lease_stores) = (Committer::start(database.clone(), &health), Mutex::default());
+        let inner = Arc::new(Inner { database, health, committer, lease_stores, reader });
+        let weak = Arc::downgrade(&inner);
+        inner.health.supervise("the sweep of receipts", move |check| sweep(weak.clone(), check));
         Self(inner)
     }
 
     /// Reads together with the other keys that wait. It tries until it succeeds, or is dropped.
     pub(crate) async fn read(&self, reads: Vec<Read>) -> Vec<Option<Record>> {
+        if reads.is_empty() {
+            return Vec::new();
+        }
         let mut pauses = None;
         loop {
             let (sender, found) = oneshot::channel();
-            let _ = self.0.reader.send((reads.clone(), sender));
+            let _ = self.0.reader.send(Reading(reads.clone(), sender));
             match found.await {
                 Ok(found) => return found,
                 Err(_) => sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await,
@@ -136,43 +145,75 @@ pub(crate) fn retry_pauses() -> Backoff {
     backoff(Duration::from_millis(10), Duration::from_millis(500))
 }
 
-async fn read_all(
-    database: Arc<dyn Database>,
-    health: Arc<Health>,
-    mut queue: mpsc::UnboundedReceiver<Reading>,
-) {
-    let mut waiting = Vec::new();
-    while queue.recv_many(&mut waiting, READ_KEYS).await > 0 {
-        let (mut all, mut readers) = (Vec::new(), Vec::new());
-        for (reads, reader) in waiting.drain(..).filter(|(_, reader)| !reader.is_closed()) {
-            readers.push((reads.len(), reader));
-            all.extend(reads);
+impl Item for Reading {
+    fn kind(&self) -> &Arc<str> {
+        &self.0[0].kind
+    }
+
+    fn lease(&self) -> &str {
+        &self.0[self.0.len() - 1].key
+    }
+
+    fn key(&self) -> &Arc<str> {
+        &self.0[0].key
+    }
+
+    fn size(&self) -> usize {
+        usize::from(self.0.len() > 1)
+    }
+}
+
+async fn read_all(database: &dyn Database, mut queue: Queue<'_, Reading>) {
+    let is_dropped = |reading: &Reading| reading.1.is_closed();
+    loop {
+        if queue.has_suspects() {
+            queue.extract(is_dropped);
         }
-        if readers.is_empty() {
+        let mut batch = queue.next();
+        if batch.is_empty() && !queue.wait(None).await {
+            return;
+        }
+        batch.retain(|reading| !is_dropped(reading));
+        if batch.is_empty() {
             continue;
         }
-        let sent = Instant::now();
-        let found = database.read(all).await;
-        health.record(Connection::Reads, sent, found.as_ref().err());
-        let Ok(mut found) = found.map(Vec::into_iter) else { continue };
-        for (count, reader) in readers {
-            let _ = reader.send(found.by_ref().take(count).collect());
+        let (all, sent) = (batch.iter().flat_map(|reading| &reading.0).cloned().collect(), Instant::now());
+        let (found, took) = (queue.check.wait(database.read(all)).await, sent.elapsed());
+        match found.map(Vec::into_iter) {
+            Ok(mut found) => {
+                queue.succeeded(&batch, took);
+                for Reading(reads, reader) in batch {
+                    let _ = reader.send(found.by_ref().take(reads.len()).collect());
+                }
+            }
+            Err(fault) => {
+                let is_down = queue.check.wait(database.read(Vec::new())).await.is_err();
+                queue.failed(batch, took, if is_down { Cause::Outage } else { Cause::Unknown }, &fault.why);
+                // An outage shrinks no batches, and a replica without shards knows that it lasts.
+                let mut pauses = retry_pauses();
+                while is_down
+                    && !queue.is_closed()
+                    && queue.check.run(database.read(Vec::new())).await.is_err()
+                {
+                    queue.extract(is_dropped);
+                    sleep(pauses.next_delay()).await;
+                }
+            }
         }
     }
 }
 
 /// Deletes expired receipts. This also finds out whether the database works while nothing else is sent.
-async fn sweep(storage: Weak<Inner>) {
+async fn sweep(storage: Weak<Inner>, check: Check) {
+    let mut limit = Limit::new(SWEEP_RECEIPTS);
     loop {
         sleep(SWEEP_EVERY).await;
         let Some(storage) = storage.upgrade() else { return };
         loop {
             let sent = Instant::now();
-            let swept = storage.database.sweep(SWEEP_RECEIPTS).await;
-            storage.health.record(Connection::Background, sent, swept.as_ref().err());
-            if !matches!(swept, Ok(SWEEP_RECEIPTS)) {
-                break;
-            }
+            let swept =
+                limit.page(&check, |most| storage.database.sweep(most), |swept| *swept as usize).await;
+            let Some((_, true)) = swept else { break };
             // Commits get at least half of the time.
             sleep(sent.elapsed()).await;
         }

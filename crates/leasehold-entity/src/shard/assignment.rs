@@ -1,7 +1,10 @@
 //! Which group serves a kind. A group that has lost its kind keeps its leases, so that its callers are told why they fail.
 
 use super::{Kind, Shard};
-use crate::{Storage, StorageError, TARGET, lease_store::Rows, lock, turn::truncate_error};
+use crate::{
+    Storage, StorageError, TARGET, database::Fault, health::Check, lease_store::Rows, lock,
+    turn::truncate_error,
+};
 use futures_util::future::join_all;
 use leasehold::shards::Layout;
 use leasehold_service::Reason;
@@ -15,7 +18,7 @@ pub(crate) async fn other_group(
     storage: &Storage,
     kind: &str,
     own: &Layout,
-) -> Result<Option<[String; 2]>, StorageError> {
+) -> Result<Option<[String; 2]>, Fault> {
     const FIND: &str = "SELECT group_name, CAST(shards AS text) FROM @assignment WHERE kind = $1";
     let group = storage.0.database.query(FIND, &[kind]).await?.pop().and_then(|row| row.try_into().ok());
     Ok(group.filter(|group| *group != [own.name().as_str().to_owned(), own.count().to_string()]))
@@ -24,9 +27,11 @@ pub(crate) async fn other_group(
 impl Kind {
     /// Asks the database whether the kind belongs to another group or store, and returns what callers are then told.
     pub(super) async fn check_assignment(&self) -> Result<Option<Reason>, StorageError> {
-        let retirement = if let Some([group, count]) =
-            other_group(&self.storage, &self.name, &self.layout).await?
-        {
+        self.check_store(other_group(&self.storage, &self.name, &self.layout).await?).await
+    }
+
+    async fn check_store(&self, other_group: Option<[String; 2]>) -> Result<Option<Reason>, StorageError> {
+        let retirement = if let Some([group, count]) = other_group {
             Some(Reason::Layout(format!(
                 "the group `{group}`, with {count} shards, has replaced `{}` for the entities of the kind `{}`",
                 self.layout.name(),
@@ -47,12 +52,15 @@ impl Kind {
 }
 
 /// Also without calls, because subscribers must learn that their events go elsewhere, or were undone by a restore.
-pub(super) async fn follow(kind: Weak<Kind>) {
+pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
     loop {
         sleep(CHECK_EVERY).await;
         let Some(kind) = kind.upgrade() else { return };
-        // The sweep of receipts has the same connection, and reports its failures.
-        let Ok(retirement) = kind.check_assignment().await else { continue };
+        let Ok(group) = check.run(other_group(&kind.storage, &kind.name, &kind.layout)).await else {
+            continue;
+        };
+        // The store reports its own failures, and the search for contests those of this table.
+        let Ok(retirement) = kind.check_store(group).await else { continue };
         let shards = kind.led_shards();
         for shard in &shards {
             match &retirement {

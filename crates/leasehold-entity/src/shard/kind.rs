@@ -88,9 +88,13 @@ impl Kind {
     /// Lets terms claim their rows, and starts the tasks that end with the kind.
     pub(crate) fn start(self: &Arc<Self>) {
         let _ = self.is_assigned.set(());
-        tokio::spawn(assignment::follow(Arc::downgrade(self)));
-        tokio::spawn(alarms::poll(Arc::downgrade(self)));
-        tokio::spawn(trim_cache(Arc::downgrade(self), self.instruments.clone(), self.layout.clone()));
+        let (health, weak) = (&self.storage.0.health, || Arc::downgrade(self));
+        let (kind, instruments, layout) = (weak(), self.instruments.clone(), self.layout.clone());
+        health.supervise("the cache", move |_| trim_cache(kind.clone(), instruments.clone(), layout.clone()));
+        let kind = weak();
+        health.supervise("the check of the group", move |check| assignment::follow(kind.clone(), check));
+        let kind = weak();
+        health.supervise("the search for alarms", move |check| alarms::poll(kind.clone(), check));
     }
 
     pub(super) fn led_shards(&self) -> Vec<Arc<Shard>> {

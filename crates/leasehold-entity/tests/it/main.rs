@@ -10,6 +10,7 @@ mod cluster;
 mod failures;
 mod guest;
 mod lease_stores;
+mod progress;
 mod proof;
 mod released;
 mod restores;

@@ -1,0 +1,85 @@
+//! How much one request to the database may carry.
+
+use crate::{database::Answer, health::Check};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// What a batch may take beyond the time of a single item. If that time is longer, it may take it once more.
+pub(crate) const BUDGET: Duration = Duration::from_millis(500);
+
+/// Shrinks when batches fail or take too long, and grows while they are quick.
+pub(crate) struct Limit {
+    size: usize,
+    most: usize,
+    /// The time of the latest batch of one item, or of a quicker one since. Smaller batches would not save it.
+    latency: Duration,
+    /// The size and time of a batch that took too long. A single item goes next, and shows how much of that was latency.
+    slow: Option<(usize, Duration)>,
+    /// Whether the latest page has failed. A single row is asked for next, and shows whether the size was the cause.
+    has_failed: bool,
+}
+
+impl Limit {
+    pub(crate) const fn new(most: usize) -> Self {
+        Self { size: most, most, latency: Duration::ZERO, slow: None, has_failed: false }
+    }
+
+    pub(crate) const fn get(&self) -> usize {
+        if self.slow.is_some() || self.has_failed { 1 } else { self.size }
+    }
+
+    pub(crate) const fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
+    /// To a quarter of a batch that has failed, or further if it would still exceed the budget.
+    pub(crate) fn shrink(&mut self, failed: usize, took: Duration) {
+        self.size = (failed / (took.div_duration_f32(BUDGET) as usize).max(4)).clamp(1, self.size);
+    }
+
+    pub(crate) fn adapt(&mut self, size: usize, is_single: bool, took: Duration) {
+        let latency = if is_single { took } else { self.latency.min(took) };
+        let budget = latency.max(BUDGET);
+        let fits = |size: usize, took: Duration| {
+            let fits = size as u128 * budget.as_micros() / took.saturating_sub(latency).as_micros().max(1);
+            usize::try_from(fits).unwrap_or(usize::MAX)
+        };
+        if let Some((size, took)) = self.slow.take() {
+            self.size = fits(size, took).clamp(1, self.size);
+        } else if took > latency + budget * 3 / 2 {
+            self.slow = Some((size, took));
+        } else {
+            self.size =
+                fits(size, took).min(size * if is_single { 2 } else { 4 }).clamp(self.size, self.most);
+        }
+        self.latency = latency;
+    }
+
+    /// Asks for as many rows as the limit allows; `count` finds their number in the answer. Returns the answer, and whether
+    /// there may be more.
+    pub(crate) async fn page<'a, T>(
+        &mut self,
+        check: &Check,
+        ask: impl Fn(u32) -> Answer<'a, T>,
+        count: fn(&T) -> usize,
+    ) -> Option<(T, bool)> {
+        loop {
+            let (size, sent) = (self.get(), Instant::now());
+            let answer = check.wait(ask(size as u32)).await;
+            self.has_failed = answer.is_err();
+            match answer {
+                Ok(answer) => {
+                    let found = count(&answer);
+                    check.record(None);
+                    self.adapt(found, found <= 1, sent.elapsed());
+                    return Some((answer, found == size));
+                }
+                Err(_) if size > 1 => self.shrink(size, sent.elapsed()),
+                Err(fault) => {
+                    check.record(Some(&fault.why));
+                    return None;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,377 @@
+//! Decides which commits or reads go into the next batch. Those of one key keep their order.
+//!
+//! Kinds get equal shares, and so do the shards of a kind. The keys of a batch that has failed are *suspects*. They go in batches
+//! of their own, which alternate with the others, and get smaller with each failure, until the cause stands alone.
+
+use crate::{
+    TARGET,
+    health::Check,
+    limit::{BUDGET, Limit},
+};
+use hashlink::LinkedHashMap;
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+use tokio::{
+    sync::mpsc::UnboundedReceiver,
+    time::{Instant, timeout_at},
+};
+
+/// The pause of a suspect doubles with each time that it fails alone.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+/// A key whose failures are slow pauses up to three times as long as they take, but no longer than this.
+const LONGEST_PAUSE: Duration = Duration::from_secs(15);
+/// How long a key that has failed alone stays a suspect.
+const REMEMBER_FOR: Duration = Duration::from_mins(1);
+/// If so many keys fail alone, and none succeeds, the cause is the database.
+const WIDESPREAD: usize = 3;
+
+pub(crate) trait Item {
+    fn kind(&self) -> &Arc<str>;
+    fn lease(&self) -> &str;
+    fn key(&self) -> &Arc<str>;
+    /// Zero if it concerns only the owner row. Its success then says nothing about the rows of keys.
+    fn size(&self) -> usize;
+    fn is_blocked(&self) -> bool {
+        false
+    }
+}
+
+/// Why a batch has failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// An empty request has failed too.
+    Outage,
+    /// The database has refused a row.
+    Row,
+    Unknown,
+}
+
+pub(crate) struct Queue<'a, T> {
+    arrivals: &'a mut UnboundedReceiver<T>,
+    pub(crate) check: Check,
+    arrived: Vec<T>,
+    /// By kind and lease.
+    waiting: Lanes<Lanes<VecDeque<T>>>,
+    /// By kind and key.
+    suspects: LinkedHashMap<(Arc<str>, Arc<str>), Suspect<T>>,
+    /// The kind of the latest batch of suspects, and whether they are next.
+    turn: (Option<Arc<str>>, bool),
+    limit: Limit,
+    successes: u64,
+    failures: u64,
+    /// How many items of the latest failure may go together.
+    piece: usize,
+}
+
+pub(crate) struct Suspect<T> {
+    items: VecDeque<T>,
+    pauses_until: Instant,
+    /// The counts of the queue at its latest failure. `failures` is 0 if there was none since its latest success.
+    successes: u64,
+    failures: u64,
+    pub(crate) failed_alone: u32,
+    /// Whether it has failed alone before and after the success of another key.
+    pub(crate) is_cause: bool,
+}
+
+impl<'a, T: Item> Queue<'a, T> {
+    pub(crate) fn new(arrivals: &'a mut UnboundedReceiver<T>, check: Check, most: usize) -> Self {
+        let (arrived, waiting, suspects, turn) = Default::default();
+        let limit = Limit::new(most);
+        Self { arrivals, check, arrived, waiting, suspects, turn, limit, successes: 0, failures: 0, piece: 0 }
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.arrivals.is_closed()
+    }
+
+    pub(crate) fn has_suspects(&self) -> bool {
+        self.suspects.values().any(|suspect| !suspect.items.is_empty())
+    }
+
+    /// Waits until there may be another batch, or at most `until`. Returns false if there will be none.
+    pub(crate) async fn wait(&mut self, until: Option<Instant>) -> bool {
+        let pauses = self.suspects.values().filter_map(|suspect| {
+            let soon = Instant::now() + PAUSE.1;
+            Some(if suspect.items.front()?.is_blocked() { soon } else { suspect.pauses_until.min(soon) })
+        });
+        let (until, arrival) =
+            (pauses.chain(until).min(), self.arrivals.recv_many(&mut self.arrived, usize::MAX));
+        match until {
+            Some(until) => timeout_at(until, arrival).await != Ok(0),
+            None => arrival.await > 0,
+        }
+    }
+
+    fn receive(&mut self) {
+        let count = self.arrivals.len();
+        self.arrived.reserve(count);
+        self.arrived.extend((0..count).map_while(|_| self.arrivals.try_recv().ok()));
+    }
+
+    fn enter_lanes(&mut self) {
+        for item in self.arrived.drain(..) {
+            self.waiting.lane(item.kind()).lane(item.lease()).push_back(item);
+        }
+    }
+
+    /// It is empty if nothing can be sent now.
+    pub(crate) fn next(&mut self) -> Vec<T> {
+        self.receive();
+        let is_remembered =
+            |key: &Suspect<T>| key.failed_alone > 0 && key.pauses_until.elapsed() < REMEMBER_FOR;
+        self.suspects.retain(|_, key| !key.items.is_empty() || is_remembered(key));
+        if self.suspects.is_empty() && self.waiting.0.is_empty() && size_of(&self.arrived) <= self.limit.get()
+        {
+            return std::mem::take(&mut self.arrived);
+        }
+        self.enter_lanes();
+        let mut batch = if self.turn.1 { self.next_suspects() } else { Vec::new() };
+        self.turn.1 = false;
+        if batch.is_empty() {
+            batch = self.next_waiting();
+            self.turn.1 = !batch.is_empty();
+        }
+        if batch.is_empty() { self.next_suspects() } else { batch }
+    }
+
+    fn next_waiting(&mut self) -> Vec<T> {
+        let (mut batch, mut size) = (Vec::new(), 0);
+        while size < self.limit.get()
+            && let Some(item) = self.waiting.pop(|kind| kind.pop(VecDeque::pop_front))
+        {
+            if item.is_blocked() || !self.suspects.is_empty() && self.suspects.contains_key(&name_of(&item)) {
+                self.suspect(name_of(&item)).items.push_back(item);
+            } else {
+                size += item.size();
+                batch.push(item);
+            }
+        }
+        batch
+    }
+
+    fn next_suspects(&mut self) -> Vec<T> {
+        let now = Instant::now();
+        let is_ready = |key: &Suspect<T>| {
+            key.pauses_until <= now && key.items.front().is_some_and(|item| !item.is_blocked())
+        };
+        let kinds = self.suspects.iter().filter(|(_, key)| is_ready(key)).map(|((kind, _), _)| kind);
+        let Some(kind) = kinds.min_by_key(|kind| (Some(*kind) <= self.turn.0.as_ref(), *kind)).cloned()
+        else {
+            return Vec::new();
+        };
+        let (mut batch, mut size, mut most) = (Vec::new(), 0, usize::MAX);
+        'keys: for (_, key) in self.suspects.iter_mut().filter(|(name, _)| name.0 == kind) {
+            while is_ready(key) {
+                let piece = if key.failures == self.failures.max(1) { self.piece } else { usize::MAX };
+                let own = key.items[0].size();
+                (size, most) = (size + own, most.min(if key.is_cause && own > 0 { 1 } else { piece }));
+                if !batch.is_empty() && (batch.len() >= most || size > self.limit.get()) {
+                    break 'keys;
+                }
+                batch.extend(key.items.pop_front());
+            }
+        }
+        self.turn.0 = Some(kind);
+        batch
+    }
+
+    fn suspect(&mut self, name: (Arc<str>, Arc<str>)) -> &mut Suspect<T> {
+        if !self.suspects.contains_key(&name) {
+            let (items, pauses_until) = (VecDeque::new(), Instant::now());
+            let new =
+                Suspect { items, pauses_until, successes: 0, failures: 0, failed_alone: 0, is_cause: false };
+            self.suspects.insert(name.clone(), new);
+        }
+        &mut self.suspects[&name]
+    }
+
+    /// Takes back items of the latest batch. Their keys go to the end of the suspects.
+    pub(crate) fn put_back(&mut self, items: Vec<T>) {
+        for item in &items {
+            self.suspect(name_of(item));
+            self.suspects.to_back(&name_of(item));
+        }
+        for item in items.into_iter().rev() {
+            self.suspect(name_of(&item)).items.push_front(item);
+        }
+    }
+
+    /// Removes the items that are `wanted`. Those of one key are looked at in their order.
+    pub(crate) fn extract(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Vec<T> {
+        self.receive();
+        self.enter_lanes();
+        let lanes =
+            self.waiting.0.values_mut().flat_map(|(_, kind)| kind.0.values_mut()).map(|(_, lane)| lane);
+        let mut found = Vec::new();
+        for items in self.suspects.values_mut().map(|key| &mut key.items).chain(lanes) {
+            let mut all = Vec::from(std::mem::take(items));
+            found.extend(all.extract_if(.., |item| wanted(item)));
+            *items = all.into();
+        }
+        found
+    }
+
+    pub(crate) fn succeeded(&mut self, batch: &[T], took: Duration) {
+        let mut sized = batch.iter().filter(|item| item.size() > 0).peekable();
+        if sized.peek().is_some() {
+            self.successes += 1;
+            self.check.record(None);
+            self.limit.adapt(size_of(batch), sized.nth(1).is_none(), took);
+        }
+        for item in if self.suspects.is_empty() { &[] } else { batch } {
+            let Some(key) = self.suspects.to_back(&name_of(item)) else { continue };
+            key.failures = 0;
+            if item.size() > 0 {
+                (key.failed_alone, key.is_cause) = (0, false);
+            }
+        }
+    }
+
+    /// Takes back a batch. If it had only one item, returns its key.
+    pub(crate) fn failed(
+        &mut self,
+        batch: Vec<T>,
+        took: Duration,
+        cause: Cause,
+        why: &str,
+    ) -> Option<&mut Suspect<T>> {
+        let has_failed = |item| self.suspects.get(&name_of(item)).is_some_and(|key| key.failures > 0);
+        // Once, the batch is not blamed for an outage, or for a failure that costs little.
+        let is_excused = !batch.iter().any(has_failed)
+            && (cause == Cause::Outage || cause == Cause::Unknown && took < BUDGET);
+        let alone = (batch.len() == 1).then(|| name_of(&batch[0]));
+        if !is_excused && cause != Cause::Row && alone.is_none() && size_of(&batch) > 0 {
+            self.limit.shrink(size_of(&batch), took);
+        }
+        self.failures += 1;
+        // Suspects go kind by kind, which splits a mixed batch already.
+        let is_mixed = batch.iter().any(|item| item.kind() != batch[0].kind());
+        self.piece = if is_excused || is_mixed { batch.len() } else { batch.len().div_ceil(4) };
+        let (now, successes, failures) = (Instant::now(), self.successes, self.failures);
+        for item in &batch {
+            let key = self.suspect(name_of(item));
+            let mut pause = PAUSE.0.saturating_mul(1 << key.failed_alone.min(16)).min(PAUSE.1);
+            if alone.is_some() {
+                pause = pause.max(took * key.failed_alone.min(3)).min(LONGEST_PAUSE);
+                key.is_cause |= cause == Cause::Row || key.failed_alone > 0 && key.successes < successes;
+                key.failed_alone = key.failed_alone.saturating_add(1);
+                if key.failed_alone == 3 && cause == Cause::Unknown {
+                    tracing::warn!(target: TARGET, lease = item.lease(), error = why, "the requests for one key keep failing");
+                }
+            }
+            (key.pauses_until, key.successes, key.failures) = (now + pause, successes, failures);
+        }
+        self.put_back(batch);
+        if cause != Cause::Row {
+            self.check.record((cause == Cause::Outage || self.is_widespread()).then_some(why));
+        }
+        self.suspects.get_mut(&alone?)
+    }
+
+    pub(crate) fn is_widespread(&self) -> bool {
+        let counts =
+            |key: &&Suspect<T>| key.failed_alone > 0 && !key.is_cause && key.successes == self.successes;
+        self.suspects.values().filter(counts).nth(WIDESPREAD - 1).is_some()
+    }
+}
+
+impl<T> Suspect<T> {
+    pub(crate) fn first(&mut self) -> &mut T {
+        &mut self.items[0]
+    }
+}
+
+fn name_of(item: &impl Item) -> (Arc<str>, Arc<str>) {
+    (item.kind().clone(), item.key().clone())
+}
+
+fn size_of(items: &[impl Item]) -> usize {
+    items.iter().map(Item::size).sum()
+}
+
+/// Deficit round robin: after an item of size n, a lane passes n − 1 turns.
+#[derive(Default)]
+struct Lanes<L>(LinkedHashMap<Box<str>, (usize, L)>);
+
+impl<L: Default> Lanes<L> {
+    fn lane(&mut self, name: &str) -> &mut L {
+        if !self.0.contains_key(name) {
+            self.0.insert(name.into(), Default::default());
+        }
+        &mut self.0[name].1
+    }
+
+    fn pop<T: Item>(&mut self, pop: impl Fn(&mut L) -> Option<T>) -> Option<T> {
+        loop {
+            let (name, (debt, mut lane)) = self.0.pop_front()?;
+            if debt > 0 {
+                self.0.insert(name, (debt - 1, lane));
+            } else if let Some(item) = pop(&mut lane) {
+                self.0.insert(name, (item.size().saturating_sub(1), lane));
+                return Some(item);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::Health;
+    use tokio::{sync::mpsc::unbounded_channel, time::sleep};
+
+    struct Write(Arc<str>, Arc<str>, usize);
+
+    impl Item for Write {
+        fn kind(&self) -> &Arc<str> {
+            &self.0
+        }
+
+        fn lease(&self) -> &str {
+            &self.0
+        }
+
+        fn key(&self) -> &Arc<str> {
+            &self.1
+        }
+
+        fn size(&self) -> usize {
+            self.2
+        }
+    }
+
+    /// When the last write of each kind ends, in seconds. A request takes `latency`, and `each` per unit, or fails after 5 s.
+    async fn serve(latency: u64, each: u64, writes: &[(&str, usize, usize)]) -> Vec<u64> {
+        let ((sender, mut arrivals), began) = (unbounded_channel(), Instant::now());
+        let (mut queue, mut ends) =
+            (Queue::new(&mut arrivals, Health::start().check(""), 1024), vec![0; writes.len()]);
+        for &(kind, count, size) in writes {
+            (0..count).for_each(|key| sender.send(Write(kind.into(), key.to_string().into(), size)).unwrap());
+        }
+        loop {
+            let batch = queue.next();
+            let took = Duration::from_millis(latency + each * size_of(&batch) as u64).min(10 * BUDGET);
+            if batch.is_empty() && !queue.has_suspects() {
+                return ends;
+            }
+            sleep(took).await;
+            if took == 10 * BUDGET {
+                queue.failed(batch, took, Cause::Unknown, "");
+                continue;
+            }
+            queue.succeeded(&batch, took);
+            for write in batch {
+                ends[writes.iter().position(|of| *of.0 == *write.0).unwrap()] = began.elapsed().as_secs();
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_writes_over_a_slow_link_share_it_and_latency_alone_keeps_batches_large() {
+        // 200 s of large writes, and 1.6 s of small ones.
+        let ends = serve(1, 16, &[("large", 200, 62), ("small", 100, 1)]).await;
+        assert!(ends[0] <= 210 && ends[1] <= 18, "{ends:?}");
+        // Eight batches, and one that measures the latency.
+        assert_eq!(serve(2000, 0, &[("small", 8192, 1)]).await, [18]);
+    }
+}
