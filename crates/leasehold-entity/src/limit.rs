@@ -34,7 +34,7 @@ impl Limit {
 
     /// To a quarter of a batch that has failed, or further if it would still exceed the budget.
     pub(crate) fn shrink(&mut self, failed: usize, took: Duration) {
-        self.size = (failed / (took.div_duration_f32(BUDGET) as usize).max(4)).clamp(1, self.size);
+        self.size = (failed / ((took.as_millis() / BUDGET.as_millis()) as usize).max(4)).clamp(1, self.size);
     }
 
     pub(crate) fn adapt(&mut self, size: usize, is_single: bool, took: Duration) {

@@ -120,7 +120,9 @@ impl<'a, T: Item> Queue<'a, T> {
         let is_remembered =
             |key: &Suspect<T>| key.failed_alone > 0 && key.pauses_until.elapsed() < REMEMBER_FOR;
         self.suspects.retain(|_, key| !key.items.is_empty() || is_remembered(key));
-        if self.suspects.is_empty() && self.waiting.0.is_empty() && size_of(&self.arrived) <= self.limit.get()
+        if self.suspects.is_empty()
+            && self.waiting.0.is_empty()
+            && total_size(&self.arrived) <= self.limit.get()
         {
             return std::mem::take(&mut self.arrived);
         }
@@ -216,7 +218,7 @@ impl<'a, T: Item> Queue<'a, T> {
         if sized.peek().is_some() {
             self.successes += 1;
             self.check.record(None);
-            self.limit.adapt(size_of(batch), sized.nth(1).is_none(), took);
+            self.limit.adapt(total_size(batch), sized.nth(1).is_none(), took);
         }
         for item in if self.suspects.is_empty() { &[] } else { batch } {
             let Some(key) = self.suspects.to_back(&name_of(item)) else { continue };
@@ -240,8 +242,8 @@ impl<'a, T: Item> Queue<'a, T> {
         let is_excused = !batch.iter().any(has_failed)
             && (cause == Cause::Outage || cause == Cause::Unknown && took < BUDGET);
         let alone = (batch.len() == 1).then(|| name_of(&batch[0]));
-        if !is_excused && cause != Cause::Row && alone.is_none() && size_of(&batch) > 0 {
-            self.limit.shrink(size_of(&batch), took);
+        if !is_excused && cause != Cause::Row && alone.is_none() && total_size(&batch) > 0 {
+            self.limit.shrink(total_size(&batch), took);
         }
         self.failures += 1;
         // Suspects go kind by kind, which splits a mixed batch already.
@@ -285,7 +287,7 @@ fn name_of(item: &impl Item) -> (Arc<str>, Arc<str>) {
     (item.kind().clone(), item.key().clone())
 }
 
-fn size_of(items: &[impl Item]) -> usize {
+fn total_size(items: &[impl Item]) -> usize {
     items.iter().map(Item::size).sum()
 }
 
@@ -350,7 +352,7 @@ mod tests {
         }
         loop {
             let batch = queue.next();
-            let took = Duration::from_millis(latency + each * size_of(&batch) as u64).min(10 * BUDGET);
+            let took = Duration::from_millis(latency + each * total_size(&batch) as u64).min(10 * BUDGET);
             if batch.is_empty() && !queue.has_suspects() {
                 return ends;
             }

@@ -67,7 +67,7 @@ async fn a_row_whose_writes_always_fail_fails_alone_but_an_outage_of_all_rows_fa
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_row_that_cannot_be_read_holds_up_no_other() {
+async fn a_row_that_cannot_be_read_holds_up_no_other_and_moves_no_shard() {
     let cluster = Cluster::sqlite();
     let a = cluster.serve(cluster.node("a").await, &cluster.storage().await, |host| host.max_cached(0)).await;
     let carts: Vec<_> = (0..40).map(|n| a.carts.key(n.to_string())).collect();
@@ -76,15 +76,13 @@ async fn a_row_that_cannot_be_read_holds_up_no_other() {
     cluster.sql(&format!(
         "CREATE VIEW @state AS SELECT kind, key, iif(key = '0', {OVERFLOW}, version) AS version, state FROM pages"
     ));
-    let has_ended = AtomicBool::new(false);
-    let bad = async {
-        call!(carts[0], Msg::Items).unwrap_err();
-        has_ended.store(true, SeqCst);
-    };
-    tokio::join!(bad, async {
-        join_all(carts[1..].iter().map(async |cart| assert_eq!(items(cart).await, ["tea"]))).await;
-        assert!(!has_ended.load(SeqCst));
-    });
+    let _b = cluster.replica("b").await;
+    sleep(MINUTE).await;
+    let terms = cluster.sql(TERMS);
+    let others = join_all(carts[1..].iter().map(async |cart| items(&cart.timeout(SECOND)).await));
+    let (bad, others) = tokio::join!(async { call!(carts[0], Msg::Items) }, others);
+    assert!(bad.is_err() && others.iter().all(|items| *items == ["tea"]));
+    assert_eq!(cluster.sql(TERMS), terms);
 }
 
 #[tokio::test(start_paused = true)]
