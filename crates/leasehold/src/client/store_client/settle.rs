@@ -52,6 +52,8 @@ pub(super) async fn undo(
         let again = Instant::now() + backoff.next_delay();
         match (seen, &mut absence) {
             (SearchResult::Released, _) | (SearchResult::Absent, Absence::Proves) => return,
+            // A store that refuses at once is quicker than the timeout, even after the end.
+            (SearchResult::Unknown, _) if asked >= end => return,
             (SearchResult::Unknown, _) => sleep_until(again.min(end)).await,
             (SearchResult::Absent, Absence::MustLast(closing)) => {
                 // A claim that was missing earlier may still appear, so the last search begins after this time.

@@ -83,3 +83,12 @@ async fn a_search_in_a_silent_store_ends_with_the_ttl() {
         .await;
     assert!(begun.elapsed() <= TTL + 5 * MS && begun.elapsed() > TTL / 2, "{:?}", begun.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_search_ends_after_one_ttl_on_a_store_that_refuses_at_once() {
+    let (store, faults) = FaultyStore::new(Arc::new(MemoryStore::new(Arc::new(TokioClock::new()))));
+    faults.next(Verb::Inspect, vec![Fault::Error(leasehold_core::StoreErrorKind::Unreachable); 1000]);
+    let wanted = request();
+    undo(&handle(store), &wanted.name, wanted.attempt, TTL, Absence::Proves).await;
+    assert!(faults.count(Verb::Inspect) < 100, "{}", faults.count(Verb::Inspect));
+}
