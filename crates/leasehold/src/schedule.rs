@@ -16,6 +16,7 @@ mod failure;
 mod handle;
 mod job;
 mod lane;
+mod limited;
 mod one_slot;
 mod promise;
 mod reading;

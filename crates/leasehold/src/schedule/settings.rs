@@ -3,6 +3,7 @@
 use super::{
     failure::{Failure, FailureHook},
     job::Job,
+    limited::Limited,
     versions::JobVersion,
 };
 use crate::{
@@ -92,7 +93,8 @@ impl Settings {
             }
             (answer, reports, before.skipped_range(ledger, now))
         };
-        let changing = Box::pin(change(&**self.ctx.store.shared(), &self.name, known, begin, decide));
+        let store = Limited(self.ctx.store.clone());
+        let changing = Box::pin(change(&store, &self.name, known, begin, decide));
         let ((answer, reports, range), stored) = changing.await?;
         if was_lost.into_inner() {
             telemetry::ledger_restored(&self.name);

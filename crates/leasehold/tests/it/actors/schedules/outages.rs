@@ -45,3 +45,14 @@ async fn answers_to_other_requests_do_not_hurry_a_failing_one_for_long() {
     sleep(MINUTE).await;
     assert!(stage.faults.count(Verb::ReadSchedule) - before <= 20 * 4);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_of_the_ledger_that_is_never_answered_is_repeated() {
+    for lost in [vec![Fault::Hang], vec![Fault::HangAfter], vec![Fault::None, Fault::Hang]] {
+        let (stage, runs) = (Stage::new(), Runs::default());
+        let _schedules = schedules(&stage.node("a").await, 1, &runs).await;
+        stage.faults.next(Verb::WriteSchedule, lost.clone());
+        sleep(2 * MINUTE + 30 * SECOND).await;
+        assert_eq!(runs.slots(), [1, 2], "I20: {lost:?}");
+    }
+}
