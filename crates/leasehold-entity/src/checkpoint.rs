@@ -80,7 +80,11 @@ impl Storage {
         term.check()?;
         let owner = Owner::new(self, CHECKPOINT.into(), term.clone(), None);
         owner.claim().await?;
-        let saved = match owner.read(&term.name().as_str().into(), vec![Table::State]).await?.pop().flatten()
+        let saved = match owner
+            .read(&Lineage::new(term.name().as_str().into()), vec![Table::State])
+            .await?
+            .pop()
+            .flatten()
         {
             Some(Record::State(state)) => Some(state),
             _ => None,
@@ -101,7 +105,8 @@ impl Storage {
             "a place of the semaphore {semaphore} goes to any caller, which would load another's checkpoint: hold a lease with \
              the name of the work, and use its term"
         );
-        if self.read((0..Semaphore::MAX_LIMIT).map(owner_row).collect()).await.iter().all(Option::is_none) {
+        let rows = (0..Semaphore::MAX_LIMIT).map(owner_row).collect();
+        if self.read(&Lineage::new(semaphore.into()), rows).await.iter().all(Option::is_none) {
             return Err(StorageError::Config(why));
         }
         WARNING.call_once(|| tracing::warn!(target: TARGET, "{why}"));

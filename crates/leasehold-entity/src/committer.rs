@@ -65,11 +65,13 @@ pub(crate) struct Owner {
 pub(crate) struct Lineage {
     pub(crate) key: Arc<str>,
     pub(crate) rejection: OnceLock<String>,
+    /// Why the latest read of its rows has failed.
+    pub(crate) read_error: std::sync::Mutex<Option<String>>,
 }
 
 impl Lineage {
     pub(crate) fn new(key: Arc<str>) -> Arc<Self> {
-        Arc::new(Self { key, rejection: OnceLock::new() })
+        Arc::new(Self { key, rejection: OnceLock::new(), read_error: None.into() })
     }
 }
 
@@ -254,23 +256,23 @@ impl Owner {
     /// Reads rows of one key. While the database fails, this waits. An error ends the owner.
     pub(crate) async fn read(
         self: &Arc<Self>,
-        key: &Arc<str>,
+        lineage: &Arc<Lineage>,
         tables: Vec<Table>,
     ) -> Result<Vec<Option<Record>>, StorageError> {
         // Reads have a connection of their own. After a failover, it may still lead to the former server.
         let committed = (self.term.fence().get().cast_signed(), self.last.load(SeqCst));
         let rows = tables
             .into_iter()
-            .map(|of| (key.clone(), of))
+            .map(|of| (lineage.key.clone(), of))
             .chain([(self.term.name().as_str().into(), Table::Owner)]);
         let mut found = self
             .storage
-            .read(rows.map(|(key, of)| Read { kind: self.kind.clone(), key, of }).collect())
+            .read(lineage, rows.map(|(key, of)| Read { kind: self.kind.clone(), key, of }).collect())
             .await;
         match found.pop().flatten() {
             Some(Record::Owner { fence, sequence }) if (fence, sequence) >= committed => return Ok(found),
             // A commit finds out whether the row is gone, or only this connection lacks it.
-            None => self.confirm(&Lineage::new(key.clone())).await?,
+            None => self.confirm(&Lineage::new(lineage.key.clone())).await?,
             Some(_) => {}
         }
         self.storage.0.database.reconnect_reads();

@@ -145,7 +145,7 @@ impl Shard {
         if self.retirement.get().is_some() {
             return false;
         }
-        let lease = self.owner.term.name().as_str().into();
+        let lease = Lineage::new(self.owner.term.name().as_str().into());
         let read = timeout(VERIFY_WITHIN, self.owner.read(&lease, Vec::new())).await;
         read.is_ok_and(|read| read.map_err(|error| self.end(error)).is_ok())
     }

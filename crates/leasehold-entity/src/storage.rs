@@ -2,11 +2,12 @@
 
 use crate::{
     StorageError,
-    committer::Committer,
+    committer::{Committer, Lineage},
     database::{Database, Read, Record},
     health::{Check, Health},
     lease_store::LeaseStore,
     limit::Limit,
+    lock,
     queue::{Cause, Item, Queue},
 };
 use leasehold::store::{
@@ -29,7 +30,7 @@ const SWEEP_EVERY: Duration = Duration::from_secs(2);
 const SWEEP_RECEIPTS: usize = 5000;
 
 /// The rows of one key, and then the owner row of its lease.
-struct Reading(Vec<Read>, oneshot::Sender<Vec<Option<Record>>>);
+struct Reading(Vec<Read>, oneshot::Sender<Vec<Option<Record>>>, Arc<Lineage>);
 
 /// The database that keeps entities and checkpoints. The leases may be in any store, also in the same database.
 ///
@@ -104,14 +105,14 @@ impl Storage {
     }
 
     /// Reads together with the other keys that wait. It tries until it succeeds, or is dropped.
-    pub(crate) async fn read(&self, reads: Vec<Read>) -> Vec<Option<Record>> {
+    pub(crate) async fn read(&self, lineage: &Arc<Lineage>, reads: Vec<Read>) -> Vec<Option<Record>> {
         if reads.is_empty() {
             return Vec::new();
         }
         let mut pauses = None;
         loop {
             let (sender, found) = oneshot::channel();
-            let _ = self.0.reader.send(Reading(reads.clone(), sender));
+            let _ = self.0.reader.send(Reading(reads.clone(), sender, lineage.clone()));
             match found.await {
                 Ok(found) => return found,
                 Err(_) => sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await,
@@ -182,11 +183,15 @@ async fn read_all(database: &dyn Database, mut queue: Queue<'_, Reading>) {
         match found.map(Vec::into_iter) {
             Ok(mut found) => {
                 queue.succeeded(&batch, took);
-                for Reading(reads, reader) in batch {
+                for Reading(reads, reader, lineage) in batch {
+                    *lock(&lineage.read_error) = None;
                     let _ = reader.send(found.by_ref().take(reads.len()).collect());
                 }
             }
             Err(fault) => {
+                for Reading(.., lineage) in &batch {
+                    *lock(&lineage.read_error) = Some(fault.why.clone());
+                }
                 let is_down = queue.check.wait(database.read(Vec::new())).await.is_err();
                 queue.failed(batch, took, if is_down { Cause::Outage } else { Cause::Unknown }, &fault.why);
                 // An outage shrinks no batches, and a replica without shards knows that it lasts.

@@ -211,7 +211,7 @@ impl KeyTask {
         tables.extend(known.is_none().then_some(Table::State));
         let mut found = match tables.is_empty() {
             true => Vec::new(),
-            false => Box::pin(self.shard.owner.read(&self.lineage.key, tables)).await.map_err(|error| {
+            false => Box::pin(self.shard.owner.read(&self.lineage, tables)).await.map_err(|error| {
                 self.shard.end(error);
                 self.shard.refusal().unwrap_or(Reason::NotReady)
             })?,
@@ -306,7 +306,8 @@ impl KeyTask {
 
     /// Why a call that has not begun is not to begin.
     fn refusal(&self, call: &Call) -> Option<Reason> {
-        let failure = || self.shard.kind.storage.0.health.failure();
+        let failure =
+            || self.shard.kind.storage.0.health.failure().or_else(|| lock(&self.lineage.read_error).clone());
         let cause = || failure().map_or(Reason::Overloaded, |why| Reason::Database(truncate_error(why)));
         let is_late = || (call.inner.is_cancelled() || self.is_late(call)).then(cause);
         self.shard.refusal().or_else(|| self.lineage.rejection.get().map(turn_error)).or_else(is_late)
