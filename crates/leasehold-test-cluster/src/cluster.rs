@@ -147,7 +147,7 @@ impl Cluster {
     pub fn slow_down(&self) {
         let (mut rng, replicas) = self.begin_round();
         for _ in 0..rng.random_range(1..=3) {
-            self.begin(Fault::slow(&mut rng, replicas));
+            self.begin(Fault::slow(&mut rng, replicas, 300));
         }
     }
 

@@ -93,12 +93,12 @@ pub(crate) fn millis(rng: &mut StdRng, range: RangeInclusive<u64>) -> Duration {
 
 impl Fault {
     /// A fault under which everything still works.
-    pub(crate) fn slow(rng: &mut StdRng, replicas: Host) -> Self {
+    pub(crate) fn slow(rng: &mut StdRng, replicas: Host, most_millis: u64) -> Self {
         let kind = match rng.random_range(0..3) {
-            0 => Kind::SlowLinks { latency: millis(rng, 20..=300) },
-            1 => Kind::SlowStore { latency: millis(rng, 20..=300) },
+            0 => Kind::SlowLinks { latency: millis(rng, 20..=most_millis) },
+            1 => Kind::SlowStore { latency: millis(rng, 20..=most_millis) },
             _ => Kind::SlowDatabase {
-                latency: millis(rng, 0..=200),
+                latency: millis(rng, 0..=most_millis.min(500)),
                 per_row: millis(rng, 0..=60),
                 per_kib: millis(rng, 0..=20),
                 statement_timeout: rng.random_bool(0.5).then_some(Duration::from_secs(1)),
@@ -110,7 +110,7 @@ impl Fault {
     pub(crate) fn any(rng: &mut StdRng, replicas: Host) -> Self {
         let (host, flag) = (rng.random_range(1..=replicas), rng.random());
         let (kind, may_hit_all) = match rng.random_range(0..20) {
-            0..3 => return Self::slow(rng, replicas),
+            0..3 => return Self::slow(rng, replicas, if flag { 300 } else { 1000 }),
             3 | 4 => (Kind::Crash { with_host: flag }, false),
             5 | 6 => (Kind::Pause, false),
             7 | 8 => (Kind::Shutdown { within: millis(rng, 1000..=20_000) }, false),

@@ -269,6 +269,7 @@ async fn take_turns(node: Node, shared: Arc<Shared>) {
             sleep(SECOND).await;
         }
     };
+    hog.mark_changed();
     while hog.changed().await.is_ok() {
         let is_hog = || shared.hog.borrow().as_ref() == Some(&me);
         let without_break = async || {
