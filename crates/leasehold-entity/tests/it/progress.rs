@@ -6,7 +6,7 @@ use crate::{
 };
 use futures_util::future::join_all;
 use leasehold_entity::Storage;
-use leasehold_service::call;
+use leasehold_service::{CallError, Reason, call};
 use leasehold_testkit::steps::eventually;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use tokio::time::sleep;
@@ -81,7 +81,11 @@ async fn a_row_that_cannot_be_read_holds_up_no_other_and_moves_no_shard() {
     let terms = cluster.sql(TERMS);
     let others = join_all(carts[1..].iter().map(async |cart| items(&cart.timeout(SECOND)).await));
     let (bad, others) = tokio::join!(async { call!(carts[0], Msg::Items) }, others);
-    assert!(bad.is_err() && others.iter().all(|items| *items == ["tea"]));
+    assert!(
+        matches!(&bad, Err(CallError::NotDelivered(Reason::Database(why))) if why.contains("overflow")),
+        "{bad:?}"
+    );
+    assert!(others.iter().all(|items| *items == ["tea"]));
     assert_eq!(cluster.sql(TERMS), terms);
 }
 
