@@ -403,7 +403,7 @@ impl Committer {
             async move {
                 Batcher::new(database, Queue::new(&mut *changes.lock().await, check, BATCH_CHANGES))
                     .run()
-                    .await
+                    .await;
             }
         });
         Self { queue, uncommitted: Budget::default() }

@@ -133,7 +133,7 @@ impl Check {
             Some(why) => own.fail(why.to_owned()),
             None if own.outage.take().is_none() => return,
             None => {
-                tracing::info!(target: TARGET, request = own.what, "the database of the entities answers again")
+                tracing::info!(target: TARGET, request = own.what, "the database of the entities answers again");
             }
         }
         self.0.judge(&checks);

@@ -61,7 +61,7 @@ pub(crate) fn monitor(
     };
     let report = move |why: Option<String>| {
         judged.update_findings(|findings| {
-            findings.address = why.map(|why| format!("{why}; check `advertise`"))
+            findings.address = why.map(|why| format!("{why}; check `advertise`"));
         });
     };
     let knocking = server.witnesses.run(node, Address { process, url }, dial, report);

@@ -64,7 +64,7 @@ pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxErro
         }
     };
     thread::scope(|scope| {
-        (0..thread::available_parallelism().map_or(1, Into::into)).for_each(|_| drop(scope.spawn(work)))
+        (0..thread::available_parallelism().map_or(1, Into::into)).for_each(|_| drop(scope.spawn(work)));
     });
     match outcome.into_inner().unwrap_or_else(PoisonError::into_inner) {
         Ok(faults) => faults,

@@ -64,7 +64,7 @@ impl Subscriber for Recorder {
             };
         });
         LOG.with_borrow_mut(|log| {
-            log.push(true, &format!("    {} {}{fields}", name(log.host), event.metadata().level()))
+            log.push(true, &format!("    {} {}{fields}", name(log.host), event.metadata().level()));
         });
     }
 

@@ -242,7 +242,7 @@ impl World {
                 match fault.kind {
                     Kind::StoreDown { hangs: true } => outage = Some(StoreFault::Hang),
                     Kind::StoreDown { hangs: false } => {
-                        outage = Some(StoreFault::Error(StoreErrorKind::Unreachable))
+                        outage = Some(StoreFault::Error(StoreErrorKind::Unreachable));
                     }
                     Kind::SlowStore { latency } => {
                         mix.chance = 1.0;

@@ -70,13 +70,16 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
                     // Its calls may fail now, but must not stop the service.
                     let _ = loads::any(&client, rng, false).await;
                 }
-                std::future::pending().await
+                std::future::pending::<()>().await;
             };
             tokio::select! {
                 () = cluster.disturb() => {}
                 () = load => {}
             }
             progress::check(&client).await.map_err(|why| format!("I19: {why}"))?;
+            if rng.random_bool(0.05) {
+                progress::check_every_call(&client).await.map_err(|why| format!("I19: {why}"))?;
+            }
         }
         cluster.heal().await;
         Ok::<_, BoxError>(progress::check(&client).await.map_err(|why| format!("I20: {why}"))?)

@@ -85,7 +85,7 @@ impl Witnesses {
             (node.context().clone(), self.0.clone(), Default::default());
         let witness = Witness { ctx, shared, own, dial, answering, own_failure };
         async move {
-            _ = tokio::join!(witness.knock_at_neighbours(), witness.dial_itself(), witness.judge(report))
+            _ = tokio::join!(witness.knock_at_neighbours(), witness.dial_itself(), witness.judge(report));
         }
     }
 

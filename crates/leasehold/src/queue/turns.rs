@@ -176,7 +176,7 @@ impl Turns {
 
     /// A waiter from behind this node's own has begun a term.
     fn on_overtaken(&mut self, now: Moment) {
-        if now >= *self.extend_at.get_or_insert(now.after(self.own_turn)) {
+        if now >= *self.extend_at.get_or_insert_with(|| now.after(self.own_turn)) {
             self.own_turn = (self.own_turn * 2).min(LONGEST_TURN).max(self.latency * REQUESTS_OF_A_TURN);
             // One turn for the extension to take effect, and one to use it.
             (self.extension, self.extend_at) = (Some(self.own_turn), Some(now.after(self.own_turn * 2)));

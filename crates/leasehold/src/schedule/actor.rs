@@ -506,7 +506,7 @@ impl Scheduling {
             AttemptEnd::Failed(HoldError::Stopped { .. }) => self.me.stop(None),
             AttemptEnd::Failed(error) => match &error {
                 HoldError::NotAcquired { defeat: Defeat::Store(cause), .. } => {
-                    self.back_off(&error, cause.retry())
+                    self.back_off(&error, cause.retry());
                 }
                 _ => self.back_off(&error, Retry::Soon),
             },

@@ -91,3 +91,15 @@ pub(super) async fn check(client: &Client<'_>) -> Result<(), String> {
     }));
     tokio::try_join!(entities, desk, others).map(drop)
 }
+
+/// One success shows little of a shard that keeps moving, or of a replica that keeps getting it back.
+pub(super) async fn check_every_call(client: &Client<'_>) -> Result<(), String> {
+    sleep(client.shared.settings.ttl + BOUND).await;
+    let calls = (0..16).map(async |n| {
+        sleep(2 * n * SECOND).await;
+        let key = client.new_key((n / SHARDS) as usize % GROUPS.len(), n % SHARDS);
+        let result = client.append(&key, Then::Nothing, 3 * CALL_TIMEOUT).await;
+        result.map_err(|error| format!("long after the last fault, a call of {key:?} has failed: {error}"))
+    });
+    try_join_all(calls).await.map(drop)
+}
