@@ -192,6 +192,7 @@ impl Health {
     /// Asks for a handoff again and again while this replica is unfit.
     pub(crate) async fn step_aside(self, term: Arc<Scope>, hand_off: impl Fn(Box<Ask>, Asker)) {
         let (mut pause, mut slow) = (Backoff::new(RETRY.0, RETRY.1, seed::fresh()), Vec::new());
+        let mut latency_before = Duration::ZERO;
         let reason = || self.refusal().filter(|_| *self.0.has_successor.borrow());
         loop {
             let changed = self.changed();
@@ -202,10 +203,12 @@ impl Health {
             sleep(SHARED_WITHIN).await;
             let mut turn = self.0.handoffs.acquire().await.ok();
             let Some(reason) = reason() else { continue };
+            // One late renewal must not give a silent candidate minutes, in which no other is asked.
+            let latency = term.latency().min(std::mem::replace(&mut latency_before, term.latency()));
             let ask = Box::new(Ask {
                 // A candidate that was too slow among others gets all the time when it is asked alone.
                 to: slow.pop().map_or(To::Anyone, To::Replica),
-                within: HANDOFF_TIMEOUT.max(term.latency() * HANDOFF_REQUESTS),
+                within: HANDOFF_TIMEOUT.max(latency * HANDOFF_REQUESTS),
                 otherwise: Otherwise::LeadOn,
                 stay: Duration::ZERO,
                 by: "its health check".into(),

@@ -63,6 +63,24 @@ async fn among_unfit_replicas_one_leads_and_stays_until_another_is_fit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_late_renewal_does_not_keep_an_unfit_leader_waiting_for_a_silent_candidate() {
+    let stage = Stage::new();
+    let (a, b, c) = (player(&stage, "a").await, player(&stage, "b").await, player(&stage, "c").await);
+    let (first, of_a) = checked(&a, None).await;
+    leads(&first).await;
+    let _silent = checked(&b, None).await;
+    a.faults.always(leasehold::store::Verb::Renew, leasehold_testkit::Fault::Late(2500 * MS));
+    sleep(TTL).await;
+    b.faults.everything(&leasehold_testkit::Fault::Hang);
+    of_a.send_replace(expired());
+    sleep(4 * SECOND).await;
+    a.faults.heal();
+    let third = checked(&c, None).await;
+    sleep(35 * SECOND).await;
+    assert!(third.0.leading().is_some(), "I19");
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_candidates_do_not_use_up_a_short_shutdown() {
     let (stage, mut replicas) = (Stage::new(), Vec::new());
     let health = Health::new(watch::channel(None).1, |replica| match replica.as_str() {
