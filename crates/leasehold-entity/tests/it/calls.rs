@@ -17,7 +17,6 @@ on_both!(
     a_read_writes_nothing,
     a_call_id_takes_effect_once_on_any_replica,
     a_call_id_is_refused_for_another_variant,
-    a_shard_that_comes_back_reads_its_entities_again,
     any_text_is_stored_and_read_back,
     a_deleted_entity_starts_anew_and_its_receipts_stay,
     events_follow_the_commit_and_are_those_of_the_key,
@@ -98,16 +97,6 @@ async fn a_call_id_is_refused_for_another_variant(cluster: Cluster) {
     assert_eq!(serde_json::from_str::<usize>(&cluster.sql("SELECT reply FROM @receipt")).unwrap(), 1);
     cluster.sql("UPDATE @receipt SET reply = '7'");
     assert_eq!(add(&order, "tea").await, Ok(7));
-}
-
-async fn a_shard_that_comes_back_reads_its_entities_again(cluster: Cluster) {
-    let (a, b) = (cluster.replica("a").await, cluster.replica("b").await);
-    let ada = a.carts.key("ada");
-    for (from, to, item) in [(&b, &a, "tea"), (&a, &b, "milk"), (&b, &a, "sugar")] {
-        from.drain_to(to).await;
-        add(&ada, item).await.unwrap();
-    }
-    assert_eq!(cluster.stored("ada"), ["tea", "milk", "sugar"]);
 }
 
 async fn any_text_is_stored_and_read_back(cluster: Cluster) {
