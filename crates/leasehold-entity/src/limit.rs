@@ -40,17 +40,16 @@ impl Limit {
     pub(crate) fn adapt(&mut self, size: usize, is_single: bool, took: Duration) {
         let latency = if is_single { took } else { self.latency.min(took) };
         let budget = latency.max(BUDGET);
-        let fits = |size: usize, took: Duration| {
-            let fits = size as u128 * budget.as_micros() / took.saturating_sub(latency).as_micros().max(1);
-            usize::try_from(fits).unwrap_or(usize::MAX)
+        let scale = |size: usize, to: Duration, from: Duration| {
+            usize::try_from(size as u128 * to.as_micros() / from.as_micros().max(1)).unwrap_or(usize::MAX)
         };
         if let Some((size, took)) = self.slow.take() {
-            self.size = fits(size, took).clamp(1, self.size);
+            self.size = scale(size, budget, took.saturating_sub(latency)).clamp(1, self.size);
         } else if took > latency + budget * 3 / 2 {
             self.slow = Some((size, took));
         } else {
-            self.size =
-                fits(size, took).min(size * if is_single { 2 } else { 4 }).clamp(self.size, self.most);
+            // As if none of the time were latency, because that may have been measured with one large item.
+            self.size = scale(size, latency + budget, took).min(size * 4).clamp(self.size, self.most);
         }
         self.latency = latency;
     }
@@ -82,4 +81,13 @@ impl Limit {
             }
         }
     }
+}
+
+#[test]
+fn the_time_of_one_large_row_does_not_pass_for_latency_that_more_rows_could_share() {
+    let (mut limit, row) = (Limit::new(1024), Duration::from_millis(800));
+    limit.shrink(800, 10 * BUDGET);
+    limit.adapt(50, true, row);
+    limit.adapt(55, false, row);
+    assert_eq!(limit.get(), 110);
 }
