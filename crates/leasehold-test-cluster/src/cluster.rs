@@ -17,6 +17,8 @@ use tokio::time::{sleep, timeout};
 const MAX_REPLICAS: usize = 200;
 /// The time that each replica has to stop in a rolling restart, and to start.
 const RESTART_STEP: Duration = Duration::from_secs(10);
+/// The time that `main` has without faults.
+const START_WITHIN: Duration = Duration::from_secs(120);
 /// The bound of I20, at the default ttl.
 const RECOVERY: Duration = Duration::from_secs(75);
 
@@ -67,7 +69,7 @@ impl Cluster {
     /// If `main` fails before the first fault, the test fails. Later, it is tried again each second.
     ///
     /// # Panics
-    /// If that makes more than 200 replicas.
+    /// If that makes more than 200 replicas, or if a `main` has not returned after two simulated minutes.
     pub async fn start<T: 'static>(
         &self,
         replicas: usize,
@@ -84,14 +86,16 @@ impl Cluster {
             .machines
             .borrow_mut()
             .extend((0..replicas).map(|_| Machine { main: main.clone(), status: Status::Down }));
-        for index in first..first + replicas {
-            self.until(index, Status::Up).await;
-        }
+        self.until_all_run().await;
     }
 
     /// Runs `work` under one [round of faults](Self::disturb) after the other. Then it [heals](Self::heal) the cluster, and gives it
     /// 75 s to recover. Faults take simulated time, so let the work last for a minute or more.
+    ///
+    /// # Panics
+    /// If there is no replica, or if the work ends before the first fault.
     pub async fn with_faults<T>(&self, work: impl Future<Output = T>) -> T {
+        let before = self.world.faults.get();
         let rounds = async {
             loop {
                 self.disturb().await;
@@ -101,6 +105,10 @@ impl Cluster {
             output = work => output,
             never = rounds => never,
         };
+        assert!(
+            self.world.faults.get() > before,
+            "the work has ended before the first fault: let it sleep between its calls"
+        );
         self.heal().await;
         sleep(RECOVERY).await;
         output
@@ -108,21 +116,22 @@ impl Cluster {
 
     /// Ends all faults, and runs a round of 2 to 8 new ones, or a rolling restart among them. That takes about 15 s.
     ///
-    /// Some of them are still in force when this returns, but they leave the store, the database and one replica working.
+    /// Some of them are still in force when this returns, but they leave the store, the database and one replica of each `start` working.
     /// So your service should work too, apart from one entity, whose row the database may refuse.
     ///
     /// # Panics
     /// If there is no replica.
     pub async fn disturb(&self) {
         let (mut rng, replicas) = self.begin_round();
-        let count = if replicas > 2 { rng.random_range(1..=2) } else { 1 };
-        let (spared, mut at) = ((1..=replicas).sample(&mut rng, count), Duration::ZERO);
+        let ((spared, has_witness), mut at) = (self.spare(&mut rng), Duration::ZERO);
         let planned: Vec<_> = (0..rng.random_range(2..=8))
             .map(|_| {
                 let fault = Fault::any(&mut rng, replicas);
                 let longest = [500, 5000, 20_000][rng.random_range(0..3)];
-                let (length, lasts) =
-                    (millis(&mut rng, 20..=longest), fault.may_last(&spared) && rng.random_bool(0.6));
+                let (length, lasts) = (
+                    millis(&mut rng, 20..=longest),
+                    fault.may_last(&spared, has_witness) && rng.random_bool(0.6),
+                );
                 at += millis(&mut rng, 0..=2000);
                 (at, fault, (!lasts).then_some(length))
             })
@@ -152,12 +161,12 @@ impl Cluster {
     }
 
     /// Ends all faults, and waits until all replicas run. Leases that were lost may not be held again yet.
+    ///
+    /// # Panics
+    /// If a `main` has not succeeded after two simulated minutes.
     pub async fn heal(&self) {
         self.end_all();
-        let replicas = self.world.machines.borrow().len();
-        for index in 0..replicas {
-            self.until(index, Status::Up).await;
-        }
+        self.until_all_run().await;
     }
 
     /// Adds a line to the list of faults that a failure prints, for what your test does.
@@ -205,6 +214,31 @@ impl Cluster {
             self.note("all faults end");
             self.world.update_store_faults();
         }
+    }
+
+    async fn until_all_run(&self) {
+        let replicas = self.world.machines.borrow().len();
+        for index in 0..replicas {
+            let is_up = timeout(START_WITHIN, self.until(index, Status::Up)).await.is_ok();
+            assert!(
+                is_up,
+                "`main` of r{} keeps failing or does not return; let it return what must be kept",
+                index + 1
+            );
+        }
+    }
+
+    /// One or two replicas of each program, and whether there are two of each.
+    fn spare(&self, rng: &mut StdRng) -> (Vec<Host>, bool) {
+        let (machines, wants_two) = (self.world.machines.borrow(), rng.random());
+        let (mut spared, mut has_two, mut first) = (Vec::new(), true, 1);
+        for program in machines.chunk_by(|a, b| Rc::ptr_eq(&a.main, &b.main)) {
+            let (count, end) =
+                (if wants_two && program.len() > 2 { 2 } else { 1 }, first + program.len() as Host);
+            spared.extend((first..end).sample(rng, count));
+            (has_two, first) = (has_two && count == 2, end);
+        }
+        (spared, has_two)
     }
 
     async fn until(&self, index: usize, status: Status) {

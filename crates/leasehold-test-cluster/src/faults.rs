@@ -134,7 +134,7 @@ impl Fault {
     }
 
     /// Whether the client must be served in spite of it, if the `spared` replicas are at worst slow.
-    pub(crate) fn may_last(self, spared: &[Host]) -> bool {
+    pub(crate) fn may_last(self, spared: &[Host], has_witness: bool) -> bool {
         match self.kind {
             Kind::SlowLinks { .. }
             | Kind::SlowStore { .. }
@@ -143,7 +143,7 @@ impl Fault {
             // A leader that some can reach stays.
             Kind::CutLinkTo(_) => false,
             // Two replicas that cannot reach each other need a third to tell which is cut off.
-            Kind::CutLinks if spared.len() < 2 => false,
+            Kind::CutLinks if !has_witness => false,
             _ => self.host.is_some_and(|host| !spared.contains(&host)),
         }
     }

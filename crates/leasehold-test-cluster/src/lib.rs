@@ -38,8 +38,9 @@ const SEED_VARIABLE: &str = "LEASEHOLD_SEED";
 /// seed N runs, and a failure shows the whole log.
 ///
 /// # Panics
-/// At the first run that returns an error, panics, or takes more than an hour of simulated time, or in which a node ends by
-/// itself. The message has the seed, the faults in order and the last log messages. Also if `seeds` is empty.
+/// At the first run that returns an error or takes more than an hour of simulated time, in which a node ends by itself, or in which
+/// any task, worker or handler panics. The message has the seed, the faults in order and the last log messages. Also if `seeds` is
+/// empty. For a panic that is part of your test, use [`resume_unwind`](std::panic::resume_unwind).
 #[track_caller]
 pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync) -> u64 {
     assert!(!seeds.is_empty(), "the range {seeds:?} has no seed");
@@ -52,6 +53,7 @@ pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxErro
     let seeds: Mutex<Box<dyn Iterator<Item = u64> + Send>> =
         Mutex::new(chosen.map_or_else(|| Box::new(seeds) as _, |seed| Box::new([seed].into_iter()) as _));
     let outcome = Mutex::new(Ok(0));
+    log::record_panics();
     let work = || {
         let has_subscriber = tracing::dispatcher::get_default(|current| !current.is::<NoSubscriber>());
         let _recording = (!has_subscriber).then(|| tracing::subscriber::set_default(Recorder));

@@ -1,7 +1,7 @@
 //! The faults of a run and the log messages of its replicas, in their order.
 
 use crate::faults::{Host, name};
-use std::{cell::RefCell, fmt::Write, time::Duration};
+use std::{cell::RefCell, fmt::Write, panic, sync::Once, time::Duration};
 use tracing::{
     Event, Level, Metadata, Subscriber,
     field::Field,
@@ -16,6 +16,10 @@ pub(crate) struct Log {
     pub(crate) now: Duration,
     /// Whose tasks are running.
     pub(crate) host: Host,
+    /// Set while a process is killed, because a real one says nothing then.
+    pub(crate) is_muted: bool,
+    /// The first panic of any task.
+    pub(crate) panic: Option<String>,
     /// Whether each is a log message, and its text.
     lines: Vec<(bool, String)>,
 }
@@ -27,7 +31,9 @@ thread_local! {
 
 impl Log {
     pub(crate) fn push(&mut self, is_message: bool, text: &str) {
-        self.lines.push((is_message, format!("{:8.2} s  {text}\n", self.now.as_secs_f64())));
+        if !self.is_muted {
+            self.lines.push((is_message, format!("{:8.2} s  {text}\n", self.now.as_secs_f64())));
+        }
     }
 
     pub(crate) fn show(&self, is_whole: bool) -> String {
@@ -44,6 +50,24 @@ impl Log {
         });
         shown.map(|(_, text)| text.as_str()).collect()
     }
+}
+
+/// Tokio and leasehold catch the panics of tasks and workers, so a failed assertion in one would pass in silence.
+pub(crate) fn record_panics() {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let before = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            // A thread that is ending has no log, and one that writes to it cannot borrow it again.
+            let _ = LOG.try_with(|log| {
+                if let Ok(mut log) = log.try_borrow_mut() {
+                    let text = format!("{} {}", name(log.host), panic.to_string().replacen('\n', " ", 1));
+                    log.panic.get_or_insert(text);
+                }
+            });
+            before(panic);
+        }));
+    });
 }
 
 /// Takes no spans, because they would cost more time than the calls.

@@ -2,6 +2,7 @@
 //!
 //! So a pause stops all its tasks, wherever they are, and a crash drops them all.
 
+use crate::log::LOG;
 use futures_util::{FutureExt, StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use tokio::{
     runtime::{Builder, Runtime},
@@ -53,6 +54,7 @@ impl<T> Drop for Process<'_, T> {
     fn drop(&mut self) {
         // What is dropped may spawn tasks. They never run.
         let _entered = self.runtime.enter();
+        LOG.with_borrow_mut(|log| log.is_muted = true);
         self.main.clear();
     }
 }

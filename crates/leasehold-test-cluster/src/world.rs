@@ -119,11 +119,16 @@ impl World {
             }
             order.shuffle(&mut *self.rng.borrow_mut());
             for &host in &order {
-                LOG.with_borrow_mut(|log| (log.now, log.host) = (now - began, host));
+                LOG.with_borrow_mut(|log| (log.now, log.host, log.is_muted) = (now - began, host, false));
                 if host != CLIENT {
                     self.supervise(host, &mut replicas[usize::from(host) - 1], now)?;
                 } else if let Some(result) = client.run(now, now + TICK) {
-                    return result;
+                    return LOG
+                        .with_borrow_mut(|log| log.panic.take())
+                        .map_or(result, |panic| Err(panic.into()));
+                }
+                if let Some(panic) = LOG.with_borrow_mut(|log| log.panic.take()) {
+                    return Err(panic.into());
                 }
             }
             now += TICK;

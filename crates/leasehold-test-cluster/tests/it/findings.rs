@@ -7,6 +7,7 @@ use std::{
     collections::BTreeSet,
     panic::{UnwindSafe, catch_unwind},
     sync::{Arc, Mutex},
+    time::Duration,
 };
 use tokio::time::sleep;
 
@@ -68,16 +69,31 @@ fn a_seed_repeats_its_faults_and_another_has_others() {
 }
 
 #[test]
-fn a_replica_that_cannot_start_fails_the_test_at_once() {
+fn a_mistake_in_a_test_is_named_and_never_passes() {
     let report = report_of(|| {
         leasehold_test_cluster::run(0..1, async |cluster| {
             cluster
-                .start(1, async |replica| {
-                    Ok(replica.node.shards("no shards", 0).lead(|_, _| async {}).await?)
-                })
+                .start(1, async |replica| Ok(replica.node.shards("g", 0).lead(|_, _| async {}).await?))
                 .await;
             Ok(())
         })
     });
     assert!(report.contains("r1 did not start"), "{report}");
+
+    let causes =
+        ["r1 panicked at", "`main` of r1 keeps failing or does not return", "ended before the first fault"];
+    for (seed, cause) in (0..).zip(causes) {
+        let test = async |cluster: &Cluster| {
+            let main = async move |_| match seed {
+                0 => Ok(drop(tokio::spawn(async { panic!("in a task") }))),
+                1 => std::future::pending().await,
+                _ => Ok(()),
+            };
+            cluster.start(1, main).await;
+            cluster.with_faults(sleep(if seed == 2 { Duration::ZERO } else { 10 * SECOND })).await;
+            Ok(())
+        };
+        let report = report_of(|| leasehold_test_cluster::run(seed..seed + 1, test));
+        assert!(report.contains(cause), "{cause}: {report}");
+    }
 }
