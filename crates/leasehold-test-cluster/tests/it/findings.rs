@@ -85,9 +85,9 @@ fn a_mistake_in_a_test_is_named_and_never_passes() {
     for (seed, cause) in (0..).zip(causes) {
         let test = async |cluster: &Cluster| {
             let main = async move |_| match seed {
-                0 => Ok(drop(tokio::spawn(async { panic!("in a task") }))),
+                0 => Ok(Some(tokio::spawn(async { panic!("in a task") }))),
                 1 => std::future::pending().await,
-                _ => Ok(()),
+                _ => Ok(None),
             };
             cluster.start(1, main).await;
             cluster.with_faults(sleep(if seed == 2 { Duration::ZERO } else { 10 * SECOND })).await;
