@@ -235,6 +235,11 @@ impl Replica {
         lines.iter().rev().find_map(|line| line.strip_prefix("leading ")?.parse().ok()).unwrap_or(0)
     }
 
+    /// A replica that joins others campaigns only after one of them has reached it.
+    pub(super) async fn until_it_stands_by(&mut self) {
+        self.process.error_line("campaigning lease=lists/shard/0", PATIENCE).await;
+    }
+
     pub(super) async fn until_it_leads(&self) {
         eventually("the replica leads", async || self.leading() > 0).await;
     }

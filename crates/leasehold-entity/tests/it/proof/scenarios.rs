@@ -55,7 +55,8 @@ async fn kill(fleet: &mut Fleet, point: Point, row_at_the_kill: &[CallId]) {
 
 pub(super) async fn a_batch_of_a_paused_owner_is_refused(fleet: &mut Fleet) {
     let (mut former, caller) = first_owner(fleet).await;
-    let successor = fleet.replica().await;
+    let mut successor = fleet.replica().await;
+    successor.until_it_stands_by().await;
     former.set_trap(Point::BeforeCommit).await;
     let call = caller.spawn(Request::Append);
     fleet.pause_in_trap(&mut former).await;
@@ -88,6 +89,7 @@ impl Partition {
         cut_off.append().await;
         former.until_it_leads().await;
         let mut successor = fleet.replica().await;
+        successor.until_it_stands_by().await;
         fleet.partition.hold(Direction::Both);
         fleet.take_leases_from(&former).await;
         // Its claim.
