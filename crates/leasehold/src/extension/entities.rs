@@ -91,4 +91,16 @@ impl Instruments {
     pub fn entity_alarm(&self, group: &LeaseName, late: Duration) {
         self.record(&Measurement::EntityAlarm { group, late });
     }
+
+    pub fn entity_delivery(&self, group: &LeaseName, trigger: &'static str, delay: Duration) {
+        self.record(&Measurement::EntityDelivery { group, trigger, delay });
+    }
+
+    pub fn entity_task(&self, group: &LeaseName, task: &'static str, outcome: &'static str, took: Duration) {
+        self.record(&Measurement::EntityTask { group, task, outcome, took });
+    }
+
+    pub fn entity_backlog(&self, group: &LeaseName, waiting: u64, dead: u64, oldest: Duration) {
+        self.record(&Measurement::EntityBacklog { group, waiting, dead, oldest });
+    }
 }

@@ -174,7 +174,7 @@ pub enum Measurement<'a> {
     EntityTurn {
         /// The group of shards.
         group: &'a LeaseName,
-        /// `call` or `alarm`.
+        /// `call`, `alarm`, `message`, `timer`, or `result` for that of a task.
         trigger: &'static str,
         /// `changed`, `read`, `failed`, or `repeated` for a call that was answered from its receipt.
         outcome: &'static str,
@@ -210,6 +210,40 @@ pub enum Measurement<'a> {
         group: &'a LeaseName,
         /// How long ago it was due, by the database's clock.
         late: Duration,
+    },
+    /// The turn of a message, of a timer or of a task's result begins.
+    #[non_exhaustive]
+    EntityDelivery {
+        /// The group of shards.
+        group: &'a LeaseName,
+        /// `message`, `timer` or `result`.
+        trigger: &'static str,
+        /// How long ago it was due, by the database's clock.
+        delay: Duration,
+    },
+    /// One run of an entity's task has ended.
+    #[non_exhaustive]
+    EntityTask {
+        /// The group of shards.
+        group: &'a LeaseName,
+        /// The kind of the task; `unknown` if this program lacks it.
+        task: &'static str,
+        /// `ok`, `failed`, or `dropped` after a cancellation or at the end of its term.
+        outcome: &'static str,
+        /// The time of the run.
+        took: Duration,
+    },
+    /// The messages of a kind were counted. Each replica counts those of all shards.
+    #[non_exhaustive]
+    EntityBacklog {
+        /// The group of shards.
+        group: &'a LeaseName,
+        /// The messages that wait, without timers and tasks.
+        waiting: u64,
+        /// The dead letters.
+        dead: u64,
+        /// For how long the oldest message, or the oldest due timer or result, has waited.
+        oldest: Duration,
     },
 }
 
