@@ -1,6 +1,7 @@
 //! The caller's side.
 
-use crate::{check_name, database::SLOTS};
+use crate::{check_name, database::SLOTS, watch::Watch};
+use futures_util::FutureExt;
 use leasehold::store::AttemptId;
 use leasehold_service::{
     CallError, Network, NetworkError, Protocol, Proxy, Reason, Reply, Sharded, Subscription, extension,
@@ -27,6 +28,9 @@ pub(crate) struct Header {
     pub(crate) key: Arc<str>,
     pub(crate) id: Arc<str>,
     pub(crate) attempt: Attempt,
+    /// The turn must have no effect, and its reply gets a position. Release 0.1.4 ignores this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) watch: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,18 +143,47 @@ impl<P: Protocol> EntityRef<P> {
         extension::subscribe(&self.proxy, &self.key).await
     }
 
+    /// Asks like [`ask`](Self::ask), and follows the entity from there: the [`Watch`] yields the reply, and then exactly the
+    /// [events](crate::Turn::publish) of later turns, also through handoffs. Wherever a subscription would have a gap, it asks
+    /// again, and yields the fresh reply. So the request must only read. An id of [`once`](Self::once) is ignored.
+    ///
+    /// # Errors
+    /// Like [`ask`](Self::ask). [`CallError::Failed`] if the turn would have an effect. An owner of release 0.1.4 handles the
+    /// request like a call, which ends as [`CallError::Unknown`] with [`Reason::Malformed`].
+    pub async fn watch<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: impl Fn(Reply<T>) -> P::Request + Send + 'static,
+    ) -> Result<Watch<T, P::Event>, CallError> {
+        let entity = Self { id: None, ..self.clone() };
+        Watch::start(move || {
+            let (entity, request) = (entity.clone(), request(Reply::none()));
+            async move {
+                let events = entity.subscribe().await.map_err(CallError::NotDelivered)?;
+                let header = extension::Header { key: &entity.key, write: &entity.header(true) };
+                Ok((events, extension::call_with_position(&entity.proxy, request, &header).await?))
+            }
+            .boxed()
+        })
+        .await
+    }
+
     async fn send<T: DeserializeOwned>(&self, request: P::Request) -> Result<T, CallError> {
+        let write = &self.header(false);
+        extension::call(&self.proxy, request, &extension::Header { key: &self.key, write }).await
+    }
+
+    /// Writes the header for each attempt of one call.
+    fn header(&self, watch: bool) -> impl Fn(bool) -> Result<Vec<u8>, Reason> {
         let id = self.id.clone().unwrap_or_else(new_call_id);
-        let write = &|is_repeated| {
+        move |is_repeated| {
             let attempt = match self.id {
                 Some(_) => Attempt::Once,
                 None if is_repeated => Attempt::Repeated,
                 None => Attempt::First,
             };
-            let header = Header { key: self.key.clone(), id: id.clone(), attempt }.validate()?;
+            let header = Header { key: self.key.clone(), id: id.clone(), attempt, watch }.validate()?;
             serde_json::to_vec(&header).map_err(|error| Reason::Malformed(error.to_string()))
-        };
-        extension::call(&self.proxy, request, &extension::Header { key: &self.key, write }).await
+        }
     }
 }
 
@@ -200,7 +233,9 @@ fn the_header_keeps_its_format() {
     for (attempt, name) in
         [(Attempt::First, "first"), (Attempt::Repeated, "repeated"), (Attempt::Once, "once")]
     {
-        let header = serde_json::to_string(&Header { key: "a\n".into(), id: "7".into(), attempt }).unwrap();
-        assert_eq!(header, format!(r#"{{"key":"a\n","id":"7","attempt":"{name}"}}"#));
+        for (watch, flag) in [(false, ""), (true, r#","watch":true"#)] {
+            let header = serde_json::to_string(&Header { key: "a\n".into(), id: "7".into(), attempt, watch });
+            assert_eq!(header.unwrap(), format!(r#"{{"key":"a\n","id":"7","attempt":"{name}"{flag}}}"#));
+        }
     }
 }

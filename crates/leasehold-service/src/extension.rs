@@ -1,8 +1,9 @@
 //! What `leasehold-entity` and `leasehold-test-cluster` need of calls and events. Not for other users.
 
 pub use crate::{
-    keyed::{Header, HeldReply, KeyedCall},
-    server::{Estimate, Outlet},
+    keyed::{Header, HeldReply, KeyedCall, Position},
+    proxy::{Hints, Listening},
+    server::{Estimate, Hold, Outlet},
     transport::{Io, Sockets},
     wire::decode,
 };
@@ -40,6 +41,15 @@ pub async fn call<P: Protocol, T: DeserializeOwned>(
         })
     };
     proxy.send(request, Form::Keyed(header), read).await
+}
+
+/// Makes a keyed call whose header asks for the [position](Outlet::with_position) of the reply.
+pub async fn call_with_position<P: Protocol, T: DeserializeOwned>(
+    proxy: &Proxy<P>,
+    request: P::Request,
+    header: &Header<'_>,
+) -> Result<(T, Position), CallError> {
+    proxy.send(request, Form::Keyed(header), Position::split).await
 }
 
 /// Subscribes to the events of one key.

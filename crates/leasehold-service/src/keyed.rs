@@ -1,10 +1,11 @@
 //! Calls and events that have a key, as entities use them.
 //!
 //! A *keyed* call is the JSON of the request, a line feed, and a header. A keyed event is the key as a JSON string, and then the
-//! JSON of the event. Replicas of different releases exchange both, so only add to them.
+//! JSON of the event. The reply to a watch is followed by a line feed and a [`Position`]. Replicas of different releases exchange
+//! all of them, so only add to them.
 
 use crate::{
-    CallError, Protocol, Reason,
+    CallError, Event, Protocol, Reason,
     budget::Budget,
     limits::Limits,
     lock,
@@ -44,6 +45,33 @@ struct Key {
 
 pub(crate) fn key_prefix(key: &str) -> Vec<u8> {
     serde_json::to_vec(key).unwrap_or_default()
+}
+
+/// The place of a reply among the events of its lease.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Position {
+    pub(crate) fence: Fence,
+    pub(crate) next_event: u64,
+}
+
+impl Position {
+    /// Whether `event` was published after the reply. If the store issues tokens again, subscribers get a gap.
+    #[must_use]
+    pub fn precedes<T>(self, event: &Event<T>) -> bool {
+        (event.fence, event.sequence) >= (self.fence, self.next_event)
+    }
+
+    pub(crate) fn append_to(self, reply: &[u8]) -> Bytes {
+        [reply, b"\n", &serde_json::to_vec(&self).unwrap_or_default()].concat().into()
+    }
+
+    pub(crate) fn split<T: DeserializeOwned>(answer: &[u8]) -> Result<(T, Self), Reason> {
+        let divide = answer.iter().rposition(|byte| *byte == b'\n');
+        let found = divide.and_then(|divide| Some((divide, wire::decode(&answer[divide..]).ok()?)));
+        let why = "the owner has answered a watch like a call; watches need a release after 0.1.4 there";
+        let (divide, position) = found.ok_or_else(|| Reason::Malformed(why.into()))?;
+        Ok((wire::decode(&answer[..divide])?, position))
+    }
 }
 
 /// A keyed call at the leader. If its term ends before [`begin`](Self::begin), it goes to the next leader.

@@ -27,7 +27,7 @@ const ADDRESS_TTL: Duration = Duration::from_secs(30);
 /// it. Proxies go on working after that, so that the process can finish its own requests.
 #[derive(Clone)]
 pub struct Network {
-    client: Arc<Client>,
+    pub(crate) client: Arc<Client>,
     local_addr: Option<SocketAddr>,
     /// Set if it listens.
     health: Option<Health>,

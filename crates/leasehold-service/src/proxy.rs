@@ -7,6 +7,7 @@
 //! ```
 
 mod client;
+mod hints;
 mod leases;
 mod link;
 mod pool;
@@ -16,6 +17,7 @@ mod subscription;
 mod target;
 
 pub(crate) use client::Client;
+pub use hints::{Hints, Listening};
 pub(crate) use link::probe_listener;
 pub use sharded::Sharded;
 pub use subscription::{Credit, Event, Subscription};

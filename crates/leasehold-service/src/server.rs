@@ -10,7 +10,7 @@ mod publisher;
 
 pub(crate) use actor::{Adapter, ServiceWorker};
 pub use estimate::Estimate;
-pub use publisher::{Outlet, Publisher};
+pub use publisher::{Hold, Outlet, Publisher};
 
 use crate::{
     Peer, Protocol, Reason, Transport,
@@ -18,7 +18,7 @@ use crate::{
     limits::Limits,
     lock,
     method::Descriptor,
-    wire::{BATCH_BYTES, Batch, Recipient, TermInfo},
+    wire::{BATCH_BYTES, Batch, Hint, Recipient, TermInfo},
 };
 use admission::Admission;
 use futures_util::{
@@ -32,7 +32,7 @@ use leasehold::{
 };
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
-    sync::{Arc, Mutex, atomic::AtomicBool},
+    sync::{Arc, Mutex, Weak, atomic::AtomicBool},
     time::Duration,
 };
 use tokio::{
@@ -48,7 +48,10 @@ const LINGER: Duration = Duration::from_secs(10);
 const KEPT_TERMS: usize = 16;
 
 /// What [`Transport::in_process`] has instead of ports. The keys are random, so tests do not meet each other.
-static IN_PROCESS: Mutex<BTreeMap<AttemptId, std::sync::Weak<Server>>> = Mutex::new(BTreeMap::new());
+static IN_PROCESS: Mutex<BTreeMap<AttemptId, Weak<Server>>> = Mutex::new(BTreeMap::new());
+
+/// Takes the keys of a hint, and whether there are more.
+pub(crate) type Wake = dyn Fn(Vec<Arc<str>>, bool) + Send + Sync;
 
 pub(crate) struct Server {
     /// Tells this process from others with the same replica id or address.
@@ -64,6 +67,8 @@ pub(crate) struct Server {
     replies: Arc<Budget>,
     /// The latest first.
     terms: Mutex<HashMap<LeaseName, VecDeque<Arc<Admission>>>>,
+    /// Who takes the hints for a group.
+    wakes: Mutex<Vec<(LeaseName, Weak<Wake>)>>,
     opened: Arc<Notify>,
     closing: watch::Sender<bool>,
 }
@@ -126,6 +131,7 @@ impl Server {
             requests: Budget::new(limits.buffered_bytes),
             replies: Budget::new(limits.buffered_bytes),
             terms: Mutex::default(),
+            wakes: Mutex::default(),
             opened: Arc::default(),
             closing: watch::Sender::default(),
         });
@@ -193,10 +199,28 @@ impl Server {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
 
-    pub(crate) fn find(&self, to: &Recipient) -> Result<Arc<Admission>, Reason> {
-        if to.process != self.process {
-            return Err(Reason::WrongProcess(self.replica.clone()));
+    fn check_process(&self, to: &Recipient) -> Result<(), Reason> {
+        if to.process == self.process { Ok(()) } else { Err(Reason::WrongProcess(self.replica.clone())) }
+    }
+
+    pub(crate) fn listen(&self, group: &LeaseName, wake: &Arc<Wake>) {
+        let mut wakes = lock(&self.wakes);
+        wakes.retain(|(_, wake)| wake.strong_count() > 0);
+        wakes.push((group.clone(), Arc::downgrade(wake)));
+    }
+
+    pub(crate) fn hint(&self, to: &Recipient, hint: &Hint) -> Result<(), Reason> {
+        self.check_process(to)?;
+        let of_group = |(group, wake): &(_, Weak<Wake>)| (to.lease == *group).then(|| wake.upgrade())?;
+        let wakes: Vec<_> = lock(&self.wakes).iter().filter_map(of_group).collect();
+        for wake in wakes {
+            wake(hint.keys.iter().cloned().collect(), hint.more);
         }
+        Ok(())
+    }
+
+    pub(crate) fn find(&self, to: &Recipient) -> Result<Arc<Admission>, Reason> {
+        self.check_process(to)?;
         let found = lock(&self.terms)
             .get(&to.lease)
             .and_then(|kept| kept.iter().find(|admission| admission.grant().fence() == to.fence).cloned());

@@ -6,6 +6,7 @@
 //! | `Call` | the user's request | the user's reply |
 //! | `Cast` | the user's request | empty |
 //! | `Subscribe` | the first sequence number | a stream of [`Batch`]es |
+//! | `Hint` | a [`Hint`]; the recipient's lease is the group | empty |
 //!
 //! Messages are JSON, except for the framing of a batch.
 
@@ -16,13 +17,19 @@ use leasehold::{
     store::{AttemptId, TraceContext},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 use tonic::{Code, Status, codec};
 
 pub(crate) const PROBE: &str = "/leasehold.v1.Service/Probe";
 pub(crate) const CALL: &str = "/leasehold.v1.Service/Call";
 pub(crate) const CAST: &str = "/leasehold.v1.Service/Cast";
 pub(crate) const SUBSCRIBE: &str = "/leasehold.v1.Service/Subscribe";
+/// Release 0.1.4 answers "unimplemented".
+pub(crate) const HINT: &str = "/leasehold.v1.Service/Hint";
 
 /// The lease of a probe that only asks whether a process answers.
 pub(crate) const KNOCK: &str = "leasehold/knock";
@@ -46,6 +53,8 @@ pub(crate) const METADATA_BYTES: usize = 4 << 10;
 pub(crate) const LARGEST_MESSAGE: usize = 32 << 20;
 /// A batch ends with the event that reaches this size.
 pub(crate) const BATCH_BYTES: usize = 64 << 10;
+/// The keys of a hint, as JSON.
+pub(crate) const HINT_BYTES: usize = 16 << 10;
 /// The streams of one connection.
 pub(crate) const STREAMS: u32 = 8192;
 /// A silent peer is pinged after this time, and has as long again to answer.
@@ -61,6 +70,12 @@ pub(crate) struct Recipient {
     /// Release 0.1.3 neither sends nor reads it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) protocol: Option<String>,
+}
+
+impl Recipient {
+    pub(crate) const fn without_term(process: AttemptId, lease: LeaseName) -> Self {
+        Self { process, lease, fence: Fence::FIRST, version: 0, protocol: None }
+    }
 }
 
 /// What accompanies a request to the actor.
@@ -120,6 +135,14 @@ pub(crate) struct TermInfo {
     /// The `traceparent` of the acquisition, for callers that have waited for the term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) trace: Option<String>,
+}
+
+/// Keys that have work. They may be secrets, so there is no `Debug`.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Hint {
+    pub(crate) keys: BTreeSet<Arc<str>>,
+    /// Whether further keys were left out.
+    pub(crate) more: bool,
 }
 
 /// Consecutive events of one term. An empty batch says that the term is over, and that all its events were sent.

@@ -8,7 +8,7 @@ use crate::{
     lock,
     method::Descriptor,
     server::Server,
-    wire::{Recipient, TermInfo},
+    wire::{Hint, Recipient, TermInfo},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold::{
@@ -109,7 +109,8 @@ impl Client {
         let replica = &search.leader.replica;
         let peer = self.peer(replica);
         let mut probes = FuturesUnordered::new();
-        for (age, endpoint) in self.endpoints(&peer, search).await?.into_iter().enumerate() {
+        for (age, endpoint) in self.endpoints(&peer, replica, search.is_retry).await?.into_iter().enumerate()
+        {
             probes.push(async move {
                 let patience = if endpoint.was_silent.load(Relaxed) { PATIENCE.1 } else { PATIENCE.0 };
                 let probed = timeout(patience, self.probe(&endpoint, search)).await;
@@ -141,6 +142,24 @@ impl Client {
         Err(obstacle)
     }
 
+    /// Sends a hint to the newest process of a replica.
+    pub(super) async fn hint(
+        &self,
+        replica: &ReplicaId,
+        group: &LeaseName,
+        hint: &Hint,
+        is_retry: bool,
+    ) -> Result<(), Reason> {
+        let sent = async {
+            let endpoints = self.endpoints(&self.peer(replica), replica, is_retry).await?;
+            let endpoint = endpoints.first().ok_or_else(|| Reason::NoAddress(replica.clone()))?;
+            let to = Recipient::without_term(endpoint.process, group.clone());
+            let answer = Link::new(self.connect(endpoint).await?, to)?.hint(hint).await;
+            endpoint.check_process(answer).await
+        };
+        timeout(PATIENCE.1, Box::pin(sent)).await.unwrap_or(Err(Reason::Timeout))
+    }
+
     /// The process and the URL of each address that a replica has announced.
     pub(crate) async fn addresses(&self, replica: &ReplicaId) -> Result<Vec<(AttemptId, String)>, Reason> {
         let read =
@@ -162,13 +181,14 @@ impl Client {
     async fn endpoints(
         &self,
         peer: &AsyncMutex<Peer>,
-        search: Search<'_>,
+        replica: &ReplicaId,
+        is_retry: bool,
     ) -> Result<Vec<Arc<Endpoint>>, Reason> {
         let asked_at = Instant::now();
         let mut peer = peer.lock().await;
         // One read serves all the shards that have waited for it.
-        if peer.read_at <= Some(asked_at) && (search.is_retry || !peer.is_connected()) {
-            match Address::read(&self.store, &search.leader.replica).await {
+        if peer.read_at <= Some(asked_at) && (is_retry || !peer.is_connected()) {
+            match Address::read(&self.store, replica).await {
                 Ok(entries) if !entries.is_empty() => {
                     let endpoints = entries.into_iter().map(|Address { process, url }| {
                         let known = peer.endpoints.iter().find(|known| known.process == process).cloned();
@@ -204,12 +224,8 @@ impl Client {
             protocol,
         };
         let link = Link::new(self.connect(endpoint).await?, to)?;
-        let info = link.probe(until_open).await;
-        if let Err(Reason::WrongProcess(_)) = info {
-            // The name may lead to the right process by now.
-            *endpoint.connection.lock().await = None;
-        }
-        Ok((link, info?))
+        let info = endpoint.check_process(link.probe(until_open).await).await?;
+        Ok((link, info))
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, Reason> {
@@ -232,6 +248,16 @@ impl Client {
             _ => Box::pin(Connection::dial(&self.transport, &endpoint.url)).await?,
         };
         Ok(known.insert(connection).clone())
+    }
+}
+
+impl Endpoint {
+    async fn check_process<T>(&self, answer: Result<T, Reason>) -> Result<T, Reason> {
+        if let Err(Reason::WrongProcess(_)) = answer {
+            // The name may lead to the right process by now.
+            *self.connection.lock().await = None;
+        }
+        answer
     }
 }
 

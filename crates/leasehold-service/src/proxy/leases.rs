@@ -3,7 +3,7 @@
 use super::client::Client;
 use crate::{Reason, Task};
 use leasehold::{
-    Fence, Leader, LeaseName, Subscription,
+    Fence, Leader, LeaseName, ReplicaId, Subscription,
     shards::{Layout, ShardsError},
     store::{EndReason, LeaseRecord, NameSet, Scope, WatchEvent, backoff::Backoff},
 };
@@ -82,6 +82,10 @@ impl Leases {
 
     pub(super) fn view(&self, name: &LeaseName) -> watch::Receiver<View> {
         self.views[name].subscribe()
+    }
+
+    pub(super) fn leader(&self, name: &LeaseName) -> Option<ReplicaId> {
+        self.views[name].borrow().leader.as_ref().map(|leader| leader.replica.clone())
     }
 
     /// With another count, a key would reach a shard that does not own it.

@@ -10,7 +10,7 @@ use crate::{
     lock,
     server::{Caller, Server},
     unary,
-    wire::{self, Batch, Envelope, Raw, Recipient, TermInfo},
+    wire::{self, Batch, Envelope, Hint, Raw, Recipient, TermInfo},
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, future::ready, stream::BoxStream};
@@ -20,7 +20,7 @@ use http::{
     uri::PathAndQuery,
 };
 use hyper::body::Incoming;
-use leasehold::{Fence, LeaseName, store::AttemptId};
+use leasehold::{LeaseName, store::AttemptId};
 use std::sync::{Arc, Mutex};
 use tonic::{
     Extensions, Request, Status, Streaming,
@@ -61,8 +61,10 @@ pub(crate) async fn probe_listener(
     is_own: bool,
 ) -> Result<(), Reason> {
     let lease = LeaseName::new(if is_own { wire::OWN_KNOCK } else { wire::KNOCK }).expect("a valid name");
-    let to = Recipient { process, lease, fence: Fence::FIRST, version: 0, protocol: None };
-    match Link::new(Connection::dial(transport, url).await?, to)?.probe(false).await {
+    match Link::new(Connection::dial(transport, url).await?, Recipient::without_term(process, lease))?
+        .probe(false)
+        .await
+    {
         Ok(_) | Err(Reason::NotReady) => Ok(()),
         Err(reason) => Err(reason),
     }
@@ -119,6 +121,17 @@ impl Link {
                 let request = self.request(Payload::new(until_open.to_string().into()));
                 let info = remote.unary(remote.0.slot(false).await?, wire::PROBE, request).await;
                 wire::decode(&info.map_err(|status| remote.reason(&status))?)
+            }
+        }
+    }
+
+    pub(super) async fn hint(&self, hint: &Hint) -> Result<(), Reason> {
+        match &self.connection {
+            Connection::Local(server, _) => server.hint(&self.to, hint),
+            Connection::Remote(remote) => {
+                let request = self.request(Payload::new(wire::encode(hint, usize::MAX)?));
+                let answer = remote.unary(remote.0.slot(false).await?, wire::HINT, request).await;
+                answer.map(drop).map_err(|status| remote.reason(&status))
             }
         }
     }

@@ -5,6 +5,8 @@
 //!                          ▲                    │
 //!                          └─ Resume, confirmed ┘
 //! ```
+//!
+//! After a `Quiesce`, the term stays open for a limited time while it has [`Hold`](super::Hold)s.
 
 use super::{Caller, Offer, line::Line};
 use crate::{
@@ -31,7 +33,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Notify, mpsc::UnboundedReceiver, oneshot},
+    sync::{Notify, mpsc::UnboundedReceiver, oneshot, watch},
     time::{Instant, timeout, timeout_at},
 };
 use tracing::{Span, field::Empty};
@@ -42,6 +44,8 @@ pub(crate) struct Admission {
     pub(super) promised: AtomicUsize,
     /// Set if another group serves its entities: what callers and subscribers are told.
     pub(super) retirement: OnceLock<Reason>,
+    /// Set from a `Quiesce` until a `Resume`. Its receivers are the holds.
+    pub(super) is_draining: watch::Sender<bool>,
     pub(super) line: Arc<Line>,
     /// For the requests of this term.
     requests: Arc<Budget>,
@@ -59,6 +63,7 @@ impl Admission {
             events: Ring::new(offer.limits.event_bytes),
             promised: AtomicUsize::new(0),
             retirement: OnceLock::new(),
+            is_draining: watch::Sender::default(),
             line,
             requests,
             predecessor: term.predecessor().ended().map(|ended| (ended.replica.clone(), ended.fence)),
@@ -281,13 +286,19 @@ impl Control {
 
     /// `is_quiescing` says whether the actor has been asked to stop.
     async fn act(&self, actor: &ActorCell, notice: Option<Notice>, is_quiescing: &mut bool) {
-        let line = &self.admission.line;
+        let Admission { line, is_draining, .. } = &*self.admission;
         let Offer { adapter, limits, .. } = &*line.offer;
         match notice {
-            Some(Notice::Quiesce { within, done }) => {
+            Some(Notice::Quiesce { mut within, done }) => {
+                let (asked, drain) = (Instant::now(), limits.drain.unwrap_or(adapter.default_drain));
+                is_draining.send_replace(true);
+                if !is_draining.is_closed() && !line.term.is_closed.load(Relaxed) {
+                    let _ = timeout(drain.min(within / 2), is_draining.closed()).await;
+                    within = within.saturating_sub(asked.elapsed());
+                }
                 line.close();
                 // The order of the mailbox is not enough: the actor may have passed replies to tasks or children.
-                let (began, drain) = (Instant::now(), limits.drain.unwrap_or(adapter.default_drain));
+                let began = Instant::now();
                 let is_overdue = timeout(drain.min(within / 2), line.wait_until_drained()).await.is_err();
                 line.term.is_overdue.store(is_overdue, Relaxed);
                 let notice = Notice::Quiesce { within: within.saturating_sub(began.elapsed()), done };
@@ -314,6 +325,7 @@ impl Control {
             }
             _ => {}
         }
+        is_draining.send_replace(false);
         line.open(actor.clone());
         self.opened.notify_waiters();
     }

@@ -19,7 +19,7 @@ use std::{
 use tokio::time::timeout;
 use tonic::{Status, body::Body, codec::EncodeBody, metadata::MetadataMap};
 
-/// The largest request that is not for the actor.
+/// The largest request that is not for the actor, without the keys of a hint.
 const CONTROL_BYTES: usize = 1024;
 /// How long a request that has not arrived in full keeps its room.
 const READ_WITHIN: Duration = Duration::from_secs(30);
@@ -29,7 +29,7 @@ pub(super) async fn answer(
     caller: Arc<Caller>,
     request: Request<Incoming>,
 ) -> Response<Body> {
-    if !matches!(request.uri().path(), wire::CALL | wire::CAST | wire::PROBE | wire::SUBSCRIBE) {
+    if !matches!(request.uri().path(), wire::CALL | wire::CAST | wire::PROBE | wire::SUBSCRIBE | wire::HINT) {
         return Status::unimplemented("no such method").into_http();
     }
     dispatch(&server, &caller, request).await.unwrap_or_else(|error| wire::to_status(&error).into_http())
@@ -79,6 +79,11 @@ async fn control(
     method: &str,
     body: Incoming,
 ) -> Result<Response<Body>, Reason> {
+    if method == wire::HINT {
+        let request = read(body, CONTROL_BYTES + wire::HINT_BYTES).await?;
+        server.hint(to, &wire::decode(&request)?)?;
+        return Ok(response(unary::response(&[], None)));
+    }
     let request = read(body, CONTROL_BYTES).await?;
     if method == wire::SUBSCRIBE {
         return Ok(respond(server.subscribe(to, wire::decode(&request)?)?.map(|batch| batch.encode())));

@@ -1,13 +1,18 @@
 //! How an actor publishes.
 
 use super::admission::Admission;
-use crate::{Protocol, PublishError, Reason, keyed::key_prefix, wire};
+use crate::{
+    Protocol, PublishError, Reason,
+    keyed::{Position, key_prefix},
+    wire,
+};
 use bytes::Bytes;
 use std::{
     fmt,
     marker::PhantomData,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
+use tokio::sync::watch;
 
 /// Publishes the events of one term to all [subscribers](crate::Proxy::subscribe). Clones share the same sequence.
 pub struct Publisher<P> {
@@ -41,6 +46,12 @@ impl<P: Protocol> Publisher<P> {
 #[derive(Clone)]
 pub struct Outlet(Arc<Admission>);
 
+/// Keeps a term open for calls after it was asked to stop, for at most its time to drain.
+#[derive(Debug)]
+pub struct Hold {
+    _place: watch::Receiver<bool>,
+}
+
 impl Outlet {
     pub(crate) fn new<P>(publisher: Publisher<P>) -> Self {
         Self(publisher.admission)
@@ -50,6 +61,33 @@ impl Outlet {
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.0.line.term.is_closed.load(Relaxed)
+    }
+
+    /// Whether the term was asked to stop. A handoff that is called off ends that.
+    #[must_use]
+    pub fn is_draining(&self) -> bool {
+        *self.0.is_draining.borrow()
+    }
+
+    /// Delays a planned stop, unless one has begun.
+    #[must_use]
+    pub fn hold(&self) -> Option<Hold> {
+        // In this order, so that a stop cannot miss it.
+        let hold = Hold { _place: self.0.is_draining.subscribe() };
+        (!self.is_draining()).then_some(hold)
+    }
+
+    /// Appends the term's fence token, and the number of its next event, to a reply.
+    #[must_use]
+    pub fn with_position(&self, reply: &Bytes) -> Bytes {
+        Position { fence: self.0.grant().fence(), next_event: self.0.events.end() }.append_to(reply)
+    }
+
+    /// Publishes an event that needs no commit, unless the term is over.
+    pub fn publish(&self, key: &str, event: &Bytes) {
+        if self.0.grant().check().is_ok() {
+            self.push(key, std::slice::from_ref(event));
+        }
     }
 
     /// Whether a subscriber has read all events, and waits for more.
@@ -76,11 +114,15 @@ impl Outlet {
 
     /// Publishes what was promised; nothing, if the turn is known to have had no effect.
     pub fn settle(&self, key: &str, events: &[Bytes]) {
-        let prefix = key_prefix(key);
-        let keyed = |json: &Bytes| (Bytes::from([&prefix[..], json].concat()), prefix.len() + json.len());
-        if self.0.events.push(events.iter().map(keyed)) {
+        if self.push(key, events) {
             self.0.promised.fetch_sub(1, Relaxed);
         }
+    }
+
+    fn push(&self, key: &str, events: &[Bytes]) -> bool {
+        let prefix = key_prefix(key);
+        let keyed = |json: &Bytes| (Bytes::from([&prefix[..], json].concat()), prefix.len() + json.len());
+        self.0.events.push(events.iter().map(keyed))
     }
 }
 

@@ -1,0 +1,70 @@
+//! A reply, and then exactly the later events.
+
+use futures_util::future::BoxFuture;
+use leasehold_service::{CallError, Subscription, extension::Position};
+use serde::de::DeserializeOwned;
+use std::fmt;
+
+/// What a [`Watch`] yields.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Update<T, E> {
+    /// The answer to the request. It comes first, and again wherever events may be missing. It replaces all earlier updates.
+    Reply(T),
+    /// The next event since that answer.
+    Event(E),
+}
+
+/// A subscription, and then a reply with its place among the events.
+type Asking<T, E> = BoxFuture<'static, Result<(Subscription<E>, (T, Position)), CallError>>;
+
+/// Follows one entity. Created by [`EntityRef::watch`](crate::EntityRef::watch). Drop it to unsubscribe.
+#[must_use = "dropping it unsubscribes"]
+pub struct Watch<T, E> {
+    ask: Box<dyn Fn() -> Asking<T, E> + Send>,
+    /// Kept here, so that a `recv` that is dropped again and again still gets its reply.
+    asking: Option<Asking<T, E>>,
+    reply: Option<T>,
+    events: Subscription<E>,
+    /// That of the latest reply. `None` after a gap.
+    position: Option<Position>,
+}
+
+impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
+    pub(crate) async fn start(ask: impl Fn() -> Asking<T, E> + Send + 'static) -> Result<Self, CallError> {
+        let asking = ask();
+        let (events, (reply, position)) = asking.await?;
+        Ok(Self { ask: Box::new(ask), asking: None, reply: Some(reply), events, position: Some(position) })
+    }
+
+    /// Waits for the next update. Cancel safe.
+    ///
+    /// # Errors
+    /// Like [`EntityRef::watch`](crate::EntityRef::watch), if there is no fresh reply after a gap. The next `recv` asks again at
+    /// once, so pause before it.
+    pub async fn recv(&mut self) -> Result<Update<T, E>, CallError> {
+        loop {
+            if let Some(reply) = self.reply.take() {
+                return Ok(Update::Reply(reply));
+            }
+            let Some(position) = self.position else {
+                let asked = self.asking.get_or_insert_with(&self.ask).await;
+                self.asking = None;
+                // The new subscription skips the backlog, with any further gaps in it.
+                let (events, (reply, position)) = asked?;
+                (self.events, self.reply, self.position) = (events, Some(reply), Some(position));
+                continue;
+            };
+            match self.events.recv().await {
+                Ok(event) if position.precedes(&event) => return Ok(Update::Event(event.value)),
+                Ok(_) => {}
+                Err(_) => self.position = None,
+            }
+        }
+    }
+}
+
+impl<T, E> fmt::Debug for Watch<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Watch").field(&self.events).finish()
+    }
+}

@@ -1,0 +1,152 @@
+//! Tells the replicas of a group which of their keys have work.
+
+use super::{client::Client, leases::Leases};
+use crate::{
+    Network, TARGET, lock,
+    server::Wake,
+    wire::{HINT_BYTES, Hint},
+};
+use futures_util::future::join_all;
+use leasehold::{LeaseName, ReplicaId, shards::Layout};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    fmt,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::time::{sleep, timeout};
+
+/// How long a hint waits for its shard's leader to be known, and the pause after a hint has failed.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Sends and receives hints. A hint may be lost, and is never repeated. Clones share the watches of the groups.
+#[derive(Clone)]
+pub struct Hints {
+    client: Arc<Client>,
+    groups: Arc<Mutex<HashMap<LeaseName, Arc<Group>>>>,
+}
+
+/// Receives hints until it is dropped. It owns the function, so the network does not keep that alive.
+#[must_use = "dropping it stops the hints"]
+pub struct Listening {
+    _wake: Arc<Wake>,
+}
+
+struct Group {
+    layout: Layout,
+    leases: Arc<Leases>,
+    /// The next hint for each replica, and its bytes. Each entry has a task. `None` is for shards without a known leader.
+    next: Mutex<HashMap<Option<ReplicaId>, (Hint, usize)>>,
+}
+
+impl Hints {
+    /// The hints of a network.
+    #[must_use]
+    pub fn of(network: &Network) -> Self {
+        Self { client: network.client.clone(), groups: Arc::default() }
+    }
+
+    /// Sends each key to the replica that leads its shard. This never waits.
+    pub fn send(&self, group: &Layout, keys: Vec<Arc<str>>) {
+        let mut groups = lock(&self.groups);
+        let known = groups.get(group.name()).filter(|known| known.layout == *group).cloned();
+        let group = known.unwrap_or_else(|| {
+            let _runtime = self.client.runtime.enter();
+            let leases = Leases::group(&self.client, group);
+            let new = Arc::new(Group { layout: group.clone(), leases, next: Mutex::default() });
+            groups.insert(group.name().clone(), new.clone());
+            new
+        });
+        drop(groups);
+        for key in keys {
+            let leader = group.leases.leader(&group.lease_of(&key));
+            group.add(leader, key, false);
+        }
+    }
+
+    /// Calls `wake` with the keys of each hint for `group`, and with whether further keys were left out. It must not block.
+    /// The keys are unchecked, and may be of shards that this replica does not lead.
+    pub fn listen(
+        &self,
+        group: &LeaseName,
+        wake: impl Fn(Vec<Arc<str>>, bool) + Send + Sync + 'static,
+    ) -> Listening {
+        let wake: Arc<Wake> = Arc::new(wake);
+        if let Some(server) = &self.client.local {
+            server.listen(group, &wake);
+        }
+        Listening { _wake: wake }
+    }
+}
+
+impl Group {
+    fn lease_of(&self, key: &str) -> LeaseName {
+        self.layout.lease(self.layout.shard_of(key))
+    }
+
+    fn add(self: &Arc<Self>, replica: Option<ReplicaId>, key: Arc<str>, more: bool) {
+        let mut next = lock(&self.next);
+        let (hint, bytes) = next.entry(replica).or_insert_with_key(|replica| {
+            self.leases.client.runtime.spawn(self.clone().deliver(replica.clone()));
+            Default::default()
+        });
+        let escaped = key.bytes().filter(|byte| matches!(byte, ..b' ' | b'"' | b'\\')).count();
+        let size = key.len() + 5 * escaped + r#""","#.len();
+        hint.more |= more;
+        if *bytes + size > HINT_BYTES {
+            hint.more |= !hint.keys.contains(&key);
+        } else if hint.keys.insert(key) {
+            *bytes += size;
+        }
+    }
+
+    /// Takes the next hint. If there is none, the entry's task must end.
+    fn take(&self, replica: Option<ReplicaId>) -> Option<Hint> {
+        let mut next = lock(&self.next);
+        let Entry::Occupied(mut entry) = next.entry(replica) else { return None };
+        let (hint, _) = std::mem::take(entry.get_mut());
+        if hint.keys.is_empty() && !hint.more {
+            entry.remove();
+            return None;
+        }
+        Some(hint)
+    }
+
+    async fn deliver(self: Arc<Self>, replica: Option<ReplicaId>) {
+        let (group, mut has_failed) = (self.layout.name(), false);
+        while let Some(hint) = self.take(replica.clone()) {
+            let Some(replica) = &replica else {
+                let routed = hint.keys.into_iter().map(|key| self.add_when_led(key, hint.more));
+                let _ = timeout(PAUSE, join_all(routed)).await;
+                continue;
+            };
+            let sent = self.leases.client.hint(replica, group, &hint, has_failed).await;
+            has_failed = sent.is_err();
+            if let Err(reason) = sent {
+                tracing::debug!(target: TARGET, %group, %replica, %reason, "a hint is lost");
+                // Each attempt can cost a request to the store, and a new connection.
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    async fn add_when_led(self: &Arc<Self>, key: Arc<str>, more: bool) {
+        let lease = self.lease_of(&key);
+        drop(self.leases.view(&lease).wait_for(|view| view.leader.is_some()).await);
+        if let Some(leader) = self.leases.leader(&lease) {
+            self.add(Some(leader), key, more);
+        }
+    }
+}
+
+impl fmt::Debug for Hints {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Hints")
+    }
+}
+
+impl fmt::Debug for Listening {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Listening")
+    }
+}
