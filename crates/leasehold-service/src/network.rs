@@ -4,11 +4,11 @@ use crate::{
     NetworkError, Protocol, Proxy, Publisher, Service, ServiceMessage, Sharded, Transport, health,
     limits::Limits,
     proxy::Client,
-    server::{Adapter, Server, ServiceWorker, listener},
+    server::{Adapter, Offer, Server, ServiceWorker, listener},
 };
 use futures_util::future::BoxFuture;
 use leasehold::{
-    Election, ElectionBuilder, LeaseName, Node, RosterEntry, Term, Worker,
+    Election, ElectionBuilder, LeaseName, Node, RosterEntry, Term, WorkResult, Worker,
     extension::{self, Health, Unfit},
     presence::Address,
     ractor::Actor,
@@ -138,6 +138,45 @@ impl Network {
         self.lead_shards(shards, Adapter::of_service::<S>(), None, make).await
     }
 
+    /// Like [`ElectionBuilder::lead`], for work that publishes events and takes no calls:
+    /// `network.serve_events(election, |term, events: Publisher<Feed>| async move { … })`. Calls are refused as
+    /// [`Malformed`](crate::Reason::Malformed).
+    ///
+    /// # Errors
+    /// Like [`serve_actor`](Self::serve_actor).
+    pub async fn serve_events<P, F, Fut>(
+        &self,
+        election: ElectionBuilder,
+        work: F,
+    ) -> Result<Election, NetworkError>
+    where
+        P: Protocol,
+        F: Fn(Term, Publisher<P>) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
+    {
+        let (election, server, offer) = self.offer::<P>(election, Adapter::without_actor())?;
+        Ok(election.lead(move |term| work(term.clone(), server.begin(&term, &offer))).await?)
+    }
+
+    /// Like [`serve_events`](Self::serve_events), for each shard or partition that this replica leads.
+    ///
+    /// # Errors
+    /// Like [`serve_actor_shards`](Self::serve_actor_shards).
+    pub async fn serve_shard_events<P, K, F, Fut>(
+        &self,
+        shards: ShardsBuilder<K>,
+        work: F,
+    ) -> Result<Shards<K>, NetworkError>
+    where
+        P: Protocol,
+        K: Clone + Send + Sync + 'static,
+        F: Fn(K, Term, Publisher<P>) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output: WorkResult<Output = ()>> + Send + 'static,
+    {
+        let (shards, server, offer) = self.offer_shards::<P, K>(shards, Adapter::without_actor(), None)?;
+        Ok(shards.lead(move |shard, term| work(shard, term.clone(), server.begin(&term, &offer))).await?)
+    }
+
     /// A proxy for the actor that holds the lease `name`, now or later. It watches the lease, so make it once, and clone it.
     ///
     /// # Errors
@@ -165,12 +204,18 @@ impl Network {
         adapter: Adapter,
         make: impl Fn(Term, Publisher<P>) -> (W, W::Arguments) + Send + Sync + 'static,
     ) -> Result<Election, NetworkError> {
+        let (election, server, offer) = self.offer::<P>(election, adapter)?;
+        Ok(election.lead_actor(move |term| make(term.clone(), server.begin(&term, &offer))).await?)
+    }
+
+    fn offer<P: Protocol>(
+        &self,
+        election: ElectionBuilder,
+        adapter: Adapter,
+    ) -> Result<(ElectionBuilder, Arc<Server>, Arc<Offer>), NetworkError> {
         let (server, health) = self.server(extension::node_of(&election))?;
         let offer = server.offer::<P>(adapter, self.limits.validate()?, None);
-        Ok(election
-            .health(health)
-            .lead_actor(move |term| make(term.clone(), server.begin(&term, &offer)))
-            .await?)
+        Ok((election.health(health), server, offer))
     }
 
     /// `unfit` has a further cause for this replica to lead only if no other can.
@@ -181,6 +226,18 @@ impl Network {
         unfit: Option<watch::Receiver<Option<Unfit>>>,
         make: impl Fn(K, Term, Publisher<P>) -> (W, W::Arguments) + Send + Sync + 'static,
     ) -> Result<Shards<K>, NetworkError> {
+        let (shards, server, offer) = self.offer_shards::<P, K>(shards, adapter, unfit)?;
+        Ok(shards
+            .lead_actor(move |shard, term| make(shard, term.clone(), server.begin(&term, &offer)))
+            .await?)
+    }
+
+    fn offer_shards<P: Protocol, K: Clone + Send + Sync + 'static>(
+        &self,
+        shards: ShardsBuilder<K>,
+        adapter: Adapter,
+        unfit: Option<watch::Receiver<Option<Unfit>>>,
+    ) -> Result<(ShardsBuilder<K>, Arc<Server>, Arc<Offer>), NetworkError> {
         let (server, mut health) = self.server(shards.node())?;
         if let Some(unfit) = unfit {
             (health, _) = health.and(unfit);
@@ -188,10 +245,7 @@ impl Network {
         // `lead_actor` refuses an invalid name.
         let group = LeaseName::new(shards.group()).ok().map(|name| (name, shards.count()));
         let offer = server.offer::<P>(adapter, self.limits.validate()?, group);
-        Ok(shards
-            .health(health)
-            .lead_actor(move |shard, term| make(shard, term.clone(), server.begin(&term, &offer)))
-            .await?)
+        Ok((shards.health(health), server, offer))
     }
 
     /// The server for an election on `node`.

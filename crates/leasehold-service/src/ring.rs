@@ -1,14 +1,49 @@
-//! The latest items of a sequence. Each reader has its own position, so the writer never waits.
+//! The latest items of a sequence. Each reader has its own position, so the writer need not wait.
 
-use std::collections::VecDeque;
-use tokio::sync::watch;
+use crate::lock;
+use std::{
+    collections::VecDeque,
+    pin::pin,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::{
+    sync::{Notify, watch},
+    time::sleep,
+};
 
 /// What an item counts for, besides its own bytes.
 const OVERHEAD: usize = 64;
+/// The position of a reader that is not waited for.
+const IGNORED: u64 = u64::MAX;
 
 pub(crate) struct Ring<T> {
     state: watch::Sender<State<T>>,
     max_bytes: usize,
+    cursors: Mutex<Vec<Arc<AtomicU64>>>,
+    moved: Arc<Notify>,
+}
+
+/// Tells a writer that is willing to wait which item a reader needs next.
+pub(crate) struct Cursor {
+    next: Arc<AtomicU64>,
+    moved: Arc<Notify>,
+}
+
+impl Cursor {
+    pub(crate) fn set(&self, next: u64) {
+        self.next.store(next, Relaxed);
+        self.moved.notify_waiters();
+    }
+}
+
+impl Drop for Cursor {
+    fn drop(&mut self) {
+        self.set(IGNORED);
+    }
 }
 
 struct State<T> {
@@ -27,7 +62,70 @@ impl<T> State<T> {
 impl<T: Clone> Ring<T> {
     pub(crate) fn new(max_bytes: usize) -> Self {
         let state = State { items: VecDeque::new(), first: 0, bytes: 0, is_closed: false };
-        Self { state: watch::Sender::new(state), max_bytes }
+        Self { state: watch::Sender::new(state), max_bytes, cursors: Mutex::default(), moved: Arc::default() }
+    }
+
+    pub(crate) fn cursor(&self, next: u64) -> Cursor {
+        let (next, mut cursors) = (Arc::new(AtomicU64::new(next)), lock(&self.cursors));
+        if cursors.len() == cursors.capacity() {
+            cursors.retain(|next| Arc::strong_count(next) > 1);
+        }
+        cursors.push(next.clone());
+        Cursor { next, moved: self.moved.clone() }
+    }
+
+    /// The cursors that would lose an item if `count` items of `bytes` in all were added.
+    fn behind<'a>(&self, cursors: &'a [Arc<AtomicU64>], count: usize, bytes: usize) -> Vec<&'a AtomicU64> {
+        let state = self.state.borrow();
+        let mut excess = (state.bytes + bytes + count * OVERHEAD).saturating_sub(self.max_bytes);
+        let mut kept = state.first;
+        for (_, size) in &state.items {
+            if excess == 0 {
+                break;
+            }
+            (excess, kept) = (excess.saturating_sub(*size), kept + 1);
+        }
+        // The new items push each other out.
+        kept += u64::from(excess > 0 && count > 1);
+        if kept == state.first || state.is_closed {
+            return Vec::new();
+        }
+        cursors.iter().map(|next| &**next).filter(|next| next.load(Relaxed) < kept).collect()
+    }
+
+    /// Whether `count` items of `bytes` in all can be added without a loss for any cursor.
+    pub(crate) fn has_room(&self, count: usize, bytes: usize) -> bool {
+        self.behind(&lock(&self.cursors), count, bytes).is_empty()
+    }
+
+    /// Runs `push` when there [is room](Self::has_room), or after `limit`. The cursors that are still behind then are ignored
+    /// until they move.
+    pub(crate) async fn with_room<R>(
+        &self,
+        (count, bytes): (usize, usize),
+        limit: Duration,
+        push: impl FnOnce() -> R,
+    ) -> R {
+        let (mut late, mut is_late) = (pin!(sleep(limit)), limit.is_zero());
+        loop {
+            let moved = self.moved.notified();
+            {
+                // Held during `push`, so that two writers cannot take the same room.
+                let cursors = lock(&self.cursors);
+                let behind = self.behind(&cursors, count, bytes);
+                if behind.is_empty() || is_late {
+                    for next in behind {
+                        next.store(IGNORED, Relaxed);
+                    }
+                    return push();
+                }
+            }
+            tokio::select! {
+                biased;
+                () = &mut late => is_late = true,
+                () = moved => {}
+            }
+        }
     }
 
     /// The position of the next item.
@@ -62,6 +160,7 @@ impl<T: Clone> Ring<T> {
 
     pub(crate) fn close(&self) {
         self.state.send_modify(|state| state.is_closed = true);
+        self.moved.notify_waiters();
     }
 
     /// Waits for the item at `from`. Returns about `bytes` of items from there on, or from the oldest that is left, and the

@@ -183,6 +183,9 @@ impl Server {
                 terms.remove(&name);
             }
         });
+        if !offer.adapter.has_actor {
+            self.opened.notify_waiters();
+        }
         Publisher::new(admission)
     }
 
@@ -235,7 +238,7 @@ impl Server {
             loop {
                 let opened = self.opened.notified();
                 match self.find(to) {
-                    Ok(admission) if !until_open || admission.line.is_open() => return admission.info(),
+                    Ok(admission) if !until_open || admission.is_open() => return admission.info(),
                     Ok(_) | Err(Reason::NotReady) if until_open && !self.is_closing() => opened.await,
                     other => return other.and(Err(Reason::NotReady)),
                 }
@@ -245,12 +248,16 @@ impl Server {
     }
 
     pub(crate) fn subscribe(&self, to: &Recipient, from: u64) -> Result<BoxStream<'static, Batch>, Reason> {
-        let batches = stream::unfold(Some((self.find(to)?, from)), |reader| async {
-            let (admission, from) = reader?;
-            let (first, events) = admission.events.read(from, BATCH_BYTES).await;
-            let reader = (!events.is_empty()).then_some((admission, first + events.len() as u64));
-            Some((Batch { first, events }, reader))
-        });
+        let admission = self.find(to)?;
+        let batches =
+            stream::unfold(Some((admission.events.cursor(from), admission, from)), |reader| async {
+                let (cursor, admission, from) = reader?;
+                let (first, events) = admission.events.read(from, BATCH_BYTES).await;
+                let next = first + events.len() as u64;
+                cursor.set(next);
+                let reader = (!events.is_empty()).then_some((cursor, admission, next));
+                Some((Batch { first, events }, reader))
+            });
         Ok(batches.boxed())
     }
 }

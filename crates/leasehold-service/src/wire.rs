@@ -135,6 +135,9 @@ pub(crate) struct TermInfo {
     /// The `traceparent` of the acquisition, for callers that have waited for the term.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) trace: Option<String>,
+    /// The limit of the term's latest `publish_within`, in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) event_wait_ms: Option<u64>,
 }
 
 /// Keys that have work. They may be secrets, so there is no `Debug`.

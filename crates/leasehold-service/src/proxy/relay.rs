@@ -1,12 +1,16 @@
 //! Joins the events of successive terms into one sequence, for all subscribers of a proxy.
 //!
-//! There is no gap between two terms if the first was read to its end, and the second names it as its predecessor. The
-//! stream is always read, so that a slow subscriber cannot fill the connection's window.
+//! There is no gap between two terms if the first was read to its end, and the second names it as its predecessor. A slow
+//! subscriber holds up the stream only if the term's publisher is willing to wait.
 //!
 //! A term whose token is not higher is followed only if the store confirms it. The store has then lost its counter.
 
 use super::{client::Route, target::Target};
-use crate::{Gap, Reason, TARGET, Task, lock, ring::Ring, wire::Batch};
+use crate::{
+    Gap, Reason, TARGET, Task, lock,
+    ring::{Cursor, Ring},
+    wire::Batch,
+};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use leasehold::{
@@ -18,11 +22,16 @@ use std::{
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::SetOnce,
+    time::{sleep, timeout},
+};
 
 /// After this long without a leader, subscribers get a gap. There may never be another one: entities can have moved to a new group.
 const LONGEST_VACANCY: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_millis(250);
+/// How long a new subscriber waits for the stream of events to open. It misses nothing that the leader's buffer holds.
+const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 
 /// An event with its fence token and sequence number.
 pub(super) type Item = Result<(Fence, u64, Bytes), Gap>;
@@ -30,6 +39,8 @@ pub(super) type Item = Result<(Fence, u64, Bytes), Gap>;
 pub(super) struct Relay {
     pub(super) target: Arc<Target>,
     pub(super) items: Arc<Ring<Item>>,
+    /// Set when the stream has first opened, or failed to.
+    connected: Arc<SetOnce<()>>,
     _reading: Task,
 }
 
@@ -45,7 +56,7 @@ impl Hub {
     }
 
     /// Reaches the leader. Returns the relay, and the position from which a new subscriber reads.
-    pub(super) async fn join(&self) -> Result<(Arc<Relay>, u64), Reason> {
+    pub(super) async fn join(&self) -> Result<(Arc<Relay>, u64, Cursor), Reason> {
         let target = &self.target;
         let (route, next) = loop {
             let route = target.route(|_| true).await?;
@@ -58,27 +69,39 @@ impl Hub {
                 Err(reason) => target.on_route_failed(&route, reason),
             }
         };
-        let mut shared = lock(&self.relay);
+        let (relay, from) = self.relay(&route, next);
+        let cursor = relay.items.cursor(from);
+        // Only then does a publisher know that it has this subscriber to wait for.
+        let _ = timeout(CONNECT_WITHIN, relay.connected.wait()).await;
+        Ok((relay, from, cursor))
+    }
+
+    fn relay(&self, route: &Route, next: u64) -> (Arc<Relay>, u64) {
+        let (target, mut shared) = (&self.target, lock(&self.relay));
         if let Some(relay) = shared.upgrade() {
             let end = relay.items.end();
-            return Ok((relay, end));
+            return (relay, end);
         }
         let client = &target.leases.client;
         let items = Arc::new(Ring::new(target.limits.event_bytes));
-        let reader = Reader { target: target.clone(), items: items.clone(), at: Position::of(&route, next) };
+        let (at, connected) = (Position::of(route, next), Arc::new(SetOnce::new()));
+        let reader =
+            Reader { target: target.clone(), items: items.clone(), connected: connected.clone(), at };
         let relay = Arc::new(Relay {
             target: target.clone(),
             items,
+            connected,
             _reading: Task(client.runtime.spawn(reader.run())),
         });
         *shared = Arc::downgrade(&relay);
-        Ok((relay, 0))
+        (relay, 0)
     }
 }
 
 struct Reader {
     target: Arc<Target>,
     items: Arc<Ring<Item>>,
+    connected: Arc<SetOnce<()>>,
     at: Position,
 }
 
@@ -185,7 +208,9 @@ impl Reader {
             }
             self.at = Position::of(route, 0);
         }
-        let mut batches = match route.link.subscribe(self.at.next).await {
+        let (batches, mut wait) = (route.link.subscribe(self.at.next).await, Duration::ZERO);
+        let _ = self.connected.set(());
+        let mut batches = match batches {
             Ok(batches) => batches,
             Err(reason) => return reason,
         };
@@ -194,11 +219,29 @@ impl Reader {
                 self.gap(Gap::Lagged);
             }
             self.at.is_complete = events.is_empty();
-            self.at.next = first + events.len() as u64;
-            self.items.push(events.into_iter().zip(first..).map(|(event, sequence)| {
+            self.at.next = first;
+            let (ring, size) = (&self.items, (events.len(), events.iter().map(Bytes::len).sum()));
+            let has_room = ring.has_room(size.0, size.1);
+            if !has_room
+                && wait.is_zero()
+                && let Ok(info) = route.link.probe(false).await
+            {
+                // Only half, so that a stuck subscriber does not make the leader give up on the others in this process.
+                wait = Duration::from_millis(info.event_wait_ms.unwrap_or(0)) / 2;
+            }
+            let items = events.into_iter().zip(first..).map(|(event, sequence)| {
                 let size = event.len();
                 (Ok((fence, sequence, event)), size)
-            }));
+            });
+            if has_room || wait.is_zero() {
+                ring.with_room(size, Duration::ZERO, || ring.push(items)).await;
+                self.at.next += size.0 as u64;
+            } else {
+                for item in items {
+                    ring.with_room((1, item.1), wait, || ring.push([item])).await;
+                    self.at.next += 1;
+                }
+            }
             // Subscribers on this thread get their turn before the buffer is overwritten.
             tokio::task::yield_now().await;
         }

@@ -1,7 +1,7 @@
 //! What a subscriber reads.
 
 use super::relay::{Item, Relay};
-use crate::{Gap, TARGET, wire};
+use crate::{Gap, TARGET, ring::Cursor, wire};
 use futures_util::{FutureExt, Stream, future::BoxFuture};
 use leasehold::{
     Fence,
@@ -48,6 +48,7 @@ pub struct Subscription<T> {
     relay: Arc<Relay>,
     taken: std::vec::IntoIter<Item>,
     next: u64,
+    cursor: Cursor,
     reading: Option<BoxFuture<'static, (u64, Vec<Item>)>>,
     has_warned: bool,
     /// For an entity: what its events begin with. Those of other keys are skipped.
@@ -56,8 +57,9 @@ pub struct Subscription<T> {
 }
 
 impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
-    pub(super) fn new((relay, next): (Arc<Relay>, u64)) -> Self {
+    pub(super) fn new((relay, next, cursor): (Arc<Relay>, u64, Cursor)) -> Self {
         Self {
+            cursor,
             relay,
             taken: Vec::new().into_iter(),
             next,
@@ -143,6 +145,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             });
             let (first, items) = ready!(reading.poll_unpin(cx));
             (self.reading, self.next, self.taken) = (None, first + items.len() as u64, items.into_iter());
+            self.cursor.set(self.next);
             if first != from {
                 return Poll::Ready(Err(Gap::Lagged));
             }

@@ -30,6 +30,7 @@ pub(crate) struct Adapter {
     /// Whether a message is that of a withdrawn call. Never, if the message cannot be looked into.
     pub(super) is_withdrawn: fn(&dyn Any) -> bool,
     pub(super) default_drain: Duration,
+    pub(super) has_actor: bool,
 }
 
 /// The worker for an actor whose messages are a [`ServiceMessage`].
@@ -72,6 +73,13 @@ impl Adapter {
         })
     }
 
+    /// For a future that only publishes.
+    pub(crate) fn without_actor() -> Self {
+        let decode =
+            |_: &[u8], _| Err(Reason::Malformed("the leader only publishes, and takes no calls".into()));
+        Self { has_actor: false, ..Self::of_worker::<HandlerActor>(decode) }
+    }
+
     fn of_worker<W: Worker>(decode: fn(&[u8], Port) -> Result<Message, Reason>) -> Self {
         Self {
             decode,
@@ -88,6 +96,7 @@ impl Adapter {
             },
             is_withdrawn: |_| false,
             default_drain: Duration::MAX,
+            has_actor: true,
         }
     }
 }

@@ -28,7 +28,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc, Mutex, OnceLock, Weak,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -40,6 +40,8 @@ use tracing::{Span, field::Empty};
 
 pub(crate) struct Admission {
     pub(super) events: Ring<Bytes>,
+    /// The limit of the latest `publish_within`, in milliseconds, or zero.
+    pub(super) event_wait_ms: AtomicU64,
     /// Events of entities that wait for their commit.
     pub(super) promised: AtomicUsize,
     /// Set if another group serves its entities: what callers and subscribers are told.
@@ -61,6 +63,7 @@ impl Admission {
         let intercepted = extension::intercept(term, line.clone());
         let admission = Arc::new(Self {
             events: Ring::new(offer.limits.event_bytes),
+            event_wait_ms: AtomicU64::new(0),
             promised: AtomicUsize::new(0),
             retirement: OnceLock::new(),
             is_draining: watch::Sender::default(),
@@ -77,6 +80,11 @@ impl Admission {
         &self.line.term.grant
     }
 
+    /// A term without an actor has no start to wait for.
+    pub(super) fn is_open(&self) -> bool {
+        if self.line.offer.adapter.has_actor { self.line.is_open() } else { self.grant().check().is_ok() }
+    }
+
     pub(super) fn info(&self) -> Result<TermInfo, Reason> {
         if let Some(reason) = self.retirement.get() {
             return Err(reason.clone());
@@ -86,6 +94,7 @@ impl Admission {
             next_event: self.events.end(),
             shards: self.line.offer.shards,
             trace: self.trace.traceparent().map(|parent| parent.to_string()),
+            event_wait_ms: Some(self.event_wait_ms.load(Relaxed)).filter(|wait| *wait > 0),
         })
     }
 

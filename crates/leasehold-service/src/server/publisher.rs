@@ -1,4 +1,4 @@
-//! How an actor publishes.
+//! How a worker publishes.
 
 use super::admission::Admission;
 use crate::{
@@ -11,6 +11,7 @@ use std::{
     fmt,
     marker::PhantomData,
     sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
 };
 use tokio::sync::watch;
 
@@ -31,10 +32,43 @@ impl<P: Protocol> Publisher<P> {
     /// # Errors
     /// [`PublishError`] if the term is over, or the event is too large or cannot be written as JSON.
     pub fn publish(&self, event: &P::Event) -> Result<(), PublishError> {
-        let Admission { line, events, .. } = &*self.admission;
-        let event = wire::encode(event, line.term.max_bytes).map_err(PublishError::Invalid)?;
+        self.push(self.encode(event)?)
+    }
+
+    /// Like [`publish`](Self::publish), but waits for at most `limit` while the event would push one out of the
+    /// [buffer](crate::NetworkBuilder::event_buffer_bytes) that a connected subscriber still needs. Then it publishes all the
+    /// same, and that subscriber gets a [`Gap`](crate::Gap). It is not waited for again until it has read further. If you drop
+    /// the future, the event is not published.
+    ///
+    /// The wait reaches to [`Subscription::recv`](crate::Subscription::recv), unless the subscriber is of release 0.1.4. Events
+    /// travel in batches, so a subscriber that is behind must read 16 KiB within half of `limit`, and 256 KiB within `limit`.
+    /// One that has not yet reached this term, as just after a handoff, has only the buffer.
+    ///
+    /// # Errors
+    /// Like [`publish`](Self::publish).
+    pub fn publish_within<'a>(
+        &'a self,
+        event: &P::Event,
+        limit: Duration,
+    ) -> impl Future<Output = Result<(), PublishError>> + Send + use<'a, P> {
+        // Outside of the future, which would otherwise need an event that is `Sync`.
+        let event = self.encode(event);
+        async move {
+            let (event, Admission { events, event_wait_ms, .. }) = (event?, &*self.admission);
+            event_wait_ms.store(limit.as_millis().try_into().unwrap_or(u64::MAX), Relaxed);
+            // A loop that never has to wait must not keep the thread from its subscribers.
+            tokio::task::coop::consume_budget().await;
+            events.with_room((1, event.len()), limit, || self.push(event)).await
+        }
+    }
+
+    fn encode(&self, event: &P::Event) -> Result<Bytes, PublishError> {
+        wire::encode(event, self.admission.line.term.max_bytes).map_err(PublishError::Invalid)
+    }
+
+    fn push(&self, event: Bytes) -> Result<(), PublishError> {
         let size = event.len();
-        if line.term.grant.check().is_ok() && events.push([(event, size)]) {
+        if self.admission.grant().check().is_ok() && self.admission.events.push([(event, size)]) {
             Ok(())
         } else {
             Err(PublishError::TermOver)

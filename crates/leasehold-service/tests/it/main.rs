@@ -7,6 +7,8 @@ mod cluster;
 mod connections;
 mod counter;
 mod desk;
+mod extension;
+mod feeds;
 mod formats;
 mod handoff_trace;
 mod local;

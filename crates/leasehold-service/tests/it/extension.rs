@@ -1,0 +1,104 @@
+//! Hints and holds, which entities use.
+
+use crate::{
+    cluster::{Cluster, MINUTE, ProxiedPort, SECOND},
+    counter::Counter,
+};
+use futures_util::future::BoxFuture;
+use leasehold::{
+    BoxError,
+    extension::{Handler, Input},
+    ractor::ActorRef,
+    shards::Layout,
+};
+use leasehold_service::{
+    Network, Transport,
+    extension::{self, Hints},
+};
+use leasehold_testkit::{
+    faults::Direction,
+    steps::{eventually, within},
+};
+use std::{
+    any::Any,
+    future::{pending, ready},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, sleep},
+};
+
+#[tokio::test]
+async fn hints_reach_each_leader_once_are_bounded_and_pass_a_silent_replica() {
+    let (cluster, layout) = (Cluster::new(), Layout::new("group", 2).unwrap());
+    let mut replicas = Vec::new();
+    for (shard, id) in [(0, "a"), (1, "b")] {
+        let (node, port) = (cluster.node(id).await, ProxiedPort::new().await);
+        let network = Network::builder(&node, Transport::loopback()).listen(port.listen);
+        let network = network.advertise(port.proxy.addr()).start().await.unwrap();
+        let election = node.election(layout.lease(shard).as_str()).lead(|_| pending::<()>()).await.unwrap();
+        eventually("it leads", async || election.leading().is_some()).await;
+        let ((sender, woken), hints) = (mpsc::unbounded_channel(), Hints::of(&network));
+        let others = hints.listen(&"other".try_into().unwrap(), |_, _| panic!("another group"));
+        let listening = hints.listen(layout.name(), move |keys, more| sender.send((keys, more)).unwrap());
+        replicas.push((woken, port, (node, election, listening, others)));
+    }
+    let keys = |shard, count| -> Vec<Arc<str>> {
+        let all = (0..).map(|n| format!("\"\u{1}{n:08}").into());
+        all.filter(|key: &Arc<str>| layout.shard_of(&**key) == shard).take(count).collect()
+    };
+    let node = cluster.node("sender").await;
+    let hints = Hints::of(&Network::builder(&node, Transport::loopback()).start().await.unwrap());
+    hints.send(&layout, [keys(0, 2), keys(1, 1), keys(0, 2)].concat());
+    assert_eq!(within(replicas[0].0.recv()).await, Some((keys(0, 2), false)));
+    assert_eq!(within(replicas[1].0.recv()).await, Some((keys(1, 1), false)));
+
+    replicas[1].1.proxy.hold(Direction::Both);
+    hints.send(&layout, [keys(1, 1), keys(0, 2000)].concat());
+    let (some, more) = within(replicas[0].0.recv()).await.unwrap();
+    assert!(more && (500..1000).contains(&some.len()));
+    hints.send(&layout, keys(0, 1));
+    assert_eq!(within(replicas[0].0.recv()).await, Some((keys(0, 1), false)));
+    assert!(replicas[1].0.is_empty());
+}
+
+struct Idle;
+
+impl Handler for Idle {
+    fn start(self: Arc<Self>, _: ActorRef<Input>) -> BoxFuture<'static, Result<(), BoxError>> {
+        Box::pin(ready(Ok(())))
+    }
+
+    fn handle(self: Arc<Self>, _: Box<dyn Any + Send>) {}
+
+    fn stop(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(ready(()))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_keeps_a_stopping_term_open_for_at_most_its_time_to_drain() {
+    for (held, stops_after) in [(0, 0), (2, 2), (60, 3)] {
+        let (node, (sender, mut terms)) = (Cluster::new().node("a").await, mpsc::unbounded_channel());
+        let network =
+            Network::builder(&node, Transport::in_process()).drain(3 * SECOND).start().await.unwrap();
+        let (shards, (_fit, unfit)) = (node.shards("group", 1).settle(Duration::ZERO), watch::channel(None));
+        let make = move |_, _, outlet| sender.send(outlet).map(|()| Arc::new(Idle) as _).unwrap();
+        let _shards = extension::serve::<Counter>(&network, shards, unfit, make).await.unwrap();
+        let (outlet, began) = (terms.recv().await.unwrap(), Instant::now());
+        let hold = outlet.hold().unwrap();
+        tokio::spawn(async move {
+            sleep(held * SECOND).await;
+            drop(hold);
+        });
+        let meanwhile = async {
+            sleep(SECOND / 2).await;
+            assert!(outlet.is_draining() && outlet.hold().is_none());
+            assert_eq!(outlet.is_closed(), held == 0);
+        };
+        let _ = tokio::join!(node.shutdown(MINUTE), meanwhile);
+        assert_eq!(began.elapsed().as_secs(), stops_after);
+    }
+}
