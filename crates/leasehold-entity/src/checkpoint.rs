@@ -1,10 +1,11 @@
 //! A stored value for any elected worker or shard.
 
 use crate::{
-    Storage, StorageError, TARGET,
-    committer::{Lineage, Owner, Writes},
-    database::{CHECKPOINT, Read, Record, State, Table},
+    Entity, Storage, StorageError, TARGET, check_name,
+    committer::{Lineage, Owner, Writes, runtime_ended},
+    database::{CHECKPOINT, Read, Record, State, Table, messages::Mail},
     lease_store::{LeaseStore, Rows},
+    outbox::Outbox,
     storage::retry_pauses,
     turn::{encode, parse},
 };
@@ -12,9 +13,17 @@ use leasehold::{Semaphore, Term, extension};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     fmt,
-    sync::{Arc, Once},
+    sync::{Arc, Once, Weak},
+    time::Duration,
 };
-use tokio::time::sleep;
+use tokio::{sync::oneshot, time::sleep};
+use tracing::Span;
+
+/// Between the lease and the name in the key of a named checkpoint. No lease has it.
+pub(crate) const SEPARATOR: char = '\t';
+const CONFIRM_EVERY: Duration = Duration::from_secs(2);
+/// How often a save looks whether a full receiver has room again.
+const ROOM_EVERY: Duration = Duration::from_millis(100);
 
 /// One value for each lease, such as the offset of a consumer. Unlike a note, it survives a crash. Only the term that has
 /// claimed it last can save it. Created by [`Storage::checkpoint`].
@@ -38,6 +47,9 @@ use tokio::time::sleep;
 pub struct Checkpoint {
     owner: Arc<Owner>,
     saved: Option<State>,
+    outbox: Outbox,
+    /// Set with the first message. Once a save with messages is rejected, a later value must not pass over them.
+    lineage: Option<Arc<Lineage>>,
     /// `None` under a session lock.
     _lease_store: Option<Arc<LeaseStore>>,
 }
@@ -45,6 +57,8 @@ pub struct Checkpoint {
 impl Storage {
     /// Claims the checkpoint of the term's lease, and reads it. From then on, no former term can save it, and neither can an
     /// earlier [`Checkpoint`] of this term. While the database fails, this waits.
+    ///
+    /// If somebody [resets](crate::StoredCheckpoint::reset) the checkpoint, the term ends within 2 s.
     ///
     /// From this call on, the term's election or group needs the database. If that fails for this replica, the lease is handed to
     /// one for which it works, and the worker has 5 s to end.
@@ -54,6 +68,23 @@ impl Storage {
     /// checkpoint; this term is then [ended](Term::outranked). [`StorageError::Config`] if the checkpoint belongs to a lease of
     /// this name in another store, or if the term is a place of a semaphore, which unrelated work gets in turn.
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
+        self.claim_checkpoint(term, term.name().as_str().into()).await
+    }
+
+    /// Like [`checkpoint`](Self::checkpoint), for one of several checkpoints of the same lease. Each is claimed and saved on its
+    /// own. A name has 1 to 200 bytes, and no NUL.
+    ///
+    /// # Errors
+    /// Like [`checkpoint`](Self::checkpoint); [`StorageError::Config`] for an invalid name.
+    pub async fn named_checkpoint(
+        &self,
+        term: &Term,
+        name: impl AsRef<str>,
+    ) -> Result<Checkpoint, StorageError> {
+        self.claim_checkpoint(term, key_of(term.name().as_str(), Some(name.as_ref()))?).await
+    }
+
+    async fn claim_checkpoint(&self, term: &Term, key: Arc<str>) -> Result<Checkpoint, StorageError> {
         extension::needs(term, self.0.health.unfit.subscribe());
         let lease_store = extension::store_of(term).map(|store| self.lease_store(&store));
         let allowed = async {
@@ -78,18 +109,14 @@ impl Storage {
             allowed = Box::pin(allowed) => allowed?,
         }
         term.check()?;
-        let owner = Owner::new(self, CHECKPOINT.into(), term.clone(), None);
+        let owner = Owner::new(self, CHECKPOINT.into(), term.clone(), key.clone(), None);
         owner.claim().await?;
-        let saved = match owner
-            .read(&Lineage::new(term.name().as_str().into()), vec![Table::State])
-            .await?
-            .pop()
-            .flatten()
-        {
+        let saved = match owner.read(&Lineage::new(key), vec![Table::State]).await?.pop().flatten() {
             Some(Record::State(state)) => Some(state),
             _ => None,
         };
-        Ok(Checkpoint { owner, saved, _lease_store: lease_store })
+        term.spawn(keep_confirming(Arc::downgrade(&owner)));
+        Ok(Checkpoint { owner, saved, outbox: Outbox::default(), lineage: None, _lease_store: lease_store })
     }
 
     /// Release 0.1.4 gave each place a checkpoint. The semaphores that have used this keep it.
@@ -114,6 +141,35 @@ impl Storage {
     }
 }
 
+pub(crate) fn key_of(lease: &str, name: Option<&str>) -> Result<Arc<str>, StorageError> {
+    let Some(name) = name else { return Ok(lease.into()) };
+    check_name("name of a checkpoint", name).map_err(StorageError::Config)?;
+    Ok(format!("{lease}{SEPARATOR}{name}").into())
+}
+
+pub(crate) fn parse_saved<T: DeserializeOwned>(
+    lease: &str,
+    saved: &State,
+    version: u32,
+) -> Result<T, StorageError> {
+    let read = match saved.version {
+        found if found == i64::from(version) => parse(&saved.json),
+        found => Err(format!("it has version {found}, not {version}")),
+    };
+    read.map_err(|why| StorageError::Unreadable(format!("the checkpoint of {lease} cannot be read: {why}")))
+}
+
+/// So that a worker which has nothing to save notices a reset too.
+async fn keep_confirming(owner: Weak<Owner>) {
+    loop {
+        sleep(CONFIRM_EVERY).await;
+        let Some(owner) = owner.upgrade() else { return };
+        if owner.claim().await.is_err() {
+            return;
+        }
+    }
+}
+
 impl Checkpoint {
     /// The version of the saved value, if there is one. With it, you can load an older value as its own type.
     #[must_use]
@@ -126,24 +182,28 @@ impl Checkpoint {
     /// # Errors
     /// [`StorageError::Unreadable`] if it was saved with another `version`, or does not fit `T`.
     pub fn load<T: DeserializeOwned>(&self, version: u32) -> Result<Option<T>, StorageError> {
-        let read = |saved: &State| match saved.version {
-            found if found == i64::from(version) => parse(&saved.json),
-            found => Err(format!("it has version {found}, not {version}")),
-        };
-        self.saved.as_ref().map(read).transpose().map_err(|why| {
-            StorageError::Unreadable(format!(
-                "the checkpoint of {} cannot be read: {why}",
-                self.owner.term.name()
-            ))
-        })
+        self.saved
+            .as_ref()
+            .map(|saved| parse_saved(self.owner.term.name().as_str(), saved, version))
+            .transpose()
     }
 
-    /// Saves a value, with the version of its type, and waits for the commit. While the database fails, this waits. If you drop
-    /// the future, the value may be saved, but never after a later one.
+    /// Sends a message to an entity with the next [`save`](Self::save), in the same commit. So a worker that saves its offset
+    /// delivers each record exactly once. The guarantees and limits are those of [`Turn::send`](crate::Turn::send). Each
+    /// message begins a trace of its own.
+    pub fn send<To: Entity>(&mut self, key: impl AsRef<str>, message: To::Protocol) {
+        self.lineage.get_or_insert_with(|| Lineage::new(self.owner.row.clone()));
+        self.outbox.push::<To>(key.as_ref(), None, &{ message });
+    }
+
+    /// Saves a value, with the version of its type, and waits for the commit. This waits while the database fails, and while a
+    /// receiver of its [messages](Self::send) is full. If you drop the future, the value may be saved, but never after a later one,
+    /// and no later one is saved without its messages.
     ///
     /// # Errors
-    /// [`StorageError::Invalid`] for a value that has more than 256 KiB as JSON, or cannot be read again. After any other error,
-    /// the value may have been saved, and the checkpoint is of no further use.
+    /// [`StorageError::Invalid`] for a value that has more than 256 KiB as JSON, or cannot be read again, and for messages
+    /// beyond the limits; after the latter, all saves fail. [`StorageError::Config`] for a message to a kind that the database has never
+    /// had. After any other error, the value may have been saved, and the checkpoint is of no further use.
     pub async fn save<T: Serialize + DeserializeOwned>(
         &mut self,
         version: u32,
@@ -151,8 +211,51 @@ impl Checkpoint {
     ) -> Result<(), StorageError> {
         let json = encode("checkpoint", value, None).map_err(StorageError::Invalid)?;
         let state = json.map(|json| State { version: version.into(), json });
-        let lineage = Lineage::new(self.owner.term.name().as_str().into());
-        self.owner.commit(&lineage, Writes { state: Some(state.clone()), ..Writes::default() }).await?;
+        self.commit(state).await
+    }
+
+    /// Removes the checkpoint, as when its partition is gone for good. Messages that were not saved are sent with this.
+    ///
+    /// # Errors
+    /// Like [`save`](Self::save).
+    pub async fn delete(mut self) -> Result<(), StorageError> {
+        self.commit(None).await?;
+        self.owner
+            .storage
+            .forget_checkpoint(&self.owner.row, self.owner.term.fence().get().cast_signed())
+            .await
+    }
+
+    async fn commit(&mut self, state: Option<State>) -> Result<(), StorageError> {
+        let Owner { storage, term, row, .. } = &*self.owner;
+        let sent = self.outbox.check().map_err(StorageError::Invalid)?;
+        if !sent.is_empty() {
+            let admitted = async {
+                storage.check_destinations(sent).await?;
+                while storage.0.destinations.is_full(sent) && self.owner.check().is_ok() {
+                    sleep(ROOM_EVERY).await;
+                }
+                Ok::<_, StorageError>(())
+            };
+            tokio::select! {
+                biased;
+                () = term.ended() => {}
+                admitted = Box::pin(admitted) => admitted?,
+            }
+        }
+        self.owner.room().await;
+        // From here to the committer, nothing is awaited, so a dropped future loses no message.
+        let mail: Option<Arc<Mail>> =
+            std::mem::take(&mut self.outbox).finish().map_err(StorageError::Invalid)?.map(Arc::from);
+        let writes = Writes { state: Some(state.clone()), mail: mail.clone(), ..Writes::default() };
+        let (lineage, storage) =
+            (self.lineage.clone().unwrap_or_else(|| Lineage::new(row.clone())), storage.clone());
+        let (sender, result) = oneshot::channel();
+        self.owner.submit(&lineage, writes, Span::current(), move |result| {
+            mail.iter().filter(|_| result.is_ok()).for_each(|mail| storage.0.destinations.wake(&mail.sent));
+            let _ = sender.send(result);
+        });
+        result.await.unwrap_or_else(|_| Err(runtime_ended()))?;
         self.saved = state;
         Ok(())
     }

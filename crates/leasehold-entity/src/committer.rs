@@ -7,7 +7,7 @@ mod batcher;
 
 use crate::{
     Storage, StorageError, TARGET,
-    database::{Alarm, Database, OwnerRow, Part, Read, Receipt, Record, State, Table},
+    database::{Alarm, Database, OwnerRow, Part, Read, Receipt, Record, State, Table, messages::Mail},
     health::{Health, RUNTIME_ENDED},
     queue::{Item, Queue},
 };
@@ -36,7 +36,7 @@ const LEAST_BYTES: usize = 8 << 10;
 const RESERVED_BYTES: usize = 16 * LEAST_BYTES;
 
 /// Unique and ascending in this process, so that a later claim of a term voids its earlier one.
-fn new_sequence() -> i64 {
+pub(crate) fn new_sequence() -> i64 {
     static NEXT: AtomicI64 = AtomicI64::new(1);
     NEXT.fetch_add(1, SeqCst)
 }
@@ -46,6 +46,8 @@ pub(crate) struct Owner {
     pub(crate) storage: Storage,
     pub(crate) kind: Arc<str>,
     pub(crate) term: Term,
+    /// The name of its owner row: that of the lease, unless it is a named checkpoint.
+    pub(crate) row: Arc<str>,
     /// Unique and ascending in this process.
     pub(crate) number: u64,
     /// Set for a shard.
@@ -65,13 +67,15 @@ pub(crate) struct Owner {
 pub(crate) struct Lineage {
     pub(crate) key: Arc<str>,
     pub(crate) rejection: OnceLock<String>,
+    /// Set once the change that has caused the rejection has ended.
+    pub(crate) is_blamed: AtomicBool,
     /// Why the latest read of its rows has failed.
     pub(crate) read_error: std::sync::Mutex<Option<String>>,
 }
 
 impl Lineage {
     pub(crate) fn new(key: Arc<str>) -> Arc<Self> {
-        Arc::new(Self { key, rejection: OnceLock::new(), read_error: None.into() })
+        Arc::new(Self { key, rejection: OnceLock::new(), is_blamed: false.into(), read_error: None.into() })
     }
 }
 
@@ -82,6 +86,7 @@ pub(crate) struct Writes {
     pub(crate) state: Option<Option<State>>,
     pub(crate) alarm: Option<Option<Alarm>>,
     pub(crate) receipt: Option<Receipt>,
+    pub(crate) mail: Option<Arc<Mail>>,
     /// The size of what else waits for the commit.
     pub(crate) held_bytes: usize,
 }
@@ -107,11 +112,24 @@ impl Owner {
         storage: &Storage,
         kind: Arc<str>,
         term: Term,
+        row: Arc<str>,
         served: Option<(Outlet, Instruments)>,
     ) -> Arc<Self> {
         let (last, is_in_doubt, uncommitted, end, lacks_row) = Default::default();
         let (storage, number) = (storage.clone(), new_sequence().unsigned_abs());
-        Arc::new(Self { storage, kind, term, number, served, last, is_in_doubt, uncommitted, end, lacks_row })
+        Arc::new(Self {
+            storage,
+            kind,
+            term,
+            row,
+            number,
+            served,
+            last,
+            is_in_doubt,
+            uncommitted,
+            end,
+            lacks_row,
+        })
     }
 
     /// Waits until another turn may begin.
@@ -130,7 +148,7 @@ impl Owner {
     /// Must succeed before the first read. A write of a former owner is then either seen by that read, or refused.
     pub(crate) async fn claim(self: &Arc<Self>) -> Result<(), StorageError> {
         // The first part of an owner is its claim.
-        self.confirm(&Lineage::new(self.term.name().as_str().into())).await
+        self.confirm(&Lineage::new(self.row.clone())).await
     }
 
     /// Waits until all earlier changes of the key are committed, and the term is found to own its rows still.
@@ -194,24 +212,26 @@ impl Owner {
 
     /// The order of the leases in a batch keeps processes from a deadlock.
     fn order(&self) -> (&str, &str, u64) {
-        (self.term.name().as_str(), &self.kind, self.number)
+        (&self.row, &self.kind, self.number)
     }
 
     /// `changes` are this owner's, sorted by key.
     fn part(&self, changes: &[Change]) -> Part {
-        let (mut states, mut alarms, mut receipts) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut states, mut alarms, mut receipts, mut mail) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for of_key in changes.chunk_by(|a, b| a.key() == b.key()) {
             let (key, writes) = (&of_key[0].lineage.key, of_key.iter().map(|change| &change.writes));
             states.extend(writes.clone().rev().find_map(|last| Some((key.clone(), last.state.clone()?))));
             alarms.extend(writes.clone().rev().find_map(|last| Some((key.clone(), last.alarm?))));
+            mail.extend(writes.clone().filter_map(|each| Some((key.clone(), each.mail.clone()?))));
             receipts.extend(writes.filter_map(|each| Some((key.clone(), each.receipt.clone()?))));
         }
         let previous = Some(self.last.load(SeqCst)).filter(|last| *last > 0);
-        let only_reads = states.is_empty() && alarms.is_empty() && receipts.is_empty();
+        let only_reads = states.is_empty() && alarms.is_empty() && receipts.is_empty() && mail.is_empty();
         let sequence = previous.filter(|_| only_reads).unwrap_or_else(new_sequence);
         let (kind, lease, fence) =
-            (self.kind.clone(), self.term.name().clone(), self.term.fence().get().cast_signed());
-        Part { kind, lease, fence, previous, sequence, states, alarms, receipts }
+            (self.kind.clone(), self.row.clone(), self.term.fence().get().cast_signed());
+        Part { kind, lease, fence, previous, sequence, states, alarms, receipts, mail }
     }
 
     /// Decides on a part that the latest attempt has not written.
@@ -261,10 +281,8 @@ impl Owner {
     ) -> Result<Vec<Option<Record>>, StorageError> {
         // Reads have a connection of their own. After a failover, it may still lead to the former server.
         let committed = (self.term.fence().get().cast_signed(), self.last.load(SeqCst));
-        let rows = tables
-            .into_iter()
-            .map(|of| (lineage.key.clone(), of))
-            .chain([(self.term.name().as_str().into(), Table::Owner)]);
+        let rows =
+            tables.into_iter().map(|of| (lineage.key.clone(), of)).chain([(self.row.clone(), Table::Owner)]);
         let mut found = self
             .storage
             .read(lineage, rows.map(|(key, of)| Read { kind: self.kind.clone(), key, of }).collect())
@@ -280,14 +298,14 @@ impl Owner {
     }
 }
 
-fn runtime_ended() -> StorageError {
+pub(crate) fn runtime_ended() -> StorageError {
     StorageError::Database(RUNTIME_ENDED.into())
 }
 
 impl Change {
     fn bytes(&self) -> usize {
         let state = self.writes.state.iter().flatten().map(|state| state.json.len()).sum::<usize>();
-        state + self.writes.held_bytes
+        state + self.writes.mail.as_deref().map_or(0, Mail::bytes) + self.writes.held_bytes
     }
 
     fn has_same_owner(&self, other: &Self) -> bool {
@@ -346,7 +364,7 @@ impl Item for Change {
     }
 
     fn lease(&self) -> &str {
-        self.owner.term.name().as_str()
+        &self.owner.row
     }
 
     fn key(&self) -> &Arc<str> {
@@ -355,7 +373,7 @@ impl Item for Change {
 
     fn size(&self) -> usize {
         match self.writes {
-            Writes { state: None, alarm: None, receipt: None, .. } => 0,
+            Writes { state: None, alarm: None, receipt: None, mail: None, .. } => 0,
             _ => self.bytes().div_ceil(CHANGE_BYTES).max(1),
         }
     }

@@ -3,6 +3,7 @@
 //! Each shard and each checkpoint has an *owner row*: the fence token and the process of the term that has claimed it, and the
 //! sequence number of that term's last commit. A [`Part`] is written only if the row is as its term has left it.
 
+pub(crate) mod messages;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
 #[cfg(feature = "sqlite")]
@@ -11,7 +12,11 @@ pub(crate) mod sqlite;
 use crate::StorageError;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use leasehold::{LeaseName, shards::Layout, store::AttemptId};
+use leasehold::{
+    shards::Layout,
+    store::{AttemptId, SystemWallClock, WallClock},
+};
+use messages::{Backlog, Found, Mail, Message, MessageSearch, PageRead};
 use std::{
     sync::{Arc, LazyLock},
     time::Duration,
@@ -26,6 +31,12 @@ pub(crate) const SLOTS: u32 = 4096;
 /// Tells this process from another with the same fence token, which a store of leases issues if it has lost its data.
 pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
 
+pub(crate) fn slot_of(key: &str) -> u32 {
+    static LAYOUT: LazyLock<Layout> =
+        LazyLock::new(|| Layout::new("slots", SLOTS).expect("the name and the count are valid constants"));
+    LAYOUT.shard_of(key)
+}
+
 pub(crate) type Answer<'a, T> = BoxFuture<'a, Result<T, Fault>>;
 
 pub(crate) trait Database: Send + Sync {
@@ -38,9 +49,13 @@ pub(crate) trait Database: Send + Sync {
     /// The name under which users find one of the tables.
     fn table(&self, name: &str) -> String;
 
-    /// Whether there is a table `lease_store`, which release 0.1.4 does not make. It can come and go at any time, by an
-    /// installation or a restore.
-    fn has_lease_stores(&self) -> Answer<'_, bool> {
+    /// What handlers see as the time.
+    fn clock(&self) -> Arc<dyn WallClock> {
+        Arc::new(SystemWallClock)
+    }
+
+    /// Whether there is a table that release 0.1.4 does not make. It can come and go at any time, by an installation or a restore.
+    fn has_table<'a>(&'a self, _name: &'a str) -> Answer<'a, bool> {
         Box::pin(std::future::ready(Ok(true)))
     }
 
@@ -67,6 +82,10 @@ pub(crate) trait Database: Send + Sync {
 
     /// The keys and slots of due alarms, the oldest first.
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>>;
+
+    fn search(&self, search: MessageSearch) -> Answer<'_, Found>;
+
+    fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog>;
 
     /// Deletes up to `limit` expired receipts, and returns their number.
     fn sweep(&self, limit: u32) -> Answer<'_, u32>;
@@ -97,9 +116,11 @@ impl From<Fault> for StorageError {
 }
 
 /// What one term sends in one batch.
+#[derive(Default)]
 pub(crate) struct Part {
     pub(crate) kind: Arc<str>,
-    pub(crate) lease: LeaseName,
+    /// The name of the owner row.
+    pub(crate) lease: Arc<str>,
     pub(crate) fence: i64,
     /// The sequence number that the owner row must have. `None` for a claim, which needs a row with a lower fence token, or with
     /// the same token and process and a lower number.
@@ -110,6 +131,8 @@ pub(crate) struct Part {
     pub(crate) states: Vec<(Arc<str>, Option<State>)>,
     pub(crate) alarms: Vec<(Arc<str>, Option<Alarm>)>,
     pub(crate) receipts: Vec<(Arc<str>, Receipt)>,
+    /// Those of one key are together, and in their order.
+    pub(crate) mail: Vec<(Arc<str>, Arc<Mail>)>,
 }
 
 impl Part {
@@ -164,6 +187,7 @@ pub(crate) enum Table {
     Receipt(Arc<str>),
     /// Only if it is due.
     Alarm,
+    Page(PageRead),
     /// Its key is a lease.
     Owner,
 }
@@ -172,6 +196,7 @@ pub(crate) enum Record {
     State(State),
     Reply(Bytes),
     Alarm { late: Duration, failures: i64 },
+    Page(Vec<Message>),
     Owner { fence: i64, sequence: i64 },
 }
 

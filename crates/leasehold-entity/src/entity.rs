@@ -1,13 +1,22 @@
 //! What a user implements.
 
 use crate::{
+    Task,
     committer::{Lineage, Owner},
-    turn::Effects,
+    database::messages::Due,
+    outbox::Named,
+    turn::{Effects, Setup},
 };
-use leasehold::BoxError;
+use leasehold::{BoxError, store::AttemptId};
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// The state of one key, and its handlers. A key gets its row with its first change, and until then begins each turn as `Default`.
 ///
@@ -37,10 +46,11 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     /// What all turns can use, such as clients or the proxies of other entities; `()` if nothing.
     type Shared: Send + Sync + 'static;
 
-    /// Handles one call. If the request has a [`Reply`](leasehold_service::Reply), send it before you return `Ok`. It goes to
-    /// the caller after the commit. A turn that leaves the state as it was writes nothing.
+    /// Handles one call, [message](Turn::send), [timer](Turn::timer) or result of a [`Task`]. If a call has a
+    /// [`Reply`](leasehold_service::Reply), send it before you return `Ok`. It goes to the caller after the commit. A call that has no
+    /// effect writes nothing.
     ///
-    /// The handler may run again for the same call, and may see changes of earlier turns that are never committed. See
+    /// The handler may run again for the same request, and may see changes of earlier turns that are never committed. See
     /// [`Turn::committed`].
     fn handle(
         &mut self,
@@ -68,10 +78,12 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
 /// What a handler knows of its turn, and what it can do beside changing its state. All of that is committed together, or
 /// not at all.
 pub struct Turn<E: Entity> {
-    pub(crate) shared: Arc<E::Shared>,
+    pub(crate) setup: Arc<Setup<E>>,
     /// `None` in a [`TestEntity`](crate::TestEntity).
     pub(crate) owner: Option<Arc<Owner>>,
     pub(crate) lineage: Arc<Lineage>,
+    pub(crate) call_id: Option<Arc<str>>,
+    pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
     pub(crate) effects: Effects,
 }
 
@@ -85,7 +97,82 @@ impl<E: Entity> Turn<E> {
     /// What was given to [`Storage::host`](crate::Storage::host).
     #[must_use]
     pub fn shared(&self) -> &E::Shared {
-        &self.shared
+        &self.setup.shared
+    }
+
+    /// The time of day. With the database `memory:`, and in a [`TestEntity`](crate::TestEntity), it follows tokio's clock, which
+    /// may be paused.
+    #[must_use]
+    pub fn now(&self) -> SystemTime {
+        self.setup.clock.time()
+    }
+
+    /// The id of the call: that of [`once`](crate::EntityRef::once), or else one that its proxy has made. It stays the same when
+    /// the call is repeated. `None` if this turn is not that of a call.
+    #[must_use]
+    pub fn call_id(&self) -> Option<&str> {
+        self.call_id.as_deref()
+    }
+
+    /// The kind and the key of the entity that has sent this message. For a timer or a result, that is this entity. A
+    /// [checkpoint](crate::Checkpoint::send) has the kind `checkpoint`, and its lease as its key. `None` for a call, an alarm, and a
+    /// message from SQL. With it, a handler can refuse a result that a caller has made up.
+    #[must_use]
+    pub fn sender(&self) -> Option<(&str, &str)> {
+        self.sender.as_ref().map(|(kind, key)| (&**kind, &**key))
+    }
+
+    /// Sends a message to an entity of any kind in this database. It exists only if this turn commits, and takes effect in exactly
+    /// one committed turn of the receiver, or [remains](crate::Host::max_failures) as a dead letter. The messages from one entity to
+    /// another are handled in their order. Give it [`Reply::none`](leasehold_service::Reply::none) if it needs a reply.
+    ///
+    /// This turn fails if the key is invalid, if the database has never had that kind, or if the message has over 256 KiB as JSON.
+    /// A turn may have 1,024 new messages, timers and tasks, with 1 MiB in all. If the receiver has 10,000 waiting messages, or its
+    /// kind 1,000,000, a call that sends ends as [`Overloaded`](leasehold_service::Reason::Overloaded), and has no effect.
+    pub fn send<To: Entity>(&mut self, key: impl AsRef<str>, message: To::Protocol) {
+        self.effects.outbox.push::<To>(key.as_ref(), None, &{ message });
+    }
+
+    /// Sends this entity a message after a delay, and replaces the timer or task of that name. A name has 1 to 200 bytes. The delay
+    /// is counted from the commit, by the database's clock. More than 100 years count as 100 years.
+    ///
+    /// A timer is never early, and can be a second late. If its turn fails, it comes again, with a pause that grows from 1 s to 5
+    /// minutes. The limits are those of [`send`](Self::send).
+    pub fn timer(&mut self, name: impl AsRef<str>, delay: Duration, message: E::Protocol) {
+        let named = Named { name: name.as_ref(), due: Due::After(delay.min(LONGEST_DELAY)), task: None };
+        self.effects.outbox.push::<E>(&self.lineage.key, Some(named), &{ message });
+    }
+
+    /// Like [`timer`](Self::timer), at a time of the database's clock. One in the past is due at once.
+    pub fn timer_at(&mut self, name: impl AsRef<str>, time: SystemTime, message: E::Protocol) {
+        // A time long ago would look like a backlog.
+        let (now, latest) = (self.now(), self.now() + LONGEST_DELAY);
+        let named = Named { name: name.as_ref(), due: Due::At(time.clamp(now, latest)), task: None };
+        self.effects.outbox.push::<E>(&self.lineage.key, Some(named), &{ message });
+    }
+
+    /// Starts a task after the commit, and replaces the timer or task of that name. This turn fails if `T` was not
+    /// [registered](crate::Host::task). The limits are those of [`timer`](Self::timer).
+    pub fn start<T: Task<Entity = E>>(&mut self, name: impl AsRef<str>, task: T) {
+        if self
+            .setup
+            .tasks
+            .as_ref()
+            .is_some_and(|tasks| tasks.iter().all(|known| known.type_id != std::any::TypeId::of::<T>()))
+        {
+            self.effects
+                .outbox
+                .fail(format!("the task `{}` is not registered: add it with `Host::task`", T::KIND));
+        }
+        let id = Some((T::KIND, AttemptId::random().to_hex()));
+        let named = Named { name: name.as_ref(), due: Due::After(Duration::ZERO), task: id };
+        self.effects.outbox.push::<E>(&self.lineage.key, Some(named), &{ task });
+    }
+
+    /// Removes the timer or task of that name, if there is one. No later turn gets its message. A running task is dropped after
+    /// the commit, but may have done its work.
+    pub fn cancel(&mut self, name: impl AsRef<str>) {
+        self.effects.outbox.cancel(name.as_ref());
     }
 
     /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of this key, after the commit. Events are not stored.
@@ -97,7 +184,7 @@ impl<E: Entity> Turn<E> {
     /// Sets the one alarm of this entity, and replaces an earlier one. The delay is counted from the commit, by the database's
     /// clock. More than 100 years count as 100 years. Each process looks for due alarms once a second.
     pub fn alarm_in(&mut self, delay: Duration) {
-        self.effects.alarm = Some(Some(delay.min(Duration::from_hours(100 * 365 * 24))));
+        self.effects.alarm = Some(Some(delay.min(LONGEST_DELAY)));
     }
 
     /// Removes the alarm, if there is one.
@@ -105,10 +192,22 @@ impl<E: Entity> Turn<E> {
         self.effects.alarm = Some(None);
     }
 
-    /// Removes the row and the alarm, whatever this turn does to the state. The next turn begins with the default.
+    /// Removes the row, whatever this turn does to the state, and the alarm, timers and tasks that were set so far. The next turn
+    /// begins with the default. Waiting messages still come, and receipts still answer repetitions.
     pub const fn delete(&mut self) {
         self.effects.deletes = true;
+        self.effects.outbox.cancel_all();
         self.cancel_alarm();
+    }
+
+    /// Like [`delete`](Self::delete), and also removes the waiting messages and dead letters of this key, and the replies in its
+    /// receipts. The messages that it has sent still arrive.
+    ///
+    /// The empty receipts, with the key and the ids of the calls, stay for up to 5 minutes, so that a call that is under way takes
+    /// effect only once; its repetition fails. The receipt of this call stays for 5 minutes too, with its reply.
+    pub const fn erase(&mut self) {
+        self.effects.erases = true;
+        self.delete();
     }
 
     /// Waits until all earlier turns of this key are committed. Await it before an effect outside of the database that depends

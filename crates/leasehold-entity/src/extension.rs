@@ -4,9 +4,10 @@ use crate::{
     Storage,
     database::{
         AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, OwnerRow, Part, Read, Record, Table,
+        messages::{Backlog, Found, MessageSearch},
     },
 };
-use leasehold::shards::Layout;
+use leasehold::{shards::Layout, store::WallClock};
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
@@ -14,6 +15,7 @@ use tokio::time::sleep;
 pub enum Verb {
     Commit,
     Read,
+    /// Also for messages, timers and tasks.
     SearchAlarms,
     Other,
 }
@@ -99,6 +101,10 @@ impl Database for Intercepted {
         self.inner().table(name)
     }
 
+    fn clock(&self) -> Arc<dyn WallClock> {
+        self.inner().clock()
+    }
+
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
         self.without_keys(Verb::Other, self.inner().query(sql, values))
     }
@@ -139,6 +145,14 @@ impl Database for Intercepted {
 
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>> {
         self.without_keys(Verb::SearchAlarms, self.inner().due(search))
+    }
+
+    fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
+        self.without_keys(Verb::SearchAlarms, self.inner().search(search))
+    }
+
+    fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
+        self.without_keys(Verb::Other, self.inner().count(kind))
     }
 
     fn sweep(&self, limit: u32) -> Answer<'_, u32> {

@@ -1,7 +1,7 @@
 //! Serving one kind of entity.
 
 use crate::{
-    Entity, ServeError, Storage, StorageError,
+    Entity, ServeError, Storage, StorageError, Task,
     cache::CacheLimits,
     check_name,
     database::{CHECKPOINT, FaultKind},
@@ -9,7 +9,7 @@ use crate::{
     proxy::check_count,
     shard::{KEEP_RECEIPT, Kind, Settings, Shard, other_group},
     storage::retry_pauses,
-    turn::RunnerOf,
+    turn::{RunnerOf, Setup, TaskEntry},
 };
 use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry,
@@ -32,6 +32,7 @@ pub struct Host<E: Entity> {
     storage: Storage,
     shared: E::Shared,
     settings: Settings,
+    tasks: Vec<TaskEntry<E>>,
 }
 
 impl Storage {
@@ -41,9 +42,11 @@ impl Storage {
             cache: CacheLimits { entities: 100_000, bytes: 256 << 20, idle: Duration::from_mins(2) },
             turn_timeout: Duration::from_secs(10),
             keep_receipts: Duration::from_hours(24),
+            max_failures: 10,
+            max_running_tasks: 256,
             replacing: None,
         };
-        Host { storage: self.clone(), shared, settings }
+        Host { storage: self.clone(), shared, settings, tasks: Vec::new() }
     }
 }
 
@@ -81,6 +84,26 @@ impl<E: Entity> Host<E> {
         self
     }
 
+    /// Lets these entities [start](crate::Turn::start) tasks of the type `T`. Keep this while rows have such tasks.
+    pub fn task<T: Task<Entity = E>>(mut self) -> Self {
+        self.tasks.push(TaskEntry::of::<T>());
+        self
+    }
+
+    /// How many tasks of these entities run in this process at once. One key gets half of that. The others wait in the database.
+    /// Default: 256. It must not be zero.
+    pub const fn max_running_tasks(mut self, tasks: usize) -> Self {
+        self.settings.max_running_tasks = tasks;
+        self
+    }
+
+    /// After how many failures a message becomes a dead letter, so that the later messages of its key go on. The pause after a
+    /// failure grows from 1 s to 5 minutes. Default: 10, which takes about nine minutes. It must not be zero.
+    pub const fn max_failures(mut self, failures: u32) -> Self {
+        self.settings.max_failures = failures;
+        self
+    }
+
     /// Takes this kind over from the group `former`, to change the number of shards. No row is moved. The former group can
     /// commit nothing from then on, and its callers fail until they use the new name and count. While the new group has the kind,
     /// this setting does nothing. Subscribers of the former group get a gap.
@@ -99,10 +122,12 @@ impl<E: Entity> Host<E> {
     /// to another store of leases, a database or kind other than that of the group's running replicas, or a database or store that does
     /// not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
-        let Self { storage, shared, settings } = self;
+        let Self { storage, shared, settings, tasks } = self;
         extension::check(network, shards.node())?;
         let layout = check_settings(E::KIND, &settings, &shards)?;
+        check_tasks(&tasks).map_err(StorageError::Config)?;
         layout.check(shards.node().store()).await?;
+        storage.find_messages().await.map_err(StorageError::from)?;
         let (replacing, lease_store) =
             (settings.replacing.clone(), storage.lease_store(shards.node().store()));
         lease_store.check(Rows::Kind(E::KIND)).await?;
@@ -113,9 +138,13 @@ impl<E: Entity> Host<E> {
             return Err(belongs_to(E::KIND, &group, count).into());
         }
         let announced = announce(&storage, E::KIND, shards.node(), &layout).await?;
-        let runner = Box::new(RunnerOf::<E>(Arc::new(shared)));
-        let kind =
-            Kind::new(E::KIND, storage.clone(), settings, layout.clone(), runner, shards.node(), announced);
+        let runner = Box::new(RunnerOf(Arc::new(Setup {
+            shared,
+            clock: storage.0.database.clock(),
+            tasks: Some(tasks),
+        })));
+        let on = (shards.node(), extension::Hints::of(network));
+        let kind = Kind::new(E::KIND, storage.clone(), settings, layout.clone(), runner, on, announced);
 
         let (unfit, database) = (storage.0.health.unfit.subscribe(), storage.0.database.clone());
         let shards = shards.warm_up(move |_| {
@@ -149,6 +178,8 @@ fn check_settings(kind: &str, settings: &Settings, shards: &ShardsBuilder) -> Re
         return refuse(format!("the kind `{CHECKPOINT}` is reserved for checkpoints"));
     } else if settings.turn_timeout.is_zero() {
         return refuse("`turn_timeout` must not be zero".into());
+    } else if settings.max_failures == 0 || settings.max_running_tasks == 0 {
+        return refuse("`max_failures` and `max_running_tasks` must not be zero".into());
     } else if !(KEEP_RECEIPT..=LONGEST_RECEIPT).contains(&settings.keep_receipts) {
         return refuse(format!(
             "`keep_receipts` is {:?}, but must be from 5 minutes to 10 years",
@@ -161,6 +192,16 @@ fn check_settings(kind: &str, settings: &Settings, shards: &ShardsBuilder) -> Re
         ));
     }
     Ok(layout)
+}
+
+fn check_tasks<E: Entity>(tasks: &[TaskEntry<E>]) -> Result<(), String> {
+    for (at, task) in tasks.iter().enumerate() {
+        check_name("kind of a task", task.kind)?;
+        if tasks[..at].iter().any(|other| other.kind == task.kind && other.type_id != task.type_id) {
+            return Err(format!("two types of tasks have the kind `{}`: give each its own", task.kind));
+        }
+    }
+    Ok(())
 }
 
 /// Each replica names its database and its kind in a roster of the group. One with another database or kind would serve the keys

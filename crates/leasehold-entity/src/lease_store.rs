@@ -164,7 +164,7 @@ impl LeaseStore {
         {
             return Ok(rows);
         }
-        let has_table = self.database.has_lease_stores().await?;
+        let has_table = self.database.has_table("lease_store").await?;
         self.lacks_table.store(!has_table, Relaxed);
         if has_table { self.database.query(sql, values).await } else { Ok(Vec::new()) }
     }

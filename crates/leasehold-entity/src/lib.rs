@@ -1,7 +1,7 @@
 //! An actor for each key, whose state is a row in your PostgreSQL or SQLite database.
 //!
 //! A reply means that the change is committed, a repeated call takes effect once, and a former owner can neither write nor
-//! answer. `docs/guide/entities.md` has the guarantees and the limits.
+//! answer. `docs/guide/entities.md` and `docs/guide/messages.md` have the guarantees and the limits.
 //!
 //! ```
 //! use leasehold::{BoxError, Node};
@@ -42,11 +42,12 @@
 //! ```
 //!
 //! # Map
-//! * [`Entity`] and [`Turn`]: what you implement, and what its handlers are given.
+//! * [`Entity`] and [`Turn`]: what you implement, and what its handlers are given, to send messages and set timers.
+//! * [`Task`] and [`Run`]: slow work that does not hold up its entity.
 //! * [`Storage`]: the database. [`Host`] serves one kind of entity from it.
-//! * [`Entities`] and [`EntityRef`]: the side of the callers.
+//! * [`Entities`], [`EntityRef`] and [`Watch`]: the side of the callers.
 //! * [`TestEntity`]: runs the handlers of one entity in your tests.
-//! * [`Checkpoint`]: a stored value for any elected worker or shard.
+//! * [`Checkpoint`]: a stored value for any elected worker or shard. [`StoredCheckpoint`] reaches it from outside.
 //!
 //! The features `sqlite`, which is on by default, and `postgres` add the databases. A program that only calls needs neither.
 
@@ -57,6 +58,7 @@ mod cache;
 mod checkpoint;
 mod committer;
 mod database;
+mod destinations;
 mod entity;
 mod error;
 #[doc(hidden)]
@@ -66,13 +68,17 @@ mod host;
 mod lease_store;
 mod limit;
 mod null_options;
+mod outbox;
 mod proxy;
 mod queue;
 mod receipt;
 mod shard;
 mod storage;
+mod stored_checkpoint;
+mod task;
 mod test_entity;
 mod turn;
+mod watch;
 
 pub use checkpoint::Checkpoint;
 pub use entity::{Entity, Turn};
@@ -80,14 +86,17 @@ pub use error::{ServeError, StorageError};
 pub use host::Host;
 pub use proxy::{Entities, EntityRef};
 pub use storage::Storage;
+pub use stored_checkpoint::StoredCheckpoint;
+pub use task::{Run, Task};
 pub use test_entity::TestEntity;
+pub use watch::{Update, Watch};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Of all spans and log messages.
 const TARGET: &str = "leasehold::entity";
 
-/// The largest state, checkpoint or reply, in bytes of JSON.
+/// The largest state, checkpoint, reply or message, in bytes of JSON.
 const MAX_JSON_BYTES: usize = 256 << 10;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

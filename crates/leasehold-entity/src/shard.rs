@@ -1,7 +1,7 @@
 //! One term of one shard, and the turns of its keys.
 //!
 //! ```text
-//! call or alarm ──► the key's queue ──► read, if needed ──► turn ──► committer ──► reply and events
+//! call, alarm or page of messages ──► the key's queue ──► read, if needed ──► turn ──► committer ──► reply, events and hints
 //! ```
 //!
 //! A key with queued work has a task, which runs its turns in order. The next turn does not wait for the commit of the one before.
@@ -11,14 +11,16 @@ mod alarms;
 mod assignment;
 mod key_task;
 mod kind;
+mod mailboxes;
+mod tasks;
 
-pub(crate) use assignment::other_group;
+pub(crate) use assignment::{group_of, other_group};
 pub(crate) use kind::{KEEP_RECEIPT, Kind, Settings};
 
 use crate::{
     StorageError,
     committer::{Lineage, Owner},
-    database::{Receipt, State},
+    database::{Receipt, State, messages::Mail},
     lock,
     proxy::{Attempt, Header},
 };
@@ -36,6 +38,7 @@ use leasehold_service::{
     Reason,
     extension::{KeyedCall, Outlet, decode},
 };
+use mailboxes::OpenMailbox;
 use std::{
     any::Any,
     collections::{HashMap, VecDeque},
@@ -82,19 +85,29 @@ struct Active {
     has_task: bool,
     /// Whether a turn has changed the state since the key became active.
     has_changed: bool,
-    /// Its uncommitted turns, with their receipts.
-    uncommitted: VecDeque<Option<Receipt>>,
+    uncommitted: VecDeque<Uncommitted>,
+}
+
+/// What later turns must know of an earlier one that the tables do not show yet.
+struct Uncommitted {
+    receipt: Option<Receipt>,
+    mail: Option<Arc<Mail>>,
 }
 
 enum Job {
     Call(Call),
     Alarm(RunningAlarm),
+    /// Reads the due messages, timers and tasks.
+    Page(OpenMailbox),
+    /// Handles the next row of that page.
+    Row,
 }
 
 struct Call {
     inner: KeyedCall,
     id: Arc<str>,
     attempt: Attempt,
+    is_watch: bool,
     /// The name of the request's variant.
     variant: Option<&'static str>,
     arrived: Instant,
@@ -110,7 +123,8 @@ impl Call {
 impl Shard {
     pub(crate) fn new(kind: Arc<Kind>, index: u32, term: Term, outlet: Outlet) -> Arc<Self> {
         let served = Some((outlet.clone(), kind.instruments.clone()));
-        let owner = Owner::new(&kind.storage, kind.name.clone(), term, served);
+        let row = term.name().as_str().into();
+        let owner = Owner::new(&kind.storage, kind.name.clone(), term, row, served);
         let (actor, keys) = (OnceLock::new(), Mutex::default());
         let (retirement, end) = (OnceLock::new(), Once::new());
         Arc::new(Self { kind, index, owner, outlet, actor, keys, is_idle: Notify::new(), retirement, end })
@@ -145,7 +159,7 @@ impl Shard {
         if self.retirement.get().is_some() {
             return false;
         }
-        let lease = Lineage::new(self.owner.term.name().as_str().into());
+        let lease = Lineage::new(self.owner.row.clone());
         let read = timeout(VERIFY_WITHIN, self.owner.read(&lease, Vec::new())).await;
         read.is_ok_and(|read| read.map_err(|error| self.end(error)).is_ok())
     }
@@ -253,6 +267,7 @@ impl Handler for Shard {
             timeout(CLAIM_WITHIN, self.claim()).await.map_err(late)??;
             self.actor.get_or_init(|| actor);
             lock(&self.kind.shards).insert(self.index, Arc::downgrade(&self));
+            self.kind.mailboxes.search_soon();
             Ok(())
         })
     }
@@ -267,16 +282,18 @@ impl Handler for Shard {
             Ok(Header { key, .. }) if self.kind.layout.shard_of(&*key) != self.index => {
                 inner.refuse(Reason::Layout("the key belongs to another shard".into()));
             }
-            Ok(Header { key, id, attempt }) => {
+            Ok(Header { key, id, attempt, watch: is_watch }) => {
+                // A watch has no effect, and needs the present state, so it has no receipt.
+                let attempt = if is_watch { Attempt::First } else { attempt };
                 let (variant, arrived, parent) =
                     (self.kind.runner.variant(&inner), Instant::now(), Span::current());
-                self.queue(key, Job::Call(Call { inner, id, attempt, variant, arrived, parent }));
+                self.queue(key, Job::Call(Call { inner, id, attempt, is_watch, variant, arrived, parent }));
             }
             Err(reason) => inner.refuse(reason),
         }
     }
 
-    /// The calls are answered by now, but alarms may still be running.
+    /// The calls are answered by now, but alarms and messages may still be running.
     fn stop(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             while !lock(&self.keys).active.is_empty() {

@@ -4,6 +4,7 @@ use crate::{
     StorageError,
     committer::{Committer, Lineage},
     database::{Database, Read, Record},
+    destinations::{Destinations, count_backlogs},
     health::{Check, Health},
     lease_store::LeaseStore,
     limit::Limit,
@@ -43,6 +44,7 @@ pub(crate) struct Inner {
     pub(crate) database: Arc<dyn Database>,
     pub(crate) health: Arc<Health>,
     pub(crate) committer: Committer,
+    pub(crate) destinations: Destinations,
     pub(crate) lease_stores: Mutex<Vec<Weak<LeaseStore>>>,
     reader: mpsc::UnboundedSender<Reading>,
 }
@@ -55,7 +57,7 @@ impl Storage {
     /// * `sqlite:PATH`, for the processes of one host. The file and the tables, whose names begin with `leasehold_entity_`, are
     ///   created if they are missing. The file may have other tables, must be in UTF-8, and is switched to a write-ahead log. A
     ///   new file also gets the tables of a store, so that it can keep the leases too.
-    /// * `memory:`, for tests: a new database that only clones share. Its alarms follow tokio's clock, which may be paused.
+    /// * `memory:`, for tests: a new database that only clones share. Its alarms and timers follow tokio's clock, which may be paused.
     ///
     /// # Errors
     /// [`StorageError`] if the address is invalid, if the database cannot be reached, if row security may hide rows from the
@@ -98,9 +100,18 @@ impl Storage {
             async move { read_all(&*database, Queue::new(&mut *readings.lock().await, check, READ_KEYS)).await }
         });
         let (committer, lease_stores) = (Committer::start(database.clone(), &health), Mutex::default());
-        let inner = Arc::new(Inner { database, health, committer, lease_stores, reader });
+        let inner = Arc::new(Inner {
+            database,
+            health,
+            committer,
+            destinations: Destinations::default(),
+            lease_stores,
+            reader,
+        });
         let weak = Arc::downgrade(&inner);
         inner.health.supervise("the sweep of receipts", move |check| sweep(weak.clone(), check));
+        let weak = Arc::downgrade(&inner);
+        inner.health.supervise("the count of messages", move |_| count_backlogs(weak.clone()));
         Self(inner)
     }
 

@@ -1,12 +1,16 @@
 //! Runs the turns of one entity alone, and keeps what a commit would store.
 
 use crate::{
-    Entity,
+    Entity, Task,
     committer::Lineage,
-    database::State,
-    turn::{self, Input, Outcome, Runner, RunnerOf},
+    database::{
+        State,
+        messages::{Due, Message, NewMessage},
+    },
+    turn::{self, Input, Outcome, Runner, RunnerOf, Setup, Trigger},
 };
 use bytes::Bytes;
+use leasehold::store::{AttemptId, SystemWallClock, TestWallClock, WallClock};
 use leasehold_service::{
     CallError, Protocol, Reason, Reply,
     extension::{KeyedCall, decode},
@@ -62,13 +66,17 @@ pub struct TestEntity<E: Entity> {
     stored: Option<State>,
     alarm: Option<Duration>,
     events: Vec<Bytes>,
+    /// The messages that were not taken, and the timers and tasks.
+    rows: Vec<NewMessage>,
 }
 
 impl<E: Entity> TestEntity<E> {
     /// An entity that has no row yet. Its turns get `shared` as from [`Storage::host`](crate::Storage::host).
     pub fn new(key: impl AsRef<str>, shared: E::Shared) -> Self {
-        let (runner, lineage) = (RunnerOf(Arc::new(shared)), Lineage::new(key.as_ref().into()));
-        Self { runner, lineage, stored: None, alarm: None, events: Vec::new() }
+        let clock = Arc::new(TestWallClock::starting_at(SystemWallClock.time()));
+        let (runner, lineage) =
+            (RunnerOf(Arc::new(Setup { shared, clock, tasks: None })), Lineage::new(key.as_ref().into()));
+        Self { runner, lineage, stored: None, alarm: None, events: Vec::new(), rows: Vec::new() }
     }
 
     /// Gives it a row with this state.
@@ -90,7 +98,8 @@ impl<E: Entity> TestEntity<E> {
         request: impl FnOnce(Reply<T>) -> E::Protocol,
     ) -> Result<T, CallError> {
         let call = KeyedCall::detached(&request(Reply::none())).map_err(CallError::NotDelivered)?;
-        decode(&self.turn(Some(&call)).await?).map_err(CallError::Unknown)
+        decode(&self.turn(Trigger::Call(&call, &AttemptId::random().to_hex().into())).await?)
+            .map_err(CallError::Unknown)
     }
 
     /// Like [`ask`](Self::ask), for a request without a [`Reply`].
@@ -106,7 +115,65 @@ impl<E: Entity> TestEntity<E> {
     /// # Errors
     /// [`CallError::Failed`] if the turn fails.
     pub async fn run_alarm(&mut self) -> Result<(), CallError> {
-        self.turn(None).await.map(drop)
+        self.turn(Trigger::Alarm).await.map(drop)
+    }
+
+    /// Runs the turn of a timer now. Timers never run by themselves.
+    ///
+    /// # Errors
+    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no timer of that name.
+    pub async fn run_timer(&mut self, name: &str) -> Result<(), CallError> {
+        self.deliver(name, None).await
+    }
+
+    /// Runs the turn in which a task's result arrives. Tasks never run here.
+    ///
+    /// # Errors
+    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if there is no task of that name, or the result does
+    /// not get through JSON.
+    pub async fn finish_task(&mut self, name: &str, result: E::Protocol) -> Result<(), CallError> {
+        let json = turn::encode("result", &{ result }, None)
+            .map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
+        self.deliver(name, json).await
+    }
+
+    async fn deliver(&mut self, name: &str, result: Option<Bytes>) -> Result<(), CallError> {
+        let what = if result.is_some() { "task" } else { "timer" };
+        let missing = || CallError::NotDelivered(Reason::Malformed(format!("there is no {what} `{name}`")));
+        let row =
+            self.named(name).filter(|row| row.task.is_some() == result.is_some()).ok_or_else(missing)?;
+        let (body, sender) =
+            (result.unwrap_or_else(|| row.body.clone()), Some((E::KIND.into(), row.key.clone())));
+        self.turn(Trigger::Message(&Message { name: row.name.clone(), sender, body, ..Message::default() }))
+            .await
+            .map(drop)
+    }
+
+    fn named(&self, name: &str) -> Option<&NewMessage> {
+        self.rows.iter().find(|row| row.name.as_deref() == Some(name))
+    }
+
+    /// The delay with which a timer was set, or the time until it if it was set for a time.
+    #[must_use]
+    pub fn timer(&self, name: &str) -> Option<Duration> {
+        let due: Due = self.named(name).filter(|row| row.task.is_none())?.due;
+        Some(due.delay(self.runner.0.clock.time()))
+    }
+
+    /// The task of that name, if it is a `T`, and has been neither cancelled nor finished.
+    #[must_use]
+    pub fn task<T: Task<Entity = E>>(&self, name: &str) -> Option<T> {
+        decode(
+            &self.named(name).filter(|row| row.task.as_ref().is_some_and(|(kind, _)| *kind == T::KIND))?.body,
+        )
+        .ok()
+    }
+
+    /// The messages to entities of the type `To` that were sent since the last call of this, with their keys.
+    pub fn take_messages<To: Entity>(&mut self) -> Vec<(String, To::Protocol)> {
+        let rows = self.rows.extract_if(.., |row| row.name.is_none() && row.kind == To::KIND);
+        // A turn has read each once before it was sent.
+        rows.filter_map(|row| Some((row.key.to_string(), decode(&row.body).ok()?))).collect()
     }
 
     /// The state in its row. `None` before its first change, and after a deletion.
@@ -130,17 +197,21 @@ impl<E: Entity> TestEntity<E> {
         self.events.drain(..).map(|json| decode(&json).expect("an event that subscribers can read")).collect()
     }
 
-    async fn turn(&mut self, call: Option<&KeyedCall>) -> Result<Bytes, CallError> {
+    async fn turn(&mut self, trigger: Trigger<'_>) -> Result<Bytes, CallError> {
         let stored = self.stored.clone();
-        let input = Input { owner: None, lineage: &self.lineage, stored, call, on_unreadable: &|| () };
-        let Outcome { state, alarm, events, reply } =
+        let input = Input { owner: None, lineage: &self.lineage, stored, trigger, on_unreadable: &|| () };
+        let Outcome { state, alarm, mail, events, reply } =
             self.runner.run(input).await.map_err(|reason| match reason {
                 Reason::Turn(_) => CallError::Failed(reason),
                 _ => CallError::NotDelivered(reason),
             })?;
         self.stored = state.unwrap_or_else(|| self.stored.take());
         // An alarm that has run is cleared, unless its turn has set it again.
-        self.alarm = alarm.unwrap_or_else(|| call.and(self.alarm));
+        self.alarm = alarm.unwrap_or_else(|| self.alarm.filter(|_| !matches!(trigger, Trigger::Alarm)));
+        let mail = mail.unwrap_or_default();
+        let is_handled = |name| matches!(trigger, Trigger::Message(row) if row.name.as_ref() == Some(&name));
+        self.rows.retain(|row| row.name.clone().is_none_or(|name| !mail.cancels(&name) && !is_handled(name)));
+        self.rows.extend(mail.sent);
         self.events.extend(events);
         Ok(reply)
     }

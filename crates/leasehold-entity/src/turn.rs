@@ -1,20 +1,31 @@
-//! Runs the user's code for one turn: from the JSON of a state to the JSON of the next. Only this file knows its types.
+//! Runs the user's code for one turn or task: from JSON to JSON. Only this file knows its types.
 
 use crate::{
-    Entity, MAX_JSON_BYTES, Turn,
+    Entity, MAX_JSON_BYTES, Run, Task, Turn,
     committer::{Lineage, Owner},
-    database::State,
+    database::{
+        State,
+        messages::{Erasure, Mail, Message},
+        slot_of,
+    },
     null_options,
+    outbox::Outbox,
+    shard::KEEP_RECEIPT,
+    task::RunFacts,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use leasehold::{extension::panic_text, store::causes};
+use leasehold::{
+    extension::panic_text,
+    store::{WallClock, causes},
+};
 use leasehold_service::{
-    Reason,
+    Protocol, Reason,
     extension::{KeyedCall, decode},
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::{error::Error, fmt::Display, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{any::TypeId, error::Error, fmt::Display, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use tokio::time::timeout;
 
 const MAX_EVENT_BYTES: usize = 1 << 20;
 /// Each event is sent with its key.
@@ -28,6 +39,8 @@ pub(crate) struct Effects {
     /// `Some(None)` cancels it.
     pub(crate) alarm: Option<Option<Duration>>,
     pub(crate) deletes: bool,
+    pub(crate) erases: bool,
+    pub(crate) outbox: Outbox,
     events: Vec<Bytes>,
     event_bytes: usize,
     failure: Option<String>,
@@ -52,13 +65,14 @@ pub(crate) struct Outcome {
     /// `None` if it is unchanged; `Some(None)` if it is deleted.
     pub(crate) state: Option<Option<State>>,
     pub(crate) alarm: Option<Option<Duration>>,
+    pub(crate) mail: Option<Box<Mail>>,
     pub(crate) events: Vec<Bytes>,
     pub(crate) reply: Bytes,
 }
 
 impl Outcome {
     pub(crate) const fn has_effect(&self) -> bool {
-        self.state.is_some() || self.alarm.is_some() || !self.events.is_empty()
+        self.state.is_some() || self.alarm.is_some() || self.mail.is_some() || !self.events.is_empty()
     }
 }
 
@@ -67,18 +81,79 @@ pub(crate) struct Input<'a> {
     pub(crate) owner: Option<&'a Arc<Owner>>,
     pub(crate) lineage: &'a Arc<Lineage>,
     pub(crate) stored: Option<State>,
-    /// `None` for an alarm.
-    pub(crate) call: Option<&'a KeyedCall>,
+    pub(crate) trigger: Trigger<'a>,
     pub(crate) on_unreadable: &'a (dyn Fn() + Sync),
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Trigger<'a> {
+    /// With its id.
+    Call(&'a KeyedCall, &'a Arc<str>),
+    Alarm,
+    Message(&'a Message),
+}
+
+impl Trigger<'_> {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Call(..) => "call",
+            Self::Alarm => "alarm",
+            Self::Message(Message { name: None, .. }) => "message",
+            Self::Message(Message { task_id: None, .. }) => "timer",
+            Self::Message(_) => "result",
+        }
+    }
+}
+
+/// What all turns and tasks of a kind share.
+pub(crate) struct Setup<E: Entity> {
+    pub(crate) shared: E::Shared,
+    pub(crate) clock: Arc<dyn WallClock>,
+    /// `None` in a test of the handler alone, which can start any.
+    pub(crate) tasks: Option<Vec<TaskEntry<E>>>,
+}
+
+/// Yields the version and the JSON of the result, or an error.
+type TaskRun = BoxFuture<'static, Result<(i64, Bytes), String>>;
+
+pub(crate) struct TaskEntry<E: Entity> {
+    pub(crate) kind: &'static str,
+    pub(crate) type_id: TypeId,
+    run: fn(Bytes, Run<E>) -> TaskRun,
+}
+
+impl<E: Entity> TaskEntry<E> {
+    pub(crate) fn of<T: Task<Entity = E>>() -> Self {
+        let run = |json: Bytes, run: Run<E>| {
+            let ran = async move {
+                let task: T = parse(&json).map_err(|why| format!("the task cannot be read: {why}"))?;
+                let ran = timeout(T::TIMEOUT, task.run(&run)).await;
+                let result = ran.map_err(|_| format!("it took longer than {:?}", T::TIMEOUT))?;
+                let json = encode("result", &result.map_err(|error| with_causes(&*error))?, None)?;
+                Ok((E::Protocol::VERSION.into(), json.unwrap_or_default()))
+            };
+            let caught = AssertUnwindSafe(ran).catch_unwind();
+            caught
+                .map(|ran| {
+                    ran.unwrap_or_else(|panic| Err(panic_text("the task", &*panic).to_string()))
+                        .map_err(truncate_error)
+                })
+                .boxed()
+        };
+        Self { kind: T::KIND, type_id: TypeId::of::<T>(), run }
+    }
 }
 
 pub(crate) trait Runner: Send + Sync {
     fn variant(&self, call: &KeyedCall) -> Option<&'static str>;
 
     fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Reason>>;
+
+    /// Also returns the kind, for telemetry.
+    fn task(&self, kind: &str, json: Bytes, facts: RunFacts) -> (&'static str, TaskRun);
 }
 
-pub(crate) struct RunnerOf<E: Entity>(pub(crate) Arc<E::Shared>);
+pub(crate) struct RunnerOf<E: Entity>(pub(crate) Arc<Setup<E>>);
 
 impl<E: Entity> Runner for RunnerOf<E> {
     fn variant(&self, call: &KeyedCall) -> Option<&'static str> {
@@ -91,27 +166,47 @@ impl<E: Entity> Runner for RunnerOf<E> {
             .map(|ran| ran.unwrap_or_else(|panic| Err(turn_error(panic_text("the handler", &*panic)))))
             .boxed()
     }
+
+    fn task(&self, kind: &str, json: Bytes, facts: RunFacts) -> (&'static str, TaskRun) {
+        let Some(task) = self.0.tasks.iter().flatten().find(|task| task.kind == kind) else {
+            let why = format!("this program has not registered the task `{kind}` with `Host::task`");
+            return ("unknown", std::future::ready(Err(why)).boxed());
+        };
+        (task.kind, (task.run)(json, Run { setup: self.0.clone(), facts }))
+    }
 }
 
-async fn run<E: Entity>(shared: &Arc<E::Shared>, input: Input<'_>) -> Result<Outcome, Reason> {
-    let Input { owner, lineage, stored, call, on_unreadable } = input;
-    let (request, reply) = call.map(KeyedCall::request::<E::Protocol>).transpose()?.unzip();
+async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Reason> {
+    let Input { owner, lineage, stored, trigger, on_unreadable } = input;
+    let (request, reply, call_id, sender) = match trigger {
+        Trigger::Call(call, id) => {
+            call.request().map(|(request, reply)| (Some(request), reply, Some(id.clone()), None))?
+        }
+        Trigger::Alarm => (None, None, None, None),
+        Trigger::Message(row) => {
+            (Some(read_message::<E>(row).map_err(turn_error)?), None, None, row.sender.clone())
+        }
+    };
     let entity = stored.as_ref().map_or_else(|| Ok(E::default()), read);
     let mut entity: E = entity.inspect_err(|_| on_unreadable()).map_err(turn_error)?;
     // Not the stored JSON: it may be that of an older version, and each hash map has an order of its own.
     let before = serde_json::to_vec(&entity).ok();
 
-    let (shared, owner, lineage) = (shared.clone(), owner.cloned(), lineage.clone());
-    let mut turn = Turn::<E> { shared, owner, lineage, effects: Effects::default() };
+    let (setup, owner, lineage) = (setup.clone(), owner.cloned(), lineage.clone());
+    let mut turn = Turn::<E> { setup, owner, lineage, call_id, sender, effects: Effects::default() };
     let handled = match request {
         Some(request) => entity.handle(request, &mut turn).await,
         None => entity.alarm(&mut turn).await,
     };
     handled.map_err(|error| turn_error(with_causes(&*error)))?;
-    let Effects { alarm, deletes, events, failure, .. } = turn.effects;
-    failure.map_or(Ok(()), |why| Err(turn_error(why)))?;
+    let Effects { alarm, deletes, erases, outbox, events, failure, .. } = turn.effects;
+    let mut mail = failure.map_or_else(|| outbox.finish(), Err).map_err(turn_error)?;
+    if let Some(mail) = mail.as_mut().filter(|_| erases) {
+        mail.erasure =
+            Some(Erasure { slot: slot_of(&turn.lineage.key), call_id: turn.call_id, keep: KEEP_RECEIPT });
+    }
 
-    let reply = match reply.flatten().map(|reply| reply.take()) {
+    let reply = match reply.map(|reply| reply.take()) {
         None => Bytes::from_static(b"null"),
         Some(Ok(json)) => check_size("reply", json.len()).map(|()| json).map_err(turn_error)?,
         Some(Err(Reason::NoReply)) => {
@@ -127,7 +222,16 @@ async fn run<E: Entity>(shared: &Arc<E::Shared>, input: Input<'_>) -> Result<Out
         let json = encode("state", &entity, before.as_deref()).map_err(turn_error)?;
         json.map(|json| Some(State { version, json }))
     };
-    Ok(Outcome { state, alarm, events, reply })
+    Ok(Outcome { state, alarm, mail, events, reply })
+}
+
+fn read_message<E: Entity>(row: &Message) -> Result<E::Protocol, String> {
+    match row.version {
+        Some(version) if !version.try_into().is_ok_and(E::Protocol::accepts) => Err(format!(
+            "the message has version {version} of the protocol, which this program does not accept"
+        )),
+        _ => parse(&row.body).map_err(|why| format!("the message cannot be read: {why}")),
+    }
 }
 
 pub(crate) fn read<E: Entity>(State { version, json }: &State) -> Result<E, String> {

@@ -10,7 +10,7 @@ use crate::{
     queue::{Cause, Item, Queue},
     storage::retry_pauses,
 };
-use leasehold::{LeaseName, extension::Instruments, store::backoff::Backoff};
+use leasehold::{extension::Instruments, store::backoff::Backoff};
 use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
@@ -228,9 +228,8 @@ impl<'a> Batcher<'a> {
 
     /// Tries to write an owner row that does not exist. That needs no shard, and waits for no row.
     async fn probe(&self) -> Result<(), Fault> {
-        let (kind, lease) = ("".into(), LeaseName::new("probe").expect("a valid name"));
-        let (states, alarms, receipts) = Default::default();
-        let part = Part { kind, lease, fence: 1, previous: Some(1), sequence: 2, states, alarms, receipts };
+        let part =
+            Part { lease: "probe".into(), fence: 1, previous: Some(1), sequence: 2, ..Part::default() };
         self.send([part].into(), &[], self.failure.1.as_ref()).await.map(drop)
     }
 

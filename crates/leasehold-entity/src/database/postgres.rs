@@ -7,9 +7,13 @@
 //!
 //! A session's time limit covers a whole request, even while its bytes still flow. So batches must be made to fit it.
 
+mod messages;
+
 use super::{
     AlarmSearch, Answer, Database, Fault, FaultKind, OwnerRow, PROCESS, Part, Read, Record, State, Table,
-    check_layout, leases, millis,
+    check_layout, leases,
+    messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, PAGE_BYTES, PAGE_ROWS},
+    millis,
 };
 use crate::{StorageError, TARGET};
 use bytes::Bytes;
@@ -41,6 +45,9 @@ const FOR_READS: &str = "set_config('row_security', bool_or(row_security_active(
 /// How often a statement is sent that fails to serialize. Behind a pooler, the role decides on the isolation level.
 const TRIES: usize = 10;
 
+const TEXTS: Type = Type::TEXT_ARRAY;
+const NUMBERS: Type = Type::INT8_ARRAY;
+
 pub(crate) struct Postgres {
     address: Arc<str>,
     schema: String,
@@ -55,6 +62,10 @@ pub(crate) struct Postgres {
     read: Query,
     due: Query,
     sweep: Query,
+    commit_messages: Query,
+    read_messages: Query,
+    due_messages: Query,
+    count_messages: Query,
 }
 
 /// The tables have a schema of their own, because a store of leases refuses one that has other tables.
@@ -64,7 +75,8 @@ fn schema_of(leases: &Schema) -> String {
 
 pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
     let name = schema_of(&Schema::new(leases).map_err(invalid)?);
-    let sql = include_str!("postgres.sql").replace("@settings@", SETTINGS);
+    let sql = include_str!("postgres.sql").replace("@messages@", include_str!("postgres_messages.sql"));
+    let sql = sql.replace("@settings@", SETTINGS);
     Ok(sql.replace("@schema@", &format!("\"{name}\"")).replace("@name@", &name))
 }
 
@@ -79,7 +91,9 @@ impl Postgres {
         let function = |name: &str, place, setting, types: &[&[Type]]| {
             let types = types.concat();
             let parameters: Vec<_> = (1..=types.len()).map(|number| format!("${number}")).collect();
-            let sql = include_str!("postgres_call.sql").replace("@schema@", &format!("\"{schema}\""));
+            let more_tables = if name.ends_with("_messages") { ", '@schema@.message'" } else { "" };
+            let sql = include_str!("postgres_call.sql").replace("@more_tables@", more_tables);
+            let sql = sql.replace("@schema@", &format!("\"{schema}\""));
             let sql = sql.replace("@function@", name).replace("@parameters@", &parameters.join(", "));
             Query::new(
                 sql.replace("@setting@", setting).replace("@may_hide_rows@", &may_hide_rows("t::oid")),
@@ -87,8 +101,6 @@ impl Postgres {
                 place,
             )
         };
-        const TEXTS: Type = Type::TEXT_ARRAY;
-        const NUMBERS: Type = Type::INT8_ARRAY;
         let commit: [&[Type]; 4] = [
             &[Type::TEXT, TEXTS, TEXTS, NUMBERS, NUMBERS, NUMBERS],
             &[NUMBERS, TEXTS, NUMBERS, TEXTS],
@@ -111,6 +123,40 @@ impl Postgres {
                 &[&[Type::TEXT, Type::INT8, NUMBERS, TEXTS, Type::INT8]],
             ),
             sweep: function("sweep_receipts", Some(1), FOR_WRITES, &[&[Type::INT8]]),
+            commit_messages: function(
+                "commit_messages",
+                Some(1),
+                FOR_WRITES,
+                &[commit, messages::COMMIT].concat(),
+            ),
+            read_messages: function(
+                "read_messages",
+                Some(1),
+                FOR_READS,
+                &[&[TEXTS; 4], &[NUMBERS; 4], &[Type::INT8; 2]],
+            ),
+            due_messages: function(
+                "due_messages",
+                Some(2),
+                FOR_READS,
+                &[&[
+                    Type::TEXT,
+                    Type::INT8,
+                    NUMBERS,
+                    Type::INT8,
+                    Type::TEXT,
+                    TEXTS,
+                    NUMBERS,
+                    TEXTS,
+                    Type::INT8,
+                ]],
+            ),
+            count_messages: function(
+                "count_messages",
+                Some(3),
+                FOR_READS,
+                &[&[Type::TEXT, Type::INT8, Type::INT8]],
+            ),
             schema,
             may_identify_server: false,
         };
@@ -137,7 +183,7 @@ impl Postgres {
                     let why = "shows no row: it was emptied, or row security hides it";
                     return Err(self.obstacle(&self.table("layout"), why).into());
                 }
-                if !self.has_lease_stores().await? {
+                if !self.has_table("lease_store").await? {
                     let remedy = "call `Storage::install` as their owner, or have the text of `Storage::postgres_sql` run again";
                     tracing::warn!(target: TARGET, remedy, "the tables of the entities cannot yet refuse a second store of leases");
                 }
@@ -224,7 +270,7 @@ impl Postgres {
 
     async fn commit_parts(&self, parts: Arc<[Part]>) -> Result<Vec<(usize, Option<OwnerRow>)>, Fault> {
         let kinds: Vec<_> = parts.iter().map(|part| &*part.kind).collect();
-        let leases: Vec<_> = parts.iter().map(|part| part.lease.as_str()).collect();
+        let leases: Vec<_> = parts.iter().map(|part| &*part.lease).collect();
         let fences: Vec<_> = parts.iter().map(|part| part.fence).collect();
         let previous: Vec<_> = parts.iter().map(|part| part.previous).collect();
         let numbers: Vec<_> = parts.iter().map(|part| part.sequence).collect();
@@ -255,7 +301,12 @@ impl Postgres {
             let owner = |fence| Ok(OwnerRow { fence, process: get(row, 2)?, sequence: get(row, 3)? });
             Ok((index(row, parts.len())?, get::<Option<i64>>(row, 1)?.map(owner).transpose()?))
         };
-        self.call(&self.commits, &self.commit, &values).await?.iter().map(unwritten).collect()
+        let (query, more) = match parts.iter().all(|part| part.mail.is_empty()) {
+            true => (&self.commit, Vec::new()),
+            false => (&self.commit_messages, messages::arguments(&parts)),
+        };
+        let values: Vec<_> = values.into_iter().chain(more.iter().map(|value| &**value as _)).collect();
+        self.call(&self.commits, query, &values).await?.iter().map(unwritten).collect()
     }
 
     async fn read_rows(&self, reads: Vec<Read>) -> Result<Vec<Option<Record>>, Fault> {
@@ -266,11 +317,39 @@ impl Postgres {
                 Table::Receipt(id) => ("r", &**id),
                 Table::Alarm => ("a", ""),
                 Table::Owner => ("o", ""),
+                Table::Page(_) => ("p", ""),
             })
             .unzip();
         let (kinds, keys): (Vec<_>, Vec<_>) = reads.iter().map(|read| (&*read.kind, &*read.key)).unzip();
         let mut found: Vec<_> = reads.iter().map(|_| None).collect();
-        for row in self.call(&self.reads, &self.read, &[&tables, &kinds, &keys, &ids]).await? {
+        let (mut positions, mut slots, mut tasks, mut running) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for (position, read) in (1_i64..).zip(&reads) {
+            if let Table::Page(page) = &read.of {
+                positions.push(position);
+                slots.push(i64::from(page.slot));
+                tasks.push(i64::from(page.tasks));
+                running.extend_from_slice(&page.running);
+            }
+        }
+        let values: [&(dyn ToSql + Sync); 10] = [
+            &tables,
+            &kinds,
+            &keys,
+            &ids,
+            &positions,
+            &slots,
+            &tasks,
+            &running,
+            &i64::from(PAGE_ROWS),
+            &i64::from(PAGE_BYTES),
+        ];
+        let (query, values) = if positions.is_empty() {
+            (&self.read, &values[..4])
+        } else {
+            (&self.read_messages, &values[..])
+        };
+        for row in self.call(&self.reads, query, values).await? {
             let (at, first, second) = (index(&row, reads.len())?, get(&row, 1)?, get::<i64>(&row, 3)?);
             let json = Bytes::copy_from_slice(get::<&str>(&row, 2)?.as_bytes());
             found[at] = Some(match reads[at].of {
@@ -280,6 +359,12 @@ impl Postgres {
                     Record::Alarm { failures: first, late: Duration::from_millis(second.unsigned_abs()) }
                 }
                 Table::Owner => Record::Owner { fence: first, sequence: second },
+                Table::Page(_) => {
+                    let mut page =
+                        if let Some(Record::Page(page)) = found[at].take() { page } else { Vec::new() };
+                    page.push(messages::message(&row, first, json, second)?);
+                    Record::Page(page)
+                }
             });
         }
         Ok(found)
@@ -304,9 +389,9 @@ impl Database for Postgres {
         format!("{}.{name}", self.schema)
     }
 
-    fn has_lease_stores(&self) -> Answer<'_, bool> {
+    fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {
         Box::pin(async move {
-            let found = self.query("SELECT '' WHERE to_regclass('@lease_store') IS NOT NULL", &[]).await?;
+            let found = self.query("SELECT '' WHERE to_regclass('@' || $1) IS NOT NULL", &[name]).await?;
             Ok(!found.is_empty())
         })
     }
@@ -364,6 +449,27 @@ impl Database for Postgres {
                 [&&*kind, &i64::from(count), &shards, &except, &i64::from(limit)];
             let rows = self.call(&self.background, &self.due, &values).await?;
             rows.iter().map(|row| Ok((get(row, 0)?, get::<i64>(row, 1)? as u32))).collect()
+        })
+    }
+
+    fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
+        Box::pin(async move {
+            let MessageSearch { kind, count, shards, after, except, tasks, limit } = search;
+            let (running, full_keys) = tasks.unzip();
+            #[rustfmt::skip]
+            let values: [&(dyn ToSql + Sync); 9] = [
+                &&*kind, &i64::from(count), &shards, &i64::from(after.0), &after.1, &except, &running, &full_keys, &i64::from(limit),
+            ];
+            messages::found(&self.call(&self.background, &self.due_messages, &values).await?)
+        })
+    }
+
+    fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
+        Box::pin(async move {
+            let values: [&(dyn ToSql + Sync); 3] =
+                [&&*kind, &i64::from(MAX_WAITING_OF_KEY), &i64::from(MAX_COUNTED)];
+            let rows = self.call(&self.background, &self.count_messages, &values).await?;
+            messages::backlog(rows.first().ok_or_else(|| schema_fault("no row"))?)
         })
     }
 

@@ -275,5 +275,6 @@ EXCEPTION WHEN duplicate_table OR insufficient_privilege OR read_only_sql_transa
   RAISE WARNING 'the tables of the entities were not upgraded: %', SQLERRM;
 END additions;
 
+@messages@
 PERFORM set_config('search_path', path, true);
 END $install$;

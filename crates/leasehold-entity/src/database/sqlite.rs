@@ -2,9 +2,13 @@
 //!
 //! Requests to a file run on tokio's blocking threads, for which a paused clock waits.
 
+mod messages;
+
 use super::{
     AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, LAYOUT, OwnerRow, PROCESS, Part, Read,
-    Record, State, Table, check_layout, leases, millis,
+    Record, State, Table, check_layout, leases,
+    messages::{Backlog, Found, MessageSearch},
+    millis,
 };
 use crate::{StorageError, lock};
 use bytes::Bytes;
@@ -37,7 +41,7 @@ pub(crate) struct Sqlite {
     address: String,
     writer: Shared,
     reader: Shared,
-    clock: Box<dyn WallClock>,
+    clock: Arc<dyn WallClock>,
 }
 
 impl Sqlite {
@@ -46,7 +50,7 @@ impl Sqlite {
         let connection = Connection::open_in_memory().map_err(|error| fault("memory:", &error))?;
         let (writer, clock) =
             (Arc::new(Mutex::new(connection)), TestWallClock::starting_at(SystemWallClock.time()));
-        Self { address: "memory:".into(), reader: writer.clone(), writer, clock: Box::new(clock) }
+        Self { address: "memory:".into(), reader: writer.clone(), writer, clock: Arc::new(clock) }
             .install()
             .await
     }
@@ -67,7 +71,7 @@ impl Sqlite {
             SqliteStore::open(url).await.map_err(|error| StorageError::Database(error.to_string()))?;
         }
         let (writer, reader) = blocking(&address, move || Ok((connect(&path)?, connect(&path)?))).await?;
-        Self { address, writer, reader, clock: Box::new(SystemWallClock) }.install().await
+        Self { address, writer, reader, clock: Arc::new(SystemWallClock) }.install().await
     }
 
     async fn install(self) -> Result<Self, StorageError> {
@@ -181,6 +185,10 @@ impl Database for Sqlite {
         format!("leasehold_entity_{name}")
     }
 
+    fn clock(&self) -> Arc<dyn WallClock> {
+        self.clock.clone()
+    }
+
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
         let (values, prefix): (Vec<_>, _) =
             (values.iter().copied().map(str::to_owned).collect(), self.table(""));
@@ -226,7 +234,7 @@ impl Database for Sqlite {
                 }
                 let owner = "SELECT fence, process, sequence FROM leasehold_entity_owner WHERE kind = ? AND lease = ?";
                 let read = |row: &Row<'_>| Ok(OwnerRow { fence: row.get(0)?, process: row.get(1)?, sequence: row.get(2)? });
-                unwritten.push((index, first(db, owner, [&*part.kind, part.lease.as_str()], read)?));
+                unwritten.push((index, first(db, owner, [&*part.kind, &part.lease], read)?));
             }
             Ok(unwritten)
         })
@@ -252,6 +260,14 @@ impl Database for Sqlite {
         })
     }
 
+    fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
+        self.transaction(false, move |db, now| messages::search(db, search, now))
+    }
+
+    fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
+        self.transaction(false, move |db, now| messages::count(db, &kind, now))
+    }
+
     fn sweep(&self, limit: u32) -> Answer<'_, u32> {
         let sweep = "DELETE FROM leasehold_entity_receipt
             WHERE rowid IN (SELECT rowid FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT ?)";
@@ -275,12 +291,12 @@ const ADD_OWNER: &str = "INSERT OR IGNORE INTO leasehold_entity_owner (kind, lea
 fn advance_owner(db: &Connection, part: &Part) -> rusqlite::Result<bool> {
     let Part { kind, lease, fence, previous, sequence, .. } = part;
     if previous.is_none() && &**kind == CHECKPOINT {
-        execute(db, ADD_OWNER, [CHECKPOINT, lease.as_str()])?;
+        execute(db, ADD_OWNER, [CHECKPOINT, lease])?;
     }
     let advance = "UPDATE leasehold_entity_owner SET fence = ?3, process = ?4, sequence = ?6 WHERE kind = ?1 AND lease = ?2 AND CASE
         WHEN ?5 IS NULL THEN fence < ?3 OR fence = ?3 AND process = ?4 AND sequence < ?6
         ELSE fence = ?3 AND process = ?4 AND sequence = ?5 END";
-    Ok(execute(db, advance, params![&**kind, lease.as_str(), fence, *PROCESS, previous, sequence])? > 0)
+    Ok(execute(db, advance, params![&**kind, &**lease, fence, *PROCESS, previous, sequence])? > 0)
 }
 
 fn write(db: &Connection, part: &Part, now: i64) -> rusqlite::Result<()> {
@@ -310,7 +326,7 @@ fn write(db: &Connection, part: &Part, now: i64) -> rusqlite::Result<()> {
         let put = "INSERT INTO leasehold_entity_receipt VALUES (?, ?, ?, CAST(? AS TEXT), ?)";
         execute(db, put, params![&*receipt.id, kind, &**key, &*receipt.reply, now + millis(receipt.keep)])?;
     }
-    Ok(())
+    part.mail.iter().try_for_each(|(key, mail)| messages::write(db, kind, key, mail, now))
 }
 
 fn read(db: &Connection, Read { kind, key, of }: &Read, now: i64) -> rusqlite::Result<Option<Record>> {
@@ -334,6 +350,7 @@ fn read(db: &Connection, Read { kind, key, of }: &Read, now: i64) -> rusqlite::R
                 Ok(Record::Owner { fence: row.get(0)?, sequence: row.get(1)? })
             })
         }
+        Table::Page(page) => messages::read(db, kind, key, page, now).map(|rows| Some(Record::Page(rows))),
         Table::Alarm => {
             let sql = "SELECT ?3 - due_at, failures FROM leasehold_entity_alarm WHERE kind = ?1 AND key = ?2 AND +due_at <= ?3";
             first(db, sql, params![&**kind, &**key, now], |row| {

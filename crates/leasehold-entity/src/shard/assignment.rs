@@ -13,14 +13,19 @@ use tokio::time::sleep;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
-/// The name and the count of the group that has the kind, if that is not `own`.
+/// The name and the count of the group that has the kind.
+pub(crate) async fn group_of(storage: &Storage, kind: &str) -> Result<Option<[String; 2]>, Fault> {
+    const FIND: &str = "SELECT group_name, CAST(shards AS text) FROM @assignment WHERE kind = $1";
+    Ok(storage.0.database.query(FIND, &[kind]).await?.pop().and_then(|row| row.try_into().ok()))
+}
+
+/// The same, if that is not `own`.
 pub(crate) async fn other_group(
     storage: &Storage,
     kind: &str,
     own: &Layout,
 ) -> Result<Option<[String; 2]>, Fault> {
-    const FIND: &str = "SELECT group_name, CAST(shards AS text) FROM @assignment WHERE kind = $1";
-    let group = storage.0.database.query(FIND, &[kind]).await?.pop().and_then(|row| row.try_into().ok());
+    let group = group_of(storage, kind).await?;
     Ok(group.filter(|group| *group != [own.name().as_str().to_owned(), own.count().to_string()]))
 }
 

@@ -1,16 +1,25 @@
 //! Runs the turns of one key, until its queue is empty.
 
-use super::{Active, Call, Job, KEEP_RECEIPT, Shard, alarms::RunningAlarm};
+mod delivery;
+
+use super::{
+    Active, Call, Job, KEEP_RECEIPT, Shard, Uncommitted, alarms::RunningAlarm, mailboxes::SEARCH_PAUSE,
+};
 use crate::{
     StorageError, TARGET,
     committer::{Lineage, Writes},
-    database::{Alarm, Receipt, Record, State, Table},
+    database::{
+        Alarm, Receipt, Record, State, Table,
+        messages::{Mail, trace_text},
+        slot_of,
+    },
     lock,
     proxy::Attempt,
     receipt,
-    turn::{Input, Outcome, truncate_error, turn_error},
+    turn::{Input, Outcome, Trigger, truncate_error, turn_error},
 };
 use bytes::Bytes;
+use delivery::{Delivery, Page};
 use leasehold_service::{
     Reason,
     extension::{Estimate, KeyedCall},
@@ -23,14 +32,14 @@ use std::{
     task::Poll,
     time::Duration,
 };
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{Instrument, Span, field::Empty};
 
 /// How often a key that is held up looks for calls that are cancelled, or that it can no longer answer in time.
 const SHED_EVERY: Duration = Duration::from_millis(50);
 /// How long a turn may hold up the handoff of its shard. It is then dropped, and runs again at the successor.
 const FINISH_WITHIN: Duration = Duration::from_secs(1);
-const LONGEST_ALARM_PAUSE: Duration = Duration::from_mins(5);
+const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
 
 /// By call id: the text of its receipt, or that it has none.
 type Replies = HashMap<Arc<str>, Option<Bytes>>;
@@ -40,13 +49,23 @@ pub(super) struct KeyTask {
     lineage: Arc<Lineage>,
     /// What is known of the queued calls.
     receipts: Replies,
+    page: Option<Page>,
+    /// Whether the last turn has erased the entity.
+    has_erased: bool,
     /// By variant. The task ends when the key is idle, and an overload ends with it.
     estimates: Mutex<HashMap<Option<&'static str>, Estimate>>,
 }
 
 impl KeyTask {
     pub(super) fn new(shard: Arc<Shard>, lineage: Arc<Lineage>) -> Self {
-        Self { shard, lineage, receipts: Replies::new(), estimates: Mutex::default() }
+        Self {
+            shard,
+            lineage,
+            receipts: Replies::new(),
+            page: None,
+            has_erased: false,
+            estimates: Mutex::default(),
+        }
     }
 
     pub(super) async fn run(mut self) {
@@ -60,6 +79,14 @@ impl KeyTask {
                 Job::Call(call) => self.call(call).await,
                 // Boxed, because it is rare, and each active key has this future.
                 Job::Alarm(alarm) => Box::pin(self.alarm(alarm)).await,
+                Job::Page(open) => Box::pin(self.read_page(open)).await,
+                Job::Row => Box::pin(self.deliver()).await,
+            }
+            if std::mem::take(&mut self.has_erased) {
+                // No later turn may find an erased reply or message, or have its own erased.
+                let erased = Box::pin(self.shard.owner.confirm(&self.lineage));
+                let _ = self.await_while_shedding(pin!(erased), || None).await;
+                self.receipts.clear();
             }
             // A key that always has calls must not keep the thread.
             tokio::task::consume_budget().await;
@@ -83,18 +110,24 @@ impl KeyTask {
         // The proxy's own ids belong to one request.
         let variant = call.variant.filter(|_| call.attempt == Attempt::Once);
         if let Some(Some(receipt)) = self.receipts.get(&call.id) {
-            let reply = receipt::reply_for(receipt, variant).ok_or_else(|| {
-                let variant = variant.unwrap_or_default();
-                Reason::Malformed(format!(
-                    "its call id was used for another request than `{variant}`: give each its own id"
-                ))
-            });
+            let reply =
+                receipt::reply_for(receipt, variant).filter(|reply| !reply.is_empty()).ok_or_else(|| {
+                    if receipt.is_empty() {
+                        return turn_error(
+                            "an earlier call with this id has taken effect, and the entity was then erased",
+                        );
+                    }
+                    let variant = variant.unwrap_or_default();
+                    Reason::Malformed(format!(
+                        "its call id was used for another request than `{variant}`: give each its own id"
+                    ))
+                });
             self.report(&span, "call", if reply.is_ok() { "repeated" } else { "failed" }, Duration::ZERO);
             return self.submit(Writes::default(), Vec::new(), span, AfterCommit::Answer(call.inner, reply));
         }
 
         let began = Instant::now();
-        let result = self.turn(stored, Some(&call.inner), &span).await;
+        let result = self.turn(stored, Trigger::Call(&call.inner, &call.id), &span).await;
         let (waited, took) = (began - call.arrived, began.elapsed());
         lock(&self.estimates).entry(call.variant).or_default().add(
             call.timeout(),
@@ -104,14 +137,24 @@ impl KeyTask {
             began + took,
         );
         match result {
+            Ok(outcome) if call.is_watch => {
+                let then = match outcome.has_effect() {
+                    true => AfterCommit::Answer(
+                        call.inner,
+                        Err(turn_error("the request of a watch must have no effect")),
+                    ),
+                    false => AfterCommit::Watch(call.inner, outcome.reply),
+                };
+                self.submit(Writes::default(), Vec::new(), span, then);
+            }
             Ok(outcome) => {
                 // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have one.
                 let has_receipt = outcome.has_effect() || call.attempt != Attempt::First;
-                let Outcome { state, alarm, events, reply } = outcome;
-                let keep = match call.attempt {
-                    Attempt::Once => self.shard.kind.settings.keep_receipts,
-                    Attempt::First | Attempt::Repeated => KEEP_RECEIPT,
-                };
+                let reply = outcome.reply.clone();
+                let (writes, events) = self.writes(outcome, &span);
+                let is_kept = call.attempt == Attempt::Once
+                    && writes.mail.as_ref().is_none_or(|mail| mail.erasure.is_none());
+                let keep = if is_kept { self.shard.kind.settings.keep_receipts } else { KEEP_RECEIPT };
                 let receipt = has_receipt.then(|| Receipt {
                     id: call.id,
                     reply: receipt::encode(&reply, variant),
@@ -122,8 +165,7 @@ impl KeyTask {
                 {
                     *known = Some(receipt.reply.clone());
                 }
-                let alarm = alarm.map(|delay| delay.map(|delay| self.alarm_in(delay, 0)));
-                let writes = Writes { state, alarm, receipt, held_bytes: reply.len() };
+                let writes = Writes { receipt, held_bytes: reply.len(), ..writes };
                 call.inner.begin();
                 self.submit(writes, events, span, AfterCommit::Answer(call.inner, Ok(reply)));
             }
@@ -160,7 +202,7 @@ impl KeyTask {
         Ok((state, receipts))
     }
 
-    async fn alarm(&self, running: RunningAlarm) {
+    async fn alarm(&mut self, running: RunningAlarm) {
         let prepare = async {
             // An uncommitted turn may have moved or cancelled the alarm.
             let (state, is_settled) =
@@ -180,16 +222,12 @@ impl KeyTask {
         };
         let (kind, span) = (self.shard.kind.clone(), self.span(None, "alarm"));
         kind.instruments.entity_alarm(kind.layout.name(), late);
-        let again = self.alarm_in(alarm_pause(failures), failures.saturating_add(1));
-        match self.turn(stored, None, &span).await {
-            Ok(Outcome { state, alarm, events, .. }) => {
-                let alarm = Some(alarm.flatten().map(|delay| self.alarm_in(delay, 0)));
-                self.submit(
-                    Writes { state, alarm, ..Writes::default() },
-                    events,
-                    span,
-                    AfterCommit::Release(running, again),
-                );
+        let again = self.alarm_in(retry_pause(failures), failures.saturating_add(1));
+        match self.turn(stored, Trigger::Alarm, &span).await {
+            Ok(mut outcome) => {
+                outcome.alarm.get_or_insert(None);
+                let (writes, events) = self.writes(outcome, &span);
+                self.submit(writes, events, span, AfterCommit::Release(running, again));
             }
             Err(Reason::Turn(error)) => {
                 let lease = self.shard.owner.term.name();
@@ -228,7 +266,7 @@ impl KeyTask {
     async fn turn(
         &self,
         stored: Option<State>,
-        call: Option<&KeyedCall>,
+        trigger: Trigger<'_>,
         span: &Span,
     ) -> Result<Outcome, Reason> {
         let Shard { kind, owner, outlet, .. } = &*self.shard;
@@ -239,16 +277,14 @@ impl KeyTask {
         };
         // So that a row which somebody has repaired is found at once.
         let on_unreadable = &|| self.update(|active| drop(active.state.take_if(|_| !active.has_changed)));
-        let turn = timeout(
-            limit,
-            kind.runner.run(Input {
-                owner: Some(owner),
-                lineage: &self.lineage,
-                stored,
-                call,
-                on_unreadable,
-            }),
-        );
+        let input = Input { owner: Some(owner), lineage: &self.lineage, stored, trigger, on_unreadable };
+        let turn = timeout(limit, async {
+            let mut outcome = kind.runner.run(input).await?;
+            if outcome.mail.is_some() {
+                Box::pin(self.admit(&mut outcome.mail, trigger)).await?;
+            }
+            Ok(outcome)
+        });
         let result = self.await_while_shedding(pin!(turn), is_cut).instrument(span.clone()).await?;
         let result =
             result.unwrap_or_else(|_| Err(turn_error(format_args!("it took longer than {limit:?}"))));
@@ -262,8 +298,41 @@ impl KeyTask {
                 "failed"
             }
         };
-        self.report(span, if call.is_some() { "call" } else { "alarm" }, outcome, began.elapsed());
+        self.report(span, trigger.name(), outcome, began.elapsed());
         result
+    }
+
+    /// Checks that the rows of a turn can be stored, and are wanted.
+    async fn admit(&self, mail: &mut Option<Box<Mail>>, trigger: Trigger<'_>) -> Result<(), Reason> {
+        let storage = &self.shard.kind.storage;
+        // Without the table, there is nothing to cancel.
+        mail.take_if(|mail| {
+            mail.sent.is_empty() && mail.erasure.is_none() && !storage.0.destinations.has_table()
+        });
+        let Some(mail) = mail else { return Ok(()) };
+        storage.check_destinations(&mail.sent).await.map_err(turn_error)?;
+        // Other turns are never refused, because two full mailboxes could then block each other.
+        if matches!(trigger, Trigger::Call(..)) && storage.0.destinations.is_full(&mail.sent) {
+            return Err(Reason::Overloaded);
+        }
+        Ok(())
+    }
+
+    /// What a turn writes without its receipt, and its events.
+    fn writes(
+        &self,
+        Outcome { state, alarm, mail, events, .. }: Outcome,
+        span: &Span,
+    ) -> (Writes, Vec<Bytes>) {
+        let mail = mail.map(|mut mail| {
+            if !mail.sent.is_empty() {
+                mail.trace = trace_text(&self.shard.kind.instruments.context_of(span));
+                mail.hops = mail.hops.max(1);
+            }
+            Arc::from(mail)
+        });
+        let alarm = alarm.map(|delay| delay.map(|delay| self.alarm_in(delay, 0)));
+        (Writes { state, alarm, mail, ..Writes::default() }, events)
     }
 
     /// Awaits `work` until `give_up` has a reason. Meanwhile, queued calls that can no longer be answered are refused.
@@ -294,7 +363,7 @@ impl KeyTask {
                             next = next.min(self.latest_start(&call, now).max(now + SHED_EVERY / 10));
                             active.queue.push_back(Job::Call(call));
                         }
-                        alarm @ Job::Alarm(_) => active.queue.push_back(alarm),
+                        other => active.queue.push_back(other),
                     }
                 }
             });
@@ -310,7 +379,12 @@ impl KeyTask {
             || self.shard.kind.storage.0.health.failure().or_else(|| lock(&self.lineage.read_error).clone());
         let cause = || failure().map_or(Reason::Overloaded, |why| Reason::Database(truncate_error(why)));
         let is_late = || (call.inner.is_cancelled() || self.is_late(call)).then(cause);
-        self.shard.refusal().or_else(|| self.lineage.rejection.get().map(turn_error)).or_else(is_late)
+        self.obstacle().or_else(is_late)
+    }
+
+    /// Why no turn of this key may begin.
+    fn obstacle(&self) -> Option<Reason> {
+        self.shard.refusal().or_else(|| self.lineage.rejection.get().map(turn_error))
     }
 
     fn is_late(&self, call: &Call) -> bool {
@@ -328,30 +402,48 @@ impl KeyTask {
     }
 
     /// Makes the turn's state the key's, and passes the turn to the committer.
-    fn submit(&self, mut writes: Writes, events: Vec<Bytes>, span: Span, then: AfterCommit) {
+    fn submit(&mut self, mut writes: Writes, events: Vec<Bytes>, span: Span, then: AfterCommit) {
         self.update(|active| {
             active.state = writes.state.clone().or_else(|| active.state.take());
             active.has_changed |= writes.state.is_some();
-            active.uncommitted.push_back(writes.receipt.clone());
+            active
+                .uncommitted
+                .push_back(Uncommitted { receipt: writes.receipt.clone(), mail: writes.mail.clone() });
         });
+        let mail = writes.mail.clone();
+        if let Some(mail) = &mail {
+            self.page.iter_mut().for_each(|page| page.forget(mail));
+            self.has_erased = mail.erasure.is_some();
+        }
         writes.held_bytes += events.iter().map(Bytes::len).sum::<usize>();
         if !events.is_empty() {
             self.shard.outlet.promise();
         }
-        let (shard, key) = (self.shard.clone(), self.lineage.key.clone());
+        let (shard, lineage) = (self.shard.clone(), self.lineage.clone());
         self.shard.owner.submit(&self.lineage, writes, span, move |result| {
             // While the key is still active, so that no later turn can have set the alarm.
-            let then = then.put_off_rejected_alarm(&shard, &result);
-            shard.update(&key, |active| active.uncommitted.pop_front());
+            let (key, is_rejected) = (&lineage.key, matches!(result, Err(StorageError::Invalid(_))));
+            let is_cause = is_rejected && !lineage.is_blamed.swap(true, Relaxed);
+            let then = then.put_off_if_rejected(&shard, &result, is_cause);
+            let mail = mail.filter(|_| result.is_ok());
+            mail.iter().for_each(|mail| shard.kind.tasks.cancel(key, mail));
+            shard.update(key, |active| active.uncommitted.pop_front());
+            mail.iter().for_each(|mail| wake_receivers(&shard, key, mail));
             match &result {
-                Ok(()) if !events.is_empty() => shard.outlet.settle(&key, &events),
-                Err(StorageError::Invalid(_)) if !events.is_empty() => shard.outlet.settle(&key, &[]),
+                Ok(()) if !events.is_empty() => shard.outlet.settle(key, &events),
+                Err(StorageError::Invalid(_)) if !events.is_empty() => shard.outlet.settle(key, &[]),
                 _ => {}
             }
             match (then, result) {
                 (Some(AfterCommit::Answer(call, Ok(reply))), Ok(())) => call.answer(reply),
                 (Some(AfterCommit::Answer(call, Err(reason))), Ok(())) => call.refuse(reason),
-                (Some(AfterCommit::Answer(call, _)), Err(StorageError::Invalid(why))) => {
+                (Some(AfterCommit::Watch(call, reply)), Ok(())) => {
+                    call.answer(shard.outlet.with_position(&reply))
+                }
+                (
+                    Some(AfterCommit::Answer(call, _) | AfterCommit::Watch(call, _)),
+                    Err(StorageError::Invalid(why)),
+                ) => {
                     call.refuse(turn_error(why));
                 }
                 (_, Ok(()) | Err(StorageError::Invalid(_))) => {}
@@ -362,7 +454,7 @@ impl KeyTask {
     }
 
     fn alarm_in(&self, delay: Duration, failures: i64) -> Alarm {
-        Alarm { slot: self.shard.kind.slots.shard_of(&*self.lineage.key), delay, failures }
+        Alarm { slot: slot_of(&self.lineage.key), delay, failures }
     }
 
     /// It lasts until the commit, and is linked to it. It has no key, which may be a secret.
@@ -392,7 +484,7 @@ impl Active {
             _ => None,
         });
         let mut replies: HashMap<_, _> = queued.chain([id]).map(|id| (id.clone(), None)).collect();
-        for receipt in self.uncommitted.iter().flatten() {
+        for receipt in self.uncommitted.iter().filter_map(|turn| turn.receipt.as_ref()) {
             if let Some(reply) = replies.get_mut(&receipt.id) {
                 *reply = Some(receipt.reply.clone());
             }
@@ -404,12 +496,21 @@ impl Active {
 /// What follows the commit of a turn.
 enum AfterCommit {
     Answer(KeyedCall, Result<Bytes, Reason>),
+    /// The reply is to say which events come after it.
+    Watch(KeyedCall, Bytes),
+    /// If its turn is the cause of a rejection, that counts as a failure.
+    Delivered(Delivery),
     /// The alarm may be found again. If its turn is rejected, it is moved as after any failure.
     Release(RunningAlarm, Alarm),
 }
 
 impl AfterCommit {
-    fn put_off_rejected_alarm(self, shard: &Shard, commit: &Result<(), StorageError>) -> Option<Self> {
+    fn put_off_if_rejected(
+        self,
+        shard: &Shard,
+        commit: &Result<(), StorageError>,
+        is_cause: bool,
+    ) -> Option<Self> {
         match (self, commit) {
             (Self::Release(running, again), Err(StorageError::Invalid(_))) => {
                 let writes = Writes { alarm: Some(Some(again)), ..Writes::default() };
@@ -418,12 +519,40 @@ impl AfterCommit {
                     .submit(&Lineage::new(running.key.clone()), writes, Span::none(), |_| drop(running));
                 None
             }
+            (Self::Delivered(delivery), Err(StorageError::Invalid(why))) if is_cause => {
+                let (writes, lineage) =
+                    (delivery.failure(shard, why), Lineage::new(delivery.open.key.clone()));
+                shard.owner.submit(&lineage, writes, Span::none(), |_| drop(delivery));
+                None
+            }
             (other, _) => Some(other),
         }
     }
 }
 
+/// Also wakes the key itself, for its tasks, and for timers that the search would find too late.
+fn wake_receivers(shard: &Shard, key: &Arc<str>, mail: &Mail) {
+    let (storage, mailboxes) = (&shard.kind.storage.0, &shard.kind.mailboxes);
+    storage.destinations.wake(&mail.sent);
+    let named = mail.sent.iter().filter(|new| new.name.is_some());
+    for delay in named
+        .map(|new| new.due.delay(storage.database.clock().time()))
+        .filter(|delay| *delay <= SEARCH_PAUSE.1)
+    {
+        let (mailboxes, key) = (mailboxes.clone(), key.clone());
+        if delay.is_zero() {
+            mailboxes.wake([key]);
+            continue;
+        }
+        shard.owner.term.spawn(async move {
+            // The database rounds its times.
+            sleep(delay + Duration::from_millis(2)).await;
+            mailboxes.wake([key]);
+        });
+    }
+}
+
 /// 1 s, 2 s, 4 s, and so on.
-fn alarm_pause(failures: i64) -> Duration {
-    Duration::from_secs(1 << failures.clamp(0, 16)).min(LONGEST_ALARM_PAUSE)
+pub(super) fn retry_pause(failures: i64) -> Duration {
+    Duration::from_secs(1 << failures.clamp(0, 16)).min(LONGEST_RETRY_PAUSE)
 }

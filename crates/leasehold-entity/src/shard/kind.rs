@@ -1,16 +1,23 @@
 //! What the shards of one kind of entity share in a process.
 
-use super::{Shard, alarms, assignment};
+use super::{
+    Shard, alarms, assignment,
+    mailboxes::{self, Mailboxes},
+    tasks::Tasks,
+};
 use crate::{
     Storage,
     cache::{Cache, CacheLimits},
-    database::SLOTS,
+    database::messages::{Backlog, Message},
     lease_store::LeaseStore,
     lock,
     turn::Runner,
 };
 use leasehold::{Node, RosterEntry, extension::Instruments, shards::Layout};
-use leasehold_service::Reason;
+use leasehold_service::{
+    Reason,
+    extension::{Hints, Listening},
+};
 use std::{
     collections::HashMap,
     sync::{
@@ -20,6 +27,7 @@ use std::{
     time::Duration,
 };
 use tokio::{sync::SetOnce, time::sleep};
+use tracing::Span;
 
 /// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
@@ -30,17 +38,21 @@ pub(crate) struct Settings {
     pub(crate) cache: CacheLimits,
     pub(crate) turn_timeout: Duration,
     pub(crate) keep_receipts: Duration,
+    pub(crate) max_failures: u32,
+    pub(crate) max_running_tasks: usize,
     pub(crate) replacing: Option<String>,
 }
 
 /// One kind of entity. It lives as long as this replica is in the group.
 pub(crate) struct Kind {
-    pub(super) name: Arc<str>,
+    pub(crate) name: Arc<str>,
     pub(super) storage: Storage,
     pub(super) settings: Settings,
-    pub(super) layout: Layout,
-    /// Maps a key to its slot.
-    pub(super) slots: Layout,
+    pub(crate) layout: Layout,
+    pub(crate) mailboxes: Arc<Mailboxes>,
+    pub(super) tasks: Tasks,
+    pub(crate) hints: Hints,
+    _listening: Listening,
     pub(super) runner: Box<dyn Runner>,
     pub(super) instruments: Instruments,
     pub(super) cache: Mutex<Cache>,
@@ -64,12 +76,23 @@ impl Kind {
         settings: Settings,
         layout: Layout,
         runner: Box<dyn Runner>,
-        node: &Node,
+        (node, hints): (&Node, Hints),
         announced: [RosterEntry; 2],
     ) -> Arc<Self> {
+        let mailboxes = Arc::<Mailboxes>::default();
+        let hinted = mailboxes.clone();
+        let wake = move |keys, has_more| {
+            hinted.wake(keys);
+            if has_more {
+                hinted.search_soon();
+            }
+        };
         Arc::new(Self {
             name: name.into(),
-            slots: Layout::new("slots", SLOTS).expect("the name and the count are valid constants"),
+            mailboxes,
+            tasks: Tasks::new(settings.max_running_tasks),
+            _listening: hints.listen(layout.name(), wake),
+            hints,
             cache: Mutex::new(Cache::new(settings.cache)),
             loads: AtomicU64::new(0),
             shards: Mutex::default(),
@@ -95,10 +118,48 @@ impl Kind {
         health.supervise("the check of the group", move |check| assignment::follow(kind.clone(), check));
         let kind = weak();
         health.supervise("the search for alarms", move |check| alarms::poll(kind.clone(), check));
+        let (kind, all) = (weak(), self.mailboxes.clone());
+        health.supervise("the mailboxes", move |_| mailboxes::dispatch(kind.clone(), all.clone()));
+        let (kind, all) = (weak(), self.mailboxes.clone());
+        health.supervise("the search for messages", move |check| {
+            mailboxes::search(kind.clone(), all.clone(), check)
+        });
+        self.storage.0.destinations.serve(self);
+    }
+
+    /// The shard of a slot, if turns can begin in it here.
+    pub(crate) fn open_shard(&self, slot: u32) -> Option<Arc<Shard>> {
+        let shard = lock(&self.shards).get(&(slot % self.layout.count()))?.upgrade()?;
+        shard.refusal().is_none().then_some(shard)
+    }
+
+    /// Makes `span` a child of the one that has sent the row, or else links it to that.
+    pub(super) fn continue_trace(&self, span: Span, row: &Message, is_child: bool) -> Span {
+        if is_child {
+            return self.instruments.child(span, &row.trace());
+        }
+        self.instruments.link(&span, &row.trace());
+        span
+    }
+
+    pub(crate) fn report(&self, Backlog { waiting, dead, oldest, .. }: &Backlog) {
+        self.instruments.entity_backlog(
+            self.layout.name(),
+            waiting.unsigned_abs(),
+            dead.unsigned_abs(),
+            *oldest,
+        );
     }
 
     pub(super) fn led_shards(&self) -> Vec<Arc<Shard>> {
         lock(&self.shards).values().filter_map(Weak::upgrade).collect()
+    }
+}
+
+impl Drop for Kind {
+    fn drop(&mut self) {
+        self.mailboxes.close();
+        self.report(&Backlog::default());
     }
 }
 

@@ -18,6 +18,7 @@ on_both!(
     a_second_claim_of_one_term_voids_the_first,
     a_value_that_cannot_be_stored_or_read_changes_nothing,
     a_place_of_a_semaphore_has_no_checkpoint_unless_an_earlier_release_made_one,
+    checkpoints_are_named_read_reset_and_deleted_from_outside,
 );
 
 pub(crate) async fn lead(node: &Node) -> (Election, Term) {
@@ -43,6 +44,38 @@ async fn the_next_term_loads_what_was_saved_last(cluster: Cluster) {
 
     let (_election, term) = lead(&node).await;
     assert_eq!(cluster.storage().await.checkpoint(&term).await.unwrap().load(1).unwrap(), Some(7));
+}
+
+async fn checkpoints_are_named_read_reset_and_deleted_from_outside(cluster: Cluster) {
+    let (node, storage, operator) =
+        (cluster.node("a").await, cluster.storage().await, cluster.storage().await);
+    let (election, term) = lead(&node).await;
+    let mut plain = storage.checkpoint(&term).await.unwrap();
+    let mut named = storage.named_checkpoint(&term, "a\tb").await.unwrap();
+    plain.save(1, &1).await.unwrap();
+    named.save(1, &2).await.unwrap();
+    let [stored, stored_named] = operator.checkpoints("cons").await.unwrap().try_into().unwrap();
+    assert_eq!((stored.lease(), stored.name(), stored_named.name()), ("consumer", None, Some("a\tb")));
+    assert_eq!(stored_named.load(1).await.unwrap(), Some(2));
+    assert!(operator.checkpoints("%").await.unwrap().is_empty());
+    plain.save(1, &3).await.unwrap();
+
+    stored.reset(1, &0).await.unwrap();
+    within(term.ended()).await;
+    assert!(plain.save(1, &4).await.is_err());
+    let _ = election.stop(TTL).await;
+    let (_election, term) = lead(&node).await;
+    let plain = storage.checkpoint(&term).await.unwrap();
+    assert_eq!(plain.load(1).unwrap(), Some(0));
+    let mut named = storage.named_checkpoint(&term, "a\tb").await.unwrap();
+
+    plain.delete().await.unwrap();
+    assert_eq!(cluster.sql("SELECT lease FROM @lease_store"), "consumer");
+    stored_named.delete().await.unwrap();
+    assert!(named.save(1, &5).await.is_err());
+    let rows =
+        "SELECT kind FROM @state UNION ALL SELECT kind FROM @owner UNION ALL SELECT kind FROM @lease_store";
+    assert_eq!(cluster.sql(rows), "");
 }
 
 async fn a_former_term_cannot_save_even_before_its_successor_has(cluster: Cluster) {

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+mod agent;
 mod alarms;
 mod calls;
 mod cart;
@@ -10,10 +11,12 @@ mod cluster;
 mod failures;
 mod guest;
 mod lease_stores;
+mod messages;
 mod progress;
 mod proof;
 mod released;
 mod restores;
 mod storage;
 mod telemetry;
+mod timers;
 mod versions;

@@ -1,0 +1,205 @@
+//! The rows of the table `message`. The sender's commit inserts a row, and the receiver's commit deletes it.
+//!
+//! A *timer* is a row with a name, from an entity to itself. A *task* is such a row until it has a result, which makes it a due
+//! timer. The rows of a key that have no name are its *mailbox*.
+
+use bytes::Bytes;
+use leasehold::store::TraceContext;
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+/// A page has up to so many messages, timers and tasks, each. Those of each sort end with the first row beyond the bytes.
+pub(crate) const PAGE_ROWS: u32 = 256;
+pub(crate) const PAGE_BYTES: u32 = 64 << 10;
+/// A key is full with so many waiting messages, and never counts with more towards the limit of its kind.
+pub(crate) const MAX_WAITING_OF_KEY: u32 = 10_000;
+/// The count of a kind's messages stops here.
+pub(crate) const MAX_COUNTED: u32 = 2_000_000;
+
+/// What one change does to the table, in this order.
+#[derive(Default)]
+pub(crate) struct Mail {
+    pub(crate) update: Option<Update>,
+    /// The row that its turn has handled. If that is gone, the change is rejected.
+    pub(crate) handled: Option<i64>,
+    pub(crate) erasure: Option<Erasure>,
+    /// Whether all timers and tasks of the key go.
+    pub(crate) cancels_all: bool,
+    /// Includes the names of the new rows.
+    pub(crate) cancelled: Vec<Arc<str>>,
+    pub(crate) sent: Vec<NewMessage>,
+    /// Of the new rows, or of the result.
+    pub(crate) trace: Option<String>,
+    /// The length of the chain of messages that the new rows continue.
+    pub(crate) hops: i64,
+}
+
+impl Mail {
+    pub(crate) fn bytes(&self) -> usize {
+        // Each row costs the database about as much as a small state.
+        const ROW: usize = 256;
+        let result = match &self.update {
+            Some(Update::Result { body, .. }) => body.len(),
+            _ => 0,
+        };
+        result + self.cancelled.len() * ROW + self.sent.iter().map(|new| ROW + new.body.len()).sum::<usize>()
+    }
+
+    pub(crate) fn cancels(&self, name: &str) -> bool {
+        self.cancels_all || self.cancelled.iter().any(|cancelled| &**cancelled == name)
+    }
+}
+
+pub(crate) enum Update {
+    /// Without a pause, the row becomes a dead letter.
+    Failure {
+        id: i64,
+        failures: i64,
+        error: String,
+        pause: Option<Duration>,
+    },
+    Result {
+        id: i64,
+        version: i64,
+        body: Bytes,
+    },
+}
+
+impl Update {
+    pub(crate) fn failure(id: i64, failures: i64, error: &str, pause: Option<Duration>) -> Self {
+        // PostgreSQL cannot store a NUL.
+        Self::Failure {
+            id,
+            failures,
+            error: crate::turn::truncate_error(error.replace('\0', "\u{fffd}")),
+            pause,
+        }
+    }
+}
+
+/// Removes the mailbox and the dead letters of a key, and empties its receipts.
+pub(crate) struct Erasure {
+    pub(crate) slot: u32,
+    /// The call that erases, whose receipt stays.
+    pub(crate) call_id: Option<Arc<str>>,
+    /// How long the empty receipts stay at most.
+    pub(crate) keep: Duration,
+}
+
+pub(crate) struct NewMessage {
+    pub(crate) kind: &'static str,
+    pub(crate) key: Arc<str>,
+    pub(crate) slot: u32,
+    pub(crate) name: Option<Arc<str>>,
+    /// Its kind, and its idempotency key.
+    pub(crate) task: Option<(&'static str, String)>,
+    pub(crate) version: i64,
+    pub(crate) body: Bytes,
+    pub(crate) due: Due,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Due {
+    /// Counted from the commit.
+    After(Duration),
+    At(SystemTime),
+}
+
+impl Due {
+    /// Whether it is a time since 1970, and its milliseconds.
+    pub(super) fn millis(self) -> (bool, i64) {
+        match self {
+            Self::After(delay) => (false, super::millis(delay)),
+            Self::At(time) => {
+                (true, super::millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()))
+            }
+        }
+    }
+
+    pub(crate) fn delay(self, now: SystemTime) -> Duration {
+        match self {
+            Self::After(delay) => delay,
+            Self::At(time) => time.duration_since(now).unwrap_or_default(),
+        }
+    }
+}
+
+/// A row that is due.
+#[derive(Default)]
+pub(crate) struct Message {
+    pub(crate) id: i64,
+    pub(crate) name: Option<Arc<str>>,
+    /// The kind of a task that has no result yet.
+    pub(crate) task: Option<String>,
+    pub(crate) task_id: Option<String>,
+    /// Its kind and key.
+    pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
+    /// Of the protocol. Messages from SQL have none.
+    pub(crate) version: Option<i64>,
+    pub(crate) body: Bytes,
+    pub(crate) trace: Option<String>,
+    pub(crate) hops: i64,
+    pub(crate) failures: i64,
+    pub(crate) late: Duration,
+}
+
+impl Message {
+    pub(crate) fn trace(&self) -> TraceContext {
+        let text = self.trace.as_deref().unwrap_or_default();
+        let (parent, state) = text.split_once(' ').unwrap_or((text, ""));
+        TraceContext::parse(parent).with_tracestate(state)
+    }
+}
+
+pub(crate) fn trace_text(trace: &TraceContext) -> Option<String> {
+    let parent = trace.traceparent()?;
+    Some(trace.tracestate().map_or_else(|| parent.to_owned(), |state| format!("{parent} {state}")))
+}
+
+/// Asks for the due rows of a key. Its mailbox is read from the lowest id, because ids can commit out of order, and ends before a
+/// message that has failed and is not due again.
+#[derive(Clone)]
+pub(crate) struct PageRead {
+    pub(crate) slot: u32,
+    /// How many tasks can start.
+    pub(crate) tasks: u32,
+    pub(crate) running: Vec<i64>,
+}
+
+/// A slot and a key.
+pub(crate) type Position = (u32, String);
+
+pub(crate) struct MessageSearch {
+    pub(crate) kind: Arc<str>,
+    pub(crate) count: u32,
+    pub(crate) shards: Vec<i64>,
+    /// The mailboxes behind this are visited, each once.
+    pub(crate) after: Position,
+    /// The keys whose timers and tasks are of no interest.
+    pub(crate) except: Vec<String>,
+    /// The running tasks, and the keys that can start no more. `None` if no task can start.
+    pub(crate) tasks: Option<(Vec<i64>, Vec<String>)>,
+    /// For the mailboxes, the timers and the tasks, each.
+    pub(crate) limit: u32,
+}
+
+#[derive(Default)]
+pub(crate) struct Found {
+    /// In their order, and whether their first message is due.
+    pub(crate) mailboxes: Vec<(Position, bool)>,
+    /// The key of each due timer and task.
+    pub(crate) named: Vec<String>,
+}
+
+/// The messages of a kind.
+#[derive(Default)]
+pub(crate) struct Backlog {
+    pub(crate) waiting: i64,
+    /// Without those beyond the limit of their key.
+    pub(crate) admitted: i64,
+    pub(crate) dead: i64,
+    pub(crate) oldest: Duration,
+    pub(crate) full_keys: Vec<String>,
+}

@@ -1,0 +1,221 @@
+//! The statements for messages, timers and tasks.
+//!
+//! The time `now` is rounded up. So a row is due when its time is below that, and one that is due at once gets an earlier time.
+
+use super::{execute, first};
+use crate::database::{
+    messages::{
+        Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
+        PageRead, Update,
+    },
+    millis,
+};
+use rusqlite::{Connection, Error, Params, Result, Row, ffi, params};
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+/// The table with one of its indexes, whatever the statistics say.
+macro_rules! sql {
+    ($before:literal, $index:literal, $after:literal) => {
+        concat!(
+            $before,
+            " FROM leasehold_entity_message INDEXED BY leasehold_entity_message_",
+            $index,
+            " WHERE ",
+            $after
+        )
+    };
+}
+
+pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i64) -> Result<()> {
+    match &mail.update {
+        Some(Update::Failure { id, failures, error, pause }) => {
+            let sql = "UPDATE leasehold_entity_message SET due_at = ?, failures = ?, error = ? WHERE id = ?";
+            execute(db, sql, params![pause.map(|pause| now + millis(pause)), failures, error, id])?;
+        }
+        Some(Update::Result { id, version, body }) => {
+            let sql = "UPDATE leasehold_entity_message
+                SET due_at = ?, failures = 0, error = NULL, task = NULL, body = CAST(? AS TEXT), version = ?, trace = ? WHERE id = ?";
+            execute(db, sql, params![now - 1, &**body, version, mail.trace, id])?;
+        }
+        None => {}
+    }
+    if let Some(id) = mail.handled
+        && execute(db, "DELETE FROM leasehold_entity_message WHERE id = ?", [id])? == 0
+    {
+        let why = "a message was removed from the table during its turn";
+        return Err(Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_CONSTRAINT), Some(why.into())));
+    }
+    if let Some(erasure) = &mail.erasure {
+        let sql = sql!(
+            "DELETE",
+            "mailbox",
+            "kind = ? AND slot = ? AND key = ? AND name IS NULL AND due_at IS NOT NULL"
+        );
+        execute(db, sql, params![kind, erasure.slot, key])?;
+        execute(db, sql!("DELETE", "dead", "kind = ? AND key = ? AND due_at IS NULL"), [kind, key])?;
+        let sql = "UPDATE leasehold_entity_receipt SET reply = '', expires_at = min(expires_at, ?)
+            WHERE key = ? AND +kind = ? AND call_id IS NOT ?";
+        execute(db, sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
+    }
+    if mail.cancels_all {
+        execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name IS NOT NULL"), [kind, key])?;
+    }
+    for name in &mail.cancelled {
+        execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name = ?"), [kind, key, name])?;
+    }
+    for new in &mail.sent {
+        let sql = "INSERT INTO leasehold_entity_message
+            (kind, key, slot, name, task, task_id, sender_kind, sender_key, version, body, trace, hops, sent_at, due_at)
+            VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS TEXT), ?, ?, ?, ?)";
+        let due_at = match new.due.millis() {
+            (true, time) => time,
+            (false, 0) => now - 1,
+            (false, delay) => now + delay,
+        };
+        let (task, task_id) = new.task.as_ref().map(|(task, id)| (task, id)).unzip();
+        let (to, name) = (&*new.key, new.name.as_deref());
+        #[rustfmt::skip]
+        execute(db, sql, params![
+            new.kind, to, new.slot, name, task, task_id, kind, key, new.version, &*new.body, mail.trace, mail.hops, now, due_at,
+        ])?;
+    }
+    Ok(())
+}
+
+pub(super) fn read(
+    db: &Connection,
+    kind: &str,
+    key: &str,
+    page: &PageRead,
+    now: i64,
+) -> Result<Vec<Message>> {
+    let (mailbox, named) = (
+        sql!(
+            "SELECT *",
+            "mailbox",
+            "kind = ? AND slot = ? AND key = ? AND name IS NULL AND due_at IS NOT NULL ORDER BY id"
+        ),
+        sql!(
+            "SELECT *",
+            "due_of_key",
+            "kind = ? AND (task IS NULL) = ? AND key = ? AND name IS NOT NULL ORDER BY due_at"
+        ),
+    );
+    let mut found = Vec::new();
+    for (sql, second, most) in
+        [(mailbox, page.slot, PAGE_ROWS), (named, 1, PAGE_ROWS), (named, 0, page.tasks)]
+    {
+        let mut statement = db.prepare_cached(sql)?;
+        let (mut rows, mut count, mut bytes) = (statement.query(params![kind, second, key])?, 0, 0);
+        while count < most
+            && bytes < PAGE_BYTES as usize
+            && let Some(row) = rows.next()?
+        {
+            let due_at: i64 = row.get("due_at")?;
+            let message = message(row, Duration::from_millis((now - 1 - due_at).try_into().unwrap_or(0)))?;
+            if due_at >= now && (message.name.is_some() || message.failures != 0) {
+                break;
+            }
+            if !page.running.contains(&message.id) {
+                (count, bytes) = (count + 1, bytes + message.body.len());
+                found.push(message);
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn message(row: &Row<'_>, late: Duration) -> Result<Message> {
+    let name = |column: &str| Ok::<_, Error>(row.get::<_, Option<String>>(column)?.map(Arc::from));
+    Ok(Message {
+        id: row.get("id")?,
+        name: name("name")?,
+        task: row.get("task")?,
+        task_id: row.get("task_id")?,
+        sender: name("sender_kind")?.zip(name("sender_key")?),
+        version: row.get("version")?,
+        // As bytes, so that a damaged text fails only its own turn.
+        body: row.get_ref("body")?.as_bytes().unwrap_or_default().to_vec().into(),
+        trace: row.get("trace")?,
+        hops: row.get("hops")?,
+        failures: row.get("failures")?,
+        late,
+    })
+}
+
+pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result<Found> {
+    let MessageSearch { kind, count, shards, mut after, except, tasks, limit } = search;
+    let (shards, mut found): (HashSet<_>, _) = (shards.into_iter().collect(), Found::default());
+    let is_own = |slot: u32| shards.contains(&i64::from(slot % count));
+    // No key has a NUL, so this is the first text behind `after`. SQLite would step through a mailbox to find a greater key.
+    let next = sql!(
+        "SELECT slot, key, failures = 0 OR due_at < ?",
+        "mailbox",
+        "kind = ? AND (slot, key) >= (?, ? || char(0)) AND name IS NULL AND due_at IS NOT NULL ORDER BY slot, key, id LIMIT 1"
+    );
+    while found.mailboxes.len() < limit as usize
+        && let Some((slot, key, is_due)) = first(db, next, params![now, &*kind, after.0, after.1], |row| {
+            <(u32, String, bool)>::try_from(row)
+        })?
+    {
+        after = if is_own(slot) { (slot, key) } else { (slot + 1, String::new()) };
+        found.mailboxes.extend(is_own(slot).then(|| (after.clone(), is_due)));
+    }
+    let due = sql!(
+        "SELECT key, slot, id",
+        "due",
+        "kind = ? AND (task IS NULL) = ? AND name IS NOT NULL AND due_at < ? ORDER BY due_at"
+    );
+    let sorts = [(true, Some(Default::default())), (false, tasks)];
+    for (is_timer, (running, full_keys)) in
+        sorts.into_iter().filter_map(|(is_timer, of)| Some((is_timer, of?)))
+    {
+        let (running, except): (HashSet<_>, HashSet<_>) =
+            (running.iter().collect(), except.iter().chain(&full_keys).collect());
+        let is_wanted = |(key, slot, id): &(String, u32, i64)| {
+            is_own(*slot) && !except.contains(key) && !running.contains(id)
+        };
+        let mut statement = db.prepare_cached(due)?;
+        let rows = statement.query_map(params![&*kind, is_timer, now], |row| row.try_into())?;
+        for row in rows.filter(|row| row.as_ref().map_or(true, is_wanted)).take(limit as usize) {
+            found.named.push(row?.0);
+        }
+    }
+    Ok(found)
+}
+
+pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
+    let (mut backlog, mut first_id) = (Backlog::default(), i64::MAX);
+    let mut statement = db.prepare_cached(sql!(
+        "SELECT key, count(*), min(id)",
+        "mailbox",
+        "kind = ? AND name IS NULL AND due_at IS NOT NULL GROUP BY slot, key"
+    ))?;
+    let mut mailboxes = statement.query([kind])?;
+    while backlog.waiting < MAX_COUNTED.into()
+        && let Some(row) = mailboxes.next()?
+    {
+        let (key, count, id): (String, i64, i64) = row.try_into()?;
+        backlog.waiting += count;
+        backlog.admitted += count.min(MAX_WAITING_OF_KEY.into());
+        backlog.full_keys.extend((count >= MAX_WAITING_OF_KEY.into()).then_some(key));
+        first_id = first_id.min(id);
+    }
+    backlog.dead =
+        number(db, sql!("SELECT count(*)", "dead", "kind = ? AND due_at IS NULL"), [kind])?.unwrap_or(0);
+    let timer = sql!(
+        "SELECT due_at",
+        "due",
+        "kind = ? AND (task IS NULL) = 1 AND name IS NOT NULL ORDER BY due_at LIMIT 1"
+    );
+    let times = [
+        number(db, "SELECT sent_at FROM leasehold_entity_message WHERE id = ?", [first_id])?,
+        number(db, timer, [kind])?,
+    ];
+    backlog.oldest = Duration::from_millis(now.abs_diff(times.into_iter().flatten().fold(now, i64::min)));
+    Ok(backlog)
+}
+
+fn number(db: &Connection, sql: &str, values: impl Params) -> Result<Option<i64>> {
+    first(db, sql, values, |row| row.get(0))
+}

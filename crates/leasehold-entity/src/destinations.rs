@@ -1,0 +1,181 @@
+//! What a sender knows of the kinds that it sends to: that they exist, whether they are full, and whom to wake.
+
+use crate::{
+    Storage, StorageError, TARGET,
+    database::{
+        Fault,
+        messages::{Backlog, NewMessage},
+    },
+    lock,
+    shard::{Kind, group_of},
+    storage::{Inner, retry_pauses},
+};
+use leasehold::shards::Layout;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+/// A kind is full with so many waiting messages.
+const MAX_WAITING: i64 = 1_000_000;
+const COUNT_EVERY: Duration = Duration::from_secs(2);
+/// The pause after a count is at least so many times as long as the count.
+const COUNT_PAUSE: u32 = 20;
+
+#[derive(Default)]
+pub(crate) struct Destinations {
+    /// As it was last found. Tables of release 0.1.4 lack it.
+    has_table: AtomicBool,
+    /// The kinds that this process has served or sent to.
+    known: Mutex<HashMap<Arc<str>, Destination>>,
+    served: Mutex<Vec<Weak<Kind>>>,
+}
+
+struct Destination {
+    group: Layout,
+    is_full: bool,
+    full_keys: HashSet<String>,
+}
+
+impl Destinations {
+    pub(crate) fn has_table(&self) -> bool {
+        self.has_table.load(Relaxed)
+    }
+
+    pub(crate) fn serve(&self, kind: &Arc<Kind>) {
+        self.set_group(&kind.name, kind.layout.clone());
+        let mut served = lock(&self.served);
+        served.retain(|kind| kind.strong_count() > 0);
+        served.push(Arc::downgrade(kind));
+    }
+
+    fn served(&self) -> Vec<Arc<Kind>> {
+        lock(&self.served).iter().filter_map(Weak::upgrade).collect()
+    }
+
+    fn set_group(&self, kind: &str, group: Layout) {
+        let mut known = lock(&self.known);
+        let (is_full, full_keys) =
+            known.remove(kind).map(|old| (old.is_full, old.full_keys)).unwrap_or_default();
+        known.insert(kind.into(), Destination { group, is_full, full_keys });
+    }
+
+    /// Whether a receiver of these had too many waiting messages at the last count.
+    pub(crate) fn is_full(&self, sent: &[NewMessage]) -> bool {
+        let known = lock(&self.known);
+        let is_full = |new: &NewMessage| {
+            known.get(new.kind).is_some_and(|to| to.is_full || to.full_keys.contains(&*new.key))
+        };
+        sent.iter().any(|new| new.name.is_none() && is_full(new))
+    }
+
+    /// Wakes the receivers of committed messages. A process that serves no kind has no network for hints.
+    pub(crate) fn wake(&self, sent: &[NewMessage]) {
+        let messages: Vec<_> = sent.iter().filter(|new| new.name.is_none()).collect();
+        let served = if messages.is_empty() { Vec::new() } else { self.served() };
+        for of_kind in messages.chunk_by(|a, b| a.kind == b.kind) {
+            let mut elsewhere = Vec::new();
+            for new in of_kind {
+                match served
+                    .iter()
+                    .find(|kind| &*kind.name == new.kind && kind.open_shard(new.slot).is_some())
+                {
+                    Some(kind) => kind.mailboxes.wake([new.key.clone()]),
+                    None => elsewhere.push(new.key.clone()),
+                }
+            }
+            if let Some(any) = served.last().filter(|_| !elsewhere.is_empty()) {
+                let group = lock(&self.known).get(of_kind[0].kind).map(|to| to.group.clone());
+                group.into_iter().for_each(|group| any.hints.send(&group, std::mem::take(&mut elsewhere)));
+            }
+        }
+    }
+}
+
+impl Storage {
+    /// Finds out whether there is a table of messages.
+    pub(crate) async fn find_messages(&self) -> Result<bool, Fault> {
+        let has_table = self.0.database.has_table("message").await?;
+        self.0.destinations.has_table.store(has_table, Relaxed);
+        Ok(has_table)
+    }
+
+    /// Fails if there is no table for these rows, or one is for a kind that the database has never had. While the database fails,
+    /// this waits.
+    pub(crate) async fn check_destinations(&self, sent: &[NewMessage]) -> Result<(), StorageError> {
+        let destinations = &self.0.destinations;
+        let unknown = || {
+            let known = lock(&destinations.known);
+            sent.iter().map(|new| new.kind).find(|kind| !known.contains_key(*kind))
+        };
+        let mut pauses = None;
+        loop {
+            let found = match unknown() {
+                _ if !destinations.has_table() => self.find_messages().await.map(|has| has.then_some(()).ok_or_else(|| {
+                    "the database has no table for messages, timers and tasks: call `Storage::install` as the owner of its tables, or \
+                     have the text of `Storage::postgres_sql` run again".to_owned()
+                })),
+                Some(kind) => self.find_group(kind).await.map(|has| has.then_some(()).ok_or_else(|| {
+                    format!("this database has never had entities of the kind `{kind}`: serve it before you send to it")
+                })),
+                None => return Ok(()),
+            };
+            match found {
+                Ok(found) => found.map_err(StorageError::Config)?,
+                Err(_) => sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await,
+            }
+        }
+    }
+
+    async fn find_group(&self, kind: &str) -> Result<bool, Fault> {
+        let group = group_of(self, kind).await?;
+        let group = group.and_then(|[name, count]| Layout::new(name, count.parse().ok()?).ok());
+        Ok(group.map(|group| self.0.destinations.set_group(kind, group)).is_some())
+    }
+
+    async fn count(&self, kind: Arc<str>) -> Result<(), Fault> {
+        let destinations = &self.0.destinations;
+        self.find_group(&kind).await?;
+        let backlog = self.0.database.count(kind.clone()).await?;
+        destinations
+            .served()
+            .iter()
+            .filter(|served| served.name == kind)
+            .for_each(|served| served.report(&backlog));
+        let Backlog { admitted, full_keys, .. } = backlog;
+        if let Some(to) = lock(&destinations.known).get_mut(&kind) {
+            (to.is_full, to.full_keys) = (admitted >= MAX_WAITING, full_keys.into_iter().collect());
+        }
+        Ok(())
+    }
+}
+
+/// Counts the waiting messages of the known kinds. A count that fails makes no replica unfit, because all count the same rows.
+pub(crate) async fn count_backlogs(storage: Weak<Inner>) {
+    let (mut pause, mut has_failed) = (COUNT_EVERY, false);
+    loop {
+        sleep(pause).await;
+        let Some(storage) = storage.upgrade().map(Storage) else { return };
+        let (destinations, began) = (&storage.0.destinations, Instant::now());
+        let kinds: Vec<_> = lock(&destinations.known).keys().cloned().collect();
+        let mut failure = None;
+        if !kinds.is_empty()
+            && (destinations.has_table() || storage.find_messages().await.is_ok_and(|has| has))
+        {
+            for kind in kinds {
+                failure = storage.count(kind).await.err().or(failure);
+            }
+        }
+        if let Some(fault) = failure.as_ref().filter(|_| !has_failed) {
+            tracing::warn!(target: TARGET, error = fault.why, "the waiting messages cannot be counted");
+        }
+        has_failed = failure.is_some();
+        // Otherwise a slow database would keep senders out long after their receivers have caught up.
+        pause = (began.elapsed() * COUNT_PAUSE).clamp(COUNT_EVERY, COUNT_EVERY * 10);
+    }
+}

@@ -1,0 +1,209 @@
+//! Decides which keys of a kind read a page of their due messages, timers and tasks.
+//!
+//! A key is *woken* by a commit of this process, by a hint of another, or by the search. It then waits for its place, and is
+//! *open* until its page is committed. Waking proves nothing, and may be lost: the page is what counts, and the search finds the rest.
+
+use super::{Job, Kind};
+use crate::{
+    database::{
+        messages::{Found, MessageSearch, Position},
+        slot_of,
+    },
+    health::Check,
+    limit::Limit,
+    lock,
+};
+use hashlink::LinkedHashSet;
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, Weak},
+    time::Duration,
+};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
+
+/// A key whose handler hangs keeps its place until the timeout of its turn.
+const MAX_OPEN: usize = 1024;
+const MAX_WAITING: usize = 16 << 10;
+/// How many keys of each sort one search finds. It waits while so many wait, so that a hint never stands behind a whole backlog.
+const SEARCH_KEYS: usize = 256;
+/// The pause of the search is a tenth of the time since it has last found something, within these bounds.
+pub(super) const SEARCH_PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
+
+#[derive(Default)]
+pub(crate) struct Mailboxes {
+    keys: Mutex<Keys>,
+    has_changed: Notify,
+    has_room: Notify,
+    must_search: Notify,
+}
+
+#[derive(Default)]
+struct Keys {
+    /// And whether they were woken again.
+    open: HashMap<Arc<str>, bool>,
+    waiting: LinkedHashSet<Arc<str>>,
+}
+
+/// The place of an open key.
+pub(super) struct OpenMailbox {
+    pub(super) key: Arc<str>,
+    all: Arc<Mailboxes>,
+}
+
+impl OpenMailbox {
+    /// Another page is to follow, behind those of the keys that wait.
+    pub(super) fn wake_again(&self) {
+        self.all.wake([self.key.clone()]);
+    }
+}
+
+impl Drop for OpenMailbox {
+    fn drop(&mut self) {
+        let mut keys = lock(&self.all.keys);
+        if keys.open.remove(&self.key) == Some(true) {
+            keys.waiting.replace(self.key.clone());
+        }
+        if !keys.waiting.is_empty() {
+            self.all.has_changed.notify_one();
+        }
+    }
+}
+
+impl Mailboxes {
+    pub(crate) fn wake(&self, woken: impl IntoIterator<Item = Arc<str>>) {
+        let mut keys = lock(&self.keys);
+        for key in woken {
+            if let Some(again) = keys.open.get_mut(&key) {
+                *again = true;
+            } else if keys.waiting.len() < MAX_WAITING {
+                // Unlike `insert`, this lets a key keep its place.
+                keys.waiting.replace(key);
+                self.has_changed.notify_one();
+            }
+        }
+    }
+
+    pub(super) fn search_soon(&self) {
+        self.must_search.notify_one();
+    }
+
+    /// Lets the tasks below notice that their kind is gone.
+    pub(super) fn close(&self) {
+        [&self.has_changed, &self.has_room, &self.must_search].into_iter().for_each(Notify::notify_one);
+    }
+
+    fn open_next(self: &Arc<Self>) -> Option<OpenMailbox> {
+        let mut keys = lock(&self.keys);
+        let key = if keys.open.len() < MAX_OPEN { keys.waiting.pop_front()? } else { return None };
+        keys.open.insert(key.clone(), false);
+        if keys.waiting.len() == SEARCH_KEYS - 1 {
+            self.has_room.notify_one();
+        }
+        Some(OpenMailbox { key, all: self.clone() })
+    }
+
+    fn is_crowded(&self) -> bool {
+        lock(&self.keys).waiting.len() >= SEARCH_KEYS
+    }
+}
+
+/// Opens the keys that wait. It is a task, because places are given up under the locks that this needs.
+pub(super) async fn dispatch(kind: Weak<Kind>, all: Arc<Mailboxes>) {
+    while let Some(kind) = kind.upgrade() {
+        while let Some(open) = all.open_next() {
+            if let Some(shard) = kind.open_shard(slot_of(&open.key)) {
+                shard.queue(open.key.clone(), Job::Page(open));
+            }
+        }
+        drop(kind);
+        all.has_changed.notified().await;
+    }
+}
+
+pub(super) async fn search(kind: Weak<Kind>, all: Arc<Mailboxes>, check: Check) {
+    let mut search =
+        Search { limit: Limit::new(SEARCH_KEYS), after: Position::default(), found_at: None, check };
+    // Of the searches since the last pause.
+    let mut took = Duration::ZERO;
+    loop {
+        // Not for ever, or keys with long mailboxes would keep all others from being found.
+        let room = async {
+            while all.is_crowded() {
+                all.has_room.notified().await;
+            }
+        };
+        let _ = timeout(SEARCH_PAUSE.1, room).await;
+        let (Some(kind), began) = (kind.upgrade(), Instant::now()) else { return };
+        let may_find_more = search.next(&kind).await;
+        drop(kind);
+        took += began.elapsed();
+        if !may_find_more {
+            // Hints do most of the work, so searches get a tenth of the time unless they are asked for.
+            let (idle, took) =
+                (search.found_at.map_or(Duration::MAX, |at| at.elapsed()), std::mem::take(&mut took));
+            let least = took.clamp(SEARCH_PAUSE.0, SEARCH_PAUSE.1);
+            let pause = (idle / 10).max(took * 10).clamp(least, SEARCH_PAUSE.1);
+            let _ = tokio::join!(sleep(least), timeout(pause, all.must_search.notified()));
+        }
+    }
+}
+
+struct Search {
+    limit: Limit,
+    /// The mailboxes are visited in a circle, so that neither a long nor a blocked one hides others.
+    after: Position,
+    found_at: Option<Instant>,
+    check: Check,
+}
+
+impl Search {
+    /// Returns whether it is to go on at once.
+    async fn next(&mut self, kind: &Kind) -> bool {
+        let open = kind.led_shards().into_iter().filter(|shard| shard.refusal().is_none());
+        let shards: Vec<_> = open.map(|shard| i64::from(shard.index)).collect();
+        // A search that fails goes on without shards, so that the replica gets none back until it works.
+        if shards.is_empty() && !self.limit.has_failed() || !kind.storage.0.destinations.has_table() {
+            return false;
+        }
+        let (keys, after) = (&kind.mailboxes.keys, &self.after);
+        let ask = |limit| {
+            let tasks = kind.tasks.unwanted();
+            let except = {
+                let keys = lock(keys);
+                keys.open.keys().chain(&keys.waiting).map(ToString::to_string).collect()
+            };
+            let (name, count, shards, after) =
+                (kind.name.clone(), kind.layout.count(), shards.clone(), after.clone());
+            kind.storage.0.database.search(MessageSearch {
+                kind: name,
+                count,
+                shards,
+                after,
+                except,
+                tasks,
+                limit,
+            })
+        };
+        let (size, count) = (self.limit.get(), |found: &Found| found.mailboxes.len().max(found.named.len()));
+        let Some((Found { mailboxes, named }, _)) = self.limit.page(&self.check, ask, count).await else {
+            // A restore may have removed the table.
+            let _ = kind.storage.find_messages().await;
+            return false;
+        };
+        let (is_round, has_more_named) = (mailboxes.len() < size.min(self.limit.get()), named.len() >= size);
+        self.after = mailboxes.last().filter(|_| !is_round).map(|(last, _)| last.clone()).unwrap_or_default();
+        let due = mailboxes.into_iter().filter_map(|((_, key), is_due)| is_due.then_some(key)).chain(named);
+        let new: Vec<Arc<str>> = {
+            let keys = lock(keys);
+            due.filter(|key| !keys.open.contains_key(&**key)).map(Into::into).collect()
+        };
+        if !new.is_empty() {
+            self.found_at = Some(Instant::now());
+        }
+        kind.mailboxes.wake(new);
+        !is_round || has_more_named
+    }
+}

@@ -1,0 +1,143 @@
+//! Checkpoints from outside of their workers.
+
+use crate::{
+    Storage, StorageError,
+    checkpoint::{SEPARATOR, key_of, parse_saved},
+    committer::new_sequence,
+    database::{CHECKPOINT, PROCESS, Part, Read, Record, State, Table},
+    turn::encode,
+};
+use leasehold::LeaseName;
+use serde::{Serialize, de::DeserializeOwned};
+use std::sync::Arc;
+
+/// How often a reset is tried while new terms claim the checkpoint.
+const TRIES: usize = 10;
+
+/// Reads, resets or deletes a [`Checkpoint`](crate::Checkpoint) without holding its lease. Created by
+/// [`Storage::stored_checkpoint`]. Its methods do not wait for a database that fails.
+#[derive(Debug, Clone)]
+pub struct StoredCheckpoint {
+    storage: Storage,
+    lease: String,
+    name: Option<String>,
+}
+
+impl Storage {
+    /// The checkpoint of a lease, which need not exist. This does not ask the database.
+    #[must_use]
+    pub fn stored_checkpoint(&self, lease: impl AsRef<str>) -> StoredCheckpoint {
+        StoredCheckpoint { storage: self.clone(), lease: lease.as_ref().into(), name: None }
+    }
+
+    /// The checkpoints that were ever claimed and not deleted, of all leases that begin with `prefix`, in the order of their leases.
+    ///
+    /// # Errors
+    /// [`StorageError::Database`] if the database fails.
+    pub async fn checkpoints(&self, prefix: &str) -> Result<Vec<StoredCheckpoint>, StorageError> {
+        const LIST: &str = "SELECT lease FROM @owner WHERE kind = 'checkpoint' AND substr(lease, 1, length($1)) = $1 ORDER BY lease";
+        let keys = self.0.database.query(LIST, &[prefix]).await?.into_iter().flatten();
+        let stored = |key: String| match key.split_once(SEPARATOR) {
+            Some((lease, name)) => self.stored_checkpoint(lease).named(name),
+            None => self.stored_checkpoint(key),
+        };
+        Ok(keys.map(stored).collect())
+    }
+
+    /// Removes the other rows of a checkpoint without a value, unless another term has claimed it since.
+    pub(crate) async fn forget_checkpoint(&self, key: &str, fence: i64) -> Result<(), StorageError> {
+        const OWNER: &str = "DELETE FROM @owner WHERE kind = 'checkpoint' AND lease = $1 AND CAST(fence AS text) = $2 AND process = $3";
+        const STORE: &str =
+            "DELETE FROM @lease_store WHERE kind = 'checkpoint' AND lease = $1 AND NOT EXISTS (
+            SELECT 1 FROM @owner WHERE kind = 'checkpoint' AND lease BETWEEN $1 AND $2)";
+        let (database, lease) = (&self.0.database, key.split(SEPARATOR).next().unwrap_or(key));
+        database.query(OWNER, &[key, &fence.to_string(), &PROCESS]).await?;
+        if database.has_table("lease_store").await? {
+            // The line feed follows the separator.
+            database.query(STORE, &[lease, &format!("{lease}\n")]).await?;
+        }
+        Ok(())
+    }
+}
+
+impl StoredCheckpoint {
+    /// The checkpoint of the same lease that has this [name](Storage::named_checkpoint).
+    #[must_use]
+    pub fn named(self, name: impl AsRef<str>) -> Self {
+        Self { name: Some(name.as_ref().into()), ..self }
+    }
+
+    /// The name of its lease.
+    #[must_use]
+    pub fn lease(&self) -> &str {
+        &self.lease
+    }
+
+    /// Its own name, if it has one.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        self.name.as_deref()
+    }
+
+    /// The value that was saved last. A running worker is not disturbed.
+    ///
+    /// # Errors
+    /// [`StorageError::Unreadable`] if it was saved with another `version`, or does not fit `T`. [`StorageError::Config`] for an
+    /// invalid lease or name, and [`StorageError::Database`] if the database fails.
+    pub async fn load<T: DeserializeOwned>(&self, version: u32) -> Result<Option<T>, StorageError> {
+        match self.read(Table::State).await? {
+            Some(Record::State(saved)) => parse_saved(&self.lease, &saved, version).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Replaces the value. A running worker can save nothing from then on. Its term ends as outranked, and the next one loads this
+    /// value. The messages that it has sent still arrive.
+    ///
+    /// # Errors
+    /// [`StorageError::Invalid`] for a value that could not be saved, and [`StorageError::Config`] for an invalid lease or name. After
+    /// [`StorageError::Database`], it may have been reset.
+    pub async fn reset<T: Serialize + DeserializeOwned>(
+        &self,
+        version: u32,
+        value: &T,
+    ) -> Result<(), StorageError> {
+        let json = encode("checkpoint", value, None).map_err(StorageError::Invalid)?;
+        self.replace(json.map(|json| State { version: version.into(), json })).await.map(drop)
+    }
+
+    /// Removes the checkpoint, if it exists. The next save of a running worker fails.
+    ///
+    /// # Errors
+    /// Like [`reset`](Self::reset).
+    pub async fn delete(&self) -> Result<(), StorageError> {
+        let fence = self.replace(None).await?;
+        self.storage.forget_checkpoint(&self.key()?, fence).await
+    }
+
+    fn key(&self) -> Result<Arc<str>, StorageError> {
+        let lease = LeaseName::new(&*self.lease).map_err(|error| StorageError::Config(error.to_string()))?;
+        key_of(lease.as_str(), self.name())
+    }
+
+    async fn read(&self, of: Table) -> Result<Option<Record>, StorageError> {
+        let read = Read { kind: CHECKPOINT.into(), key: self.key()?, of };
+        Ok(self.storage.0.database.read(vec![read]).await?.pop().flatten())
+    }
+
+    /// Claims the checkpoint as the next term would, and writes in the same commit. Returns the fence token that it has used.
+    async fn replace(&self, state: Option<State>) -> Result<i64, StorageError> {
+        for _ in 0..TRIES {
+            let fence = match self.read(Table::Owner).await? {
+                Some(Record::Owner { fence, .. }) => fence.saturating_add(1),
+                _ => 1,
+            };
+            let (kind, lease, states) = (CHECKPOINT.into(), self.key()?, vec![(self.key()?, state.clone())]);
+            let part = Part { kind, lease, fence, sequence: new_sequence(), states, ..Part::default() };
+            if self.storage.0.database.commit([part].into()).await?.is_empty() {
+                return Ok(fence);
+            }
+        }
+        Err(StorageError::Database(format!("the checkpoint of {} keeps changing its owner", self.lease)))
+    }
+}

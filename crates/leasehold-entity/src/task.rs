@@ -1,0 +1,91 @@
+//! Slow work outside of the turns of a key.
+
+use crate::{Entity, TARGET, turn::Setup};
+use leasehold::BoxError;
+use leasehold_service::{Protocol, extension::Outlet};
+use serde::{Serialize, de::DeserializeOwned};
+use std::{fmt, sync::Arc, time::Duration};
+
+/// Work that takes long, such as a payment or a model's answer, and so must not hold up its entity. A turn
+/// [starts](crate::Turn::start) it, and its result comes to [`Entity::handle`] as a message. Register it with
+/// [`Host::task`](crate::Host::task).
+///
+/// The value is stored as JSON with the turn. It runs after that commit, on the replica that has the entity, and at least once
+/// unless it is cancelled. It runs again after a failure or a change of the owner, and runs can overlap if a process was paused.
+/// Exactly one result takes effect.
+pub trait Task: Serialize + DeserializeOwned + Send + 'static {
+    /// Names this type in the database, so keep it while rows have it. 1 to 200 bytes.
+    const KIND: &'static str;
+
+    /// How long a run may take before it is dropped and fails.
+    const TIMEOUT: Duration = Duration::from_mins(10);
+
+    /// Who starts it, and gets its result.
+    type Entity: Entity;
+
+    /// Does the work. After an error or a panic, it runs again, with a pause that grows from 1 s to 5 minutes, and without end.
+    /// To give up, return a message that says so.
+    fn run(
+        self,
+        run: &Run<Self::Entity>,
+    ) -> impl Future<Output = Result<<Self::Entity as Entity>::Protocol, BoxError>> + Send;
+}
+
+/// What a [`Task`] knows of its run.
+pub struct Run<E: Entity> {
+    pub(crate) setup: Arc<Setup<E>>,
+    pub(crate) facts: RunFacts,
+}
+
+pub(crate) struct RunFacts {
+    pub(crate) key: Arc<str>,
+    pub(crate) id: String,
+    pub(crate) failures: i64,
+    pub(crate) outlet: Outlet,
+}
+
+impl<E: Entity> Run<E> {
+    /// An idempotency key of 32 hexadecimal digits. It is the same in all runs of this task, and differs from that of any other.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.facts.id
+    }
+
+    /// The key of the entity.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        &self.facts.key
+    }
+
+    /// What was given to [`Storage::host`](crate::Storage::host).
+    #[must_use]
+    pub fn shared(&self) -> &E::Shared {
+        &self.setup.shared
+    }
+
+    /// How many runs have failed before. A run that was cut off by a change of the owner is not counted.
+    #[must_use]
+    pub fn failures(&self) -> u32 {
+        self.facts.failures.try_into().unwrap_or(u32::MAX)
+    }
+
+    /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of the entity at once, without a commit. Another run
+    /// sends its events anew. An event that has over 256 KiB as JSON, or cannot be written, is logged and becomes a gap.
+    pub fn publish(&self, event: &<E::Protocol as Protocol>::Event) {
+        match serde_json::to_vec(event) {
+            Ok(json) if json.len() <= crate::MAX_JSON_BYTES => {
+                self.facts.outlet.publish(self.key(), &json.into())
+            }
+            _ => {
+                tracing::warn!(target: TARGET, kind = E::KIND, "the event of a task is too large, or cannot be written as JSON");
+                self.facts.outlet.publish_gap();
+            }
+        }
+    }
+}
+
+impl<E: Entity> fmt::Debug for Run<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Run({}, after {} failures)", E::KIND, self.facts.failures)
+    }
+}

@@ -1,0 +1,185 @@
+//! The entity of the tests of messages, timers and tasks: it does what it is told, and keeps a log.
+
+use crate::cluster::{Cluster, SHARDS, group, network};
+use leasehold::{BoxError, Node, shards::Shards};
+use leasehold_entity::{Entities, Entity, Host, Run, Storage, Task, Turn};
+use leasehold_service::{CallError, Reply, call, protocol};
+use leasehold_testkit::steps::eventually;
+use serde::{Deserialize, Serialize};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::sync::Semaphore;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Agent<const IS_OTHER: bool = false> {
+    log: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Msg {
+    Do(Vec<Step>),
+    Log(Reply<Vec<String>>),
+    Last(Reply<Option<String>>),
+}
+
+protocol!(Msg, name = "agent", event = String);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Step {
+    Note(String),
+    NoteOrigin,
+    Send(String, Vec<Step>),
+    SendToOtherKind(Vec<Step>),
+    Timer(String, Duration, Vec<Step>),
+    TimerAtNowPlus(String, Duration, Vec<Step>),
+    Start(String, Job),
+    Cancel(String),
+    Delete,
+    Erase,
+    Fail,
+    /// For a permit of the gate.
+    Wait,
+}
+
+/// Fails so often, then waits for the gate, and returns the steps.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Job(pub(crate) u32, pub(crate) Vec<Step>);
+
+pub(crate) struct World {
+    pub(crate) gate: Semaphore,
+    /// The id of each run, and a reference that lives as long.
+    pub(crate) runs: Mutex<Vec<(String, Arc<()>)>>,
+}
+
+impl World {
+    pub(crate) fn new(permits: usize) -> Arc<Self> {
+        Arc::new(Self { gate: Semaphore::new(permits), runs: Mutex::default() })
+    }
+
+    pub(crate) async fn until_running(&self, count: usize) {
+        let running =
+            || self.runs.lock().unwrap().iter().filter(|(_, run)| Arc::strong_count(run) > 1).count();
+        eventually(&format!("{count} tasks run"), async || running() == count).await;
+    }
+}
+
+impl<const IS_OTHER: bool> Entity for Agent<IS_OTHER> {
+    const KIND: &str = if IS_OTHER { "other" } else { "agent" };
+    type Protocol = Msg;
+    type Shared = Arc<World>;
+
+    async fn handle(&mut self, msg: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+        let steps = match msg {
+            Msg::Do(steps) => steps,
+            Msg::Log(reply) => return Ok(reply.send(self.log.clone())),
+            Msg::Last(reply) => {
+                turn.cancel("nothing");
+                return Ok(reply.send(self.log.last().cloned()));
+            }
+        };
+        for step in steps {
+            match step {
+                Step::Note(text) => self.log.push(text),
+                Step::NoteOrigin => self.log.push(format!("{:?} {:?}", turn.sender(), turn.call_id())),
+                Step::Send(key, steps) => turn.send::<Agent>(key, Msg::Do(steps)),
+                Step::SendToOtherKind(steps) => turn.send::<Agent<true>>("o", Msg::Do(steps)),
+                Step::Timer(name, delay, steps) => turn.timer(name, delay, Msg::Do(steps)),
+                Step::TimerAtNowPlus(name, delay, steps) => {
+                    turn.timer_at(name, turn.now() + delay, Msg::Do(steps))
+                }
+                Step::Start(name, job) => turn.start(name, JobOf(job)),
+                Step::Cancel(name) => turn.cancel(name),
+                Step::Delete => turn.delete(),
+                Step::Erase => turn.erase(),
+                Step::Fail => return Err("as it was\0told".into()),
+                Step::Wait => turn.shared().gate.acquire().await?.forget(),
+            }
+        }
+        Ok(())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct JobOf<const IS_OTHER: bool>(pub(crate) Job);
+
+impl<const IS_OTHER: bool> Task for JobOf<IS_OTHER> {
+    const KIND: &str = "job";
+    type Entity = Agent<IS_OTHER>;
+
+    async fn run(self, run: &Run<Self::Entity>) -> Result<Msg, BoxError> {
+        let (Job(failures, steps), alive) = (self.0, Arc::new(()));
+        run.shared().runs.lock().unwrap().push((run.id().into(), alive.clone()));
+        run.publish(&format!("run {} of {}", run.failures(), run.key()));
+        assert!(run.failures() >= failures, "a panic is a failure too");
+        run.shared().gate.acquire().await?.forget();
+        Ok(Msg::Do(steps))
+    }
+}
+
+pub(crate) struct Agents {
+    pub(crate) node: Node,
+    pub(crate) storage: Storage,
+    pub(crate) shards: Shards,
+    pub(crate) all: Entities<Msg>,
+}
+
+impl Agents {
+    pub(crate) async fn start(cluster: &Cluster, id: &str, world: &Arc<World>) -> Self {
+        Self::with(cluster, id, world, Host::task::<JobOf<false>>).await
+    }
+
+    pub(crate) async fn with<const IS_OTHER: bool>(
+        cluster: &Cluster,
+        id: &str,
+        world: &Arc<World>,
+        set: impl FnOnce(Host<Agent<IS_OTHER>>) -> Host<Agent<IS_OTHER>>,
+    ) -> Self {
+        Self::on(cluster, cluster.storage().await, id, world, set).await
+    }
+
+    pub(crate) async fn on<const IS_OTHER: bool>(
+        cluster: &Cluster,
+        storage: Storage,
+        id: &str,
+        world: &Arc<World>,
+        set: impl FnOnce(Host<Agent<IS_OTHER>>) -> Host<Agent<IS_OTHER>>,
+    ) -> Self {
+        let (node, name) = (cluster.node(id).await, Agent::<IS_OTHER>::KIND);
+        let (network, host) = (network(&node).await, set(storage.host(world.clone())));
+        let shards = host.serve(&network, group(&node, name, SHARDS)).await.unwrap();
+        eventually("it leads a shard", async || !shards.leading().is_empty()).await;
+        Self { node, storage, shards, all: Entities::new(&network, name, SHARDS).unwrap() }
+    }
+
+    pub(crate) async fn tell(&self, key: &str, steps: impl Into<Vec<Step>>) -> Result<(), CallError> {
+        self.all.key(key).tell(Msg::Do(steps.into())).await
+    }
+
+    pub(crate) async fn log(&self, key: &str) -> Vec<String> {
+        call!(self.all.key(key), Msg::Log).unwrap()
+    }
+
+    /// Waits until the log is so long, and compares it.
+    pub(crate) async fn until(&self, key: &str, log: &[impl AsRef<str>]) {
+        eventually("the log has grown", async || self.log(key).await.len() >= log.len()).await;
+        assert_eq!(self.log(key).await, log.iter().map(AsRef::as_ref).collect::<Vec<_>>());
+    }
+}
+
+pub(crate) fn note(text: impl ToString) -> Step {
+    Step::Note(text.to_string())
+}
+
+pub(crate) fn send(key: &str, steps: impl Into<Vec<Step>>) -> Step {
+    Step::Send(key.into(), steps.into())
+}
+
+pub(crate) fn timer(name: &str, delay: Duration, steps: impl Into<Vec<Step>>) -> Step {
+    Step::Timer(name.into(), delay, steps.into())
+}
+
+pub(crate) fn start(name: &str, steps: impl Into<Vec<Step>>) -> Step {
+    Step::Start(name.into(), Job(0, steps.into()))
+}

@@ -1,0 +1,139 @@
+//! Timers and tasks, which share their names.
+
+use crate::{
+    agent::{Agents, Job, JobOf, Step, World, note, start, timer},
+    cluster::{Cluster, MINUTE, SECOND, assert_failed, on_both},
+};
+use futures_util::future::try_join_all;
+use leasehold_testkit::steps::{eventually, within};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::{Instant, sleep};
+
+on_both!(
+    the_rows_are_those_of_a_map_of_names,
+    a_timer_that_was_read_does_not_come_after_its_cancellation,
+    a_task_keeps_its_id_and_its_result_and_does_not_hold_up_its_key,
+);
+
+const NOW: Duration = Duration::ZERO;
+
+/// The calls of a round are committed together.
+async fn the_rows_are_those_of_a_map_of_names(cluster: Cluster) {
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    let (mut random, mut model) = (StdRng::seed_from_u64(7), BTreeMap::new());
+    for round in 0..25 {
+        let mut step = |n: u32| {
+            let name = ["a", "ab", "b"][random.random_range(0..3)];
+            match random.random_range(0..8) {
+                0 => (model.clear(), Step::Delete).1,
+                1 | 2 => (model.remove(name), Step::Cancel(name.into())).1,
+                _ => {
+                    (model.insert(name, 100 * round + n), timer(name, 60 * MINUTE, [note(100 * round + n)])).1
+                }
+            }
+        };
+        let calls: Vec<_> =
+            (0..3).map(|call| agents.tell("x", [step(2 * call), step(2 * call + 1)])).collect();
+        try_join_all(calls).await.unwrap();
+        let rows: Vec<_> =
+            model.iter().map(|(name, n)| format!(r#"{name}|{{"Do":[{{"Note":"{n}"}}]}}"#)).collect();
+        assert_eq!(
+            cluster.sql("SELECT name, body FROM @message ORDER BY name"),
+            rows.join("\n"),
+            "round {round}"
+        );
+    }
+}
+
+async fn a_timer_that_was_read_does_not_come_after_its_cancellation(cluster: Cluster) {
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    let again = Step::TimerAtNowPlus("a".into(), SECOND / 10, vec![note("again")]);
+    let first = [Step::NoteOrigin, Step::Cancel("a".into()), again, Step::Cancel("b".into())];
+    agents.tell("x", [timer("a", NOW, first), timer("b", NOW, [note("never")])]).await.unwrap();
+    cluster.until("SELECT count(*) FROM @message", "0").await;
+    agents.until("x", &[r#"Some(("agent", "x")) None"#, "again"]).await;
+}
+
+async fn a_task_keeps_its_id_and_its_result_and_does_not_hold_up_its_key(cluster: Cluster) {
+    let world = World::new(0);
+    let agents = Agents::start(&cluster, "a", &world).await;
+    let mut events = agents.all.key("x").subscribe().await.unwrap();
+    agents.tell("x", [Step::Start("j".into(), Job(1, vec![Step::Fail]))]).await.unwrap();
+    for event in ["run 0 of x", "run 1 of x"] {
+        assert_eq!(within(events.recv()).await.unwrap().value, event);
+    }
+    agents.tell("x", [note("call")]).await.unwrap();
+    world.gate.add_permits(1);
+    cluster.until("SELECT failures FROM @message WHERE task IS NULL", "2").await;
+
+    agents.tell("x", [start("j", [note("never")])]).await.unwrap();
+    world.until_running(1).await;
+    agents.tell("x", [start("j", [note("result")])]).await.unwrap();
+    eventually("the next task runs", async || world.runs.lock().unwrap().len() == 4).await;
+    world.until_running(1).await;
+    world.gate.add_permits(1);
+    agents.until("x", &["call", "result"]).await;
+    let mut ids: Vec<_> = world.runs.lock().unwrap().iter().map(|(id, _)| id.clone()).collect();
+    assert_eq!((ids.len(), &ids[0]), (4, &ids[1]));
+    ids.dedup();
+    assert_eq!(ids.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_is_never_early_and_at_most_a_second_late() {
+    let cluster = Cluster::memory().await;
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    for (n, delay) in [SECOND / 100, SECOND, 3 * SECOND / 2, 10 * MINUTE].into_iter().enumerate() {
+        let at = Step::TimerAtNowPlus("at".into(), delay, vec![note("")]);
+        agents.tell("x", [timer("in", delay, [note("")]), at]).await.unwrap();
+        sleep(delay.saturating_sub(SECOND / 1000)).await;
+        assert_eq!(agents.log("x").await.len(), 2 * n);
+        sleep(if delay <= SECOND { SECOND / 100 } else { SECOND + SECOND / 100 }).await;
+        assert_eq!(agents.log("x").await.len(), 2 * n + 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_key_gets_half_of_the_places_and_the_other_tasks_wait() {
+    let (cluster, world) = (Cluster::memory().await, World::new(0));
+    let agents =
+        Agents::with(&cluster, "a", &world, |host| host.task::<JobOf<false>>().max_running_tasks(4)).await;
+    for (key, running) in [("x", 2), ("y", 4), ("z", 4)] {
+        agents.tell(key, ["a", "b", "c"].map(|name| start(name, [note("")]))).await.unwrap();
+        sleep(3 * SECOND).await;
+        assert_eq!(world.runs.lock().unwrap().len(), running);
+    }
+    world.gate.add_permits(9);
+    for key in ["x", "y", "z"] {
+        agents.until(key, &[""; 3]).await;
+    }
+    assert_eq!(world.runs.lock().unwrap().len(), 9);
+
+    let other = Agents::with::<true>(&cluster, "b", &world, |host| host).await;
+    assert_failed(other.tell("x", [start("j", [])]).await, "add it with `Host::task`");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_planned_stop_lets_a_task_finish_and_the_successor_runs_one_that_takes_too_long() {
+    let (cluster, world) = (Cluster::memory().await, World::new(0));
+    let a = Agents::start(&cluster, "a", &world).await;
+    let b = Agents::start(&cluster, "b", &world).await;
+    b.shards.set_weight(0);
+    eventually("all shards have moved", async || a.shards.leading().len() == 2).await;
+    a.tell("x", [start("quick", [note("quick")]), start("slow", [note("slow")])]).await.unwrap();
+    world.until_running(2).await;
+    b.shards.set_weight(1);
+    let meanwhile = async {
+        let began = Instant::now();
+        sleep(5 * SECOND).await;
+        b.tell("x", [note("call")]).await.unwrap();
+        world.gate.add_permits(1);
+        assert!(began.elapsed() < 6 * SECOND);
+    };
+    let _ = tokio::join!(a.node.shutdown(30 * SECOND), meanwhile);
+    world.until_running(1).await;
+    world.gate.add_permits(1);
+    b.until("x", &["call", "quick", "slow"]).await;
+    assert_eq!(world.runs.lock().unwrap().len(), 3);
+}
