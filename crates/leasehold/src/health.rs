@@ -25,7 +25,7 @@ use leasehold_core::{
 use std::{fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::{Semaphore, mpsc, watch},
-    time::{sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 /// The time for the handoff of an unfit leader.
@@ -34,7 +34,7 @@ const HANDOFF_TIMEOUT: Duration = Duration::from_secs(30);
 const HANDOFF_REQUESTS: u32 = 32;
 /// How much later others may notice the beginning or the end of a fault that all share.
 const SHARED_WITHIN: Duration = Duration::from_secs(3);
-/// The first and the longest pause after a handoff that found no successor.
+/// The first and the longest interval of handoffs that find no successor.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(7));
 /// For how many leases an unfit replica seeks a successor at once. An inbox holds 256 messages.
 const MAX_HANDOFFS: usize = 32;
@@ -205,9 +205,12 @@ impl Health {
             let Some(reason) = reason() else { continue };
             // One late renewal must not give a silent candidate minutes, in which no other is asked.
             let latency = term.latency().min(std::mem::replace(&mut latency_before, term.latency()));
+            // A candidate that was too slow among others gets all the time when it is asked alone.
+            let to = slow.pop().map_or(To::Anyone, To::Replica);
+            // A long search, or one for a single replica, says nothing about the candidates of now.
+            let next = Instant::now() + if to == To::Anyone { pause.next_delay() } else { Duration::ZERO };
             let ask = Box::new(Ask {
-                // A candidate that was too slow among others gets all the time when it is asked alone.
-                to: slow.pop().map_or(To::Anyone, To::Replica),
+                to,
                 within: HANDOFF_TIMEOUT.max(latency * HANDOFF_REQUESTS),
                 otherwise: Otherwise::LeadOn,
                 stay: Duration::ZERO,
@@ -232,7 +235,7 @@ impl Health {
                 }
             }
             drop(turn);
-            sleep(pause.next_delay()).await;
+            sleep_until(next).await;
         }
     }
 }
