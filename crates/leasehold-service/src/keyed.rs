@@ -192,3 +192,13 @@ impl fmt::Debug for HeldReply {
         f.write_str("HeldReply")
     }
 }
+
+#[test]
+fn a_position_keeps_its_format_and_a_reply_without_one_is_an_error() {
+    let answer = Position { fence: Fence::FIRST, next_event: 7 }.append_to(b"[\n]");
+    assert_eq!(answer, "[\n]\n{\"fence\":1,\"next_event\":7}");
+    assert_eq!(Position::split::<Vec<u8>>(&answer).map(|(_, position)| position.next_event), Ok(7));
+    for old in ["[]", "[\n]"] {
+        assert!(Position::split::<Vec<u8>>(old.as_bytes()).unwrap_err().to_string().contains("0.1.4"));
+    }
+}
