@@ -20,3 +20,4 @@ mod storage;
 mod telemetry;
 mod timers;
 mod versions;
+mod watches;
