@@ -183,9 +183,13 @@ impl Postgres {
                     let why = "shows no row: it was emptied, or row security hides it";
                     return Err(self.obstacle(&self.table("layout"), why).into());
                 }
-                if !self.has_table("lease_store").await? {
+                if !self.has_table("message").await? {
                     let remedy = "call `Storage::install` as their owner, or have the text of `Storage::postgres_sql` run again";
-                    tracing::warn!(target: TARGET, remedy, "the tables of the entities cannot yet refuse a second store of leases");
+                    tracing::warn!(target: TARGET, remedy, "the tables of the entities cannot yet keep messages, or refuse a second store of leases");
+                } else if !self.has_table("receipt_key").await? {
+                    let remedy =
+                        format!("CREATE INDEX CONCURRENTLY receipt_key ON {} (key)", self.table("receipt"));
+                    tracing::warn!(target: TARGET, remedy, "the erasure of an entity has to read all receipts");
                 }
                 Ok(())
             }

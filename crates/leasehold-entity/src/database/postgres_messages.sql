@@ -212,11 +212,19 @@ FOR grant_statement IN
 LOOP
   EXECUTE grant_statement;
 END LOOP;
-
--- For erasures. Commits wait while it is built; to avoid that, first create it yourself, CONCURRENTLY.
-IF to_regclass('@schema@.receipt_key') IS NULL THEN
-  CREATE INDEX receipt_key ON @schema@.receipt (key);
-END IF;
 EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction THEN
   RAISE WARNING 'the table of messages was not made: %', SQLERRM;
 END messages;
+
+-- Without this index, an erasure reads all receipts. Commits wait while it is built, so that is left to you if there are many.
+IF to_regclass('@schema@.message') IS NOT NULL AND to_regclass('@schema@.receipt_key') IS NULL THEN
+  BEGIN
+    IF pg_relation_size('@schema@.receipt') > 64 * 1024 * 1024 THEN
+      RAISE WARNING 'there are many receipts, so run this yourself: CREATE INDEX CONCURRENTLY receipt_key ON @schema@.receipt (key)';
+    ELSE
+      CREATE INDEX receipt_key ON @schema@.receipt (key);
+    END IF;
+  EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction THEN
+    RAISE WARNING 'the receipts were not indexed by their keys: %', SQLERRM;
+  END;
+END IF;

@@ -162,15 +162,17 @@ struct Search {
 impl Search {
     /// Returns whether it is to go on at once.
     async fn next(&mut self, kind: &Kind) -> bool {
-        let open = kind.led_shards().into_iter().filter(|shard| shard.refusal().is_none());
-        let shards: Vec<_> = open.map(|shard| i64::from(shard.index)).collect();
+        let open: Vec<_> = kind.led_shards().into_iter().filter(|shard| shard.refusal().is_none()).collect();
+        // Its tasks cannot start, and would be found again and again.
+        let is_draining = open.iter().any(|shard| shard.outlet.is_draining());
+        let shards: Vec<_> = open.into_iter().map(|shard| i64::from(shard.index)).collect();
         // A search that fails goes on without shards, so that the replica gets none back until it works.
         if shards.is_empty() && !self.limit.has_failed() || !kind.storage.0.destinations.has_table() {
             return false;
         }
         let (keys, after) = (&kind.mailboxes.keys, &self.after);
         let ask = |limit| {
-            let tasks = kind.tasks.unwanted();
+            let tasks = kind.tasks.unwanted().filter(|_| !is_draining);
             let except = {
                 let keys = lock(keys);
                 keys.open.keys().chain(&keys.waiting).map(ToString::to_string).collect()
