@@ -3,6 +3,7 @@
 
 mod account;
 mod load;
+pub(crate) mod messages;
 mod row_locks;
 
 pub(crate) use account::replica;
@@ -10,7 +11,7 @@ pub(crate) use account::replica;
 use crate::{
     memory::resident_of,
     table::{
-        Figure::{Bytes, Count, Rate, Time},
+        Figure::{self, Bytes, Count, Rate, Time},
         Table, median, p99,
     },
 };
@@ -35,6 +36,7 @@ const MANY_KEYS: u32 = 1_000_000;
 const ROUNDS: usize = 3;
 const ROUND: Duration = Duration::from_secs(1);
 const MOVES: usize = 3;
+const STATES: &str = "leasehold_entity.state";
 
 struct Bench {
     replica: Replica,
@@ -45,7 +47,7 @@ struct Bench {
 
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table) -> Result<()> {
-    let mut bench = Bench::start().await?;
+    let mut bench = Bench::start("").await?;
     bench.throughput(table, false).await?;
     table.figure("longest call in a handoff", Time(bench.handoffs().await?));
     let with_few = bench.crashes(KEYS).await?;
@@ -63,15 +65,19 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
 /// Only the rates, each with its details.
 #[tokio::main]
 pub(crate) async fn throughput(table: &mut Table) -> Result<()> {
-    Bench::start().await?.throughput(table, true).await
+    Bench::start("").await?.throughput(table, true).await
 }
 
 impl Bench {
-    async fn start() -> Result<Self> {
+    /// Runs the statements of `alter` on the new tables, before the replica starts.
+    async fn start(alter: &str) -> Result<Self> {
         // The testkit's default of 16 MB would not hold the index.
         let server = Postgres::new().fsync().config("shared_buffers", "256MB").start().await?;
-        let url = format!("{}?migrate=true", server.url());
+        // Replicas do not migrate, because that would undo `alter`.
+        let url = server.url();
+        leasehold::connect(&format!("{url}?migrate=true")).await?;
         Storage::install(&url).await?;
+        server.sql(alter);
         let replica = Replica::start(&url).await?;
         let network = Network::builder(&Node::connect(&url).await?, Transport::loopback()).start().await?;
         let bench = Self { replica, accounts: Entities::new(&network, GROUP, SHARDS)?, url, server };
@@ -119,11 +125,8 @@ impl Bench {
                 times[side].extend(calls.times);
             }
             let (commits, calls) = (self.replica.commits().await? - before, times[0].len());
-            let [ours, theirs] = rates.map(|mut rates| {
-                rates.sort_by(f64::total_cmp);
-                rates[ROUNDS / 2]
-            });
-            table.compare(case, Rate(ours), "row locks", Rate(theirs));
+            let [ours, theirs] = rates.map(median_rate);
+            table.compare(case, ours, "row locks", theirs);
             if is_detailed || (callers, keys) == (64, KEYS) {
                 times.iter_mut().for_each(|times| times.sort_unstable());
                 table.compare(
@@ -135,10 +138,13 @@ impl Bench {
                 table.figure("their calls for each commit", Count(calls as f64 / commits as f64));
             }
         }
-        for (rows, deposits) in ["leasehold_entity.state", "accounts"].into_iter().zip(deposits) {
-            let sum = self.server.sql(&format!("SELECT sum((state->>'balance')::bigint) FROM {rows}"));
-            ensure!(sum == deposits.to_string(), "{rows} has {sum} of {deposits} deposits");
-        }
+        self.check_sum(STATES, deposits[0])?;
+        self.check_sum(row_locks::TABLE, deposits[1])
+    }
+
+    fn check_sum(&self, rows: &str, deposits: usize) -> Result<()> {
+        let sum = self.server.sql(&format!("SELECT sum((state->>'balance')::bigint) FROM {rows}"));
+        ensure!(sum == deposits.to_string(), "{rows} has {sum} of {deposits} deposits");
         Ok(())
     }
 
@@ -204,6 +210,11 @@ impl Bench {
         );
         Ok(())
     }
+}
+
+fn median_rate(mut rates: Vec<f64>) -> Figure {
+    rates.sort_by(f64::total_cmp);
+    Rate(rates[rates.len() / 2])
 }
 
 async fn pause(time: Duration) -> Result<()> {

@@ -14,6 +14,7 @@
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `entities` | durable calls on PostgreSQL, beside row locks; their takeover and their memory |
+//! | `entities/messages` | transfers and deliveries, beside SQL; their latency beside a backlog, and their rate beside a snapshot |
 //! | `idle` | what a waiting candidate writes |
 //! | `scale` | what it costs one process to hold a hundred thousand leases |
 //! | `pairs` | acquire and release on Redis, beside bare commands |
@@ -58,14 +59,15 @@ mod telemetry;
 mod waiters;
 
 use anyhow::{Context, bail};
-use std::{fs, path::Path};
+use std::{fs, num::NonZero, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has.
-const TOPICS: [(&str, &[&str]); 11] = [
+const TOPICS: [(&str, &[&str]); 12] = [
     ("Stores compared", &["stores"]),
     ("Takeover", &["takeover"]),
     ("Entities", &["entities"]),
+    ("Messages", &["messages"]),
     ("Services", &["services"]),
     ("Round trips", &["round-trips"]),
     ("Short holds", &["holds"]),
@@ -91,6 +93,13 @@ fn main() -> anyhow::Result<()> {
         ["--only", "scale", store, leases] if leases.starts_with(char::is_numeric) => {
             let mut table = Table::default();
             scale::run(&mut table, store, leases.parse()?)?;
+            print!("{}", table.markdown());
+        }
+        ["--only", part, divisor]
+            if part.starts_with("messages") && divisor.starts_with(char::is_numeric) =>
+        {
+            let mut table = Table::default();
+            entities::messages::run(&mut table, part, divisor.parse()?)?;
             print!("{}", table.markdown());
         }
         ["--only", "pairs", url] if url.contains(':') => {
@@ -121,7 +130,7 @@ fn main() -> anyhow::Result<()> {
         ["shards", url, count] => shards::member(url, count)?,
         ["telemetry", what] => telemetry::child(what)?,
         _ => bail!(
-            "usage: leasehold-bench [--keep FILE [PART…] | --draw FILE | --only PART… | stores [KIND] | --only pairs REDIS_URL | --only status PROGRAM | --only scale STORE LEASES]"
+            "usage: leasehold-bench [--keep FILE [PART…] | --draw FILE | --only PART… | stores [KIND] | --only messages DIVISOR | --only pairs REDIS_URL | --only status PROGRAM | --only scale STORE LEASES]"
         ),
     }
     Ok(())
@@ -154,6 +163,9 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "renewals" => renewals::run(&mut table)?,
             "waiters" => waiters::run(&mut table)?,
             "postgres" => postgres::run(&mut table)?,
+            _ if part.starts_with("messages") => {
+                entities::messages::run(&mut table, part, NonZero::<u32>::MIN)?
+            }
             _ => bail!("there is no part {part}"),
         }
     }

@@ -20,7 +20,8 @@ pub(super) const CACHED: u32 = 100_000;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Account {
-    pub(super) balance: u64,
+    /// Transfers may overdraw it, so that none is refused.
+    pub(super) balance: i64,
     holder: String,
 }
 
@@ -33,24 +34,45 @@ impl Account {
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Msg {
-    Deposit(u64, Reply<u64>),
-    Balance(Reply<u64>),
+    Deposit(i64, Reply<i64>),
+    Balance(Reply<i64>),
+    Transfer(String, i64, Reply<i64>),
+    /// Transfers 1 to this key, by a `Pong`.
+    Ping(String),
+    /// A deposit of 1 that publishes an event.
+    Pong,
+    /// The id of the replica's process.
+    Process(Reply<u32>),
 }
 
-protocol!(Msg, name = "account");
+protocol!(Msg, name = "account", event = i64);
 
 impl Entity for Account {
     const KIND: &str = "account";
     type Protocol = Msg;
     type Shared = ();
 
-    async fn handle(&mut self, msg: Msg, _: &mut Turn<Self>) -> Result<(), BoxError> {
+    async fn handle(&mut self, msg: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
         match msg {
             Msg::Deposit(amount, reply) => {
                 self.balance += amount;
                 reply.send(self.balance);
             }
             Msg::Balance(reply) => reply.send(self.balance),
+            Msg::Transfer(to, amount, reply) => {
+                self.balance -= amount;
+                turn.send::<Self>(to, Msg::Deposit(amount, Reply::none()));
+                reply.send(self.balance);
+            }
+            Msg::Ping(to) => {
+                self.balance -= 1;
+                turn.send::<Self>(to, Msg::Pong);
+            }
+            Msg::Pong => {
+                self.balance += 1;
+                turn.publish(&self.balance);
+            }
+            Msg::Process(reply) => reply.send(std::process::id()),
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Callers that each make one deposit after the other, on random keys.
+//! Callers that each make one deposit or transfer after the other, on random keys.
 
 use super::{account::Msg, row_locks::RowLocks};
 use anyhow::Result;
@@ -18,6 +18,8 @@ use tokio::{task::JoinSet, time::Instant};
 pub(super) enum Side {
     Entities(Entities<Msg>),
     RowLocks(Arc<RowLocks>),
+    Transfers(Entities<Msg>),
+    SqlTransfers(Arc<RowLocks>),
 }
 
 pub(super) struct Calls {
@@ -44,10 +46,15 @@ pub(super) async fn calls_during(
         tasks.spawn(async move {
             let (random, mut times) = (RandomState::new(), Vec::new());
             while !is_over.load(Relaxed) {
-                let (key, sent) = (key(random.hash_one(times.len()) as u32 % keys), Instant::now());
+                let hash = random.hash_one(times.len());
+                let number = hash as u32 % keys;
+                let other = || key((number + 1 + (hash >> 32) as u32 % (keys - 1)) % keys);
+                let (key, sent) = (key(number), Instant::now());
                 match &side {
                     Side::Entities(accounts) => call!(accounts.key(key), Msg::Deposit, 1)?,
                     Side::RowLocks(rows) => rows.deposit(&key, 1).await?,
+                    Side::Transfers(accounts) => call!(accounts.key(key), Msg::Transfer, other(), 1)?,
+                    Side::SqlTransfers(rows) => rows.transfer(&key, &other(), 1).await?,
                 };
                 times.push(sent.elapsed());
             }
