@@ -47,7 +47,7 @@ struct Bench {
 
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table) -> Result<()> {
-    let mut bench = Bench::start("").await?;
+    let mut bench = Bench::start("", KEYS).await?;
     bench.throughput(table, false).await?;
     table.figure("longest call in a handoff", Time(bench.handoffs().await?));
     let with_few = bench.crashes(KEYS).await?;
@@ -65,12 +65,12 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
 /// Only the rates, each with its details.
 #[tokio::main]
 pub(crate) async fn throughput(table: &mut Table) -> Result<()> {
-    Bench::start("").await?.throughput(table, true).await
+    Bench::start("", KEYS).await?.throughput(table, true).await
 }
 
 impl Bench {
-    /// Runs the statements of `alter` on the new tables, before the replica starts.
-    async fn start(alter: &str) -> Result<Self> {
+    /// Runs the statements of `alter` on the new tables, before the replica starts. That then reads `cached` keys.
+    async fn start(alter: &str, cached: u32) -> Result<Self> {
         // The testkit's default of 16 MB would not hold the index.
         let server = Postgres::new().fsync().config("shared_buffers", "256MB").start().await?;
         // Replicas do not migrate, because that would undo `alter`.
@@ -82,7 +82,7 @@ impl Bench {
         let network = Network::builder(&Node::connect(&url).await?, Transport::loopback()).start().await?;
         let bench = Self { replica, accounts: Entities::new(&network, GROUP, SHARDS)?, url, server };
         bench.fill(0..KEYS)?;
-        bench.read(0..KEYS).await?;
+        bench.read(0..cached).await?;
         Ok(bench)
     }
 

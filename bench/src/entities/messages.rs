@@ -39,7 +39,7 @@ pub(crate) async fn run(table: &mut Table, part: &str, divisor: NonZero<u32>) ->
     ensure!(CASES.iter().any(is_named), "there is no part {part}; messages has {}", CASES.join(", "));
     let divisor = divisor.get();
     for case in CASES.into_iter().filter(is_named) {
-        let bench = Bench::start("").await?;
+        let bench = Bench::start("", KEYS / divisor).await?;
         let sql = connect(&bench.server.url()).await?;
         let run = Run { bench, sql, divisor };
         match case {
@@ -109,9 +109,8 @@ impl Run {
     }
 
     async fn plain(&self, table: &mut Table) -> Result<()> {
-        let without =
-            Bench::start("DROP TABLE leasehold_entity.message; DROP INDEX leasehold_entity.receipt_key")
-                .await?;
+        let alter = "DROP TABLE leasehold_entity.message; DROP INDEX leasehold_entity.receipt_key";
+        let without = Bench::start(alter, KEYS / self.divisor).await?;
         let sides = [&self.bench, &without].map(|bench| Side::Entities(bench.accounts.clone()));
         let mut rates: [Vec<_>; 2] = Default::default();
         // The difference is small, so there are more rounds, and neither side is always the first.
@@ -157,7 +156,7 @@ impl Run {
         let replicas = [&self.bench.replica, &second].map(|replica| replica.process.id());
         let pair = self.key_on_each(replicas).await?;
         // The second replica's cache is not to be counted as growth.
-        self.bench.read(0..KEYS).await?;
+        self.bench.read(0..KEYS / self.divisor).await?;
         let resident = || anyhow::Ok((resident_of(replicas[0])? + resident_of(replicas[1])?) as f64);
         let [idle, call] = self.ping(&pair).await?;
         let (before, count) = (resident()?, 1_000_000_u32.div_ceil(self.divisor));
@@ -167,9 +166,9 @@ impl Run {
                 self.insert(1, 1, None, "1 hour").await?;
                 self.bench.server.sql("UPDATE leasehold_entity.message SET failures = 1");
                 self.insert(1, count, None, "0").await?;
-                "behind a failed one"
+                "blocked ones"
             }
-            "spread" => self.insert(count.div_ceil(100), 100, None, "0").await.map(|()| "being delivered")?,
+            "spread" => self.insert(count.div_ceil(100), 100, None, "0").await.map(|()| "due ones")?,
             "timers" => self.insert(count, 1, Some("expiry"), "1 hour").await.map(|()| "timers")?,
             _ => {
                 table.compare("an idle message to another replica", Time(idle), "a durable call", Time(call));
