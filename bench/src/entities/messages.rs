@@ -178,11 +178,12 @@ impl Run {
         // By then, the search and the count of the backlog have met the rows.
         sleep(Duration::from_secs(3)).await;
         let early = resident()?;
-        let [beside, _] = self.ping(&pair).await?;
+        let [beside, call_beside] = self.ping(&pair).await?;
         let (growth, left) = (resident()?.max(early) - before, self.waiting().await?);
         eprintln!("{left} rows are left");
         ensure!(case == "spread" || left >= count, "rows that should wait were delivered");
         table.compare(format!("a message beside {count} {what}"), Time(beside), "none", Time(idle));
+        table.compare("a call beside them", Time(call_beside), "none", Time(call));
         table.figure("the growth of memory", Bytes(growth.max(0.0)));
         Ok(())
     }
