@@ -323,3 +323,60 @@ tests:
               summary: "The alarms of carts are late"
               description: "The alarms of the entities in carts run more than a minute late on average."
               runbook_url: docs/runbook.md#leaseholdentityalarmslate
+
+  - name: dead letters are counted once for all replicas, and a backlog that is worked off wakes nobody
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_entity_dead_letters{job="shop",instance="a",lease="orders"}', values: "0 0 2x8 0x5" }
+      - { series: 'leasehold_entity_dead_letters{job="shop",instance="b",lease="orders"}', values: "0 0 2x8 0x5" }
+      - { series: 'leasehold_entity_backlog_age_seconds{job="shop",instance="a",lease="orders"}', values: "0+60x15" }
+      - { series: 'leasehold_entity_backlog_age_seconds{job="shop",instance="b",lease="orders"}', values: "0+60x15" }
+      - { series: 'leasehold_entity_backlog_age_seconds{job="shop",instance="left",lease="orders"}', values: "0x15" }
+      - { series: 'leasehold_entity_backlog_age_seconds{job="shop",instance="a",lease="carts"}', values: "0x5 60+60x4 0x4" }
+    alert_rule_test:
+      - { alertname: LeaseholdEntityDeadLetters, eval_time: 1m, exp_alerts: [] }
+      - alertname: LeaseholdEntityDeadLetters
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: orders }
+            exp_annotations:
+              summary: "orders has dead letters"
+              description: "2 messages to orders have failed too often. They stay until they are revived or deleted."
+              runbook_url: docs/runbook.md#leaseholdentitydeadletters
+      - { alertname: LeaseholdEntityDeadLetters, eval_time: 12m, exp_alerts: [] }
+      - alertname: LeaseholdEntityMessagesLate
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: orders }
+            exp_annotations:
+              summary: "The messages of orders are late"
+              description: "The oldest message, due timer or result of orders has waited for 10m 0s."
+              runbook_url: docs/runbook.md#leaseholdentitymessageslate
+
+  # `charge` times out every 15 minutes, `mail` fails now and then, and `refund` has failed for 5 minutes.
+  - name: tasks and timers that keep failing are noticed, and occasional failures are not
+    interval: 5m
+    input_series:
+      - { series: 'leasehold_entity_task_duration_seconds_count{job="shop",lease="orders",task="charge",outcome="failed"}', values: "1x2 2x2 3x2 4x2" }
+      - { series: 'leasehold_entity_task_duration_seconds_count{job="shop",lease="orders",task="charge",outcome="dropped"}', values: "0+9x11" }
+      - { series: 'leasehold_entity_task_duration_seconds_count{job="shop",lease="orders",task="mail",outcome="failed"}', values: "0+5x11" }
+      - { series: 'leasehold_entity_task_duration_seconds_count{job="shop",lease="orders",task="mail",outcome="ok"}', values: "0+100x11" }
+      - { series: 'leasehold_entity_task_duration_seconds_count{job="shop",lease="orders",task="refund",outcome="failed"}', values: "0x3 8x7" }
+      - { series: 'leasehold_entity_turn_duration_seconds_count{job="shop",lease="orders",trigger="timer",outcome="failed"}', values: "0+1x11" }
+      - { series: 'leasehold_entity_turn_duration_seconds_count{job="shop",lease="orders",trigger="call",outcome="changed"}', values: "0+100x11" }
+      - { series: 'leasehold_entity_turn_duration_seconds_count{job="shop",lease="carts",trigger="call",outcome="failed"}', values: "0+1x11" }
+    alert_rule_test:
+      - { alertname: LeaseholdEntityTasksFail, eval_time: 30m, exp_alerts: [] }
+      - alertname: LeaseholdEntityTasksFail
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: orders, task: charge }
+            exp_annotations:
+              summary: "The task charge of orders keeps failing"
+              description: "For half an hour, most attempts have failed. They are repeated without end."
+              runbook_url: docs/runbook.md#leaseholdentitytasksfail
+          - exp_labels: { severity: warning, job: shop, lease: orders, trigger: timer }
+            exp_annotations:
+              summary: "A timer of orders keeps failing"
+              description: "For half an hour, most attempts have failed. They are repeated without end."
+              runbook_url: docs/runbook.md#leaseholdentitytasksfail

@@ -190,3 +190,40 @@ groups:
           summary: "The alarms of {{ $labels.lease }} are late"
           description: "The alarms of the entities in {{ $labels.lease }} run more than a minute late on average."
           runbook_url: docs/runbook.md#leaseholdentityalarmslate
+
+      # Each replica counts the messages of all shards, so these two take the maximum.
+      - alert: LeaseholdEntityDeadLetters
+        expr: max by (job, lease) (leasehold_entity_dead_letters) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.lease }} has dead letters"
+          description: "{{ $value }} messages to {{ $labels.lease }} have failed too often. They stay until they are revived or deleted."
+          runbook_url: docs/runbook.md#leaseholdentitydeadletters
+
+      - alert: LeaseholdEntityMessagesLate
+        expr: max by (job, lease) (leasehold_entity_backlog_age_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The messages of {{ $labels.lease }} are late"
+          description: "The oldest message, due timer or result of {{ $labels.lease }} has waited for {{ $value | humanizeDuration }}."
+          runbook_url: docs/runbook.md#leaseholdentitymessageslate
+
+      - alert: LeaseholdEntityTasksFail
+        # Tasks, their results and timers are retried without end, so they never become dead letters. The window is longer than a
+        # run that times out with its pause, and `for` is longer than the window, so that a short burst of failures does not count.
+        expr: |
+          sum by (job, lease, task) (rate(leasehold_entity_task_duration_seconds_count{outcome="failed"}[20m]))
+          / sum by (job, lease, task) (rate(leasehold_entity_task_duration_seconds_count{outcome!="dropped"}[20m])) > 0.5
+          or
+          sum by (job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count{trigger=~"timer|result",outcome="failed"}[20m]))
+          / sum by (job, lease, trigger) (rate(leasehold_entity_turn_duration_seconds_count[20m])) > 0.5
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ with $labels.task }}The task {{ . }}{{ else }}A {{ $labels.trigger }}{{ end }} of {{ $labels.lease }} keeps failing"
+          description: "For half an hour, most attempts have failed. They are repeated without end."
+          runbook_url: docs/runbook.md#leaseholdentitytasksfail

@@ -3,10 +3,12 @@
 //! Names contain no units, because Prometheus appends them (`leasehold_renewal_duration_seconds`).
 
 use crate::{
+    backlogs::{Backlog, Backlogs},
     groups::{Counts, Groups},
     positions::Positions,
     schedules::{ScheduleGauges, Schedules},
 };
+use leasehold::store::Clock;
 use opentelemetry::metrics::{Counter, Histogram, Meter, UpDownCounter};
 use std::sync::{
     Arc, OnceLock,
@@ -50,6 +52,9 @@ pub(crate) struct Catalogue {
     pub(crate) entity_cache_size: UpDownCounter<i64>,
     pub(crate) entity_loads: Counter<u64>,
     pub(crate) entity_alarm_delay: Histogram<f64>,
+    pub(crate) entity_delivery_delay: Histogram<f64>,
+    pub(crate) entity_task_duration: Histogram<f64>,
+    pub(crate) backlogs: Arc<Backlogs>,
     pub(crate) slot_runs: Counter<u64>,
     pub(crate) schedules: Schedules,
     pub(crate) groups: Groups,
@@ -57,7 +62,7 @@ pub(crate) struct Catalogue {
 }
 
 impl Catalogue {
-    pub(crate) fn new(meter: &Meter, positions: &Arc<Positions>) -> Self {
+    pub(crate) fn new(meter: &Meter, positions: &Arc<Positions>, clock: Arc<dyn Clock>) -> Self {
         observe(meter, positions);
         let seconds = |name, what| {
             let histogram = meter.f64_histogram(name).with_unit("s").with_description(what);
@@ -144,6 +149,12 @@ impl Catalogue {
                 "leasehold.entity.alarm.delay",
                 "From the time of an alarm to its turn.",
             ),
+            entity_delivery_delay: seconds(
+                "leasehold.entity.delivery.delay",
+                "From when a message, timer or result was due to its turn.",
+            ),
+            entity_task_duration: seconds("leasehold.entity.task.duration", "The runs of tasks."),
+            backlogs: observe_backlogs(meter, clock),
             schedules: observe_schedules(meter),
             groups: observe_groups(meter),
             reload_failed: observe_reloads(meter),
@@ -260,4 +271,24 @@ fn observe_groups(meter: &Meter) -> Groups {
         counts.vacant
     });
     groups
+}
+
+fn observe_backlogs(meter: &Meter, clock: Arc<dyn Clock>) -> Arc<Backlogs> {
+    let backlogs = Arc::new(Backlogs::new(clock));
+    let register = |name, unit, what, value: fn(&Backlog) -> f64| {
+        let backlogs = backlogs.clone();
+        let gauge = meter.f64_observable_gauge(name).with_unit(unit).with_description(what);
+        gauge
+            .with_callback(move |gauge| backlogs.for_each(|of| gauge.observe(value(of), &of.labels)))
+            .build();
+    };
+    register("leasehold.entity.backlog", "", "The waiting messages of all shards.", |of| of.waiting as f64);
+    register("leasehold.entity.dead_letters", "", "The dead letters of all shards.", |of| of.dead as f64);
+    register(
+        "leasehold.entity.backlog.age",
+        "s",
+        "The wait of the oldest message, due timer or result.",
+        |of| of.oldest.as_secs_f64(),
+    );
+    backlogs
 }

@@ -36,6 +36,7 @@
 //! * `page`: the HTTP endpoint for Prometheus. `exporters`: OTLP over gRPC and HTTP. `flush`: the final flush.
 //! * [`opentelemetry`], [`opentelemetry_sdk`]: re-exported, so that your own spans and metrics use the same versions.
 
+mod backlogs;
 mod catalogue;
 mod environment;
 mod error;

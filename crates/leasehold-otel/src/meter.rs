@@ -2,6 +2,7 @@
 //! never waits.
 
 use crate::{
+    backlogs::Backlog,
     catalogue::{Catalogue, ReloadFailed},
     groups::Counts,
     labels::Labels,
@@ -32,9 +33,9 @@ pub(crate) struct Meter {
 impl Meter {
     /// `leases` is the number of lease names with their own label.
     pub(crate) fn new(meter: &metrics::Meter, leases: usize, clock: Arc<dyn Clock>) -> Self {
-        let positions = Arc::new(Positions::new(clock));
+        let positions = Arc::new(Positions::new(clock.clone()));
         Self {
-            catalogue: Catalogue::new(meter, &positions),
+            catalogue: Catalogue::new(meter, &positions, clock),
             positions,
             leases: Labels::new("lease", leases),
             resources: Labels::new("resource", RESOURCES),
@@ -170,6 +171,19 @@ impl Meter {
             }
             Measurement::EntityAlarm { group, late, .. } => {
                 to.entity_alarm_delay.record(late.as_secs_f64(), &[self.label(group)]);
+            }
+            Measurement::EntityDelivery { group, trigger, delay, .. } => {
+                let labels = [self.label(group), KeyValue::new("trigger", *trigger)];
+                to.entity_delivery_delay.record(delay.as_secs_f64(), &labels);
+            }
+            Measurement::EntityTask { group, task, outcome, took, .. } => {
+                let labels =
+                    [self.label(group), KeyValue::new("task", *task), KeyValue::new("outcome", *outcome)];
+                to.entity_task_duration.record(took.as_secs_f64(), &labels);
+            }
+            &Measurement::EntityBacklog { group, waiting, dead, oldest, .. } => {
+                let Some(label) = self.leases.own(group.as_str()) else { return };
+                to.backlogs.set(group, Backlog { labels: [label], waiting, dead, oldest });
             }
             Measurement::Gap { lease, cause } => {
                 to.subscription_gaps.add(1, &[self.label(lease), KeyValue::new("cause", *cause)]);

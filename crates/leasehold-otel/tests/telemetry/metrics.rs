@@ -98,6 +98,21 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_last_count_of_a_backlog_is_reported_for_five_minutes() {
+    let rig = Rig::with_page();
+    let (host, group) =
+        (leasehold::extension::Instruments::of(&rig.node("a").await), "carts".try_into().unwrap());
+    let gauges = |text: String| {
+        ["backlog", "dead_letters", "backlog_age_seconds"]
+            .map(|name| value(&text, &format!("leasehold_entity_{name}"), &[("lease", "carts")]))
+    };
+    host.entity_backlog(&group, 9, 9, SECOND);
+    host.entity_backlog(&group, 3, 2, SECOND / 2);
+    assert_eq!(gauges(rig.metrics_after(299 * SECOND).await), [3.0, 2.0, 0.5].map(Some));
+    assert_eq!(gauges(rig.metrics_after(2 * SECOND).await), [None; 3]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn calls_are_counted_in_line_and_by_the_reason_of_their_failure() {
     let rig = Rig::with_page();
     let node = rig.node("a").await;

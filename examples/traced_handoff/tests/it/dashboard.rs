@@ -66,6 +66,9 @@ async fn calls() -> Telemetry {
             service.entity_commit(1, "ok", took);
             service.entity_cache(&lease, 1, 100, 1);
             service.entity_alarm(&lease, took);
+            service.entity_delivery(&lease, "message", took);
+            service.entity_task(&lease, "charge", "ok", took);
+            service.entity_backlog(&lease, 1, 1, took);
             tokio::time::sleep(took).await;
         }
     });
