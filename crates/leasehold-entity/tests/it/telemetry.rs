@@ -2,16 +2,18 @@
 
 use crate::{
     cart::{Msg, Then},
-    cluster::{Cluster, MINUTE, SECOND, add, items},
+    cluster::{Cluster, MINUTE, SECOND, add, group, items, network},
 };
-use leasehold::observe::Measurement;
+use leasehold::{BoxError, observe::Measurement};
+use leasehold_entity::{Entities, Entity, Run, Task, Turn};
 use leasehold_otel::Telemetry;
-use leasehold_service::call;
+use leasehold_service::{call, protocol};
 use leasehold_testkit::{
     collector::Collector,
     process::{Process, is_role},
     steps::eventually,
 };
+use serde::{Deserialize, Serialize};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,
@@ -21,6 +23,7 @@ use tracing::{Instrument, info_span};
 use tracing_subscriber::prelude::*;
 
 const ROLE: &str = "telemetry::role_of_traced";
+const CHAIN: &str = "telemetry::role_of_chain";
 
 /// In a process of its own, because it needs the global subscriber.
 #[tokio::test]
@@ -86,6 +89,105 @@ async fn role_of_traced() {
         [("carts", 1)]
     );
     assert_eq!(of("leasehold.entity.loads").map(|point| point.value as u64).collect::<Vec<_>>(), [1]);
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Relay;
+
+/// Each step causes the next.
+#[derive(Serialize, Deserialize)]
+enum Step {
+    Call(String),
+    Message(String),
+    Result(String),
+    Timer(String),
+    Poison(String),
+}
+
+protocol!(Step, name = "relay");
+
+impl Entity for Relay {
+    const KIND: &str = "relay";
+    type Protocol = Step;
+    type Shared = ();
+
+    async fn handle(&mut self, step: Step, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+        match step {
+            Step::Call(body) => turn.send::<Self>("secret-receiver", Step::Message(body)),
+            Step::Message(body) => turn.start("secret-task", Echo(body)),
+            Step::Result(body) => turn.timer("secret-timer", SECOND, Step::Timer(body)),
+            Step::Timer(body) => turn.send::<Self>("secret-sender", Step::Poison(body)),
+            Step::Poison(_) => return Err("poison".into()),
+        }
+        Ok(())
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Echo(String);
+
+impl Task for Echo {
+    const KIND: &str = "echo";
+    type Entity = Relay;
+
+    async fn run(self, _: &Run<Relay>) -> Result<Step, BoxError> {
+        Ok(Step::Result(self.0))
+    }
+}
+
+#[tokio::test]
+async fn a_chain_of_messages_is_one_trace_and_timers_and_retries_link_to_it() {
+    let mut traced = Process::spawn(&mut Process::role(CHAIN)).unwrap();
+    assert!(traced.exit(2 * MINUTE).await.success(), "{}", traced.report());
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "a process that another test starts"]
+async fn role_of_chain() {
+    if !is_role(CHAIN) {
+        return;
+    }
+    let collector = Collector::start().unwrap();
+    let telemetry = Telemetry::builder("test").otlp(collector.url()).start().unwrap();
+    tracing_subscriber::registry().with(telemetry.layer()).init();
+    let cluster = Cluster::memory().await;
+    let node = telemetry.observe(cluster.builder("a")).start().await.unwrap();
+    let (network, host) = (network(&node).await, cluster.storage().await.host::<Relay>(()));
+    let _shards =
+        host.task::<Echo>().max_failures(2).serve(&network, group(&node, "relays", 1)).await.unwrap();
+    let sender = Entities::<Step>::new(&network, "relays", 1).unwrap().key("secret-sender");
+    sender.tell(Step::Call("secret-body".into())).await.unwrap();
+    sleep(20 * SECOND).await;
+    telemetry.shutdown_blocking(MINUTE).unwrap();
+    assert!(!collector.has_seen("secret"));
+
+    let mut spans = collector.spans();
+    spans.retain(|span| ["entity.turn", "entity.task"].contains(&&*span.name));
+    spans.sort_by_key(|span| span.began);
+    let steps = spans.iter().map(|span| span.attributes.get("trigger").unwrap_or(&span.name));
+    let wanted = ["call", "message", "entity.task", "result", "timer", "message", "message"];
+    assert_eq!(steps.collect::<Vec<_>>(), wanted);
+    let [call, message, task, result, timer, poison, retry] = &spans[..] else { unreachable!() };
+    for (parent, child) in [(call, message), (message, task), (task, result), (timer, poison)] {
+        assert_eq!((&child.trace, &child.parent), (&parent.trace, &parent.id), "{child:?}");
+    }
+    for (cause, root) in [(result, timer), (timer, retry)] {
+        let link = (cause.trace.clone(), cause.id.clone());
+        assert!(root.parent.is_empty() && root.links.contains(&link), "{root:?}");
+    }
+
+    let points = collector.points();
+    let point = |name: &str, (label, value): (&str, &str)| {
+        let name = format!("leasehold.entity.{name}");
+        points.iter().find(|point| point.name == name && point.labels[label] == value).expect(&name)
+    };
+    let deliveries = ["message", "timer", "result"].map(|of| point("delivery.delay", ("trigger", of)).count);
+    assert_eq!(deliveries, [3, 1, 1]);
+    let runs = point("task.duration", ("task", "echo"));
+    assert_eq!((&*runs.labels["outcome"], runs.count), ("ok", 1));
+    let gauges =
+        ["backlog", "backlog.age", "dead_letters"].map(|name| point(name, ("lease", "relays")).value as u64);
+    assert_eq!(gauges, [0, 0, 1]);
 }
 
 /// The entities and the bytes in the cache, and the reads so far.
