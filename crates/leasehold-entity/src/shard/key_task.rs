@@ -80,7 +80,7 @@ impl KeyTask {
                 // Boxed, because it is rare, and each active key has this future.
                 Job::Alarm(alarm) => Box::pin(self.alarm(alarm)).await,
                 Job::Page(open) => Box::pin(self.read_page(open)).await,
-                Job::Row => Box::pin(self.deliver()).await,
+                Job::Row => Box::pin(self.deliver(false)).await,
             }
             if std::mem::take(&mut self.has_erased) {
                 // No later turn may find an erased reply or message, or have its own erased.

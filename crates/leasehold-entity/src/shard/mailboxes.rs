@@ -24,10 +24,10 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-/// A key whose handler hangs keeps its place until the timeout of its turn.
-const MAX_OPEN: usize = 1024;
-const MAX_WAITING: usize = 16 << 10;
-/// How many keys of each sort one search finds. It waits while so many wait, so that a hint never stands behind a whole backlog.
+/// Of each lane. A key whose handler hangs keeps its place until the timeout of its turn.
+const PLACES: usize = 512;
+const MAX_WAITING: usize = 8 << 10;
+/// How many keys of each sort one search finds. It pauses while so many of them wait.
 const SEARCH_KEYS: usize = 256;
 /// The pause of the search is a tenth of the time since it has last found something, within these bounds.
 pub(super) const SEARCH_PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
@@ -40,33 +40,44 @@ pub(crate) struct Mailboxes {
     must_search: Notify,
 }
 
+/// Each has places of its own, so that a new message never waits for a backlog, nor a backlog for new messages.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    Backlog,
+    New,
+}
+
 #[derive(Default)]
 struct Keys {
-    /// And whether they were woken again.
-    open: HashMap<Arc<str>, bool>,
-    waiting: LinkedHashSet<Arc<str>>,
+    /// And how they were woken again.
+    open: HashMap<Arc<str>, Option<Lane>>,
+    /// By lane.
+    waiting: [LinkedHashSet<Arc<str>>; 2],
+    places_taken: [usize; 2],
 }
 
 /// The place of an open key.
 pub(super) struct OpenMailbox {
     pub(super) key: Arc<str>,
+    lane: Lane,
     all: Arc<Mailboxes>,
 }
 
 impl OpenMailbox {
     /// Another page is to follow, behind those of the keys that wait.
     pub(super) fn wake_again(&self) {
-        self.all.wake([self.key.clone()]);
+        self.all.wake_in(Lane::Backlog, [self.key.clone()]);
     }
 }
 
 impl Drop for OpenMailbox {
     fn drop(&mut self) {
         let mut keys = lock(&self.all.keys);
-        if keys.open.remove(&self.key) == Some(true) {
-            keys.waiting.replace(self.key.clone());
+        keys.places_taken[self.lane as usize] -= 1;
+        if let Some(Some(again)) = keys.open.remove(&self.key) {
+            keys.waiting[again as usize].replace(self.key.clone());
         }
-        if !keys.waiting.is_empty() {
+        if keys.waiting.iter().any(|lane| !lane.is_empty()) {
             self.all.has_changed.notify_one();
         }
     }
@@ -74,13 +85,17 @@ impl Drop for OpenMailbox {
 
 impl Mailboxes {
     pub(crate) fn wake(&self, woken: impl IntoIterator<Item = Arc<str>>) {
+        self.wake_in(Lane::New, woken);
+    }
+
+    fn wake_in(&self, lane: Lane, woken: impl IntoIterator<Item = Arc<str>>) {
         let mut keys = lock(&self.keys);
         for key in woken {
             if let Some(again) = keys.open.get_mut(&key) {
-                *again = true;
-            } else if keys.waiting.len() < MAX_WAITING {
+                *again = Some(lane).max(*again);
+            } else if keys.waiting[lane as usize].len() < MAX_WAITING {
                 // Unlike `insert`, this lets a key keep its place.
-                keys.waiting.replace(key);
+                keys.waiting[lane as usize].replace(key);
                 self.has_changed.notify_one();
             }
         }
@@ -97,16 +112,21 @@ impl Mailboxes {
 
     fn open_next(self: &Arc<Self>) -> Option<OpenMailbox> {
         let mut keys = lock(&self.keys);
-        let key = if keys.open.len() < MAX_OPEN { keys.waiting.pop_front()? } else { return None };
-        keys.open.insert(key.clone(), false);
-        if keys.waiting.len() == SEARCH_KEYS - 1 {
+        let Keys { open, waiting, places_taken } = &mut *keys;
+        let mut free =
+            [Lane::New, Lane::Backlog].into_iter().filter(|lane| places_taken[*lane as usize] < PLACES);
+        let (lane, key) = free.find_map(|lane| Some((lane, waiting[lane as usize].pop_front()?)))?;
+        waiting.iter_mut().for_each(|waiting| _ = waiting.remove(&key));
+        places_taken[lane as usize] += 1;
+        open.insert(key.clone(), None);
+        if waiting[Lane::Backlog as usize].len() == SEARCH_KEYS - 1 {
             self.has_room.notify_one();
         }
-        Some(OpenMailbox { key, all: self.clone() })
+        Some(OpenMailbox { key, lane, all: self.clone() })
     }
 
     fn is_crowded(&self) -> bool {
-        lock(&self.keys).waiting.len() >= SEARCH_KEYS
+        lock(&self.keys).waiting[Lane::Backlog as usize].len() >= SEARCH_KEYS
     }
 }
 
@@ -175,7 +195,11 @@ impl Search {
             let tasks = kind.tasks.unwanted().filter(|_| !is_draining);
             let except = {
                 let keys = lock(keys);
-                keys.open.keys().chain(&keys.waiting).map(ToString::to_string).collect()
+                keys.open
+                    .keys()
+                    .chain(&keys.waiting[Lane::Backlog as usize])
+                    .map(ToString::to_string)
+                    .collect()
             };
             let (name, count, shards, after) =
                 (kind.name.clone(), kind.layout.count(), shards.clone(), after.clone());
@@ -205,7 +229,7 @@ impl Search {
         if !new.is_empty() {
             self.found_at = Some(Instant::now());
         }
-        kind.mailboxes.wake(new);
+        kind.mailboxes.wake_in(Lane::Backlog, new);
         !is_round || has_more_named
     }
 }

@@ -86,17 +86,21 @@ impl KeyTask {
         if self.obstacle().is_none() {
             tasks.into_iter().for_each(|task| self.shard.start_task(key, task));
             self.page = Some(Page { open: page.open, rows });
-            self.deliver().await;
+            self.deliver(true).await;
         }
     }
 
-    /// Runs the turn of the page's first row. Rows and calls take turns.
-    pub(super) async fn deliver(&mut self) {
+    /// Runs the turn of the page's next row. Rows and calls take turns.
+    pub(super) async fn deliver(&mut self, is_first: bool) {
         let Some(mut page) = self.page.take() else { return };
         let Some(row) = page.rows.pop_front() else { return };
         let prepare = async {
             let (state, _) = self.read(self.update(|active| active.state.clone()), Vec::new()).await?;
-            self.shard.owner.room().await;
+            // Calls that wait behind this row must not give way.
+            match is_first || self.update(|active| !active.queue.is_empty()) {
+                true => self.shard.owner.room().await,
+                false => self.shard.owner.room_for_backlog().await,
+            }
             Ok(state)
         };
         let prepared = self.await_while_shedding(pin!(prepare), || self.obstacle()).await.flatten();
