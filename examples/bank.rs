@@ -1,5 +1,5 @@
-//! Bank accounts as durable entities. Three replicas serve them while a teller moves money. One replica hands over, another is
-//! stopped at once, and every balance is still what the replies said.
+//! Bank accounts as durable entities, which pay each other by messages. One replica hands over, and then another crashes together
+//! with the teller. No money is lost or made.
 //!
 //! `cargo run --example bank`
 //!
@@ -10,15 +10,16 @@ use leasehold_entity::{Entities, Entity, Storage, Turn};
 use leasehold_service::{Network, Reply, Transport, call, protocol};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 const SHARDS: u32 = 8;
 const NAMES: [&str; 4] = ["alpha", "beta", "gamma", "delta"];
 
 #[derive(Serialize, Deserialize)]
 enum Bank {
-    Deposit(u64, Reply<()>),
+    Deposit(u64),
     /// Answers whether there was enough.
-    Withdraw(u64, Reply<bool>),
+    Transfer(String, u64, Reply<bool>),
     Balance(Reply<u64>),
 }
 
@@ -34,16 +35,19 @@ impl Entity for Account {
     type Protocol = Bank;
     type Shared = ();
 
-    async fn handle(&mut self, request: Bank, _: &mut Turn<Self>) -> Result<(), BoxError> {
+    async fn handle(&mut self, request: Bank, turn: &mut Turn<Self>) -> Result<(), BoxError> {
         match request {
-            Bank::Deposit(amount, reply) => {
+            Bank::Deposit(amount) => {
                 self.balance = self.balance.checked_add(amount).ok_or("the account is full")?;
-                reply.send(());
             }
-            Bank::Withdraw(amount, reply) => {
-                let rest = self.balance.checked_sub(amount);
-                self.balance = rest.unwrap_or(self.balance);
-                reply.send(rest.is_some());
+            Bank::Transfer(to, amount, reply) => {
+                let is_covered = amount <= self.balance;
+                if is_covered {
+                    // The debit and the message are one commit.
+                    self.balance -= amount;
+                    turn.send::<Self>(to, Bank::Deposit(amount));
+                }
+                reply.send(is_covered);
             }
             Bank::Balance(reply) => reply.send(self.balance),
         }
@@ -60,26 +64,30 @@ async fn main() -> Result<(), BoxError> {
     let node = async |id: &str| Node::builder(store.clone()).replica(id).start().await;
     let (a, b, c, teller) = tokio::try_join!(node("a"), node("b"), node("c"), node("teller"))?;
     let _groups = tokio::try_join!(serve(&a, &database), serve(&b, &database), serve(&c, &database))?;
-    let network = Network::builder(&teller, Transport::loopback()).start().await?;
-    let bank = Entities::<Bank>::new(&network, "accounts", SHARDS)?;
 
-    // However often a call with this id is sent, it counts once.
-    for name in NAMES.iter().chain(&NAMES) {
-        call!(bank.key(name).once("opening"), Bank::Deposit, 1000)?;
+    let bank = connect(&teller).await?;
+    for name in NAMES {
+        bank.key(name).once("opening").tell(Bank::Deposit(1000)).await?;
     }
-    let mut expected = [1000; NAMES.len()];
-    for (replica, within) in [(&a, Duration::from_secs(30)), (&b, Duration::ZERO)] {
-        let (moved, stopped) = tokio::join!(transfer(&bank, &mut expected), replica.shutdown(within));
-        println!(
-            "{} had {within:?} to stop ({stopped:?}); {} transfers were made meanwhile",
-            replica.replica(),
-            moved?
-        );
+    tokio::select! {
+        made = transfer(&bank) => drop(made?),
+        stopped = a.shutdown(Duration::from_secs(30)) => println!("a has handed over: {stopped:?}"),
     }
+    let crashed = tokio::join!(b.shutdown(Duration::ZERO), teller.shutdown(Duration::ZERO));
+    println!("b and the teller have crashed: {crashed:?}");
+
+    // The next teller does not know which transfers were made, and asks for all of them again.
+    let teller = node("next-teller").await?;
+    let bank = connect(&teller).await?;
+    let expected = transfer(&bank).await?;
+    let deadline = Instant::now() + Duration::from_secs(30);
     for (name, expected) in NAMES.into_iter().zip(expected) {
-        let balance = call!(bank.key(name), Bank::Balance)?;
-        println!("{name} has {balance}; the replies add up to {expected}");
-        assert_eq!(balance, expected);
+        // A deposit may still be on its way.
+        while call!(bank.key(name), Bank::Balance)? != expected {
+            assert!(Instant::now() < deadline, "{name} should have {expected}");
+            sleep(Duration::from_millis(10)).await;
+        }
+        println!("{name} has what the replies add up to: {expected}");
     }
     println!("the bank has {}, as at its opening", expected.iter().sum::<u64>());
     println!("stopped: {:?}", c.shutdown(Duration::from_secs(30)).await);
@@ -94,15 +102,24 @@ async fn serve(node: &Node, database: &str) -> Result<Shards, BoxError> {
     Ok(storage.host::<Account>(()).serve(&network, shards).await?)
 }
 
-/// A transfer is two calls, and no transaction. A teller that can crash records its transfers, and repeats them with `once`.
-async fn transfer(bank: &Entities<Bank>, expected: &mut [u64]) -> Result<u32, BoxError> {
-    let mut made = 0;
+async fn connect(teller: &Node) -> Result<Entities<Bank>, BoxError> {
+    let network = Network::builder(teller, Transport::loopback()).start().await?;
+    Ok(Entities::new(&network, "accounts", SHARDS)?)
+}
+
+/// Lets neighbours pay each other at the same time. Returns the balances that follow from the replies.
+async fn transfer(bank: &Entities<Bank>) -> Result<[u64; NAMES.len()], BoxError> {
+    let mut balances = [1000; NAMES.len()];
     for n in 0..100 {
-        let (from, to, amount) = (n % NAMES.len(), (n + 1) % NAMES.len(), 7 * n as u64);
-        if call!(bank.key(NAMES[from]), Bank::Withdraw, amount)? {
-            call!(bank.key(NAMES[to]), Bank::Deposit, amount)?;
-            (expected[from], expected[to], made) = (expected[from] - amount, expected[to] + amount, made + 1);
-        }
+        // However often a call with this id is sent, it counts once, and gets the same reply.
+        let pay = async |from: usize, to: usize, amount: u64| {
+            let account = bank.key(NAMES[from]).once(format!("transfer-{n}"));
+            call!(account, Bank::Transfer, NAMES[to].into(), amount).map(|made| if made { amount } else { 0 })
+        };
+        let (left, right) = (n % NAMES.len(), (n + 1) % NAMES.len());
+        let (there, back) =
+            tokio::try_join!(pay(left, right, 11 * n as u64), pay(right, left, 3 * n as u64))?;
+        (balances[left], balances[right]) = (balances[left] + back - there, balances[right] + there - back);
     }
-    Ok(made)
+    Ok(balances)
 }

@@ -1,51 +1,124 @@
-//! Spreads the fan-out of a feed over the replicas: the worker of each shard delivers every event to the subscribers in its
-//! shard. Start it in several terminals, and end some with Ctrl-C: shards move, and continue at their next event.
-//! After a `kill -9`, they continue from their checkpoints in `offsets.db`, and repeat at most one event.
-//! `leasehold status fanout --store sqlite:leases.db` shows where they are.
+//! Spreads the fan-out of a feed over the replicas: the worker of each shard sends every record to the inboxes of its users, which
+//! are entities, and publishes it to those who listen now. Start it in several terminals, or end it with Ctrl-C or `kill -9` and start
+//! it again: each inbox gets each record exactly once. Delete `fanout.db` to begin anew.
+//! `leasehold status fanout --store sqlite:leases.db` shows where the shards are.
 //!
 //! `cargo run --example sharded_fanout [STORE]`
 //!
-//! Also needs `leasehold-entity`.
+//! Also needs `leasehold-entity`, `leasehold-service` and `serde`.
 
 use leasehold::{BoxError, Node, Term, shards::Layout, shutdown};
-use leasehold_entity::Storage;
+use leasehold_entity::{Entities, Entity, Storage, Turn};
+use leasehold_service::{Network, Publisher, Reply, Transport, call, protocol};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use tokio::time::sleep;
 
-/// Fixed for the life of the group. A real service takes several times as many as it will ever have replicas.
+/// Fixed for the life of a group. A real service takes several times as many as it will ever have replicas.
 const SHARDS: u32 = 4;
 /// The version of the checkpoints.
 const VERSION: u32 = 1;
+const RECORDS: usize = 30;
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The workers take no calls.
+#[derive(Serialize, Deserialize)]
+enum Feed {}
+
+protocol!(Feed, name = "feed", event = usize);
+
+#[derive(Serialize, Deserialize)]
+enum Mail {
+    Add(usize),
+    Read(Reply<Vec<usize>>),
+}
+
+protocol!(Mail, name = "inbox");
+
+#[derive(Default, Serialize, Deserialize)]
+struct Inbox(Vec<usize>);
+
+impl Entity for Inbox {
+    const KIND: &str = "inbox";
+    type Protocol = Mail;
+    type Shared = ();
+
+    async fn handle(&mut self, mail: Mail, _: &mut Turn<Self>) -> Result<(), BoxError> {
+        match mail {
+            Mail::Add(record) => self.0.push(record),
+            Mail::Read(reply) => reply.send(self.0.clone()),
+        }
+        Ok(())
+    }
+}
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let store = std::env::args().nth(1).unwrap_or_else(|| "sqlite:leases.db".into());
     let node = Node::connect(&store).await?;
     let stopped = shutdown::on_signal(&node, Duration::from_secs(10));
+    let network = Network::builder(&node, Transport::loopback()).listen("127.0.0.1:0").start().await?;
+    let storage = Storage::connect("sqlite:fanout.db").await?;
 
-    let storage = Storage::connect("sqlite:offsets.db").await?;
-    let work = move |shard, term| deliver(shard, term, storage.clone());
     // The default of 30 s saves moves in a rolling restart, but is long to watch.
-    let _shards = node.shards("fanout", SHARDS).settle(Duration::from_secs(1)).lead(work).await?;
-    println!("{} has joined", node.replica());
+    let group = |name| node.shards(name, SHARDS).settle(Duration::from_secs(1));
+    let _inboxes = storage.host::<Inbox>(()).serve(&network, group("inboxes")).await?;
+    let work = move |shard, term, publisher| deliver(shard, term, publisher, storage.clone());
+    let _workers = network.serve_shard_events(group("fanout"), work).await?;
 
-    println!("stopped: {:?}", stopped.await?);
+    let mut live = network.sharded::<Feed>("fanout", SHARDS)?.key("user-1").subscribe().await?;
+    tokio::spawn(async move {
+        loop {
+            match live.recv().await {
+                Ok(event) => println!("the shard of user-1 has published record {}", event.value),
+                Err(gap) => println!("{gap}"),
+            }
+        }
+    });
+    tokio::select! {
+        stopped = stopped => drop(stopped?),
+        checked = check(&network) => checked?,
+    }
+    println!("stopped: {:?}", node.shutdown(Duration::from_secs(10)).await);
     Ok(())
 }
 
-async fn deliver(shard: u32, term: Term, storage: Storage) -> Result<(), BoxError> {
+fn users() -> impl Iterator<Item = String> {
+    (1..=12).map(|number| format!("user-{number}"))
+}
+
+async fn deliver(
+    shard: u32,
+    term: Term,
+    publisher: Publisher<Feed>,
+    storage: Storage,
+) -> Result<(), BoxError> {
     let layout = Layout::new("fanout", SHARDS)?;
-    let all = (1..=12).map(|number| format!("user-{number}"));
-    let subscribers: Vec<_> = all.filter(|subscriber| layout.shard_of(subscriber) == shard).collect();
     let mut checkpoint = storage.checkpoint(&term).await?;
-    let mut event: u64 = checkpoint.load(VERSION)?.unwrap_or(0);
-    loop {
-        let permit = term.check()?;
-        println!("shard {shard}, fence token {}: {subscribers:?} get event {event}", permit.fence());
-        event += 1;
-        checkpoint.save(VERSION, &event).await?;
-        tokio::select! {
-            _ = term.quiescing() => return Ok(()),
-            () = tokio::time::sleep(Duration::from_secs(1)) => {}
+    let next = checkpoint.load(VERSION)?.unwrap_or(0);
+    println!("shard {shard} begins at record {next}");
+    for record in (next..RECORDS).take_while(|_| !term.is_quiescing()) {
+        for user in users().filter(|user| layout.shard_of(user) == shard) {
+            checkpoint.send::<Inbox>(user, Mail::Add(record));
         }
+        // The messages and the offset are one commit.
+        checkpoint.save(VERSION, &(record + 1)).await?;
+        // Events are not stored. A subscriber that is too slow for this wait gets a gap.
+        publisher.publish_within(&record, Duration::from_secs(1)).await?;
+        sleep(PAUSE).await;
     }
+    term.quiescing().await;
+    Ok(())
+}
+
+async fn check(network: &Network) -> Result<(), BoxError> {
+    let inboxes = Entities::<Mail>::new(network, "inboxes", SHARDS)?;
+    for inbox in users().map(|user| inboxes.key(user)) {
+        while !call!(inbox, Mail::Read)?.contains(&(RECORDS - 1)) {
+            sleep(PAUSE).await;
+        }
+        assert!(call!(inbox, Mail::Read)?.into_iter().eq(0..RECORDS));
+    }
+    println!("each inbox has each record once, in order");
+    Ok(())
 }

@@ -114,45 +114,34 @@ async fn a_handoff_is_printed_and_exported_as_one_trace() {
 }
 
 #[tokio::test]
-async fn each_shard_continues_at_its_next_event_on_another_replica() {
+async fn each_inbox_gets_each_record_once_over_a_crash_and_a_stop() {
     let dir = tempdir().unwrap();
     let mut first = start("sharded_fanout", &[STORE], &dir);
-    for _ in 0..4 {
-        first.line("event 0", PATIENCE).await;
-    }
-    let mut second = start("sharded_fanout", &[STORE], &dir);
-    second.line("event", PATIENCE).await;
-    let output = interrupt(first).await + "\n" + &interrupt(second).await;
-    for shard in 0..4 {
-        let mut events = numbers(&output, &format!("shard {shard},"));
-        events.sort_unstable();
-        assert!(events.iter().copied().eq(0..events.len().max(1) as u64), "{output}");
-    }
-}
-
-#[tokio::test]
-async fn each_shard_resumes_from_its_checkpoint_after_a_crash() {
-    let dir = tempdir().unwrap();
-    let mut first = start("sharded_fanout", &[STORE], &dir);
-    let has_all = |output: String, events| {
-        (0..4).all(|shard| numbers(&output, &format!("shard {shard},")).len() >= events)
-    };
-    eventually("each shard has delivered two events", async || has_all(first.printed().0, 2)).await;
+    first.line("has published", PATIENCE).await;
     first.kill();
     first.exit(PATIENCE).await;
-    let second = start("sharded_fanout", &[STORE], &dir);
-    eventually("each shard has resumed", async || has_all(second.printed().0, 1)).await;
-    for shard in (0..4).map(|shard| format!("shard {shard},")) {
-        let (last, next) =
-            (*numbers(&first.printed().0, &shard).last().unwrap(), numbers(&second.printed().0, &shard)[0]);
-        assert!((last..=last + 1).contains(&next), "{shard} went from {last} to {next}");
+    let mut second = start("sharded_fanout", &[STORE], &dir);
+    for _ in 0..4 {
+        second.line("begins", PATIENCE).await;
     }
+    let third = start("sharded_fanout", &[STORE], &dir);
+    let output = interrupt(second).await;
+    assert!(numbers(&output, "begins").iter().any(|record| *record > 0), "{output}");
+    assert!(finish(third).await.contains("each record once"));
 }
 
 #[tokio::test]
-async fn the_balances_of_the_bank_hold_when_replicas_stop() {
+async fn the_bank_keeps_its_money_when_a_replica_and_the_teller_crash() {
     let output = finish(start("bank", &[], &tempdir().unwrap())).await;
-    assert!(output.contains("the bank has 4000") && values(&output, "add up to").len() == 4, "{output}");
+    assert_eq!(numbers(&output, "add up to").iter().sum::<u64>(), 4000, "{output}");
+}
+
+#[tokio::test]
+async fn an_order_is_charged_once_and_refunded_if_it_is_cancelled_or_expires() {
+    let output = finish(start("orders", &[], &tempdir().unwrap())).await;
+    assert_eq!(values(&output, "o-1 is"), ["New", "Paying", "Paid"]);
+    assert_eq!(values(&output, "o-2 is"), ["New", "Paying", "Cancelled", "Refunded"]);
+    assert_eq!(values(&output, "o-3 is"), ["New", "Paying", "Expired", "Refunded"]);
 }
 
 #[tokio::test]

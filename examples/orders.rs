@@ -1,0 +1,135 @@
+//! Orders as durable entities: a payment is a task, an expiry is a timer, and a payment that comes too late is refunded. The clock is
+//! paused, so the minutes pass at once.
+//!
+//! `cargo run --example orders`
+//!
+//! Also needs `leasehold-entity`, `leasehold-service`, `serde`, and tokio's feature `test-util`.
+
+use leasehold::{BoxError, MemoryStore, Node, store::TokioClock};
+use leasehold_entity::{Entities, Entity, Run, Storage, Task, Turn, Update};
+use leasehold_service::{Network, Reply, Transport, protocol};
+use serde::{Deserialize, Serialize};
+use std::{collections::HashMap, sync::Arc, time::Duration};
+use tokio::{sync::Mutex, time::sleep};
+
+#[derive(Serialize, Deserialize)]
+enum Msg {
+    Place(i64),
+    Cancel,
+    Stage(Reply<Stage>),
+    Expire,
+    Booked(i64),
+}
+
+protocol!(Msg, name = "order", event = Stage);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+enum Stage {
+    #[default]
+    New,
+    Paying,
+    Paid,
+    Cancelled,
+    Expired,
+    Refunded,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Order {
+    stage: Stage,
+}
+
+impl Entity for Order {
+    const KIND: &str = "order";
+    type Protocol = Msg;
+    type Shared = Arc<Provider>;
+
+    async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+        let before = self.stage;
+        match (message, before) {
+            (Msg::Stage(reply), _) => reply.send(before),
+            (Msg::Expire | Msg::Booked(_), _) if turn.sender().is_none() => {
+                return Err("not for callers".into());
+            }
+            (Msg::Place(cents @ 1..), Stage::New) => {
+                turn.start("payment", Book(cents));
+                turn.timer("expiry", Duration::from_mins(5), Msg::Expire);
+                self.stage = Stage::Paying;
+            }
+            (Msg::Booked(_), Stage::Paying) => self.stage = Stage::Paid,
+            // The payment is not cancelled, because it may have happened.
+            (Msg::Cancel, Stage::Paying) => self.stage = Stage::Cancelled,
+            (Msg::Expire, Stage::Paying) => self.stage = Stage::Expired,
+            (Msg::Booked(cents @ 1..), _) => turn.start("refund", Book(-cents)),
+            (Msg::Booked(_), _) => self.stage = Stage::Refunded,
+            _ => return Err(format!("not possible for an order that is {before:?}").into()),
+        }
+        if self.stage != before {
+            turn.publish(&self.stage);
+            if before == Stage::Paying {
+                turn.cancel("expiry");
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Charges so many cents, or refunds them if they are negative.
+#[derive(Serialize, Deserialize)]
+struct Book(i64);
+
+impl Task for Book {
+    const KIND: &str = "book";
+    type Entity = Order;
+
+    async fn run(self, run: &Run<Order>) -> Result<Msg, BoxError> {
+        // After an error or a crash, this runs again with the same id.
+        run.shared().book(run.id(), self.0).await?;
+        Ok(Msg::Booked(self.0))
+    }
+}
+
+/// Stands in for a payment provider. It takes minutes for large charges, and loses its first answer to each request.
+#[derive(Default)]
+struct Provider(Mutex<HashMap<String, i64>>);
+
+impl Provider {
+    async fn book(&self, idempotency_key: &str, cents: i64) -> Result<(), BoxError> {
+        sleep(Duration::from_secs(if cents > 10_000 { 200 } else { 1 })).await;
+        let earlier = self.0.lock().await.insert(idempotency_key.into(), cents);
+        earlier.map(drop).ok_or_else(|| "the answer was lost".into())
+    }
+}
+
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn main() -> Result<(), BoxError> {
+    // The leases must follow the paused clock too.
+    let clock = Arc::new(TokioClock::new());
+    let node = Node::builder(Arc::new(MemoryStore::new(clock.clone()))).clock(clock).start().await?;
+    let network = Network::builder(&node, Transport::in_process()).start().await?;
+    let provider = Arc::new(Provider::default());
+    let host = Storage::connect("memory:").await?.host::<Order>(provider.clone()).task::<Book>();
+    let _shards = host.serve(&network, node.shards("orders", 4)).await?;
+    let orders = Entities::<Msg>::new(&network, "orders", 4)?;
+
+    for (key, cents, cancels) in [("o-1", 1200, false), ("o-2", 800, true), ("o-3", 50_000, false)] {
+        let order = orders.key(key);
+        let mut watch = order.watch(Msg::Stage).await?;
+        order.tell(Msg::Place(cents)).await?;
+        if cancels {
+            order.tell(Msg::Cancel).await?;
+        }
+        loop {
+            let (Update::Reply(stage) | Update::Event(stage)) = watch.recv().await?;
+            println!("{key} is {stage:?}");
+            if matches!(stage, Stage::Paid | Stage::Refunded) {
+                break;
+            }
+        }
+    }
+    let bookings: Vec<_> = provider.0.lock().await.values().copied().collect();
+    assert_eq!((bookings.len(), bookings.iter().sum()), (5, 1200));
+    println!("the provider has booked three charges and two refunds: {bookings:?}");
+    println!("stopped: {:?}", node.shutdown(Duration::from_secs(10)).await);
+    Ok(())
+}
