@@ -9,6 +9,7 @@ macro_rules! pages {
 pages! {
     readme = "../README.md";
     entities = "guide/entities.md";
+    messages = "guide/messages.md";
     leases = "guide/leases.md";
     elections = "guide/elections.md";
     handoff = "handoff.md";
