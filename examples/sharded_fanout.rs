@@ -60,8 +60,8 @@ async fn main() -> Result<(), BoxError> {
     let network = Network::builder(&node, Transport::loopback()).listen("127.0.0.1:0").start().await?;
     let storage = Storage::connect("sqlite:fanout.db").await?;
 
-    // The default of 30 s saves moves in a rolling restart, but is long to watch.
-    let group = |name| node.shards(name, SHARDS).settle(Duration::from_secs(1));
+    // The defaults outlast a stall, and save moves in a rolling restart, but are long to watch.
+    let group = |name| node.shards(name, SHARDS).ttl(Duration::from_secs(4)).settle(Duration::from_secs(1));
     let _inboxes = storage.host::<Inbox>(()).serve(&network, group("inboxes")).await?;
     let work = move |shard, term, publisher| deliver(shard, term, publisher, storage.clone());
     let _workers = network.serve_shard_events(group("fanout"), work).await?;
