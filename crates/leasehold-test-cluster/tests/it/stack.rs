@@ -1,7 +1,8 @@
-//! A service with entities, an elected actor, checkpoints, holds and a schedule. Each run checks safety and progress.
+//! A service with entities and their messages, an elected actor, checkpoints, holds and a schedule. Each run checks safety and progress.
 
 mod history;
 mod loads;
+mod messages;
 mod progress;
 mod service;
 
@@ -61,7 +62,7 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     }
     loads::any(&client, rng, !is_slow).await.map_err(|why| format!("I19, I21: {why}"))?;
 
-    let mut background = StdRng::seed_from_u64(rng.random());
+    let [mut background, mut post] = [(); 2].map(|()| StdRng::seed_from_u64(rng.random()));
     let rounds = async {
         for _ in 0..ROUNDS {
             let load = async {
@@ -87,6 +88,8 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     tokio::select! {
         checked = rounds => checked?,
         () = loads::background(&client, &mut background) => {}
+        () = messages::background(&client, &mut post) => {}
     }
-    client.check_history().await
+    let messages = async { Ok(messages::check(&client).await?) };
+    tokio::try_join!(messages, client.check_history()).map(drop)
 }

@@ -4,7 +4,7 @@ use super::service::{ALARM, Entry, GROUPS, Job, MAX_CALLS, SHARDS, Shared, Then}
 use crate::SECOND;
 use futures_util::future::try_join_all;
 use leasehold::{BoxError, shards::Layout};
-use leasehold_entity::Entities;
+use leasehold_entity::{Entities, Update};
 use leasehold_service::{CallError, Proxy, call};
 use leasehold_test_cluster::Cluster;
 use std::{
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 /// The index of a kind, and a key.
 pub(super) type Key = (usize, String);
 
-/// The keys that are called all the time, and have a subscriber.
+/// The keys that are called all the time, and have a subscriber and a watch.
 pub(super) fn hot_keys() -> [Key; 3] {
     [(0, "ada".into()), (0, "bob".into()), (1, "eve".into())]
 }
@@ -30,7 +30,7 @@ pub(super) struct Client<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) shared: Arc<Shared>,
     pub(super) desk: Proxy<Job>,
-    entities: [Entities<Entry>; 2],
+    pub(super) entities: [Entities<Entry>; 2],
     /// Orders the beginnings and the ends of calls, and gives them their ids.
     clock: Cell<u64>,
     keys: RefCell<BTreeMap<Key, History>>,
@@ -44,6 +44,8 @@ struct History {
     /// When each began, and what it saw.
     reads: Vec<(u64, Vec<u64>)>,
     events: Events,
+    /// The entries, as the replies and events of a watch tell them.
+    watched: Arc<Mutex<Vec<u64>>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -121,6 +123,28 @@ impl<'a> Client<'a> {
                     events.lock().unwrap().push(event.ok().map(|event| event.value));
                 }
             });
+            let mut watch = self.entities[key.0].key(&key.1).watch(Entry::Read).await?;
+            let (shared, watched) =
+                (self.shared.clone(), self.history(&key, |history| history.watched.clone()));
+            tokio::spawn(async move {
+                loop {
+                    let Ok(update) = watch.recv().await else {
+                        sleep(SECOND).await;
+                        continue;
+                    };
+                    let mut watched = watched.lock().unwrap();
+                    let (follows, entries) = match update {
+                        Update::Reply(entries) => (entries.starts_with(&watched), entries),
+                        Update::Event((position, id)) => {
+                            (position == watched.len(), [&watched[..], &[id]].concat())
+                        }
+                    };
+                    shared.require(follows, || {
+                        format!("I26: a watch of {key:?} skips or repeats after {watched:?}")
+                    });
+                    *watched = entries;
+                }
+            });
         }
         Ok(())
     }
@@ -161,6 +185,9 @@ impl<'a> Client<'a> {
                     "I13: the last of its {} events is missing without a gap",
                     entries.len()
                 ));
+            }
+            if !self.history(key, |history| history.watched.lock().unwrap().starts_with(&entries)) {
+                return Err("I26: its watch is behind, or differs".into());
             }
         }
         Ok(entries)

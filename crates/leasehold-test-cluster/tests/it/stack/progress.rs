@@ -62,7 +62,9 @@ pub(super) async fn check(client: &Client<'_>) -> Result<(), String> {
             }
             let entries =
                 client.read(armed.get().unwrap(), CALL_TIMEOUT).await.map_err(|error| error.to_string())?;
-            entries.contains(&ALARM).then_some(()).ok_or_else(|| "an alarm has not run".into())
+            entries.contains(&ALARM).then_some(()).ok_or("an alarm has not run")?;
+            let is_probed = kind == 0 || shared.record().probed.contains(&armed.get().unwrap().1);
+            is_probed.then_some(()).ok_or_else(|| "a message, a timer or a task has not run".into())
         };
         eventually(client, &format!("shard {shard} of {}", GROUPS[kind]), call_and_alarm).await
     }));

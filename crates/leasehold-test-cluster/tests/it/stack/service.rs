@@ -1,12 +1,13 @@
 //! What each replica runs. It reports what it does to a record that does not rely on the library.
 
+use super::messages::{Errand, Letter, MAX_FAILURES, Post, READER, RECORD_EVERY};
 use crate::{MS, SECOND};
 use leasehold::{
     BoxError, Node, Term,
     ractor::{Actor, ActorRef},
     schedule::{AtMostOnce, Run},
 };
-use leasehold_entity::{Entity, Storage, Turn};
+use leasehold_entity::{Entity, Host, Storage, Turn};
 use leasehold_service::{Network, Reply, protocol};
 use leasehold_test_cluster::Replica;
 use serde::{Deserialize, Serialize};
@@ -55,6 +56,12 @@ pub(super) struct Record {
     pub(super) slots: BTreeSet<String>,
     /// By replica: how often it has held the lease `turns`.
     pub(super) holds: BTreeMap<String, u32>,
+    /// By id: how often the handler of a letter has run.
+    pub(super) runs: BTreeMap<u64, u32>,
+    /// By idempotency key: the id of its errand.
+    pub(super) tasks: BTreeMap<String, u64>,
+    /// The keys for which a call has led to a message, a timer, a task and its result.
+    pub(super) probed: BTreeSet<String>,
     /// By lease: the highest fence token with which a term has worked.
     fences: BTreeMap<String, u64>,
 }
@@ -68,7 +75,11 @@ impl Shared {
         self.record.lock().unwrap()
     }
 
-    fn require(&self, holds: bool, violation: impl FnOnce() -> String) {
+    pub(super) fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    pub(super) fn require(&self, holds: bool, violation: impl FnOnce() -> String) {
         self.record()
             .violations
             .extend((!holds).then(|| format!("at {:?}: {}", self.began.elapsed(), violation())));
@@ -98,9 +109,8 @@ pub(super) async fn start(replica: Replica, shared: Arc<Shared>) -> Result<impl 
     let group = |name| {
         node.shards(name, SHARDS).ttl(settings.ttl).crash_witness(settings.crash_witness).settle(5 * SECOND)
     };
-    let orders =
-        storage.host::<Log<0>>(shared.clone()).max_cached(settings.cached).turn_timeout(TURN_TIMEOUT);
-    let accounts = storage.host::<Log<1>>(shared.clone()).turn_timeout(TURN_TIMEOUT);
+    let (orders, accounts) =
+        (host::<0>(&storage, &shared).max_cached(settings.cached), host::<1>(&storage, &shared));
     let [of_desk, of_feed, of_job] = [(); 3].map(|()| shared.clone());
     let job = move |run: Run| {
         let is_new = of_job.record().slots.insert(run.id().to_string());
@@ -121,12 +131,18 @@ pub(super) async fn start(replica: Replica, shared: Arc<Shared>) -> Result<impl 
     ))
 }
 
+fn host<const KIND: usize>(storage: &Storage, shared: &Arc<Shared>) -> Host<Log<KIND>> {
+    let host = storage.host(shared.clone()).turn_timeout(TURN_TIMEOUT);
+    host.task::<Errand<KIND>>().max_failures(MAX_FAILURES[KIND])
+}
+
 /// An entity that keeps the ids of its calls in their order.
 #[derive(Default, Serialize, Deserialize)]
-struct Log<const KIND: usize> {
+pub(super) struct Log<const KIND: usize> {
     entries: Vec<u64>,
     padding: String,
     alarm_at: Duration,
+    post: Post,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -134,6 +150,8 @@ pub(super) enum Entry {
     /// Is answered with its position.
     Append(u64, Then, Reply<usize>),
     Read(Reply<Vec<u64>>),
+    Post(Letter),
+    ReadPost(Reply<Post>),
 }
 
 protocol!(Entry, name = "log", event = (usize, u64));
@@ -161,6 +179,11 @@ impl<const KIND: usize> Entity for Log<KIND> {
                 reply.send(self.entries.clone());
                 return Ok(());
             }
+            Entry::Post(letter) => return self.post.handle(letter, turn),
+            Entry::ReadPost(reply) => {
+                reply.send(self.post.clone());
+                return Ok(());
+            }
         };
         turn.publish(&(self.entries.len(), id));
         reply.send(self.entries.len());
@@ -176,6 +199,11 @@ impl<const KIND: usize> Entity for Log<KIND> {
             Then::Alarm(delay) => {
                 self.alarm_at = turn.shared().began.elapsed() + delay;
                 turn.alarm_in(delay);
+                // Only one kind, because probes cost much of the time of a run.
+                if KIND == 1 {
+                    let key = turn.key().to_owned();
+                    turn.send::<Log<0>>(key, Entry::Post(Letter::ProbeByMessage));
+                }
             }
         }
         Ok(())
@@ -246,6 +274,9 @@ async fn feed(shard: u32, term: Term, storage: Storage, shared: Arc<Shared>) -> 
     while !term.is_quiescing() {
         shared.work(&term);
         offset += 1;
+        if offset % RECORD_EVERY == 0 {
+            checkpoint.send::<Log<{ READER.0 }>>(READER.1, Entry::Post(Letter::Record(shard, offset)));
+        }
         checkpoint.save(1, &offset).await?;
         let before = shared.record().offsets[shard];
         shared.record().offsets[shard] = before.max(offset);
