@@ -9,6 +9,7 @@ use leasehold::{Node, shards::Layout};
 use leasehold_entity::Entities;
 use leasehold_service::{CallError, Network, Reason, Transport};
 use leasehold_testkit::steps::{PATIENCE, eventually, within};
+use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{
     sync::{
         Arc, Mutex,
@@ -24,12 +25,15 @@ use tokio::{
 /// That of the aimed calls. The load does not use it.
 pub(super) const KEY: &str = "aimed";
 
+/// Each shard of the largest group has one, so that the trap of any owner springs.
+const ACCOUNTS: [&str; 10] = ["a", "b", "d", "g", "h", "j", "k", "l", "o", "v"];
+
 type Answer = Result<Summary, CallError>;
 
 #[derive(Default)]
 pub(super) struct Journal {
     calls: Mutex<Vec<Call>>,
-    /// Of all calls but those that ask for a failure.
+    /// Of all calls but those that ask for a failure, or overdraw an account.
     pub(super) errors: Mutex<Vec<CallError>>,
     last_id: AtomicU32,
     clock: AtomicU64,
@@ -49,13 +53,19 @@ impl Journal {
         &self,
         id: CallId,
         key: &str,
-        appends: bool,
+        request: Request,
         call: impl Future<Output = Answer>,
     ) -> Answer {
         let began = self.clock.fetch_add(1, SeqCst);
+        let (appends, sends_to) = match request {
+            Request::Read => (false, None),
+            Request::Transfer { to, .. } => (true, Some(to)),
+            Request::Forward { to } => (false, Some(to)),
+            _ => (true, None),
+        };
         let index = {
             let mut calls = self.calls.lock().unwrap();
-            calls.push(Call { id, key: key.into(), appends, began, outcome: Outcome::Unknown });
+            calls.push(Call { id, key: key.into(), appends, sends_to, began, outcome: Outcome::Unknown });
             calls.len() - 1
         };
         let answer = call.await;
@@ -75,6 +85,13 @@ pub(super) enum Request {
     AppendTwiceWithOneId,
     AppendAndFail,
     Read,
+    Transfer {
+        to: &'static str,
+        amount: i64,
+    },
+    Forward {
+        to: &'static str,
+    },
 }
 
 #[derive(Clone)]
@@ -100,6 +117,10 @@ impl Caller {
                 Request::Append => list.ask(|reply| Msg::Append(id, reply)).await,
                 Request::AppendAndFail => list.ask(|reply| Msg::AppendAndFail(id, reply)).await,
                 Request::Read => list.ask(Msg::Read).await,
+                Request::Transfer { to, amount } => {
+                    list.ask(|reply| Msg::Transfer(id, to.into(), amount, reply)).await
+                }
+                Request::Forward { to } => list.ask(|reply| Msg::Forward(id, to.into(), reply)).await,
                 Request::AppendTwiceWithOneId => {
                     let list = list.once(id.to_string());
                     let append = || list.ask(|reply| Msg::Append(id, reply));
@@ -117,10 +138,11 @@ impl Caller {
                 }
             }
         };
-        let answer = self.journal.record(id, key, !matches!(request, Request::Read), Box::pin(send)).await;
+        let answer = self.journal.record(id, key, request, Box::pin(send)).await;
         match (&answer, request) {
             (Ok(_), _)
-            | (Err(CallError::Failed(_) | CallError::Unknown(Reason::Turn(_))), Request::AppendAndFail) => {}
+            | (Err(CallError::Failed(_) | CallError::Unknown(Reason::Turn(_))), Request::AppendAndFail)
+            | (Err(CallError::Failed(_)), Request::Transfer { .. }) => {}
             (Err(error), _) => self.journal.errors.lock().unwrap().push(error.clone()),
         }
         answer
@@ -153,13 +175,31 @@ impl Caller {
         // Their number is prime to that of the keys, so each key gets each.
         const REQUESTS: [Request; 7] =
             [Append, Read, Append, AppendTwiceWithOneId, Read, Append, AppendAndFail];
+        let keys = keys();
+        self.load_of(move |n| (keys[n % keys.len()].clone(), REQUESTS[n % REQUESTS.len()]))
+    }
+
+    /// Random transfers. Neighbouring callers make opposite ones at about the same time.
+    pub(super) fn transfers(&self, seed: u64) -> Load {
+        self.load_of(move |n| {
+            let mut random = StdRng::seed_from_u64((seed << 32) + n as u64 / 2);
+            let pair: [_; 2] = ACCOUNTS.sample_array(&mut random).unwrap();
+            let (from, to, amount) = (pair[n % 2], pair[1 - n % 2], rand::random_range(0..50));
+            (
+                from.into(),
+                if amount == 0 { Request::Forward { to } } else { Request::Transfer { to, amount } },
+            )
+        })
+    }
+
+    fn load_of(&self, nth: impl Fn(usize) -> (String, Request) + Clone + Send + 'static) -> Load {
         let (is_over, mut tasks) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
         for first in 0..8 {
-            let (caller, is_over, keys) = (self.clone(), is_over.clone(), keys());
+            let (caller, is_over, nth) = (self.clone(), is_over.clone(), nth.clone());
             tasks.spawn(async move {
                 for n in (first..).take_while(|_| !is_over.load(SeqCst)) {
-                    let began = Instant::now();
-                    let _ = caller.call(&keys[n % keys.len()], REQUESTS[n % REQUESTS.len()]).await;
+                    let (began, (key, request)) = (Instant::now(), nth(n));
+                    let _ = caller.call(&key, request).await;
                     // A busy machine gets less load.
                     sleep((Duration::from_millis(10) + began.elapsed()).min(Duration::from_millis(200)))
                         .await;

@@ -29,6 +29,12 @@ pub(super) enum Protection {
     ReadCheck,
     /// Without it, a state may be loaded from a server that lacks the term's last commit.
     LoadCheck,
+    /// Without it, the messages of a part are inserted even if the part is not written.
+    AtomicSend,
+    /// Without it, the messages that a part has handled are deleted even if the part is not written.
+    AtomicDelete,
+    /// Without it, only a turn that changes its state leaves a receipt.
+    ReceiptsOfSends,
 }
 
 pub(super) enum Database {
@@ -100,26 +106,37 @@ impl Database {
         Some(connection)
     }
 
-    /// Read without the library.
-    pub(super) fn rows(&self) -> BTreeMap<String, Vec<CallId>> {
-        let rows: Vec<String> = match self {
+    /// Reads one column of text without the library. `@` stands for what the names of the tables begin with.
+    fn select(&self, sql: &str) -> Vec<String> {
+        match self {
             Self::Postgres(server, _) => {
-                server.sql("SELECT key, state FROM leasehold_entity.state").lines().map(Into::into).collect()
+                server.sql(&sql.replace('@', "leasehold_entity.")).lines().map(Into::into).collect()
             }
             Self::Sqlite(_) => {
                 let connection = self.sqlite();
-                let mut all =
-                    connection.prepare("SELECT key || '|' || state FROM leasehold_entity_state").unwrap();
+                let mut all = connection.prepare(&sql.replace('@', "leasehold_entity_")).unwrap();
                 all.query_map((), |row| row.get(0)).unwrap().map(Result::unwrap).collect()
             }
-        };
-        let parse =
-            |(key, state): (&str, &str)| (key.into(), serde_json::from_str::<List>(state).unwrap().ids);
-        rows.iter().map(|row| parse(row.split_once('|').unwrap())).collect()
+        }
+    }
+
+    pub(super) fn states(&self) -> impl Iterator<Item = (String, List)> {
+        let parse = |(key, state): (&str, &str)| (key.into(), serde_json::from_str(state).unwrap());
+        let rows = self.select("SELECT key || '|' || state FROM @state");
+        rows.into_iter().map(move |row| parse(row.split_once('|').unwrap()))
+    }
+
+    pub(super) fn rows(&self) -> BTreeMap<String, Vec<CallId>> {
+        self.states().map(|(key, list)| (key, list.ids)).collect()
+    }
+
+    /// Dead letters count too.
+    pub(super) fn messages(&self) -> usize {
+        self.select("SELECT key FROM @message").len()
     }
 }
 
-/// Texts of `postgres.sql`, and what replaces them.
+/// Texts of the schema for PostgreSQL, and what replaces them.
 const fn substitutions(without: Protection) -> &'static [(&'static str, &'static str)] {
     const ACCEPTS: &str = "ELSE o.fence = p.fence AND o.process = sender AND o.sequence = p.previous END";
     const UNCHECKED_LOAD: (&str, &str) =
@@ -140,6 +157,11 @@ const fn substitutions(without: Protection) -> &'static [(&'static str, &'static
         ],
         Protection::Sequence => &[(ACCEPTS, "ELSE o.fence = p.fence AND o.process = sender END")],
         Protection::Receipts => &[("WHERE r.part = ANY (written)", "WHERE false")],
+        Protection::ReceiptsOfSends => {
+            &[("WHERE r.part = ANY (written)", "WHERE r.part = ANY (written) AND r.key = ANY (s_key)")]
+        }
+        Protection::AtomicSend => &[("WHERE m.part <> ALL (unwritten)", "")],
+        Protection::AtomicDelete => &[("WHERE h.part <> ALL (unwritten) AND", "WHERE")],
         Protection::ReadCheck => {
             &[("WHERE p.n <> ALL (written);", "WHERE p.n <> ALL (written) AND previous_numbers <> numbers;")]
         }
@@ -158,6 +180,14 @@ fn triggers(without: Protection) -> String {
         CREATE TRIGGER written AFTER UPDATE ON leasehold_entity_owner WHEN NEW.fence = OLD.fence BEGIN
             DELETE FROM leasehold_entity_owner WHERE lease = NEW.lease AND fence < NEW.fence;
         END;";
+    const ONLY_WITH_A_STATE: &str = "
+        CREATE TABLE changed (key);
+        CREATE TRIGGER changed AFTER UPDATE ON leasehold_entity_state BEGIN INSERT INTO changed VALUES (NEW.key); END;
+        CREATE TRIGGER created AFTER INSERT ON leasehold_entity_state BEGIN INSERT INTO changed VALUES (NEW.key); END;
+        CREATE TRIGGER next_part AFTER UPDATE ON leasehold_entity_owner BEGIN DELETE FROM changed; END;
+        CREATE TRIGGER dropped BEFORE INSERT ON leasehold_entity_receipt WHEN NEW.key NOT IN changed BEGIN
+            SELECT RAISE(IGNORE);
+        END;";
     match without {
         Protection::Fence => KEEP_FORMER_OWNERS.into(),
         Protection::Claim => [KEEP_FORMER_OWNERS, UNTIL_THE_FIRST_WRITE].concat(),
@@ -165,8 +195,7 @@ fn triggers(without: Protection) -> String {
             "CREATE TRIGGER dropped BEFORE INSERT ON leasehold_entity_receipt BEGIN SELECT RAISE(IGNORE); END"
                 .into()
         }
-        Protection::Sequence | Protection::ReadCheck | Protection::LoadCheck => {
-            panic!("SQLite has no variant without {without:?}")
-        }
+        Protection::ReceiptsOfSends => ONLY_WITH_A_STATE.into(),
+        _ => panic!("SQLite has no variant without {without:?}"),
     }
 }

@@ -96,7 +96,8 @@ impl Fleet {
         .await;
     }
 
-    pub(super) fn violations(&self) -> Vec<Violation> {
+    pub(super) async fn violations(&self) -> Vec<Violation> {
+        eventually("all messages are handled", async || self.database.messages() == 0).await;
         history::check(&self.journal.calls(), &self.database.rows())
     }
 
@@ -105,6 +106,11 @@ impl Fleet {
         let keys: Vec<_> = self.database.rows().into_keys().collect();
         assert!(!keys.is_empty(), "nothing was stored");
         self.caller().await.call_all(&keys, Request::Read).await;
-        assert_eq!(self.violations(), []);
+        assert_eq!(self.violations().await, []);
+        assert_eq!(
+            self.database.states().map(|(_, list)| list.balance).sum::<i64>(),
+            0,
+            "the sum has changed"
+        );
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Call {
     pub(super) id: CallId,
     pub(super) key: String,
     pub(super) appends: bool,
+    /// The other key to which its turn sends its id.
+    pub(super) sends_to: Option<&'static str>,
     /// By a counter that all callers share.
     pub(super) began: u64,
     pub(super) outcome: Outcome,
@@ -61,13 +63,48 @@ pub(super) enum Violation {
     OutOfOrder(CallId),
 }
 
+/// All messages must have been handled.
 pub(super) fn check(journal: &[Call], rows: &BTreeMap<String, Vec<CallId>>) -> Vec<Violation> {
+    // To its receiver, a message is a call whose outcome nobody has seen.
+    let message = |call: &Call| {
+        Some(Call { key: call.sends_to?.into(), appends: true, outcome: Outcome::Unknown, ..call.clone() })
+    };
+    let messages: Vec<_> = journal.iter().filter_map(message).collect();
     let mut by_key: BTreeMap<_, _> = rows.keys().map(|key| (key, Vec::new())).collect();
-    journal.iter().for_each(|call| by_key.entry(&call.key).or_default().push(call));
+    journal.iter().chain(&messages).for_each(|call| by_key.entry(&call.key).or_default().push(call));
     by_key
         .iter()
         .flat_map(|(key, calls)| check_key(calls, rows.get(*key).map_or(&[], Vec::as_slice)))
+        .chain(check_messages(journal, rows))
         .collect()
+}
+
+/// A message must have arrived if and only if its turn was committed, and behind the earlier transfers between its two keys.
+fn check_messages(journal: &[Call], rows: &BTreeMap<String, Vec<CallId>>) -> Vec<Violation> {
+    let positions: HashMap<_, _> = rows
+        .iter()
+        .flat_map(|(key, row)| row.iter().zip(0..).map(|(id, at)| ((key.as_str(), *id), at)))
+        .collect();
+    let (mut violations, mut arrivals) = (Vec::new(), BTreeMap::new());
+    for (call, to) in journal.iter().filter_map(|call| Some((call, call.sends_to?))) {
+        let [sent, arrived] = [&call.key, to].map(|key| positions.get(&(key, call.id)));
+        match (sent, arrived, call.outcome) {
+            (Some(sent), Some(arrived), _) => {
+                _ = arrivals.insert(((&call.key, to), sent), (arrived, call.id))
+            }
+            (Some(_), None, _) | (_, None, Outcome::Answered { .. }) => {
+                violations.push(Violation::Lost(call.id))
+            }
+            (None, Some(_), outcome) if call.appends || matches!(outcome, Outcome::Refused) => {
+                violations.push(Violation::Unwanted(call.id));
+            }
+            _ => {}
+        }
+    }
+    for (((keys, _), earlier), ((next_keys, _), later)) in arrivals.iter().zip(arrivals.iter().skip(1)) {
+        violations.extend((keys == next_keys && later < earlier).then_some(Violation::OutOfOrder(later.1)));
+    }
+    violations
 }
 
 fn check_key(calls: &[&Call], row: &[CallId]) -> Vec<Violation> {
@@ -119,7 +156,8 @@ fn check_key(calls: &[&Call], row: &[CallId]) -> Vec<Violation> {
 #[test]
 fn the_checker_finds_each_kind_of_violation() {
     use Violation::{Doubled, Lost, OutOfOrder, Unwanted, WrongAnswer};
-    let call = |id, appends, began, outcome| Call { id, key: "k".into(), appends, began, outcome };
+    let call =
+        |id, appends, began, outcome| Call { id, key: "k".into(), appends, sends_to: None, began, outcome };
     let saw = |ids: &[CallId], at| Outcome::Answered { saw: Summary::of(ids), at };
     let first = call(1, true, 10, saw(&[1], 20));
     let cases: [(Call, &[CallId], &[Violation]); 14] = [
@@ -142,4 +180,7 @@ fn the_checker_finds_each_kind_of_violation() {
         let rows = [("k".to_owned(), row.to_vec())].into();
         assert_eq!(check(&[first.clone(), second.clone()], &rows), violations, "{second:?}, {row:?}");
     }
+    let transfers = [1, 2].map(|id| Call { sends_to: Some("to"), ..call(id, true, 10, Outcome::Unknown) });
+    let rows = [("k".to_owned(), vec![1, 2]), ("to".to_owned(), vec![2, 1])].into();
+    assert_eq!(check(&transfers, &rows), [OutOfOrder(2)]);
 }

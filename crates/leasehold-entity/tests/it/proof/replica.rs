@@ -25,10 +25,12 @@ use tracing::{Subscriber, span};
 use tracing_subscriber::{Layer, filter::LevelFilter, layer::Context, prelude::*};
 
 const ROLE: &str = "proof::replica::role_of_replica";
+const OVERDRAFT: i64 = 100;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct List {
     pub(super) ids: Vec<CallId>,
+    pub(super) balance: i64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -36,6 +38,11 @@ pub(super) enum Msg {
     Append(CallId, Reply<Summary>),
     AppendAndFail(CallId, Reply<Summary>),
     Read(Reply<Summary>),
+    /// Appends here, and by a deposit at the other key. It fails beyond the overdraft, after it has sent.
+    Transfer(CallId, String, i64, Reply<Summary>),
+    /// Sends a deposit of nothing, and changes no state.
+    Forward(CallId, String, Reply<Summary>),
+    Deposit(CallId, i64, Reply<Summary>),
 }
 
 protocol!(Msg, name = "list");
@@ -45,12 +52,25 @@ impl Entity for List {
     type Protocol = Msg;
     type Shared = ();
 
-    async fn handle(&mut self, msg: Msg, _: &mut Turn<Self>) -> Result<(), BoxError> {
+    async fn handle(&mut self, msg: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
         TRAP.arm();
         let (id, reply, result) = match msg {
             Msg::Append(id, reply) => (Some(id), reply, Ok(())),
             Msg::AppendAndFail(id, reply) => (Some(id), reply, Err("as it was asked to".into())),
             Msg::Read(reply) => (None, reply, Ok(())),
+            Msg::Transfer(id, to, amount, reply) => {
+                turn.send::<Self>(to, Msg::Deposit(id, amount, Reply::none()));
+                self.balance -= amount;
+                (Some(id), reply, if self.balance < -OVERDRAFT { Err("overdrawn".into()) } else { Ok(()) })
+            }
+            Msg::Forward(id, to, reply) => {
+                turn.send::<Self>(to, Msg::Deposit(id, 0, Reply::none()));
+                (None, reply, Ok(()))
+            }
+            Msg::Deposit(id, amount, reply) => {
+                self.balance += amount;
+                (Some(id), reply, Ok(()))
+            }
         };
         self.ids.extend(id);
         reply.send(Summary::of(&self.ids));

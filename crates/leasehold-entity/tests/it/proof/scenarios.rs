@@ -22,13 +22,13 @@ pub(super) const FIRST_ATTEMPT: &str = "\"attempt\":\"first\"";
 const FROM_RECEIPT: &str = "answered from a receipt";
 
 /// Starts a replica, and makes call 1.
-async fn first_owner(fleet: &mut Fleet) -> (Replica, Caller) {
+pub(super) async fn first_owner(fleet: &mut Fleet) -> (Replica, Caller) {
     let (owner, caller) = (fleet.replica().await, fleet.caller().await);
     caller.append().await;
     (owner, caller)
 }
 
-async fn succeeds<T>(call: JoinHandle<Result<T, CallError>>) {
+pub(super) async fn succeeds<T>(call: JoinHandle<Result<T, CallError>>) {
     within(call).await.unwrap().unwrap();
 }
 
@@ -190,7 +190,7 @@ pub(super) async fn a_crash_of_the_server_loses_nothing(fleet: &mut Fleet) {
     owner.open_trap().await;
     succeeds(call).await;
     server.restart().await.unwrap();
-    assert_eq!(fleet.violations(), []);
+    assert_eq!(fleet.violations().await, []);
 
     // Under load, with a transaction that has written its rows and is about to commit.
     let load = caller.load();

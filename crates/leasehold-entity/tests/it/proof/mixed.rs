@@ -1,6 +1,7 @@
-//! Three replicas under load, and one fault after the other, in the order of a seed.
+//! Three replicas under a load of calls or of transfers, and one fault after the other, in the order of a seed.
 
 use super::{
+    callers::{Caller, Load},
     database::Engine,
     fleet::Fleet,
     replica::{Group, Point, Replica},
@@ -11,9 +12,7 @@ use leasehold_testkit::{
     steps::{PATIENCE, poll},
 };
 use rand::{SeedableRng, rngs::StdRng, seq::SliceRandom};
-use std::time::Duration;
-
-const ROUNDS: usize = 5;
+use std::{mem::replace, time::Duration};
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
@@ -25,6 +24,7 @@ enum Fault {
     LostAnswerOfBatch,
     LateBatch,
     CrashOfServer,
+    NewShardCount,
 }
 
 const ON_BOTH: [Fault; 7] = [
@@ -36,28 +36,46 @@ const ON_BOTH: [Fault; 7] = [
     Fault::LostAnswerOfCall,
     Fault::LateFirstAttempt,
 ];
+const ON_POSTGRES: [Fault; 3] = [Fault::CrashOfServer, Fault::LostAnswerOfBatch, Fault::LateBatch];
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn mixed_faults_on_postgres_lose_and_double_nothing() {
-    let faults = [&ON_BOTH[..], &[Fault::LostAnswerOfBatch, Fault::LateBatch, Fault::CrashOfServer]].concat();
-    Box::pin(run(Engine::Postgres, &faults)).await;
+fn few(of_engine: &[Fault]) -> Vec<Fault> {
+    [&[Fault::Kill(Point::AfterCommit), Fault::Pause(Point::BeforeCommit)], of_engine].concat()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn mixed_faults_on_sqlite_lose_and_double_nothing() {
-    Box::pin(run(Engine::Sqlite, &ON_BOTH)).await;
+fn many(of_engine: &[Fault]) -> Vec<Fault> {
+    [&ON_BOTH, of_engine].concat().repeat(5)
 }
 
-async fn run(engine: Engine, faults: &[Fault]) {
+macro_rules! runs {
+    ($($test:ident: $engine:ident, $faults:expr, $load:expr;)*) => {$(
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn $test() {
+            Box::pin(run(Engine::$engine, $faults, $load)).await;
+        }
+    )*};
+}
+
+runs! {
+    transfers_on_postgres_keep_their_sum_and_settle: Postgres, few(&[Fault::CrashOfServer]), Caller::transfers;
+    transfers_on_sqlite_keep_their_sum_and_settle: Sqlite, few(&[]), Caller::transfers;
+    extended_transfers_on_postgres_keep_their_sum_and_settle: Postgres, many(&ON_POSTGRES), Caller::transfers;
+    extended_transfers_on_sqlite_keep_their_sum_and_settle: Sqlite, many(&[]), Caller::transfers;
+    extended_calls_on_postgres_lose_and_double_nothing: Postgres, many(&ON_POSTGRES), |caller, _| caller.load();
+    extended_calls_on_sqlite_lose_and_double_nothing: Sqlite, many(&[]), |caller, _| caller.load();
+}
+
+/// Each run also changes the number of shards once.
+async fn run(engine: Engine, mut faults: Vec<Fault>, start_load: fn(&Caller, u64) -> Load) {
     let seed = std::env::var("LEASEHOLD_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let (mut random, mut faults) = (StdRng::seed_from_u64(seed), faults.repeat(ROUNDS));
+    let mut random = StdRng::seed_from_u64(seed);
+    faults.push(Fault::NewShardCount);
     faults.shuffle(&mut random);
     let mut fleet = Fleet::new(engine, None).await;
     // A shard that is being handed to a replica when that fails stays reserved for a part of the ttl.
     fleet.group = Group { shards: 8, ttl: Duration::from_secs(15), max_cached: 2, ..fleet.group };
     let mut replicas = [fleet.replica().await, fleet.replica().await, fleet.replica().await];
-    let caller = fleet.caller().await;
-    let load = caller.load();
+    let mut caller = fleet.caller().await;
+    let mut load = start_load(&caller, seed);
 
     for fault in faults {
         caller.progress().await;
@@ -109,6 +127,21 @@ async fn run(engine: Engine, faults: &[Fault]) {
                 let (server, _) = fleet.database.postgres();
                 server.kill().await;
                 server.restart().await.unwrap();
+            }
+            Fault::NewShardCount => {
+                fleet.group = Group {
+                    name: "fewer-lists",
+                    shards: 4,
+                    replacing: Some(fleet.group.name),
+                    ..fleet.group
+                };
+                let new = [fleet.replica().await, fleet.replica().await, fleet.replica().await];
+                caller = fleet.caller().await;
+                // The former group runs until the new one has worked beside it.
+                let former_load = replace(&mut load, start_load(&caller, seed));
+                caller.progress().await;
+                former_load.stop().await;
+                replicas = new;
             }
         }
     }
