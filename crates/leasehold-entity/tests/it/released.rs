@@ -5,7 +5,7 @@
 //! | `program` | a replica that takes orders. It is built with the libraries of either version |
 //! | `stored` | the recorded databases |
 //! | `calls` | the recorded calls |
-//! | `fleet` | a rolling upgrade and its rollback |
+//! | `fleet` | a rolling upgrade and its rollback; one with transfers by message |
 //!
 //! `tests/stored/write.sh` makes the recordings.
 
@@ -14,11 +14,13 @@ mod fleet;
 mod program;
 mod stored;
 
+use leasehold_service::Reply;
 use leasehold_testkit::{
     postgres::PostgresServer,
     process::{Process, is_role},
     steps::PATIENCE,
 };
+use program::{Cart, Msg};
 use std::{
     os::unix::process::CommandExt,
     path::PathBuf,
@@ -44,6 +46,7 @@ fn url_of(server: &PostgresServer, role: &str) -> String {
 #[ignore = "a process that other tests start"]
 fn role_of_program() {
     if is_role(ROLE) {
+        program::SEND.get_or_init(|| |turn, to, item| turn.send::<Cart>(to, Msg::Add(item, Reply::none())));
         program::main().unwrap();
     }
 }

@@ -5,12 +5,16 @@ use super::{
     program::{BUSY_KEYS, SHARDS},
     url_of,
 };
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Database};
+use leasehold::shards::Layout;
 use leasehold_testkit::{
     process::Process,
     steps::{PATIENCE, eventually},
 };
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{path::PathBuf, process::Command};
+
+const ACCOUNTS: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
 
 fn released() -> Command {
     let Some(program) = std::env::var_os("LEASEHOLD_RELEASED") else {
@@ -59,8 +63,8 @@ async fn stop_writer(mut replica: Replica, name: &str) -> Vec<String> {
     (0..rounds).map(|round| format!("{name}-{round}")).collect()
 }
 
-/// The release has installed the tables. `owner` is the address of a role that may change them.
-async fn upgrade_and_roll_back(url: &str, owner: &str) {
+async fn upgrade_and_roll_back(cluster: &Cluster) {
+    let (url, owner) = &install_release(cluster).await;
     let mut old = Replica::start(released(), "old", url).await;
     until_it_leads_all(&mut old).await;
     old.ask("write").await;
@@ -102,22 +106,89 @@ async fn upgrade_and_roll_back(url: &str, owner: &str) {
     old.stop().await;
 }
 
+/// Who has paid which amount to whom.
+type Transfer = (&'static str, String, &'static str);
+
+/// Tries 100 random transfers, and returns those that were confirmed. The others must have had no effect.
+async fn transfer(replica: &mut Replica, random: &mut StdRng) -> Vec<Transfer> {
+    let mut confirmed = Vec::new();
+    for _ in 0..50 {
+        let [a, b] = ACCOUNTS.sample_array(random).unwrap();
+        for (from, to) in [(a, b), (b, a)] {
+            let amount = random.random_range(1..1_000_000).to_string();
+            let answer = replica.ask(&format!("transfer {from} {amount} {to}")).await;
+            confirmed.extend((answer == "Ok(())").then_some((from, amount, to)));
+        }
+    }
+    confirmed
+}
+
+/// The release refuses transfers, and leaves the messages to its shards waiting.
+async fn upgrade_with_transfers(cluster: &Cluster) {
+    let (url, owner) = &install_release(cluster).await;
+    let (random, layout) = (&mut StdRng::seed_from_u64(1), Layout::new("carts", SHARDS).unwrap());
+    let mut first = Replica::start(released(), "old", url).await;
+    first.ask("write").await;
+    install(Process::role(ROLE), owner).await;
+    stop_writer(first, "old").await;
+    let mut old = Replica::start(released(), "old", url).await;
+    until_it_leads_all(&mut old).await;
+    let mut new = Replica::of_this_version("new", url).await;
+    eventually("each leads a shard", async || new.ask("leading").await == "1").await;
+
+    let mut confirmed = transfer(&mut new, random).await;
+    let of_new = layout.shard_of(confirmed[0].0);
+    let waiting = confirmed.iter().filter(|(_, _, to)| layout.shard_of(to) != of_new).count();
+    assert!(0 < waiting && waiting < confirmed.len(), "{confirmed:?}");
+    cluster.until("SELECT count(*) FROM @message", &waiting.to_string()).await;
+
+    // The release starts beside waiting messages, gets the shard that they wait for, and is then replaced.
+    let mut last_old = Replica::start(released(), "old-again", url).await;
+    confirmed.extend(tokio::join!(transfer(&mut new, random), old.stop()).0);
+    eventually("it leads a shard", async || last_old.ask("leading").await == "1").await;
+    confirmed.extend(transfer(&mut new, random).await);
+    let mut last_new = Replica::of_this_version("new-again", url).await;
+    confirmed.extend(tokio::join!(transfer(&mut new, random), last_old.stop()).0);
+    let after_rollout = transfer(&mut last_new, random).await;
+    assert_eq!(after_rollout.len(), 100);
+    confirmed.extend(after_rollout);
+
+    cluster.until("SELECT count(*) FROM @message", "0").await;
+    for key in ACCOUNTS {
+        let debits =
+            confirmed.iter().filter(|(from, ..)| *from == key).map(|(_, amount, _)| format!("-{amount}"));
+        let credits = confirmed.iter().filter(|(.., to)| *to == key).map(|(_, amount, _)| amount.clone());
+        let (mut expected, mut stored) = (debits.chain(credits).collect::<Vec<_>>(), cluster.stored(key));
+        expected.sort();
+        stored.sort();
+        assert_eq!(stored, expected, "a transfer of {key} was lost or doubled");
+    }
+    tokio::join!(new.stop(), last_new.stop());
+}
+
+/// Lets the release install its tables. Returns the addresses for replicas and for the owner of the tables.
+async fn install_release(cluster: &Cluster) -> (String, String) {
+    let Database::Postgres(server) = &cluster.database else {
+        let url = format!("{}?busy_timeout=30s", cluster.url());
+        install(released(), &url).await;
+        return (url.clone(), url);
+    };
+    let owner = url_of(server, "postgres");
+    install(released(), &owner).await;
+    server.sql(concat!("CREATE ROLE app LOGIN;", include_str!("../../stored/grants.sql")));
+    (url_of(server, "app"), owner)
+}
+
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_sqlite() {
-    let cluster = Cluster::sqlite();
-    let url = format!("{}?busy_timeout=30s", cluster.url());
-    install(released(), &url).await;
-    upgrade_and_roll_back(&url, &url).await;
+    upgrade_and_roll_back(&Cluster::sqlite()).await;
+    upgrade_with_transfers(&Cluster::sqlite()).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_postgres() {
-    let cluster = Cluster::postgres().await;
-    let server = cluster.server();
-    let owner = url_of(server, "postgres");
-    install(released(), &owner).await;
-    server.sql(concat!("CREATE ROLE app LOGIN;", include_str!("../../stored/grants.sql")));
-    upgrade_and_roll_back(&url_of(server, "app"), &owner).await;
+    upgrade_and_roll_back(&Cluster::postgres().await).await;
+    upgrade_with_transfers(&Cluster::postgres().await).await;
 }
