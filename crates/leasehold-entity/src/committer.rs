@@ -7,7 +7,9 @@ mod batcher;
 
 use crate::{
     Storage, StorageError, TARGET,
-    database::{Alarm, Database, OwnerRow, Part, Read, Receipt, Record, State, Table, messages::Mail},
+    database::{
+        Alarm, CHECKPOINT, Database, OwnerRow, Part, Read, Receipt, Record, State, Table, messages::Mail,
+    },
     health::{Health, RUNTIME_ENDED},
     queue::{Item, Queue},
 };
@@ -257,6 +259,13 @@ impl Owner {
         let lease = &part.lease;
         let Some(row) = row else {
             self.lacks_row.store(true, SeqCst);
+            if &*part.kind == CHECKPOINT {
+                let why = format!(
+                    "the checkpoint of {} was deleted, or a restore has removed it: claim it again",
+                    self.term.name()
+                );
+                return Err(StorageError::Unclaimed(why));
+            }
             return Err(StorageError::Unclaimed(format!(
                 "the owner row of {lease} for the kind `{}` is gone. If a restore has not brought it back, restart a replica",
                 part.kind

@@ -73,7 +73,7 @@ pub enum Reason {
     #[error("the leader's actor is starting or stopping, or is not served through a `Network`")]
     NotReady,
     /// The actor is too busy to answer in time, or a limit of calls or of their bytes is reached, here or at the leader.
-    #[error("too many calls are waiting")]
+    #[error("too many calls are waiting, or too many messages for an entity that this call sends to")]
     Overloaded,
     /// A message exceeds [`max_message_bytes`](crate::NetworkBuilder::max_message_bytes), here or at the leader.
     #[error("a message of {bytes} bytes exceeds `max_message_bytes`, which is {limit}")]

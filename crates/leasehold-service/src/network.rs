@@ -17,6 +17,8 @@ use leasehold::{
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
+type OfferedShards<K> = (ShardsBuilder<K>, Arc<Server>, Arc<Offer>);
+
 /// How long the store keeps the address of a process that has crashed.
 const ADDRESS_TTL: Duration = Duration::from_secs(30);
 
@@ -237,7 +239,7 @@ impl Network {
         shards: ShardsBuilder<K>,
         adapter: Adapter,
         unfit: Option<watch::Receiver<Option<Unfit>>>,
-    ) -> Result<(ShardsBuilder<K>, Arc<Server>, Arc<Offer>), NetworkError> {
+    ) -> Result<OfferedShards<K>, NetworkError> {
         let (server, mut health) = self.server(shards.node())?;
         if let Some(unfit) = unfit {
             (health, _) = health.and(unfit);

@@ -47,6 +47,11 @@ BEGIN
   INSERT INTO @schema@.message (kind, key, slot, body, sent_at, due_at) VALUES (
     send.kind, send.key, get_byte(hash, 6) % 16 * 256 + get_byte(hash, 7), send.message, clock_timestamp(), clock_timestamp());
 END $$;
+-- A literal or a parameter without a type is taken for a text.
+CREATE OR REPLACE FUNCTION @schema@.send(kind text, key text, message text) RETURNS void LANGUAGE sql
+  AS $$ SELECT @schema@.send($1, $2, $3::pg_catalog.json) $$;
+CREATE OR REPLACE FUNCTION @schema@.send(kind text, key text, message jsonb) RETURNS void LANGUAGE sql
+  AS $$ SELECT @schema@.send($1, $2, $3::pg_catalog.json) $$;
 
 -- `commit_batch`, and the messages of the parts that it has written: those that they have handled, the new ones, and as JSON the
 -- rarer changes.
@@ -65,6 +70,7 @@ DECLARE
   unwritten bigint[] := '{}';
   moment timestamptz := clock_timestamp();
   deleted bigint;
+  ignored text;
   e record;
 BEGIN
   FOR at_position, its_fence, its_process, its_sequence IN SELECT * FROM @schema@.commit_batch(
@@ -74,46 +80,54 @@ BEGIN
     unwritten := unwritten || at_position;
     RETURN NEXT;
   END LOOP;
-  -- The keys are compared because ids can return after a restore.
-  IF updates IS NOT NULL THEN
-    UPDATE @schema@.message t SET due_at = moment + u.millis * interval '1 ms', failures = u.failures, error = u.error,
-        body = coalesce(u.body, t.body), version = coalesce(u.version, t.version), trace = coalesce(u.trace, t.trace),
-        task = CASE WHEN u.body IS NULL THEN t.task END
-      FROM json_to_recordset(updates::json)
-        u(part bigint, key text, id bigint, millis bigint, failures bigint, error text, body text, version bigint, trace text)
-      WHERE u.part <> ALL (unwritten) AND t.id = ANY (ARRAY[u.id]) AND t.key IS NOT DISTINCT FROM u.key;
-  END IF;
-  IF cardinality(h_part) > 0 THEN
-    DELETE FROM @schema@.message t USING unnest(h_part, h_key, h_id) h(part, key, id)
-      WHERE h.part <> ALL (unwritten) AND t.id = ANY (ARRAY[h.id]) AND t.key IS NOT DISTINCT FROM h.key;
-    GET DIAGNOSTICS deleted = ROW_COUNT;
-    IF deleted < cardinality(h_part) THEN
-      IF deleted < (SELECT count(*) FROM unnest(h_part) part WHERE part <> ALL (unwritten)) THEN
-        RAISE 'a message was removed from the table during its turn';
+  LOCK @schema@.message IN ROW EXCLUSIVE MODE;
+  -- Rows that somebody else has locked must not hold up all other keys.
+  ignored := set_config('lock_timeout', '10ms', true);
+  BEGIN
+    -- The keys are compared because ids can return after a restore.
+    IF updates IS NOT NULL THEN
+      UPDATE @schema@.message t SET due_at = moment + u.millis * interval '1 ms', failures = u.failures, error = u.error,
+          body = coalesce(u.body, t.body), version = coalesce(u.version, t.version), trace = coalesce(u.trace, t.trace),
+          task = CASE WHEN u.body IS NULL THEN t.task END
+        FROM json_to_recordset(updates::json)
+          u(part bigint, key text, id bigint, millis bigint, failures bigint, error text, body text, version bigint, trace text)
+        WHERE u.part <> ALL (unwritten) AND t.id = ANY (ARRAY[u.id]) AND t.key IS NOT DISTINCT FROM u.key;
+    END IF;
+    IF cardinality(h_part) > 0 THEN
+      DELETE FROM @schema@.message t USING unnest(h_part, h_key, h_id) h(part, key, id)
+        WHERE h.part <> ALL (unwritten) AND t.id = ANY (ARRAY[h.id]) AND t.key IS NOT DISTINCT FROM h.key;
+      GET DIAGNOSTICS deleted = ROW_COUNT;
+      IF deleted < cardinality(h_part) THEN
+        IF deleted < (SELECT count(*) FROM unnest(h_part) part WHERE part <> ALL (unwritten)) THEN
+          RAISE 'a message was removed from the table during its turn';
+        END IF;
       END IF;
     END IF;
-  END IF;
-  IF erasures IS NOT NULL THEN
-    FOR e IN SELECT * FROM json_to_recordset(erasures::json) x(part bigint, key text, slot bigint, id text, millis bigint)
-      WHERE x.part <> ALL (unwritten)
-    LOOP
+    IF erasures IS NOT NULL THEN
+      FOR e IN SELECT * FROM json_to_recordset(erasures::json) x(part bigint, key text, slot bigint, id text, millis bigint)
+        WHERE x.part <> ALL (unwritten)
+      LOOP
+        DELETE FROM @schema@.message WHERE id = ANY (ARRAY(
+          SELECT id FROM @schema@.message WHERE kind = kinds[e.part] AND slot = e.slot AND key BETWEEN e.key AND e.key
+            AND name IS NULL AND due_at IS NOT NULL ORDER BY key, id
+        ) || ARRAY(SELECT id FROM @schema@.message WHERE kind = kinds[e.part] AND key = e.key AND due_at IS NULL));
+        UPDATE @schema@.receipt SET reply = '', expires_at = least(expires_at, moment + e.millis * interval '1 ms')
+          WHERE ctid = ANY (ARRAY(SELECT ctid FROM @schema@.receipt WHERE key BETWEEN e.key AND e.key ORDER BY key))
+            AND kind IS NOT DISTINCT FROM kinds[e.part] AND call_id IS DISTINCT FROM e.id;
+      END LOOP;
+    END IF;
+    -- Without a name, all timers and tasks of the key go.
+    IF cancellations IS NOT NULL THEN
       DELETE FROM @schema@.message WHERE id = ANY (ARRAY(
-        SELECT id FROM @schema@.message WHERE kind = kinds[e.part] AND slot = e.slot AND key BETWEEN e.key AND e.key
-          AND name IS NULL AND due_at IS NOT NULL ORDER BY key, id
-      ) || ARRAY(SELECT id FROM @schema@.message WHERE kind = kinds[e.part] AND key = e.key AND due_at IS NULL));
-      UPDATE @schema@.receipt SET reply = '', expires_at = least(expires_at, moment + e.millis * interval '1 ms')
-        WHERE ctid = ANY (ARRAY(SELECT ctid FROM @schema@.receipt WHERE key BETWEEN e.key AND e.key ORDER BY key))
-          AND kind IS NOT DISTINCT FROM kinds[e.part] AND call_id IS DISTINCT FROM e.id;
-    END LOOP;
-  END IF;
-  -- Without a name, all timers and tasks of the key go.
-  IF cancellations IS NOT NULL THEN
-    DELETE FROM @schema@.message WHERE id = ANY (ARRAY(
-      SELECT t.id FROM json_to_recordset(cancellations::json) c(part bigint, key text, name text), LATERAL (
-        SELECT id, name FROM @schema@.message WHERE kind = kinds[c.part] AND key = c.key AND name >= coalesce(c.name, '')
-        ORDER BY name LIMIT CASE WHEN c.name IS NOT NULL THEN 1 END) t
-      WHERE c.part <> ALL (unwritten) AND t.name = coalesce(c.name, t.name)));
-  END IF;
+        SELECT t.id FROM json_to_recordset(cancellations::json) c(part bigint, key text, name text), LATERAL (
+          SELECT id, name FROM @schema@.message WHERE kind = kinds[c.part] AND key = c.key AND name >= coalesce(c.name, '')
+          ORDER BY name LIMIT CASE WHEN c.name IS NOT NULL THEN 1 END) t
+        WHERE c.part <> ALL (unwritten) AND t.name = coalesce(c.name, t.name)));
+    END IF;
+  EXCEPTION WHEN lock_not_available THEN
+    RAISE SQLSTATE 'LH001' USING MESSAGE = 'another transaction has locked one of its messages, timers, tasks or receipts';
+  END;
+  ignored := set_config('lock_timeout', '500ms', true);
   -- The owner row puts the commits of a sender in order, so the ids of its messages ascend.
   IF cardinality(m_part) > 0 THEN
     INSERT INTO @schema@.message (kind, key, slot, name, task, task_id, sender_kind, sender_key, version, body, trace, hops, sent_at, due_at)

@@ -40,10 +40,14 @@ pub(crate) struct Mailboxes {
     must_search: Notify,
 }
 
-/// Each has places of its own, so that a new message never waits for a backlog, nor a backlog for new messages.
+/// Each has places of its own, so that none waits for a backlog in another.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Lane {
+    /// Mailboxes that the search has found, and further pages.
     Backlog,
+    /// Timers and tasks that the search has found.
+    Named,
+    /// What a commit or a hint has announced.
     New,
 }
 
@@ -52,8 +56,8 @@ struct Keys {
     /// And how they were woken again.
     open: HashMap<Arc<str>, Option<Lane>>,
     /// By lane.
-    waiting: [LinkedHashSet<Arc<str>>; 2],
-    places_taken: [usize; 2],
+    waiting: [LinkedHashSet<Arc<str>>; 3],
+    places_taken: [usize; 3],
 }
 
 /// The place of an open key.
@@ -113,20 +117,21 @@ impl Mailboxes {
     fn open_next(self: &Arc<Self>) -> Option<OpenMailbox> {
         let mut keys = lock(&self.keys);
         let Keys { open, waiting, places_taken } = &mut *keys;
-        let mut free =
-            [Lane::New, Lane::Backlog].into_iter().filter(|lane| places_taken[*lane as usize] < PLACES);
+        let mut free = [Lane::New, Lane::Named, Lane::Backlog]
+            .into_iter()
+            .filter(|lane| places_taken[*lane as usize] < PLACES);
         let (lane, key) = free.find_map(|lane| Some((lane, waiting[lane as usize].pop_front()?)))?;
         waiting.iter_mut().for_each(|waiting| _ = waiting.remove(&key));
         places_taken[lane as usize] += 1;
         open.insert(key.clone(), None);
-        if waiting[Lane::Backlog as usize].len() == SEARCH_KEYS - 1 {
+        if waiting[lane as usize].len() < SEARCH_KEYS && lane != Lane::New {
             self.has_room.notify_one();
         }
         Some(OpenMailbox { key, lane, all: self.clone() })
     }
 
-    fn is_crowded(&self) -> bool {
-        lock(&self.keys).waiting[Lane::Backlog as usize].len() >= SEARCH_KEYS
+    fn waiting(&self, lane: Lane) -> usize {
+        lock(&self.keys).waiting[lane as usize].len()
     }
 }
 
@@ -149,25 +154,26 @@ pub(super) async fn search(kind: Weak<Kind>, all: Arc<Mailboxes>, check: Check) 
     // Of the searches since the last pause.
     let mut took = Duration::ZERO;
     loop {
-        // Not for ever, or keys with long mailboxes would keep all others from being found.
-        let room = async {
-            while all.is_crowded() {
-                all.has_room.notified().await;
-            }
-        };
-        let _ = timeout(SEARCH_PAUSE.1, room).await;
         let (Some(kind), began) = (kind.upgrade(), Instant::now()) else { return };
-        let may_find_more = search.next(&kind).await;
+        let unfinished = search.next(&kind).await;
         drop(kind);
         took += began.elapsed();
-        if !may_find_more {
+        if unfinished.is_empty() {
             // Hints do most of the work, so searches get a tenth of the time unless they are asked for.
             let (idle, took) =
                 (search.found_at.map_or(Duration::MAX, |at| at.elapsed()), std::mem::take(&mut took));
             let least = took.clamp(SEARCH_PAUSE.0, SEARCH_PAUSE.1);
             let pause = (idle / 10).max(took * 10).clamp(least, SEARCH_PAUSE.1);
             let _ = tokio::join!(sleep(least), timeout(pause, all.must_search.notified()));
+            continue;
         }
+        let room = async {
+            while unfinished.iter().all(|lane| all.waiting(*lane) >= SEARCH_KEYS) {
+                all.has_room.notified().await;
+            }
+        };
+        // Not for ever, because the other lane may have work by then.
+        let _ = timeout(SEARCH_PAUSE.1, room).await;
     }
 }
 
@@ -180,26 +186,22 @@ struct Search {
 }
 
 impl Search {
-    /// Returns whether it is to go on at once.
-    async fn next(&mut self, kind: &Kind) -> bool {
+    /// Returns the lanes for which more may be due.
+    async fn next(&mut self, kind: &Kind) -> Vec<Lane> {
         let open: Vec<_> = kind.led_shards().into_iter().filter(|shard| shard.refusal().is_none()).collect();
         // Its tasks cannot start, and would be found again and again.
         let is_draining = open.iter().any(|shard| shard.outlet.is_draining());
         let shards: Vec<_> = open.into_iter().map(|shard| i64::from(shard.index)).collect();
         // A search that fails goes on without shards, so that the replica gets none back until it works.
         if shards.is_empty() && !self.limit.has_failed() || !kind.storage.0.destinations.has_table() {
-            return false;
+            return Vec::new();
         }
         let (keys, after) = (&kind.mailboxes.keys, &self.after);
         let ask = |limit| {
             let tasks = kind.tasks.unwanted().filter(|_| !is_draining);
             let except = {
                 let keys = lock(keys);
-                keys.open
-                    .keys()
-                    .chain(&keys.waiting[Lane::Backlog as usize])
-                    .map(ToString::to_string)
-                    .collect()
+                keys.open.keys().chain(&keys.waiting[Lane::Named as usize]).map(ToString::to_string).collect()
             };
             let (name, count, shards, after) =
                 (kind.name.clone(), kind.layout.count(), shards.clone(), after.clone());
@@ -217,19 +219,25 @@ impl Search {
         let Some((Found { mailboxes, named }, _)) = self.limit.page(&self.check, ask, count).await else {
             // A restore may have removed the table.
             let _ = kind.storage.find_messages().await;
-            return false;
+            return Vec::new();
         };
-        let (is_round, has_more_named) = (mailboxes.len() < size.min(self.limit.get()), named.len() >= size);
-        self.after = mailboxes.last().filter(|_| !is_round).map(|(last, _)| last.clone()).unwrap_or_default();
-        let due = mailboxes.into_iter().filter_map(|((_, key), is_due)| is_due.then_some(key)).chain(named);
-        let new: Vec<Arc<str>> = {
-            let keys = lock(keys);
-            due.filter(|key| !keys.open.contains_key(&**key)).map(Into::into).collect()
-        };
-        if !new.is_empty() {
-            self.found_at = Some(Instant::now());
+        let is_round = mailboxes.len() < size.min(self.limit.get());
+        let unfinished = [(!is_round).then_some(Lane::Backlog), (named.len() >= size).then_some(Lane::Named)];
+        // No mailbox is passed over for lack of room.
+        if kind.mailboxes.waiting(Lane::Backlog) + mailboxes.len() <= MAX_WAITING {
+            self.after =
+                mailboxes.last().filter(|_| !is_round).map(|(last, _)| last.clone()).unwrap_or_default();
         }
-        kind.mailboxes.wake_in(Lane::Backlog, new);
-        !is_round || has_more_named
+        let due = mailboxes.into_iter().filter_map(|((_, key), is_due)| is_due.then_some(key)).collect();
+        for (lane, mut found) in [(Lane::Backlog, due), (Lane::Named, named)] {
+            let keys = lock(keys);
+            found.retain(|key| !keys.open.contains_key(&**key));
+            drop(keys);
+            if !found.is_empty() {
+                self.found_at = Some(Instant::now());
+            }
+            kind.mailboxes.wake_in(lane, found.into_iter().map(Into::into));
+        }
+        unfinished.into_iter().flatten().collect()
     }
 }

@@ -39,6 +39,7 @@ pub(crate) enum Step {
     Delete,
     Erase,
     Fail,
+    Sleep(Duration),
     /// For a permit of the gate.
     Wait,
 }
@@ -94,6 +95,7 @@ impl<const IS_OTHER: bool> Entity for Agent<IS_OTHER> {
                 Step::Delete => turn.delete(),
                 Step::Erase => turn.erase(),
                 Step::Fail => return Err("as it was\0told".into()),
+                Step::Sleep(time) => tokio::time::sleep(time).await,
                 Step::Wait => turn.shared().gate.acquire().await?.forget(),
             }
         }

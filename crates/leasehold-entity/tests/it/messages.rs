@@ -197,6 +197,8 @@ async fn sql_sends_with_its_transaction_also_if_that_commits_late() {
         ("'agents', 'x', '1'", "never had"),
         ("'agent', '', '1'", "200 bytes"),
         ("'agent', 'x', NULL", "must be JSON"),
+        ("'agent', 'x', 'Do'::text", "type json"),
+        ("'agent', '', '1'::jsonb", "200 bytes"),
     ] {
         let error = client.batch_execute(&format!("SELECT leasehold_entity.send({bad})")).await.unwrap_err();
         assert!(error.as_db_error().unwrap().message().contains(why), "{error:?}");
@@ -290,6 +292,37 @@ async fn a_failing_message_holds_up_only_its_mailbox_and_for_about_nine_minutes(
     assert_eq!(agents.log("y").await, ["call", "timer"]);
     agents.until("y", &["call", "timer", "message"]).await;
     assert!(began.elapsed() < 9 * MINUTE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_mailboxes_hold_up_neither_their_own_timers_nor_those_of_other_keys() {
+    let cluster = Cluster::memory().await;
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    for n in 0..1100 {
+        agents.tell("x", vec![send(&n.to_string(), [Step::Sleep(2 * SECOND)]); 8]).await.unwrap();
+    }
+    for key in ["0", "other"] {
+        agents.tell(key, [timer("t", 2 * SECOND, [note("timer")])]).await.unwrap();
+    }
+    sleep(6 * SECOND).await;
+    for key in ["other", "0"] {
+        assert_eq!(agents.log(key).await, ["timer"]);
+    }
+}
+
+#[tokio::test]
+async fn a_locked_message_fails_only_the_turns_of_its_key() {
+    let cluster = Cluster::postgres().await;
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    agents.tell("x", [timer("t", MINUTE, [])]).await.unwrap();
+    let (client, connection) = tokio_postgres::connect(&cluster.url(), tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    client.batch_execute("BEGIN; SELECT FROM leasehold_entity.message FOR UPDATE").await.unwrap();
+    let (locked, other) =
+        tokio::join!(agents.tell("x", [Step::Delete]), agents.tell("y", [send("z", [note(1)])]));
+    assert_failed(locked, "has locked one of its messages");
+    other.unwrap();
+    agents.until("z", &["1"]).await;
 }
 
 #[tokio::test]

@@ -15,15 +15,20 @@ use crate::{
     turn::Trigger,
 };
 use leasehold_service::Reason;
-use std::{cmp::Reverse, collections::VecDeque, pin::pin, sync::Arc};
+use std::{cmp::Reverse, collections::VecDeque, pin::pin, sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// A longer chain of messages continues in a linked trace.
 const HOPS_OF_A_TRACE: i64 = 32;
+
+/// A page ends after this time, so that slow handlers hold up neither the timers of their key nor the keys that wait for a place.
+const PAGE_TIME: Duration = Duration::from_millis(250);
 
 /// The rows that were read, and have not had their turn.
 pub(super) struct Page {
     open: Arc<OpenMailbox>,
     rows: VecDeque<Message>,
+    until: Instant,
 }
 
 impl Page {
@@ -80,12 +85,12 @@ impl KeyTask {
         }
         // Timers come first, the most overdue before the others.
         rows.sort_by_key(|row| (row.name.is_none(), Reverse(row.name.as_ref().map(|_| row.late)), row.id));
-        let mut page = Page { open: Arc::new(open), rows: rows.into() };
+        let mut page = Page { open: Arc::new(open), rows: rows.into(), until: Instant::now() + PAGE_TIME };
         uncommitted.iter().for_each(|mail| page.forget(mail));
         let (tasks, rows): (VecDeque<_>, _) = page.rows.into_iter().partition(|row| row.task.is_some());
         if self.obstacle().is_none() {
             tasks.into_iter().for_each(|task| self.shard.start_task(key, task));
-            self.page = Some(Page { open: page.open, rows });
+            self.page = Some(Page { rows, ..page });
             self.deliver(true).await;
         }
     }
@@ -103,7 +108,10 @@ impl KeyTask {
             }
             Ok(state)
         };
+        let began = Instant::now();
         let prepared = self.await_while_shedding(pin!(prepare), || self.obstacle()).await.flatten();
+        // To read the rows again would only add to the load of a database that is behind.
+        page.until += began.elapsed();
         let Some(stored) = prepared.ok().filter(|_| self.obstacle().is_none()) else { return };
 
         let (kind, trigger) = (self.shard.kind.clone(), Trigger::Message(&row));
@@ -132,7 +140,9 @@ impl KeyTask {
             }
             Err(_) => return,
         };
-        if !page.rows.is_empty() {
+        if !page.rows.is_empty() && Instant::now() >= page.until {
+            page.open.wake_again();
+        } else if !page.rows.is_empty() {
             self.page = Some(page);
             self.update(|active| active.queue.insert(active.queue.len().min(1), Job::Row));
         }
