@@ -34,8 +34,6 @@ const CHANGE_BYTES: usize = 4 << 10;
 const MAX_UNCOMMITTED_BYTES: usize = 64 << 20;
 /// What a change counts as at least, so that at most 8,192 wait for a slow database.
 const LEAST_BYTES: usize = 8 << 10;
-/// The same for the later turns of a page of messages, so that calls and new messages do not queue behind a backlog.
-const MAX_BACKLOG_BYTES: usize = MAX_UNCOMMITTED_BYTES / 4;
 /// An owner with less than this never waits for room, so that others cannot take it all.
 const RESERVED_BYTES: usize = 16 * LEAST_BYTES;
 
@@ -138,16 +136,7 @@ impl Owner {
 
     /// Waits until another turn may begin.
     pub(crate) async fn room(&self) {
-        self.room_in(&self.storage.0.committer.uncommitted).await;
-    }
-
-    /// The same for a turn that gives way to others.
-    pub(crate) async fn room_for_backlog(&self) {
-        self.room_in(&self.storage.0.committer.backlog).await;
-    }
-
-    async fn room_in<const MAX: usize>(&self, all: &Budget<MAX>) {
-        let own = &self.uncommitted;
+        let (all, own) = (&self.storage.0.committer.uncommitted, &self.uncommitted);
         let is_full = || all.is_full() && own.is_full();
         while is_full() {
             // Boxed, because it is rare, and each active key has this future.
@@ -198,7 +187,6 @@ impl Owner {
             Change { owner, lineage, writes, span, done, sent_as: 0, fails_since: None, rejection: None };
         let (bytes, committer) = (change.bytes().max(LEAST_BYTES), &self.storage.0.committer);
         committer.uncommitted.take(bytes);
-        committer.backlog.take(bytes);
         self.uncommitted.take(bytes);
         if let Err(unsent) = committer.queue.send(change) {
             unsent.0.finish(Err(self.end.get_or_init(runtime_ended).clone()));
@@ -360,7 +348,6 @@ impl Change {
     fn release(&mut self) -> Option<Done> {
         let (done, bytes) = (self.done.take()?, self.bytes().max(LEAST_BYTES));
         self.owner.storage.0.committer.uncommitted.give_back(bytes);
-        self.owner.storage.0.committer.backlog.give_back(bytes);
         self.owner.uncommitted.give_back(bytes);
         Some(done)
     }
@@ -432,8 +419,6 @@ impl<const MAX: usize> Budget<MAX> {
 pub(crate) struct Committer {
     queue: mpsc::UnboundedSender<Change>,
     uncommitted: Budget<MAX_UNCOMMITTED_BYTES>,
-    /// Counts the same bytes.
-    backlog: Budget<MAX_BACKLOG_BYTES>,
 }
 
 impl Committer {
@@ -448,6 +433,6 @@ impl Committer {
                     .await;
             }
         });
-        Self { queue, uncommitted: Budget::default(), backlog: Budget::default() }
+        Self { queue, uncommitted: Budget::default() }
     }
 }

@@ -46,7 +46,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::Notify,
+    sync::{Notify, Semaphore},
     time::{Instant, timeout},
 };
 use tracing::Span;
@@ -55,6 +55,8 @@ use tracing::Span;
 const CLAIM_WITHIN: Duration = Duration::from_secs(10);
 /// How long a handoff waits for the database, so that its subscribers need no gap.
 const VERIFY_WITHIN: Duration = Duration::from_secs(1);
+/// One batch, which all shards share.
+const BACKLOG_TURNS: usize = 1024;
 
 pub(crate) struct Shard {
     kind: Arc<Kind>,
@@ -63,6 +65,8 @@ pub(crate) struct Shard {
     outlet: Outlet,
     actor: OnceLock<ActorRef<extension::Input>>,
     keys: Mutex<Keys>,
+    /// For the uncommitted turns of pages, beyond the first of each. Calls would otherwise queue behind many batches of them.
+    backlog: Arc<Semaphore>,
     is_idle: Notify,
     /// Set if the kind belongs to another group or store: what callers are told.
     retirement: OnceLock<Reason>,
@@ -127,7 +131,19 @@ impl Shard {
         let owner = Owner::new(&kind.storage, kind.name.clone(), term, row, served);
         let (actor, keys) = (OnceLock::new(), Mutex::default());
         let (retirement, end) = (OnceLock::new(), Once::new());
-        Arc::new(Self { kind, index, owner, outlet, actor, keys, is_idle: Notify::new(), retirement, end })
+        let backlog = Arc::new(Semaphore::new((BACKLOG_TURNS / kind.layout.count() as usize).clamp(4, 256)));
+        Arc::new(Self {
+            kind,
+            index,
+            owner,
+            outlet,
+            actor,
+            keys,
+            backlog,
+            is_idle: Notify::new(),
+            retirement,
+            end,
+        })
     }
 
     /// Why no turn may begin.

@@ -16,7 +16,7 @@ use crate::{
 };
 use leasehold_service::Reason;
 use std::{cmp::Reverse, collections::VecDeque, pin::pin, sync::Arc, time::Duration};
-use tokio::time::Instant;
+use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
 /// A longer chain of messages continues in a linked trace.
 const HOPS_OF_A_TRACE: i64 = 32;
@@ -47,6 +47,7 @@ pub(super) struct Delivery {
     id: i64,
     failures: i64,
     is_named: bool,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Delivery {
@@ -101,11 +102,7 @@ impl KeyTask {
         let Some(row) = page.rows.pop_front() else { return };
         let prepare = async {
             let (state, _) = self.read(self.update(|active| active.state.clone()), Vec::new()).await?;
-            // Calls that wait behind this row must not give way.
-            match is_first || self.update(|active| !active.queue.is_empty()) {
-                true => self.shard.owner.room().await,
-                false => self.shard.owner.room_for_backlog().await,
-            }
+            self.shard.owner.room().await;
             Ok(state)
         };
         let began = Instant::now();
@@ -120,11 +117,12 @@ impl KeyTask {
             && (row.hops == 0 || row.hops % HOPS_OF_A_TRACE != 0);
         let span = kind.continue_trace(self.span(None, trigger.name()), &row, is_child);
         kind.instruments.entity_delivery(kind.layout.name(), trigger.name(), row.late);
-        let delivery = Delivery {
+        let mut delivery = Delivery {
             open: page.open.clone(),
             id: row.id,
             failures: row.failures,
             is_named: row.name.is_some(),
+            permit: None,
         };
         let (writes, events) = match self.turn(stored, trigger, &span).await {
             Ok(mut outcome) => {
@@ -140,6 +138,14 @@ impl KeyTask {
             }
             Err(_) => return,
         };
+        // After the turn, so that a handler that hangs has no permit. Calls that wait behind this row must not give way.
+        if !is_first && self.update(|active| active.queue.is_empty()) {
+            let (began, permit) = (Instant::now(), self.shard.backlog.clone().acquire_owned());
+            let Ok(permit) = self.await_while_shedding(pin!(permit), || self.obstacle()).await else {
+                return;
+            };
+            (delivery.permit, page.until) = (permit.ok(), page.until + began.elapsed());
+        }
         if !page.rows.is_empty() && Instant::now() >= page.until {
             page.open.wake_again();
         } else if !page.rows.is_empty() {
