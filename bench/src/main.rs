@@ -164,7 +164,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "waiters" => waiters::run(&mut table)?,
             "postgres" => postgres::run(&mut table)?,
             _ if part.starts_with("messages") => {
-                entities::messages::run(&mut table, part, NonZero::<u32>::MIN)?
+                entities::messages::run(&mut table, part, NonZero::<u32>::MIN)?;
             }
             _ => bail!("there is no part {part}"),
         }

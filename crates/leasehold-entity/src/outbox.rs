@@ -10,6 +10,7 @@ use crate::{
 };
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
+use std::time::Duration;
 
 const MAX_ROWS: usize = 1024;
 const MAX_BYTES: usize = 1 << 20;
@@ -40,7 +41,7 @@ impl Outbox {
         value: &(impl Serialize + DeserializeOwned),
     ) {
         let (name, due, task) =
-            named.map_or((None, Due::After(Default::default()), None), |it| (Some(it.name), it.due, it.task));
+            named.map_or((None, Due::After(Duration::ZERO), None), |it| (Some(it.name), it.due, it.task));
         name.into_iter().for_each(|name| self.cancel(name));
         let what = if task.is_some() { "task" } else { "message" };
         let body = match check_name("key of a receiver", key).and_then(|()| encode(what, value, None)) {

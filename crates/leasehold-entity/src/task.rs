@@ -74,7 +74,7 @@ impl<E: Entity> Run<E> {
     pub fn publish(&self, event: &<E::Protocol as Protocol>::Event) {
         match serde_json::to_vec(event) {
             Ok(json) if json.len() <= crate::MAX_JSON_BYTES => {
-                self.facts.outlet.publish(self.key(), &json.into())
+                self.facts.outlet.publish(self.key(), &json.into());
             }
             _ => {
                 tracing::warn!(target: TARGET, kind = E::KIND, "the event of a task is too large, or cannot be written as JSON");

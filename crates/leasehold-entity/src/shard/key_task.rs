@@ -438,7 +438,7 @@ impl KeyTask {
                 (Some(AfterCommit::Answer(call, Ok(reply))), Ok(())) => call.answer(reply),
                 (Some(AfterCommit::Answer(call, Err(reason))), Ok(())) => call.refuse(reason),
                 (Some(AfterCommit::Watch(call, reply)), Ok(())) => {
-                    call.answer(shard.outlet.with_position(&reply))
+                    call.answer(shard.outlet.with_position(&reply));
                 }
                 (
                     Some(AfterCommit::Answer(call, _) | AfterCommit::Watch(call, _)),

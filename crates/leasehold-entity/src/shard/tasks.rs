@@ -29,10 +29,12 @@ pub(super) struct Tasks {
     running: Mutex<Running>,
 }
 
+/// The id of its row, and its name.
+type RunningTask = (i64, Arc<str>, AbortHandle);
+
 #[derive(Default)]
 struct Running {
-    /// The ids of their rows, and their names.
-    by_key: HashMap<Arc<str>, Vec<(i64, Arc<str>, AbortHandle)>>,
+    by_key: HashMap<Arc<str>, Vec<RunningTask>>,
     count: usize,
 }
 

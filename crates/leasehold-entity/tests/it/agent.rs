@@ -30,10 +30,10 @@ protocol!(Msg, name = "agent", event = String);
 pub(crate) enum Step {
     Note(String),
     NoteOrigin,
-    Send(String, Vec<Step>),
-    SendToOtherKind(Vec<Step>),
-    Timer(String, Duration, Vec<Step>),
-    TimerAtNowPlus(String, Duration, Vec<Step>),
+    Send(String, Vec<Self>),
+    SendToOtherKind(Vec<Self>),
+    Timer(String, Duration, Vec<Self>),
+    TimerAtNowPlus(String, Duration, Vec<Self>),
     Start(String, Job),
     Cancel(String),
     Delete,
@@ -74,10 +74,14 @@ impl<const IS_OTHER: bool> Entity for Agent<IS_OTHER> {
     async fn handle(&mut self, msg: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
         let steps = match msg {
             Msg::Do(steps) => steps,
-            Msg::Log(reply) => return Ok(reply.send(self.log.clone())),
+            Msg::Log(reply) => {
+                reply.send(self.log.clone());
+                Vec::new()
+            }
             Msg::Last(reply) => {
                 turn.cancel("nothing");
-                return Ok(reply.send(self.log.last().cloned()));
+                reply.send(self.log.last().cloned());
+                Vec::new()
             }
         };
         for step in steps {
@@ -88,7 +92,7 @@ impl<const IS_OTHER: bool> Entity for Agent<IS_OTHER> {
                 Step::SendToOtherKind(steps) => turn.send::<Agent<true>>("o", Msg::Do(steps)),
                 Step::Timer(name, delay, steps) => turn.timer(name, delay, Msg::Do(steps)),
                 Step::TimerAtNowPlus(name, delay, steps) => {
-                    turn.timer_at(name, turn.now() + delay, Msg::Do(steps))
+                    turn.timer_at(name, turn.now() + delay, Msg::Do(steps));
                 }
                 Step::Start(name, job) => turn.start(name, JobOf(job)),
                 Step::Cancel(name) => turn.cancel(name),

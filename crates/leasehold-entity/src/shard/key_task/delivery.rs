@@ -35,8 +35,9 @@ impl Page {
     /// After a turn has cancelled a name, no later one may get its message.
     pub(super) fn forget(&mut self, mail: &Mail) {
         if mail.cancels_all || !mail.cancelled.is_empty() {
-            self.rows
-                .retain(|row| row.name.as_ref().map_or(mail.erasure.is_none(), |name| !mail.cancels(name)));
+            self.rows.retain(|row| {
+                row.name.as_ref().map_or_else(|| mail.erasure.is_none(), |name| !mail.cancels(name))
+            });
         }
     }
 }

@@ -90,10 +90,10 @@ fn check_messages(journal: &[Call], rows: &BTreeMap<String, Vec<CallId>>) -> Vec
         let [sent, arrived] = [&call.key, to].map(|key| positions.get(&(key, call.id)));
         match (sent, arrived, call.outcome) {
             (Some(sent), Some(arrived), _) => {
-                _ = arrivals.insert(((&call.key, to), sent), (arrived, call.id))
+                _ = arrivals.insert(((&call.key, to), sent), (arrived, call.id));
             }
             (Some(_), None, _) | (_, None, Outcome::Answered { .. }) => {
-                violations.push(Violation::Lost(call.id))
+                violations.push(Violation::Lost(call.id));
             }
             (None, Some(_), outcome) if call.appends || matches!(outcome, Outcome::Refused) => {
                 violations.push(Violation::Unwanted(call.id));
