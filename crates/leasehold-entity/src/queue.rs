@@ -68,6 +68,8 @@ pub(crate) struct Suspect<T> {
     /// The counts of the queue at its latest failure. `failures` is 0 if there was none since its latest success.
     successes: u64,
     failures: u64,
+    /// How many items may go together with its own, if a row of its latest batch was refused. Other failures may have passed.
+    piece: usize,
     pub(crate) failed_alone: u32,
     /// Whether it has failed alone before and after the success of another key.
     pub(crate) is_cause: bool,
@@ -164,7 +166,7 @@ impl<'a, T: Item> Queue<'a, T> {
         let (mut batch, mut size, mut most) = (Vec::new(), 0, usize::MAX);
         'keys: for (_, key) in self.suspects.iter_mut().filter(|(name, _)| name.0 == kind) {
             while is_ready(key) {
-                let piece = if key.failures == self.failures.max(1) { self.piece } else { usize::MAX };
+                let piece = if key.failures == self.failures.max(1) { self.piece } else { key.piece };
                 let own = key.items[0].size();
                 (size, most) = (size + own, most.min(if key.is_cause && own > 0 { 1 } else { piece }));
                 if !batch.is_empty() && (batch.len() >= most || size > self.limit.get()) {
@@ -180,8 +182,15 @@ impl<'a, T: Item> Queue<'a, T> {
     fn suspect(&mut self, name: (Arc<str>, Arc<str>)) -> &mut Suspect<T> {
         if !self.suspects.contains_key(&name) {
             let (items, pauses_until) = (VecDeque::new(), Instant::now());
-            let new =
-                Suspect { items, pauses_until, successes: 0, failures: 0, failed_alone: 0, is_cause: false };
+            let new = Suspect {
+                items,
+                pauses_until,
+                successes: 0,
+                failures: 0,
+                piece: usize::MAX,
+                failed_alone: 0,
+                is_cause: false,
+            };
             self.suspects.insert(name.clone(), new);
         }
         &mut self.suspects[&name]
@@ -222,7 +231,7 @@ impl<'a, T: Item> Queue<'a, T> {
         }
         for item in if self.suspects.is_empty() { &[] } else { batch } {
             let Some(key) = self.suspects.to_back(&name_of(item)) else { continue };
-            key.failures = 0;
+            (key.failures, key.piece) = (0, usize::MAX);
             if item.size() > 0 {
                 (key.failed_alone, key.is_cause) = (0, false);
             }
@@ -250,8 +259,10 @@ impl<'a, T: Item> Queue<'a, T> {
         let is_mixed = batch.iter().any(|item| item.kind() != batch[0].kind());
         self.piece = if is_excused || is_mixed { batch.len() } else { batch.len().div_ceil(4) };
         let (now, successes, failures) = (Instant::now(), self.successes, self.failures);
+        let piece = if cause == Cause::Row { self.piece } else { usize::MAX };
         for item in &batch {
             let key = self.suspect(name_of(item));
+            key.piece = piece;
             let mut pause = PAUSE.0.saturating_mul(1 << key.failed_alone.min(16)).min(PAUSE.1);
             if alone.is_some() {
                 pause = pause.max(took * key.failed_alone.min(3)).min(LONGEST_PAUSE);
@@ -366,6 +377,23 @@ mod tests {
                 ends[writes.iter().position(|of| *of.0 == *write.0).unwrap()] = began.elapsed().as_secs();
             }
         }
+    }
+
+    /// The refused rows keep coming back, as locked timers do.
+    #[tokio::test(start_paused = true)]
+    async fn a_key_among_many_whose_rows_are_refused_gets_through_after_few_batches() {
+        let (sender, mut arrivals) = unbounded_channel();
+        let mut queue = Queue::new(&mut arrivals, Health::start().check(""), 1024);
+        (0..=100).for_each(|key| sender.send(Write("".into(), key.to_string().into(), 1)).unwrap());
+        for _ in 0..200 {
+            sleep(PAUSE.0).await;
+            let batch = queue.next();
+            if matches!(&batch[..], [alone] if &*alone.1 == "70") {
+                return;
+            }
+            queue.failed(batch, PAUSE.0, Cause::Row, "");
+        }
+        panic!("it was never tried alone");
     }
 
     #[tokio::test(start_paused = true)]
