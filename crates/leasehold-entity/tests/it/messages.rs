@@ -52,7 +52,7 @@ async fn messages_arrive_in_their_order_if_their_turn_commits(cluster: Cluster) 
 
     // More than a page, by rows and by bytes, to each shard and back. The sender's state does not change.
     let texts: Vec<_> =
-        (0..300).map(|n| format!("{n}\0{}", "é".repeat(if n < 3 { 20_000 } else { 0 }))).collect();
+        (0..300).map(|n| format!("{n}\0{}", "é".repeat(if n >= 297 { 20_000 } else { 0 }))).collect();
     let steps = texts
         .iter()
         .flat_map(|text| ["y", "z", "w"].map(|key| send(key, [send(&format!("{key}2"), [note(text)])])));
