@@ -75,7 +75,13 @@ fn schema_of(leases: &Schema) -> String {
 
 pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
     let name = schema_of(&Schema::new(leases).map_err(invalid)?);
-    let sql = include_str!("postgres.sql").replace("@messages@", include_str!("postgres_messages.sql"));
+    let mut sql = include_str!("postgres.sql").replace("@messages@", include_str!("postgres_messages.sql"));
+    for table in ["lease_store", "message"] {
+        sql = sql.replace(
+            &format!("@grants of {table}@"),
+            &include_str!("postgres_grants.sql").replace("@table@", table),
+        );
+    }
     let sql = sql.replace("@settings@", SETTINGS);
     Ok(sql.replace("@schema@", &format!("\"{name}\"")).replace("@name@", &name))
 }

@@ -263,15 +263,7 @@ CREATE TABLE @schema@.lease_store (
 );
 CREATE INDEX ON @schema@.lease_store (id) WHERE is_contested;
 
--- Roles get the rights that they have on the owner rows.
-FOR grant_statement IN
-  SELECT format('GRANT %s ON %s TO %s', a.privilege_type, '@schema@.lease_store',
-    CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END)
-  FROM pg_class c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a WHERE c.oid = '@schema@.owner'::regclass
-LOOP
-  EXECUTE grant_statement;
-END LOOP;
-EXCEPTION WHEN duplicate_table OR insufficient_privilege OR read_only_sql_transaction THEN
+@grants of lease_store@EXCEPTION WHEN duplicate_table OR insufficient_privilege OR read_only_sql_transaction THEN
   RAISE WARNING 'the tables of the entities were not upgraded: %', SQLERRM;
 END additions;
 

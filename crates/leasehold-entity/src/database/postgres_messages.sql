@@ -218,15 +218,7 @@ BEGIN
   RETURN NEXT;
 END $$;
 
--- Roles get the rights that they have on the owner rows.
-FOR grant_statement IN
-  SELECT format('GRANT %s ON %s TO %s', a.privilege_type, '@schema@.message',
-    CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END)
-  FROM pg_class c, aclexplode(coalesce(c.relacl, acldefault('r', c.relowner))) a WHERE c.oid = '@schema@.owner'::regclass
-LOOP
-  EXECUTE grant_statement;
-END LOOP;
-EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction THEN
+@grants of message@EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction THEN
   RAISE WARNING 'the table of messages was not made: %', SQLERRM;
 END messages;
 
