@@ -115,7 +115,8 @@ impl<E: Entity> Turn<E> {
     }
 
     /// The kind and the key of the entity that has sent this message. For a timer or a result, that is this entity. A
-    /// [checkpoint](crate::Checkpoint::send) has the kind `checkpoint`, and its lease as its key. `None` for a call, an alarm, and a
+    /// [checkpoint](crate::Checkpoint::send) has the kind `checkpoint`, and its lease as its key; a tab and the name
+    /// follow if it has one. `None` for a call, an alarm, and a
     /// message from SQL. With it, a handler can refuse a result that a caller has made up.
     #[must_use]
     pub fn sender(&self) -> Option<(&str, &str)> {
