@@ -9,7 +9,7 @@ use leasehold::{Node, shards::Layout};
 use leasehold_entity::Entities;
 use leasehold_service::{CallError, Network, Reason, Transport};
 use leasehold_testkit::steps::{PATIENCE, eventually, within};
-use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{
     sync::{
         Arc, Mutex,
@@ -184,7 +184,8 @@ impl Caller {
         self.load_of(move |n| {
             let mut random = StdRng::seed_from_u64((seed << 32) + n as u64 / 2);
             let pair: [_; 2] = ACCOUNTS.sample_array(&mut random).unwrap();
-            let (from, to, amount) = (pair[n % 2], pair[1 - n % 2], rand::random_range(0..50));
+            let amounts = [(); 2].map(|()| random.random_range(0..50));
+            let (from, to, amount) = (pair[n % 2], pair[1 - n % 2], amounts[n % 2]);
             (
                 from.into(),
                 if amount == 0 { Request::Forward { to } } else { Request::Transfer { to, amount } },

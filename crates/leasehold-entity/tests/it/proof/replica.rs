@@ -234,6 +234,13 @@ impl Replica {
         self.order(None).await;
     }
 
+    /// Lets a replica that was paused in its trap send the batch, and waits for the database's answer.
+    pub(super) async fn resume_its_batch(&mut self) {
+        self.process.resume();
+        self.open_trap().await;
+        self.says("commit ok").await;
+    }
+
     async fn order(&mut self, trap: Option<Point>) {
         self.process.write_line(&serde_json::to_string(&trap).unwrap()).unwrap();
         self.says("obeyed").await;

@@ -67,9 +67,7 @@ pub(super) async fn a_batch_of_a_paused_owner_is_refused(fleet: &mut Fleet) {
     successor.until_it_leads().await;
     caller.append().await;
 
-    former.process.resume();
-    former.open_trap().await;
-    former.says("commit ok").await;
+    former.resume_its_batch().await;
     fleet.survivors.extend([former, successor]);
 }
 
@@ -301,9 +299,7 @@ pub(super) async fn a_cutover_shuts_out_the_running_group(fleet: &mut Fleet) {
     fleet.group = Group { name: "more-lists", shards: 8, replacing: Some(old_group.name), ..old_group };
     let (new, caller) = first_owner(fleet).await;
     let load = caller.load();
-    old.process.resume();
-    old.open_trap().await;
-    old.says("commit ok").await;
+    old.resume_its_batch().await;
     assert!(within(in_flight).await.unwrap().is_err());
     for request in [Request::Read, Request::Append] {
         let refusal = within(old_caller.call(KEY, request)).await;

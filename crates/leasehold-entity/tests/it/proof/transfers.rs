@@ -3,19 +3,12 @@
 use super::{
     callers::{KEY, Request},
     fleet::Fleet,
-    replica::{Point, Replica},
+    replica::Point,
     scenarios::{BATCH, first_owner, succeeds},
 };
 
 const PAYEE: &str = "payee";
 const TRANSFER: Request = Request::Transfer { to: PAYEE, amount: 10 };
-
-/// Lets a former owner send its batch.
-async fn release(former: &mut Replica) {
-    former.process.resume();
-    former.open_trap().await;
-    former.says("commit ok").await;
-}
 
 pub(super) async fn a_refused_batch_sends_nothing(fleet: &mut Fleet) {
     let (mut former, caller) = first_owner(fleet).await;
@@ -30,7 +23,7 @@ pub(super) async fn a_refused_batch_sends_nothing(fleet: &mut Fleet) {
     fleet.take_leases_from(&former).await;
     // Its claim.
     successor.says("commit ok").await;
-    release(&mut former).await;
+    former.resume_its_batch().await;
     fleet.survivors.extend([former, successor]);
 }
 
@@ -60,7 +53,7 @@ pub(super) async fn a_refused_batch_deletes_no_message(fleet: &mut Fleet) {
     let rows = fleet.database.rows();
     assert!(rows[KEY] == [1, 2] && !rows.contains_key(PAYEE), "{rows:?}");
 
-    release(&mut former).await;
+    former.resume_its_batch().await;
     successor.open_trap().await;
     fleet.survivors.extend([former, successor]);
 }
