@@ -2,8 +2,8 @@
 
 use crate::{
     Entity, Storage, StorageError, TARGET, check_name,
-    committer::{Lineage, Owner, Writes, runtime_ended},
-    database::{CHECKPOINT, Read, Record, State, Table, messages::Mail},
+    committer::{Lineage, Owner, Writes},
+    database::{CHECKPOINT, Read, Record, State, Table},
     lease_store::{LeaseStore, Rows},
     outbox::Outbox,
     storage::retry_pauses,
@@ -16,8 +16,7 @@ use std::{
     sync::{Arc, Once, Weak},
     time::Duration,
 };
-use tokio::{sync::oneshot, time::sleep};
-use tracing::Span;
+use tokio::time::sleep;
 
 /// Between the lease and the name in the key of a named checkpoint. No lease has it.
 pub(crate) const SEPARATOR: char = '\t';
@@ -245,17 +244,11 @@ impl Checkpoint {
         }
         self.owner.room().await;
         // From here to the committer, nothing is awaited, so a dropped future loses no message.
-        let mail: Option<Arc<Mail>> =
-            std::mem::take(&mut self.outbox).finish().map_err(StorageError::Invalid)?.map(Arc::from);
-        let writes = Writes { state: Some(state.clone()), mail: mail.clone(), ..Writes::default() };
-        let (lineage, storage) =
-            (self.lineage.clone().unwrap_or_else(|| Lineage::new(row.clone())), storage.clone());
-        let (sender, result) = oneshot::channel();
-        self.owner.submit(&lineage, writes, Span::current(), move |result| {
-            mail.iter().filter(|_| result.is_ok()).for_each(|mail| storage.0.destinations.wake(&mail.sent));
-            let _ = sender.send(result);
-        });
-        result.await.unwrap_or_else(|_| Err(runtime_ended()))?;
+        let mail = std::mem::take(&mut self.outbox).finish().map_err(StorageError::Invalid)?.map(Arc::from);
+        let lineage = self.lineage.clone().unwrap_or_else(|| Lineage::new(row.clone()));
+        self.owner
+            .commit_now(&lineage, Writes { state: Some(state.clone()), mail, ..Writes::default() })
+            .await?;
         self.saved = state;
         Ok(())
     }

@@ -164,6 +164,15 @@ impl Owner {
         writes: Writes,
     ) -> Result<(), StorageError> {
         self.room().await;
+        self.commit_now(lineage, writes).await
+    }
+
+    /// Like [`commit`](Self::commit), for a caller that has waited for [room](Self::room). Its first poll submits the change.
+    pub(crate) async fn commit_now(
+        self: &Arc<Self>,
+        lineage: &Arc<Lineage>,
+        writes: Writes,
+    ) -> Result<(), StorageError> {
         let (sender, result) = oneshot::channel();
         self.submit(lineage, writes, Span::current(), |result| drop(sender.send(result)));
         result.await.unwrap_or_else(|_| Err(runtime_ended()))
@@ -307,7 +316,7 @@ impl Owner {
     }
 }
 
-pub(crate) fn runtime_ended() -> StorageError {
+fn runtime_ended() -> StorageError {
     StorageError::Database(RUNTIME_ENDED.into())
 }
 
@@ -340,8 +349,12 @@ impl Change {
 
     fn finish(mut self, result: Result<(), StorageError>) {
         if let Some(done) = self.release() {
+            let committed = self.writes.mail.as_ref().filter(|_| result.is_ok());
             // An exported span ends when it was last left.
             self.span.in_scope(|| done(result));
+            if let Some(mail) = committed {
+                self.owner.storage.0.destinations.wake(&mail.sent);
+            }
         }
     }
 

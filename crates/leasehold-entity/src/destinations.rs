@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 /// A kind is full with so many waiting messages.
 const MAX_WAITING: i64 = 1_000_000;
 const COUNT_EVERY: Duration = Duration::from_secs(2);
-/// The pause after a count is at least so many times as long as the count.
+/// The pause after a count is so many times as long as the count, but from 2 to 20 s.
 const COUNT_PAUSE: u32 = 20;
 
 #[derive(Default)]
@@ -115,18 +115,21 @@ impl Storage {
         };
         let mut pauses = None;
         loop {
-            let found = match unknown() {
-                _ if !destinations.has_table() => self.find_messages().await.map(|has| has.then_some(()).ok_or_else(|| {
-                    "the database has no table for messages, timers and tasks: call `Storage::install` as the owner of its tables, or \
-                     have the text of `Storage::postgres_sql` run again".to_owned()
-                })),
-                Some(kind) => self.find_group(kind).await.map(|has| has.then_some(()).ok_or_else(|| {
-                    format!("this database has never had entities of the kind `{kind}`: serve it before you send to it")
-                })),
-                None => return Ok(()),
+            let (found, missing) = if !destinations.has_table() {
+                let why = "the database has no table for messages, timers and tasks: call `Storage::install` as the owner of its tables, or \
+                    have the text of `Storage::postgres_sql` run again";
+                (self.find_messages().await, why.to_owned())
+            } else if let Some(kind) = unknown() {
+                let why = format!(
+                    "this database has never had entities of the kind `{kind}`: serve it before you send to it"
+                );
+                (self.find_group(kind).await, why)
+            } else {
+                return Ok(());
             };
             match found {
-                Ok(found) => found.map_err(StorageError::Config)?,
+                Ok(true) => {}
+                Ok(false) => return Err(StorageError::Config(missing)),
                 Err(_) => sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await,
             }
         }

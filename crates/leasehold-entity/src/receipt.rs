@@ -3,7 +3,9 @@
 //! Release 0.1.4 shares the table, and passes the whole text on to callers. So the hash is written as trailing white space,
 //! which JSON ignores, and which a reply does not have otherwise.
 
+use crate::turn::turn_error;
 use bytes::Bytes;
+use leasehold_service::Reason;
 
 const DIGITS: &[u8; 4] = b" \t\n\r";
 
@@ -11,11 +13,20 @@ pub(crate) fn encode(reply: &Bytes, variant: Option<&str>) -> Bytes {
     variant.map_or_else(|| reply.clone(), |variant| [&reply[..], &hash(variant)].concat().into())
 }
 
-/// The reply, unless it is known to be that of another variant.
-pub(crate) fn reply_for(receipt: &Bytes, variant: Option<&str>) -> Option<Bytes> {
+/// The reply, unless it was erased, or is known to be that of another variant.
+pub(crate) fn reply_for(receipt: &Bytes, variant: Option<&str>) -> Result<Bytes, Reason> {
     let (reply, stored) = receipt.split_at(receipt.trim_ascii_end().len());
-    let fits = stored.is_empty() || variant.is_none_or(|variant| stored == hash(variant));
-    fits.then(|| receipt.slice_ref(reply))
+    if reply.is_empty() {
+        return Err(turn_error(
+            "an earlier call with this id has taken effect, and the entity was then erased",
+        ));
+    }
+    match variant.filter(|variant| !stored.is_empty() && stored != hash(variant)) {
+        Some(variant) => Err(Reason::Malformed(format!(
+            "its call id was used for another request than `{variant}`: give each its own id"
+        ))),
+        None => Ok(receipt.slice_ref(reply)),
+    }
 }
 
 /// FNV-1a with 32 bits, in base 4, the lowest digit first.

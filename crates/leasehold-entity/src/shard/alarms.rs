@@ -53,8 +53,7 @@ async fn queue_due(
     limit: &mut Limit,
     check: &Check,
 ) -> bool {
-    let open = kind.led_shards().into_iter().filter(|shard| shard.refusal().is_none());
-    let open: HashMap<_, _> = open.map(|shard| (shard.index, shard)).collect();
+    let open: HashMap<_, _> = kind.open_shards().map(|shard| (shard.index, shard)).collect();
     // A search that fails goes on without shards, so that the replica gets none back until it works.
     if open.is_empty() && !limit.has_failed() {
         return false;

@@ -110,18 +110,7 @@ impl KeyTask {
         // The proxy's own ids belong to one request.
         let variant = call.variant.filter(|_| call.attempt == Attempt::Once);
         if let Some(Some(receipt)) = self.receipts.get(&call.id) {
-            let reply =
-                receipt::reply_for(receipt, variant).filter(|reply| !reply.is_empty()).ok_or_else(|| {
-                    if receipt.is_empty() {
-                        return turn_error(
-                            "an earlier call with this id has taken effect, and the entity was then erased",
-                        );
-                    }
-                    let variant = variant.unwrap_or_default();
-                    Reason::Malformed(format!(
-                        "its call id was used for another request than `{variant}`: give each its own id"
-                    ))
-                });
+            let reply = receipt::reply_for(receipt, variant);
             self.report(&span, "call", if reply.is_ok() { "repeated" } else { "failed" }, Duration::ZERO);
             return self.submit(Writes::default(), Vec::new(), span, AfterCommit::Answer(call.inner, reply));
         }
@@ -428,7 +417,7 @@ impl KeyTask {
             let mail = mail.filter(|_| result.is_ok());
             mail.iter().for_each(|mail| shard.kind.tasks.cancel(key, mail));
             shard.update(key, |active| active.uncommitted.pop_front());
-            mail.iter().for_each(|mail| wake_receivers(&shard, key, mail));
+            mail.iter().for_each(|mail| wake_when_due(&shard, key, mail));
             match &result {
                 Ok(()) if !events.is_empty() => shard.outlet.settle(key, &events),
                 Err(StorageError::Invalid(_)) if !events.is_empty() => shard.outlet.settle(key, &[]),
@@ -530,10 +519,9 @@ impl AfterCommit {
     }
 }
 
-/// Also wakes the key itself, for its tasks, and for timers that the search would find too late.
-fn wake_receivers(shard: &Shard, key: &Arc<str>, mail: &Mail) {
+/// Wakes the key for its tasks, and for timers that the search would find too late.
+fn wake_when_due(shard: &Shard, key: &Arc<str>, mail: &Mail) {
     let (storage, mailboxes) = (&shard.kind.storage.0, &shard.kind.mailboxes);
-    storage.destinations.wake(&mail.sent);
     let named = mail.sent.iter().filter(|new| new.name.is_some());
     for delay in named
         .map(|new| new.due.delay(storage.database.clock().time()))

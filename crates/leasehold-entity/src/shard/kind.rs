@@ -151,6 +151,11 @@ impl Kind {
         );
     }
 
+    /// Those in which turns can begin.
+    pub(super) fn open_shards(&self) -> impl Iterator<Item = Arc<Shard>> {
+        self.led_shards().into_iter().filter(|shard| shard.refusal().is_none())
+    }
+
     pub(super) fn led_shards(&self) -> Vec<Arc<Shard>> {
         lock(&self.shards).values().filter_map(Weak::upgrade).collect()
     }

@@ -188,7 +188,7 @@ struct Search {
 impl Search {
     /// Returns the lanes for which more may be due.
     async fn next(&mut self, kind: &Kind) -> Vec<Lane> {
-        let open: Vec<_> = kind.led_shards().into_iter().filter(|shard| shard.refusal().is_none()).collect();
+        let open: Vec<_> = kind.open_shards().collect();
         // Its tasks cannot start, and would be found again and again.
         let is_draining = open.iter().any(|shard| shard.outlet.is_draining());
         let shards: Vec<_> = open.into_iter().map(|shard| i64::from(shard.index)).collect();
