@@ -12,7 +12,9 @@ use std::{
     future::poll_fn,
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
+use tokio::time::{error::Elapsed, timeout};
 use tonic::Status;
 
 pub(crate) const PREFIX: usize = 5;
@@ -88,17 +90,17 @@ pub(crate) struct ReadBody {
     pub(crate) broke_off: bool,
 }
 
-/// Reads to the end, or the stream would be reset.
-pub(crate) async fn read(mut body: Incoming, limit: usize) -> ReadBody {
+/// Reads to the end, or the stream would be reset. Fails if nothing arrives for `pause`.
+pub(crate) async fn read(mut body: Incoming, limit: usize, pause: Duration) -> Result<ReadBody, Elapsed> {
     let (mut bytes, mut broke_off) = (Vec::new(), false);
-    while !broke_off && let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
+    while !broke_off && let Some(frame) = timeout(pause, poll_fn(|cx| Pin::new(&mut body).poll_frame(cx))).await? {
         broke_off = frame.is_err();
         let Some(data) = frame.ok().and_then(|frame| frame.into_data().ok()) else { continue };
         if bytes.len() + data.len() > PREFIX + limit {
-            return ReadBody { message: None, broke_off };
+            return Ok(ReadBody { message: None, broke_off });
         }
         bytes.extend_from_slice(&data);
     }
     let is_whole = matches!(bytes[..], [0, a, b, c, d, ref json @ ..] if u32::from_be_bytes([a, b, c, d]) as usize == json.len());
-    ReadBody { message: is_whole.then(|| Bytes::from(bytes).slice(PREFIX..)), broke_off }
+    Ok(ReadBody { message: is_whole.then(|| Bytes::from(bytes).slice(PREFIX..)), broke_off })
 }

@@ -294,10 +294,8 @@ impl Remote {
     ) -> Result<Bytes, Status> {
         let body = self.send(&slot, method, request).await?;
         // The response has begun, so no later error may pass for a refusal.
-        unary::read(body, wire::LARGEST_MESSAGE)
-            .await
-            .message
-            .ok_or_else(|| Status::unknown("the answer broke off"))
+        let read = unary::read(body, wire::LARGEST_MESSAGE, Duration::MAX).await;
+        read.ok().and_then(|read| read.message).ok_or_else(|| Status::unknown("the answer broke off"))
     }
 
     fn reason(&self, status: &Status) -> Reason {

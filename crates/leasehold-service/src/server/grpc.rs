@@ -16,13 +16,12 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
-use tokio::time::timeout;
 use tonic::{Status, body::Body, metadata::MetadataMap};
 
 /// The largest request that is not for the actor, without the keys of a hint.
 const CONTROL_BYTES: usize = 1024;
-/// How long a request that has not arrived in full keeps its room.
-const READ_WITHIN: Duration = Duration::from_secs(30);
+/// How long a request keeps its room while no more of it arrives.
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 pub(super) async fn answer(
     server: Arc<Server>,
@@ -101,7 +100,7 @@ async fn control(
 
 async fn read(body: Incoming, limit: usize) -> Result<Bytes, Reason> {
     let ReadBody { message, broke_off } =
-        timeout(READ_WITHIN, unary::read(body, limit)).await.map_err(|_| Reason::Timeout)?;
+        unary::read(body, limit, LONGEST_PAUSE).await.map_err(|_| Reason::Timeout)?;
     let malformed = || {
         Reason::Malformed(format!("a request must have one uncompressed message of at most {limit} bytes"))
     };

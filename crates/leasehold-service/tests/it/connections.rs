@@ -1,7 +1,7 @@
 //! What the calls and subscriptions of one connection share: its streams, its windows, and the replies that wait for it.
 
 use crate::{
-    cluster::{ANY_PORT, Cluster, MINUTE, SECOND},
+    cluster::{ANY_PORT, Cluster, MINUTE, ProxiedPort, SECOND},
     desk::{Desk, Jobs},
 };
 use bytes::Bytes;
@@ -14,7 +14,10 @@ use hyper::{
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use leasehold::Node;
 use leasehold_service::{Network, Proxy, Transport, call};
-use leasehold_testkit::steps::{TTL, eventually, within};
+use leasehold_testkit::{
+    faults::Direction,
+    steps::{TTL, eventually, within},
+};
 use std::{
     net::SocketAddr,
     pin::Pin,
@@ -229,6 +232,22 @@ async fn a_dropped_call_is_cancelled_at_the_leader_and_frees_its_unread_reply() 
     skip(20).await;
     desk.jobs.ask(Jobs::Describe).await.unwrap();
     assert_eq!(cluster.handled()[5..], ["1", "abandoned"]);
+}
+
+#[tokio::test]
+async fn a_request_that_takes_a_minute_over_a_slow_link_arrives() {
+    let cluster = Cluster::new();
+    let (node, port) = (cluster.node("a").await, ProxiedPort::new().await);
+    let network = Network::builder(&node, Transport::loopback()).listen(port.listen);
+    let network = network.advertise(port.proxy.addr()).start().await.unwrap();
+    let _a = cluster.serve_desk(&node, &network, "jobs").await;
+    let jobs = jobs(&cluster).await;
+    assert_eq!(call!(jobs, Jobs::Upload, "x".repeat(20_000)), Ok(20_000));
+    // For each 16 KiB.
+    port.proxy.delay(Direction::Up, SECOND);
+    let upload = tokio::spawn(async move { call!(jobs, Jobs::Upload, "x".repeat(1_000_000)) });
+    skip(80).await;
+    assert_eq!(within(upload).await.unwrap(), Ok(1_000_000));
 }
 
 /// With hyper's default window, h2 closes a connection that has about 10,000 such frames unread.
