@@ -101,19 +101,10 @@ pub mod prelude {
 }
 
 use leasehold::store::sync::lock;
+use leasehold_service::extension::check_name;
 
 /// Of all spans and log messages.
 const TARGET: &str = "leasehold::entity";
 
 /// The largest state, checkpoint, reply or message, in bytes of JSON.
 const MAX_JSON_BYTES: usize = 256 << 10;
-
-/// Checks a kind, a key or a call id. PostgreSQL cannot store a NUL in a text.
-fn check_name(what: &str, name: &str) -> Result<(), String> {
-    const MAX_BYTES: usize = 200;
-    match name.len() {
-        1..=MAX_BYTES if name.contains('\0') => Err(format!("the {what} contains a NUL")),
-        1..=MAX_BYTES => Ok(()),
-        bytes => Err(format!("the {what} has {bytes} bytes, but must have 1 to {MAX_BYTES}")),
-    }
-}

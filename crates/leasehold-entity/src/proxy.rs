@@ -4,12 +4,10 @@ use crate::{check_name, database::SLOTS, watch::Watch};
 use futures_util::FutureExt;
 use leasehold::store::AttemptId;
 use leasehold_service::{
-    CallError, Network, NetworkError, Protocol, Proxy, Reason, Reply, Sharded, Subscription, extension,
+    CallError, Network, NetworkError, Protocol, Proxy, Reason, Reply, Sharded, Subscription,
+    extension::{self, Attempt, Header},
 };
-use serde::{
-    Deserialize, Serialize,
-    de::{DeserializeOwned, IgnoredAny},
-};
+use serde::de::{DeserializeOwned, IgnoredAny};
 use std::{
     fmt,
     sync::{
@@ -21,28 +19,6 @@ use std::{
 
 /// Well within the time for which a receipt is kept.
 const LONGEST_TIMEOUT: Duration = Duration::from_mins(2);
-
-/// What accompanies a request. Replicas of different releases exchange it, so only add to it.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Header {
-    pub(crate) key: Arc<str>,
-    pub(crate) id: Arc<str>,
-    pub(crate) attempt: Attempt,
-    /// The turn must have no effect, and its reply gets a position. Release 0.1.4 ignores this.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) watch: bool,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Attempt {
-    /// The id is the proxy's, and no earlier attempt can have had an effect.
-    First,
-    /// The id is the proxy's, and the outcome of an earlier attempt is unknown.
-    Repeated,
-    /// The id is the user's, so any process may have sent it before.
-    Once,
-}
 
 /// Calls the entities of one group, on whichever replicas they run. `P` is their [protocol](crate::Entity::Protocol).
 ///
@@ -174,7 +150,7 @@ impl<P: Protocol> EntityRef<P> {
             let (entity, request) = (entity.clone(), request(Reply::none()));
             async move {
                 let events = entity.subscribe().await.map_err(CallError::NotDelivered)?;
-                let header = extension::Header { key: &entity.key, write: &entity.header(true) };
+                let header = entity.header(true);
                 Ok((events, extension::call_with_position(&entity.proxy, request, &header).await?))
             }
             .boxed()
@@ -183,31 +159,13 @@ impl<P: Protocol> EntityRef<P> {
     }
 
     async fn send<T: DeserializeOwned>(&self, request: P::Request) -> Result<T, CallError> {
-        let write = &self.header(false);
-        extension::call(&self.proxy, request, &extension::Header { key: &self.key, write }).await
+        extension::call(&self.proxy, request, &self.header(false)).await
     }
 
-    /// Writes the header for each attempt of one call.
-    fn header(&self, watch: bool) -> impl Fn(bool) -> Result<Vec<u8>, Reason> {
-        let id = self.id.clone().unwrap_or_else(new_call_id);
-        move |is_repeated| {
-            let attempt = match self.id {
-                Some(_) => Attempt::Once,
-                None if is_repeated => Attempt::Repeated,
-                None => Attempt::First,
-            };
-            let header = Header { key: self.key.clone(), id: id.clone(), attempt, watch }.validate()?;
-            serde_json::to_vec(&header).map_err(|error| Reason::Malformed(error.to_string()))
-        }
-    }
-}
-
-impl Header {
-    pub(crate) fn validate(self) -> Result<Self, Reason> {
-        check_name("key", &self.key)
-            .and_then(|()| check_name("call id", &self.id))
-            .map_err(Reason::Malformed)?;
-        Ok(self)
+    fn header(&self, watch: bool) -> Header {
+        let (id, attempt) =
+            self.id.clone().map_or_else(|| (new_call_id(), Attempt::First), |id| (id, Attempt::Once));
+        Header { key: self.key.clone(), id, attempt, watch }
     }
 }
 
@@ -240,17 +198,5 @@ impl<P> fmt::Debug for Entities<P> {
 impl<P> fmt::Debug for EntityRef<P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("EntityRef").field(&self.proxy).finish()
-    }
-}
-
-#[test]
-fn the_header_keeps_its_format() {
-    for (attempt, name) in
-        [(Attempt::First, "first"), (Attempt::Repeated, "repeated"), (Attempt::Once, "once")]
-    {
-        for (watch, flag) in [(false, ""), (true, r#","watch":true"#)] {
-            let header = serde_json::to_string(&Header { key: "a\n".into(), id: "7".into(), attempt, watch });
-            assert_eq!(header.unwrap(), format!(r#"{{"key":"a\n","id":"7","attempt":"{name}"{flag}}}"#));
-        }
     }
 }

@@ -22,7 +22,6 @@ use crate::{
     committer::{Lineage, Owner},
     database::{Receipt, State, messages::Mail},
     lock,
-    proxy::{Attempt, Header},
     receipt::KEEP_RECEIPT,
     turn::Memo,
 };
@@ -38,11 +37,10 @@ use leasehold::{
 };
 use leasehold_service::{
     Reason,
-    extension::{KeyedCall, Outlet, decode},
+    extension::{Attempt, Header, KeyedCall, KeyedHandler, Outlet},
 };
 use mailboxes::OpenMailbox;
 use std::{
-    any::Any,
     collections::{HashMap, VecDeque},
     sync::{Arc, Mutex, Once, OnceLock},
     time::Duration,
@@ -291,30 +289,6 @@ impl Handler for Shard {
         })
     }
 
-    fn handle(self: Arc<Self>, request: Box<dyn Any + Send>) {
-        let Ok(inner) = request.downcast::<KeyedCall>().map(|call| *call) else { return };
-        if let Some(reason) = self.outlet.retirement() {
-            return inner.refuse(reason.clone());
-        }
-        match decode(inner.header()).and_then(Header::validate) {
-            // Two owners of one key would overwrite each other.
-            Ok(Header { key, .. }) if self.kind.layout.shard_of(&*key) != self.index => {
-                inner.refuse(Reason::Layout("the key belongs to another shard".into()));
-            }
-            Ok(Header { key, id, attempt, watch: is_watch }) => {
-                // A watch has no effect, and needs the present state, so it has no receipt.
-                let attempt = if is_watch { Attempt::First } else { attempt };
-                let (variant, arrived, parent) =
-                    (self.kind.runner.variant(&inner), Instant::now(), Span::current());
-                self.queue(
-                    key,
-                    Job::Call(Box::new(Call { inner, id, attempt, is_watch, variant, arrived, parent })),
-                );
-            }
-            Err(reason) => inner.refuse(reason),
-        }
-    }
-
     /// The calls are answered by now, but alarms and messages may still be running.
     fn stop(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
@@ -325,5 +299,21 @@ impl Handler for Shard {
                 self.outlet.settle("", &[]);
             }
         })
+    }
+}
+
+impl KeyedHandler for Shard {
+    fn handle(self: Arc<Self>, Header { key, id, attempt, watch: is_watch }: Header, inner: KeyedCall) {
+        if let Some(reason) = self.outlet.retirement() {
+            return inner.refuse(reason.clone());
+        }
+        // Two owners of one key would overwrite each other.
+        if self.kind.layout.shard_of(&*key) != self.index {
+            return inner.refuse(Reason::Layout("the key belongs to another shard".into()));
+        }
+        // A watch has no effect, and needs the present state, so it has no receipt.
+        let attempt = if is_watch { Attempt::First } else { attempt };
+        let (variant, arrived, parent) = (self.kind.runner.variant(&inner), Instant::now(), Span::current());
+        self.queue(key, Job::Call(Box::new(Call { inner, id, attempt, is_watch, variant, arrived, parent })));
     }
 }

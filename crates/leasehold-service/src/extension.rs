@@ -2,7 +2,7 @@
 //! Only for our own crates: it may change in any release.
 
 pub use crate::{
-    keyed::{Header, HeldReply, KeyedCall, Position},
+    keyed::{Attempt, Header, HeldReply, KeyedCall, KeyedHandler, Position, check_name},
     proxy::{Hints, Listening},
     server::{Estimate, Hold, Outlet},
     transport::{Io, Sockets},
@@ -15,7 +15,7 @@ use crate::{
 };
 use leasehold::{
     Node, Term,
-    extension::{Handler, HandlerActor, Unfit},
+    extension::{HandlerActor, Unfit},
     shards::{Shards, ShardsBuilder},
 };
 use serde::de::DeserializeOwned;
@@ -31,7 +31,7 @@ pub fn transport(sockets: Arc<dyn Sockets>) -> Transport {
 pub async fn call<P: Protocol, T: DeserializeOwned>(
     proxy: &Proxy<P>,
     request: P::Request,
-    header: &Header<'_>,
+    header: &Header,
 ) -> Result<T, CallError> {
     let read = |json: &[u8]| {
         decode(json).map_err(|reason| match reason {
@@ -48,7 +48,7 @@ pub async fn call<P: Protocol, T: DeserializeOwned>(
 pub async fn call_with_position<P: Protocol, T: DeserializeOwned>(
     proxy: &Proxy<P>,
     request: P::Request,
-    header: &Header<'_>,
+    header: &Header,
 ) -> Result<(T, Position), CallError> {
     proxy.send(request, Form::Keyed(header), Position::split).await
 }
@@ -66,12 +66,12 @@ pub fn check(network: &Network, node: &Node) -> Result<(), NetworkError> {
     network.limits.validate().map(drop)
 }
 
-/// Serves keyed calls. The requests of each handler are [`KeyedCall`]s.
+/// Serves keyed calls.
 pub async fn serve<P: Protocol>(
     network: &Network,
     shards: ShardsBuilder,
     unfit: watch::Receiver<Option<Unfit>>,
-    make: impl Fn(u32, Term, Outlet) -> Arc<dyn Handler> + Send + Sync + 'static,
+    make: impl Fn(u32, Term, Outlet) -> Arc<dyn KeyedHandler> + Send + Sync + 'static,
 ) -> Result<Shards, NetworkError> {
     let make = move |shard, term, events| {
         let outlet = Outlet::new::<P>(events);

@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use leasehold::{
     Fence, LeaseName, ReplicaId, TokioClock,
-    extension::Instruments,
+    extension::{Handler, Instruments},
     store::{AttemptId, Claim, GrantWriter, Moment},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -24,24 +24,71 @@ use std::{fmt, sync::Arc};
 use tokio::{sync::oneshot, time::Instant};
 
 /// What accompanies a keyed call.
-pub struct Header<'a> {
-    /// The key.
-    pub key: &'a Arc<str>,
-    /// Makes the header of an attempt: a JSON object with the `key`. It is told whether the outcome of an earlier attempt is unknown.
-    pub write: &'a (dyn Fn(bool) -> Result<Vec<u8>, Reason> + Send + Sync),
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Header {
+    /// Selects the entity.
+    pub key: Arc<str>,
+    /// Names the call's receipt.
+    pub id: Arc<str>,
+    /// Whether there can be a receipt already.
+    pub attempt: Attempt,
+    /// The turn must have no effect, and its reply gets a position. Release 0.1.4 ignores this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub watch: bool,
+}
+
+/// Whether an earlier attempt of a keyed call can have had an effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Attempt {
+    /// The id is the proxy's, and no earlier attempt can have had an effect.
+    First,
+    /// The id is the proxy's, and the outcome of an earlier attempt is unknown.
+    Repeated,
+    /// The id is the user's, so any process may have sent it before.
+    Once,
+}
+
+impl Header {
+    fn check(&self) -> Result<(), Reason> {
+        check_name("key", &self.key).and_then(|()| check_name("call id", &self.id)).map_err(Reason::Malformed)
+    }
+
+    /// The whole call. `is_repeated` says whether the outcome of an earlier attempt is unknown.
+    pub(crate) fn append_to(&self, request: &[u8], is_repeated: bool) -> Result<Bytes, Reason> {
+        if is_repeated && self.attempt == Attempt::First {
+            return Self { attempt: Attempt::Repeated, ..self.clone() }.append_to(request, false);
+        }
+        self.check()?;
+        let mut call = Vec::with_capacity(request.len() + self.key.len() + self.id.len() + 64);
+        call.extend_from_slice(request);
+        call.push(b'\n');
+        serde_json::to_writer(&mut call, self).map_err(|error| Reason::Malformed(error.to_string()))?;
+        Ok(call.into())
+    }
 }
 
 /// Without the key, which may be a secret.
-impl fmt::Debug for Header<'_> {
+impl fmt::Debug for Header {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Header")
     }
 }
 
-/// What this crate reads of a header.
-#[derive(Deserialize)]
-struct Key {
-    key: Arc<str>,
+/// Checks a kind, a key or a call id. PostgreSQL cannot store a NUL in a text.
+pub fn check_name(what: &str, name: &str) -> Result<(), String> {
+    const MAX_BYTES: usize = 200;
+    match name.len() {
+        1..=MAX_BYTES if name.contains('\0') => Err(format!("the {what} contains a NUL")),
+        1..=MAX_BYTES => Ok(()),
+        bytes => Err(format!("the {what} has {bytes} bytes, but must have 1 to {MAX_BYTES}")),
+    }
+}
+
+/// A [`Handler`] of keyed calls.
+pub trait KeyedHandler: Handler {
+    /// Takes a call, on its caller's task. It passes no mailbox.
+    fn handle(self: Arc<Self>, header: Header, call: KeyedCall);
 }
 
 pub(crate) fn key_prefix(key: &str) -> Vec<u8> {
@@ -77,26 +124,28 @@ impl Position {
 
 /// A keyed call at the leader. If its term ends before [`begin`](Self::begin), it goes to the next leader.
 pub struct KeyedCall {
-    body: Vec<u8>,
-    /// The position of the line feed.
-    divide: usize,
+    request: Vec<u8>,
     port: Port,
     deadline: Instant,
     wait: Option<KeyedWait>,
 }
 
 impl KeyedCall {
-    pub(crate) fn new(body: &[u8], mut port: Port) -> Result<Self, Reason> {
+    pub(crate) fn new(body: &[u8], mut port: Port) -> Result<(Header, Self), Reason> {
         let why = "the leader serves entities; call them through `Entities`";
         let found = body.iter().rposition(|byte| *byte == b'\n').zip(port.call.deadline);
         let (divide, deadline) = found.ok_or_else(|| Reason::Malformed(why.into()))?;
-        let Key { key } = wire::decode(&body[divide + 1..])?;
+        let header: Header = wire::decode(&body[divide + 1..])?;
+        header.check()?;
         let mut permits = lock(&port.call.permits);
-        permits.key =
-            permits.request.as_ref().map(|charge| port.call.term.keys.enter(&key, charge)).transpose()?;
+        permits.key = permits
+            .request
+            .as_ref()
+            .map(|charge| port.call.term.keys.enter(&header.key, charge))
+            .transpose()?;
         drop(permits);
         port.is_pristine = true;
-        Ok(Self { body: body.to_vec(), divide, port, deadline, wait: None })
+        Ok((header, Self { request: body[..divide].to_vec(), port, deadline, wait: None }))
     }
 
     pub(crate) fn waiting(self, wait: KeyedWait) -> Self {
@@ -105,9 +154,7 @@ impl KeyedCall {
 
     /// A call without a caller, a header or a lease, to run a handler in a test. It has the default limits.
     pub fn detached(request: &impl Serialize) -> Result<Self, Reason> {
-        let mut body = wire::encode(request, Limits::DEFAULT.message_bytes)?.to_vec();
-        let divide = body.len();
-        body.push(b'\n');
+        let request = wire::encode(request, Limits::DEFAULT.message_bytes)?.into();
         let (name, replica) =
             (LeaseName::new("test").expect("a valid name"), ReplicaId::new("test").expect("a valid id"));
         let claim = Claim { name, replica, attempt: AttemptId::random(), fence: Fence::FIRST };
@@ -123,19 +170,13 @@ impl KeyedCall {
             answered: Arc::default(),
             permits: std::sync::Mutex::default(),
         };
-        Ok(Self { body, divide, port: Port::new(Arc::new(call)).0, deadline, wait: None })
-    }
-
-    /// The bytes after the request.
-    #[must_use]
-    pub fn header(&self) -> &[u8] {
-        &self.body[self.divide + 1..]
+        Ok(Self { request, port: Port::new(Arc::new(call)).0, deadline, wait: None })
     }
 
     /// The name of the request's variant, if its JSON begins with one.
     #[must_use]
     pub fn variant<P: Protocol>(&self) -> Option<&'static str> {
-        Descriptor::of::<P>().method(&self.body).name
+        Descriptor::of::<P>().method(&self.request).name
     }
 
     /// When the caller stops waiting.
@@ -153,7 +194,7 @@ impl KeyedCall {
     /// Reads the request. What is sent to the [`Reply`](crate::Reply) in it, if there is one, does not go to the caller.
     pub fn request<T: DeserializeOwned>(&self) -> Result<(T, Option<HeldReply>), Reason> {
         let (port, answered) = Port::new(self.port.call.clone());
-        let (request, unused) = reply::decode_request(&self.body[..self.divide], Some(port))?;
+        let (request, unused) = reply::decode_request(&self.request, Some(port))?;
         Ok((request, unused.is_none().then_some(HeldReply(answered))))
     }
 
@@ -245,6 +286,21 @@ impl HeldReply {
 impl fmt::Debug for HeldReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("HeldReply")
+    }
+}
+
+#[test]
+fn the_header_keeps_its_format() {
+    use Attempt::{First, Once};
+    for (attempt, is_repeated, name) in
+        [(First, false, "first"), (First, true, "repeated"), (Once, true, "once")]
+    {
+        for (watch, flag) in [(false, ""), (true, r#","watch":true"#)] {
+            let call =
+                Header { key: "a\n".into(), id: "7".into(), attempt, watch }.append_to(b"1", is_repeated);
+            let header = format!(r#"{{"key":"a\n","id":"7","attempt":"{name}"{flag}}}"#);
+            assert_eq!(call.unwrap(), format!("1\n{header}"));
+        }
     }
 }
 

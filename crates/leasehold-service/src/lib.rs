@@ -31,7 +31,6 @@ mod ring;
 #[allow(deprecated, reason = "it still serves a `Service`")]
 mod server;
 mod support;
-mod tell;
 mod transport;
 mod unary;
 mod wire;

@@ -58,7 +58,7 @@ pub struct Proxy<P> {
 pub(crate) enum Form<'a> {
     Call,
     Cast,
-    Keyed(&'a Header<'a>),
+    Keyed(&'a Header),
 }
 
 const LONGEST_TIMEOUT: Duration = Duration::from_hours(30 * 24);
@@ -124,14 +124,22 @@ impl<P: Protocol> Proxy<P> {
         self.send(request, Form::Call, wire::decode).await
     }
 
-    /// Like [`ask`](Self::ask), but returns as soon as the leader has queued the request for its actor. It is lost if the actor
-    /// crashes or is killed before its turn.
+    /// Like [`ask`](Self::ask), for a request without a [`Reply`], which is called a *cast*. It returns as soon as the leader has
+    /// queued the request for its actor. It is lost if the actor crashes or is killed before its turn.
+    ///
+    /// # Errors
+    /// [`CallError`] says whether the request may have been handled.
+    pub async fn tell(&self, request: P::Request) -> Result<(), CallError> {
+        self.send(request, Form::Cast, |_| Ok(())).await
+    }
+
+    /// The same as [`tell`](Self::tell).
     ///
     /// # Errors
     /// [`CallError`] says whether the request may have been handled.
     #[deprecated = "renamed to `tell`"]
     pub async fn cast(&self, request: P::Request) -> Result<(), CallError> {
-        self.send(request, Form::Cast, |_| Ok(())).await
+        self.tell(request).await
     }
 
     /// Subscribes to the events of this and all later leaders. Every event that is published after this has returned is
@@ -170,7 +178,7 @@ impl<P: Protocol> Proxy<P> {
             let charge = target.budget.reserve(request.len()).map_err(NotDelivered)?;
             let _place = match form {
                 Form::Keyed(header) => {
-                    (Some(target.keys.enter(header.key, &charge).map_err(NotDelivered)?), None)
+                    (Some(target.keys.enter(&header.key, &charge).map_err(NotDelivered)?), None)
                 }
                 Form::Call | Form::Cast => {
                     (None, Some(target.pending.try_acquire().map_err(|_| NotDelivered(Reason::Overloaded))?))
@@ -196,10 +204,7 @@ impl<P: Protocol> Proxy<P> {
         let repeats = if self.is_idempotent || matches!(form, Form::Keyed(_)) { REPEATS } else { 0 };
         let reason = loop {
             let payload = Payload::new(match form {
-                Form::Keyed(header) => {
-                    let header = (header.write)(unknown > 0).map_err(NotDelivered)?;
-                    [&request[..], b"\n", &header].concat().into()
-                }
+                Form::Keyed(header) => header.append_to(&request, unknown > 0).map_err(NotDelivered)?,
                 Form::Call | Form::Cast => request.clone(),
             });
             let route = match timeout_at(deadline, self.hub.target.route_for_call()).await {

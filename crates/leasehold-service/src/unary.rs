@@ -93,7 +93,9 @@ pub(crate) struct ReadBody {
 /// Reads to the end, or the stream would be reset. Fails if nothing arrives for `pause`.
 pub(crate) async fn read(mut body: Incoming, limit: usize, pause: Duration) -> Result<ReadBody, Elapsed> {
     let (mut bytes, mut broke_off) = (Vec::new(), false);
-    while !broke_off && let Some(frame) = timeout(pause, poll_fn(|cx| Pin::new(&mut body).poll_frame(cx))).await? {
+    while !broke_off
+        && let Some(frame) = timeout(pause, poll_fn(|cx| Pin::new(&mut body).poll_frame(cx))).await?
+    {
         broke_off = frame.is_err();
         let Some(data) = frame.ok().and_then(|frame| frame.into_data().ok()) else { continue };
         if bytes.len() + data.len() > PREFIX + limit {

@@ -13,7 +13,6 @@ use crate::{
     },
     error::{truncate_error, turn_error},
     lock,
-    proxy::Attempt,
     receipt::{self, KEEP_RECEIPT},
     turn::{Input, Memo, Outcome, Trigger},
 };
@@ -21,7 +20,7 @@ use bytes::Bytes;
 use delivery::{Delivery, Page};
 use leasehold_service::{
     Reason,
-    extension::{Estimate, KeyedCall},
+    extension::{Attempt, Estimate, KeyedCall},
 };
 use std::{
     collections::HashMap,

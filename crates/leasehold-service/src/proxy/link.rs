@@ -46,11 +46,8 @@ const STREAM_AGE: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(super) enum Connection {
     Local(Arc<Server>, Arc<Caller>),
-    Remote(Remote),
+    Remote(Arc<Pool>),
 }
-
-#[derive(Clone)]
-pub(super) struct Remote(Arc<Pool>);
 
 impl Connection {
     pub(super) fn local(server: Arc<Server>, transport: &Transport) -> Self {
@@ -58,13 +55,13 @@ impl Connection {
     }
 
     pub(super) async fn dial(transport: &Transport, url: &str) -> Result<Self, Reason> {
-        Ok(Self::Remote(Remote(Arc::new(Pool::dial(transport, url).await?))))
+        Ok(Self::Remote(Arc::new(Pool::dial(transport, url).await?)))
     }
 
     pub(super) fn is_open(&self) -> bool {
         match self {
             Self::Local(server, _) => !server.is_closing(),
-            Self::Remote(remote) => remote.0.is_open(),
+            Self::Remote(pool) => pool.is_open(),
         }
     }
 }
@@ -103,17 +100,17 @@ impl Link {
     pub(super) fn address(&self) -> Option<&Uri> {
         match &self.connection {
             Connection::Local(..) => None,
-            Connection::Remote(remote) => Some(&remote.0.origin),
+            Connection::Remote(pool) => Some(&pool.origin),
         }
     }
 
     pub(super) async fn probe(&self, until_open: bool) -> Result<TermInfo, Reason> {
         match &self.connection {
             Connection::Local(server, _) => server.probe(&self.to, until_open).await,
-            Connection::Remote(remote) => {
+            Connection::Remote(pool) => {
                 let request = self.request(Payload::new(until_open.to_string().into()));
-                let info = remote.unary(remote.0.slot(false).await?, wire::PROBE, request).await;
-                wire::decode(&info.map_err(|status| remote.reason(&status))?)
+                let info = exchange(&pool.origin, pool.slot(false).await?, wire::PROBE, request).await;
+                wire::decode(&info.map_err(|status| reason(&pool.origin, &status))?)
             }
         }
     }
@@ -121,10 +118,10 @@ impl Link {
     pub(super) async fn hint(&self, hint: &Hint) -> Result<(), Reason> {
         match &self.connection {
             Connection::Local(server, _) => server.hint(&self.to, hint),
-            Connection::Remote(remote) => {
+            Connection::Remote(pool) => {
                 let request = self.request(Payload::new(wire::encode(hint, usize::MAX)?));
-                let answer = remote.unary(remote.0.slot(false).await?, wire::HINT, request).await;
-                answer.map(drop).map_err(|status| remote.reason(&status))
+                let answer = exchange(&pool.origin, pool.slot(false).await?, wire::HINT, request).await;
+                answer.map(drop).map_err(|status| reason(&pool.origin, &status))
             }
         }
     }
@@ -132,53 +129,54 @@ impl Link {
     pub(super) async fn call(&self, envelope: &Envelope, payload: &Payload) -> Result<Bytes, CallError> {
         // Also within this process, so that the limit does not depend on where the leader is.
         let own = envelope.metadata.as_ref().map(|own| own.encode()).transpose().map_err(NotDelivered)?;
-        let remote = match &self.connection {
+        let pool = match &self.connection {
             Connection::Local(server, caller) => {
                 let admission = server.find(&self.to).map_err(NotDelivered)?;
                 let charge = admission.reserve(payload.size, envelope)?;
                 let request = payload.take().unwrap_or_default();
                 return Ok(admission.call(caller, envelope, request, charge).await?.json);
             }
-            Connection::Remote(remote) => remote,
+            Connection::Remote(pool) => pool,
         };
-        if !self.takes_streams || payload.size > stream::PART_BYTES {
-            return Box::pin(self.call_alone(remote, envelope, own, payload)).await;
+        let is_large = payload.size > stream::PART_BYTES;
+        if is_large || !self.takes_streams {
+            return Box::pin(self.call_alone(pool, is_large, envelope, own, payload)).await;
         }
         let (&Envelope { is_cast, wait, .. }, trace) = (envelope, envelope.trace.clone());
         let head =
             Head { to: self.encoded_to.clone(), is_cast, wait, trace, metadata: own.unwrap_or_default() };
-        let joined = join(lock(&remote.0.calls).as_ref(), head, payload);
+        let joined = join(lock(&pool.calls).as_ref(), head, payload);
         let call = match joined {
             Ok(call) => call,
-            Err(head) => Box::pin(self.open_stream(remote, head, payload)).await.map_err(NotDelivered)?,
+            Err(head) => Box::pin(self.open_stream(pool, head, payload)).await.map_err(NotDelivered)?,
         };
         call.answer().await
     }
 
     /// Begins a stream with this call, unless another call has begun one meanwhile.
-    async fn open_stream(&self, remote: &Remote, head: Head, payload: &Payload) -> Result<Call, Reason> {
-        let slot = Arc::new(remote.0.slot(false).await?);
-        let mut current = lock(&remote.0.calls);
+    async fn open_stream(&self, pool: &Pool, head: Head, payload: &Payload) -> Result<Call, Reason> {
+        let slot = Arc::new(pool.slot(false).await?);
+        let mut current = lock(&pool.calls);
         join(current.as_ref(), head, payload).or_else(|head| {
             let calls = Arc::new(Stream::default());
             let call = calls.call(head, payload).map_err(|_| Reason::NotReady)?;
             *current = Some((calls.clone(), Arc::downgrade(&slot)));
             let writer = calls.clone();
             let request = self.request(stream::body(move |cx| writer.poll_write(cx)));
-            remote.0.runtime.spawn(Reader { calls, origin: remote.0.origin.clone() }.run(slot, request));
+            pool.runtime.spawn(Reader { calls, origin: pool.origin.clone() }.run(slot, request));
             Ok(call)
         })
     }
 
     async fn call_alone(
         &self,
-        remote: &Remote,
+        pool: &Pool,
+        is_large: bool,
         envelope: &Envelope,
         own: Option<Bytes>,
         payload: &Payload,
     ) -> Result<Bytes, CallError> {
-        let is_large = payload.size > stream::PART_BYTES;
-        let slot = if is_large { remote.0.slot_for_large().await } else { remote.0.slot(false).await };
+        let slot = if is_large { pool.slot_for_large().await } else { pool.slot(false).await };
         let slot = slot.map_err(NotDelivered)?;
         let mut request = self.request(payload.clone());
         let metadata = request.metadata_mut();
@@ -196,11 +194,12 @@ impl Link {
             metadata.insert_bin(wire::METADATA, own);
         }
         let answer =
-            remote.unary(slot, if envelope.is_cast { wire::CAST } else { wire::CALL }, request).await;
+            exchange(&pool.origin, slot, if envelope.is_cast { wire::CAST } else { wire::CALL }, request)
+                .await;
         answer.map_err(|status| match wire::from_status(&status) {
             Some(error) => error,
-            None if is_unprocessed(&status) => NotDelivered(remote.reason(&status)),
-            None => payload.abandon(remote.reason(&status)),
+            None if is_unprocessed(&status) => NotDelivered(reason(&pool.origin, &status)),
+            None => payload.abandon(reason(&pool.origin, &status)),
         })
     }
 
@@ -211,13 +210,12 @@ impl Link {
                 .subscribe(&self.to, from)?
                 .filter_map(|batch| ready(Batch::decode(batch.slice(unary::PREFIX..))))
                 .boxed()),
-            Connection::Remote(remote) => {
+            Connection::Remote(pool) => {
                 let (slot, request) =
-                    (remote.0.slot(true).await?, self.request(Payload::new(from.to_string().into())));
-                let body = remote
-                    .send(&slot, wire::SUBSCRIBE, request)
+                    (pool.slot(true).await?, self.request(Payload::new(from.to_string().into())));
+                let body = send_one(&pool.origin, &slot, wire::SUBSCRIBE, request)
                     .await
-                    .map_err(|status| remote.reason(&status))?;
+                    .map_err(|status| reason(&pool.origin, &status))?;
                 let largest = wire::LARGEST_MESSAGE + 2 * wire::BATCH_BYTES;
                 let messages = Streaming::new_response(Raw, body, StatusCode::OK, None, Some(largest));
                 Ok(messages.scan(slot, |_, message| ready(message.ok().and_then(Batch::decode))).boxed())
@@ -275,32 +273,26 @@ impl Drop for Reader {
     }
 }
 
-impl Remote {
-    async fn send(
-        &self,
-        slot: &Slot,
-        method: &'static str,
-        request: Request<Payload>,
-    ) -> Result<Incoming, Status> {
-        send(&self.0.origin, slot, method, request.map(|payload| unary::request(move || payload.take())))
-            .await
-    }
+/// Returns when the response to a request of one message has begun.
+async fn send_one(
+    origin: &Uri,
+    slot: &Slot,
+    method: &'static str,
+    request: Request<Payload>,
+) -> Result<Incoming, Status> {
+    send(origin, slot, method, request.map(|payload| unary::request(move || payload.take()))).await
+}
 
-    async fn unary(
-        &self,
-        slot: Slot,
-        method: &'static str,
-        request: Request<Payload>,
-    ) -> Result<Bytes, Status> {
-        let body = self.send(&slot, method, request).await?;
-        // The response has begun, so no later error may pass for a refusal.
-        let read = unary::read(body, wire::LARGEST_MESSAGE, Duration::MAX).await;
-        read.ok().and_then(|read| read.message).ok_or_else(|| Status::unknown("the answer broke off"))
-    }
-
-    fn reason(&self, status: &Status) -> Reason {
-        reason(&self.0.origin, status)
-    }
+async fn exchange(
+    origin: &Uri,
+    slot: Slot,
+    method: &'static str,
+    request: Request<Payload>,
+) -> Result<Bytes, Status> {
+    let body = send_one(origin, &slot, method, request).await?;
+    // The response has begun, so no later error may pass for a refusal.
+    let read = unary::read(body, wire::LARGEST_MESSAGE, Duration::MAX).await;
+    read.ok().and_then(|read| read.message).ok_or_else(|| Status::unknown("the answer broke off"))
 }
 
 /// Returns when the response has begun.

@@ -33,7 +33,7 @@ const RETRY: Duration = Duration::from_millis(250);
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 
 /// How many bytes of events the buffer keeps as one item.
-const PART_BYTES: usize = 2 << 10;
+const ITEM_BYTES: usize = 2 << 10;
 
 /// Events with their fence token.
 pub(super) type Item = Result<(Fence, Batch), Gap>;
@@ -235,8 +235,8 @@ impl Reader {
                 wait = Duration::from_millis(info.event_wait_ms.unwrap_or(0)) / 2;
             }
             // Where the buffer is tight, it must make room event by event.
-            let part_bytes = if has_room { PART_BYTES } else { 1 };
-            let items = std::iter::from_fn(|| batch.split(part_bytes)).map(|(part, count)| {
+            let item_bytes = if has_room { ITEM_BYTES } else { 1 };
+            let items = std::iter::from_fn(|| batch.split(item_bytes)).map(|(part, count)| {
                 let size = part.events.len() - count * Batch::LENGTH + (count - 1) * OVERHEAD;
                 (Ok((fence, part)), size)
             });

@@ -13,7 +13,7 @@ use crate::{
     CallError::{self, NotDelivered},
     Reason, TARGET,
     budget::{Budget, Charge},
-    keyed::KeyedCall,
+    keyed::{KeyedCall, KeyedHandler},
     reply::{Answer, Call, Permits, Port, TermState},
     ring::Ring,
     wire::{Envelope, Recipient, TermInfo},
@@ -21,7 +21,7 @@ use crate::{
 use bytes::Bytes;
 use leasehold::{
     Fence, Notice, ReplicaId, Term,
-    extension::{self, Handler, Intercepted},
+    extension::{self, Intercepted},
     ractor::ActorCell,
     store::{Grant, TraceContext},
 };
@@ -51,7 +51,7 @@ pub(crate) struct Admission {
     pub(super) is_draining: watch::Sender<bool>,
     pub(super) line: Arc<Line>,
     /// Set for entities. Their calls go straight to it, since each key has a queue of its own.
-    pub(super) handler: OnceLock<Weak<dyn Handler>>,
+    pub(super) handler: OnceLock<Weak<dyn KeyedHandler>>,
     /// For the requests of this term.
     requests: Arc<Budget>,
     predecessor: Option<(ReplicaId, Fence)>,
@@ -179,10 +179,11 @@ impl Admission {
         });
         let (port, answered) = Port::new(call.clone());
         if let Some(handler) = self.handler.get() {
-            let keyed = KeyedCall::new(&{ request }, port).map_err(|reason| self.record_refusal(reason))?;
+            let (header, keyed) =
+                KeyedCall::new(&{ request }, port).map_err(|reason| self.record_refusal(reason))?;
             let wait = self.line.admit_keyed(call).await.map_err(|reason| self.record_refusal(reason))?;
             let handler = handler.upgrade().ok_or(NotDelivered(Reason::NotReady))?;
-            span.in_scope(|| handler.handle(Box::new(keyed.waiting(wait))));
+            span.in_scope(|| handler.handle(header, keyed.waiting(wait)));
             return answered.await.unwrap_or(Err(CallError::Unknown(Reason::NoReply)));
         }
         // Boxed, because an allocator is much slower for a future above 1 KiB.

@@ -3,11 +3,10 @@
 use super::admission::Admission;
 use crate::{
     Protocol, PublishError, Reason,
-    keyed::{Position, key_prefix},
+    keyed::{KeyedHandler, Position, key_prefix},
     wire,
 };
 use bytes::Bytes;
-use leasehold::extension::Handler;
 use std::{
     fmt,
     marker::PhantomData,
@@ -92,7 +91,7 @@ impl Outlet {
         Self(publisher.admission)
     }
 
-    pub(crate) fn deliver_to(&self, handler: &Arc<dyn Handler>) {
+    pub(crate) fn deliver_to(&self, handler: &Arc<dyn KeyedHandler>) {
         self.0.handler.get_or_init(|| Arc::downgrade(handler));
     }
 

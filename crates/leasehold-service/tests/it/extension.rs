@@ -13,14 +13,13 @@ use leasehold::{
 };
 use leasehold_service::{
     Network, Transport,
-    extension::{self, Hints},
+    extension::{self, Header, Hints, KeyedCall, KeyedHandler},
 };
 use leasehold_testkit::{
     faults::Direction,
     steps::{eventually, within},
 };
 use std::{
-    any::Any,
     future::{pending, ready},
     sync::Arc,
     time::Duration,
@@ -66,12 +65,14 @@ async fn hints_reach_each_leader_once_are_bounded_and_pass_a_silent_replica() {
 
 struct Idle;
 
+impl KeyedHandler for Idle {
+    fn handle(self: Arc<Self>, _: Header, _: KeyedCall) {}
+}
+
 impl Handler for Idle {
     fn start(self: Arc<Self>, _: ActorRef<Input>) -> BoxFuture<'static, Result<(), BoxError>> {
         Box::pin(ready(Ok(())))
     }
-
-    fn handle(self: Arc<Self>, _: Box<dyn Any + Send>) {}
 
     fn stop(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(ready(()))

@@ -4,14 +4,11 @@ use super::Instruments;
 use crate::{BoxError, Notice, Worker, observe::Measurement};
 use leasehold_core::{BoxFuture, LeaseName};
 use ractor::{Actor, ActorRef};
-use std::{any::Any, fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 /// The code of a [`HandlerActor`].
 pub trait Handler: Send + Sync + 'static {
     fn start(self: Arc<Self>, actor: ActorRef<Input>) -> BoxFuture<'static, Result<(), BoxError>>;
-
-    /// Takes a call, on its caller's task. It passes no mailbox.
-    fn handle(self: Arc<Self>, request: Box<dyn Any + Send>);
 
     fn stop(self: Arc<Self>) -> BoxFuture<'static, ()>;
 }
