@@ -167,6 +167,8 @@ impl Channel {
             .keep_alive_while_idle(true)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .initial_stream_window_size(STREAM_WINDOW)
+            // A batch of events then needs one frame, and one read.
+            .max_frame_size(wire::BATCH_BYTES as u32)
             // Until the peer has said it. That of Envoy, and enough for the first probes of a large group.
             .initial_max_send_streams(1024)
             // Late answers to cancelled calls are normal.

@@ -17,6 +17,7 @@ use leasehold::{
     store::{AttemptId, Claim, sync::AbortOnDrop},
 };
 use std::{
+    iter::from_fn,
     pin::pin,
     sync::{Arc, Mutex, Weak},
     time::Duration,
@@ -222,10 +223,10 @@ impl Reader {
             }
             self.at.is_complete = batch.events.is_empty();
             self.at.next = batch.first;
-            let (ring, mut whole) = (&self.items, batch.clone());
-            let size = whole
-                .split(usize::MAX)
-                .map_or((0, 0), |(all, count)| (count, all.events.len() - count * Batch::LENGTH));
+            let (ring, mut parts) = (&self.items, Vec::from_iter(from_fn(|| batch.split(ITEM_BYTES))));
+            let size = parts.iter().fold((0, 0), |(events, bytes), (part, count)| {
+                (events + count, bytes + part.events.len() - count * Batch::LENGTH)
+            });
             let has_room = ring.has_room(size.0, size.1);
             if !has_room
                 && wait.is_zero()
@@ -234,9 +235,11 @@ impl Reader {
                 // Only half, so that a stuck subscriber does not make the leader give up on the others in this process.
                 wait = Duration::from_millis(info.event_wait_ms.unwrap_or(0)) / 2;
             }
-            // Where the buffer is tight, it must make room event by event.
-            let item_bytes = if has_room { ITEM_BYTES } else { 1 };
-            let items = std::iter::from_fn(|| batch.split(item_bytes)).map(|(part, count)| {
+            if !has_room {
+                // A tight buffer must make room event by event.
+                parts = parts.into_iter().flat_map(|(mut part, _)| from_fn(move || part.split(1))).collect();
+            }
+            let items = parts.into_iter().map(|(part, count)| {
                 let size = part.events.len() - count * Batch::LENGTH + (count - 1) * OVERHEAD;
                 (Ok((fence, part)), size)
             });
