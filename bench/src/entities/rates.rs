@@ -1,7 +1,7 @@
 //! Calls a second, beside row locks and beside one statement.
 
 use super::{
-    Bench, KEYS, ROUND, ROUNDS, STATES,
+    Bench, KEYS, ROUND, STATES,
     account::Account,
     load::{Side, calls_during},
     median_rate, pause,
@@ -14,6 +14,9 @@ use crate::table::{
 };
 use anyhow::{Result, ensure};
 use std::{sync::Arc, time::Duration};
+
+/// A round of one side can differ by a quarter from its next.
+const ROUNDS: usize = 7;
 
 /// The name that selects a case, its label, its callers and its keys.
 pub(super) const CASES: [(&str, &str, usize, u32); 11] = [

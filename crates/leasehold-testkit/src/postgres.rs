@@ -52,6 +52,7 @@ pub struct Postgres {
     hba: Vec<String>,
     password: Option<String>,
     tls: bool,
+    is_forced: bool,
     primary: Option<Primary>,
 }
 
@@ -83,10 +84,10 @@ impl Postgres {
         self
     }
 
-    /// Every commit is forced to the disk, as in production.
+    /// Every commit is forced to the disk, as in production. WAL segments and checkpoints are as the server has them by default.
     #[must_use]
     pub fn fsync(self) -> Self {
-        self.config("fsync", "on").config("full_page_writes", "on")
+        Self { is_forced: true, ..self }.config("fsync", "on").config("full_page_writes", "on")
     }
 
     /// Requires this password from TCP clients.
@@ -155,7 +156,8 @@ impl Postgres {
     fn make(&self, programs: &flavour::Programs, dir: &Path, data: &Path) -> io::Result<()> {
         match &self.primary {
             Some(Primary { dir, port }) => programs.copy_of_running(dir, *port, data)?,
-            None => home::new(programs, data)?,
+            // Small WAL segments halve the size of a copy.
+            None => home::new(programs, data, if self.is_forced { 16 } else { 1 })?,
         }
         let mut lines = vec![
             "listen_addresses = '127.0.0.1'".to_owned(),

@@ -11,15 +11,17 @@ use super::{
 };
 use std::{fs, io, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
-/// A new data directory that belongs to the servers' user.
-pub(super) fn new(programs: &Programs, data: &Path) -> io::Result<()> {
-    let made = get_or_create(&format!("data-{}", identity(&programs.program("postgres"))), |place| {
+/// A new data directory that belongs to the servers' user. The size of its WAL segments also sets the distance of checkpoints.
+pub(super) fn new(programs: &Programs, data: &Path, segment_mib: u32) -> io::Result<()> {
+    let name = format!("data-{segment_mib}-{}", identity(&programs.program("postgres")));
+    let made = get_or_create(&name, |place| {
         let dir = place.parent().unwrap_or(place);
         unprivileged::give(dir, 0o755)?;
         let mut init = Command::new(programs.program("initdb"));
         init.args(["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C"]);
-        // Small WAL segments halve the size of a copy.
-        init.args(["--no-sync", "--no-instructions", "--wal-segsize=1"]).arg("--pgdata").arg(place);
+        init.args(["--no-sync", "--no-instructions", &format!("--wal-segsize={segment_mib}")])
+            .arg("--pgdata")
+            .arg(place);
         finish(&mut init)
     })?;
     copy_to_owner(&made, data)
