@@ -14,7 +14,7 @@ pub(crate) struct Clockwork {
     notes: Notes,
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Habits {
     /// Does as it is told.
     Obeys,
@@ -22,6 +22,8 @@ pub(crate) enum Habits {
     Deaf,
     /// Is never done with its first message.
     Hangs,
+    /// The closure that makes it panics.
+    CannotBeMade,
     /// Fails in `pre_start`.
     FailsToStart,
     /// Never gets through its `pre_start`.
@@ -47,7 +49,7 @@ impl Actor for Clockwork {
         match self.habits {
             Habits::FailsToStart => Err("planned: it does not start".into()),
             Habits::HangsInStart => pending().await,
-            Habits::Obeys | Habits::Deaf | Habits::Hangs => Ok(()),
+            _ => Ok(()),
         }
     }
 
@@ -84,5 +86,8 @@ pub(crate) fn clockwork(
     notes: &Notes,
 ) -> impl Fn(Term) -> (Clockwork, ()) + Send + Sync + 'static {
     let notes = notes.clone();
-    move |term| (Clockwork { term, habits, notes: notes.clone() }, ())
+    move |term| {
+        assert!(habits != Habits::CannotBeMade, "planned: it cannot be made");
+        (Clockwork { term, habits, notes: notes.clone() }, ())
+    }
 }

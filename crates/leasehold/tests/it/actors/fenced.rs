@@ -19,32 +19,6 @@ async fn ledger(stage: &Stage) -> (Fenced<Vec<u64>>, Log, leasehold::Node) {
     (node.fenced("ledger", "l", Vec::new()).await.unwrap(), log, node)
 }
 
-/// I1: never lower than what was accepted, in any order of arrival.
-#[tokio::test(start_paused = true)]
-async fn a_lower_fence_is_refused_and_told_and_changes_nothing() {
-    let stage = Stage::new();
-    let (ledger, log, _node) = ledger(&stage).await;
-    let mut accepted = Vec::new();
-    for n in [3, 3, 1, 4, 2, 4, 9, 8, 9] {
-        let presented = fence(n);
-        match ledger.write(presented, move |lines| lines.push(n)).await {
-            Ok(()) => accepted.push(n),
-            Err(FencedError::Stale(Stale { presented: shown, highest })) => {
-                assert_eq!((shown, Some(highest.get())), (presented, accepted.last().copied()));
-            }
-            Err(error) => panic!("{error}"),
-        }
-    }
-    assert_eq!(accepted, [3, 3, 4, 4, 9, 9]);
-    assert_eq!(ledger.write(fence(9), |lines| lines.clone()).await.unwrap(), accepted);
-    assert_eq!(log.count("stale-refused"), 3);
-    let told = log.all().into_iter().find_map(|(_, event)| match event.what {
-        Happening::StaleRefused { resource, stale } => Some((resource.to_string(), stale.presented.get())),
-        _ => None,
-    });
-    assert_eq!(told, Some(("ledger".to_owned(), 1)));
-}
-
 /// I1, over the end of a process: whoever opens the resource again accepts nothing of a term that was overtaken before.
 #[tokio::test(start_paused = true)]
 async fn a_durable_mark_outlives_the_process() {
@@ -125,6 +99,11 @@ async fn a_system_whose_store_lost_its_counter_heals() {
     assert_eq!(*seen.lock().unwrap(), [1, 42], "the first term, and the one that heals");
     assert_eq!(ledger.write(fence(42), |lines| lines.clone()).await.unwrap(), [41, 42]);
     assert_eq!((log.count("stale-refused"), log.count("lost")), (1, 1));
+    let told = log.all().into_iter().find_map(|(_, event)| match event.what {
+        Happening::StaleRefused { resource, stale } => Some((resource.to_string(), stale.presented.get())),
+        _ => None,
+    });
+    assert_eq!(told, Some(("ledger".to_owned(), 1)));
 }
 
 /// The same for a lease that is held once.

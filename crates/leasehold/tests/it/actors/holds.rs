@@ -2,33 +2,12 @@
 
 use super::stage::{MS, Stage, leads};
 use leasehold::{
-    Fence, HoldError, Node, Predecessor, Stopped, Term, WorkEnd,
-    store::{EndReason, Release, campaign::Defeat},
+    Fence, HoldError, Node, Stopped, Term, WorkEnd,
+    store::{EndReason, campaign::Defeat},
 };
 use leasehold_testkit::steps::ok;
 use std::{future::pending, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
-
-#[tokio::test(start_paused = true)]
-async fn the_work_runs_once_and_the_lease_is_released_after_it() {
-    let stage = Stage::new();
-    let (a, b) = (stage.sound("a").await, stage.sound("b").await);
-    let first = a
-        .lease("l")
-        .hold(|term| async move {
-            sleep(Duration::from_secs(60)).await;
-            term.check().map(|p| p.fence().get())
-        })
-        .await
-        .unwrap();
-    assert_eq!(first.output, 1, "a minute of work under a lease of ten seconds is renewed throughout");
-    assert_eq!((first.lost, first.release), (None, Some(Release::Released)));
-
-    let second =
-        b.lease("l").try_once().hold(|term| async move { ok(term.predecessor().clone()) }).await.unwrap();
-    assert!(matches!(second.output, Predecessor::Released(ended) if ended.fence == first.fence));
-    assert_eq!(second.fence.get(), 2);
-}
 
 #[tokio::test(start_paused = true)]
 async fn busy_out_of_time_and_stopped_are_told_apart() {

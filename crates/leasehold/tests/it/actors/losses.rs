@@ -4,7 +4,7 @@ use super::stage::{DropLog, Log, MS, SECOND, Stage, TTL, assert_at, leads, name_
 use leasehold::{
     HoldError, MemoryStore, Node, Stopped,
     observe::{Happening, Standing},
-    store::{LeaseStore, LostCause, ManualClock, Moment, Release, TokioClock},
+    store::{LeaseStore, LostCause, ManualClock, Moment, Release, StoreErrorKind, TokioClock},
 };
 use leasehold::{Lost, Term};
 use leasehold_core::Verb;
@@ -17,9 +17,12 @@ use tokio::time::{Instant, sleep, timeout};
 /// is won back only as another term, after the loss was told. Here the watch tells nothing.
 #[tokio::test(start_paused = true)]
 async fn an_ended_claim_is_lost_at_the_next_renewal_and_told_before_anything_new() {
-    for rival_takes_it in [true, false] {
+    let errors = [StoreErrorKind::Unreachable, StoreErrorKind::Denied].map(Fault::Error);
+    let watches = [Fault::Deaf, Fault::Hang, Fault::Panic].into_iter().chain(errors);
+    for (watch, rival_takes_it) in watches.map(|watch| (watch, false)).chain([(Fault::Deaf, true)]) {
+        println!("the watch: {watch:?}; a rival: {rival_takes_it}");
         let stage = Stage::new();
-        stage.faults.always(Verb::Watch, Fault::Deaf);
+        stage.faults.always(Verb::Watch, watch);
         let (a, log) = stage.told("a").await;
         let rival = stage.sound("b").await;
         let drops = DropLog::default();
@@ -34,7 +37,7 @@ async fn an_ended_claim_is_lost_at_the_next_renewal_and_told_before_anything_new
             assert_eq!(held.release, Some(Release::Released));
         }
         until("a lost it", || !drops.is_empty()).await;
-        assert_at(Instant::now(), begun + TTL / 3);
+        assert_at(drops.only().0, begun + TTL / 3);
         until("a leads again", || election.leading().is_some_and(|fence| fence > first)).await;
         let told: Vec<_> = log.names();
         let expected = ["campaigning", "acquired", "lost", "worker-ended", "campaigning", "acquired"];

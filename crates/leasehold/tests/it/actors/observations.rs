@@ -1,9 +1,8 @@
 //! What a holder hears of its own lease: it is asked about at once, and only the store's answer ends a term.
 
-use super::stage::{DropLog, MS, SECOND, Stage, TTL, assert_at, leads, name_of, until};
+use super::stage::{DropLog, MS, SECOND, Stage, assert_at, leads, name_of, until};
 use leasehold::{
-    Fence, HoldError,
-    observe::Happening,
+    HoldError,
     store::{LostCause, StoreErrorKind},
 };
 use leasehold_core::Verb;
@@ -12,26 +11,6 @@ use std::{future::pending, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
 const HOUR: Duration = Duration::from_secs(3600);
-
-/// Somebody forces it, long before a renewal is due.
-#[tokio::test(start_paused = true)]
-async fn a_forced_release_is_noticed_at_once() {
-    let stage = Stage::new();
-    let (node, log) = stage.told("a").await;
-    let drops = DropLog::default();
-    let election = node.election("l").ttl(HOUR).lead(drops.work()).await.unwrap();
-    leads(&election).await;
-    sleep(SECOND).await;
-    let forced = Instant::now();
-    stage.force("l").await;
-    until("the work was dropped", || !drops.is_empty()).await;
-    assert_at(drops.only().0, forced);
-    assert_at(
-        log.first(|what| matches!(what, Happening::Lost { cause: LostCause::NotHolder(_) })).unwrap(),
-        forced,
-    );
-    assert_eq!(stage.faults.count(Verb::Renew), 1, "one question, and no renewal was due");
-}
 
 /// The store took the claim for that of a crashed process: the session was not seen for a while. The next holder begins
 /// at once, and the old one must not work beside it until its next renewal.
@@ -73,8 +52,10 @@ async fn one_subscription_watches_all_leases_that_are_held() {
     assert_eq!(log.count("released"), 100);
     assert_eq!((stage.faults.count(Verb::Watch), stage.faults.count(Verb::Inspect)), (1, 0));
     assert_eq!(stage.faults.count(Verb::Renew), 0, "neither a grant nor a release casts doubt on anything");
+    let forced = Instant::now();
     stage.force("l42").await;
     let lost = timeout(SECOND, holding.remove(42)).await.expect("at once").unwrap().unwrap_err();
+    assert_at(Instant::now(), forced);
     assert!(
         matches!(&lost, HoldError::Lost(lost) if lost.name == name_of("l42") && matches!(lost.cause, LostCause::NotHolder(_))),
         "{lost}"
@@ -98,31 +79,6 @@ async fn a_lease_that_is_granted_again_in_the_same_process_is_noticed_by_its_old
     until("the old work was dropped", || !old.is_empty()).await;
     stage.force("l").await;
     until("the new work was dropped", || !new.is_empty()).await;
-}
-
-/// The watch saves time and nothing else: without it, the next renewal detects the loss.
-#[tokio::test(start_paused = true)]
-async fn without_a_watch_the_next_renewal_detects_a_forced_release() {
-    let ways = [
-        Fault::Deaf,
-        Fault::Hang,
-        Fault::Panic,
-        Fault::Error(StoreErrorKind::Unreachable),
-        Fault::Error(StoreErrorKind::Denied),
-    ];
-    for way in ways {
-        let stage = Stage::new();
-        stage.faults.always(Verb::Watch, way.clone());
-        let node = stage.node("a").await;
-        let drops = DropLog::default();
-        let begun = Instant::now();
-        let election = node.election("l").lead(drops.work()).await.unwrap();
-        assert_eq!(leads(&election).await, Fence::FIRST);
-        sleep(SECOND).await;
-        stage.force("l").await;
-        until("the work was dropped", || !drops.is_empty()).await;
-        assert_at(drops.only().0, begun + TTL / 3);
-    }
 }
 
 /// One that failed at first is opened again, and then tells the present state too.

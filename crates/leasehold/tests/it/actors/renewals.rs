@@ -1,6 +1,7 @@
 //! Renewals that are refused, hang, panic, come late, or never succeed again.
 
 use super::stage::{DropLog, MS, SECOND, Stage, TRUST, TTL, assert_at, until};
+use futures_util::FutureExt;
 use leasehold::{
     HoldError,
     observe::Standing,
@@ -98,17 +99,19 @@ async fn transient_errors_for_six_tenths_of_a_ttl_lose_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_hanging_renewal_leaves_room_for_the_next() {
-    let stage = Stage::new();
-    let (node, log) = stage.told("a").await;
-    stage.faults.next(Verb::Renew, [Fault::Hang]);
-    let held = node
-        .lease("l")
-        .hold(|term| async move { ok((sleep(20 * SECOND).await, term.check().is_ok())) })
-        .await;
-    assert!(held.unwrap().output.1);
-    assert_eq!((log.count("jeopardy"), log.count("lost")), (1, 0));
-    assert_eq!(stage.faults.met(), 1);
+async fn a_renewal_that_hangs_or_whose_reply_is_lost_leaves_room_for_the_next() {
+    for (script, troubles) in
+        [(vec![Fault::Hang], 1), (vec![Fault::LoseReply, Fault::None, Fault::LoseReply], 2)]
+    {
+        let stage = Stage::new();
+        let (node, log) = stage.told("a").await;
+        stage.faults.next(Verb::Renew, script.clone());
+        let held =
+            node.lease("l").hold(|term| sleep(60 * SECOND).map(move |()| term.check().map(drop))).await;
+        assert_eq!(held.unwrap().lost, None, "{script:?}");
+        assert_eq!((log.count("jeopardy"), log.count("lost")), (troubles, 0), "{script:?}");
+        assert_eq!(stage.faults.met(), troubles as u64, "{script:?}");
+    }
 }
 
 /// B10: trust is counted from the sending of a renewal that succeeded, not from its answer.

@@ -4,7 +4,7 @@
 
 use super::stage::{MS, SECOND, Stage, TRUST, TTL, name_of};
 use leasehold::{
-    Finished, HoldError, Lease, Node, Term,
+    Fence, Finished, HoldError, Lease, Node, Term,
     store::{EndReason, LeaseStore, LostCause, Release, Roster, StoreErrorKind, Verb, WorkEnd},
 };
 use leasehold_testkit::Fault;
@@ -32,6 +32,7 @@ async fn round_trips(lease: Lease) -> u128 {
 struct Start {
     at: Instant,
     previous: EndReason,
+    previous_fence: Option<Fence>,
     remaining: Duration,
 }
 
@@ -41,7 +42,12 @@ fn call(lease: Lease, takes: Duration) -> Call {
     tokio::spawn(lease.hold(async move |term: Term| {
         let (at, previous, remaining) = (Instant::now(), term.predecessor().end_reason(), term.remaining());
         sleep(takes).await;
-        Ok::<_, leasehold::Lost>(Start { at, previous, remaining })
+        Ok::<_, leasehold::Lost>(Start {
+            at,
+            previous,
+            previous_fence: term.predecessor().fence(),
+            remaining,
+        })
     }))
 }
 
@@ -107,6 +113,7 @@ async fn a_turn_among_the_callers_of_a_node_costs_one_round_trip() {
         let held = finish(call).await;
         assert_eq!(held.output.at - previous.output.at, MS);
         assert_eq!(held.fence.get(), previous.fence.get() + 1, "I2");
+        assert_eq!(held.output.previous_fence, Some(previous.fence));
         assert_eq!((held.output.previous, &held.release), (EndReason::Released, &Some(Release::Released)));
         previous = held;
     }

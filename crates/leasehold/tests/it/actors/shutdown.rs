@@ -1,6 +1,6 @@
 //! Ending: bounded, in order, honest about what the store confirmed, and nothing stays behind.
 
-use super::stage::{MS, SECOND, Stage, leads, name_of, obeys, until};
+use super::stage::{DropLog, MS, SECOND, Stage, leads, name_of, until};
 use leasehold::{
     HoldError, Position, StartError, Stopped,
     store::{LeaseStore, StoreErrorKind},
@@ -185,15 +185,17 @@ async fn work_that_never_began_is_told_from_work_that_was_cut_off() {
 async fn dropping_the_last_handle_ends_everything() {
     let stage = Stage::new();
     let baseline = tasks();
-    let node = stage.node("a").await;
-    let election = node.election("l").lead(obeys).await.unwrap();
+    let ((node, log), drops) = (stage.told("a").await, DropLog::default());
+    let election = node.election("l").lead(drops.work()).await.unwrap();
     leads(&election).await;
     drop(node);
     sleep(60 * SECOND).await;
     assert_eq!(stage.holder("l").await.as_deref(), Some("a"), "an election is a handle, too");
     drop(election);
-    sleep(SECOND).await;
-    assert_eq!(stage.holder("l").await, None);
+    sleep(10 * SECOND).await;
+    assert_eq!((stage.holder("l").await, drops.count()), (None, 1));
+    let told = ["campaigning", "acquired", "quiescing", "worker-ended", "released"];
+    assert_eq!(log.names(), told, "asked first, and killed at the end of its time");
     back_to(baseline, "dropped").await;
 }
 

@@ -287,24 +287,6 @@ impl Worker for HangsInStart {
     }
 }
 
-/// What the dropped node had is given back in order, though nobody waits for that.
-#[tokio::test(start_paused = true)]
-async fn a_dropped_node_ends_the_work_of_its_last_election() {
-    let stage = Stage::new();
-    let (a, log) = stage.told("a").await;
-    let drops = DropLog::default();
-    let election = a.election("l").lead(drops.work()).await.unwrap();
-    leads(&election).await;
-    drop((a, election));
-    sleep(10 * SECOND).await;
-    assert_eq!(drops.count(), 1);
-    assert_eq!(
-        log.names(),
-        ["campaigning", "acquired", "quiescing", "worker-ended", "released"],
-        "asked first, and killed at the end of its time"
-    );
-}
-
 /// The service's own supervisor. It reports each child that has ended, and keeps running.
 struct Service(mpsc::UnboundedSender<()>);
 

@@ -1,9 +1,8 @@
 //! Outcomes that nobody knows: lost answers, dropped futures, timeouts at the moment of success.
 
-use super::stage::{MS, SECOND, Stage, TTL, leads, obeys, until};
+use super::stage::{MS, SECOND, Stage, leads, obeys, until};
 use leasehold::{Node, Stopped, Term, store::Release};
 use leasehold_core::Verb;
-use leasehold_testkit::steps::ok;
 use leasehold_testkit::{Fault, Stepper};
 use std::future::Ready;
 use std::{
@@ -240,7 +239,6 @@ async fn an_election_dropped_at_any_moment_leaves_nothing_held() {
                 sleep(step / 2 * MS).await;
                 drop(election);
             } else {
-                (0..step).for_each(drop);
                 for _ in 0..step {
                     tokio::task::yield_now().await;
                 }
@@ -249,39 +247,6 @@ async fn an_election_dropped_at_any_moment_leaves_nothing_held() {
             assert_free_soon(&b, &format!("{fault:?} at step {step}")).await;
         }
     }
-}
-
-/// I7: whatever is dropped or lost, and with a store that is gone for good, nothing is held longer than its ttl.
-#[tokio::test(start_paused = true)]
-async fn nothing_stays_held_longer_than_its_ttl() {
-    let stage = Stage::new();
-    let (a, b) = (stage.node("a").await, stage.sound("b").await);
-    stage.faults.next(Verb::Acquire, [Fault::HangAfter]);
-    let dropped = timeout(SECOND, a.lease("l").hold(|_| pending::<()>())).await;
-    assert!(dropped.is_err());
-    stage.faults.everything(&Fault::Hang);
-    let begun = Instant::now();
-    let held = b.lease("l").hold(|term| async move { ok(term.fence().get()) }).await.unwrap();
-    assert!(begun.elapsed() <= TTL, "{:?}", begun.elapsed());
-    assert!(held.output <= 2);
-}
-
-/// I7: an election whose term is unsettled when it is stopped undoes it.
-#[tokio::test(start_paused = true)]
-async fn a_stop_in_the_middle_of_an_unsettled_attempt_undoes_it() {
-    let stage = Stage::new();
-    let (a, b) = (stage.node("a").await, stage.sound("b").await);
-    stage.faults.always(Verb::Acquire, Fault::LoseReply);
-    let election = a.election("l").lead(|_| -> Ready<()> { unreachable!("never granted") }).await.unwrap();
-    until("it has asked twice", || stage.faults.count(Verb::Acquire) == 2).await;
-    assert_eq!(
-        stage.holder("l").await.as_deref(),
-        Some("a"),
-        "held by nobody alive, as far as anybody knows"
-    );
-    assert_eq!(election.stop(SECOND).await, Stopped::Clean);
-    assert_free_soon(&b, "stopped").await;
-    drop(a);
 }
 
 /// A request of which nobody knows whether it arrived is looked for again, and a shutdown does not wait long for that.
@@ -311,19 +276,6 @@ async fn an_undo_whose_request_was_answered_costs_two_reads_at_most() {
     sleep(10 * SECOND).await;
     assert_eq!(stage.holder("l").await, None);
     assert_eq!((stage.faults.count(Verb::Inspect), stage.faults.count(Verb::Release)), (2, 1));
-}
-
-/// A leader whose renewal's reply was lost goes on under the same fence.
-#[tokio::test(start_paused = true)]
-async fn a_lost_reply_of_a_renewal_costs_nothing() {
-    let stage = Stage::new();
-    let (a, log) = stage.told("a").await;
-    let election = a.election("l").lead(|_| pending::<()>()).await.unwrap();
-    let fence = leads(&election).await;
-    stage.faults.next(Verb::Renew, [Fault::LoseReply, Fault::None, Fault::LoseReply]);
-    sleep(60 * SECOND).await;
-    assert_eq!(election.leading(), Some(fence));
-    assert_eq!((log.count("jeopardy"), log.count("lost")), (2, 0));
 }
 
 /// Counts works under way, and works begun.

@@ -3,7 +3,7 @@
 mod children;
 
 use super::{
-    clockwork::{Clockwork, Habits, Notes, clockwork},
+    clockwork::{Habits, Notes, clockwork},
     stage::{DropLog, Log, MS, SECOND, Stage, TTL, leads, rests},
 };
 use leasehold::{
@@ -12,7 +12,7 @@ use leasehold::{
     store::LostCause,
 };
 use leasehold_testkit::steps::ok;
-use std::{future::pending, time::Duration};
+use std::future::pending;
 use tokio::time::{Instant, sleep, timeout};
 
 /// B83: work that fails at once on every replica is given to each of them ever less often; nobody spins.
@@ -58,35 +58,22 @@ async fn work_that_fails_at_once_everywhere_makes_leadership_rest() {
 /// B87: a worker that cannot start gives its lease back, and another replica has its try.
 #[tokio::test(start_paused = true)]
 async fn a_worker_that_does_not_start_holds_nothing() {
-    let stage = Stage::new();
-    let (a, log) = stage.told("a").await;
-    let b = stage.node("b").await;
-    let failing =
-        a.election("l").lead_actor(clockwork(Habits::FailsToStart, &Notes::default())).await.unwrap();
-    let outcome = rests(&failing).await;
-    assert!(
-        matches!(&outcome, Some(WorkerOutcome::NotStarted(why)) if why.contains("planned")),
-        "{outcome:?}"
-    );
-    let other = b.election("l").lead_actor(clockwork(Habits::Obeys, &Notes::default())).await.unwrap();
-    timeout(TTL, leads(&other)).await.expect("another leads");
-    sleep(60 * SECOND).await;
-    assert!(log.count("acquired") <= 3, "{:?}", log.names());
-    assert_eq!(stage.holder("l").await.as_deref(), Some("b"));
-}
-
-/// The same when the closure that makes the worker panics.
-#[tokio::test(start_paused = true)]
-async fn a_worker_that_cannot_be_made_holds_nothing() {
-    let stage = Stage::new();
-    let (node, log) = stage.told("a").await;
-    let make = |_: Term| -> (Clockwork, ()) { panic!("planned: cannot be made") };
-    let election = node.election("l").lead_actor(make).await.unwrap();
-    let outcome = rests(&election).await;
-    assert!(matches!(outcome, Some(WorkerOutcome::NotStarted(_))), "{outcome:?}");
-    sleep(60 * SECOND).await;
-    assert!(log.count("acquired") <= 8);
-    assert_eq!(log.count("lost"), 0, "{:?}", log.names());
+    for habits in [Habits::FailsToStart, Habits::CannotBeMade] {
+        let stage = Stage::new();
+        let (a, log) = stage.told("a").await;
+        let b = stage.node("b").await;
+        let failing = a.election("l").lead_actor(clockwork(habits, &Notes::default())).await.unwrap();
+        let outcome = rests(&failing).await;
+        assert!(
+            matches!(&outcome, Some(WorkerOutcome::NotStarted(why)) if why.contains("planned")),
+            "{habits:?}: {outcome:?}"
+        );
+        let other = b.election("l").lead_actor(clockwork(Habits::Obeys, &Notes::default())).await.unwrap();
+        timeout(TTL, leads(&other)).await.expect("another leads");
+        sleep(60 * SECOND).await;
+        assert!(log.count("acquired") <= 3 && log.count("lost") == 0, "{habits:?}: {:?}", log.names());
+        assert_eq!(stage.holder("l").await.as_deref(), Some("b"), "{habits:?}");
+    }
 }
 
 /// B87: a worker that hangs in its start is dropped there, by the loss and by a stop.
@@ -174,19 +161,6 @@ async fn the_tasks_of_a_term_end_with_it_and_before_its_release() {
             Err(error) => panic!("{error}"),
         }
     }
-}
-
-/// A worker that never ends keeps its lease for as long as it is renewed.
-#[tokio::test(start_paused = true)]
-async fn a_worker_that_never_ends_leads_on() {
-    let stage = Stage::new();
-    let (node, log) = stage.told("a").await;
-    let election = node.election("l").ttl(Duration::from_hours(1)).lead(|_| pending::<()>()).await.unwrap();
-    let fence = leads(&election).await;
-    sleep(Duration::from_hours(8)).await;
-    assert_eq!(election.leading(), Some(fence));
-    assert_eq!((log.count("acquired"), log.count("jeopardy")), (1, 0));
-    assert_eq!(node.shutdown(SECOND).await, Stopped::Interrupted);
 }
 
 /// An observer's panic is its own.

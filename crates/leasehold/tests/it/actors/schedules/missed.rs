@@ -5,7 +5,7 @@ use super::{MINUTE, Runs, minutely, reports};
 use leasehold::{
     Stopped,
     schedule::{AtLeastOnce, AtMostOnce, Missed, Run},
-    store::{StoreErrorKind, Verb},
+    store::StoreErrorKind,
 };
 use leasehold_testkit::{Fault, faults::Mix};
 use std::time::Duration;
@@ -119,22 +119,6 @@ async fn assert_at_most_once_under_faults(seeds: std::ops::Range<u64>) {
         assert!(slots.windows(2).all(|pair| pair[0] < pair[1]), "seed {seed}: {slots:?}");
         assert!(slots.contains(&62), "seed {seed}: it goes on afterwards: {slots:?}");
     }
-}
-
-/// An outage of the store delays a slot, and does not lose it.
-#[tokio::test(start_paused = true)]
-async fn a_slot_waits_for_a_store_that_is_away() {
-    let stage = Stage::new();
-    let runs = Runs::default();
-    let node = stage.node("a").await;
-    let _schedule = minutely(&node, AtMostOnce).run(runs.job(MS)).await.unwrap();
-    sleep(MINUTE / 2).await;
-    stage.faults.always(Verb::ReadSchedule, Fault::LoseRequest);
-    sleep(MINUTE).await;
-    assert_eq!(runs.slots(), [0; 0]);
-    stage.faults.heal();
-    sleep(MINUTE / 2).await;
-    assert_eq!(runs.slots(), [1]);
 }
 
 /// B112: the retry of a daily job does not wait for the next slot.

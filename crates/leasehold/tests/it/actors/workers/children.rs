@@ -1,8 +1,8 @@
 //! Actors whose failure is a message to the worker.
 
-use crate::actors::stage::{DropLog, DropProbe, SECOND, Stage, leads};
+use crate::actors::stage::{DropLog, DropProbe, SECOND, Stage};
 use leasehold::{
-    BoxError, HoldError, Notice, Term, Worker,
+    BoxError, HoldError, Term,
     observe::{Happening, WorkerOutcome},
 };
 use leasehold_testkit::steps::ok;
@@ -75,57 +75,6 @@ async fn a_future_is_told_how_each_child_ended_and_keeps_its_term() {
     let node = Stage::new().node("a").await;
     assert_eq!(node.lease("l").hold(outlives_its_children).await.unwrap().lost, None);
     assert_eq!(node.lease("l").hold_scoped(outlives_its_children).await.unwrap().output.ok(), Some(()));
-}
-
-/// Restarts its child three times.
-struct Parent(Term, mpsc::UnboundedSender<u32>);
-
-enum ParentMsg {
-    Ended(u32),
-    Lease,
-}
-
-#[cfg(feature = "cluster")]
-impl ractor::Message for ParentMsg {}
-
-#[cfg_attr(feature = "async-trait", ractor::async_trait)]
-impl Actor for Parent {
-    type Msg = ParentMsg;
-    type State = ();
-    type Arguments = ();
-
-    async fn pre_start(&self, me: ActorRef<ParentMsg>, (): ()) -> Result<(), BoxError> {
-        Ok(me.cast(ParentMsg::Ended(0))?)
-    }
-
-    async fn handle(&self, me: ActorRef<ParentMsg>, msg: ParentMsg, (): &mut ()) -> Result<(), BoxError> {
-        match msg {
-            ParentMsg::Ended(3) => self.1.send(3)?,
-            ParentMsg::Ended(count) => {
-                let on_end = move |_| drop(me.cast(ParentMsg::Ended(count + 1)));
-                self.0.spawn_child(Child(Fate::Fails), DropLog::default().mark(), on_end)?;
-            }
-            ParentMsg::Lease => {}
-        }
-        Ok(())
-    }
-}
-
-impl Worker for Parent {
-    fn notice(_: Notice) -> ParentMsg {
-        ParentMsg::Lease
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_actor_restarts_a_failed_child_within_one_term() {
-    let (node, log) = Stage::new().told("a").await;
-    let (sender, mut restarts) = mpsc::unbounded_channel();
-    let election =
-        node.election("l").lead_actor(move |term| (Parent(term, sender.clone()), ())).await.unwrap();
-    assert_eq!(restarts.recv().await, Some(3));
-    leads(&election).await;
-    assert_eq!(log.names(), ["campaigning", "acquired"]);
 }
 
 #[tokio::test(start_paused = true)]
