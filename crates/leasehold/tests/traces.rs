@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
 
 use leasehold::{
-    MemoryStore, Node, Predecessor,
+    Election, MemoryStore, Node, Predecessor,
     observe::Propagator,
     store::{LeaseStore, TokioClock, TraceContext},
 };
@@ -48,6 +48,21 @@ async fn traced() -> (Node, MemoryStore, Arc<Notebook>) {
     let store = MemoryStore::new(clock.clone());
     let node = Node::builder(Arc::new(store.clone())).clock(clock).propagator(notebook.clone());
     (node.start().await.unwrap(), store, notebook)
+}
+
+/// The first leads, and has renewed its lease.
+async fn two_candidates() -> (Vec<Election>, MemoryStore, [Arc<Notebook>; 2]) {
+    let clock = Arc::new(TokioClock::new());
+    let store = MemoryStore::new(clock.clone());
+    let (books, mut elections) = (<[Arc<Notebook>; 2]>::default(), Vec::new());
+    for (book, id) in books.iter().zip(["a", "b"]) {
+        let node = Node::builder(Arc::new(store.clone())).replica(id).clock(clock.clone());
+        let node = node.propagator(book.clone()).start().await.unwrap();
+        let work = |term: leasehold::Term| async move { _ = term.quiescing().await };
+        elections.push(node.election("l").warm_up(|| async {}).lead(work).await.unwrap());
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    }
+    (elections, store, books)
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,20 +124,7 @@ async fn a_loss_is_linked_to_the_acquire_of_its_term() {
 #[tokio::test(start_paused = true)]
 async fn a_handoff_is_one_trace_over_both_replicas() {
     let _subscribed = tracing::subscriber::set_default(tracing_subscriber::registry());
-    let clock = Arc::new(TokioClock::new());
-    let store = MemoryStore::new(clock.clone());
-    let books = [Arc::new(Notebook::default()), Arc::new(Notebook::default())];
-    let mut elections = Vec::new();
-    for (book, id) in books.iter().zip(["a", "b"]) {
-        let node =
-            Node::builder(Arc::new(store.clone())).replica(id).clock(clock.clone()).propagator(book.clone());
-        let node = node.start().await.unwrap();
-        let election = node.election("l").warm_up(|| async {}).lead(|term| async move {
-            term.quiescing().await;
-        });
-        elections.push(election.await.unwrap());
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
+    let (elections, store, books) = two_candidates().await;
     let asked = info_span!("request");
     let asked_in = books[0].inject(&asked);
     let handover = elections[0].hand_off(leasehold::handoff::To::Anyone, Duration::from_secs(10), "testing");
@@ -223,16 +225,7 @@ async fn numbers_in_spans_are_signed() {
     }
     let numbers = Numbers::default();
     let _subscribed = tracing::subscriber::set_default(tracing_subscriber::registry().with(numbers.clone()));
-    let clock = Arc::new(TokioClock::new());
-    let store = Arc::new(MemoryStore::new(clock.clone()));
-    let mut elections = Vec::new();
-    for id in ["a", "b"] {
-        let node = Node::builder(store.clone()).replica(id).clock(clock.clone());
-        let node = node.propagator(Arc::new(Notebook::default())).start().await.unwrap();
-        let work = |term: leasehold::Term| async move { _ = term.quiescing().await };
-        elections.push(node.election("l").lead(work).await.unwrap());
-        tokio::time::sleep(Duration::from_secs(5)).await;
-    }
+    let (elections, ..) = two_candidates().await;
     elections[0].hand_off(leasehold::handoff::To::Anyone, Duration::from_secs(10), "testing").await.unwrap();
     assert_eq!(*numbers.0.lock().unwrap(), [("batch", true), ("fence", true), ("gap_us", true)].into());
 }

@@ -11,6 +11,7 @@ mod handoffs;
 mod holds;
 mod long_waits;
 mod losses;
+mod metered;
 mod notices;
 mod observations;
 mod overdue;

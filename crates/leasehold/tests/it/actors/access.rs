@@ -1,6 +1,7 @@
 //! Slow and crowded stores, short waits, and what an error says about its outcome.
 
 use super::{
+    metered::Metered,
     stage::{MS, SECOND, Stage, TTL, name_of, obeys},
     threads::{OtherRuntime, frozen},
 };
@@ -9,100 +10,24 @@ use leasehold::{
     BoxError, Fence, FencedError, HoldError, Node, Term,
     observe::Measurement,
     schedule::{AtLeastOnce, ScheduleError, Slot},
-    store::{
-        Capabilities, DriverStore, Finding, LeaseStore, Stale, StoreErrorKind, Verb,
-        driver::{
-            Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped, link::Limits,
-        },
-        memory::{MemoryDriver, MemorySubscription},
-    },
+    store::{LeaseStore, Stale, StoreErrorKind, Verb},
 };
 use leasehold_testkit::{
     Fault,
     steps::{self, ok},
 };
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use std::{sync::Mutex, time::Duration};
+use tokio::time::{sleep, timeout};
 
-/// A server that answers one request at a time.
-#[derive(Debug)]
-struct Server {
-    driver: MemoryDriver,
-    limits: Limits,
-    cost: Duration,
-    busy_until: Mutex<Instant>,
-}
-
-impl Server {
-    async fn node(stage: &Stage, cost: Duration) -> Node {
-        let mut limits = Limits::default();
-        limits.response_timeout = Some(cost * 2);
-        let server =
-            Self { driver: stage.memory.driver().clone(), limits, cost, busy_until: Instant::now().into() };
-        Node::builder(Arc::new(DriverStore::on(server))).clock(stage.clock.clone()).start().await.unwrap()
-    }
-
-    fn serve(&self) -> impl Future<Output = ()> {
-        let mut until = self.busy_until.lock().unwrap();
-        *until = Instant::now().max(*until) + self.cost;
-        sleep_until(*until)
-    }
-}
-
-impl Driver for Server {
-    type Subscription = MemorySubscription;
-
-    fn address(&self) -> &str {
-        self.driver.address()
-    }
-
-    fn limits(&self) -> Option<&Limits> {
-        Some(&self.limits)
-    }
-
-    fn capabilities(&self) -> &Capabilities {
-        self.driver.capabilities()
-    }
-
-    fn time(&self) -> Option<u64> {
-        self.driver.time()
-    }
-
-    async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        self.serve().await;
-        self.driver.get(keys).await
-    }
-
-    async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
-        self.driver.attachment(key).await
-    }
-
-    async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
-        self.serve().await;
-        self.driver.compare_and_swap(swaps).await
-    }
-
-    async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
-        self.serve().await;
-        self.driver.list(collection, selection).await
-    }
-
-    async fn subscribe(&self) -> Result<MemorySubscription, DriverError> {
-        self.driver.subscribe().await
-    }
-
-    async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        self.driver.diagnose().await
-    }
+/// A node on a server that answers one request at a time.
+async fn on_slow_server(stage: &Stage, cost: Duration) -> Node {
+    Node::builder(Metered::new(stage).slow(cost).store()).clock(stage.clock.clone()).start().await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_store_gets_the_time_that_it_declares_and_a_silent_one_no_more() {
     let stage = Stage::new();
-    let slow = Server::node(&stage, 20 * SECOND).await;
+    let slow = on_slow_server(&stage, 20 * SECOND).await;
     let addresses = leasehold::presence::Address::read(slow.store_handle(), slow.replica()).await;
     assert_eq!(addresses, Ok(Vec::new()));
     assert_eq!(slow.store_handle().inspect(&name_of("l")).await.unwrap().counter, None);
@@ -118,7 +43,7 @@ async fn a_slow_store_gets_the_time_that_it_declares_and_a_silent_one_no_more() 
 #[tokio::test(start_paused = true)]
 async fn a_crowd_of_callers_does_not_delay_renewals_past_the_ttl() {
     let stage = Stage::new();
-    let node = Server::node(&stage, 5 * MS).await;
+    let node = on_slow_server(&stage, 5 * MS).await;
     let election = node.election("kept").lead(obeys).await.unwrap();
     let fence = super::stage::leads(&election).await;
     // The store needs more than a ttl for their first requests.

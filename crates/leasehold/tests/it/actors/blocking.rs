@@ -1,7 +1,7 @@
 //! Workers that block their threads, and so cannot be stopped.
 
 use super::{
-    stage::{DropLog, MS, SECOND, Stage, TTL, assert_at, leads, name_of},
+    stage::{DropLog, MS, SECOND, Stage, TTL, assert_at, leader_on, leads, name_of},
     threads::{Events, Gate, OtherRuntime, frozen},
 };
 use leasehold::{
@@ -27,8 +27,7 @@ use tokio::{
 
 /// Lets the replica "b" wait for the lease, and checks that it gets it by an expiry. It leads until it is dropped.
 async fn take_over_after_expiry(stage: &Stage) -> Election {
-    let election = stage.sound("b").await.election("l").lead(|_| pending::<()>()).await.unwrap();
-    leads(&election).await;
+    let _election = leader_on(&stage.sound("b").await).await;
     let record = stage.memory.inspect(&name_of("l")).await.unwrap();
     assert_eq!(record.predecessor.end_reason(), EndReason::Expired);
     election

@@ -1,9 +1,9 @@
 //! Many candidates: one leader, few requests, and nobody is forgotten.
 
-use super::stage::{MS, SECOND, Stage, TTL, leads, obeys, until};
+use super::stage::{MS, SECOND, Stage, TTL, leader_on, leads, obeys, until};
 use leasehold::{Election, Fence, Leader, Node, Position, ReplicaId, Stopped, store::StoreErrorKind};
 use leasehold_core::Verb;
-use leasehold_testkit::{Fault, Faults, FaultyStore, steps::within};
+use leasehold_testkit::{Fault, steps::within};
 use std::future::Ready;
 use std::{
     collections::BTreeMap,
@@ -52,11 +52,9 @@ async fn two_hundred_candidates_make_no_herd() {
     let stage = Stage::new();
     let thrones = Thrones::default();
     let mut elections = Vec::new();
-    let mut nodes = Vec::new();
     for n in 0..200 {
         let node = stage.node(&format!("r{n}")).await;
         elections.push(thrones.candidate(&node, n, 0).await);
-        nodes.push(node);
         if n % 20 == 0 {
             sleep(MS).await;
         }
@@ -99,17 +97,13 @@ async fn two_hundred_candidates_make_no_herd() {
 #[tokio::test(start_paused = true)]
 async fn a_death_before_fifty_candidates_is_noticed_by_few_of_them_at_once() {
     let stage = Stage::new();
-    let (dying, death): (Arc<FaultyStore>, Faults) = FaultyStore::new(Arc::new(stage.memory.clone()));
-    let first = Node::builder(dying).replica("first").clock(stage.clock.clone()).start().await.unwrap();
-    let leader = first.election("l").lead(|_| pending::<()>()).await.unwrap();
-    leads(&leader).await;
+    let (first, death, _) = stage.apart("first").await;
+    let _leader = leader_on(&first).await;
     let thrones = Thrones::default();
     let mut elections = Vec::new();
-    let mut nodes = Vec::new();
     for n in 0..50 {
         let node = stage.node(&format!("r{n}")).await;
         elections.push(thrones.candidate(&node, n, 0).await);
-        nodes.push(node);
     }
     sleep(35 * SECOND).await;
     death.everything(&Fault::Hang);
@@ -136,8 +130,7 @@ async fn candidates_do_not_hammer_a_store_in_trouble() {
     for way in ways {
         let stage = Stage::new();
         let sound = stage.sound("x").await;
-        let held = sound.election("l").lead(|_| pending::<()>()).await.unwrap();
-        leads(&held).await;
+        let _held = leader_on(&sound).await;
         stage.faults.everything(&way);
         let node = stage.node("a").await;
         let election = node.election("l").lead(|_| -> Ready<()> { unreachable!("held") }).await.unwrap();
@@ -155,9 +148,7 @@ async fn every_candidate_comes_back_after_every_trouble() {
     let thrones = Thrones::default();
     let mut nodes = Vec::new();
     for n in 0..3 {
-        let (store, faults) = FaultyStore::new(Arc::new(stage.memory.clone()));
-        let node = Node::builder(store).replica(format!("r{n}")).clock(stage.clock.clone());
-        let node = node.start().await.unwrap();
+        let (node, faults, _) = stage.apart(&format!("r{n}")).await;
         let election = thrones.candidate(&node, n, 0).await;
         nodes.push((node, election, faults));
     }

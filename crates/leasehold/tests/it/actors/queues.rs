@@ -2,13 +2,13 @@
 
 use super::stage::{MS, SECOND, Stage, TTL, leads, name_of, until};
 use leasehold::{
-    ConfigError, HoldError, Node, SharedStore,
+    ConfigError, HoldError, Node,
     store::{
         Roster, Verb,
         campaign::{Defeat, Obstacle},
     },
 };
-use leasehold_testkit::{Fault, FaultyStore, steps::candidacy};
+use leasehold_testkit::{Fault, steps::candidacy};
 use std::{
     future::pending,
     sync::{Arc, Mutex},
@@ -317,8 +317,7 @@ async fn a_semaphore_keeps_its_limit_and_the_order_and_leaves_no_place_idle() {
 #[tokio::test(start_paused = true)]
 async fn a_crash_leaks_no_place_and_the_highest_limit_applies() {
     let stage = Stage::new();
-    let (store, cut) = FaultyStore::new(stage.store.clone());
-    let crashes = Node::builder(store as SharedStore).clock(stage.clock.clone()).start().await.unwrap();
+    let (crashes, cut, _) = stage.apart("crashes").await;
     let node = stage.node("a").await;
     for holder in [&node, &crashes] {
         tokio::spawn(holder.semaphore("s", 2).hold(|_, _| pending::<()>()));

@@ -10,10 +10,7 @@ use leasehold::{
     store::{LostCause, ManualClock, Moment},
 };
 use leasehold_testkit::steps::{self, eventually, within};
-use std::{
-    future::pending,
-    sync::{Arc, Mutex},
-};
+use std::{future::pending, sync::Arc};
 use tokio::{sync::mpsc, time::sleep};
 
 /// Why a hold was lost whose work ended with a check of its term.
@@ -139,17 +136,7 @@ async fn the_first_check_after_a_jump_of_the_clock_is_false() {
     let stage = Stage::new();
     let node = Node::builder(stage.store.clone()).clock(Arc::new(clock.clone())).start().await.unwrap();
     let drops = DropLog::default();
-    let shown = Arc::new(Mutex::new(None));
-    let election = node.election("l").ttl(6 * 60 * TTL).lead({
-        let (work, shown) = (drops.work(), shown.clone());
-        move |term: Term| {
-            *shown.lock().unwrap() = Some(term.clone());
-            work(term)
-        }
-    });
-    let election = election.await.unwrap();
-    until("it works", || shown.lock().unwrap().is_some()).await;
-    let term = shown.lock().unwrap().clone().unwrap();
+    let (election, term) = drops.lead(node.election("l").ttl(6 * 60 * TTL)).await;
     sleep(MS).await;
     assert!(term.check().is_ok());
     // Suspended for five ttls.

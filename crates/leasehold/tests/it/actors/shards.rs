@@ -5,6 +5,5 @@ mod failures;
 mod fleet;
 mod large;
 mod layouts;
-mod metered;
 mod partitions;
 mod saturation;

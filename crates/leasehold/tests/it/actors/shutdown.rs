@@ -1,6 +1,6 @@
 //! Ending: bounded, in order, honest about what the store confirmed, and nothing stays behind.
 
-use super::stage::{DropLog, MS, SECOND, Stage, leads, name_of, until};
+use super::stage::{DropLog, MS, SECOND, Stage, leader_on, leads, name_of, until};
 use leasehold::{
     HoldError, Position, StartError, Stopped,
     store::{LeaseStore, StoreErrorKind},
@@ -96,8 +96,7 @@ async fn the_stop_of_an_election_is_bounded_and_says_whether_it_was_confirmed() 
     for (way, end) in ends {
         let stage = Stage::new();
         let node = stage.node("a").await;
-        let election = node.election("l").lead(|_| pending::<()>()).await.unwrap();
-        leads(&election).await;
+        let election = leader_on(&node).await;
         stage.faults.everything(&way);
         let begun = Instant::now();
         assert_eq!(election.stop(SECOND).await, end, "{way:?}");
@@ -269,8 +268,7 @@ async fn of_two_times_to_quiesce_the_shorter_counts() {
     for (first, second) in [(2, 30), (30, 2)] {
         let stage = Stage::new();
         let node = stage.node("a").await;
-        let election = node.election("l").lead(|_| pending::<()>()).await.unwrap();
-        leads(&election).await;
+        let election = leader_on(&node).await;
         let begun = Instant::now();
         election.step_down(first * SECOND, "first");
         election.step_down(second * SECOND, "second");

@@ -1,12 +1,12 @@
 //! What every test here needs: a store with faults, nodes on it, and a log of what they tell.
 
 use leasehold::{
-    BoxError, Election, Fence, LeaseName, MemoryStore, Node, Position, SharedStore, Term,
+    BoxError, Election, ElectionBuilder, Fence, LeaseName, MemoryStore, Node, Position, SharedStore, Term,
     observe::{Event, Happening, WorkerOutcome},
     store::{LeaseStore, TokioClock},
 };
 use leasehold_core::TestWallClock;
-use leasehold_testkit::{Faults, FaultyStore};
+use leasehold_testkit::{Faults, FaultyStore, steps::within};
 use std::{
     future::pending,
     io,
@@ -14,6 +14,7 @@ use std::{
     sync::{Arc, Mutex},
     time::{Duration, SystemTime},
 };
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tracing::subscriber::DefaultGuard;
 
@@ -58,6 +59,12 @@ impl Stage {
     /// A node that no fault touches.
     pub(crate) async fn sound(&self, id: &str) -> Node {
         self.start(id, Arc::new(self.memory.clone()), &Log::default(), self.wall.clone()).await
+    }
+
+    /// A node behind faults of its own, and what it tells.
+    pub(crate) async fn apart(&self, id: &str) -> (Node, Faults, Log) {
+        let ((store, faults), log) = (FaultyStore::new(Arc::new(self.memory.clone())), Log::default());
+        (self.start(id, store, &log, self.wall.clone()).await, faults, log)
     }
 
     /// A node behind the faults, on a host with a clock of its own.
@@ -128,6 +135,13 @@ pub(crate) async fn leads(election: &Election) -> Fence {
     *fence
 }
 
+/// Starts an election for "l" whose work never ends, and waits until it leads.
+pub(crate) async fn leader_on(node: &Node) -> Election {
+    let election = node.election("l").lead(|_| pending::<()>()).await.unwrap();
+    leads(&election).await;
+    election
+}
+
 /// Waits until the election's term is over and its worker has ended.
 pub(crate) async fn rests(election: &Election) -> Option<WorkerOutcome> {
     let mut position = election.position();
@@ -176,6 +190,16 @@ impl DropLog {
                 pending().await
             })
         }
+    }
+
+    /// Leads with that work, and returns its first term as well.
+    pub(crate) async fn lead(&self, election: ElectionBuilder) -> (Election, Term) {
+        let ((show, mut shown), work) = (mpsc::unbounded_channel(), self.work());
+        let election = election.lead(move |term: Term| {
+            let _ = show.send(term.clone());
+            work(term)
+        });
+        (election.await.unwrap(), within(shown.recv()).await.unwrap())
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -2,79 +2,69 @@
 
 use super::stage::{DropLog, MS, SECOND, Stage, TTL, leads, rests, until};
 use leasehold::{
-    BoxError, Node, Notice, Position, Stopped, Term, Worker,
+    BoxError, Election, Node, Notice, Position, Stopped, Term, Worker,
     observe::{Happening, Standing},
     store::{Clock, LostCause, Moment, Stale, TokioClock},
 };
 use leasehold_testkit::steps::ok;
-use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};
+use ractor::{Actor, ActorCell, ActorRef, ActorStatus, SupervisionEvent};
 use std::{
     future::pending,
     sync::{
-        Arc, Mutex,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A worker that shows where it hangs in the tree.
+/// A worker that never ends, and shows where it hangs in the tree.
+#[derive(Clone, Default)]
 struct Leaf {
-    shown: Arc<Mutex<Option<ActorCell>>>,
+    hangs_in_start: bool,
+    shown: Arc<OnceLock<ActorCell>>,
     drops: DropLog,
 }
 
 impl Leaf {
-    fn maker(
-        shown: &Arc<Mutex<Option<ActorCell>>>,
-        drops: &DropLog,
-    ) -> impl Fn(Term) -> (Self, Term) + use<> {
-        let (shown, drops) = (shown.clone(), drops.clone());
-        move |term| (Self { shown: shown.clone(), drops: drops.clone() }, term)
+    async fn stand(&self, node: &Node, name: &str) -> Election {
+        let leaf = self.clone();
+        node.election(name).lead_actor(move |term| (leaf.clone(), term)).await.unwrap()
+    }
+
+    async fn cell(&self) -> ActorCell {
+        until("it works", || self.shown.get().is_some()).await;
+        self.shown.get().unwrap().clone()
+    }
+
+    async fn hang(&self, me: &ActorRef<()>, term: &Term) -> Result<(), BoxError> {
+        self.shown.get_or_init(|| me.get_cell());
+        let _dropped = self.drops.probe(term);
+        pending().await
     }
 }
-
-enum LeafMsg {
-    Work,
-    Told,
-}
-
-#[cfg(feature = "cluster")]
-impl ractor::Message for LeafMsg {}
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for Leaf {
-    type Msg = LeafMsg;
+    type Msg = ();
     type State = Term;
     type Arguments = Term;
 
-    async fn pre_start(&self, me: ActorRef<LeafMsg>, term: Term) -> Result<Term, ActorProcessingErr> {
-        me.cast(LeafMsg::Work)?;
+    async fn pre_start(&self, me: ActorRef<()>, term: Term) -> Result<Term, BoxError> {
+        if self.hangs_in_start {
+            self.hang(&me, &term).await?;
+        }
+        me.cast(())?;
         Ok(term)
     }
 
-    async fn handle(
-        &self,
-        me: ActorRef<LeafMsg>,
-        msg: LeafMsg,
-        term: &mut Term,
-    ) -> Result<(), ActorProcessingErr> {
-        match msg {
-            LeafMsg::Work => {
-                *self.shown.lock().unwrap() = Some(me.get_cell());
-                let _dropped = self.drops.probe(term);
-                pending::<()>().await;
-            }
-            LeafMsg::Told => {}
-        }
-        Ok(())
+    async fn handle(&self, me: ActorRef<()>, (): (), term: &mut Term) -> Result<(), BoxError> {
+        self.hang(&me, term).await
     }
 }
 
 impl Worker for Leaf {
-    fn notice(_: Notice) -> LeafMsg {
-        LeafMsg::Told
-    }
+    fn notice(_: Notice) {}
 }
 
 /// How far above the worker.
@@ -93,12 +83,9 @@ async fn the_end_of_any_link_above_the_work_ends_the_work_at_once() {
             let stage = Stage::new();
             let (a, log) = stage.told("a").await;
             let b = stage.sound("b").await;
-            let (shown, drops) = (Arc::new(Mutex::new(None)), DropLog::default());
-            let make = Leaf::maker(&shown, &drops);
-            let mut election = a.election("l").lead_actor(make).await.unwrap();
-            let first = leads(&election).await;
-            until("it works", || shown.lock().unwrap().is_some()).await;
-            let leaf = shown.lock().unwrap().clone().unwrap();
+            let worker = Leaf::default();
+            let mut election = worker.stand(&a, "l").await;
+            let (first, leaf, drops) = (leads(&election).await, worker.cell().await, &worker.drops);
             let rival = b.election("l").lead(|_| pending::<()>()).await.unwrap();
             sleep(SECOND).await;
 
@@ -186,18 +173,9 @@ async fn a_panicking_renewer_ends_its_worker_and_not_the_election() {
     let breaks = Arc::new(AtomicBool::new(false));
     let clock = Brittle(TokioClock::new(), breaks.clone());
     let node = Node::builder(stage.store.clone()).clock(Arc::new(clock)).start().await.unwrap();
-    let (shown, drops) = (Arc::new(Mutex::new(None)), DropLog::default());
-    let election = node.election("l").lead({
-        let (shown, work) = (shown.clone(), drops.work());
-        move |term: Term| {
-            *shown.lock().unwrap() = Some(term.clone());
-            work(term)
-        }
-    });
-    let election = election.await.unwrap();
+    let drops = DropLog::default();
+    let (election, term) = drops.lead(node.election("l")).await;
     let first = leads(&election).await;
-    until("it works", || shown.lock().unwrap().is_some()).await;
-    let term = shown.lock().unwrap().clone().unwrap();
     // Of all that runs now, the renewer is the next to look at the clock: it is told of a refusal.
     breaks.store(true, Ordering::SeqCst);
     term.outranked(Stale { presented: first, highest: first });
@@ -213,16 +191,11 @@ async fn a_shutdown_out_of_time_kills_the_work_and_releases_nothing() {
     let stage = Stage::new();
     let (a, log) = stage.told("a").await;
     let b = stage.sound("b").await;
-    let (shown, drops) = (Arc::new(Mutex::new(None)), DropLog::default());
-    let make = Leaf::maker(&shown, &drops);
-    let election = a.election("l").lead_actor(make).await.unwrap();
-    leads(&election).await;
-    until("it works", || shown.lock().unwrap().is_some()).await;
-    let acquired = Instant::now();
+    let leaf = Leaf::default();
+    let _election = leaf.stand(&a, "l").await;
+    let (cell, acquired) = (leaf.cell().await, Instant::now());
     assert_eq!(a.shutdown(std::time::Duration::ZERO).await, Stopped::Killed);
-    let leaf = shown.lock().unwrap().clone().unwrap();
-    assert_eq!(leaf.get_status(), ActorStatus::Stopped);
-    assert!(!drops.is_empty());
+    assert_eq!((cell.get_status(), leaf.drops.count()), (ActorStatus::Stopped, 1));
     assert_eq!(log.count("released"), 0);
     let fate = b
         .lease("l")
@@ -240,15 +213,9 @@ async fn a_shutdown_out_of_time_kills_the_work_and_releases_nothing() {
 async fn a_kill_reaches_a_worker_that_is_starting_and_the_tasks_of_a_term() {
     let stage = Stage::new();
     let node = stage.node("a").await;
-    let (shown, leaf) = (Arc::new(Mutex::new(None)), DropLog::default());
-    let make = Leaf::maker(&shown, &leaf);
-    let (starting, tasks) = (DropLog::default(), DropLog::default());
-    let _leaves = node.election("leaf").lead_actor(make).await.unwrap();
-    let _hangs = node.election("starting").lead_actor({
-        let starting = starting.clone();
-        move |term| (HangsInStart(starting.clone()), term)
-    });
-    let _hangs = _hangs.await.unwrap();
+    let (leaf, starting) = (Leaf::default(), Leaf { hangs_in_start: true, ..Leaf::default() });
+    let _elections = [leaf.stand(&node, "leaf").await, starting.stand(&node, "starting").await];
+    let tasks = DropLog::default();
     let _spawns = node.election("tasks").lead({
         let tasks = tasks.clone();
         move |term: Term| {
@@ -258,33 +225,12 @@ async fn a_kill_reaches_a_worker_that_is_starting_and_the_tasks_of_a_term() {
         }
     });
     let _spawns = _spawns.await.unwrap();
-    until("it works", || shown.lock().unwrap().is_some()).await;
     sleep(SECOND).await;
-    assert!(leaf.is_empty() && starting.is_empty() && tasks.is_empty());
-    let worker = shown.lock().unwrap().clone().unwrap();
-    ancestor(&worker, 4).kill();
+    let dropped = || [&leaf.drops, &starting.drops, &tasks].map(DropLog::count);
+    assert_eq!(dropped(), [0; 3]);
+    ancestor(&leaf.cell().await, 4).kill();
     sleep(MS).await;
-    assert_eq!((leaf.count(), starting.count(), tasks.count()), (1, 1, 1));
-}
-
-struct HangsInStart(DropLog);
-
-#[cfg_attr(feature = "async-trait", ractor::async_trait)]
-impl Actor for HangsInStart {
-    type Msg = LeafMsg;
-    type State = ();
-    type Arguments = Term;
-
-    async fn pre_start(&self, _: ActorRef<LeafMsg>, term: Term) -> Result<(), ActorProcessingErr> {
-        let _dropped = self.0.probe(&term);
-        pending().await
-    }
-}
-
-impl Worker for HangsInStart {
-    fn notice(_: Notice) -> LeafMsg {
-        LeafMsg::Told
-    }
+    assert_eq!(dropped(), [1; 3]);
 }
 
 /// The service's own supervisor. It reports each child that has ended, and keeps running.

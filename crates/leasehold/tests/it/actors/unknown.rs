@@ -1,6 +1,7 @@
 //! Outcomes that nobody knows: lost answers, dropped futures, timeouts at the moment of success.
 
 use super::stage::{MS, SECOND, Stage, leads, obeys, until};
+use futures_util::{FutureExt, future::BoxFuture};
 use leasehold::{Node, Stopped, Term, store::Release};
 use leasehold_core::Verb;
 use leasehold_testkit::{Fault, Stepper};
@@ -221,7 +222,7 @@ async fn a_timeout_at_the_moment_of_success_leaves_nothing_held() {
             assert_free_soon(&b, &format!("{way:?} after {after:?}")).await;
             assert_eq!(running.count(), 0, "{way:?} after {after:?}: the work runs on");
         }
-        let begun = running.begun();
+        let begun = running.0.load(Ordering::SeqCst);
         assert!(begun > 50 && begun < 350, "{begun} of 400: the sweep went over the moment of success");
     }
 }
@@ -278,42 +279,23 @@ async fn an_undo_whose_request_was_answered_costs_two_reads_at_most() {
     assert_eq!((stage.faults.count(Verb::Inspect), stage.faults.count(Verb::Release)), (2, 1));
 }
 
-/// Counts works under way, and works begun.
-#[derive(Clone, Default)]
-struct Running(Arc<[AtomicU64; 2]>);
+/// Counts the works that have begun. Each has a clone until it ends.
+#[derive(Default)]
+struct Running(Arc<AtomicU64>);
 
 impl Running {
-    fn count(&self) -> u64 {
-        self.0[0].load(Ordering::SeqCst)
-    }
-
-    fn begun(&self) -> u64 {
-        self.0[1].load(Ordering::SeqCst)
+    fn count(&self) -> usize {
+        Arc::strong_count(&self.0) - 1
     }
 
     /// A work of this length.
-    fn work(&self, length: Duration) -> impl FnOnce(Term) -> WorkFuture + Send + use<> {
-        let running = self.clone();
+    fn work(&self, length: Duration) -> impl FnOnce(Term) -> BoxFuture<'static, ()> + Send + use<> {
+        let begun = Arc::downgrade(&self.0);
         move |_| {
-            for count in running.0.iter() {
-                count.fetch_add(1, Ordering::SeqCst);
-            }
-            let gone = Gone(running);
-            Box::pin(async move {
-                let _gone = gone;
-                sleep(length).await;
-            })
+            let running = begun.upgrade().unwrap();
+            running.fetch_add(1, Ordering::SeqCst);
+            sleep(length).map(move |()| drop(running)).boxed()
         }
-    }
-}
-
-type WorkFuture = std::pin::Pin<Box<dyn Future<Output = ()> + Send>>;
-
-struct Gone(Running);
-
-impl Drop for Gone {
-    fn drop(&mut self) {
-        self.0.0[0].fetch_sub(1, Ordering::SeqCst);
     }
 }
 

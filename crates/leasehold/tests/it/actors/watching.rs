@@ -1,11 +1,11 @@
 //! Waiters: woken by a release at once, and by the clock where no news comes.
 
-use super::stage::{MS, SECOND, Stage, TTL, leads};
+use super::stage::{MS, SECOND, Stage, TTL, leader_on, leads};
 use leasehold::{HoldError, Node, Stopped, store::StoreErrorKind};
 use leasehold_core::Verb;
 use leasehold_testkit::steps::ok;
-use leasehold_testkit::{Fault, Faults, FaultyStore, faults::Mix};
-use std::{future::pending, sync::Arc, time::Duration};
+use leasehold_testkit::{Fault, faults::Mix};
+use std::{future::pending, time::Duration};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep, timeout},
@@ -97,11 +97,9 @@ async fn a_crash_costs_the_ttl_and_no_more() {
     // Also for one that comes late to a watch that its process has kept for long.
     for late in [false, true] {
         let stage = Stage::new();
-        let (dying, faults): (Arc<FaultyStore>, Faults) = FaultyStore::new(Arc::new(stage.memory.clone()));
-        let a = Node::builder(dying).replica("a").clock(stage.clock.clone()).start().await.unwrap();
+        let (a, faults, _) = stage.apart("a").await;
         let b = stage.node("b").await;
-        let leader = a.election("l").lead(|_| pending::<()>()).await.unwrap();
-        leads(&leader).await;
+        let _leader = leader_on(&a).await;
         let first = b.election("l").lead(|_| pending::<()>()).await.unwrap();
         sleep(60 * SECOND + 500 * MS).await;
         faults.everything(&Fault::Hang);
@@ -131,8 +129,7 @@ async fn without_a_roster_and_without_messages_there_is_a_leader_all_the_same() 
             stage.faults.always(verb, way.clone());
         }
         let (a, b) = (stage.node("a").await, stage.node("b").await);
-        let first = a.election("l").lead(|_| pending::<()>()).await.unwrap();
-        leads(&first).await;
+        let first = leader_on(&a).await;
         let second = b.election("l").lead(|_| pending::<()>()).await.unwrap();
         sleep(SECOND).await;
         assert_eq!(first.stop(SECOND).await, Stopped::Interrupted);
@@ -146,8 +143,7 @@ async fn without_a_roster_candidates_do_not_all_ask_at_once() {
     let stage = Stage::new();
     stage.faults.always(Verb::Candidates, Fault::Error(StoreErrorKind::Unreachable));
     let a = stage.sound("a").await;
-    let first = a.election("l").lead(|_| pending::<()>()).await.unwrap();
-    leads(&first).await;
+    let first = leader_on(&a).await;
     let mut waiting = Vec::new();
     for n in 0..64 {
         let node = stage.node(&format!("r{n}")).await;
@@ -181,8 +177,7 @@ async fn a_wait_that_is_over_leaves_no_watch() {
 async fn the_candidates_of_a_process_keep_their_places_in_one_request() {
     let stage = Stage::new();
     let (a, b) = (stage.sound("a").await, stage.node("b").await);
-    let first = a.election("l").lead(|_| pending::<()>()).await.unwrap();
-    leads(&first).await;
+    let _first = leader_on(&a).await;
     let mut waiting = Vec::new();
     for _ in 0..100 {
         waiting.push(b.election("l").lead(|_| pending::<()>()).await.unwrap());

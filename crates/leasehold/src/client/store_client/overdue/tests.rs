@@ -3,16 +3,17 @@
 use super::*;
 use crate::{client::store_client::settle::MIN_TIMEOUT, observe::event::Event};
 use leasehold_core::{
-    Acquire, AcquireRequest, AttemptId, LeaseName, MemoryStore, ReplicaId, SharedStore, StoreErrorKind,
-    TokioClock, TraceContext, Verb,
+    Acquire, LeaseName, MemoryStore, ReplicaId, SharedStore, StoreErrorKind, TokioClock, Verb,
 };
-use leasehold_testkit::{Fault, Faults, FaultyStore};
+use leasehold_testkit::{
+    Fault, Faults, FaultyStore,
+    steps::{self, TTL},
+};
 use std::sync::{Arc, Mutex};
 use tokio::time::sleep;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
-const TTL: Duration = Duration::from_secs(60);
 
 /// A store with a claim of `a` whose release was not confirmed.
 struct InFlight {
@@ -69,15 +70,7 @@ impl InFlight {
 }
 
 async fn take(store: &SharedStore, replica: &str) -> Claim {
-    let request = AcquireRequest {
-        name: lease(),
-        replica: replica.try_into().unwrap(),
-        attempt: AttemptId::random(),
-        ttl: TTL,
-        floor: None,
-        crash_witness: false,
-        trace: TraceContext::NONE,
-    };
+    let request = steps::request("l", replica);
     let Acquire::Granted(granted) = store.acquire(&request).await else { panic!("it is free") };
     granted.claim
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use leasehold_core::{LeaseStore, MemoryStore, SharedStore, TokioClock};
-use leasehold_testkit::{Fault, FaultyStore};
+use leasehold_testkit::{Fault, FaultyStore, steps};
 use std::sync::Arc;
 
 const MS: Duration = Duration::from_millis(1);
@@ -13,15 +13,7 @@ fn handle(store: SharedStore) -> StoreHandle {
 }
 
 fn request() -> AcquireRequest {
-    AcquireRequest {
-        name: "l".try_into().unwrap(),
-        replica: "a".try_into().unwrap(),
-        attempt: AttemptId::random(),
-        ttl: TTL,
-        floor: None,
-        crash_witness: false,
-        trace: TraceContext::NONE,
-    }
+    AcquireRequest { ttl: TTL, ..steps::request("l", "a") }
 }
 
 /// I7: a request that arrives after somebody looked for it in vain is still found.

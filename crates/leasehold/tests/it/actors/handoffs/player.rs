@@ -2,8 +2,7 @@
 
 use super::super::stage::{Log, SECOND, Stage, leads};
 use leasehold::{BoxError, Election, Node, Term, handoff::To, observe::Happening};
-use leasehold_testkit::{Faults, FaultyStore};
-use std::sync::Arc;
+use leasehold_testkit::Faults;
 use tokio::time::sleep;
 
 /// A replica with faults of its own.
@@ -14,11 +13,7 @@ pub(super) struct Player {
 }
 
 pub(super) async fn player(stage: &Stage, id: &str) -> Player {
-    let (store, faults): (Arc<FaultyStore>, Faults) = FaultyStore::new(Arc::new(stage.memory.clone()));
-    let log = Log::default();
-    let writing = log.clone();
-    let node = Node::builder(store).replica(id).clock(stage.clock.clone());
-    let node = node.observe(move |event| writing.write(event)).start().await.unwrap();
+    let (node, faults, log) = stage.apart(id).await;
     Player { node, log, faults }
 }
 

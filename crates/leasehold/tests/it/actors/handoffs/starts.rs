@@ -1,8 +1,8 @@
 //! Successors whose actor starts slowly, or not at all.
 
-use super::super::stage::{MS, SECOND, Stage, leads};
+use super::super::clockwork::Tick;
+use super::super::stage::{Lines, MS, SECOND, Stage, leads};
 use super::player::{Player, player, to};
-use crate::actors::stage::Lines;
 use leasehold::{
     BoxError, Election, Notice, Stopped, Term, WorkEnd, Worker,
     handoff::{Ending, Handover, Vacated},
@@ -28,28 +28,28 @@ enum Start {
 
 struct Slow(Duration, Start);
 
-struct Told(Notice);
-
-#[cfg(feature = "cluster")]
-impl ractor::Message for Told {}
-
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for Slow {
-    type Msg = Told;
+    type Msg = Tick;
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Told>, (): ()) -> Result<(), BoxError> {
+    async fn pre_start(&self, _: ActorRef<Tick>, (): ()) -> Result<(), BoxError> {
         sleep(self.0).await;
         assert!(self.1 != Start::Panics, "planned");
         if self.1 == Start::Fails { Err("planned".into()) } else { Ok(()) }
     }
 
-    async fn post_start(&self, _: ActorRef<Told>, (): &mut ()) -> Result<(), BoxError> {
+    async fn post_start(&self, _: ActorRef<Tick>, (): &mut ()) -> Result<(), BoxError> {
         if self.1 == Start::FailsAfterwards { Err("planned".into()) } else { Ok(()) }
     }
 
-    async fn handle(&self, me: ActorRef<Told>, Told(notice): Told, (): &mut ()) -> Result<(), BoxError> {
+    async fn handle(
+        &self,
+        me: ActorRef<Tick>,
+        Tick::Told(notice): Tick,
+        (): &mut (),
+    ) -> Result<(), BoxError> {
         if matches!(notice, Notice::Quiesce { .. }) {
             me.stop(None);
         }
@@ -58,8 +58,8 @@ impl Actor for Slow {
 }
 
 impl Worker for Slow {
-    fn notice(notice: Notice) -> Told {
-        Told(notice)
+    fn notice(notice: Notice) -> Tick {
+        Tick::Told(notice)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Who runs a slot: one of the replicas, the one that leads, or nobody.
 
-use super::super::stage::{MS, SECOND, Stage, leads, until};
+use super::super::stage::{MS, SECOND, Stage, leads, obeys, until};
 use super::{MINUTE, Runs, minutely, reports};
 use leasehold::{
     BoxError,
@@ -53,7 +53,7 @@ async fn idle_schedules_ask_the_store_nothing() {
 async fn a_crash_repeats_the_slot_at_another_replica_under_a_higher_fence() {
     let stage = Stage::new();
     let fences = Arc::new(Mutex::new(Vec::new()));
-    let (a, b) = (stage.node("a").await, stage.node("b").await);
+    let a = stage.node("a").await;
     let job = |node: &str| {
         let (fences, name) = (fences.clone(), node.to_owned());
         move |run: Run| {
@@ -83,7 +83,6 @@ async fn a_crash_repeats_the_slot_at_another_replica_under_a_higher_fence() {
     assert_eq!((fences[0].2, fences[1].2), (1, 2));
     assert!(fences[1].1 > fences[0].1, "{fences:?}");
     assert_eq!(reports(&log), [(1, "crashed"), (1, "done")]);
-    drop(b);
 }
 
 #[tokio::test(start_paused = true)]
@@ -110,10 +109,7 @@ async fn only_the_leader_of_an_election_runs_slots_and_the_next_one_loses_none()
     let mut all = Vec::new();
     for id in ["a", "b"] {
         let node = stage.node(id).await;
-        let work = |term: leasehold::Term| async move {
-            term.quiescing().await;
-        };
-        let election = node.election("leader").lead(work).await.unwrap();
+        let election = node.election("leader").lead(obeys).await.unwrap();
         if id == "a" {
             leads(&election).await;
         }
@@ -136,23 +132,20 @@ async fn only_the_leader_of_an_election_runs_slots_and_the_next_one_loses_none()
 #[tokio::test(start_paused = true)]
 async fn the_next_leader_takes_over_the_run_that_its_predecessor_left() {
     // What stops at once has not failed. What is killed has used up an attempt.
-    for (obeys, attempt) in [(true, 1), (false, 2)] {
+    for (stops, attempt) in [(true, 1), (false, 2)] {
         let stage = Stage::new();
         let runs = Runs::default();
         let (a, b) = (stage.node("a").await, stage.node("b").await);
-        let work = |term: leasehold::Term| async move {
-            term.quiescing().await;
-        };
-        let first = a.election("leader").lead(work).await.unwrap();
+        let first = a.election("leader").lead(obeys).await.unwrap();
         leads(&first).await;
-        let second = b.election("leader").lead(work).await.unwrap();
+        let second = b.election("leader").lead(obeys).await.unwrap();
         let job = |runs: Runs| {
             move |run: Run| {
                 runs.note(&run);
                 async move {
                     if run.term().replica().as_str() == "a" {
                         run.term().quiescing().await;
-                        if !obeys {
+                        if !stops {
                             pending::<()>().await;
                         }
                         return Err("half done");

@@ -1,7 +1,10 @@
 //! Groups that are so large that each replica watches only some of the shards.
 
-use super::{fleet::Fleet, metered::Metered};
-use crate::actors::stage::{MS, SECOND, TTL, name_of};
+use super::fleet::Fleet;
+use crate::actors::{
+    metered::Metered,
+    stage::{MS, SECOND, TTL, name_of},
+};
 use leasehold::{Stopped, store::Roster};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -17,7 +20,7 @@ async fn join(fleet: &mut Fleet, store: &Metered, id: &str) {
 /// Replicas that have started one after the other, at rest. The first `old` of them have no digests.
 async fn start(old: usize) -> (Fleet, Metered) {
     let mut fleet = Fleet::new(SHARDS as u32);
-    let store = Metered::new(&fleet);
+    let store = Metered::new(&fleet.stage);
     for replica in 0..REPLICAS {
         let store = if replica < old { store.clone().without_digests() } else { store.clone() };
         join(&mut fleet, &store, &format!("r{replica}")).await;
@@ -121,7 +124,7 @@ async fn all_replicas_learn_of_changes_that_no_plan_has() {
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_just_misses_the_start_gets_its_share_and_no_shard_moves_twice() {
     let mut fleet = Fleet::new(SHARDS as u32);
-    let store = Metered::new(&fleet);
+    let store = Metered::new(&fleet.stage);
     for replica in 1..REPLICAS {
         join(&mut fleet, &store, &format!("r{replica}")).await;
     }

@@ -1,14 +1,14 @@
 //! A store that serves one request at a time, and needs longer than a ttl to grant all shards.
 
-use super::{fleet::Fleet, metered::Metered};
-use crate::actors::stage::TTL;
+use super::fleet::Fleet;
+use crate::actors::{metered::Metered, stage::TTL};
 use std::time::Duration;
 use tokio::time::sleep;
 
 #[tokio::test(start_paused = true)]
 async fn acquisitions_leave_room_for_renewals() {
     let mut fleet = Fleet::new(96);
-    let queued = Metered::new(&fleet).queued();
+    let queued = Metered::new(&fleet.stage).queued();
     for id in ["a", "b", "c"] {
         fleet.join_on(queued.store(), id, |group| group).await;
     }

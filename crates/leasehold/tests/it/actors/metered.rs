@@ -1,14 +1,13 @@
 //! The driver in memory, with a count of what it is asked and what it reports.
 
-use super::fleet::Fleet;
-use crate::actors::stage::MS;
+use super::stage::{MS, Stage};
 use leasehold::{
     SharedStore,
     store::{
         Capabilities, DriverStore, Finding,
         driver::{
             Collection, Driver, DriverError, Event, Found, Key, Listed, Selection, Subscription, Swap,
-            Swapped, Topic, Write,
+            Swapped, Topic, Write, link::Limits,
         },
         memory::{MemoryDriver, MemorySubscription},
     },
@@ -27,6 +26,8 @@ pub(super) struct Metered {
     counts: Counter,
     /// Set if requests take time. A request costs its time also if the caller stops waiting.
     busy_until: Option<Arc<Mutex<Instant>>>,
+    /// Set if all requests cost the same.
+    slow: Option<(Duration, Limits)>,
     has_digests: bool,
 }
 
@@ -54,11 +55,12 @@ impl Counter {
 }
 
 impl Metered {
-    pub(super) fn new(fleet: &Fleet) -> Self {
+    pub(super) fn new(stage: &Stage) -> Self {
         Self {
-            driver: fleet.stage.memory.driver().clone(),
+            driver: stage.memory.driver().clone(),
             counts: Counter::default(),
             busy_until: None,
+            slow: None,
             has_digests: true,
         }
     }
@@ -66,6 +68,13 @@ impl Metered {
     /// Serves one request at a time, and takes its time for each.
     pub(super) fn queued(self) -> Self {
         Self { busy_until: Some(Arc::new(Instant::now().into())), ..self }
+    }
+
+    /// The same, at one cost for each request. It declares twice that as its time limit.
+    pub(super) fn slow(self, cost: Duration) -> Self {
+        let mut limits = Limits::default();
+        limits.response_timeout = Some(cost * 2);
+        Self { slow: Some((cost, limits)), ..self.queued() }
     }
 
     /// Neither stores nor finds digests. So its replica publishes none and watches all shards, as releases up to 0.1.3 do.
@@ -91,7 +100,7 @@ impl Metered {
         let Some(busy_until) = &self.busy_until else { return };
         let until = {
             let mut until = busy_until.lock().unwrap();
-            *until = Instant::now().max(*until) + cost;
+            *until = Instant::now().max(*until) + self.slow.as_ref().map_or(cost, |(cost, _)| *cost);
             *until
         };
         sleep_until(until).await;
@@ -103,6 +112,10 @@ impl Driver for Metered {
 
     fn address(&self) -> &str {
         self.driver.address()
+    }
+
+    fn limits(&self) -> Option<&Limits> {
+        self.slow.as_ref().map(|(_, limits)| limits)
     }
 
     fn capabilities(&self) -> &Capabilities {
