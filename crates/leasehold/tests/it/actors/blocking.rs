@@ -27,7 +27,7 @@ use tokio::{
 
 /// Lets the replica "b" wait for the lease, and checks that it gets it by an expiry. It leads until it is dropped.
 async fn take_over_after_expiry(stage: &Stage) -> Election {
-    let _election = leader_on(&stage.sound("b").await).await;
+    let election = leader_on(&stage.sound("b").await).await;
     let record = stage.memory.inspect(&name_of("l")).await.unwrap();
     assert_eq!(record.predecessor.end_reason(), EndReason::Expired);
     election

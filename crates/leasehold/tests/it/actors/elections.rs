@@ -7,7 +7,6 @@ use leasehold_testkit::{Fault, steps::within};
 use std::future::Ready;
 use std::{
     collections::BTreeMap,
-    future::pending,
     sync::{Arc, Mutex},
 };
 use tokio::time::{Instant, sleep, timeout};

@@ -3,7 +3,7 @@
 use super::stage::{MS, Stage, leads};
 use leasehold::{
     Fence, HoldError, Node, Stopped, Term, WorkEnd,
-    store::{EndReason, campaign::Defeat},
+    store::{EndReason, NoteFault, campaign::Defeat},
 };
 use leasehold_testkit::steps::ok;
 use std::{future::pending, sync::Arc, time::Duration};
@@ -109,6 +109,11 @@ async fn a_note_outlives_a_term_that_did_not_come_to_work() {
     for _ in 0..2 {
         let _ = told(&b).await;
     }
+    let too_new = b.lease("job").hold(|term| async move {
+        term.pass_on();
+        ok(term.inherited_as::<String>(2).unwrap_err().fault)
+    });
+    assert_eq!(too_new.await.unwrap().output, NoteFault::Version { found: 1, wanted: 2 });
     let read = |term: Term| async move { term.inherited_as::<String>(1) };
     assert_eq!(b.lease("job").hold(read).await.unwrap().output.as_deref(), Some("page 7"));
     assert_eq!(b.lease("job").hold(read).await.unwrap().output, None);

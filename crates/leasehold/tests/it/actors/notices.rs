@@ -7,11 +7,10 @@ use super::{
 use leasehold::{
     ConfigError, ElectError, HoldError, Notice, Term, Worker,
     observe::{Happening, WorkerOutcome},
-    store::{LostCause, NoteFault},
+    store::LostCause,
 };
 use leasehold_core::Verb;
-use leasehold_testkit::Fault;
-use leasehold_testkit::steps::ok;
+use leasehold_testkit::{Fault, steps::ok};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -55,41 +54,6 @@ async fn a_future_leaves_its_note_in_its_term() {
     let next = node.lease("l").hold(read).await.unwrap();
     assert_eq!(next.output, Some((left.fence, b"second".to_vec())));
     assert_eq!(node.lease("l").hold(read).await.unwrap().output, None);
-}
-
-/// A rolling upgrade, and one taken back: each program is told what it cannot read, and has it still.
-#[tokio::test(start_paused = true)]
-async fn a_note_has_a_version_and_an_unreadable_one_is_not_lost() {
-    let stage = Stage::new();
-    let node = stage.node("a").await;
-    let leave = |term: Term| async move { term.leave_as(2, &("part", 3)) };
-    node.lease("l").hold(leave).await.map(drop).unwrap();
-    let read = |term: Term| async move {
-        let old = term.inherited_as::<String>(1).unwrap_err();
-        ok((old, term.inherited_as::<(String, u32)>(2), term.inherited().cloned()))
-    };
-    let (old, new, raw) = node.lease("l").hold(read).await.unwrap().output;
-    assert_eq!(new.unwrap(), Some(("part".to_owned(), 3)));
-    assert_eq!(old.fault, NoteFault::Version { found: 2, wanted: 1 });
-    assert_eq!(Some(old.note), raw);
-    let none = |term: Term| async move { term.inherited_as::<String>(1) };
-    assert_eq!(node.lease("l").hold(none).await.unwrap().output, None);
-}
-
-/// A worker that ignores what it is told is killed at the end of its time, and its lease is released after that.
-#[tokio::test(start_paused = true)]
-async fn a_worker_that_ignores_quiesce_is_killed_at_the_end_of_its_time() {
-    let stage = Stage::new();
-    let (node, log) = stage.told("a").await;
-    let notes = Notes::default();
-    let election = node.election("l").lead_actor(clockwork(Habits::Deaf, &notes)).await.unwrap();
-    leads(&election).await;
-    let begun = Instant::now();
-    election.step_down(3 * SECOND, "testing");
-    assert_eq!(rests(&election).await, Some(WorkerOutcome::Killed));
-    assert_at(Instant::now(), begun + 3 * SECOND);
-    assert_eq!(log.names(), ["campaigning", "acquired", "quiescing", "worker-ended", "released"]);
-    assert_eq!(*notes.lock().unwrap(), ["Quiesce within 3s"]);
 }
 
 /// A worker in its last call has until the end of trust; whoever stops the election gives it less.

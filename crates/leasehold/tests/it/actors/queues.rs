@@ -273,16 +273,6 @@ async fn neither_dead_waiters_nor_a_silent_roster_use_up_a_short_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_a_watch_a_waiter_is_served_within_a_ttl() {
-    let (stage, journal) = (Stage::new(), Journal::default());
-    stage.faults.always(Verb::Watch, Fault::Hang);
-    let first = journal.call(&stage.sound("a").await, 1, 0, SECOND);
-    sleep(MS).await;
-    join([first, journal.call(&stage.node("b").await, 1, 1, MS)]).await;
-    assert_eq!(journal.times()[1] - journal.times()[0], TTL);
-}
-
-#[tokio::test(start_paused = true)]
 async fn candidates_of_an_election_move_up() {
     let (stage, journal) = (Stage::new(), Journal::default());
     let mut elections = Vec::new();

@@ -3,8 +3,7 @@
 use super::stage::{SECOND, Stage, leads, until};
 use leasehold::{HoldError, Position, store::StoreErrorKind};
 use leasehold_core::Verb;
-use leasehold_testkit::Fault;
-use leasehold_testkit::steps::ok;
+use leasehold_testkit::{Fault, steps::ok};
 use std::{
     future::pending,
     sync::{

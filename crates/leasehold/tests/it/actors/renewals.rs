@@ -8,8 +8,7 @@ use leasehold::{
     store::{LostCause, Release, StoreErrorKind, campaign::Defeat},
 };
 use leasehold_core::Verb;
-use leasehold_testkit::Fault;
-use leasehold_testkit::steps::ok;
+use leasehold_testkit::{Fault, steps::ok};
 use std::future::Ready;
 use std::{future::pending, time::Duration};
 use tokio::time::{Instant, sleep, timeout};

@@ -7,8 +7,7 @@ use leasehold::{
     Fence, Finished, HoldError, Lease, Node, Term,
     store::{EndReason, LeaseStore, LostCause, Release, Roster, StoreErrorKind, Verb, WorkEnd},
 };
-use leasehold_testkit::Fault;
-use leasehold_testkit::steps::candidacy;
+use leasehold_testkit::{Fault, steps::candidacy};
 use std::time::Duration;
 use tokio::{
     task::{JoinHandle, yield_now},

@@ -3,7 +3,6 @@
 mod asked;
 mod failures;
 mod histories;
-mod length;
 mod missed;
 mod model;
 mod operated;
@@ -12,11 +11,12 @@ mod retries;
 mod versions;
 mod who;
 
-use super::stage::Log;
+use super::stage::{Log, Stage, name_of};
 use leasehold::{
     BoxError, Node,
     observe::Happening,
-    schedule::{Promise, Run, ScheduleBuilder, Slot},
+    schedule::{Promise, Run, ScheduleBuilder, Slot, Timetable},
+    store::schedule::{Ledger, change},
 };
 use std::{
     sync::{Arc, Mutex},
@@ -65,6 +65,12 @@ fn minute(slot: Slot) -> i64 {
 
 fn minutely<P: Promise>(node: &Node, promise: P) -> ScheduleBuilder<P> {
     node.schedule("minutely", promise).every(MINUTE)
+}
+
+/// Changes the times in the ledger, as a replica would that does not say that it lives.
+async fn impose(stage: &Stage, timetable: &Timetable) {
+    let set = |ledger: &mut Ledger| ledger.definition.timetable = timetable.clone();
+    change(&*stage.store, &name_of("minutely"), None, || unreachable!(), set).await.unwrap();
 }
 
 fn reports(log: &Log) -> Vec<(i64, &'static str)> {

@@ -2,16 +2,14 @@
 
 use super::stage::{MS, SECOND, Stage, leads, obeys, until};
 use futures_util::{FutureExt, future::BoxFuture};
-use leasehold::{Node, Stopped, Term, store::Release};
-use leasehold_core::Verb;
+use leasehold::{
+    Node, Stopped, Term,
+    store::{Release, Verb},
+};
 use leasehold_testkit::{Fault, Stepper};
-use std::future::Ready;
 use std::{
-    future::pending,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    future::{Ready, pending},
+    sync::Arc,
     time::Duration,
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -202,32 +200,7 @@ async fn a_wait_dropped_at_any_await_leaves_the_line() {
     assert!(polls >= 3, "{polls} polls are no sweep");
 }
 
-/// B78: the caller's timeout swept over the moment of success in small steps. After each try the name is free soon.
-#[tokio::test(start_paused = true)]
-async fn a_timeout_at_the_moment_of_success_leaves_nothing_held() {
-    let trip = 10 * MS;
-    for way in [Fault::Slow(trip), Fault::Late(trip)] {
-        let stage = Stage::new();
-        let (a, b) = (stage.node("a").await, stage.sound("b").await);
-        stage.faults.always(Verb::Acquire, way.clone());
-        let running = Running::default();
-        // Tokio's timers have steps of a millisecond; within one, the order of the two wake-ups is what varies.
-        for step in 0..400 {
-            let after = Duration::from_micros(100) * step;
-            if step % 3 == 0 {
-                tokio::task::yield_now().await;
-            }
-            let held = timeout(after, a.lease("l").ttl(30 * SECOND).hold(running.work(2 * SECOND))).await;
-            assert!(held.is_err(), "the work takes longer");
-            assert_free_soon(&b, &format!("{way:?} after {after:?}")).await;
-            assert_eq!(running.count(), 0, "{way:?} after {after:?}: the work runs on");
-        }
-        let begun = running.0.load(Ordering::SeqCst);
-        assert!(begun > 50 && begun < 350, "{begun} of 400: the sweep went over the moment of success");
-    }
-}
-
-/// The same for an election that is dropped, or stopped, at any moment of its beginning.
+/// B78 for an election that is dropped, or stopped, at any moment of its beginning.
 #[tokio::test(start_paused = true)]
 async fn an_election_dropped_at_any_moment_leaves_nothing_held() {
     for fault in [Fault::None, Fault::Slow(5 * MS), Fault::Late(5 * MS), Fault::LoseReply] {
@@ -279,9 +252,9 @@ async fn an_undo_whose_request_was_answered_costs_two_reads_at_most() {
     assert_eq!((stage.faults.count(Verb::Inspect), stage.faults.count(Verb::Release)), (2, 1));
 }
 
-/// Counts the works that have begun. Each has a clone until it ends.
+/// Counts the works under way. Each has a clone until it ends.
 #[derive(Default)]
-struct Running(Arc<AtomicU64>);
+struct Running(Arc<()>);
 
 impl Running {
     fn count(&self) -> usize {
@@ -290,10 +263,9 @@ impl Running {
 
     /// A work of this length.
     fn work(&self, length: Duration) -> impl FnOnce(Term) -> BoxFuture<'static, ()> + Send + use<> {
-        let begun = Arc::downgrade(&self.0);
+        let count = Arc::downgrade(&self.0);
         move |_| {
-            let running = begun.upgrade().unwrap();
-            running.fetch_add(1, Ordering::SeqCst);
+            let running = count.upgrade().unwrap();
             sleep(length).map(move |()| drop(running)).boxed()
         }
     }

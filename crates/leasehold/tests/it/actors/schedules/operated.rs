@@ -1,11 +1,11 @@
 //! Deploys, rollbacks and repairs.
 
-use super::super::stage::{MS, SECOND, Stage, name_of};
-use super::{MINUTE, Runs, minute, minutely, reports};
+use super::super::stage::{MS, SECOND, Stage};
+use super::{MINUTE, Runs, impose, minute, minutely, reports};
 use leasehold::{
     observe::Happening,
     schedule::{AtLeastOnce, AtMostOnce, Missed, Run, ScheduleError, Timetable},
-    store::{StoreErrorKind, Verb, schedule::change},
+    store::{StoreErrorKind, Verb},
 };
 use leasehold_testkit::Fault;
 use tokio::time::sleep;
@@ -35,16 +35,7 @@ async fn a_definition_stays_whose_replicas_do_not_say_that_they_live() {
     let (stage, runs) = (Stage::new(), Runs::default());
     let _schedule = minutely(&stage.node("a").await, AtMostOnce).run(runs.job(MS)).await.unwrap();
     sleep(SECOND).await;
-    let theirs = Timetable::every(MINUTE * 5).unwrap();
-    change(
-        &*stage.store,
-        &name_of("minutely"),
-        None,
-        || unreachable!(),
-        |ledger| ledger.definition.timetable = theirs.clone(),
-    )
-    .await
-    .unwrap();
+    impose(&stage, &Timetable::every(MINUTE * 5).unwrap()).await;
     sleep(MINUTE * 11).await;
     assert_eq!(runs.slots(), [5, 10]);
 }

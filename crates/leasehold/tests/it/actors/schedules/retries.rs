@@ -8,7 +8,7 @@ use leasehold::{
 };
 use std::{
     collections::HashMap,
-    future::ready,
+    future::{pending, ready},
     sync::{Arc, Mutex, mpsc},
 };
 use tokio::time::sleep;
@@ -148,4 +148,23 @@ async fn a_slot_behind_a_retry_runs_when_another_replica_has_ended_that_retry() 
     operator.backfill(failed..=failed).await.unwrap();
     sleep(SECOND * 11).await;
     assert_eq!(Vec::from_iter(slots.try_iter().map(minute)), [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_takes_too_long_or_panics_has_failed_and_is_tried_again() {
+    let stage = Stage::new();
+    let (node, log) = stage.told("a").await;
+    let job = |run: Run| async move {
+        match run.attempt() {
+            1 => pending().await,
+            2 => panic!("a bug"),
+            3 => Err("no network"),
+            _ => Ok(()),
+        }
+    };
+    let schedule = minutely(&node, AtLeastOnce::default()).at_most_for(10 * SECOND).run(job).await.unwrap();
+    sleep(MINUTE + 30 * SECOND).await;
+    assert_eq!(reports(&log), [(1, "failed"), (1, "failed"), (1, "failed"), (1, "done")]);
+    let past = schedule.past().await.unwrap();
+    assert_eq!((past.len(), past[0].attempts, &past[0].outcome), (1, 4, &SlotOutcome::Done));
 }

@@ -1,7 +1,7 @@
 //! A job with a version never runs at the times of another job.
 
 use super::super::stage::{MS, SECOND, Stage, name_of};
-use super::{MINUTE, Runs, minutely, reports};
+use super::{MINUTE, Runs, impose, minutely, reports};
 use leasehold::{
     Node,
     schedule::{AtLeastOnce, AtMostOnce, Run, Schedule, Timetable},
@@ -76,16 +76,7 @@ async fn a_replica_that_stands_by_takes_over_when_no_other_is_known_and_nothing_
     let (stage, runs) = (Stage::new(), Runs::default());
     let schedule = old(&stage.node("a").await, &runs).await;
     let theirs = Timetable::every(MINUTE).unwrap();
-    let name = name_of("minutely");
-    change(
-        &*stage.store,
-        &name,
-        None,
-        || unreachable!(),
-        |ledger| ledger.definition.timetable = theirs.clone(),
-    )
-    .await
-    .unwrap();
+    impose(&stage, &theirs).await;
     // It finds that out at its own next slot.
     sleep(MINUTE * 10 + SECOND * 30).await;
     assert_eq!((schedule.definition().await.unwrap().timetable, runs.slots()), (theirs, vec![]));
