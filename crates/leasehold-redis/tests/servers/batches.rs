@@ -1,11 +1,11 @@
 //! Requests that wait together travel together, and each still has an outcome of its own.
 
 use crate::common::{
-    TTL, behind_a_proxy, calls, exists, fresh, lease, open, refused, release, request, win_all, won,
+    TTL, acquire_all, behind_a_proxy, calls, exists, fresh, lease, numbered, open, refused, release, request,
+    win_all, won,
 };
 use futures_util::future::join_all;
 use leasehold_core::{Acquire, LeaseStore, Predecessor, Roster, StoreErrorKind};
-use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     faults::Framing,
     redis::{Flavour, Redis, RedisServer},
@@ -18,14 +18,6 @@ crate::common::on_each_version!(
     a_full_server_grants_nothing_in_a_batch
 );
 
-fn names(prefix: &str) -> Vec<String> {
-    (0..50).map(|n| format!("{prefix} {n}")).collect()
-}
-
-async fn acquire_all(store: &RedisStore, names: &[String]) -> Vec<Acquire> {
-    join_all(names.iter().map(async |name| store.acquire(&request(name, "me")).await)).await
-}
-
 /// The first two callers of a crowd go alone.
 async fn in_three_scripts<T>(server: &RedisServer, crowd: impl Future<Output = T>) -> T {
     let before = calls(server, "evalsha");
@@ -36,7 +28,7 @@ async fn in_three_scripts<T>(server: &RedisServer, crowd: impl Future<Output = T
 
 async fn a_crowd_shares_its_scripts(flavour: Flavour) {
     let server = Redis::new().flavour(flavour).start().await.unwrap();
-    let (store, names) = (open(&server.url()).await, names("order"));
+    let (store, names) = (open(&server.url()).await, numbered("order", 50));
     let held = in_three_scripts(&server, win_all(&store, &names)).await;
     let reads = join_all(held.iter().map(|held| store.inspect(&held.claim.name)));
     for (record, held) in in_three_scripts(&server, reads).await.into_iter().zip(&held) {
@@ -64,7 +56,7 @@ async fn a_bad_entry_fails_no_other(flavour: Flavour) {
     server.cli(&[&["ACL", "SETUSER", "lh", "on", ">pw"], &rights[..]].concat());
     let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
     for prefix in ["typed", "garbled", "denied"] {
-        let mut answers = acquire_all(&store, &names(prefix)).await;
+        let mut answers = acquire_all(&store, &numbered(prefix, 50)).await;
         match refused(answers.remove(7)) {
             StoreErrorKind::Corrupt { key, .. } => {
                 assert_eq!(*key, format!("leasehold:{{{prefix} 7}}:lease"));
@@ -78,8 +70,8 @@ async fn a_bad_entry_fails_no_other(flavour: Flavour) {
 /// A release and a deletion succeed there, and after them the server would accept any write of the same script.
 async fn a_full_server_grants_nothing_in_a_batch(flavour: Flavour) {
     let server = Redis::new().flavour(flavour).start().await.unwrap();
-    let (store, new) = (open(&server.url()).await, names("new"));
-    let held = win_all(&store, &names("held")).await;
+    let (store, new) = (open(&server.url()).await, numbered("new", 50));
+    let held = win_all(&store, &numbered("held", 50)).await;
     let waiters: Vec<_> = new.iter().map(|name| (candidacy(name, "me"), TTL)).collect();
     store.announce_all(&waiters).await.unwrap();
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
@@ -95,10 +87,10 @@ async fn a_full_server_grants_nothing_in_a_batch(flavour: Flavour) {
 #[tokio::test]
 async fn a_batch_whose_reply_is_lost_grants_each_lease_once() {
     let (server, proxy, store) = behind_a_proxy(Framing::Resp).await;
-    win_all(&store, &names("first")).await;
+    win_all(&store, &numbered("first", 50)).await;
     win_all(&open(&server.url()).await, &["order 7".to_owned()]).await;
     proxy.lose_reply_to(1, "order 49");
-    let mut answers = acquire_all(&store, &names("order")).await;
+    let mut answers = acquire_all(&store, &numbered("order", 50)).await;
     assert_eq!(proxy.broken(), 1);
     // It cannot tell whether its first try was granted, and then taken over.
     assert!(matches!(answers.remove(7), Acquire::Unknown(_)), "I7");
@@ -110,7 +102,7 @@ async fn a_batch_whose_reply_is_lost_grants_each_lease_once() {
 #[tokio::test]
 async fn the_caller_that_began_a_batch_may_give_up() {
     let (server, store) = fresh().await;
-    let requests: Vec<_> = names("order").iter().map(|name| request(name, "me")).collect();
+    let requests: Vec<_> = numbered("order", 50).iter().map(|name| request(name, "me")).collect();
     let mut asking: Vec<_> = requests.iter().map(|request| store.acquire(request)).collect();
     for acquire in &mut asking {
         assert!(futures_util::FutureExt::now_or_never(acquire).is_none());

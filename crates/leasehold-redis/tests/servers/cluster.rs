@@ -4,14 +4,14 @@ mod healthy;
 
 use crate::{
     common::{
-        PAST_LIMIT, calls, drive_until, eventually, keep, keep_all, lease, open, refused, renew, replica,
-        request, round, settle, skip, swallow, win, win_all, within, won,
+        PAST_LIMIT, calls, drive_until, eventually, keep, keep_all, lease, numbered, open, refused, renew,
+        replica, request, round, settle, skip, swallow, win, win_all, within, won,
     },
     deployments::{ACL, CLUSTER_ACL, add_user},
 };
 use futures_util::FutureExt;
 use leasehold_core::{
-    Acquire, AcquireRequest, LeaseStore, Messages, Note, Release, ReleaseOptions, Renew, Scope,
+    Acquire, AcquireRequest, LeaseStore, Messages, Note, Release, ReleaseOptions, Renew, Scope, StoreError,
     StoreErrorKind,
 };
 use leasehold_redis::RedisStore;
@@ -22,7 +22,7 @@ use leasehold_testkit::{
 use std::{pin::pin, time::Duration};
 use tokio::time::timeout;
 
-fn place(cluster: &Cluster, name: &str) -> usize {
+pub(crate) fn place(cluster: &Cluster, name: &str) -> usize {
     cluster.owner(cluster.slot(&format!("leasehold:{{{name}}}:lease")))
 }
 
@@ -98,7 +98,7 @@ async fn a_silent_node_is_waited_for_once_and_keeps_no_answers_of_the_others() {
     let cluster = Cluster::start().await.unwrap();
     let store = open(&cluster.url()).await;
     let probes = names(&cluster);
-    let names: Vec<String> = (0..900).map(|n| format!("job {n}")).collect();
+    let names = numbered("job", 900);
     let renewals = win_all(&store, &names).await;
     let silent = cluster.nodes[0].cli(&["KEYS", "*:lease"]).text();
     keep_all(&store, &renewals).await;
@@ -185,6 +185,7 @@ async fn a_slot_on_its_way_is_asked_for_at_both_ends() {
     assert_eq!(store.release(&granted.claim, &options).await, Release::Released);
     let next = won(store.acquire(&request("job", "me")).await);
     assert!(next.claim.fence > granted.claim.fence && next.inherited == Some(note));
+    assert_eq!(store.list("job").await.unwrap().len(), 1, "the documented rights are enough on all nodes");
 }
 
 /// One primary is gone, and nobody has taken its place.
@@ -260,40 +261,28 @@ async fn a_node_that_is_cut_off_is_found_again_by_callers_in_a_hurry() {
 /// A lease that cannot be read, for its node is down, is no reason to refuse the watch of another.
 #[tokio::test]
 async fn a_node_that_is_down_costs_no_watch_of_the_others_leases() {
+    opens_beside_a_dead_node(async |store, name| store.watch(Scope::Names(vec![lease(name)])).await).await;
+}
+
+/// Nor is an inbox that cannot be read one to refuse another.
+#[tokio::test]
+async fn a_node_that_is_down_costs_no_inbox_of_the_others() {
+    opens_beside_a_dead_node(async |store, name| store.inbox(&replica(name)).await).await;
+}
+
+async fn opens_beside_a_dead_node<T>(listen: impl AsyncFn(&RedisStore, &str) -> Result<T, StoreError>) {
     let mut cluster = Cluster::start().await.unwrap();
-    let store = open(&cluster.url()).await;
-    let names = names(&cluster);
-    let mut watches = Vec::new();
+    let (store, names) = (open(&cluster.url()).await, names(&cluster));
+    let mut listening = Vec::new();
     for name in names.iter().step_by(3) {
-        watches.push(store.watch(Scope::Names(vec![lease(name)])).await.unwrap());
+        listening.push(listen(&store, name).await.unwrap());
     }
     // The one on which is heard: all is read again.
     let hears = |node: &RedisServer| !node.cli(&["PUBSUB", "CHANNELS", "leasehold:{job*"]).text().is_empty();
     let at = cluster.nodes.iter().position(hears).unwrap();
     let other = names.iter().rfind(|name| place(&cluster, name) != at).unwrap();
     cluster.nodes[at].kill().await;
-    eventually("it is watched", async || store.watch(Scope::Names(vec![lease(other)])).await.is_ok()).await;
-}
-
-/// Nor is an inbox that cannot be read one to refuse another.
-#[tokio::test]
-async fn a_node_that_is_down_costs_no_inbox_of_the_others() {
-    let mut cluster = Cluster::start().await.unwrap();
-    let store = open(&cluster.url()).await;
-    let place = |name: &String| cluster.owner(cluster.slot(&format!("leasehold:{{{name}}}:message")));
-    let names: Vec<String> = (0..30).map(|n| format!("web-{n}")).collect();
-    let places: Vec<usize> = names.iter().map(place).collect();
-    let mut inboxes = Vec::new();
-    for at in 0..3 {
-        let first = places.iter().position(|place| *place == at).unwrap();
-        inboxes.push(store.inbox(&replica(&names[first])).await.unwrap());
-    }
-    // The one on which is heard: all is read again.
-    let hears = |node: &RedisServer| !node.cli(&["PUBSUB", "CHANNELS", "leasehold:{web*"]).text().is_empty();
-    let at = cluster.nodes.iter().position(hears).unwrap();
-    cluster.nodes[at].kill().await;
-    let other = places.iter().rposition(|place| *place != at).unwrap();
-    eventually("it is opened", async || store.inbox(&replica(&names[other])).await.is_ok()).await;
+    eventually("it is opened", async || listen(&store, other).await.is_ok()).await;
 }
 
 /// A node that nobody has met yet, or that is known by whatever address one has reached it at, names no host.

@@ -35,6 +35,13 @@ pub(crate) async fn fresh() -> (RedisServer, RedisStore) {
     (server, store)
 }
 
+/// A new server, and two stores on it.
+pub(crate) async fn two_stores() -> (RedisServer, RedisStore, RedisStore) {
+    let (server, store) = fresh().await;
+    let other = open(&server.url()).await;
+    (server, store, other)
+}
+
 pub(crate) async fn behind_a_proxy(framing: Framing) -> (RedisServer, Proxy, RedisStore) {
     let server = Redis::new().start().await.unwrap();
     let proxy = Proxy::framed(server.addr(), framing).await.unwrap();
@@ -103,6 +110,21 @@ pub(crate) async fn drop_held(proxy: &Proxy) {
     proxy.reset();
     eventually("the connection is reset", async || proxy.broken() > broken).await;
     proxy.heal();
+}
+
+/// So many names that begin with `prefix`.
+pub(crate) fn numbered(prefix: &str, count: usize) -> Vec<String> {
+    (0..count).map(|n| format!("{prefix} {n}")).collect()
+}
+
+/// Asks for these leases together.
+pub(crate) async fn acquire_all(store: &RedisStore, names: &[String]) -> Vec<Acquire> {
+    join_all(names.iter().map(async |name| store.acquire(&request(name, "me")).await)).await
+}
+
+/// A request for a claim that only the end of its session ends: no test waits for its ttl.
+pub(crate) fn with_session(name: &str) -> AcquireRequest {
+    AcquireRequest { crash_witness: true, ttl: Duration::from_secs(3_600), ..request(name, "holder") }
 }
 
 /// Acquires these leases together, and returns their renewals.

@@ -1,7 +1,7 @@
 //! Every way to reach a server.
 
-use crate::common::{fresh, lease, open, release, request, round, try_open, win};
-use leasehold_core::{Acquire, LeaseStore, Roster, Scope, StoreErrorKind, WatchEvent};
+use crate::common::{fresh, lease, open, release, request, round, try_open, win, with_session, won};
+use leasehold_core::{Acquire, LeaseStore, Predecessor, Roster, Scope, StoreErrorKind, WatchEvent};
 use leasehold_redis::{Config, RedisStore};
 use leasehold_testkit::{
     faults::Proxy,
@@ -24,15 +24,6 @@ pub(crate) fn add_user(server: &RedisServer, rights: &[&str]) {
     server.cli(&["ACL", "SETUSER", "lh", "on", ">pw"].into_iter().chain(rights).collect::<Vec<_>>());
 }
 
-#[tokio::test]
-async fn databases_are_apart() {
-    let server = Redis::new().start().await.unwrap();
-    let (zero, three) = (open(&server.url()).await, open(&format!("{}/3", server.url())).await);
-    win(&zero, "job").await;
-    win(&three, "job").await;
-    assert_eq!((zero.list("").await.unwrap().len(), three.list("").await.unwrap().len()), (1, 1));
-}
-
 /// A channel belongs to no database.
 #[tokio::test]
 async fn nobody_is_told_of_a_lease_in_another_database() {
@@ -48,6 +39,7 @@ async fn nobody_is_told_of_a_lease_in_another_database() {
             assert_eq!(seen.claim(), Some(&own.claim), "the first that is told");
         }
         release(watcher, &own.claim).await;
+        assert_eq!(own.predecessor, Predecessor::None, "databases are apart");
         server.cli(&["FLUSHALL"]);
     }
 }
@@ -60,13 +52,6 @@ async fn prefixes_are_apart_whatever_they_hold() {
     assert!(odd.list("").await.unwrap().is_empty());
     win(&odd, "job").await;
     assert_eq!(odd.list("").await.unwrap().len(), 1);
-}
-
-#[tokio::test]
-async fn a_socket_serves_as_well_as_a_port() {
-    let server = Redis::new().socket().start().await.unwrap();
-    let store = open(&format!("redis+unix://{}", server.socket().unwrap().display())).await;
-    round(&store, "job").await;
 }
 
 #[tokio::test]
@@ -110,11 +95,8 @@ async fn a_user_needs_no_more_than_the_documented_rights() {
     add_user(&server, &[ACL]);
     let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
     round(&store, "job").await;
-    let mut wanted = request("seen", "me");
-    wanted.crash_witness = true;
-    let granted = leasehold_testkit::conformance::won(store.acquire(&wanted).await);
-    let (here, there) =
-        (store.watch(leasehold_core::Scope::All).await, store.candidates(&granted.claim.name).await);
+    let granted = won(store.acquire(&with_session("seen")).await);
+    let (here, there) = (store.watch(Scope::All).await, store.candidates(&granted.claim.name).await);
     assert!(here.is_ok() && there.is_ok(), "{here:?} {there:?}");
     assert_eq!(store.list("").await.unwrap().len(), 2);
     let told = store.diagnose().await.unwrap();
@@ -128,28 +110,6 @@ async fn a_user_needs_no_more_than_the_documented_rights() {
         }
         other => panic!("{other:?}"),
     }
-}
-
-#[tokio::test]
-async fn the_doctor_names_what_endangers_leases() {
-    let server = Redis::new()
-        .config("maxmemory-policy", "allkeys-lru")
-        .config("maxmemory", "100mb")
-        .start()
-        .await
-        .unwrap();
-    let store = open(&server.url()).await;
-    let codes = async || {
-        let found = store.diagnose().await.unwrap();
-        found.into_iter().map(|finding| finding.code).collect::<Vec<_>>()
-    };
-    assert_eq!(codes().await, ["eviction", "no-persistence"]);
-    for (name, value) in
-        [("maxmemory-policy", "noeviction"), ("appendonly", "yes"), ("appendfsync", "always")]
-    {
-        server.cli(&["CONFIG", "SET", name, value]);
-    }
-    assert_eq!(codes().await, [""; 0]);
 }
 
 #[tokio::test]
@@ -171,9 +131,7 @@ async fn a_cluster_is_reached_by_tls() {
     for node in &cluster.nodes {
         assert!(node.cli(&["DBSIZE"]).number() > Some(0), "each has some");
     }
-    let mut watched = request("seen", "me");
-    watched.crash_witness = true;
-    let _ = leasehold_testkit::conformance::won(store.acquire(&watched).await);
+    won(store.acquire(&with_session("seen")).await);
     let (stranger, _) = url.split_once('?').unwrap();
     let error = try_open(stranger).await.unwrap_err();
     assert!(error.to_string().contains("certificate"), "{error}");

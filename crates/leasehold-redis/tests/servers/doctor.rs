@@ -10,15 +10,18 @@ async fn survives(address: &str) -> Durability {
 
 /// A promise is as strong as the settings are, and no stronger where they are not known.
 #[tokio::test]
-async fn a_store_promises_what_its_server_keeps() {
-    for (server, expected) in [
-        (Redis::new(), Durability::Server),
-        (Redis::new().config("save", "60 1"), Durability::Server),
-        (Redis::new().appendonly("everysec"), Durability::ProcessCrash),
-        (Redis::new().appendonly("always"), Durability::PowerLoss),
+async fn a_store_promises_what_its_server_keeps_and_the_doctor_names_the_dangers() {
+    let evicting = Redis::new().config("maxmemory-policy", "allkeys-lru").config("maxmemory", "100mb");
+    for (server, expected, codes) in [
+        (evicting, Durability::Server, Some(&["eviction", "no-persistence"][..])),
+        (Redis::new().config("save", "60 1"), Durability::Server, None),
+        (Redis::new().appendonly("everysec"), Durability::ProcessCrash, None),
+        (Redis::new().appendonly("always"), Durability::PowerLoss, Some(&[])),
     ] {
         let server = server.start().await.unwrap();
         assert_eq!(survives(&server.url()).await, expected);
+        let found = open(&server.url()).await.diagnose().await.unwrap();
+        assert!(codes.is_none_or(|codes| found.iter().map(|finding| &finding.code).eq(codes)), "{found:?}");
         server.cli(&["ACL", "SETUSER", "default", "-config"]);
         assert_eq!(survives(&server.url()).await, Durability::Server, "nobody may look");
     }

@@ -1,6 +1,6 @@
-//! What a lease is on a server: one step, whole claims, names as data.
+//! What a lease is on a server: one step, and whole claims.
 
-use crate::common::{calls, fresh, keys, lease, open, release, renew, request, win, win_all, won};
+use crate::common::{calls, fresh, keys, lease, numbered, open, release, renew, request, win, win_all};
 use leasehold_core::{Acquire, LeaseStore, Renew, StoreErrorKind};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::{
@@ -40,6 +40,8 @@ async fn a_late_copy_of_a_request_changes_nothing() {
     let server = Redis::new().start().await.unwrap();
     let (_proxy, store) = recorded(&server).await;
     release(&store, &win(&store, "job").await.claim).await;
+    assert_eq!(keys(&server), ["leasehold:{job}:lease"], "nothing else is left behind a release");
+    assert_eq!(server.cli(&["PTTL", "leasehold:{job}:lease"]).number(), Some(-1));
     let mut requests = Vec::new();
     for _ in 0..2 {
         let mut claim = None;
@@ -93,60 +95,9 @@ async fn sent_during(act: impl AsyncFnOnce()) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn nothing_is_left_behind_a_release_but_the_lease() {
-    let (server, store) = fresh().await;
-    let granted = win(&store, "job").await;
-    release(&store, &granted.claim).await;
-    assert_eq!(keys(&server), ["leasehold:{job}:lease"]);
-    assert_eq!(server.cli(&["PTTL", "leasehold:{job}:lease"]).number(), Some(-1));
-}
-
-#[tokio::test]
-async fn hostile_names_are_data() {
-    let (_server, store) = fresh().await;
-    let names = [
-        "{",
-        "}",
-        "{}",
-        "a}b{c",
-        "%7B",
-        "a:lease",
-        "job:fence",
-        "job}:lease",
-        "*",
-        "job?",
-        "[a-z]",
-        "\\",
-        "\"; return 1",
-        "KEYS[1]",
-        "' .. redis.call('FLUSHALL') .. '",
-        "ARGV",
-        "naïve",
-        "日本",
-        "a b",
-        "replica=x fence=9",
-    ];
-    let mut claims = Vec::new();
-    for name in names {
-        claims.push(won(store.acquire(&request(name, name)).await).claim);
-    }
-    let listed: Vec<String> =
-        store.list("").await.unwrap().into_iter().map(|record| record.unwrap().name.to_string()).collect();
-    let mut expected = names.map(str::to_owned).to_vec();
-    expected.sort();
-    assert_eq!(listed, expected);
-    for claim in &claims {
-        assert!(matches!(renew(&store, claim).await, Renew::Renewed { .. }));
-        let record = store.inspect(&claim.name).await.unwrap();
-        assert_eq!(record.claim(), Some(claim));
-        release(&store, claim).await;
-    }
-}
-
-#[tokio::test]
 async fn a_batch_gives_each_claim_its_own_answer_in_few_round_trips() {
     let (server, store) = fresh().await;
-    let names: Vec<_> = (0..1_000).map(|n| format!("job {n}")).collect();
+    let names = numbered("job", 1_000);
     let mut renewals = win_all(&store, &names).await;
     release(&store, &renewals[7].claim).await;
     server.cli(&["HSET", "leasehold:{job 8}:lease2", "x", "y"]);

@@ -2,8 +2,8 @@
 
 use crate::common::{TTL, eventually, keys, open, refused, release, renew, replica, request, win, won};
 use leasehold_core::{
-    Acquire, Force, LeaseState, LeaseStore, Note, Predecessor, Release, ReleaseOptions, Renew, Renewal,
-    StoreErrorKind,
+    Acquire, AcquireRequest, Force, LeaseState, LeaseStore, Note, Predecessor, Release, ReleaseOptions,
+    Renew, Renewal, StoreErrorKind,
     driver::{Collection, Condition, Driver, Key, Swap, Swapped},
 };
 use leasehold_testkit::redis::{Flavour, Redis, RedisServer};
@@ -125,8 +125,7 @@ async fn a_session_that_may_not_be_seen_costs_no_other_claim_its_renewal() {
     let (all, less) = (open(&server.url()).await, open(&user(&server, &["-pubsub"])).await);
     let mut claims = Vec::new();
     for name in ["a", "with a session", "b"] {
-        let mut request = request(name, "me");
-        request.crash_witness = name == "with a session";
+        let request = AcquireRequest { crash_witness: name == "with a session", ..request(name, "me") };
         claims.push(won(all.acquire(&request).await).claim);
     }
     let renewals: Vec<Renewal> = claims.into_iter().map(|claim| Renewal { claim, ttl: TTL }).collect();

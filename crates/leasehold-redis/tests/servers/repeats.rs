@@ -1,8 +1,8 @@
 //! Connections that are lost while somebody waits, and what is told then.
 
 use crate::common::{
-    PAST_LIMIT, behind_a_proxy, drive_until, drop_held, eventually, exists, open, refused, request, round,
-    settle, skip, swallow, within,
+    PAST_LIMIT, acquire_all, behind_a_proxy, drive_until, drop_held, eventually, exists, numbered, open,
+    refused, request, round, settle, skip, swallow, within,
 };
 use leasehold_core::{Acquire, LeaseStore, Predecessor, StoreErrorKind};
 use leasehold_testkit::{
@@ -21,13 +21,11 @@ fn connections(server: &RedisServer) -> usize {
 /// because nobody is let in any more. The lease may be held all the same.
 #[tokio::test]
 async fn a_repetition_that_is_refused_says_nothing_of_what_the_first_one_did() {
-    type Setting<'a> = &'a [&'a str];
-    let cases: [(Setting<'_>, Setting<'_>, StoreErrorKind); 3] = [
-        (&["-eval", "-evalsha"], &["+eval", "+evalsha"], StoreErrorKind::Denied),
-        (&["-get"], &["+get"], StoreErrorKind::Denied),
-        (&["resetpass", ">new"], &["resetpass", ">pw"], StoreErrorKind::Denied),
-    ];
-    for (refusing, repaired, kind) in cases {
+    for (refusing, repaired) in [
+        (&["-eval", "-evalsha"][..], &["+eval", "+evalsha"][..]),
+        (&["-get"], &["+get"]),
+        (&["resetpass", ">new"], &["resetpass", ">pw"]),
+    ] {
         let server = Redis::new().start().await.unwrap();
         let set = |rights: &[&str]| server.cli(&[&["ACL", "SETUSER", "me", "on"], rights].concat());
         set(&[">pw", "~*", "&*", "+@all"]);
@@ -42,7 +40,7 @@ async fn a_repetition_that_is_refused_says_nothing_of_what_the_first_one_did() {
         drop_held(&proxy).await;
         let answer = within(asking).await;
         let Acquire::Unknown(error) = answer else { panic!("{refusing:?}: {answer:?}") };
-        assert_eq!(*error.kind(), kind, "{refusing:?}");
+        assert_eq!(*error.kind(), StoreErrorKind::Denied, "{refusing:?}");
         set(repaired);
         assert_eq!(settle(&store, &wanted).await.predecessor, Predecessor::None);
         // And a refusal that follows nothing is one.
@@ -102,14 +100,10 @@ async fn a_slow_server_keeps_its_connection() {
 async fn acquires_that_wait_for_replicas_go_side_by_side() {
     let primary = Redis::new().start().await.unwrap();
     let store = open(&format!("{}?wait=1&wait_timeout=60s", primary.url())).await;
-    let names: Vec<String> = (0..5).map(|n| format!("job {n}")).collect();
-    let requests: Vec<_> = names.iter().map(|name| request(name, "me")).collect();
-    let waiting = futures_util::future::join_all(requests.iter().map(|request| store.acquire(request)));
-    let watching = eventually("all are carried out", async || {
-        names
-            .iter()
-            .all(|name| primary.cli(&["EXISTS", &format!("leasehold:{{{name}}}:lease")]).number() == Some(1))
-    });
+    let names = numbered("job", 5);
+    let waiting = acquire_all(&store, &names);
+    let is_written = |name| exists(&primary, &format!("leasehold:{{{name}}}:lease"));
+    let watching = eventually("all are carried out", async || names.iter().all(is_written));
     tokio::select! {
         answers = waiting => panic!("no replica has them: {answers:?}"),
         () = watching => {}

@@ -3,14 +3,13 @@
 mod found_again;
 
 use crate::common::{
-    clock_passes, connect, connections_made, drive_until, end_wait, ends_in, eventually, keys, lease, open,
-    refused, release, renew, replica, request, waiting_client, win, within, won,
+    acquire_all, clock_passes, connections_made, drive_until, end_wait, ends_in, eventually, keys, lease,
+    numbered, open, refused, release, renew, replica, request, waiting_client, win, win_all, within, won,
 };
 use leasehold_core::{
     Acquire, AcquireRequest, EndReason, Force, Held, LeaseState, LeaseStore, Note, Predecessor, Release,
     ReleaseOptions, Renew, Scope, StoreErrorKind, WatchEvent,
 };
-use leasehold_fence::{FencedError, Mark, redis::Fenced};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     faults::{Direction, Proxy},
@@ -271,22 +270,6 @@ async fn a_grant_is_told_to_others_when_it_counts() {
     assert!(told.state == LeaseState::Vacant && told.counter > Some(claim.fence), "{told:?}");
 }
 
-/// A server that restarts, or closes what is idle, ends them all at once.
-#[tokio::test]
-async fn connections_that_waited_and_were_closed_meanwhile_cost_no_acquire() {
-    let primary = Primary::new().await;
-    let _replica = primary.add_replica().await;
-    let names: Vec<String> = (0..4).map(|n| format!("job {n}")).collect();
-    let requests: Vec<_> = names.iter().map(|name| request(name, "me")).collect();
-    for answer in
-        futures_util::future::join_all(requests.iter().map(|request| primary.slow.acquire(request))).await
-    {
-        let _ = won(answer);
-    }
-    primary.server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
-    let _ = won(primary.slow.acquire(&request("another", "me")).await);
-}
-
 /// As of a program that runs something on a new one for each request.
 #[tokio::test]
 async fn runtimes_that_have_ended_take_no_room_from_those_that_live() {
@@ -319,9 +302,7 @@ async fn callers_who_wait_for_replicas_do_not_storm_a_server_that_is_gone() {
     proxy.refuse();
     proxy.reset();
     for _ in 0..10 {
-        let requests: Vec<_> = (0..100).map(|n| request(&n.to_string(), "me")).collect();
-        let answers =
-            futures_util::future::join_all(requests.iter().map(|request| store.acquire(request))).await;
+        let answers = acquire_all(&store, &numbered("job", 100)).await;
         assert!(answers.iter().all(|answer| !matches!(answer, Acquire::Granted(_))));
     }
     let made = proxy.connections();
@@ -339,38 +320,12 @@ async fn callers_who_wait_for_replicas_do_not_storm_a_server_that_is_gone() {
 async fn many_who_wait_for_replicas_at_once_share_a_few_connections() {
     let primary = Primary::new().await;
     let _replica = primary.add_replica().await;
-    let names: Vec<String> = (0..300).map(|n| format!("job {n}")).collect();
-    let requests: Vec<_> = names.iter().map(|name| request(name, "me")).collect();
     let clients = || connections_made(&primary.server);
     let before = clients();
-    for answer in
-        futures_util::future::join_all(requests.iter().map(|request| primary.slow.acquire(request))).await
-    {
-        let _ = won(answer);
-    }
+    win_all(&primary.slow, &numbered("job", 300)).await;
     let made = clients() - before;
     assert!(made < 100, "{made} connections for 300 requests");
-}
-
-/// Replication is asynchronous: the replica that takes over has neither the last claim nor its fence. Decision 0023: nobody who
-/// remembers is needed for the next one to be higher.
-#[tokio::test]
-async fn a_replica_that_lagged_issues_no_fence_again() {
-    let primary = Primary::new().await;
-    let (replica, cable) = primary.add_replica().await;
-    let seen = won(primary.slow.acquire(&request("job", "me")).await).claim;
-    primary.cut(&cable).await;
-    release(&primary.plain, &seen).await;
-    let last = win(&primary.plain, "job").await.claim;
-    let data = Fenced::new(connect(&primary.server).await, Mark::new("data", "job").unwrap());
-    data.set(last.fence, "data", "last").await.unwrap();
-    replica.cli(&["REPLICAOF", "NO", "ONE"]);
-    clock_passes(&replica, last.fence).await;
-    let promoted = open(&replica.url()).await;
-    // The claim that it knows has ended elsewhere.
-    release(&promoted, &seen).await;
-    let next = win(&promoted, "job").await.claim;
-    assert!(next.fence > last.fence, "{} after {}", next.fence, last.fence);
-    data.set(next.fence, "data", "next").await.unwrap();
-    assert!(matches!(data.set(last.fence, "data", "late").await, Err(FencedError::Stale(_))));
+    // A server that restarts, or closes what is idle, ends them all at once. That costs no acquire.
+    primary.server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
+    win(&primary.slow, "another").await;
 }

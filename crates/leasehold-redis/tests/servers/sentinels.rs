@@ -13,10 +13,17 @@ async fn replicated(sentinels: &Sentinels) {
 }
 
 /// B34, B35: the primary changes, and the connections to the old one stay up.
-async fn follow_a_failover(sentinels: &Sentinels, url: &str) {
-    let (store, other) = (within(open(url)).await, within(open(url)).await);
+#[tokio::test]
+async fn sentinels_lead_to_the_next_primary_by_tls_and_a_silent_one_holds_up_nobody() {
+    let sentinels = Sentinels::start_manual(true).await.unwrap();
+    let error = try_open(sentinels.url().split_once('?').unwrap().0).await.unwrap_err();
+    assert!(error.to_string().contains("certificate"), "{error}");
+    // The first sentinel of the address accepts connections, and says nothing.
+    let first = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = sentinels.url().replacen("://", &format!("://{},", first.local_addr().unwrap()), 1);
+    let (store, other) = (within(open(&url)).await, within(open(&url)).await);
     let claim = win(&store, "job").await.claim;
-    replicated(sentinels).await;
+    replicated(&sentinels).await;
     sentinels.fail_over().await;
     // The sentinels would demote the old primary only after many seconds, and close its connections. This primary never
     // answers, so the old one learns nothing more.
@@ -29,25 +36,6 @@ async fn follow_a_failover(sentinels: &Sentinels, url: &str) {
     })
     .await;
     release(&store, &claim).await;
-}
-
-/// The first sentinel of the address accepts connections, and says nothing.
-#[tokio::test]
-async fn sentinels_lead_to_the_next_primary_and_a_silent_one_holds_up_nobody() {
-    let sentinels = Sentinels::start_manual(false).await.unwrap();
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = sentinels.url().replace("://", &format!("://{},", silent.local_addr().unwrap()));
-    follow_a_failover(&sentinels, &url).await;
-}
-
-#[tokio::test]
-async fn sentinels_lead_to_the_primary_by_tls() {
-    let sentinels = Sentinels::start_manual(true).await.unwrap();
-    let url = sentinels.url();
-    let (stranger, _) = url.split_once('?').unwrap();
-    let error = try_open(stranger).await.unwrap_err();
-    assert!(error.to_string().contains("certificate"), "{error}");
-    follow_a_failover(&sentinels, &url).await;
 }
 
 #[tokio::test]

@@ -1,12 +1,13 @@
 //! Separate servers behind a proxy that routes each command by its first key, as Envoy and twemproxy do.
 
-use crate::common::{TTL, keep_all, lease, open, release, request, win, win_all, won};
-use futures_util::future::join_all;
+use crate::common::{TTL, acquire_all, keep_all, lease, numbered, open, release, request, win, win_all, won};
 use leasehold_core::{
     Acquire, Admit, FenceChecks, LeaseStore, Note, Release, ReleaseOptions, Renew, ResourceName, Roster,
 };
-use leasehold_testkit::redis::{Redis, RedisServer};
-use leasehold_testkit::steps::candidacy;
+use leasehold_testkit::{
+    redis::{Redis, RedisServer},
+    steps::candidacy,
+};
 use std::{io, net::SocketAddr};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -69,10 +70,6 @@ async fn proxy(servers: &[RedisServer; 2], has_tags: bool) -> String {
     url
 }
 
-fn names(prefix: &str) -> Vec<String> {
-    (0..20).map(|n| format!("{prefix} {n}")).collect()
-}
-
 #[tokio::test]
 async fn every_case_holds() {
     let servers = [Redis::new().start().await.unwrap(), Redis::new().start().await.unwrap()];
@@ -91,24 +88,23 @@ async fn every_case_holds() {
         server.cli(&["ACL", "SETUSER", "default", "-@write"]);
     }
     let reader = open(&format!("{}?prefix=true:", proxy(&servers, true).await)).await;
-    let held: Vec<_> = names("crowd").iter().map(|name| lease(name)).collect();
+    let held: Vec<_> = numbered("crowd", 20).iter().map(|name| lease(name)).collect();
     assert!(reader.inspect_all(&held).await.iter().all(|record| record.as_ref().unwrap().claim().is_some()));
 }
 
 async fn a_crowd_gets_no_lease_that_is_held(url: &str) {
-    let (holder, other, names) = (open(url).await, open(url).await, names("crowd"));
+    let (holder, other, names) = (open(url).await, open(url).await, numbered("crowd", 20));
     for name in &names {
         win(&holder, name).await;
     }
-    for answer in join_all(names.iter().map(async |name| other.acquire(&request(name, "other")).await)).await
-    {
+    for answer in acquire_all(&other, &names).await {
         assert!(matches!(answer, Acquire::Held(_)), "I3: {answer:?}");
     }
 }
 
 async fn renewals_and_reads_find_each_lease(url: &str) {
     let (store, other) = (open(url).await, open(url).await);
-    let held = win_all(&store, &names("renewed")).await;
+    let held = win_all(&store, &numbered("renewed", 20)).await;
     keep_all(&store, &held).await;
     let names: Vec<_> = held.iter().map(|held| held.claim.name.clone()).collect();
     for (record, held) in other.inspect_all(&names).await.into_iter().zip(&held) {
@@ -119,7 +115,7 @@ async fn renewals_and_reads_find_each_lease(url: &str) {
 }
 
 async fn rosters_marks_and_notes_are_found(url: &str) {
-    let (store, names, disk) = (open(url).await, names("wanted"), ResourceName::new("disk").unwrap());
+    let (store, names, disk) = (open(url).await, numbered("wanted", 20), ResourceName::new("disk").unwrap());
     let waiters: Vec<_> = names.iter().map(|name| (candidacy(name, "me"), TTL)).collect();
     store.announce_all(&waiters).await.unwrap();
     for (name, (waiter, _)) in names.iter().zip(&waiters) {

@@ -6,8 +6,9 @@ mod lost;
 pub(crate) mod polls;
 pub(crate) mod sessions;
 
-use crate::common::{PATIENCE, calls, lease, open, release, request, win, won};
-use leasehold_core::{LeaseState, LeaseStore, Renew, Scope, Watch, WatchEvent};
+use crate::common::{PATIENCE, calls, lease, open, release, two_stores, win, with_session, won};
+use leasehold_core::{LeaseRecord, LeaseState, LeaseStore, Predecessor, Renew, Scope, Watch, WatchEvent};
+use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     redis::{Redis, RedisServer},
     steps::until,
@@ -24,20 +25,35 @@ pub(crate) async fn next(watch: &mut Watch) -> WatchEvent {
     timeout(PATIENCE, watch.next()).await.expect("an event").expect("an open watch")
 }
 
+async fn trouble(watch: &mut Watch) {
+    while !matches!(next(watch).await, WatchEvent::Trouble(_)) {}
+}
+
+/// Reads a watch until a lease is vacant, which must be for a crash.
+async fn crashed(watch: &mut Watch) -> LeaseRecord {
+    let told = until(watch, |record| record.state == LeaseState::Vacant).await;
+    assert!(matches!(told.predecessor, Predecessor::Crashed(_)), "{told:?}");
+    told
+}
+
+/// A watch that has shown so many leases as held.
+async fn watch_held(store: &RedisStore, scope: Scope, count: usize) -> Watch {
+    let mut watch = store.watch(scope).await.unwrap();
+    for _ in 0..count {
+        until(&mut watch, |record| record.claim().is_some()).await;
+    }
+    watch
+}
+
 /// B100: the subscription is cut; whatever happened meanwhile is read.
 #[tokio::test]
 async fn a_subscription_that_was_cut_is_made_again_and_nothing_stays_missed() {
-    let server = Redis::new().start().await.unwrap();
-    let (store, other) = (open(&server.url()).await, open(&server.url()).await);
+    let (server, store, other) = two_stores().await;
     let mut watch = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
     // Nobody can subscribe, so that the change falls into the gap.
     server.cli(&["ACL", "SETUSER", "default", "resetchannels"]);
     server.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
-    loop {
-        if matches!(next(&mut watch).await, WatchEvent::Trouble(_)) {
-            break;
-        }
-    }
+    trouble(&mut watch).await;
     server.cli(&["ACL", "SETUSER", "default", "&leasehold:{job}:lease"]);
     let granted = win(&other, "job").await;
     let seen = until(&mut watch, |record| record.claim().is_some()).await;
@@ -67,9 +83,7 @@ fn a_store_hears_on_after_the_runtime_that_opened_it_has_ended() {
         let mut watch = store.watch(Scope::All).await.unwrap();
         let granted = win(&store, "job").await;
         until(&mut watch, |record| record.claim() == Some(&granted.claim)).await;
-        let mut seen = request("seen", "me");
-        seen.crash_witness = true;
-        let seen = won(store.acquire(&seen).await);
+        let seen = won(store.acquire(&with_session("seen")).await);
         assert!(matches!(crate::common::renew(&store, &seen.claim).await, Renew::Renewed { .. }));
     });
     let _entered = lasting.enter();
@@ -79,14 +93,11 @@ fn a_store_hears_on_after_the_runtime_that_opened_it_has_ended() {
 /// A thousand watchers cost the server one message, and no question.
 #[tokio::test]
 async fn a_vacancy_costs_no_request_however_many_wait_for_it() {
-    let server = Redis::new().start().await.unwrap();
-    let (store, other) = (open(&server.url()).await, open(&server.url()).await);
+    let (server, store, other) = two_stores().await;
     let granted = win(&other, "job").await;
     let mut watches = Vec::new();
     for _ in 0..1_000 {
-        let mut watch = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
-        until(&mut watch, |record| record.claim().is_some()).await;
-        watches.push(watch);
+        watches.push(watch_held(&store, Scope::Names(vec![lease("job")]), 1).await);
     }
     assert_eq!(
         server.cli(&["PUBSUB", "NUMSUB", "leasehold:{job}:lease"]).field("leasehold:{job}:lease"),

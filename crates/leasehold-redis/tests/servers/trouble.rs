@@ -1,8 +1,8 @@
 //! What servers do to their clients.
 
 use crate::common::{
-    connections_made, eventually, fresh, keep, open, release, renew, request, settle, try_open, win, win_all,
-    within,
+    acquire_all, connections_made, eventually, fresh, keep, numbered, open, release, renew, request, settle,
+    try_open, win, win_all, within,
 };
 use leasehold_core::{Acquire, LeaseStore, Renew, StoreErrorKind};
 use leasehold_redis::RedisStore;
@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpSocket};
 #[tokio::test]
 async fn scripts_that_the_server_forgets_are_sent_again_in_the_same_call() {
     let (server, store) = fresh().await;
-    let names: Vec<_> = (0..20).map(|n| format!("job {n}")).collect();
+    let names = numbered("job", 20);
     let forget = || server.cli(&["SCRIPT", "FLUSH"]);
     // In the second round, each script has run before.
     for _ in 0..2 {
@@ -81,13 +81,9 @@ async fn a_password_that_is_changed_is_told_as_denied() {
 #[tokio::test]
 async fn callers_who_lost_their_server_do_not_storm_it() {
     let mut server = Redis::new().start().await.unwrap();
-    let store = std::sync::Arc::new(open(&server.url()).await);
+    let store = open(&server.url()).await;
     server.kill().await;
-    let callers = (0..200).map(|n| {
-        let store = store.clone();
-        async move { store.acquire(&request(&format!("job {n}"), "me")).await }
-    });
-    let answers = futures_util::future::join_all(callers).await;
+    let answers = acquire_all(&store, &numbered("job", 200)).await;
     assert!(answers.iter().all(|answer| !matches!(answer, Acquire::Granted(_))));
     server.restart().await.unwrap();
     settle(&store, &request("after", "me")).await;

@@ -1,16 +1,14 @@
 //! What networks do between a store and its server.
 
 use crate::common::{
-    behind_a_proxy, drive_until, eventually, exists, fast_forward, lease, open, release, renew, replica,
-    request, round, settle, swallow, win, within, won,
+    behind_a_proxy, drive_until, exists, fast_forward, open, release, renew, replica, request, round, settle,
+    swallow, win, within, won,
 };
-use leasehold_core::{
-    Acquire, Force, LeaseStore, Predecessor, Release, ReleaseOptions, Renew, Scope, WatchEvent,
-};
+use leasehold_core::{Acquire, Force, LeaseStore, Predecessor, Renew};
 use leasehold_testkit::{
     faults::{Direction, Framing, Proxy},
+    outages::lost_answers,
     redis::RedisServer,
-    steps::until,
 };
 use std::pin::pin;
 
@@ -24,27 +22,9 @@ async fn warmed_up() -> (RedisServer, Proxy, leasehold_redis::RedisStore) {
 /// The reply of each verb is lost after the server has acted: what may be repeated is, and nothing is told wrongly (I7).
 #[tokio::test]
 async fn a_reply_that_is_lost_is_never_taken_for_a_no() {
-    let (server, proxy, store) = warmed_up().await;
-    let wanted = request("job", "me");
-    proxy.lose_reply(1);
-    // The same attempt again, over a new connection, within the same call: granted once, under one fence.
-    let granted = won(store.acquire(&wanted).await);
-    assert_eq!(granted.predecessor, Predecessor::None);
-    proxy.lose_reply(1);
-    assert!(matches!(renew(&store, &granted.claim).await, Renew::Renewed { .. }));
-    proxy.lose_reply(1);
-    // The repetition is known as one: it does not say that nobody holds it.
-    assert_eq!(store.release(&granted.claim, &ReleaseOptions::default()).await, Release::Released);
-    let late = store.release(&granted.claim, &ReleaseOptions::default()).await;
-    assert!(matches!(late, Release::NotHolder(_)), "another request: {late:?}");
-    assert_eq!(proxy.broken(), 3);
-    let granted = win(&store, "job").await;
-    proxy.lose_reply(1);
-    let forced = store.force_release(&lease("job"), &replica("ops"), "stuck").await;
-    let (fence, replica) = (granted.claim.fence, granted.claim.replica);
-    assert_eq!(forced, Force::Forced { fence, replica });
-    assert_eq!(crate::common::keys(&server), ["leasehold:{job}:lease", "leasehold:{warm}:lease"]);
-    assert_eq!(proxy.broken(), 4);
+    let (server, proxy, store) = behind_a_proxy(Framing::Resp).await;
+    lost_answers(&proxy, &store, ["{feed}:lease"; 3]).await;
+    assert_eq!(crate::common::keys(&server), ["leasehold:{feed}:lease", "leasehold:{other}:lease"]);
 }
 
 /// Another replica takes the lease between a request and its repetition, which must not end the new term.
@@ -109,20 +89,4 @@ async fn a_request_that_is_swallowed_ends_with_an_unknown_outcome_and_the_way_is
         proxy.reset();
         assert_eq!(settle(&store, &wanted).await.predecessor, Predecessor::None);
     }
-}
-
-/// Nobody closes a cable that was cut: the subscription asks by itself, and begins again.
-#[tokio::test]
-async fn a_subscription_that_hears_nothing_finds_out() {
-    let (server, proxy, store) = warmed_up().await;
-    let direct = open(&server.url()).await;
-    let mut watch = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
-    proxy.blackhole(Direction::Both);
-    let granted = win(&direct, "job").await;
-    eventually("the change is swallowed", async || proxy.swallowed() > 0).await;
-    let event = fast_forward(watch.next()).await;
-    assert!(matches!(event, Some(WatchEvent::Trouble(_))), "{event:?}");
-    proxy.heal();
-    proxy.reset();
-    until(&mut watch, |record| record.claim() == Some(&granted.claim)).await;
 }

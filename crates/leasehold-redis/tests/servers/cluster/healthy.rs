@@ -4,9 +4,8 @@ use super::place;
 use crate::{
     common::{
         PAST_LIMIT, drive_until, end_wait, eventually, keep_all, open, poll, refused, release, request,
-        round, settle, skip, waiting_client, win_all, within,
+        settle, skip, waiting_client, win_all, within,
     },
-    deployments::{ACL, CLUSTER_ACL, add_user},
     subscriptions::{
         polls::tell_all,
         sessions::{
@@ -15,57 +14,36 @@ use crate::{
         },
     },
 };
-use futures_util::FutureExt;
 use leasehold_core::{Acquire, Durability, LeaseStore, StoreErrorKind};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::redis::{Cluster, RedisServer};
-use std::{panic::AssertUnwindSafe, pin::pin};
+use std::pin::pin;
 
 #[tokio::test]
 async fn every_case_holds() {
     let cluster = Cluster::start().await.unwrap();
-    let mut failed = Vec::new();
-    macro_rules! run {
-        ($($case:ident),+) => {$(
-            empty(&cluster).await;
-            if AssertUnwindSafe(Box::pin($case(&cluster))).catch_unwind().await.is_err() {
-                failed.push(stringify!($case));
-            }
-        )+};
-    }
-    run!(
-        a_user_needs_some_rights_more,
-        a_node_by_itself_says_what_to_write_instead,
-        a_wait_for_replicas_may_take_longer_than_an_answer,
-        a_session_is_seen_by_every_node_and_missed_at_each,
-        a_session_that_one_node_cut_off_comes_back_there_by_itself,
-        what_one_has_noticed_all_are_told,
+    let empty = || empty(&cluster);
+    leasehold_testkit::run_cases!(
+        a_node_by_itself_says_what_to_write_instead(empty().await),
+        a_wait_for_replicas_may_take_longer_than_an_answer(empty().await),
+        a_session_is_seen_by_every_node_and_missed_at_each(empty().await),
+        a_session_that_one_node_cut_off_comes_back_there_by_itself(empty().await),
+        tell_all(&empty().await.url()),
         // These leave the Cluster changed, or may leave a request on its way.
-        leases_are_on_all_nodes_and_follow_a_slot_that_moves,
-        the_weakest_node_decides_what_the_store_promises,
-        an_address_needs_no_time_limits
+        leases_are_on_all_nodes_and_follow_a_slot_that_moves(empty().await),
+        the_weakest_node_decides_what_the_store_promises(empty().await),
+        an_address_needs_no_time_limits(empty().await),
     );
-    assert!(failed.is_empty(), "{failed:?}");
 }
 
 /// Removes the keys of the last case, and waits until its subscriptions are gone.
-async fn empty(cluster: &Cluster) {
+async fn empty(cluster: &Cluster) -> &Cluster {
     let is_quiet = |node: &RedisServer| node.cli(&["PUBSUB", "CHANNELS"]).text().is_empty();
     eventually("no subscription is left", async || cluster.nodes.iter().all(is_quiet)).await;
     for node in &cluster.nodes {
         node.cli(&["FLUSHALL"]);
     }
-}
-
-async fn a_user_needs_some_rights_more(cluster: &Cluster) {
-    for node in &cluster.nodes {
-        add_user(node, &[ACL, CLUSTER_ACL]);
-    }
-    let store = open(&cluster.url().replace("://", "://lh:pw@")).await;
-    for n in 0..8 {
-        round(&store, &format!("job {n}")).await;
-    }
-    assert_eq!(store.list("job").await.unwrap().len(), 8);
+    cluster
 }
 
 async fn a_node_by_itself_says_what_to_write_instead(cluster: &Cluster) {
@@ -92,10 +70,6 @@ async fn a_wait_for_replicas_may_take_longer_than_an_answer(cluster: &Cluster) {
     end_wait(node);
     let kind = refused(within(asking).await);
     assert!(matches!(kind, StoreErrorKind::NotWriting(_)), "{kind:?}");
-}
-
-async fn what_one_has_noticed_all_are_told(cluster: &Cluster) {
-    tell_all(&cluster.url()).await;
 }
 
 async fn leases_are_on_all_nodes_and_follow_a_slot_that_moves(cluster: &Cluster) {

@@ -1,15 +1,13 @@
 //! What fails for one must not fail for others.
 
 use super::{listeners, next, until};
-use crate::common::{eventually, fresh, lease, open, release, replica, request, win, won};
+use crate::common::{eventually, fresh, lease, open, release, replica, request, two_stores, win, won};
 use leasehold_core::{AcquireRequest, LeaseState, LeaseStore, Messages, Scope, StoreErrorKind, WatchEvent};
-use leasehold_testkit::redis::Redis;
 use leasehold_testkit::steps::message;
 
 #[tokio::test]
 async fn an_inbox_that_cannot_be_read_costs_nobody_a_watch_or_a_session() {
-    let server = Redis::new().start().await.unwrap();
-    let (store, other) = (open(&server.url()).await, open(&server.url()).await);
+    let (server, store, other) = two_stores().await;
     let _held = won(store.acquire(&AcquireRequest { crash_witness: true, ..request("seen", "me") }).await);
     let mut watch = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
     let mut good = store.inbox(&replica("good")).await.unwrap();
@@ -72,8 +70,7 @@ async fn a_watch_that_is_refused_costs_the_others_nothing() {
 /// It is told once, whatever else happens, and again when it can be read.
 #[tokio::test]
 async fn a_damaged_lease_is_told_once_and_shown_when_it_is_repaired() {
-    let server = Redis::new().start().await.unwrap();
-    let (store, other) = (open(&server.url()).await, open(&server.url()).await);
+    let (server, store, other) = two_stores().await;
     server.cli(&["SET", "leasehold:{bad}:lease", "?"]);
     let mut watch = store.watch(Scope::Names(vec![lease("bad"), lease("job")])).await.unwrap();
     let WatchEvent::Trouble(error) = next(&mut watch).await else { panic!("it is damaged") };
@@ -93,8 +90,7 @@ async fn a_damaged_lease_is_told_once_and_shown_when_it_is_repaired() {
 /// B98: while one watch comes and goes, no other misses a change.
 #[tokio::test]
 async fn a_watch_of_everything_that_comes_and_goes_hides_nothing_from_another() {
-    let server = Redis::new().start().await.unwrap();
-    let (store, other) = (open(&server.url()).await, open(&server.url()).await);
+    let (server, store, other) = two_stores().await;
     let mut watch = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
     let mut everything = Vec::new();
     for round in 0..100 {

@@ -1,9 +1,11 @@
 //! When there is a connection for what is heard, and when not (I11).
 
 use super::{calls, listeners, next, until};
-use crate::common::{eventually, fresh, lease, open, release, replica, request, round, win};
+use crate::common::{
+    eventually, fresh, lease, open, release, replica, round, two_stores, win, with_session, won,
+};
 use futures_util::future::join_all;
-use leasehold_core::{AcquireRequest, LeaseState, LeaseStore, Messages, Scope};
+use leasehold_core::{LeaseState, LeaseStore, Messages, Scope};
 use leasehold_testkit::redis::Redis;
 
 /// All connections but the one that asks.
@@ -48,9 +50,7 @@ async fn nothing_is_left_of_a_store_that_was_dropped() {
         let store = std::sync::Arc::new(open(&server.url()).await);
         let mut watch = store.watch(Scope::All).await.unwrap();
         let mut inbox = store.inbox(&replica("me")).await.unwrap();
-        let _claim = crate::common::won(
-            store.acquire(&AcquireRequest { crash_witness: true, ..request("job", "me") }).await,
-        );
+        won(store.acquire(&with_session("job")).await);
         assert_eq!(listeners(&server).len(), 2, "one hears, the other shows that we live");
         let waiting = frozen.then(|| {
             server.pause();
@@ -80,8 +80,7 @@ async fn nothing_is_left_of_a_store_that_was_dropped() {
 #[tokio::test]
 async fn many_watches_are_opened_together_and_an_event_costs_its_own_watchers_alone() {
     const MANY: usize = 5_000;
-    let server = Redis::new().start().await.unwrap();
-    let (store, other) = (open(&server.url()).await, open(&server.url()).await);
+    let (server, store, other) = two_stores().await;
     let name = |n: usize| format!("job {n}");
     // The server knows the script from here on.
     store.inspect(&lease("job")).await.unwrap();

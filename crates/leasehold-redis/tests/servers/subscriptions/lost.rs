@@ -1,23 +1,20 @@
 //! What was not heard.
 
-use super::{calls, next, until};
-use crate::common::{PAST_LIMIT, ends_in, eventually, lease, open, release, request, skip, win, won};
+use super::{calls, next, trouble, until};
+use crate::common::{
+    PAST_LIMIT, ends_in, eventually, lease, open, release, request, skip, two_stores, win, won,
+};
 use futures_util::FutureExt;
-use leasehold_core::{AcquireRequest, LeaseState, LeaseStore, Scope, Watch, WatchEvent};
+use leasehold_core::{AcquireRequest, LeaseState, LeaseStore, Scope, WatchEvent};
 use leasehold_testkit::redis::Redis;
 use std::time::Duration;
-
-async fn trouble(watch: &mut Watch) {
-    while !matches!(next(watch).await, WatchEvent::Trouble(_)) {}
-}
 
 /// B98: the lease is free, and nothing was published. A watch reads it when the claim would have ended, and not later.
 #[tokio::test]
 async fn a_change_that_nobody_tells_costs_the_ttl_and_no_more() {
     // Below the store's time limits: a timeout would also make it read the lease.
     let ttl = Duration::from_secs(50);
-    let server = Redis::new().start().await.unwrap();
-    let (holder, waiter) = (open(&server.url()).await, open(&server.url()).await);
+    let (server, holder, waiter) = two_stores().await;
     let held = won(holder.acquire(&AcquireRequest { ttl, ..request("job", "me") }).await);
     let mut watch = waiter.watch(Scope::Names(vec![lease("job")])).await.unwrap();
     until(&mut watch, |record| record.claim().is_some()).await;
@@ -33,8 +30,7 @@ async fn a_change_that_nobody_tells_costs_the_ttl_and_no_more() {
 /// The store forgot the lease while nobody could hear of it.
 #[tokio::test]
 async fn a_lease_that_the_store_has_lost_is_vacant_when_it_is_read_again() {
-    let server = Redis::new().start().await.unwrap();
-    let (store, other) = (open(&server.url()).await, open(&server.url()).await);
+    let (server, store, other) = two_stores().await;
     let granted = win(&other, "job").await;
     let mut watches = Vec::new();
     for scope in [Scope::All, Scope::Names(vec![lease("job"), lease("never there")])] {

@@ -1,34 +1,26 @@
 //! Many who wait for one lease share the asking, and what one of them notices.
 
-use super::{calls, until};
-use crate::common::{eventually, lease, open, request, won};
-use leasehold_core::{AcquireRequest, BootClock, Clock, LeaseState, LeaseStore, Predecessor, Scope, Watch};
+use super::{calls, crashed, watch_held};
+use crate::{
+    cluster::place,
+    common::{eventually, lease, numbered, open, with_session, won},
+};
+use leasehold_core::{BootClock, Clock, LeaseStore, Scope, Watch};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::redis::{Cluster, Redis};
 use std::time::Duration;
 
-/// No test waits for its end.
-const LONG: Duration = Duration::from_secs(3_600);
-
 async fn hold(address: &str) -> RedisStore {
     let store = open(address).await;
-    let _claim = won(store
-        .acquire(&AcquireRequest { crash_witness: true, ttl: LONG, ..request("job", "holder") })
-        .await);
+    won(store.acquire(&with_session("job")).await);
     store
 }
 
 /// As a process that waits: it shares nothing with others.
 async fn wait(address: &str) -> (RedisStore, Watch) {
     let store = open(address).await;
-    let mut watch = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
-    until(&mut watch, |record| record.claim().is_some()).await;
+    let watch = watch_held(&store, Scope::Names(vec![lease("job")]), 1).await;
     (store, watch)
-}
-
-async fn is_told_of_the_crash(watch: &mut Watch) {
-    let told = until(watch, |record| record.state == LeaseState::Vacant).await;
-    assert!(matches!(told.predecessor, Predecessor::Crashed(_)), "{told:?}");
 }
 
 /// Each of forty processes pauses for at least five times its `session_poll`.
@@ -51,7 +43,7 @@ async fn a_crowd_asks_hardly_more_often_than_a_few() {
     assert!(took >= Duration::from_millis(500), "{took:?}");
     drop(holder);
     for (_, watch) in &mut crowd {
-        is_told_of_the_crash(watch).await;
+        crashed(watch).await;
     }
 }
 
@@ -67,8 +59,8 @@ pub(crate) async fn tell_all(address: &str) {
     let (_lazy, mut late) = wait(&format!("{address}?session_poll=60s")).await;
     let (_eager, mut soon) = wait(address).await;
     drop(holder);
-    is_told_of_the_crash(&mut soon).await;
-    is_told_of_the_crash(&mut late).await;
+    crashed(&mut soon).await;
+    crashed(&mut late).await;
 }
 
 /// Nobody can say who is heard at a node that is down. The others are not asked for every lease at each poll instead.
@@ -76,16 +68,12 @@ pub(crate) async fn tell_all(address: &str) {
 async fn a_node_that_is_down_is_no_burden_to_the_others() {
     let mut cluster = Cluster::start().await.unwrap();
     let (holder, waiter) = (open(&cluster.url()).await, open(&cluster.url()).await);
-    let place = |name: &String| cluster.owner(cluster.slot(&format!("leasehold:{{{name}}}:lease")));
-    let names: Vec<String> = (0..50).map(|n| format!("job {n}")).filter(|name| place(name) == 0).collect();
+    let names: Vec<_> = numbered("job", 50).into_iter().filter(|name| place(&cluster, name) == 0).collect();
     for name in &names {
-        let _ = won(holder.acquire(&AcquireRequest { crash_witness: true, ..request(name, "holder") }).await);
+        won(holder.acquire(&with_session(name)).await);
     }
     let scope = Scope::Names(names.iter().map(|name| lease(name)).collect());
-    let mut watch = waiter.watch(scope).await.unwrap();
-    for _ in &names {
-        until(&mut watch, |record| record.claim().is_some()).await;
-    }
+    let mut watch = watch_held(&waiter, scope, names.len()).await;
     cluster.nodes[2].kill().await;
     let began = BootClock.now();
     cluster.nodes[0].cli(&["CONFIG", "RESETSTAT"]);
@@ -96,6 +84,6 @@ async fn a_node_that_is_down_is_no_burden_to_the_others() {
     assert!(rounds <= 3 + took.as_secs(), "{rounds} rounds in {took:?}");
     drop(holder);
     for _ in &names {
-        is_told_of_the_crash(&mut watch).await;
+        crashed(&mut watch).await;
     }
 }

@@ -1,24 +1,21 @@
 //! The crash witness: who is taken for dead, and who is not.
 
-use super::{calls, listeners, until};
-use crate::common::{PATIENCE, eventually, fresh, lease, open, renew, request, settle, won};
-use futures_util::future::join_all;
-use leasehold_core::{
-    Acquire, AcquireRequest, Claim, LeaseState, LeaseStore, Predecessor, Renew, Scope, StoreErrorKind,
+use super::{calls, crashed, listeners, until, watch_held};
+use crate::{
+    cluster::place,
+    common::{
+        PATIENCE, eventually, fresh, keep, lease, numbered, open, refused, renew, request, settle,
+        two_stores, with_session, won,
+    },
 };
+use futures_util::future::join_all;
+use leasehold_core::{Acquire, Claim, LeaseState, LeaseStore, Predecessor, Renew, Scope, StoreErrorKind};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     process::{Process, is_role},
     redis::{Cluster, Redis, RedisServer},
 };
-use std::{io::Write, time::Duration};
-
-/// No test waits for its end.
-const LONG: Duration = Duration::from_secs(3_600);
-
-fn with_session(name: &str) -> AcquireRequest {
-    AcquireRequest { crash_witness: true, ttl: LONG, ..request(name, "holder") }
-}
+use std::io::Write;
 
 async fn hold(store: &RedisStore, names: &[String]) -> Vec<Claim> {
     let mut claims = Vec::new();
@@ -26,10 +23,6 @@ async fn hold(store: &RedisStore, names: &[String]) -> Vec<Claim> {
         claims.push(won(store.acquire(&with_session(name)).await).claim);
     }
     claims
-}
-
-fn jobs(count: usize) -> Vec<String> {
-    (0..count).map(|n| format!("job {n}")).collect()
 }
 
 /// How many sessions a server sees.
@@ -64,15 +57,13 @@ async fn a_paused_process_keeps_its_lease_and_whoever_watches_is_told_when_it_is
     let server = Redis::new().start().await.unwrap();
     let holder = holder(&server).await;
     let waiter = open(&server.url()).await;
-    let mut watch = waiter.watch(Scope::Names(vec![lease("job")])).await.unwrap();
-    until(&mut watch, |record| record.claim().is_some()).await;
+    let mut watch = watch_held(&waiter, Scope::Names(vec![lease("job")]), 1).await;
     holder.pause();
     for _ in 0..20 {
         assert!(matches!(waiter.acquire(&request("job", "waiter")).await, Acquire::Held(_)));
     }
     holder.kill();
-    let told = until(&mut watch, |record| record.state == LeaseState::Vacant).await;
-    assert!(matches!(told.predecessor, Predecessor::Crashed(_)), "{told:?}");
+    let told = crashed(&mut watch).await;
     let next = won(waiter.acquire(&request("job", "waiter")).await);
     assert!(Some(next.claim.fence) > told.counter);
     assert!(matches!(next.predecessor, Predecessor::Crashed(_)));
@@ -82,72 +73,32 @@ async fn a_paused_process_keeps_its_lease_and_whoever_watches_is_told_when_it_is
 /// One request for all leases, however many, and none of the process that is asked for.
 #[tokio::test]
 async fn a_poll_is_one_request_and_nobody_asks_for_himself() {
-    let server = Redis::new().start().await.unwrap();
-    let (holder, waiter) = (open(&server.url()).await, open(&server.url()).await);
-    let names = jobs(50);
+    let (server, holder, waiter) = two_stores().await;
+    let names = numbered("job", 50);
     let claims = hold(&holder, &names).await;
-    let mut own = holder.watch(Scope::All).await.unwrap();
-    for _ in &names {
-        until(&mut own, |record| record.claim().is_some()).await;
-    }
+    let _own = watch_held(&holder, Scope::All, names.len()).await;
     server.cli(&["CONFIG", "RESETSTAT"]);
     eventually("the connection is looked after", async || calls(&server, "publish") > 0).await;
     assert_eq!(calls(&server, "pubsub|numsub"), 0);
 
-    let mut watch = waiter.watch(Scope::All).await.unwrap();
-    for _ in &names {
-        until(&mut watch, |record| record.claim().is_some()).await;
-    }
+    let mut watch = watch_held(&waiter, Scope::All, names.len()).await;
     server.cli(&["CONFIG", "RESETSTAT"]);
     eventually("polls", async || calls(&server, "pubsub|numsub") >= 10).await;
     assert_eq!(calls(&server, "evalsha"), 0, "no lease is looked at");
     drop(holder);
     for _ in &claims {
-        let told = until(&mut watch, |record| record.state == LeaseState::Vacant).await;
-        assert!(matches!(told.predecessor, Predecessor::Crashed(_)), "{told:?}");
+        crashed(&mut watch).await;
     }
     // A process that stops polling for a session also stops listening for its end.
     let is_listening = || !server.cli(&["PUBSUB", "CHANNELS", "*:ended"]).text().is_empty();
     eventually("nobody is left to ask for", async || !is_listening()).await;
 }
 
-/// The holder, too: without its session it is not renewed, and the session comes back.
-#[tokio::test]
-async fn a_holder_without_its_session_is_told_until_it_is_seen_again() {
-    let (server, store) = fresh().await;
-    let claim = hold(&store, &jobs(1)).await.remove(0);
-    server.cli(&["ACL", "SETUSER", "default", "resetchannels", "&leasehold:{*"]);
-    server.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
-    eventually("refused", async || match renew(&store, &claim).await {
-        Renew::Refused(error) => *error.kind() == StoreErrorKind::SessionMissing,
-        _ => false,
-    })
-    .await;
-    server.cli(&["ACL", "SETUSER", "default", "&*"]);
-    eventually("renewed", async || matches!(renew(&store, &claim).await, Renew::Renewed { .. })).await;
-}
-
-/// A claim that ends with a session which nobody sees would be taken at once by the next who asks, from a holder that lives.
-#[tokio::test]
-async fn nothing_is_granted_with_a_session_that_is_not_seen() {
-    let (server, store) = fresh().await;
-    hold(&store, &jobs(1)).await;
-    server.cli(&["ACL", "SETUSER", "default", "resetchannels", "&leasehold:{*"]);
-    server.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
-    let request = with_session("another");
-    eventually("unseen", async || seen_by(&server) == 0).await;
-    let kind = crate::common::refused(store.acquire(&request).await);
-    assert!(matches!(kind, StoreErrorKind::SessionMissing | StoreErrorKind::Denied), "{kind:?}");
-    assert_eq!(store.inspect(&request.name).await.unwrap().counter, None, "nothing was written");
-    server.cli(&["ACL", "SETUSER", "default", "&*"]);
-    eventually("granted", async || matches!(store.acquire(&request).await, Acquire::Granted(_))).await;
-}
-
 /// No renewal is needed for it: in the time until the next one anybody could take the lease.
 #[tokio::test]
 async fn a_session_that_is_cut_off_comes_back_by_itself() {
     let (server, store) = fresh().await;
-    let claim = hold(&store, &jobs(1)).await.remove(0);
+    let claim = hold(&store, &numbered("job", 1)).await.remove(0);
     for _ in 0..3 {
         let before = listeners(&server);
         server.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
@@ -160,7 +111,7 @@ async fn a_session_that_is_cut_off_comes_back_by_itself() {
 #[tokio::test]
 async fn late_complaints_leave_a_session_that_is_seen_alone() {
     let (server, store) = fresh().await;
-    let claims = hold(&store, &jobs(50)).await;
+    let claims = hold(&store, &numbered("job", 50)).await;
     // Nobody may subscribe, so that all of them are refused.
     server.cli(&["ACL", "SETUSER", "default", "resetchannels", "&leasehold:{*"]);
     eventually("cut off", async || seen_by(&server) == 0).await;
@@ -179,19 +130,15 @@ async fn late_complaints_leave_a_session_that_is_seen_alone() {
 
 pub(crate) async fn a_session_is_seen_by_every_node_and_missed_at_each(cluster: &Cluster) {
     let (holder, waiter) = (open(&cluster.url()).await, open(&cluster.url()).await);
-    let names = jobs(12);
+    let names = numbered("job", 12);
     hold(&holder, &names).await;
     for name in &names {
         assert!(matches!(waiter.acquire(&request(name, "waiter")).await, Acquire::Held(_)), "{name}");
     }
-    let mut watch = waiter.watch(Scope::All).await.unwrap();
-    for _ in &names {
-        until(&mut watch, |record| record.claim().is_some()).await;
-    }
+    let mut watch = watch_held(&waiter, Scope::All, names.len()).await;
     drop(holder);
     for _ in &names {
-        let told = until(&mut watch, |record| record.state == LeaseState::Vacant).await;
-        assert!(matches!(told.predecessor, Predecessor::Crashed(_)), "{told:?}");
+        crashed(&mut watch).await;
     }
     for name in &names {
         let next = won(waiter.acquire(&request(name, "waiter")).await);
@@ -201,7 +148,7 @@ pub(crate) async fn a_session_is_seen_by_every_node_and_missed_at_each(cluster: 
 
 pub(crate) async fn a_session_that_one_node_cut_off_comes_back_there_by_itself(cluster: &Cluster) {
     let store = open(&cluster.url()).await;
-    let claims = hold(&store, &jobs(12)).await;
+    let claims = hold(&store, &numbered("job", 12)).await;
     for at in 0..3 {
         let all = || cluster.nodes.iter().map(listeners).collect::<Vec<_>>();
         let before = all();
@@ -226,8 +173,8 @@ async fn a_primary_that_is_down_costs_no_other_lease_its_session() {
     let alive = cluster.nodes.iter().take(2).map(|node| node.addr().to_string()).collect::<Vec<_>>();
     let address = format!("redis+cluster://{}", alive.join(","));
     let (holder, waiter) = (open(&address).await, open(&address).await);
-    let home = |name: &String| cluster.owner(cluster.slot(&format!("leasehold:{{{name}}}:lease")));
-    let (down, up): (Vec<_>, Vec<_>) = jobs(12).into_iter().partition(|name| home(name) == 2);
+    let (down, up): (Vec<_>, Vec<_>) =
+        numbered("job", 12).into_iter().partition(|name| place(&cluster, name) == 2);
     assert!(!down.is_empty() && up.len() > 4);
     let mut claims = Vec::new();
     for name in &up {
@@ -260,7 +207,7 @@ async fn a_primary_that_is_down_costs_no_other_lease_its_session() {
 async fn a_primary_that_joins_a_cluster_sees_the_session_soon() {
     let mut cluster = Cluster::start().await.unwrap();
     let store = open(&cluster.url()).await;
-    let claim = hold(&store, &jobs(1)).await.remove(0);
+    let claim = hold(&store, &numbered("job", 1)).await.remove(0);
     cluster.add_node().await.unwrap();
     let slot = cluster.slot("leasehold:{job 0}:lease");
     cluster.move_slot(slot, cluster.owner(slot), 3);
@@ -270,16 +217,26 @@ async fn a_primary_that_joins_a_cluster_sees_the_session_soon() {
 
 /// Its connection was cut, and nobody took the lease meanwhile: whoever watches learns that it is held, and of its real end.
 #[tokio::test]
-async fn a_holder_that_was_missed_for_a_moment_is_seen_again() {
-    let server = Redis::new().start().await.unwrap();
-    let (holder, waiter) = (open(&server.url()).await, open(&server.url()).await);
-    let claim = hold(&holder, &jobs(1)).await.remove(0);
-    let mut watch = waiter.watch(Scope::Names(vec![claim.name.clone()])).await.unwrap();
-    until(&mut watch, |record| record.claim().is_some()).await;
+async fn a_holder_whose_session_is_not_seen_is_renewed_and_granted_nothing_until_it_is_seen_again() {
+    let (server, holder, waiter) = two_stores().await;
+    let claim = hold(&holder, &numbered("job", 1)).await.remove(0);
+    let mut watch = watch_held(&waiter, Scope::Names(vec![claim.name.clone()]), 1).await;
     server.cli(&["ACL", "SETUSER", "default", "resetchannels", "&leasehold:{*"]);
     until(&mut watch, |record| record.state == LeaseState::Vacant).await;
+    let answer = renew(&holder, &claim).await;
+    assert!(
+        matches!(&answer, Renew::Refused(e) if *e.kind() == StoreErrorKind::SessionMissing),
+        "{answer:?}"
+    );
+    // A claim that ends with a session which nobody sees would be taken at once by the next who asks, from a holder that lives.
+    let another = with_session("another");
+    let kind = refused(holder.acquire(&another).await);
+    assert!(matches!(kind, StoreErrorKind::SessionMissing | StoreErrorKind::Denied), "{kind:?}");
+    assert_eq!(holder.inspect(&another.name).await.unwrap().counter, None, "nothing was written");
+
     server.cli(&["ACL", "SETUSER", "default", "&*"]);
-    eventually("renewed", async || matches!(renew(&holder, &claim).await, Renew::Renewed { .. })).await;
+    keep(&holder, &claim).await;
+    settle(&holder, &another).await;
     until(&mut watch, |record| record.claim() == Some(&claim)).await;
     drop(holder);
     until(&mut watch, |record| record.state == LeaseState::Vacant).await;
