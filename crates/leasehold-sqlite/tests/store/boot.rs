@@ -1,16 +1,19 @@
 //! Boots and clocks: what a restart of the host ends, and what it does not.
 
-use crate::support::{PATIENCE, Part, fresh, home, lease, open, replica, request, won};
+use crate::support::{
+    PATIENCE, Part, corrupt, fresh, home, lease, open, refused, renew, replica, request, won,
+};
 use leasehold_core::{
     Acquire, EndReason, LeaseState, LeaseStore, ManualClock, Messages, Moment, Release, ReleaseOptions,
-    Renew, Renewal, Roster,
+    Renew, Roster,
 };
 use leasehold_sqlite::{Config, SqliteStore};
 use leasehold_testkit::steps::{candidacy, message};
 use std::{path::Path, sync::Arc, time::Duration};
 
-async fn in_boot(path: &Path, boot: &str, clock: &ManualClock) -> SqliteStore {
-    SqliteStore::with(&Config::new(path).with_boot(boot).with_clock(Arc::new(clock.clone()))).await.unwrap()
+async fn in_boot(path: &Path, boot: &str, uptime: Duration) -> SqliteStore {
+    let clock = ManualClock::starting_at(Moment::ORIGIN.after(uptime));
+    SqliteStore::with(&Config::new(path).with_boot(boot).with_clock(Arc::new(clock))).await.unwrap()
 }
 
 /// The boot clock begins anew with each boot, so an old `until` may lie far ahead or far behind.
@@ -18,19 +21,17 @@ async fn in_boot(path: &Path, boot: &str, clock: &ManualClock) -> SqliteStore {
 async fn a_restart_of_the_host_ends_every_claim_and_no_counter() {
     for uptime in [Duration::from_secs(1), Duration::from_secs(1_000_000)] {
         let (_dir, path) = home();
-        let before = in_boot(&path, "one", &ManualClock::starting_at(Moment::ORIGIN.after(uptime))).await;
+        let before = in_boot(&path, "one", uptime).await;
         let first = won(before.acquire(&request("feed", "a")).await).claim;
         assert!(matches!(before.release(&first, &ReleaseOptions::default()).await, Release::Released));
         let claim = won(before.acquire(&request("feed", "a")).await).claim;
         drop(before);
 
-        let after =
-            in_boot(&path, "two", &ManualClock::starting_at(Moment::ORIGIN.after(Duration::from_secs(60))))
-                .await;
+        let after = in_boot(&path, "two", Duration::from_secs(60)).await;
         let seen = after.inspect(&lease("feed")).await.unwrap();
         assert_eq!((seen.state, seen.predecessor.end_reason()), (LeaseState::Vacant, EndReason::Expired));
-        let renewed = after.renew(&[Renewal { claim: claim.clone(), ttl: Duration::from_secs(10) }]).await;
-        assert!(matches!(renewed[..], [Renew::NotHolder(_)]), "{renewed:?}");
+        let renewed = renew(&after, &claim).await;
+        assert!(matches!(renewed, Renew::NotHolder(_)), "{renewed:?}");
         let granted = won(after.acquire(&request("feed", "b")).await);
         assert_eq!(
             (granted.claim.fence.get(), granted.predecessor.end_reason()),
@@ -43,8 +44,8 @@ async fn a_restart_of_the_host_ends_every_claim_and_no_counter() {
 #[tokio::test]
 async fn a_restart_of_the_host_ends_reservations_candidacies_and_messages() {
     let (_dir, path) = home();
-    let clock = ManualClock::starting_at(Moment::ORIGIN.after(Duration::from_secs(100)));
-    let before = in_boot(&path, "one", &clock).await;
+    let uptime = Duration::from_secs(100);
+    let before = in_boot(&path, "one", uptime).await;
     let claim = won(before.acquire(&request("feed", "a")).await).claim;
     let successor = Some((replica("successor"), Duration::from_secs(3600)));
     assert_eq!(
@@ -56,7 +57,7 @@ async fn a_restart_of_the_host_ends_reservations_candidacies_and_messages() {
     assert!(matches!(before.acquire(&request("feed", "b")).await, Acquire::Held(_)));
     drop(before);
 
-    let after = in_boot(&path, "two", &clock).await;
+    let after = in_boot(&path, "two", uptime).await;
     assert_eq!(after.candidates(&lease("feed")).await.unwrap(), []);
     after.send(&replica("me"), &message("new")).await.unwrap();
     assert_eq!(&*after.inbox(&replica("me")).await.unwrap().next().await.unwrap().kind, "new");
@@ -99,11 +100,8 @@ async fn a_time_namespace_makes_no_difference() {
 #[tokio::test]
 async fn a_claim_from_another_clock_of_the_same_boot_is_noticed() {
     let (_dir, path) = home();
-    let ahead = ManualClock::starting_at(Moment::ORIGIN.after(Duration::from_hours(1000)));
-    let behind = ManualClock::starting_at(Moment::ORIGIN.after(Duration::from_secs(1)));
-    won(in_boot(&path, "one", &ahead).await.acquire(&request("feed", "a")).await);
-    let store = in_boot(&path, "one", &behind).await;
-    let (key, problem) =
-        crate::support::corrupt(&crate::support::refused(store.acquire(&request("feed", "b")).await));
+    won(in_boot(&path, "one", Duration::from_hours(1000)).await.acquire(&request("feed", "a")).await);
+    let store = in_boot(&path, "one", Duration::from_secs(1)).await;
+    let (key, problem) = corrupt(&refused(store.acquire(&request("feed", "b")).await));
     assert!(key == "lease/feed" && problem.contains("longer than any ttl"), "{key}: {problem}");
 }

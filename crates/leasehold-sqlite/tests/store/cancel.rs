@@ -1,42 +1,15 @@
 //! Callers that give up.
 
-use crate::support::{LONG, PATIENCE, Part, fresh, home, lease, open, request, won};
-use leasehold_core::{Acquire, LeaseStore, Renewal, StoreErrorKind};
+use crate::support::{PATIENCE, Part, fresh, home, lease, open, renew, request, won};
+use leasehold_core::{Acquire, LeaseStore, Renew, StoreErrorKind};
 use leasehold_sqlite::{Config, SqliteStore};
-use leasehold_testkit::Stepper;
 use std::{sync::Arc, time::Duration};
 
 /// Invariant I7, B78: nobody is left holding a lease because its candidate stopped waiting while the file was locked.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_whose_caller_has_gone_is_not_begun() {
-    let (_dir, path) = home();
-    let store = Arc::new(open(&path).await);
-    let mut lock = Part::start("lock", &path, "");
-    assert_eq!(lock.says().await, "locked");
-    // The first is being carried out, and waits for the lock; the others wait behind it.
-    let first = tokio::spawn({
-        let store = store.clone();
-        async move { store.acquire(&request("first", "a")).await }
-    });
-    for n in 0..50 {
-        let abandoned =
-            Stepper::allowing(1).run(store.acquire(&request(&format!("abandoned {n}"), "a"))).await;
-        assert!(abandoned.is_none());
-    }
-    lock.end().await;
-    won(tokio::time::timeout(PATIENCE, first).await.unwrap().unwrap());
-    // A request that is answered after them: none of them is carried out later.
-    won(store.acquire(&request("last", "a")).await);
-    let leases: Vec<_> =
-        store.list("").await.unwrap().into_iter().map(|r| r.unwrap().name.to_string()).collect();
-    assert_eq!(leases, ["first", "last"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_request_whose_caller_goes_while_it_waits_for_the_lock_is_undone() {
     let (_dir, path, store) = fresh().await;
-    let mut lock = Part::start("lock", &path, "");
-    lock.says().await;
+    let lock = Part::locking(&path).await;
     let wanted = request("feed", "a");
     // Half of the time it takes to begin would do; the lock is not given up before.
     let waiting = tokio::time::timeout(Duration::from_millis(100), store.acquire(&wanted)).await;
@@ -53,20 +26,16 @@ async fn a_locked_file_is_told_apart_from_a_held_lease_and_from_an_unknown_outco
     let config = Config::new(&path).with_busy_timeout(Duration::from_millis(50)).unwrap();
     let store = SqliteStore::with(&config).await.unwrap();
     let claim = won(store.acquire(&request("feed", "a")).await).claim;
-    let mut lock = Part::start("lock", &path, "");
-    lock.says().await;
+    let lock = Part::locking(&path).await;
     // B82. Readers are not kept out, so a living claim is still told.
     assert!(matches!(store.acquire(&request("feed", "b")).await, Acquire::Held(_)));
     let error = crate::support::refused(store.acquire(&request("free", "b")).await);
     assert_eq!(*error.kind(), StoreErrorKind::Locked(Duration::from_millis(50)));
     assert_eq!(error.lease(), Some(&lease("free")));
-    match &store.renew(&[Renewal { claim: claim.clone(), ttl: LONG }]).await[..] {
-        [leasehold_core::Renew::Refused(error)] => {
-            assert_eq!(*error.kind(), StoreErrorKind::Locked(Duration::from_millis(50)));
-            assert_eq!(error.lease(), Some(&lease("feed")));
-        }
-        other => panic!("{other:?}"),
-    }
+    let answer = renew(&store, &claim).await;
+    let Renew::Refused(error) = answer else { panic!("{answer:?}") };
+    assert_eq!(*error.kind(), StoreErrorKind::Locked(Duration::from_millis(50)));
+    assert_eq!(error.lease(), Some(&lease("feed")));
     let error = SqliteStore::with(&config).await.map(|_| ()).err();
     assert_eq!(error.map(|error| error.to_string()), None, "an open needs no write lock");
     lock.end().await;

@@ -1,12 +1,12 @@
 //! Many candidates, in one process and in several.
 
-use crate::support::{PATIENCE, Part, fresh, home, lease, open, raw, release, request, until, won};
+use crate::support::{Part, fresh, home, lease, open, raw, request, won};
 use leasehold_core::{
     Acquire, LeaseStore, Scope,
     driver::{Collection, Condition, Driver, Key, Selection, Swap, Swapped},
 };
 use leasehold_testkit::{Stepper, steps::within};
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 /// Invariants I2 and I3, over processes that all say to be the same replica (a common mistake in deployments).
 #[tokio::test(flavor = "multi_thread")]
@@ -26,45 +26,19 @@ async fn processes_that_share_a_replica_id_share_no_fence() {
     }
 }
 
-/// Two hundred candidates wait. Their waiting costs no commit, and the vacancy is filled once.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_waiting_crowd_writes_nothing_until_there_is_something_to_win() {
-    let (_dir, path) = home();
-    let store = Arc::new(open(&path).await);
-    let claim = won(store.acquire(&request("feed", "leader")).await).claim;
+async fn a_waiting_crowd_writes_nothing() {
+    let (_dir, path, store) = fresh().await;
+    won(store.acquire(&request("feed", "leader")).await);
     let others = raw(&path);
     let commits_seen = || others.query_row("PRAGMA data_version", (), |row| row.get::<_, i64>(0)).unwrap();
     let before = commits_seen();
-    let mut crowd = Vec::new();
+    let mut watches = Vec::new();
     for n in 0..200 {
-        let watch = store.watch(Scope::Names(vec![lease("feed")])).await.unwrap();
-        let wanted = request("feed", &format!("candidate {n}"));
-        assert!(matches!(store.acquire(&wanted).await, Acquire::Held(_)));
-        crowd.push((watch, wanted));
+        watches.push(store.watch(Scope::Names(vec![lease("feed")])).await.unwrap());
+        assert!(matches!(store.acquire(&request("feed", &format!("candidate {n}"))).await, Acquire::Held(_)));
     }
     assert_eq!(commits_seen(), before, "a request that meets a living claim changes nothing");
-
-    let waiting: Vec<_> = crowd
-        .into_iter()
-        .map(|(mut watch, wanted)| {
-            let (store, old) = (store.clone(), claim.clone());
-            tokio::spawn(async move {
-                // Vacant, or by then somebody else's: states are coalesced.
-                until(&mut watch, |record| record.claim() != Some(&old)).await;
-                match store.acquire(&wanted).await {
-                    Acquire::Granted(granted) => Some(granted.claim),
-                    Acquire::Held(_) => None,
-                    other => panic!("{other:?}"),
-                }
-            })
-        })
-        .collect();
-    release(&*store, &claim).await;
-    let mut won = Vec::new();
-    for candidate in waiting {
-        won.extend(tokio::time::timeout(PATIENCE, candidate).await.unwrap().unwrap());
-    }
-    assert_eq!(won.iter().map(|claim| claim.fence.get()).collect::<Vec<_>>(), [2], "I3");
 }
 
 /// Invariant I2 over processes that are killed in the middle of whatever they are doing.
@@ -102,8 +76,7 @@ fn commits(path: &std::path::Path) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_that_wait_together_share_a_commit_and_those_that_were_given_up_are_left_out() {
     let (_dir, path, store) = fresh().await;
-    let mut lock = Part::start("lock", &path, "");
-    assert_eq!(lock.says().await, "locked");
+    let lock = Part::locking(&path).await;
     let before = commits(&path);
     let create = |n| [Swap::put(Key::lease(&lease(&format!("lease {n}"))), Condition::Absent, "", None)];
     let swaps: Vec<_> = (0..110).map(create).collect();

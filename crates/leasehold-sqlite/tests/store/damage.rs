@@ -1,8 +1,10 @@
 //! Values that we did not write, or that were spoilt: an error that names the row, and nothing is overwritten.
 
-use crate::support::{LONG, corrupt, fresh, home, lease, open, raw, refused, replica, request, until, won};
+use crate::support::{
+    LONG, corrupt, fresh, home, lease, open, polling, raw, refused, renew, replica, request, until, won,
+};
 use leasehold_core::{
-    Acquire, Admit, Fence, FenceChecks, Force, LeaseStore, Note, Release, ReleaseOptions, Renew, Renewal,
+    Acquire, Admit, Fence, FenceChecks, Force, LeaseStore, Note, Release, ReleaseOptions, Renew,
     ResourceName, Roster, Scope, StoreErrorKind,
 };
 use leasehold_sqlite::{Config, SqliteStore};
@@ -67,7 +69,7 @@ async fn every_kind_of_damage_is_named_and_nothing_is_overwritten() {
 
         let errors = [
             refused(store.acquire(&request("feed", "b")).await),
-            match store.renew(&[Renewal { claim: claim.clone(), ttl: LONG }]).await.remove(0) {
+            match renew(&store, &claim).await {
                 Renew::Refused(error) => error,
                 other => panic!("{spoil}: {other:?}"),
             },
@@ -92,8 +94,8 @@ async fn every_kind_of_damage_is_named_and_nothing_is_overwritten() {
             other => panic!("{spoil}: {other:?}"),
         }
         assert_eq!(dump(&path, "entry"), before, "{spoil}: it was touched");
-        let renewed = store.renew(&[Renewal { claim: sound.clone(), ttl: LONG }]).await;
-        assert!(matches!(renewed[..], [Renew::Renewed { .. }]), "{spoil}: {renewed:?}");
+        let renewed = renew(&store, &sound).await;
+        assert!(matches!(renewed, Renew::Renewed { .. }), "{spoil}: {renewed:?}");
         let findings = store.diagnose().await.unwrap();
         assert!(
             findings.iter().any(|f| f.code == "damaged-leases" && f.text.contains("feed")),
@@ -109,8 +111,7 @@ async fn an_absurd_number_is_refused_and_does_not_stop_the_others() {
     won(store.acquire(&request("feed", "a")).await);
     // There would be none after it.
     raw(&path).execute_batch("UPDATE entry SET number = 9223372036854775807").unwrap_err();
-    let config = crate::support::config(&path).with_safety_poll(Duration::from_secs(60)).unwrap();
-    let other = SqliteStore::with(&config).await.unwrap();
+    let other = polling(&path, Duration::from_secs(60)).await;
     let mut watch = other.watch(Scope::All).await.unwrap();
     let claim = won(store.acquire(&request("sound", "a")).await).claim;
     until(&mut watch, |record| record.claim() == Some(&claim)).await;

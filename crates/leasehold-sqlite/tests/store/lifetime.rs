@@ -1,6 +1,6 @@
 //! Invariant I11: what ends with a store.
 
-use crate::support::{PATIENCE, Part, eventually, home, open, replica, request, with_session, won};
+use crate::support::{PATIENCE, Part, eventually, home, open, polling, replica, request, with_session, won};
 use leasehold_core::{LeaseStore, Messages, Scope, WatchEvent};
 use leasehold_sqlite::{Config, SqliteStore};
 use std::{
@@ -41,10 +41,10 @@ async fn watches_inboxes_files_and_locks_end_with_their_store() {
 
 /// In a process of its own, whose threads can be counted.
 #[tokio::test(flavor = "multi_thread")]
-async fn stores_that_come_and_go_leave_no_thread() {
+async fn stores_that_come_and_go_leave_no_thread_and_no_listener() {
     let (_dir, path) = home();
     let mut part = Part::start("come and go", &path, "");
-    assert_eq!(part.says().await, "no thread is left");
+    assert_eq!(part.says().await, "nothing is left");
     part.end().await;
 }
 
@@ -58,6 +58,7 @@ pub(crate) async fn come_and_go(path: &Path) {
         drop(store);
         eventually("the threads have ended", async || threads_of_stores() == 0).await;
     }
+    listen(path).await;
 }
 
 /// A store that waits for another process's lock does not hold up whoever drops it.
@@ -66,8 +67,7 @@ async fn dropping_a_store_does_not_wait_for_a_lock() {
     let (_dir, path) = home();
     let config = Config::new(&path).with_busy_timeout(Duration::from_secs(60)).unwrap();
     let store = SqliteStore::with(&config).await.unwrap();
-    let mut lock = Part::start("lock", &path, "");
-    lock.says().await;
+    let lock = Part::locking(&path).await;
     let waiting = tokio::time::timeout(Duration::from_millis(50), store.acquire(&request("feed", "a"))).await;
     assert!(waiting.is_err(), "the file is locked");
     let dropping = tokio::task::spawn_blocking(move || drop(store));
@@ -76,17 +76,8 @@ async fn dropping_a_store_does_not_wait_for_a_lock() {
 }
 
 /// When nobody watches, nobody listens either.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_nobody_watches_listens_to_nothing() {
-    let (_dir, path) = home();
-    let mut part = Part::start("listen", &path, "");
-    assert_eq!(part.says().await, "it listens to nothing");
-    part.end().await;
-}
-
-pub(crate) async fn listen(path: &Path) {
-    let config = Config::new(path).with_safety_poll(Duration::from_millis(10)).unwrap();
-    let store = SqliteStore::with(&config).await.unwrap();
+async fn listen(path: &Path) {
+    let store = polling(path, Duration::from_millis(10)).await;
     let listeners = || {
         let fds = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
         let files = fds.filter_map(|fd| std::fs::read_link(fd.path()).ok());

@@ -57,10 +57,9 @@ async fn all_files_are_for_their_owner_alone() {
 
 #[tokio::test]
 async fn what_an_operator_shares_on_purpose_is_shared_whole() {
-    let (dir, path) = home();
+    let (_dir, path) = home();
     drop(open(&path).await);
     set_mode(&path, 0o660);
-    let _ = dir;
     for (file, mode) in all_files(&path).await {
         assert_eq!(mode, if file.is_dir() { 0o770 } else { 0o660 }, "{file:?}");
     }

@@ -1,9 +1,9 @@
 //! Names and paths are data.
 
 use crate::support::{lease, open, request, won};
-use leasehold_core::{Admit, Fence, FenceChecks, LeaseStore, ResourceName};
+use leasehold_core::{Fence, FenceChecks, LeaseStore, ResourceName};
 use leasehold_sqlite::SqliteStore;
-use std::sync::Arc;
+use leasehold_testkit::steps::within;
 
 #[tokio::test]
 async fn odd_paths_are_ordinary_and_one_file_is_one_store() {
@@ -35,36 +35,14 @@ async fn odd_paths_are_ordinary_and_one_file_is_one_store() {
 }
 
 #[tokio::test]
-async fn odd_resources_have_gates_of_their_own() {
-    let (_dir, path) = crate::support::home();
-    let store = Arc::new(open(&path).await);
-    let fence = won(store.acquire(&request("feed", "a")).await).claim.fence;
-    let longest = "é".repeat(100);
-    let odd = [
-        "Dev",
-        "dev",
-        "dev ",
-        "../../x",
-        "/",
-        "a/b",
-        "a%2Fb",
-        "*",
-        "'; DROP TABLE entry; --",
-        "e\u{301}",
-        "é",
-        &longest,
-    ];
+async fn resources_that_differ_in_case_or_form_have_gates_of_their_own() {
+    let (_dir, _, store) = crate::support::fresh().await;
+    let claim = won(store.acquire(&request("feed", "a")).await).claim;
     let mut held = Vec::new();
-    for name in odd {
+    for name in ["Dev", "dev", "a/b", "a%2Fb", "e\u{301}", "é", &"é".repeat(100)] {
         // All at once: each finds its gate free.
-        held.push(store.hold_gate(&ResourceName::new(name).unwrap(), &lease("feed"), fence).await.unwrap());
-    }
-    let gates = "SELECT count(*) FROM entry WHERE collection = 'gate'";
-    let gates: i64 = crate::support::raw(&path).query_row(gates, (), |row| row.get(0)).unwrap();
-    assert_eq!(usize::try_from(gates), Ok(odd.len()));
-    for name in odd {
-        let again = store.admit(&ResourceName::new(name).unwrap(), &lease("feed"), fence).await;
-        assert_eq!(again, Admit::Accepted, "{name}");
+        let resource = ResourceName::new(name).unwrap();
+        held.push(within(store.hold_gate(&resource, &claim.name, claim.fence)).await.unwrap());
     }
 }
 

@@ -36,11 +36,7 @@ fn role_of_part() {
             "freeze" => freeze(&path).await,
             "come and go" => {
                 crate::lifetime::come_and_go(&path).await;
-                say("no thread is left");
-            }
-            "listen" => {
-                crate::lifetime::listen(&path).await;
-                say("it listens to nothing");
+                say("nothing is left");
             }
             "churn" => churn(&path, words[0]).await,
             "remaining" => remaining(&path, words[0]).await,
@@ -151,10 +147,9 @@ fn lock(path: &Path) {
 async fn gate(path: &Path, fence: &str) {
     let store = open(path).await;
     let fence = fence.parse::<u64>().unwrap().try_into().unwrap();
-    let guard = store.hold_gate(&ResourceName::new("file").unwrap(), &lease("feed"), fence).await.unwrap();
+    let _guard = store.hold_gate(&ResourceName::new("file").unwrap(), &lease("feed"), fence).await.unwrap();
     say("held");
     stay();
-    guard.open().await;
 }
 
 async fn opened(path: &Path) -> String {

@@ -4,7 +4,7 @@ use leasehold_core::{Acquire, AcquireRequest, StoreError, StoreErrorKind};
 use leasehold_sqlite::{Config, SqliteStore};
 pub(crate) use leasehold_testkit::{
     conformance::{lease, replica, won},
-    steps::{PATIENCE, eventually, release, until},
+    steps::{PATIENCE, eventually, release, renew, until},
 };
 use leasehold_testkit::{
     process::{Process, Signal},
@@ -42,6 +42,11 @@ pub(crate) async fn fresh() -> (TempDir, PathBuf, SqliteStore) {
     let (dir, path) = home();
     let store = open(&path).await;
     (dir, path, store)
+}
+
+/// A store that looks for changes this often, if no event tells it of them.
+pub(crate) async fn polling(path: &Path, every: Duration) -> SqliteStore {
+    SqliteStore::with(&config(path).with_safety_poll(every).unwrap()).await.unwrap()
 }
 
 /// A connection that knows nothing of leases, as an operator's shell has.
@@ -88,6 +93,13 @@ pub(crate) struct Part(Process);
 impl Part {
     pub(crate) fn start(role: &str, path: &Path, words: &str) -> Self {
         Self::of(Command::new(std::env::current_exe().unwrap()), role, path, words)
+    }
+
+    /// A part that keeps the file locked until it ends.
+    pub(crate) async fn locking(path: &Path) -> Self {
+        let mut part = Self::start("lock", path, "");
+        assert_eq!(part.says().await, "locked");
+        part
     }
 
     /// A part in a mount namespace of its own, where `dir` is a small empty disk in memory.

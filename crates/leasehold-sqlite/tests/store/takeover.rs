@@ -2,6 +2,7 @@
 
 use crate::support::{Part, beside, eventually, home, lease, open, request, until, with_session, won};
 use leasehold_core::{Acquire, EndReason, LeaseState, LeaseStore, Scope};
+use rustix::fs::{CWD, FileType, Mode, mknodat};
 use std::path::Path;
 
 fn sessions(path: &Path) -> Vec<std::path::PathBuf> {
@@ -57,26 +58,9 @@ async fn a_program_that_the_holder_started_does_not_keep_its_lease() {
     rustix::process::kill_process(child, rustix::process::Signal::KILL).unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_missing_session_file_proves_nothing() {
-    let (_dir, path) = home();
-    let mut holder = Part::start("hold", &path, "feed");
-    holder.says().await;
-    let files = sessions(&path);
-    assert_eq!(files.len(), 1);
-    std::fs::remove_file(&files[0]).unwrap();
-    let store = open(&path).await;
-    for _ in 0..2 {
-        let answer = store.acquire(&request("feed", "b")).await;
-        assert!(matches!(answer, Acquire::Held(_)), "the holder lives: {answer:?}");
-        holder.kill();
-        holder.end_killed().await;
-    }
-}
-
 /// Nobody ever locked a copy.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copied_or_foreign_session_file_proves_nothing() {
+async fn a_copied_missing_or_foreign_session_file_proves_nothing() {
     let (_dir, path) = home();
     let mut holder = Part::start("hold", &path, "feed");
     holder.says().await;
@@ -85,18 +69,16 @@ async fn a_copied_or_foreign_session_file_proves_nothing() {
     std::fs::copy(&file, &copy).unwrap();
     std::fs::rename(&copy, &file).unwrap();
     let store = open(&path).await;
-    assert!(matches!(store.acquire(&request("feed", "b")).await, Acquire::Held(_)));
+    let is_held = async || matches!(store.acquire(&request("feed", "b")).await, Acquire::Held(_));
+    assert!(is_held().await, "copied");
     std::fs::remove_file(&file).unwrap();
-    rustix::fs::mknodat(
-        rustix::fs::CWD,
-        &file,
-        rustix::fs::FileType::Fifo,
-        rustix::fs::Mode::from_raw_mode(0o600),
-        0,
-    )
-    .unwrap();
+    assert!(is_held().await, "missing");
+    holder.kill();
+    holder.end_killed().await;
+    assert!(is_held().await, "missing, and its holder has ended");
+    mknodat(CWD, &file, FileType::Fifo, Mode::from_raw_mode(0o600), 0).unwrap();
     // Opening a pipe would wait for its other end.
-    assert!(matches!(store.acquire(&request("feed", "b")).await, Acquire::Held(_)));
+    assert!(is_held().await, "a pipe");
 }
 
 #[tokio::test(flavor = "multi_thread")]

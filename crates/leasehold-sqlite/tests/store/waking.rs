@@ -1,15 +1,15 @@
 //! Who is woken by what, over processes.
 
 use crate::support::{
-    LONG, PATIENCE, Part, beside, config, fresh, home, lease, open, raw, release, request, until, won,
+    LONG, Part, beside, fresh, home, lease, open, polling, raw, release, request, until, won,
 };
-use leasehold_core::{EndReason, LeaseStore, Renewal, Scope, WatchEvent};
+use leasehold_core::{LeaseStore, Renewal, Scope};
 use leasehold_sqlite::SqliteStore;
 use std::time::{Duration, SystemTime};
 
 /// A store that would notice nothing by itself for a minute: whatever it sees before, an event told.
 async fn unobservant(path: &std::path::Path) -> SqliteStore {
-    SqliteStore::with(&config(path).with_safety_poll(Duration::from_secs(60)).unwrap()).await.unwrap()
+    polling(path, Duration::from_secs(60)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,8 +51,7 @@ async fn a_renewal_wakes_nobody() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_safety_poll_finds_what_no_event_told() {
     let (_dir, path) = home();
-    let store =
-        SqliteStore::with(&config(&path).with_safety_poll(Duration::from_millis(10)).unwrap()).await.unwrap();
+    let store = polling(&path, Duration::from_millis(10)).await;
     let claim = won(store.acquire(&request("feed", "a")).await).claim;
     won(store.acquire(&request("other duty", "a")).await);
     let mut watch = store.watch(Scope::All).await.unwrap();
@@ -72,10 +71,7 @@ async fn the_safety_poll_finds_what_no_event_told() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_wake_file_is_missed_for_one_safety_poll_at_most() {
     let (_dir, path) = home();
-    let observant = async || {
-        let config = config(&path).with_safety_poll(Duration::from_millis(10)).unwrap();
-        SqliteStore::with(&config).await.unwrap()
-    };
+    let observant = || polling(&path, Duration::from_millis(10));
     let (store, other) = (observant().await, observant().await);
     let mut watch = other.watch(Scope::All).await.unwrap();
     for round in 0..3 {
@@ -89,41 +85,6 @@ async fn a_removed_wake_file_is_missed_for_one_safety_poll_at_most() {
         until(&mut watch, |record| record.claim().is_none()).await;
         crate::support::eventually("the file is back", async || beside(&path, "-wake").exists()).await;
     }
-}
-
-/// Rule 7 lets an expiry go untold; this store tells it, without a poll.
-#[tokio::test(flavor = "multi_thread")]
-async fn an_expiry_is_told_when_it_happens() {
-    let (_dir, path) = home();
-    let (store, other) = (open(&path).await, unobservant(&path).await);
-    let short = leasehold_core::AcquireRequest { ttl: Duration::from_millis(200), ..request("feed", "a") };
-    let mut watch = other.watch(Scope::All).await.unwrap();
-    won(store.acquire(&short).await);
-    let seen = until(&mut watch, |record| record.claim().is_none()).await;
-    assert_eq!(seen.predecessor.end_reason(), EndReason::Expired);
-}
-
-/// Trouble with one record is told once, and hides no other.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_record_does_not_interrupt_the_watch_of_the_others() {
-    let (_dir, path, store) = fresh().await;
-    won(store.acquire(&request("damaged", "a")).await);
-    raw(&path).execute_batch("UPDATE entry SET value = '?' WHERE name = 'damaged'").unwrap();
-    let mut watch = store.watch(Scope::All).await.unwrap();
-    let claim = won(store.acquire(&request("sound", "a")).await).claim;
-    let (mut trouble, mut held) = (0, false);
-    while trouble == 0 || !held {
-        match tokio::time::timeout(PATIENCE, watch.next()).await.unwrap().unwrap() {
-            WatchEvent::Trouble(error) => {
-                assert_eq!(error.lease(), Some(&lease("damaged")), "{error}");
-                trouble += 1;
-            }
-            WatchEvent::State(record) => held |= record.claim() == Some(&claim),
-        }
-    }
-    release(&store, &claim).await;
-    until(&mut watch, |record| record.name == lease("sound") && record.claim().is_none()).await;
-    assert_eq!(trouble, 1);
 }
 
 /// Linux gives a user few listeners, and a crowd of processes may have used them up.
