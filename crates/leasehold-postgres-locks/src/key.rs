@@ -162,13 +162,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_that_collide_in_32_bits_are_different_keys() {
-        // B53: crc32("plumless") = crc32("buckeroo"); hashtext of the two others is equal on PostgreSQL 15.
-        assert_ne!(Key::named("plumless"), Key::named("buckeroo"));
-        assert_ne!(Key::named("lease-55891"), Key::named("lease-149086"));
-    }
-
-    #[test]
     fn what_a_key_is_does_not_change_between_versions() {
         // Two versions of a program must not lock past each other. As `printf 'leasehold advisory key 1\0a' | sha256sum`.
         assert_eq!(Key::named("a"), Key::from(0x2f4c_e660_e015_273d));

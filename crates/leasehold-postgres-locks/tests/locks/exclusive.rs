@@ -7,13 +7,6 @@ use std::{convert::Infallible, time::Duration};
 use tokio::sync::oneshot;
 use tokio_postgres::Transaction;
 
-async fn bump(tx: &Transaction<'_>) -> Result<i32, tokio_postgres::Error> {
-    let rows = tx.query("SELECT n FROM counter", &[]).await?;
-    let n: i32 = rows[0].get(0);
-    tx.execute("UPDATE counter SET n = $1", &[&(n + 1)]).await?;
-    Ok(n + 1)
-}
-
 #[tokio::test]
 async fn every_case_holds() {
     let server = server().await;
@@ -32,14 +25,22 @@ async fn every_case_holds() {
 
 async fn what_is_read_and_written_under_the_lock_is_never_lost(server: &PostgresServer) {
     // The worst default there is: each snapshot would be older than the lock.
-    server.sql("CREATE TABLE counter AS SELECT 0 AS n");
     server.sql("ALTER ROLE postgres SET default_transaction_isolation = 'repeatable read'");
+    count_together(server, &server.url()).await;
+}
+
+/// Workers read a number and write the next one, by way of `url`.
+pub(crate) async fn count_together(server: &PostgresServer, url: &str) {
+    server.sql("CREATE TABLE counter AS SELECT 0 AS n");
+    // No statement is prepared, because a pooler would not keep it.
+    let bump =
+        "DO $$ DECLARE a int; BEGIN SELECT n INTO a FROM counter; UPDATE counter SET n = a + 1; END $$";
     let mut workers = Vec::new();
     for _ in 0..6 {
-        let mut client = client(&server.url()).await;
+        let mut client = client(url).await;
         workers.push(tokio::spawn(async move {
             for _ in 0..20 {
-                exclusive(&mut client, "counter", async |tx| bump(tx).await).await.unwrap();
+                exclusive(&mut client, "counter", async |tx| tx.batch_execute(bump).await).await.unwrap();
             }
         }));
     }
@@ -98,7 +99,7 @@ async fn a_lock_that_is_held_is_not_waited_for_longer_than_was_asked(server: &Po
 async fn names_whose_short_hashes_collide_are_held_together_and_the_applications_own_locks_do_not_matter(
     server: &PostgresServer,
 ) {
-    // B53
+    // B53: crc32("plumless") = crc32("buckeroo"); hashtext of the next two is equal on PostgreSQL 15.
     let mut application = client(&server.url()).await;
     let own = "SELECT pg_advisory_lock(1), pg_advisory_lock(0, 0), pg_advisory_lock(0, 1)";
     application.batch_execute(own).await.unwrap();

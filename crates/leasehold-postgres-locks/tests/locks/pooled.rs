@@ -64,27 +64,9 @@ async fn a_session_lock_works_behind_a_pooler_in_session_mode_and_is_gone_with_i
 }
 
 async fn an_exclusive_transaction_works_behind_a_pooler_in_transaction_mode(server: &PostgresServer) {
-    server.sql("CREATE TABLE counter AS SELECT 0 AS n");
     let pooler = PgBouncer::new(PoolMode::Transaction).config("default_pool_size", "3");
     let pooler = pooler.in_front_of(server).await.unwrap();
-    let mut workers = Vec::new();
-    for _ in 0..6 {
-        let mut client = client(&pooler.url()).await;
-        workers.push(tokio::spawn(async move {
-            for _ in 0..10 {
-                let count = exclusive(&mut client, "counter", async |tx| {
-                    tx.batch_execute("DO $$ DECLARE a int; BEGIN SELECT n INTO a FROM counter; UPDATE counter SET n = a + 1; END $$")
-                        .await
-                });
-                count.await.unwrap();
-            }
-        }));
-    }
-    for worker in workers {
-        within(worker).await.unwrap();
-    }
-    assert_eq!(server.sql("SELECT n FROM counter"), "60");
-    assert_eq!(server.sql(LOCKS), "0");
+    crate::exclusive::count_together(server, &pooler.url()).await;
 
     let mut client = client(&pooler.url()).await;
     let busy = exclusive(&mut client, "a", async |_| {

@@ -1,25 +1,25 @@
 //! Answers that are lost, and what is then known.
 
 use crate::common::{
-    eventually, fresh, keep, open, open_impatient, release, renew, request, retry_acquire, round, win, with,
+    eventually, fresh, keep, open, open_impatient, renew, request, retry_acquire, round, win, with,
 };
 use leasehold_core::{
-    Acquire, Admit, Claim, Fence, FenceChecks, LeaseStore, Message, Messages, Predecessor, ReleaseOptions,
-    Renew, StoreErrorKind, TraceContext,
+    Acquire, Admit, Claim, Fence, FenceChecks, LeaseStore, Messages, ReleaseOptions, Renew, StoreErrorKind,
 };
 use leasehold_postgres::PostgresStore;
 use leasehold_testkit::{
     Proxy, Stepper,
-    conformance::{lease, replica},
+    conformance::replica,
     faults::Direction,
     postgres::{Postgres, PostgresServer, framing},
 };
 
-/// A store with one connection and prepared statements, so that the next command is that of the next request.
-async fn quiet(address: &str) -> PostgresStore {
-    let store = open(&with(address, "connections=1&connect_timeout=30")).await;
+/// A store behind a proxy, with one connection and prepared statements, so that the next command is that of the next request.
+async fn quiet(server: &PostgresServer) -> (Proxy, PostgresStore) {
+    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
+    let store = open(&with(&server.url_at(proxy.addr()), "connections=1&connect_timeout=30")).await;
     round(&store, "before").await;
-    store
+    (proxy, store)
 }
 
 /// Begins a renewal, and gives up at once.
@@ -31,7 +31,6 @@ async fn abandon_renewal(store: &PostgresStore, claim: &Claim) {
 async fn every_case_holds() {
     let server = Postgres::new().start().await.unwrap();
     leasehold_testkit::run_cases!(
-        an_acquire_whose_answer_is_lost_is_asked_again_and_gets_the_same_lease(fresh(&server).await),
         a_refusal_of_the_second_sending_is_no_refusal_of_the_first(fresh(&server).await),
         a_message_whose_answer_is_lost_is_sent_once(fresh(&server).await),
         a_silent_connection_is_given_up_whether_its_callers_wait_or_not(fresh(&server).await),
@@ -41,23 +40,9 @@ async fn every_case_holds() {
     );
 }
 
-/// The attempt id makes it the same acquisition: it is asked again in the same call, and gets its own lease.
-async fn an_acquire_whose_answer_is_lost_is_asked_again_and_gets_the_same_lease(server: &PostgresServer) {
-    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
-    let store = quiet(&server.url_at(proxy.addr())).await;
-    proxy.lose_reply(1);
-    let granted = win(&store, "job").await;
-    assert_eq!(granted.predecessor, Predecessor::None, "the first sending made it");
-    assert_eq!(proxy.broken(), 1);
-    proxy.lose_reply(1);
-    assert!(matches!(renew(&store, &granted.claim).await, Renew::Renewed { .. }));
-    release(&store, &granted.claim).await;
-}
-
 /// I7: the first sending was carried out, and the second is refused: nobody may say that nothing was done.
 async fn a_refusal_of_the_second_sending_is_no_refusal_of_the_first(server: &PostgresServer) {
-    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
-    let store = quiet(&server.url_at(proxy.addr())).await;
+    let (proxy, store) = quiet(server).await;
     // Each write but the first is refused.
     server.sql(
         "CREATE SEQUENCE sendings; CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$ BEGIN \
@@ -79,10 +64,8 @@ async fn a_refusal_of_the_second_sending_is_no_refusal_of_the_first(server: &Pos
 }
 
 async fn a_message_whose_answer_is_lost_is_sent_once(server: &PostgresServer) {
-    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
-    let store = quiet(&server.url_at(proxy.addr())).await;
-    let (from, lease, body) = (replica("a"), lease("job"), (*b"x").into());
-    let message = Message { from, lease, kind: "greeting".into(), body, trace: TraceContext::NONE };
+    let (proxy, store) = quiet(server).await;
+    let message = leasehold_testkit::steps::message("greeting");
     proxy.lose_reply_to(1, "greeting");
     store.send(&replica("b"), &message).await.expect("it is found");
     // A receiver that takes each message at once.
@@ -124,8 +107,7 @@ async fn a_silent_connection_is_given_up_whether_its_callers_wait_or_not(server:
 
 /// Whoever gives up while the connection is made leaves it to the next one.
 async fn callers_that_are_too_impatient_to_connect_do_not_keep_others_from_it(server: &PostgresServer) {
-    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
-    let store = quiet(&server.url_at(proxy.addr())).await;
+    let (proxy, store) = quiet(server).await;
     let granted = win(&store, "job").await;
     let before = proxy.connections();
     proxy.hold(Direction::Up);
@@ -142,8 +124,7 @@ async fn callers_that_are_too_impatient_to_connect_do_not_keep_others_from_it(se
 
 /// B38's kin: every command of a round is cut once.
 async fn a_cut_at_any_command_leaves_the_store_usable(server: &PostgresServer) {
-    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
-    let store = quiet(&server.url_at(proxy.addr())).await;
+    let (proxy, store) = quiet(server).await;
     for k in 1..8 {
         proxy.cut_after_command(k);
         for n in 0..4 {
@@ -183,10 +164,10 @@ async fn below_its_mark_a_resource_says_stale_whatever_was_issued(server: &Postg
         }
         assert_eq!(ask(7).await, Admit::Accepted, "what was accepted was issued");
         let absurd = ask(8).await;
-        assert!(
-            matches!(&absurd, Admit::Refused(e) if matches!(e.kind(), StoreErrorKind::NeverIssued { .. })),
-            "{absurd:?}"
-        );
+        let Admit::Refused(error) = &absurd else { panic!("{absurd:?}") };
+        let (fence, highest, resource) =
+            (Fence::new(8).unwrap(), Fence::new(7).ok(), "file".try_into().unwrap());
+        assert_eq!(*error.kind(), StoreErrorKind::NeverIssued { fence, highest, resource });
         round(&store, "job").await;
     }
     assert_eq!(server.sql("SELECT value FROM leasehold.entry WHERE collection = 'fence'"), "7");

@@ -60,6 +60,26 @@ pub(crate) async fn lay_out(server: &PostgresServer) {
     migrate(&config(&server.url())).await.unwrap();
 }
 
+/// Changes a setting of the whole server.
+pub(crate) fn set(server: &PostgresServer, setting: &str) {
+    server.sql(&format!("ALTER SYSTEM SET {setting}"));
+    server.sql("SELECT pg_reload_conf()");
+}
+
+/// The request must end as unknown. It is repeated if it was refused: its new connection was slow, or a signal that was meant for an
+/// earlier one has stopped it.
+macro_rules! unknown {
+    ($answer:ident, $request:expr) => {
+        $crate::common::retry(async || match $request.await {
+            $answer::Unknown(_) => Ok(()),
+            $answer::Refused(error) => Err(error),
+            other => panic!("no standby has it: {other:?}"),
+        })
+        .await
+    };
+}
+pub(crate) use unknown;
+
 /// An address with one more parameter.
 pub(crate) fn with(url: &str, parameter: &str) -> String {
     let sign = if url.contains('?') { '&' } else { '?' };

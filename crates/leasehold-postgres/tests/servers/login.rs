@@ -1,6 +1,6 @@
 //! Who comes, by which way, and how the other side is known.
 
-use crate::common::{TTL, eventually, keep, note_sessions, open, prepared, round, server, win, with};
+use crate::common::{TTL, eventually, keep, note_sessions, open, prepared, round, server, set, win, with};
 use leasehold_core::{LeaseStore, Renew, Renewal, StoreErrorKind};
 use leasehold_postgres::PostgresStore;
 use leasehold_testkit::{
@@ -10,15 +10,19 @@ use leasehold_testkit::{
 use std::{process::Command, time::Duration};
 
 #[tokio::test]
-async fn a_wrong_password_is_denied_and_shown_nowhere() {
+async fn a_password_may_come_from_a_file_and_a_wrong_one_is_denied_and_shown_nowhere() {
     let server = server(Postgres::new().password("right")).await;
     round(&open(&server.url()).await, "job").await;
     let error = PostgresStore::open(&server.url().replace(":right@", ":canary@")).await.unwrap_err();
     assert_eq!(*error.kind(), StoreErrorKind::Denied);
     let told = format!("{error} {error:?}");
     assert!(told.contains("28P01") && !told.contains("canary"), "{told}");
-    let error = PostgresStore::open(&server.url().replace(":right@", "@")).await.unwrap_err();
+    let bare = server.url().replace(":right@", "@");
+    let error = PostgresStore::open(&bare).await.unwrap_err();
     assert!(!matches!(error.kind(), StoreErrorKind::Unreachable), "{error}");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "right\n").unwrap();
+    round(&open(&with(&bare, &format!("password_file={}", file.path().display()))).await, "job").await;
 }
 
 #[tokio::test]
@@ -42,16 +46,6 @@ async fn real_deadline_a_silent_host_does_not_hide_what_a_live_one_says() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let wrong = server.url().replace(":right@", &format!(":wrong@{},", silent.local_addr().unwrap()));
     assert_eq!(*PostgresStore::open(&wrong).await.unwrap_err().kind(), StoreErrorKind::Denied);
-}
-
-#[tokio::test]
-async fn a_password_may_come_from_a_file() {
-    let server = server(Postgres::new().password("right")).await;
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), "right\n").unwrap();
-    let bare = server.url().replace(":right@", "@");
-    let store = open(&with(&bare, &format!("password_file={}", file.path().display()))).await;
-    round(&store, "job").await;
 }
 
 #[tokio::test]
@@ -137,8 +131,7 @@ async fn a_certificate_that_nobody_checks_may_be_of_any_kind_and_one_that_is_ref
         // Whoever names an authority wants it to be asked.
         let unchecked = full.replace("verify-full", "require").replace(&format!("sslrootcert={root}"), "");
         for version in ["TLSv1.2", "TLSv1.3"] {
-            server.sql(&format!("ALTER SYSTEM SET ssl_max_protocol_version = '{version}'"));
-            server.sql("SELECT pg_reload_conf()");
+            set(&server, &format!("ssl_max_protocol_version = '{version}'"));
             server.until("SHOW ssl_max_protocol_version", version).await;
             round(&open(&unchecked).await, "job").await;
         }
@@ -162,8 +155,7 @@ async fn a_release_does_not_wait_for_a_slow_login() {
     let store = open(&server.url()).await;
     let claim = crate::common::win(&store, "job").await.claim;
     leasehold_testkit::steps::keep(&store, &claim).await;
-    server.sql("ALTER SYSTEM SET pre_auth_delay = 60");
-    server.sql("SELECT pg_reload_conf()");
+    set(&server, "pre_auth_delay = 60");
     crate::common::release(&store, &claim).await;
 }
 

@@ -1,11 +1,11 @@
 //! Behind a pooler that gives each transaction another session.
 
 use crate::common::{
-    client, fresh, note_sessions, open, prepared, refused, renew, request, round, win, within,
+    client, fresh, note_sessions, open, prepared, refused, renew, request, round, until, win, within,
 };
 use leasehold_core::{
     Acquire, AcquireRequest, FenceChecks, LeaseState, LeaseStore, Messages, Release, ReleaseOptions, Scope,
-    StoreErrorKind, WatchEvent,
+    StoreErrorKind,
 };
 use leasehold_testkit::{
     conformance::{lease, replica},
@@ -30,18 +30,11 @@ async fn leases_are_held_and_seen_though_no_session_lasts(server: &PostgresServe
     round(&store, "job").await;
     let granted = win(&store, "job").await;
     let mut watch = other.watch(Scope::Names(vec![lease("job")])).await.unwrap();
-    let mut next = async || {
-        loop {
-            match within(watch.next()).await.expect("an open store") {
-                WatchEvent::State(record) => return record.state,
-                WatchEvent::Trouble(_) => {}
-            }
-        }
-    };
-    assert!(matches!(next().await, LeaseState::Held { .. }));
+    until(&mut watch, |record| record.claim() == Some(&granted.claim)).await;
     drop(renew(&store, &granted.claim).await);
     assert_eq!(store.release(&granted.claim, &ReleaseOptions::default()).await, Release::Released);
-    assert!(matches!(next().await, LeaseState::Vacant), "it is found by asking");
+    // It is found by asking.
+    until(&mut watch, |record| record.state == LeaseState::Vacant).await;
     // A gate is a transaction, which is kept together.
     let granted = win(&store, "job").await;
     let file = leasehold_core::ResourceName::new("file").unwrap();

@@ -2,11 +2,11 @@
 
 use crate::common::{
     client, eventually, keep, lease, open, open_impatient, renew, request, retry, retry_acquire,
-    retry_release, server, until, win, within,
+    retry_release, server, set, unknown, until, win, within,
 };
 use leasehold_core::{
     Acquire, AcquireRequest, Admit, FenceChecks, Force, LeaseStore, Release, ReleaseOptions, Renew,
-    ResourceName, Retry, Scope,
+    ResourceName, Retry, Scope, StoreErrorKind,
     schedule::{Definition, Ledger, Ledgers, Missed, Overlap, Promise, Slot, Timetable, WriteLedger},
 };
 use leasehold_postgres::PostgresStore;
@@ -16,18 +16,6 @@ use leasehold_testkit::{
 };
 use std::time::Duration;
 
-/// The request must end as unknown. It is repeated if a signal that was meant for an earlier one has stopped it.
-macro_rules! unknown {
-    ($answer:ident, $request:expr) => {
-        retry(async || match $request.await {
-            $answer::Unknown(_) => Ok(()),
-            $answer::Refused(error) => Err(error),
-            other => panic!("no standby has it: {other:?}"),
-        })
-        .await
-    };
-}
-
 /// A primary, its standby, and an address with both.
 async fn pair() -> (PostgresServer, PostgresServer, String) {
     // This hides the warning that a wait was cancelled.
@@ -35,11 +23,6 @@ async fn pair() -> (PostgresServer, PostgresServer, String) {
     let standby = Postgres::new().standby_of(&primary).start().await.unwrap();
     let both = format!("postgres://postgres@{},{}/postgres", primary.addr(), standby.addr());
     (primary, standby, both)
-}
-
-fn set(server: &PostgresServer, setting: &str) {
-    server.sql(&format!("ALTER SYSTEM SET {setting}"));
-    server.sql("SELECT pg_reload_conf()");
 }
 
 /// Runs `work` while an operator calls `function` for each session that waits for a standby.
@@ -159,6 +142,8 @@ async fn switchover(demote: impl AsyncFnOnce(&mut PostgresServer)) {
     let mut watch = watcher.watch(Scope::Names(vec![lease("job")])).await.unwrap();
     until(&mut watch, |seen| seen.claim() == Some(&claim)).await;
     standby.catch_up_with(&primary).await;
+    let error = PostgresStore::open(&standby.url()).await.unwrap_err();
+    assert_eq!(*error.kind(), StoreErrorKind::ReadOnly, "a standby is refused: {error}");
 
     demote(&mut primary).await;
     eventually("there is no primary", async || match renew(&holder, &claim).await {

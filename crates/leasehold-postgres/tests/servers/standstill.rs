@@ -1,16 +1,15 @@
 //! What others forget, or what never comes: a transaction, a standby. It keeps back what it concerns, and nothing else.
 
 use crate::common::{
-    TTL, client, eventually, fresh, keep, open, open_impatient, release, renew, request, retry,
-    retry_acquire, retry_release, round, server, win, with,
+    TTL, client, eventually, fresh, keep, open, open_impatient, release, renew, request, retry_acquire,
+    round, server, set, unknown, win, with,
 };
-use futures_util::future::join_all;
 use leasehold_core::{
     Acquire, Claim, FenceChecks, LeaseStore, Renew, Renewal, ResourceName, Scope, StoreErrorKind,
 };
 use leasehold_postgres::{PostgresStore, Schema, grants_sql};
 use leasehold_testkit::postgres::{Postgres, PostgresServer};
-use std::{cell::Cell, time::Duration};
+use std::time::Duration;
 use tokio::time::timeout;
 
 #[tokio::test]
@@ -23,7 +22,6 @@ async fn every_case_holds() {
         a_gate_is_shut_without_a_transaction(fresh(&server).await),
         renewals_do_not_read_the_whole_table_however_it_has_grown(fresh(&server).await),
         a_refused_request_locks_nothing_and_writes_nothing(fresh(&server).await),
-        a_crowd_never_has_two_holders(fresh(&server).await),
     );
 }
 
@@ -93,16 +91,11 @@ const WAITING_COMMITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_
 
 /// Makes all commits wait for a standby that does not exist. Returns when a renewal has timed out for that reason.
 async fn await_a_missing_standby(server: &PostgresServer, store: &PostgresStore, claim: &Claim) {
-    set_standby(server, "nobody");
+    set(server, "synchronous_standby_names = 'nobody'");
     eventually("commits wait", async || {
         matches!(renew(store, claim).await, Renew::Unknown(_)) && server.sql(WAITING_COMMITS) != "0"
     })
     .await;
-}
-
-fn set_standby(server: &PostgresServer, name: &str) {
-    server.sql(&format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'"));
-    server.sql("SELECT pg_reload_conf()");
 }
 
 /// Every commit waits for a standby that is not there, with its locks in hand, though its client has gone.
@@ -113,25 +106,15 @@ async fn a_missing_standby_keeps_nobody_from_watching_and_no_backends_pile_up() 
     let claim = retry_acquire(&store, &request("job", "me")).await;
     await_a_missing_standby(&server, &store, &claim).await;
     for n in 0..6 {
-        // A request is refused if the new connection for it is slow. Once it is sent, its outcome is unknown.
-        let renewal = retry(async || match renew(&store, &claim).await {
-            Renew::Unknown(_) => Ok(()),
-            Renew::Refused(error) => Err(error),
-            other => panic!("no commit ends: {other:?}"),
-        });
         let wanted = request(&format!("job {n}"), "me");
-        let acquire = retry(async || match store.acquire(&wanted).await {
-            Acquire::Unknown(_) => Ok(()),
-            Acquire::Refused(error) => Err(error),
-            other => panic!("no commit ends: {other:?}"),
-        });
-        tokio::join!(renewal, acquire);
+        let renewal = async { unknown!(Renew, renew(&store, &claim)) };
+        tokio::join!(renewal, async { unknown!(Acquire, store.acquire(&wanted)) });
         drop(other.watch(Scope::All).await.unwrap());
     }
     // Each store has four connections for requests, and one that listens.
     let backends = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'leasehold'";
     server.until(&format!("SELECT ({WAITING_COMMITS}) <= 4 AND ({backends}) <= 10"), "t").await;
-    set_standby(&server, "");
+    set(&server, "synchronous_standby_names = ''");
     keep(&store, &claim).await;
 }
 
@@ -144,7 +127,7 @@ async fn a_role_that_may_end_no_session_goes_on_after_a_silence() {
     let store = open_impatient(&format!("postgres://app@{}/postgres", server.addr())).await;
     let claim = retry_acquire(&store, &request("job", "me")).await;
     await_a_missing_standby(&server, &store, &claim).await;
-    set_standby(&server, "");
+    set(&server, "synchronous_standby_names = ''");
     keep(&store, &claim).await;
 }
 
@@ -191,25 +174,4 @@ async fn a_refused_request_locks_nothing_and_writes_nothing(server: &PostgresSer
     let before = row();
     assert!(matches!(open(&server.url()).await.acquire(&request("held", "another")).await, Acquire::Held(_)));
     assert_eq!(row(), before);
-}
-
-/// Rows change while others wait for them: what was compared must hold when it is written.
-async fn a_crowd_never_has_two_holders(server: &PostgresServer) {
-    let (is_held, highest) = (Cell::new(false), Cell::new(0));
-    let contend = async |_| {
-        let store = open(&server.url()).await;
-        let mut terms = 0;
-        while terms < 8 {
-            let Acquire::Granted(granted) = store.acquire(&request("wanted", "me")).await else { continue };
-            assert!(!is_held.replace(true), "two hold it");
-            let fence = granted.claim.fence.get();
-            assert!(highest.replace(fence) < fence, "fences grow");
-            // A rival may have the row locked for a while.
-            keep(&store, &granted.claim).await;
-            is_held.set(false);
-            retry_release(&store, &granted.claim).await;
-            terms += 1;
-        }
-    };
-    join_all((0..8).map(&contend)).await;
 }

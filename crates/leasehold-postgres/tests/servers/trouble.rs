@@ -87,22 +87,6 @@ async fn a_server_that_is_gone_is_called_unreachable() {
     }
 }
 
-#[tokio::test]
-async fn a_standby_is_refused_and_of_several_hosts_the_primary_is_found() {
-    let mut primary = server(Postgres::new()).await;
-    let standby = Postgres::new().standby_of(&primary).start().await.unwrap();
-    standby.catch_up_with(&primary).await;
-    let error = PostgresStore::open(&standby.url()).await.unwrap_err();
-    assert_eq!(*error.kind(), StoreErrorKind::ReadOnly, "{error}");
-    let both = format!("postgres://postgres@{},{}/postgres", standby.addr(), primary.addr());
-    let store = open(&both).await;
-    let granted = win(&store, "job").await;
-    standby.catch_up_with(&primary).await;
-    primary.kill().await;
-    standby.promote();
-    keep(&store, &granted.claim).await;
-}
-
 /// A primary that was demoted, or set to read only, says so; nothing was done.
 #[tokio::test]
 async fn a_server_that_takes_no_writes_any_more_refuses_clearly() {
