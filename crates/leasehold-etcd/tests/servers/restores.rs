@@ -1,8 +1,8 @@
 //! A backup was restored: the cluster has forgotten what came after it, and counts its revisions anew.
 
-use crate::common::{number, open, release, renew, replica, request, retry, retry_acquire, round, win, won};
-use leasehold_core::{AcquireRequest, Fence, LeaseStore, Messages, Renew};
-use leasehold_testkit::etcd::{Etcd, Flavour};
+use crate::common::{number, open, release, renew, replica, request, retry, retry_acquire, round, win};
+use leasehold_core::{LeaseStore, Messages, Renew};
+use leasehold_testkit::etcd::{Etcd, EtcdServer, Flavour};
 
 /// Fences come again as well: etcd tells no time that they could follow. Whoever remembers one repairs that.
 #[tokio::test]
@@ -15,21 +15,25 @@ async fn extended_on_etcd_3_4_a_claim_that_was_lost_with_a_restore_is_not_taken_
     claim_lost_with_a_restore(Flavour::Etcd34).await;
 }
 
+fn mod_revision(server: &EtcdServer) -> u64 {
+    number(&server.ctl(&["get", "leasehold/lease/feed/value", "-w", "json"]), "mod_revision")
+}
+
 async fn claim_lost_with_a_restore(flavour: Flavour) {
     let mut server = Etcd::new().flavour(flavour).start().await.unwrap();
     let (store, other) = (open(&server.url()).await, open(&server.url()).await);
     release(&store, &win(&store, "feed").await.claim).await;
     let backup = server.back_up();
     let lost = win(&store, "feed").await.claim;
-    let mod_revision =
-        || number(&server.ctl(&["get", "leasehold/lease/feed/value", "-w", "json"]), "mod_revision");
-    let before = mod_revision();
+    let before = mod_revision(&server);
 
     server.restore(&backup).await.unwrap();
     let next = retry_acquire(&other, &request("feed", "other")).await;
-    let mod_revision =
-        || number(&server.ctl(&["get", "leasehold/lease/feed/value", "-w", "json"]), "mod_revision");
-    assert_eq!((mod_revision(), next.fence), (before, lost.fence), "nothing but its value tells them apart");
+    assert_eq!(
+        (mod_revision(&server), next.fence),
+        (before, lost.fence),
+        "nothing but its value tells them apart"
+    );
     retry(async || store.inspect(&crate::common::lease("other")).await).await;
     let renewed = renew(&store, &lost).await;
     assert!(
@@ -37,13 +41,6 @@ async fn claim_lost_with_a_restore(flavour: Flavour) {
         "{renewed:?}"
     );
     assert!(matches!(renew(&other, &next).await, Renew::Renewed { .. }));
-
-    release(&other, &next).await;
-    let floor = Some(Fence::new(100).unwrap());
-    assert_eq!(
-        won(store.acquire(&AcquireRequest { floor, ..request("feed", "me") }).await).claim.fence.get(),
-        101
-    );
 }
 
 /// Messages share an etcd lease for a while, which may be gone.

@@ -35,7 +35,6 @@ fn every_case_holds() {
             ),
             others::client_go_respects_a_lease_of_ours_until_it_is_released(place().await),
             others::who_was_overtaken_by_client_go_is_told_so_and_fences_go_on(place().await),
-            others::whoever_waits_hears_of_a_lease_that_client_go_gives_up(place().await),
             others::a_person_can_take_a_lease_from_its_holder(place().await),
             others::labels_and_annotations_of_others_stay(place().await),
         );

@@ -60,23 +60,15 @@ pub(crate) async fn a_lease_of_client_go_is_respected_until_nobody_has_renewed_i
     let claim = win(&scene.store, "feed").await.claim;
     assert!(Some(claim.fence) > before);
     assert!(!scene.elector.acquire_or_renew().await);
-    assert_eq!(
-        scene.place.leases().await.get("feed").await.unwrap().spec.unwrap().lease_transitions,
-        Some(1)
-    );
+    let leases = scene.place.leases().await;
+    assert_eq!(leases.get("feed").await.unwrap().spec.unwrap().lease_transitions, Some(1));
 
     // The holder's own clock ends no lease, but makes a single try wait.
     let left = serde_json::json!({
         "metadata": { "name": "left" },
         "spec": { "holderIdentity": "gone", "leaseDurationSeconds": 600, "renewTime": "2020-01-01T00:00:00.000000Z" },
     });
-    scene
-        .place
-        .leases()
-        .await
-        .create(&PostParams::default(), &serde_json::from_value(left).unwrap())
-        .await
-        .unwrap();
+    leases.create(&PostParams::default(), &serde_json::from_value(left).unwrap()).await.unwrap();
     assert!(matches!(scene.store.acquire(&request("left", "us")).await, Acquire::Held(_)));
     assert!(scene.store.is_overdue(&lease("left")).await);
     let driver = scene.store.driver();
@@ -96,7 +88,11 @@ pub(crate) async fn client_go_respects_a_lease_of_ours_until_it_is_released(plac
     release(&scene.store, &claim).await;
     assert!(scene.elector.acquire_or_renew().await);
     assert_eq!(scene.held().await, Some(("elector-1".to_owned(), Elector::DURATION)));
+    // Whoever waits hears that client-go gives it up.
+    let mut watch = scene.store.watch(Scope::Names(vec![lease("feed")])).await.unwrap();
+    until(&mut watch, |record| record.claim().is_some()).await;
     scene.elector.release().await;
+    until(&mut watch, |record| record.claim().is_none()).await;
     let next = won(scene.store.acquire(&request("feed", "us")).await);
     assert!(next.claim.fence > claim.fence);
     assert_eq!(next.predecessor.ended().unwrap().replica.as_str(), "another client", "it has left");
@@ -119,15 +115,6 @@ pub(crate) async fn who_was_overtaken_by_client_go_is_told_so_and_fences_go_on(p
     assert!(of_elector.counter > Some(claim.fence));
     scene.clock.advance(Elector::DURATION);
     assert!(Some(win(&scene.store, "feed").await.claim.fence) > of_elector.counter);
-}
-
-pub(crate) async fn whoever_waits_hears_of_a_lease_that_client_go_gives_up(place: Place) {
-    let mut scene = Scene::new(place).await;
-    assert!(scene.elector.acquire_or_renew().await);
-    let mut watch = scene.store.watch(Scope::Names(vec![lease("feed")])).await.unwrap();
-    until(&mut watch, |record| record.claim().is_some()).await;
-    scene.elector.release().await;
-    until(&mut watch, |record| record.claim().is_none()).await;
 }
 
 /// By `kubectl edit lease feed`.

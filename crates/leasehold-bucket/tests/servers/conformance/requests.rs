@@ -2,12 +2,10 @@
 
 use crate::conformance::witness::Witness;
 use leasehold_bucket::{BucketDocuments, BucketStore, Config};
-use leasehold_core::{
-    DriverStore, LeaseStore, Message, Messages, Renew, Scope, TraceContext, driver::ObservedDriver,
-};
+use leasehold_core::{DriverStore, LeaseStore, Messages, Renew, Scope, driver::ObservedDriver};
 use leasehold_testkit::{
     conformance::{lease, replica},
-    steps::{release, renew, until, win, within},
+    steps::{message, release, renew, until, win, within},
 };
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -21,16 +19,6 @@ async fn open(witness: &Arc<Witness>, poll: Duration) -> BucketStore {
     let config = Config::of("memory").unwrap().with_poll(poll).unwrap();
     let documents = BucketDocuments::on(witness.clone(), &config).await.unwrap();
     DriverStore::on(ObservedDriver::on(documents))
-}
-
-fn news() -> Message {
-    Message {
-        from: replica("other"),
-        lease: lease("feed"),
-        kind: "news".into(),
-        body: [].into(),
-        trace: TraceContext::NONE,
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,9 +65,8 @@ async fn a_look_is_a_read_for_each_lease_and_one_for_all_messages() {
     assert_eq!(witness.requests(), [vec![read; 12], vec![notification; 12]].concat());
 
     let other = open(&witness, POLL).await;
-    let message = news();
-    other.send(&replica("me"), &message).await.unwrap();
-    assert_eq!(within(inbox.next()).await.unwrap().kind, message.kind);
+    other.send(&replica("me"), &message("news")).await.unwrap();
+    assert_eq!(within(inbox.next()).await.unwrap().kind, message("news").kind);
     let claim = win(&other, "feed").await.claim;
     until(&mut watch, |seen| seen.claim() == Some(&claim)).await;
 }
@@ -90,7 +77,7 @@ async fn a_message_is_read_although_its_first_notification_failed() {
     let store = open(&witness, POLL).await;
     let mut inbox = store.inbox(&replica("me")).await.unwrap();
     witness.loses_a_notification.store(true, Ordering::Relaxed);
-    store.send(&replica("me"), &news()).await.unwrap();
-    assert_eq!(within(inbox.next()).await.unwrap().kind, news().kind);
+    store.send(&replica("me"), &message("news")).await.unwrap();
+    assert_eq!(within(inbox.next()).await.unwrap().kind, message("news").kind);
     assert!(!witness.loses_a_notification.load(Ordering::Relaxed));
 }
