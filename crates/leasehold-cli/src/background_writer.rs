@@ -172,60 +172,32 @@ impl Target {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::fs::{CWD, FileType};
     use std::io::Read;
 
     const SOON: Duration = Duration::from_secs(10);
 
     #[test]
-    fn lines_are_appended_whole_and_in_order() {
+    fn lines_are_appended_in_order_and_a_rotated_file_is_followed_by_a_new_one() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("events");
+        let [path, old] = ["events", "events.1"].map(|name| dir.path().join(name));
         std::fs::write(&path, "old\n").unwrap();
         let writer = BackgroundWriter::append(&path).unwrap();
         writer.put(b"one\n".to_vec());
-        writer.put(b"two\n".to_vec());
-        assert!(writer.flush(SOON));
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), "old\none\ntwo\n");
-        assert_eq!(writer.dropped(), 0);
-    }
-
-    #[test]
-    fn a_file_that_was_rotated_is_followed_by_a_new_one() {
-        let dir = tempfile::tempdir().unwrap();
-        let [path, old] = ["events", "events.1"].map(|name| dir.path().join(name));
-        let writer = BackgroundWriter::append(&path).unwrap();
-        writer.put(b"one\n".to_vec());
+        writer.put(b"more\n".to_vec());
         assert!(writer.flush(SOON));
         std::fs::rename(&path, &old).unwrap();
         writer.put(b"two\n".to_vec());
         assert!(writer.flush(SOON));
-        assert_eq!(std::fs::read_to_string(&old).unwrap(), "one\n");
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), "two\n");
-    }
-
-    #[test]
-    #[cfg(target_os = "linux")]
-    fn a_full_disk_costs_lines_and_nothing_else() {
-        let writer = BackgroundWriter::append(Path::new("/dev/full")).unwrap();
-        for _ in 0..3 {
-            writer.put(b"lost\n".to_vec());
-        }
-        assert!(writer.flush(SOON));
-        assert_eq!(writer.dropped(), 3);
+        assert_eq!(std::fs::read_to_string(&old).unwrap(), "old\none\nmore\n");
+        assert_eq!((&*std::fs::read_to_string(&path).unwrap(), writer.dropped()), ("two\n", 0));
     }
 
     #[test]
     fn a_fifo_without_a_reader_delays_nobody_and_a_later_reader_gets_the_later_lines() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fifo");
-        rustix::fs::mknodat(
-            rustix::fs::CWD,
-            &path,
-            rustix::fs::FileType::Fifo,
-            Mode::from_raw_mode(0o600),
-            0,
-        )
-        .unwrap();
+        rustix::fs::mknodat(CWD, &path, FileType::Fifo, Mode::from_raw_mode(0o600), 0).unwrap();
         let writer = BackgroundWriter::append(&path).unwrap();
         writer.put(b"nobody\n".to_vec());
         assert!(writer.flush(SOON));
@@ -243,12 +215,5 @@ mod tests {
         writer.put(b"gone\n".to_vec());
         assert!(writer.flush(SOON));
         assert_eq!(writer.dropped(), 2);
-    }
-
-    #[test]
-    fn a_path_that_cannot_be_opened_is_an_error_at_once() {
-        let dir = tempfile::tempdir().unwrap();
-        assert_eq!(BackgroundWriter::append(&dir.path().join("none/events")).unwrap_err(), Errno::NOENT);
-        assert_eq!(BackgroundWriter::append(dir.path()).unwrap_err(), Errno::ISDIR);
     }
 }

@@ -230,31 +230,23 @@ fn is_given(matches: &ArgMatches, option: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn parse_line(line: &[&str]) -> Parsed {
-        try_parse(line).unwrap()
-    }
-
     #[test]
     fn the_definition_is_consistent() {
         command().debug_assert();
     }
 
     #[test]
-    fn the_store_on_the_command_line_is_noticed_wherever_it_stands() {
-        assert!(parse_line(&["leasehold", "--store", "sqlite:x", "status"]).store_in_arguments);
-        assert!(parse_line(&["leasehold", "status", "--store=sqlite:x"]).store_in_arguments);
-        assert!(
-            parse_line(&["leasehold", "fence", "check", "r", "1", "--lease", "n", "--store=x"])
-                .store_in_arguments
-        );
-        assert!(!parse_line(&["leasehold", "status"]).store_in_arguments);
-    }
-
-    #[test]
-    fn all_after_the_dashes_belongs_to_the_command() {
-        let parsed = parse_line(&["leasehold", "run", "n", "--", "env", "--store", "x", "--", "-h"]);
-        let Verb::Run(run) = parsed.cli.verb else { panic!("not run") };
-        assert_eq!(run.command, ["env", "--store", "x", "--", "-h"]);
-        assert!(!parsed.store_in_arguments);
+    fn the_store_is_noticed_anywhere_before_the_dashes_and_the_rest_is_the_command() {
+        let parsed = |line: &str| {
+            try_parse(&Vec::from_iter(["leasehold"].into_iter().chain(line.split(' ')))).unwrap()
+        };
+        for line in
+            ["--store sqlite:x status", "status --store=sqlite:x", "fence check r 1 --lease n --store=x"]
+        {
+            assert!(parsed(line).store_in_arguments, "{line}");
+        }
+        let Parsed { cli, store_in_arguments, .. } = parsed("run n -- env --store x -- -h");
+        assert!(!store_in_arguments && !parsed("status").store_in_arguments);
+        assert!(matches!(cli.verb, Verb::Run(run) if run.command == ["env", "--store", "x", "--", "-h"]));
     }
 }

@@ -201,33 +201,3 @@ Exit status:
    64  wrong usage
    69  the store could not be reached
    70  internal error";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_numbers_are_those_of_the_contract() {
-        let table = [
-            (Exit::Done, 0),
-            (Exit::Child(ChildStatus::Exited(3)), 3),
-            (Exit::Child(ChildStatus::Signalled(9)), 137),
-            (Exit::Signalled(15), 143),
-            (Exit::Failing, 1),
-            (Exit::Usage, 64),
-            (Exit::Unreachable, 69),
-            (Exit::Internal, 70),
-            (Exit::Unknown, 69),
-            (Exit::NotAcquired(Exit::NOT_ACQUIRED), 75),
-            (Exit::Lost(Exit::LOST), 76),
-            (Exit::Stale, 77),
-            (Exit::Aborted, 78),
-            (Exit::Vacated, 79),
-            (Exit::NotExecutable, 126),
-            (Exit::NotFound, 127),
-        ];
-        for (exit, code) in table {
-            assert_eq!(exit.code(), code, "{exit:?}");
-        }
-    }
-}

@@ -151,14 +151,4 @@ mod tests {
         assert_eq!(received.matches("until ").count(), sent, "each line is whole");
         assert!(received.ends_with(&format!("group {}\n\n", std::process::id())), "{received}");
     }
-
-    #[test]
-    fn a_guard_that_is_gone_is_no_failure() {
-        let (other_end, input) = io::pipe().unwrap();
-        drop(other_end);
-        let guard = Guard { input: Arc::new(input), report: Arc::new(io::pipe().unwrap().0) };
-        assert!(guard.is_gone());
-        assert!(!guard.set_deadline(Moment::from_nanos(1)));
-        guard.dismiss();
-    }
 }

@@ -121,35 +121,23 @@ mod tests {
     /// B55, B56, B61: never zero, never infinite, never a panic, and the bound is named.
     #[test]
     fn what_cannot_be_meant_is_refused_with_the_bound() {
-        for text in ["0", "0s", "0ms", "00", "0h0m"] {
-            assert_eq!(ttl(text), Err(DurationError::Zero { least: MIN_TTL }), "{text}");
-        }
-        for text in ["-1s", "-10", " -5m"] {
-            assert_eq!(ttl(text), Err(DurationError::Negative), "{text}");
-        }
-        assert_eq!(ttl("10"), Err(DurationError::NoUnit("10".into())));
-        for text in ["1ns", "999us", "1ms", "49ms"] {
-            assert!(matches!(ttl(text), Err(DurationError::TooShort { least: MIN_TTL, .. })), "{text}");
-        }
-        for text in ["25h", "86400001ms", "1y", "300y", "584542046090years"] {
-            assert!(matches!(ttl(text), Err(DurationError::TooLong { most: MAX_TTL, .. })), "{text}");
-        }
-        for text in [
-            "",
-            " ",
-            "1e9",
-            "s",
-            "ten",
-            "1.s",
-            "10 parsecs",
-            "18446744073709551616s",
-            "99999999999999999999ms",
+        let unreadable = "write a number and a unit";
+        for (texts, says) in [
+            ("0|0s|0ms|00|0h0m", "must not be zero; the minimum is 50ms"),
+            ("-1s|-10| -5m", "must not be negative"),
+            ("10", "did you mean 10s"),
+            ("1ns|999us|1ms|49ms", "too short; the minimum is 50ms"),
+            ("25h|86400001ms|1y|300y|584542046090years", "too long; the maximum is 24 h"),
+            ("| |1e9|s|ten|1.s|10 parsecs|18446744073709551616s|99999999999999999999ms", unreadable),
+            ("18446744073709551615s", ""),
         ] {
-            let refused = ttl(text).expect_err(text);
-            assert!(matches!(refused, DurationError::Unreadable(_)), "{text}: {refused}");
+            for text in texts.split('|') {
+                assert!(
+                    ttl(text).is_err_and(|error| error.to_string().contains(says)),
+                    "{text:?}: {:?}",
+                    ttl(text)
+                );
+            }
         }
-        assert!(ttl("18446744073709551615s").is_err());
-        assert!(ttl("25h").is_err_and(|e| e.to_string().contains("24 h")));
-        assert!(ttl("1ms").is_err_and(|e| e.to_string().contains("50ms")));
     }
 }

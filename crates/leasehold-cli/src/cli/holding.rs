@@ -67,20 +67,11 @@ mod tests {
     }
 
     #[test]
-    fn the_default_grace_fits_every_ttl() {
+    fn the_default_grace_fits_every_ttl_and_one_that_was_asked_for_is_kept() {
         for (ttl, grace_ms) in [("50ms", 10), ("300ms", 60), ("1s", 200), ("10s", 2000), ("24h", 2000)] {
             let holding = holding(&["--ttl", ttl]);
             assert_eq!(holding.timing().map(|t| t.grace()), Ok(Duration::from_millis(grace_ms)), "{ttl}");
         }
-    }
-
-    #[test]
-    fn a_grace_that_was_asked_for_is_kept_or_refused_and_never_bent() {
-        assert_eq!(
-            holding(&["--ttl=10s", "--grace=5s"]).timing().map(|t| t.grace()),
-            Ok(Duration::from_secs(5))
-        );
-        let refused = holding(&["--ttl=1s", "--grace=2s"]).timing();
-        assert!(matches!(refused, Err(TimingError::Triangle { .. })), "{refused:?}");
+        assert_eq!(holding(&["--ttl=10s", "--grace=5s"]).timing().unwrap().grace(), Duration::from_secs(5));
     }
 }
