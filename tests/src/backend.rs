@@ -42,7 +42,12 @@ impl Backend {
                 let server = Redis::new().appendonly("always").password(CANARY).start().await?;
                 (server.url(), Server::Redis(server))
             }
-            Self::Postgres => on(Postgres::new()).await?,
+            Self::Postgres => {
+                let server = Postgres::new().start().await?;
+                // The server trusts local clients. The password is there to check that it is never printed.
+                let url = server.url().replace("//postgres@", &format!("//postgres:{CANARY}@"));
+                (format!("{url}?migrate=yes"), Server::Postgres(server))
+            }
             Self::Etcd => {
                 let server = Etcd::new().password(CANARY).start().await?;
                 (server.url(), Server::Etcd(server))
@@ -65,14 +70,6 @@ impl Backend {
             }
         })
     }
-}
-
-/// A store on a server with these settings. The first client creates the schema.
-pub(crate) async fn on(postgres: Postgres) -> Result<(String, Server), StartError> {
-    let server = postgres.start().await?;
-    // The server trusts local clients. The password is there to check that it is never printed.
-    let url = server.url().replace("//postgres@", &format!("//postgres:{CANARY}@"));
-    Ok((format!("{url}?migrate=yes"), Server::Postgres(server)))
 }
 
 /// Adds timeouts that are long enough for any machine.

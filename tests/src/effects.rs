@@ -35,9 +35,9 @@ impl Promised {
     }
 }
 
-/// The file.
+/// The file, by its path.
 #[derive(Debug, Clone)]
-pub struct Effects(PathBuf);
+pub struct Effects(pub PathBuf);
 
 impl Effects {
     /// Creates the file below `dir`.
@@ -51,18 +51,6 @@ impl Effects {
             "PRAGMA journal_mode = WAL; CREATE TABLE effect (schedule TEXT, slot INTEGER, step TEXT)";
         effects.open().execute_batch(tables).expect("a new file");
         effects
-    }
-
-    /// Opens an existing file.
-    #[must_use]
-    pub const fn at(path: PathBuf) -> Self {
-        Self(path)
-    }
-
-    /// The path of the file.
-    #[must_use]
-    pub fn path(&self) -> &Path {
-        &self.0
     }
 
     fn open(&self) -> Connection {

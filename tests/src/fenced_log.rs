@@ -97,14 +97,6 @@ impl FencedLog {
         self.journal().into_iter().filter(taken).map(|entry| (entry.fence, entry.text)).collect()
     }
 
-    /// Waits for an entry that `fits`. Earlier entries count too.
-    ///
-    /// # Panics
-    /// If none comes in time.
-    pub fn wait(&self, what: &str, fits: impl Fn(&Entry) -> bool) -> Entry {
-        self.wait_behind(0, what, fits)
-    }
-
     /// Waits for an entry that `fits`, and ignores the first `others` entries.
     ///
     /// # Panics

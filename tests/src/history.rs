@@ -39,6 +39,32 @@ impl History {
         self.events.push(Event { at, lease: "lease".into(), replica: replica.into(), fence, what });
     }
 
+    /// Kills a replica, and records that.
+    pub fn kill(&mut self, replica: &mut Replica) {
+        let killed = Self::now();
+        replica.kill();
+        self.mark(killed, replica.id(), 0, Happened::Unwanted);
+        // With a crash witness, its claim may end from this moment on, before its expiry.
+        let last = replica.said().iter().rev().find_map(|said| said.fence);
+        self.mark(killed, replica.id(), last.unwrap_or(0), Happened::Vacated);
+    }
+
+    /// Pauses a replica, and records that.
+    pub fn pause(&mut self, replica: &Replica) {
+        let now = Self::now();
+        replica.pause();
+        self.mark(now, replica.id(), 0, Happened::Paused);
+        self.mark(now, replica.id(), 0, Happened::Unwanted);
+    }
+
+    /// Resumes a replica, and records that.
+    pub fn resume(&mut self, replica: &Replica) {
+        replica.resume();
+        let now = Self::now();
+        self.mark(now, replica.id(), 0, Happened::Resumed);
+        self.mark(now, replica.id(), 0, Happened::Wanted);
+    }
+
     /// Adds everything that a replica reported.
     pub fn add_replica(&mut self, replica: &Replica) {
         let id = replica.id().to_owned();
@@ -69,7 +95,7 @@ impl History {
                 What::Ended => self.mark(at, &id, fence, Happened::WorkerEnded),
                 What::Lost { .. } => self.mark(at, &id, fence, Happened::Lost),
                 // The release is sent after this event, and answered before the next one.
-                What::WorkerEnded { .. } => ended = at,
+                What::WorkerEnded => ended = at,
                 What::Released => {
                     self.mark(ended, &id, fence, Happened::Releasing { note: false });
                     self.mark(ended, &id, fence, Happened::Vacated);

@@ -67,8 +67,8 @@ impl Replica {
     /// # Panics
     /// If the process is gone.
     pub fn order(&mut self, order: Order) {
-        let given = self.process.write_line(&order.to_string());
-        given.unwrap_or_else(|error| panic!("{order} cannot be given ({error}): {}", self.story()));
+        let given = self.process.write_line(&serde_json::to_string(&order).expect("plain data"));
+        given.unwrap_or_else(|error| panic!("{order:?} cannot be given ({error}): {}", self.story()));
     }
 
     /// Waits for the next event that `fits`.
@@ -87,16 +87,16 @@ impl Replica {
         find(&mut self.process.stdout(), fits).unwrap_or_else(|| panic!("never: {what}; {}", self.story()))
     }
 
-    /// Waits until its node runs.
-    pub fn ready(&mut self) {
-        self.wait("ready", |said| said.what == What::Ready);
+    /// Waits for the next event that equals `what`.
+    pub fn says(&mut self, what: &What) -> Said {
+        self.wait(&format!("{what:?}"), |said| said.what == *what)
     }
 
     /// Waits until it has asked for the lease, and found it held by another replica.
     ///
     /// There is no event for that. This waits for the beginning of the campaign, which a request follows at once.
     pub fn campaigning(&mut self) {
-        self.wait("campaigning", |said| said.what == What::Campaigning);
+        self.says(&What::Campaigning);
     }
 
     /// Waits for its next term.
@@ -141,8 +141,7 @@ impl Replica {
 
     /// Waits until the log has accepted a write with this text.
     pub fn wrote(&mut self, text: &str) {
-        let wrote = What::Wrote { text: text.into() };
-        self.wait(&format!("{text:?} written"), |said| said.what == wrote);
+        self.says(&What::Wrote { text: text.into() });
     }
 
     /// Makes it halt when it next reaches this step of a handoff.
@@ -151,8 +150,7 @@ impl Replica {
     /// If it does not confirm the order.
     pub fn halt_at(&mut self, step: &str) {
         self.order(Order::HaltAt(step.into()));
-        let will = What::WillHalt { step: step.into() };
-        self.wait(&format!("its word that it will halt at {step:?}"), |said| said.what == will);
+        self.says(&What::WillHalt { step: step.into() });
     }
 
     /// Waits until it has halted at that step.
@@ -160,8 +158,7 @@ impl Replica {
     /// # Panics
     /// If it does not reach the step.
     pub fn halted(&mut self, step: &str) {
-        let halted = What::Halted { step: step.into() };
-        self.wait(&format!("its halt at {step:?}"), |said| said.what == halted);
+        self.says(&What::Halted { step: step.into() });
     }
 
     /// All its events so far.

@@ -18,7 +18,7 @@ pub struct Said {
     pub what: What,
 }
 
-/// What happened. The variants up to `Overrun` are events of the library; the others come from the program.
+/// What happened. The variants up to `Slot` are events of the library, whose details are in its log. The others come from the program.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[allow(
@@ -30,42 +30,28 @@ pub enum What {
     Acquired {
         fate: String,
         after: Option<u64>,
-        waited_ms: u64,
         trusted_ns: u64,
     },
     Jeopardy {
-        cause: String,
         detail: String,
-        remaining_ms: u64,
     },
     Renewed {
         remaining_ns: u64,
     },
-    ClockAnomaly {
-        asked_ms: u64,
-        remaining_ms: u64,
-    },
+    ClockAnomaly,
     Lost {
         cause: String,
     },
-    Quiescing {
-        by: String,
-    },
-    WorkerEnded {
-        outcome: String,
-    },
+    Quiescing,
+    WorkerEnded,
     Released,
     /// A handoff has reached a step at this replica.
     Handoff {
         step: String,
-        to: Option<String>,
     },
     Slot {
-        slot: String,
         outcome: String,
-        attempt: u32,
     },
-    Overrun,
     /// The node runs.
     Ready,
     /// From now on it declines to take over.
@@ -107,7 +93,6 @@ pub enum What {
     /// The lease was checked, and nothing was written.
     Unwritten {
         text: String,
-        cause: String,
     },
     /// The log could not be reached.
     LogGone {
@@ -134,8 +119,6 @@ pub enum What {
     NotHeld {
         error: String,
     },
-    /// The future of the hold, or the handle of the election, was dropped.
-    Abandoned,
     /// The runtime was dropped.
     RuntimeDropped,
     /// The node was shut down: `clean`, `unconfirmed` or `killed`.

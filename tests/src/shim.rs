@@ -9,7 +9,7 @@ use std::{
 
 /// A compiled library, and the file that controls it while the process runs.
 #[derive(Debug)]
-struct Shim {
+pub(crate) struct Shim {
     library: PathBuf,
     switch: PathBuf,
     variable: &'static str,
@@ -38,14 +38,14 @@ impl Shim {
         switch.write_all_at(value, 0).expect("a writable test directory");
     }
 
-    fn environment(&self) -> [(&'static str, &Path); 2] {
+    pub(crate) fn environment(&self) -> [(&'static str, &Path); 2] {
         [("LD_PRELOAD", &self.library), (self.variable, &self.switch)]
     }
 }
 
 /// A wall clock that can be stepped. An offset is added to each reading of the wall clock, and of no other clock.
 #[derive(Debug)]
-pub struct WallClock(Shim);
+pub struct WallClock(pub(crate) Shim);
 
 impl WallClock {
     /// A wall clock without an offset. Its files go below `dir`, under this name.
@@ -62,15 +62,11 @@ impl WallClock {
         let micros = (seconds * 1e6) as i64;
         self.0.set(&micros.to_ne_bytes());
     }
-
-    pub(crate) fn environment(&self) -> [(&'static str, &Path); 2] {
-        self.0.environment()
-    }
 }
 
 /// A disk that can be made full. While it is, calls that would grow or change a file fail with ENOSPC.
 #[derive(Debug)]
-pub struct FullDisk(Shim);
+pub struct FullDisk(pub(crate) Shim);
 
 impl FullDisk {
     /// A disk that is not full yet. Its files go below `dir`, under this name.
@@ -85,9 +81,5 @@ impl FullDisk {
     /// Makes the disk full, or gives it room again.
     pub fn set(&self, full: bool) {
         self.0.set(&[u8::from(full)]);
-    }
-
-    pub(crate) fn environment(&self) -> [(&'static str, &Path); 2] {
-        self.0.environment()
     }
 }

@@ -5,9 +5,9 @@ mod store;
 
 pub use server::Server;
 
-use crate::{Backend, Casting, Errand, FullDisk, Replica, WallClock, backend};
+use crate::{Backend, Casting, Errand, Replica};
 use leasehold::SharedStore;
-use leasehold_testkit::{faults::Proxy, postgres::Postgres, server::StartError, steps::PATIENCE};
+use leasehold_testkit::{faults::Proxy, server::StartError, steps::PATIENCE};
 use std::{
     cell::{Cell, OnceCell, Ref, RefCell},
     fmt,
@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 use tempfile::TempDir;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 
 /// The store has its own directory, so that a test can remove it or change its permissions.
 const STORE_DIR: &str = "store";
@@ -42,15 +42,6 @@ impl Site {
         Self::with(program, async |dir| backend.start(dir).await)
     }
 
-    /// A store on a fresh server with these settings.
-    ///
-    /// # Panics
-    /// If the server cannot be started.
-    #[must_use]
-    pub fn on_server(postgres: Postgres, program: &'static str) -> Self {
-        Self::with(program, async |_| backend::on(postgres).await)
-    }
-
     /// The store at an address whose servers the test has started itself.
     ///
     /// # Panics
@@ -65,22 +56,11 @@ impl Site {
         start: impl AsyncFnOnce(&Path) -> Result<(String, Server), StartError>,
     ) -> Self {
         let dir = TempDir::new().expect("a directory for the test");
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-            .expect("a runtime for the test");
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
         let started = runtime.block_on(start(&dir.path().join(STORE_DIR)));
         let (address, server) = started.unwrap_or_else(|error| panic!("{error}"));
-        Self {
-            store: OnceCell::new(),
-            server: server.into(),
-            runtime,
-            address,
-            case: Cell::new(0),
-            program,
-            dir,
-        }
+        let (store, server) = (OnceCell::new(), server.into());
+        Self { store, server, runtime, address, case: Cell::new(0), program, dir }
     }
 
     /// A builder for a replica on this store.
@@ -185,18 +165,6 @@ impl Site {
     #[must_use]
     pub fn dir(&self) -> &Path {
         self.dir.path()
-    }
-
-    /// A wall clock to start replicas under.
-    #[must_use]
-    pub fn wall_clock(&self, name: &str) -> WallClock {
-        WallClock::new(self.dir(), name)
-    }
-
-    /// A disk to start replicas on.
-    #[must_use]
-    pub fn full_disk(&self, name: &str) -> FullDisk {
-        FullDisk::new(self.dir(), name)
     }
 
     /// The directory of the store's files, if it has any.

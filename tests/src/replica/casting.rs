@@ -1,7 +1,7 @@
 //! The options of a replica.
 
 use super::Replica;
-use crate::{Effects, FencedLog, FullDisk, TTL, WallClock, with_long_timeouts};
+use crate::{Effects, FencedLog, FullDisk, TTL, WallClock, shim::Shim, with_long_timeouts};
 use std::{
     ffi::OsString,
     fs,
@@ -47,13 +47,8 @@ impl Casting {
         self
     }
 
-    fn flag(mut self, option: &str) -> Self {
-        self.arguments.push(option.into());
-        self
-    }
-
-    fn set(mut self, environment: [(&'static str, &Path); 2]) -> Self {
-        self.environment.extend(environment.map(|(name, path)| (name, path.into())));
+    fn preload(mut self, shim: &Shim) -> Self {
+        self.environment.extend(shim.environment().map(|(name, path)| (name, path.into())));
         self
     }
 
@@ -74,19 +69,15 @@ impl Casting {
         self
     }
 
-    /// Opens its store as [`patient`](crate::patient).
-    pub fn patient(self) -> Self {
-        self.flag("--patient")
+    /// Adds switches of the program, separated by blanks. Its `--help` describes them.
+    pub fn flags(mut self, flags: &str) -> Self {
+        self.arguments.extend(flags.split(' ').map(OsString::from));
+        self
     }
 
     /// The time limit of its shutdown.
     pub fn stopping_within(self, within: Duration) -> Self {
         self.with("--within", humantime::format_duration(within))
-    }
-
-    /// Enables the crash witness, so that the claim ends with the process.
-    pub fn crash_witness(self) -> Self {
-        self.flag("--crash-witness")
     }
 
     /// Sends the worker's writes to this log.
@@ -99,50 +90,20 @@ impl Casting {
         self.with("--every", humantime::format_duration(every))
     }
 
-    /// The worker does not end when it is asked to.
-    pub fn deaf(self) -> Self {
-        self.flag("--deaf")
-    }
-
-    /// It campaigns, and declines to take over.
-    pub fn declining(self) -> Self {
-        self.flag("--declines")
-    }
-
     /// Reaches the store by another address, such as [that of a proxy](crate::Site::address_via).
     pub fn at(mut self, address: String) -> Self {
         self.store = address;
         self
     }
 
-    /// Runs everything on one thread, so that a blocking worker also blocks the renewals.
-    pub fn on_one_thread(self) -> Self {
-        self.flag("--one-thread")
-    }
-
-    /// Renewals have a runtime of their own, and depend on the worker's heartbeat.
-    pub fn renewing_apart(self) -> Self {
-        self.flag("--renew-apart")
-    }
-
-    /// The process ends itself if its worker cannot be ended. Half of the ttl is margin, so that a busy machine has time for it.
-    pub fn aborting(self) -> Self {
-        self.flag("--abort-on-overrun")
-    }
-
-    /// A thread checks the lease every millisecond, and reports the last instant at which it was trusted.
-    pub fn sampled(self) -> Self {
-        self.flag("--sample")
-    }
-
     /// Runs it under a wall clock that can be stepped.
     pub fn under(self, clock: &WallClock) -> Self {
-        self.set(clock.environment())
+        self.preload(&clock.0)
     }
 
     /// Runs it on a disk that can be made full.
     pub fn on(self, disk: &FullDisk) -> Self {
-        self.set(disk.environment())
+        self.preload(&disk.0)
     }
 
     /// Runs it as a user to whom permissions apply. If the test runs as root, that is `nobody`, with a copy of the program
@@ -183,7 +144,7 @@ impl Casting {
     /// Starts it: it runs the schedules of [`Effects`], which are due in every second, until it is ended.
     #[must_use]
     pub fn schedule(self, effects: &Effects) -> Replica {
-        self.with("--effects", effects.path().display()).start("schedule")
+        self.with("--effects", effects.0.display()).start("schedule")
     }
 
     fn start(self, mode: &str) -> Replica {

@@ -46,15 +46,6 @@ impl Server {
         }
     }
 
-    /// A PostgreSQL server.
-    #[must_use]
-    pub fn postgres(&self) -> &PostgresServer {
-        match self {
-            Self::Postgres(server) => server,
-            other => panic!("a store on a PostgreSQL server, not {other:?}"),
-        }
-    }
-
     fn process(&self) -> &server::Server {
         match self {
             Self::Redis(server) => server,
@@ -72,16 +63,6 @@ impl Server {
         self.process().addr()
     }
 
-    /// Pauses the server. Its connections stay open, but it does not answer.
-    fn pause(&self) {
-        self.process().pause();
-    }
-
-    /// Resumes the server.
-    fn resume(&self) {
-        self.process().resume();
-    }
-
     /// Kills it, and starts it again.
     pub(crate) async fn restart(&mut self) -> Result<(), StartError> {
         match self {
@@ -92,9 +73,9 @@ impl Server {
             Self::Consul(server) => server.restart().await,
             // These services run several servers, so a client sees the restart of one as a short pause.
             Self::Bucket(_) | Self::Kubernetes(_) => {
-                self.pause();
+                self.process().pause();
                 tokio::time::sleep(STANDSTILL).await;
-                self.resume();
+                self.process().resume();
                 Ok(())
             }
             Self::None => panic!("a store on a server"),

@@ -4,7 +4,7 @@ use super::Site;
 use crate::{History, Replica, with_long_timeouts};
 use leasehold::{
     LeaseName, ReplicaId, SharedStore,
-    store::{Candidacy, Force, LeaseRecord, LeaseState, Renew, Renewal},
+    store::{Candidacy, Capabilities, Force, LeaseRecord, LeaseState, Renew, Renewal},
 };
 use leasehold_redis::RedisStore;
 use leasehold_sqlite::SqliteStore;
@@ -23,22 +23,13 @@ impl Site {
         })
     }
 
-    /// Whether the store has a crash witness.
+    /// What the store can do.
     ///
     /// # Panics
     /// If it cannot be opened.
     #[must_use]
-    pub fn sees_crashes(&self) -> bool {
-        self.store().capabilities().crash_witness
-    }
-
-    /// The shortest ttl that the store can keep.
-    ///
-    /// # Panics
-    /// If it cannot be opened.
-    #[must_use]
-    pub fn least_ttl(&self) -> Duration {
-        self.store().capabilities().min_ttl
+    pub fn capabilities(&self) -> &Capabilities {
+        self.store().capabilities()
     }
 
     /// The number of connections to the store's server, including the test's own, or 0 if it does not report them.
@@ -113,7 +104,7 @@ impl Site {
     /// If nobody holds the lease.
     pub fn shorten_ttl(&self) -> u64 {
         let claim = self.inspect().claim().expect("a holder").clone();
-        let ttl = self.least_ttl().max(Duration::from_secs(1));
+        let ttl = self.capabilities().min_ttl.max(Duration::from_secs(1));
         let sent = History::now();
         let answers = self.runtime.block_on(self.store().renew(&[Renewal { claim, ttl }]));
         assert!(matches!(answers[..], [Renew::Renewed { .. }]), "{answers:?}");

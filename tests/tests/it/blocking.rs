@@ -5,7 +5,8 @@ use leasehold_tests::{FencedLog, Order, Site, What};
 /// The store's connections must run on the renewing runtime too.
 pub(crate) fn renewals_on_a_runtime_of_their_own_outlast_a_block(site: &Site) {
     let log = FencedLog::open();
-    let mut a = site.replica("a").renewing_often().writing_to(&log).on_one_thread().renewing_apart().elect();
+    let mut a =
+        site.replica("a").renewing_often().writing_to(&log).flags("--one-thread --renew-apart").elect();
     let first = a.acquired().fence;
     a.block_before_writing("after the block");
     a.renews(3);
@@ -26,7 +27,7 @@ mod real_deadline {
         let (site, log) = (crate::redis(), FencedLog::open());
         let proxy = site.proxy();
         let a = site.replica("a").at(site.address_via(&proxy)).ttl(Duration::from_secs(10)).renewing_often();
-        let mut a = a.writing_to(&log).on_one_thread().renewing_apart().aborting().elect();
+        let mut a = a.writing_to(&log).flags("--one-thread --renew-apart --abort-on-overrun").elect();
         let first = a.acquired().fence;
         a.block_before_writing("never");
         proxy.blackhole(Direction::Both);

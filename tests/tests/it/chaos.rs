@@ -5,7 +5,7 @@ mod arena;
 mod trouble;
 
 use arena::Arena;
-use leasehold_testkit::history::{Traffic, i10_progress, safety};
+use leasehold_testkit::history::{i10_progress, safety};
 use leasehold_tests::Site;
 use std::{env, time::Duration};
 
@@ -45,16 +45,11 @@ fn play(site: &Site) {
     let mut arena = Arena::open(site, seed);
     arena.pause_with_a_write_in_hand();
     arena.trouble(length);
-    let (ttl, report) = (arena.ttl(), arena.heal_and_report());
+    let (ttl, history) = (arena.ttl, arena.heal_and_report());
 
-    let violations: Vec<_> = safety(&report.history).iter().map(ToString::to_string).collect();
+    let violations: Vec<_> = safety(&history).iter().map(ToString::to_string).collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));
-    let traffic = Traffic::of(&report.history);
-    let until = report.history.last().map_or(0, |event| event.at);
-    let late = i10_progress::check(&report.history, ttl + PROGRESS, until);
+    let until = history.last().map_or(0, |event| event.at);
+    let late = i10_progress::check(&history, ttl + PROGRESS, until);
     assert!(late.is_empty(), "{late:#?}");
-    eprintln!(
-        "{:?}\n{traffic:?}\nlongest time without a write: {:?}",
-        report.troubles, report.longest_silence
-    );
 }

@@ -1,14 +1,14 @@
 //! Wall clocks that jump or disagree affect no lease, and local trust ends before the store's ttl (cases B08, B09).
 #![cfg(target_os = "linux")] // The wall clock is stepped through the dynamic loader.
 
-use leasehold_tests::{Replica, Site, What};
+use leasehold_tests::{Replica, Site, WallClock, What};
 
 const HOUR: f64 = 3600.0;
 
 /// Case B08. An hour is more than the ttl: by a clock that is ahead a live lease has expired, and by one that is behind an
 /// expired lease is live.
 pub(crate) fn a_stepped_wall_clock_moves_neither_trust_nor_expiry(site: &Site) {
-    let (clock_of_a, clock_of_b) = (site.wall_clock("a"), site.wall_clock("b"));
+    let (clock_of_a, clock_of_b) = (WallClock::new(site.dir(), "a"), WallClock::new(site.dir(), "b"));
     let mut a = site.replica("a").renewing_often().under(&clock_of_a).elect();
     let first = a.acquired().fence;
     clock_of_b.step_to(HOUR);
@@ -21,7 +21,7 @@ pub(crate) fn a_stepped_wall_clock_moves_neither_trust_nor_expiry(site: &Site) {
     }
     assert_eq!(site.fence(), first);
     let trouble =
-        |what: &What| matches!(what, What::Lost { .. } | What::Jeopardy { .. } | What::ClockAnomaly { .. });
+        |what: &What| matches!(what, What::Lost { .. } | What::Jeopardy { .. } | What::ClockAnomaly);
     assert_eq!((a.count(trouble), b.count(trouble)), (0, 0));
     assert!(widest_step(&a) > 3_000_000, "the wall clock was not stepped");
 
@@ -53,7 +53,7 @@ fn widest_step(replica: &Replica) -> i64 {
 }
 
 mod real_deadline {
-    use leasehold_tests::{FencedLog, Order, What};
+    use leasehold_tests::{FencedLog, Order, WallClock, What};
     use std::time::Duration;
 
     const TTL: Duration = Duration::from_secs(8);
@@ -63,11 +63,11 @@ mod real_deadline {
     #[test]
     fn trust_ends_a_margin_before_the_next_grant_and_the_blocked_write_is_refused() {
         let (site, log) = (crate::redis(), FencedLog::open());
-        let [behind, ahead] = ["a", "b"].map(|id| site.wall_clock(id));
+        let [behind, ahead] = ["a", "b"].map(|id| WallClock::new(site.dir(), id));
         behind.step_to(-TTL.as_secs_f64() / 4.0);
         ahead.step_to(TTL.as_secs_f64() / 4.0);
         let mut a =
-            site.replica("a").ttl(TTL).under(&behind).writing_to(&log).on_one_thread().sampled().hold();
+            site.replica("a").ttl(TTL).under(&behind).writing_to(&log).flags("--one-thread --sample").hold();
         let first = a.acquired().fence;
         a.block_before_writing("by a");
 

@@ -1,27 +1,15 @@
 //! The errors that work may return, and how they are printed.
 
 use leasehold::{BoxError, Node, Term};
-use std::fmt;
-
-/// An error of the service's own.
-#[derive(Debug)]
-struct NoPaper;
-
-impl fmt::Display for NoPaper {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("no paper")
-    }
-}
-
-impl std::error::Error for NoPaper {}
+use std::io;
 
 async fn with_anyhow(term: Term) -> anyhow::Result<u64> {
     term.check()?;
     Ok(term.fence().get())
 }
 
-async fn with_its_own(_: Term) -> Result<(), NoPaper> {
-    Err(NoPaper)
+async fn with_its_own(_: Term) -> io::Result<()> {
+    Err(io::Error::other("no paper"))
 }
 
 #[tokio::test]
@@ -31,7 +19,7 @@ async fn work_may_fail_with_any_error() {
     let error = a.lease("job").hold(with_its_own).await.unwrap_err();
     assert_eq!(error.to_string(), "the work under lease job failed: no paper");
     let leasehold::HoldError::Failed { error, .. } = error else { panic!("{error}") };
-    assert!(error.is::<NoPaper>());
+    assert!(error.is::<io::Error>());
     // The same in a spawned task.
     let boxed = |term: Term| async move { Ok::<_, BoxError>(term.check().map(drop)?) };
     let spawned = tokio::spawn({

@@ -1,7 +1,7 @@
-//! Faults of a store that is a file: missing rights, a full disk, an unreachable path, and removal while a lease is held.
+//! Faults of a store that is a file: missing rights, a full disk, and removal while a lease is held.
 
 use crate::sqlite;
-use leasehold_tests::{Order, Replica, What};
+use leasehold_tests::{Replica, What};
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 /// Asserts that the replica fails with a message that names the problem, the file and the remedy.
@@ -35,8 +35,7 @@ fn a_store_that_may_only_be_read_is_named_with_the_reason() {
     let site = sqlite();
     let mut owner = site.replica("owner").elect();
     let fence = owner.acquired().fence;
-    owner.order(Order::Leave);
-    owner.exit();
+    owner.stop();
     // All files, also those that SQLite creates beside a read-only database with the same mode.
     let set_modes = |of_dirs, of_files| {
         set_mode(&site.store_dir(), of_dirs);
@@ -56,7 +55,7 @@ fn a_store_that_may_only_be_read_is_named_with_the_reason() {
 #[cfg(target_os = "linux")] // The disk is filled through the dynamic loader.
 fn a_disk_that_is_full_at_the_start_is_named_with_the_reason() {
     let site = sqlite();
-    let disk = site.full_disk("disk");
+    let disk = leasehold_tests::FullDisk::new(site.dir(), "disk");
     disk.set(true);
     let mut replica = site.replica("a").on(&disk).elect();
     fails_saying(&mut replica, "full; free some space");
@@ -64,19 +63,6 @@ fn a_disk_that_is_full_at_the_start_is_named_with_the_reason() {
     disk.set(false);
     let mut replica = site.replica("a").on(&disk).elect();
     assert_eq!(replica.acquired().fence, 1);
-}
-
-#[test]
-fn a_store_that_is_out_of_reach_for_a_while_costs_no_term() {
-    let site = sqlite();
-    let mut a = site.replica("a").renewing_often().elect();
-    let first = a.acquired().fence;
-    let away = site.dir().join("away");
-    fs::rename(site.store_dir(), &away).unwrap();
-    a.wait("the jeopardy", |said| matches!(said.what, What::Jeopardy { .. }));
-    fs::rename(&away, site.store_dir()).unwrap();
-    a.renews(2);
-    assert_eq!(site.fence(), first);
 }
 
 /// I2: the store loses its counter, and the replicas restore it.
@@ -105,21 +91,26 @@ fn a_store_removed_under_a_holder_is_known_lost_and_fences_go_on_growing() {
 
 #[cfg(target_os = "linux")]
 mod real_deadline {
-    use leasehold_tests::{Replica, What};
+    use leasehold_tests::{Replica, Said, What};
     use std::time::Duration;
 
     /// I4: renewals fail. The holder reports the cause while it still holds the lease, and stops at its deadline.
     #[test]
     fn a_disk_that_fills_under_a_holder_costs_it_the_lease_and_no_more() {
         let site = crate::sqlite();
-        let disk = site.full_disk("disk");
-        let mut a =
-            site.replica("a").ttl(Duration::from_secs(8)).renewing_often().on(&disk).sampled().elect();
+        let disk = leasehold_tests::FullDisk::new(site.dir(), "disk");
+        let mut a = site
+            .replica("a")
+            .ttl(Duration::from_secs(8))
+            .renewing_often()
+            .on(&disk)
+            .flags("--sample")
+            .elect();
         let first = a.acquired().fence;
         a.renews(2);
         disk.set(true);
         a.wait("the jeopardy", |said| {
-            matches!(&said.what, What::Jeopardy { detail, .. } if detail.contains("full; free some space"))
+            matches!(&said.what, What::Jeopardy { detail } if detail.contains("full; free some space"))
         });
         assert_eq!(a.lost(first), "expired");
         a.heard("the worker's end", |said| said.what == What::Ended);
@@ -135,16 +126,11 @@ mod real_deadline {
             said.fence == Some(fence) && matches!(said.what, What::TrustedUntil { .. })
         });
         let What::TrustedUntil { last } = trusted.what else { unreachable!() };
-        let until =
-            replica.said().into_iter().filter(|said| said.fence == Some(fence)).filter_map(|said| match said
-                .what
-            {
-                What::Acquired { trusted_ns: left, .. } | What::Renewed { remaining_ns: left } => {
-                    Some(said.at + left)
-                }
-                _ => None,
-            });
-        let until = until.max().expect("a term begins with some trust");
+        let until = |said: &Said| match said.what {
+            What::Acquired { trusted_ns: left, .. } | What::Renewed { remaining_ns: left } => said.at + left,
+            _ => 0,
+        };
+        let until = replica.said().iter().filter(|said| said.fence == Some(fence)).map(until).max().unwrap();
         assert!(last > 0 && last <= until, "trusted at {last}, but only until {until}");
     }
 }

@@ -37,8 +37,7 @@ pub(crate) fn a_request_and_a_signal_each_hand_over_the_lease_with_its_note(site
 fn a_deploy_that_ends_all_replicas_at_once_ends_in_order_and_leaves_the_lease_free() {
     let site = crate::sqlite();
     let mut scene = Scene::open(&site);
-    let mut replicas = vec![scene.casting().elect()];
-    scene.goes_on(replicas[0].acquired().fence);
+    let mut replicas = vec![scene.leading(scene.casting())];
     replicas.extend((0..4).map(|_| scene.casting().elect()));
     replicas[1..].iter().for_each(|replica| site.wait_until_in_line(replica));
     replicas.iter().for_each(Replica::terminate);

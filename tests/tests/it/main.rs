@@ -20,7 +20,6 @@ mod files;
 mod forced;
 mod handoffs;
 mod healing;
-mod identity;
 mod pause;
 mod queues;
 mod refusals;

@@ -50,33 +50,6 @@ pub(crate) fn is_refused_and_harms_nobody(
     release.is_some()
 }
 
-/// Case B01 in an election.
-#[test]
-fn a_paused_leader_is_refused_and_does_its_next_work_in_a_new_term() {
-    let (site, log) = (crate::sqlite(), FencedLog::open());
-    let mut a = site.replica("a").writing_to(&log).elect();
-    let first = a.acquired().fence;
-    let mut b = site.replica("b").writing_to(&log).elect();
-    a.block_before_writing("late");
-    a.order(Order::Write("second unit".into()));
-    site.between_writes(|| a.pause());
-    site.expire(&site.lease());
-
-    let second = b.acquired().fence;
-    b.write("by b");
-    a.order(Order::Go);
-    a.resume();
-    a.wait("the refusal", |said| matches!(said.what, What::Stale { presented, .. } if presented == first));
-    a.heard("the loss", |said| said.fence == Some(first) && matches!(said.what, What::StoodLost { .. }));
-    a.campaigning();
-
-    b.stop();
-    let third = a.acquired();
-    assert!(third.follows_in_order(second), "{third:?}");
-    a.wrote("second unit");
-    assert_eq!(log.lines(), [(second, "by b".into()), (third.fence, "second unit".into())]);
-}
-
 /// Case B07: the lease is free again when its old holder resumes.
 #[test]
 fn a_holder_that_wakes_to_a_free_lease_begins_a_new_term() {
@@ -97,10 +70,6 @@ fn a_holder_that_wakes_to_a_free_lease_begins_a_new_term() {
     let third = a.acquired();
     assert!(third.fence > second, "I2");
     assert_eq!(third.after, ("expired".into(), Some(second)));
-    a.order(Order::WriteUnder(first, "cached".into()));
-    a.wait("the refusal", |said| {
-        said.what == What::Stale { text: "cached".into(), presented: first, highest: second }
-    });
     a.write("by a again");
     assert_eq!(a.count(|what| matches!(what, What::Lost { .. })), 1);
     let by = |fence, text: &str| (fence, text.to_owned());

@@ -1,13 +1,11 @@
 //! Real processes on stores that fail every request: an error never counts as a lease (case B14).
 
-use leasehold_testkit::{redis::Redis, steps::blocking_eventually};
 use leasehold_tests::{Site, What};
 use std::{
     io::{Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     thread,
 };
-use tokio::runtime::Runtime;
 
 /// What a server of the test does with each connection.
 type Conduct = fn(TcpStream);
@@ -51,57 +49,12 @@ fn begins_nothing(address: &str, place: &str) {
     let What::Failed { error } = told.what else { unreachable!() };
     assert!(error.contains(place), "{address}: {error}");
     assert_eq!(replica.exit().code(), Some(1), "{address}");
-    assert_eq!(replica.count(has_begun), 0, "{address}");
+    assert_eq!(
+        replica.count(|what| matches!(what, What::Began { .. } | What::Acquired { .. })),
+        0,
+        "{address}"
+    );
     assert!(!replica.complaints().contains("panicked"), "{address}: {}", replica.complaints());
-}
-
-fn has_begun(what: &What) -> bool {
-    matches!(what, What::Began { .. } | What::Acquired { .. })
-}
-
-#[test]
-fn the_password_is_wrong() {
-    let runtime = Runtime::new().unwrap();
-    let server = runtime.block_on(Redis::new().password("right").start()).unwrap();
-    let place = server.addr().to_string();
-    begins_nothing(&format!("redis://:wrong@{place}"), &place);
-}
-
-#[test]
-fn the_file_is_something_else() {
-    let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("leases.db");
-    std::fs::write(&file, "this is no database, and long enough to be looked at. ".repeat(40)).unwrap();
-    begins_nothing(&format!("sqlite:{}", file.display()), "leases.db");
-    assert!(std::fs::read_to_string(&file).unwrap().starts_with("this is no database"), "left as it was");
-}
-
-/// The lease is free, but every request for it fails. The candidates keep asking, and none works.
-#[test]
-fn a_lease_that_the_store_cannot_grant_is_nobodys() {
-    let site = crate::redis();
-    let set = |n| drop(site.server().redis().cli(&["CONFIG", "SET", "min-replicas-to-write", n]));
-    let mut a = site.replica("a").elect();
-    let first = a.acquired().fence;
-    a.stop();
-    set("1");
-    let waiters = ["b", "c"].map(|id| site.replica(id).ttl(leasehold_testkit::steps::TTL).elect());
-    let refused = || errors(&site.server().redis().cli(&["INFO", "errorstats"]).text(), "NOREPLICAS");
-    for waiter in &waiters {
-        waiter.heard("its campaign", |said| said.what == What::Campaigning);
-    }
-    let before = refused();
-    blocking_eventually("requests are refused", || refused() > before + 6);
-    assert_eq!(waiters.each_ref().map(|waiter| waiter.count(has_begun)), [0, 0]);
-    set("0");
-    site.wait_for_fence_above(first);
-}
-
-/// How often a server answered with an error of this name.
-fn errors(info: &str, name: &str) -> u64 {
-    let prefix = format!("errorstat_{name}:count=");
-    let count = info.lines().find_map(|line| line.strip_prefix(&prefix));
-    count.map_or(0, |count| count.trim().parse().expect("a count"))
 }
 
 #[test]

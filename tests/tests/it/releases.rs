@@ -29,8 +29,8 @@ fn is_followed_before_its_ttl(site: &Site, cut: impl Fn(), answer: &str, heal: i
     // The late release has not affected the next holder.
     assert_eq!(site.fence(), second.fence);
     assert!(a.is_alive());
-    a.order(Order::Leave);
-    a.wait("an orderly end", |said| said.what == What::Stopped { how: "clean".into() });
+    a.terminate();
+    a.says(&What::Stopped { how: "clean".into() });
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use leasehold::schedule::Slot;
 use leasehold_testkit::steps::blocking_poll;
-use leasehold_tests::{Effects, Order, Promised, What};
+use leasehold_tests::{Effects, Order, Promised, WallClock, What};
 
 /// How many slots the other replicas contend for after the failure.
 const LATER_SLOTS: i64 = 6;
@@ -30,10 +30,10 @@ fn fails_in_its_jobs(resumes: bool) {
     });
     // Each of these reaches a slot after the previous one has finished it, so only the ledger prevents a second run.
     let others = [("ahead", 2.0), ("exact", 0.0), ("behind", -2.0)].map(|(id, skew)| {
-        let clock = site.wall_clock(id);
+        let clock = WallClock::new(site.dir(), id);
         clock.step_to(skew);
         let mut replica = site.replica(id).under(&clock).schedule(&effects);
-        replica.ready();
+        replica.says(&What::Ready);
         replica
     });
     match resumes {
@@ -61,7 +61,7 @@ fn fails_in_its_jobs(resumes: bool) {
     }
     for mut replica in others.into_iter().chain(resumes.then_some(a)) {
         replica.stop();
-        let is_skipped = |what: &What| matches!(what, What::Slot { outcome, .. } if outcome.starts_with("skipped") || outcome == "missed");
+        let is_skipped = |what: &What| matches!(what, What::Slot { outcome } if outcome.starts_with("skipped") || outcome == "missed");
         assert_eq!(replica.count(is_skipped), 0, "{:?}", replica.said());
     }
 

@@ -1,25 +1,18 @@
 //! Work under the lock of a PostgreSQL session, and how it ends (B17, B18, B46).
 
-use leasehold::Term;
-use leasehold::session_lock::{
-    self, Config, NotLocked, SessionHoldError, SessionLock, SessionLost, WantedLock,
+use leasehold::{
+    Term,
+    session_lock::{self, Config, Locked, NotLocked, SessionHoldError, SessionLock, SessionLost, WantedLock},
 };
-use leasehold_testkit::steps::ok;
 use leasehold_testkit::{
     Proxy,
     faults::Direction,
     postgres::{Postgres, PostgresServer},
-    steps::within,
+    steps::{ok, within},
 };
 use leasehold_tests::with_long_timeouts;
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
-use tokio::sync::oneshot;
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::oneshot, task::JoinHandle};
 
 type Case = fn(&mut PostgresServer);
 
@@ -51,20 +44,24 @@ fn work_under_the_lock_of_a_session() {
     });
 }
 
-/// Records that it was dropped.
-struct Alive(Arc<AtomicBool>);
-
-impl Alive {
-    fn new() -> (Self, Arc<AtomicBool>) {
-        let alive = Arc::new(AtomicBool::new(true));
-        (Self(alive.clone()), alive)
-    }
+/// Work that never ends by itself. `alive` has one more owner until it is dropped.
+async fn endless(alive: Arc<()>) {
+    let _alive = alive;
+    std::future::pending().await
 }
 
-impl Drop for Alive {
-    fn drop(&mut self) {
-        self.0.store(false, Ordering::SeqCst);
-    }
+/// Holds the lock for such work, which spawns such a task, and waits until it has begun.
+async fn begin(
+    lock: SessionLock,
+    alive: &Arc<()>,
+) -> (JoinHandle<Result<Locked<()>, SessionHoldError>>, Term) {
+    let (alive, (begun, beginning)) = (alive.clone(), oneshot::channel());
+    let held = tokio::spawn(session_lock::hold(lock, |term| async move {
+        term.spawn(endless(alive.clone()));
+        begun.send(term).ok();
+        endless(alive).await;
+    }));
+    (held, within(beginning).await.unwrap())
 }
 
 #[tokio::main]
@@ -72,21 +69,19 @@ async fn work_that_ends_gives_the_lock_back_after_all_that_it_spawned_has_ended(
     // I6
     let lock = take(&server.url()).await.unwrap();
     let fence = lock.fence();
-    let (guard, alive) = Alive::new();
+    let alive = Arc::new(());
+    let task = endless(alive.clone());
     let done = session_lock::hold(lock, move |term| async move {
         assert_eq!((term.name().as_str(), term.fence()), ("nightly", fence));
         assert_eq!(term.check().unwrap().fence(), fence);
         assert!(term.leave_note(*b"note").is_err(), "a session keeps none");
-        term.spawn(async move {
-            let _guard = guard;
-            std::future::pending::<()>().await;
-        });
+        term.spawn(task);
         ok("output")
     });
     let done = within(done).await.unwrap();
     assert_eq!((done.output, done.fence), ("output", fence));
     assert!(done.lost.is_none());
-    assert!(!alive.load(Ordering::SeqCst));
+    assert_eq!(Arc::strong_count(&alive), 1);
     assert_eq!(server.sql(LOCKS), "0", "not only soon");
     assert!(take(&server.url()).await.unwrap().fence() > fence);
 }
@@ -95,19 +90,8 @@ async fn work_that_ends_gives_the_lock_back_after_all_that_it_spawned_has_ended(
 async fn the_end_of_the_session_drops_the_work_and_its_tasks(server: &mut PostgresServer) {
     // B17, I5: the server ends the session, or crashes.
     for crash in [false, true] {
-        let lock = take(&server.url()).await.unwrap();
-        let (begun, beginning) = oneshot::channel();
-        let ((guard, alive), (other_guard, other_alive)) = (Alive::new(), Alive::new());
-        let held = tokio::spawn(session_lock::hold(lock, |term| async move {
-            let _guard = guard;
-            term.spawn(async move {
-                let _guard = other_guard;
-                std::future::pending::<()>().await;
-            });
-            begun.send(term.clone()).ok();
-            std::future::pending::<()>().await;
-        }));
-        let term = within(beginning).await.unwrap();
+        let alive = Arc::new(());
+        let (held, term) = begin(take(&server.url()).await.unwrap(), &alive).await;
         if crash {
             server.kill().await;
         } else {
@@ -116,7 +100,7 @@ async fn the_end_of_the_session_drops_the_work_and_its_tasks(server: &mut Postgr
         let lost = within(held).await.unwrap().unwrap_err();
         assert!(matches!(lost, SessionHoldError::Lost(SessionLost::Ended { .. })), "{lost}");
         assert!(term.check().unwrap_err().to_string().contains("its session has ended"), "{term:?}");
-        assert!(!alive.load(Ordering::SeqCst) && !other_alive.load(Ordering::SeqCst));
+        assert_eq!(Arc::strong_count(&alive), 1);
         if crash {
             server.restart().await.unwrap();
         }
@@ -130,23 +114,16 @@ async fn a_panic_and_a_dropped_future_give_the_lock_back(server: &mut PostgresSe
     // B46
     let lock = take(&server.url()).await.unwrap();
     let panicked = session_lock::hold(lock, async |_: Term| -> () { panic!("in the middle") });
-    let panicked: Result<session_lock::Locked<()>, _> = within(panicked).await;
+    let panicked: Result<Locked<()>, _> = within(panicked).await;
     let panicked = panicked.unwrap_err().to_string();
     assert!(panicked.contains("in the middle"), "{panicked}");
     assert_eq!(server.sql(LOCKS), "0");
 
-    let lock = take(&server.url()).await.unwrap();
-    let (guard, alive) = Alive::new();
-    let (begun, beginning) = oneshot::channel();
-    let held = tokio::spawn(session_lock::hold(lock, |_| async move {
-        let _guard = guard;
-        begun.send(()).ok();
-        std::future::pending::<()>().await;
-    }));
-    within(beginning).await.unwrap();
+    let alive = Arc::new(());
+    let (held, _) = begin(take(&server.url()).await.unwrap(), &alive).await;
     held.abort();
     server.until(LOCKS, "0").await;
-    assert!(!alive.load(Ordering::SeqCst));
+    assert_eq!(Arc::strong_count(&alive), 1);
 }
 
 #[tokio::main(worker_threads = 4)]
@@ -177,12 +154,7 @@ mod real_deadline {
         let server = Postgres::new().start().await.unwrap();
         let proxy = Proxy::start(server.addr()).await.unwrap();
         let lock = take_with(&server.url_at(proxy.addr()), Duration::from_secs(10)).await.unwrap();
-        let (begun, beginning) = oneshot::channel();
-        let held = tokio::spawn(session_lock::hold(lock, |term| async move {
-            begun.send(term).ok();
-            std::future::pending::<()>().await;
-        }));
-        let term = within(beginning).await.unwrap();
+        let (held, term) = begin(lock, &Arc::new(())).await;
         proxy.blackhole(Direction::Both);
         let lost = within(held).await.unwrap().unwrap_err();
         assert!(matches!(lost, SessionHoldError::Lost(SessionLost::Silent { .. })), "{lost}");

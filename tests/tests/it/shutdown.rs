@@ -9,7 +9,7 @@ use std::time::Duration;
 fn the_lease_is_released_after_the_last_write_of_a_slow_worker() {
     for is_elected in [true, false] {
         let (site, log) = (sqlite(), FencedLog::open());
-        let a = site.replica("a").renewing_often().writing_to(&log).deaf();
+        let a = site.replica("a").renewing_often().writing_to(&log).flags("--deaf");
         let mut a = if is_elected { a.elect() } else { a.hold() };
         let first = a.acquired().fence;
         a.write("first words");
@@ -17,13 +17,13 @@ fn the_lease_is_released_after_the_last_write_of_a_slow_worker() {
         site.wait_until_in_line(&b);
 
         a.terminate();
-        a.wait("the request to stop", |said| matches!(said.what, What::Quiescing { .. }));
+        a.says(&What::Quiescing);
         a.renews(3);
         a.write("last words");
         assert_eq!(site.fence(), first, "I6: released while the worker runs");
         a.order(Order::Finish);
-        let ended = a.wait("the worker's end", |said| said.what == What::Ended);
-        a.wait("the release", |said| said.what == What::Released);
+        let ended = a.says(&What::Ended);
+        a.says(&What::Released);
         let second = b.acquired();
         assert!(second.follows_in_order(first) && ended.at < second.at, "{second:?} after {ended:?}");
         assert!(a.exit().success());
@@ -41,8 +41,8 @@ fn a_worker_that_returns_or_panics_gives_its_lease_up() {
         b.campaigning();
         a.order(order.clone());
         let second = b.acquired();
-        assert!(second.follows_in_order(first), "{order}: {second:?}");
-        assert!(a.is_alive(), "{order}");
+        assert!(second.follows_in_order(first), "{order:?}: {second:?}");
+        assert!(a.is_alive(), "{order:?}");
     }
 }
 
@@ -54,8 +54,8 @@ fn an_owner_that_is_dropped_leaves_no_renewal_behind() {
     let first = a.acquired().fence;
     a.renews(1);
     a.order(Order::Abandon);
-    a.wait("the worker's end", |said| said.what == What::Ended);
-    a.wait("the release", |said| said.what == What::Released);
+    a.says(&What::Ended);
+    a.says(&What::Released);
     let second = site.replica("b").hold_once().acquired();
     assert!(second.follows_in_order(first), "{second:?}");
     assert!(a.is_alive());
@@ -69,7 +69,7 @@ fn a_runtime_that_is_dropped_leaves_no_renewal_behind() {
     let mut a = site.replica("a").ttl(Duration::from_secs(2)).renewing_often().elect();
     a.renews(1);
     a.order(Order::DropRuntime);
-    a.wait("the runtime's end", |said| said.what == What::RuntimeDropped);
+    a.says(&What::RuntimeDropped);
     site.wait_until_vacant();
     assert!(a.is_alive());
 }
@@ -94,7 +94,7 @@ fn a_terminated_leader_is_replaced_before_its_ttl_whatever_became_of_earlier_wai
     a.stop();
     let second = d.acquired();
     assert!(second.follows_in_order(first), "{second:?}");
-    a.wait("a clean end", |said| said.what == What::Stopped { how: "clean".into() });
+    a.says(&What::Stopped { how: "clean".into() });
     // A voluntary release ends the term, but is not reported as a loss.
     assert_eq!(a.count(|what| matches!(what, What::Lost { .. })), 0);
     assert_eq!(a.count(|what| *what == What::StoodLost { cause: "released".into() }), 1);

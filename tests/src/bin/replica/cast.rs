@@ -48,7 +48,7 @@ pub(crate) struct Cast {
     /// How long a shutdown may take
     #[arg(long, default_value = "20s")]
     pub(crate) within: humantime::Duration,
-    /// Run everything on one thread
+    /// Run everything on one thread, so that a blocking worker also blocks the renewals
     #[arg(long)]
     pub(crate) one_thread: bool,
     /// Run renewals on a runtime of their own
@@ -57,7 +57,7 @@ pub(crate) struct Cast {
     /// End the process if the worker cannot be ended, with half of the ttl as margin
     #[arg(long)]
     pub(crate) abort_on_overrun: bool,
-    /// Ask the lease every millisecond whether it is trusted
+    /// Check the lease every millisecond, and report the last instant at which it was trusted
     #[arg(long)]
     pub(crate) sample: bool,
 }

@@ -11,9 +11,9 @@ mod work;
 
 use cast::{Cast, Mode};
 use clap::Parser as _;
-use duties::{Duties, ProcessOrder};
+use duties::Duties;
 use leasehold::{BoxError, Node, Stopped, observe::Happening, shutdown::Signals};
-use leasehold_tests::What;
+use leasehold_tests::{Order, What};
 use std::{process::ExitCode, sync::Arc};
 use tokio::{
     runtime::{Handle, Runtime},
@@ -25,7 +25,7 @@ use tracing_subscriber::{
     layer::SubscriberExt,
     util::SubscriberInitExt,
 };
-use voice::Voice;
+use voice::say;
 
 fn main() -> ExitCode {
     let cast = Cast::parse();
@@ -33,11 +33,10 @@ fn main() -> ExitCode {
     let filter = Targets::new().with_default(LevelFilter::DEBUG).with_target("ractor", LevelFilter::OFF);
     let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(std::io::stderr);
     tracing_subscriber::registry().with(filter).with(lines).init();
-    let voice = Voice;
-    match play(cast, voice) {
+    match play(cast) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            voice.say(None, What::Failed { error: full(&*error) });
+            say(None, What::Failed { error: full(&*error) });
             eprintln!("replica: {}", full(&*error));
             ExitCode::FAILURE
         }
@@ -62,7 +61,7 @@ enum Ending {
     DropRuntime,
 }
 
-fn play(cast: Cast, voice: Voice) -> Result<(), BoxError> {
+fn play(cast: Cast) -> Result<(), BoxError> {
     let threads = if cast.one_thread { 1 } else { 2 };
     let runtime: Runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
@@ -71,14 +70,14 @@ fn play(cast: Cast, voice: Voice) -> Result<(), BoxError> {
         false => None,
     };
     let renew_on = apart.as_ref().map(|apart| apart.handle().clone());
-    let (duties, orders) = Duties::take_up(cast, voice);
+    let (duties, orders) = Duties::take_up(cast);
     // Spawned on a worker thread, so that blocking that thread also blocks the renewals.
     let life = runtime.spawn(live(Arc::new(duties), renew_on, orders));
     match runtime.block_on(life)?? {
         Ending::Stopped => Ok(()),
         Ending::DropRuntime => {
             runtime.shutdown_background();
-            voice.say(None, What::RuntimeDropped);
+            say(None, What::RuntimeDropped);
             loop {
                 std::thread::park(); // Until the end of the orders ends the process.
             }
@@ -89,9 +88,9 @@ fn play(cast: Cast, voice: Voice) -> Result<(), BoxError> {
 async fn live(
     duties: Arc<Duties>,
     renew_on: Option<Handle>,
-    mut orders: mpsc::UnboundedReceiver<ProcessOrder>,
+    mut orders: mpsc::UnboundedReceiver<Order>,
 ) -> Result<Ending, BoxError> {
-    let (cast, voice) = (&duties.cast, duties.voice);
+    let cast = &duties.cast;
     let store = match &renew_on {
         Some(runtime) => leasehold::connect_on(runtime, &cast.store).await?,
         None => leasehold::connect(&cast.store).await?,
@@ -99,7 +98,7 @@ async fn live(
     let store = if cast.patient { leasehold_tests::patient(store) } else { store };
     let observing = duties.clone();
     let mut builder = Node::builder(store).replica(cast.replica.as_str()).observe(move |event| {
-        voice.on_event(event);
+        voice::on_event(event);
         if let Happening::Handoff { step, .. } = &event.what {
             observing.pass(step.as_str());
         }
@@ -109,7 +108,7 @@ async fn live(
     }
     let node = builder.start().await?;
     let mut signals = Signals::install()?;
-    voice.say(None, What::Ready);
+    say(None, What::Ready);
     let mut owner = Some(match cast.mode {
         Mode::Elect => tokio::spawn(elect(node.clone(), duties.clone())),
         Mode::Hold | Mode::Try => tokio::spawn(hold(node.clone(), duties.clone())),
@@ -120,19 +119,18 @@ async fn live(
             () = signals.wait() => break,
             ended = join_owner(&mut owner) => ended?,
             order = orders.recv() => match order {
-                Some(ProcessOrder::Abandon) => {
+                Some(Order::Abandon) => {
                     if let Some(owner) = owner.take() {
                         owner.abort();
                         let _ = owner.await;
                     }
-                    voice.say(None, What::Abandoned);
                 }
                 // The node is dropped with the runtime, without a shutdown.
-                Some(ProcessOrder::DropRuntime) => {
+                Some(Order::DropRuntime) => {
                     std::mem::forget(node);
                     return Ok(Ending::DropRuntime);
                 }
-                Some(ProcessOrder::Leave) | None => break,
+                _ => break,
             }
         }
     }
@@ -143,7 +141,7 @@ async fn live(
         Stopped::Killed => "killed",
         _ => "otherwise",
     };
-    voice.say(None, What::Stopped { how: how.into() });
+    say(None, What::Stopped { how: how.into() });
     Ok(Ending::Stopped)
 }
 
@@ -174,10 +172,10 @@ async fn elect(node: Node, duties: Arc<Duties>) -> Result<(), BoxError> {
         .await?;
     if cast.declines {
         election.decline("told to");
-        duties.voice.say(None, What::Declines);
+        say(None, What::Declines);
     }
     while let Some(stood) = election.standings().next().await {
-        duties.voice.on_standing(&stood);
+        voice::on_standing(&stood);
     }
     Ok(())
 }
@@ -196,15 +194,15 @@ async fn hold(node: Node, duties: Arc<Duties>) -> Result<(), BoxError> {
     let doing = duties.clone();
     match lease.hold(move |term| work::lead(term, doing)).await {
         Ok(finished) => {
-            duties.voice.on_finished(&finished);
+            voice::on_finished(&finished);
             Ok(())
         }
         Err(leasehold::HoldError::Failed { held, error, .. }) => {
-            duties.voice.on_finished(&held);
+            voice::on_finished(&held);
             Err(error.to_string().into())
         }
         Err(error) => {
-            duties.voice.say(None, What::NotHeld { error: full(&error) });
+            say(None, What::NotHeld { error: full(&error) });
             Ok(())
         }
     }

@@ -15,8 +15,7 @@ use tokio::task::{block_in_place, spawn_blocking};
 const ATTEMPTS: u32 = 1_000;
 
 pub(crate) async fn run(node: Node, duties: Arc<Duties>) -> Result<(), BoxError> {
-    let effects = duties.cast.effects.clone().ok_or("schedules need --effects")?;
-    let effects = Effects::at(effects);
+    let effects = Effects(duties.cast.effects.clone().ok_or("schedules need --effects")?);
     let ttl = duties.cast.ttl.into();
     let noting = |effects: Effects| {
         let duties = duties.clone();

@@ -1,4 +1,4 @@
-//! The output of the replica.
+//! One JSON line on standard output for everything that happens.
 
 use leasehold::{
     Fence, Finished,
@@ -11,58 +11,48 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-/// One JSON line on standard output for everything that happens.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Voice;
-
 pub(crate) fn now() -> u64 {
     leasehold::store::BootClock.now().as_nanos()
-}
-
-fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-impl Voice {
-    pub(crate) fn say(self, fence: Option<u64>, what: What) {
-        print(&Said { at: now(), wall_ms: None, fence, what });
-    }
+pub(crate) fn say(fence: Option<u64>, what: What) {
+    print(&Said { at: now(), wall_ms: None, fence, what });
+}
 
-    /// Prints an event of the library.
-    pub(crate) fn on_event(self, event: &Event) {
-        let Some(what) = translate(&event.what) else { return };
-        let since_epoch = event.at.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let wall_ms = i64::try_from(since_epoch.as_millis()).ok();
-        print(&Said { at: now(), wall_ms, fence: event.fence.map(Fence::get), what });
-    }
+/// Prints an event of the library.
+pub(crate) fn on_event(event: &Event) {
+    let Some(what) = translate(&event.what) else { return };
+    let since_epoch = event.at.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let wall_ms = i64::try_from(since_epoch.as_millis()).ok();
+    print(&Said { at: now(), wall_ms, fence: event.fence.map(Fence::get), what });
+}
 
-    pub(crate) fn on_standing(self, stood: &Stood) {
-        let what = match &stood.standing {
-            // A renewal is not seen here if the next one is late already.
-            Standing::Held { until } | Standing::Jeopardy { until, .. } => {
-                What::StoodHeld { until: until.as_nanos() }
-            }
-            Standing::Lost { cause } => What::StoodLost { cause: cause.as_str().into() },
-            // Already reported as an event.
-            Standing::HandingOver { .. } => return,
-        };
-        self.say(Some(stood.fence.get()), what);
-    }
+pub(crate) fn on_standing(stood: &Stood) {
+    let what = match &stood.standing {
+        // A renewal is not seen here if the next one is late already.
+        Standing::Held { until } | Standing::Jeopardy { until, .. } => {
+            What::StoodHeld { until: until.as_nanos() }
+        }
+        Standing::Lost { cause } => What::StoodLost { cause: cause.as_str().into() },
+        // Already reported as an event.
+        Standing::HandingOver { .. } => return,
+    };
+    say(Some(stood.fence.get()), what);
+}
 
-    pub(crate) fn on_finished<T>(self, finished: &Finished<T>) {
-        let release = finished.release.as_ref().map(|answer| match answer {
-            Release::Released => "released".to_owned(),
-            Release::NotHolder(_) => "not-holder".to_owned(),
-            Release::Refused(error) => format!("refused: {error}"),
-            Release::Unknown(error) => format!("unknown: {error}"),
-        });
-        let lost = finished.lost.as_ref().map(|cause| cause.as_str().to_owned());
-        self.say(Some(finished.fence.get()), What::Finished { lost, release });
-    }
+pub(crate) fn on_finished<T>(finished: &Finished<T>) {
+    let release = finished.release.as_ref().map(|answer| match answer {
+        Release::Released => "released".to_owned(),
+        Release::NotHolder(_) => "not-holder".to_owned(),
+        Release::Refused(error) => format!("refused: {error}"),
+        Release::Unknown(error) => format!("unknown: {error}"),
+    });
+    let lost = finished.lost.as_ref().map(|cause| cause.as_str().to_owned());
+    say(Some(finished.fence.get()), What::Finished { lost, release });
 }
 
 fn print(said: &Said) {
@@ -75,37 +65,23 @@ fn print(said: &Said) {
 fn translate(happening: &Happening) -> Option<What> {
     Some(match happening {
         Happening::Campaigning => What::Campaigning,
-        Happening::Acquired { predecessor, waited, trusted } => What::Acquired {
+        Happening::Acquired { predecessor, trusted, .. } => What::Acquired {
             fate: predecessor.end_reason().as_str().into(),
             after: predecessor.fence().map(Fence::get),
-            waited_ms: millis(*waited),
             trusted_ns: nanos(*trusted),
         },
-        Happening::Jeopardy { cause, remaining } => What::Jeopardy {
-            cause: cause.as_str().into(),
-            detail: match cause {
-                JeopardyCause::Store(error) => crate::full(error),
-                other => other.to_string(),
-            },
-            remaining_ms: millis(*remaining),
-        },
+        Happening::Jeopardy { cause: JeopardyCause::Store(error), .. } => {
+            What::Jeopardy { detail: crate::full(error) }
+        }
+        Happening::Jeopardy { cause, .. } => What::Jeopardy { detail: cause.to_string() },
         Happening::Renewed { remaining } => What::Renewed { remaining_ns: nanos(*remaining) },
-        Happening::ClockAnomaly { asked, remaining } => {
-            What::ClockAnomaly { asked_ms: millis(*asked), remaining_ms: millis(*remaining) }
-        }
+        Happening::ClockAnomaly { .. } => What::ClockAnomaly,
         Happening::Lost { cause } => What::Lost { cause: cause.as_str().into() },
-        Happening::Quiescing { by, .. } => What::Quiescing { by: by.to_string() },
-        Happening::WorkerEnded { outcome } => What::WorkerEnded { outcome: outcome.as_str().into() },
+        Happening::Quiescing { .. } => What::Quiescing,
+        Happening::WorkerEnded { .. } => What::WorkerEnded,
         Happening::Released { .. } => What::Released,
-        Happening::Overrun { .. } => What::Overrun,
-        Happening::Handoff { step, .. } => {
-            What::Handoff { step: step.as_str().into(), to: step.partner().map(ToString::to_string) }
-        }
-        Happening::Slot(report) => What::Slot {
-            slot: report.slot.to_string(),
-            outcome: report.outcome.as_str().into(),
-            attempt: report.attempt,
-        },
+        Happening::Handoff { step, .. } => What::Handoff { step: step.as_str().into() },
+        Happening::Slot(report) => What::Slot { outcome: report.outcome.as_str().into() },
         // Events of features that this program does not use, or of later versions.
         _ => return None,
     })

@@ -2,7 +2,7 @@
 
 use crate::{
     duties::Duties,
-    voice::{self, Voice},
+    voice::{self, say},
 };
 use leasehold::{BoxError, Fence, Term, store::Stale};
 use leasehold_tests::{Order, What};
@@ -25,9 +25,9 @@ use tokio::{
 /// One term of work: follows orders, and writes periodically if so configured, until it is asked to stop.
 pub(crate) async fn lead(term: Term, duties: Arc<Duties>) -> Result<(), BoxError> {
     let fence = term.fence().get();
-    let _stage = Stage::enter(duties.voice, &term);
+    let _stage = Stage::enter(&term);
     if duties.cast.sample {
-        sample(term.clone(), duties.voice);
+        sample(term.clone());
     }
     let writer = Writer { term, duties, checked: AtomicU64::new(0) };
     let mut ticks = writer.duties.cast.every.map(|every| {
@@ -42,7 +42,6 @@ pub(crate) async fn lead(term: Term, duties: Arc<Duties>) -> Result<(), BoxError
             _ = writer.term.quiescing(), if !writer.duties.cast.deaf => return Ok(writer.term.leave_note(format!("left by {fence}").into_bytes())?),
             order = writer.duties.next() => match order {
                 Order::Write(text) => writer.write(&text).await,
-                Order::WriteUnder(fence, text) => writer.write_under(fence, &text).await,
                 Order::InHand(text) => {
                     if writer.write_in_hand(&text) {
                         return Err("the write in hand was refused: this term is over".into());
@@ -51,7 +50,7 @@ pub(crate) async fn lead(term: Term, duties: Arc<Duties>) -> Result<(), BoxError
                 Order::Panic => panic!("told to panic"),
                 Order::Finish => return Ok(()),
                 // Orders for the process, which has already received them.
-                Order::Go | Order::HaltAt(_) | Order::Leave | Order::Abandon | Order::DropRuntime => {}
+                Order::Go | Order::HaltAt(_) | Order::Abandon | Order::DropRuntime => {}
             },
             () = tick(&mut ticks) => {
                 written += 1;
@@ -69,28 +68,25 @@ async fn tick(ticks: &mut Option<Interval>) {
 }
 
 /// Reports when the worker begins, and when its future is dropped.
-struct Stage {
-    voice: Voice,
-    fence: u64,
-}
+struct Stage(u64);
 
 impl Stage {
-    fn enter(voice: Voice, term: &Term) -> Self {
+    fn enter(term: &Term) -> Self {
         let (fence, until) = (term.fence().get(), term.grant().trusted_until());
         let note = term.inherited().map(|note| String::from_utf8_lossy(note.bytes()).into_owned());
-        voice.say(Some(fence), What::Began { trusted_until: until.as_nanos(), note });
-        Self { voice, fence }
+        say(Some(fence), What::Began { trusted_until: until.as_nanos(), note });
+        Self(fence)
     }
 }
 
 impl Drop for Stage {
     fn drop(&mut self) {
-        self.voice.say(Some(self.fence), What::Ended);
+        say(Some(self.0), What::Ended);
     }
 }
 
 /// Polls the lease on a separate thread, and reports the last instant at which it was trusted.
-fn sample(term: Term, voice: Voice) {
+fn sample(term: Term) {
     thread::spawn(move || {
         let mut last = 0;
         loop {
@@ -101,7 +97,7 @@ fn sample(term: Term, voice: Voice) {
             last = at;
             thread::sleep(Duration::from_millis(1));
         }
-        voice.say(Some(term.fence().get()), What::TrustedUntil { last });
+        say(Some(term.fence().get()), What::TrustedUntil { last });
     });
 }
 
@@ -113,36 +109,22 @@ struct Writer {
 }
 
 impl Writer {
-    fn fence(&self) -> u64 {
-        self.term.fence().get()
-    }
-
     fn say(&self, what: What) {
-        self.duties.voice.say(Some(self.fence()), what);
+        say(Some(self.term.fence().get()), what);
     }
 
     async fn write(&self, text: &str) {
         // Before the check: if it passes, the lease was trusted at this instant too.
         let to = voice::now();
-        match self.term.check() {
-            Ok(permit) => {
-                let from = self.checked.swap(to, Ordering::Relaxed);
-                if from != 0 {
-                    self.say(What::Trusted { from, to });
-                }
-                self.write_under(permit.fence().get(), text).await;
-            }
-            Err(lost) => {
-                self.say(What::Unwritten { text: text.into(), cause: lost.cause.as_str().into() });
-            }
+        let Ok(permit) = self.term.check() else { return self.say(What::Unwritten { text: text.into() }) };
+        let from = self.checked.swap(to, Ordering::Relaxed);
+        if from != 0 {
+            self.say(What::Trusted { from, to });
         }
-    }
-
-    async fn write_under(&self, fence: u64, text: &str) {
         let Some(log) = self.duties.cast.log else { return };
         let answer = async {
             let mut stream = BufReader::new(TcpStream::connect(log).await?);
-            stream.write_all(format!("WRITE {fence} {text}\n").as_bytes()).await?;
+            stream.write_all(format!("WRITE {} {text}\n", permit.fence()).as_bytes()).await?;
             let mut answer = String::new();
             stream.read_line(&mut answer).await?;
             Ok(answer)
@@ -153,12 +135,9 @@ impl Writer {
     /// A write that cannot be cancelled, because it has no await. Returns whether it was refused.
     fn write_in_hand(&self, text: &str) -> bool {
         let Some(log) = self.duties.cast.log else { return false };
-        let permit = match self.term.check() {
-            Ok(permit) => permit,
-            Err(lost) => {
-                self.say(What::Unwritten { text: text.into(), cause: lost.cause.as_str().into() });
-                return false;
-            }
+        let Ok(permit) = self.term.check() else {
+            self.say(What::Unwritten { text: text.into() });
+            return false;
         };
         self.say(What::InHand { text: text.into() });
         let answer = self.blocking(|| {
@@ -174,39 +153,22 @@ impl Writer {
 
     /// Reports the answer. Returns whether it was a refusal.
     fn report_answer(&self, text: &str, answer: std::io::Result<String>) -> bool {
-        let text = text.to_owned();
-        let answer = match answer {
-            Ok(answer) => answer,
-            Err(error) => {
-                self.say(What::LogGone { error: error.to_string() });
-                return false;
+        let (text, answer) = (text.to_owned(), answer.unwrap_or_else(|error| error.to_string()));
+        let fences = Vec::from_iter(answer.split_whitespace().filter_map(|word| word.parse().ok()));
+        match (answer.split_whitespace().next(), &fences[..]) {
+            (Some("ok"), []) => self.say(What::Wrote { text }),
+            (Some("stale"), &[presented, highest]) => {
+                self.say(What::Stale { text, presented, highest });
+                // A resource that has seen a higher fence proves that this term is over.
+                self.term.outranked(Stale {
+                    presented: self.term.fence(),
+                    highest: Fence::new(highest).expect("a fence"),
+                });
+                return true;
             }
-        };
-        let words: Vec<_> = answer.split_whitespace().collect();
-        let refusal = match words[..] {
-            ["ok"] => {
-                self.say(What::Wrote { text });
-                return false;
-            }
-            ["stale", presented, highest] => presented.parse().ok().zip(highest.parse().ok()),
-            _ => None,
-        };
-        let Some((presented, highest)) = refusal else {
-            self.say(What::LogGone { error: format!("it answered {answer:?}") });
-            return false;
-        };
-        self.say(What::Stale { text, presented, highest });
-        self.on_higher_fence(presented, highest);
-        true
-    }
-
-    /// A resource that has seen a higher fence proves that this term is over.
-    fn on_higher_fence(&self, presented: u64, highest: u64) {
-        if presented == self.fence()
-            && let (Ok(presented), Ok(highest)) = (Fence::new(presented), Fence::new(highest))
-        {
-            self.term.outranked(Stale { presented, highest });
+            _ => self.say(What::LogGone { error: answer }),
         }
+        false
     }
 }
 

@@ -24,7 +24,7 @@ const STALL: u64 = 5_000_000_000;
 
 pub(crate) struct Arena<'a> {
     site: &'a Site,
-    ttl: Duration,
+    pub(crate) ttl: Duration,
     /// Some replicas reach the store through this proxy, if it has a server.
     proxy: Option<Proxy>,
     log: FencedLog,
@@ -41,16 +41,9 @@ pub(crate) struct Arena<'a> {
     born: usize,
 }
 
-/// The results that the test checks.
-pub(crate) struct Report {
-    pub(crate) history: Vec<Event>,
-    pub(crate) troubles: BTreeMap<Trouble, usize>,
-    pub(crate) longest_silence: Duration,
-}
-
 impl<'a> Arena<'a> {
     pub(crate) fn open(site: &'a Site, seed: u64) -> Self {
-        let ttl = site.least_ttl().max(TTL);
+        let ttl = site.capabilities().min_ttl.max(TTL);
         let mut arena = Self {
             site,
             ttl,
@@ -69,18 +62,14 @@ impl<'a> Arena<'a> {
         arena
     }
 
-    pub(crate) const fn ttl(&self) -> Duration {
-        self.ttl
-    }
-
     /// Starts one more candidate. Every other one has a crash witness, if the store can have one.
     fn bear(&mut self) {
         self.born += 1;
         let mut casting = self.site.replica(&format!("r{}", self.born)).ttl(self.ttl).writing_to(&self.log);
         // Timeouts must fire here, and a leader must not wait long for a killed successor.
         casting = casting.with_default_timeouts().stopping_within(Duration::from_secs(10));
-        if self.born.is_multiple_of(2) && self.site.sees_crashes() {
-            casting = casting.crash_witness();
+        if self.born.is_multiple_of(2) && self.site.capabilities().crash_witness {
+            casting = casting.flags("--crash-witness");
             self.witnessed.insert(format!("r{}", self.born));
         }
         if let Some(proxy) = &self.proxy
@@ -115,17 +104,16 @@ impl<'a> Arena<'a> {
         let fence = blocking_poll("it has a write in hand", || {
             self.running[at].order(Order::InHand("in hand".into()));
             let said = self.running[at].wait("the write in hand", |said| {
-                matches!(&said.what, What::InHand { text } | What::Unwritten { text, .. } if text == "in hand")
+                matches!(&said.what, What::InHand { text } | What::Unwritten { text } if text == "in hand")
             });
             said.fence.filter(|_| matches!(said.what, What::InHand { .. }))
         });
-        let site = self.site;
-        site.between_writes(|| self.pause(at));
+        self.site.between_writes(|| self.history.pause(&self.running[at]));
         self.bear();
         self.bear();
-        self.log.wait("another term's line", |entry| entry.fence > fence);
+        self.log.wait_behind(0, "another term's line", |entry| entry.fence > fence);
         self.running[at].order(Order::Go);
-        self.resume(at);
+        self.history.resume(&self.running[at]);
         self.running[at].wait("the refusal", |said| matches!(said.what, What::Stale { .. }));
     }
 
@@ -169,9 +157,9 @@ impl<'a> Arena<'a> {
             Trouble::Kill => self.kill(at),
             Trouble::Terminate => self.terminate(at),
             Trouble::Pause => {
-                self.pause(at);
+                self.history.pause(&self.running[at]);
                 thread::sleep(a_while);
-                self.resume(at);
+                self.history.resume(&self.running[at]);
             }
             // The handoff is not awaited, so that further faults hit it halfway.
             Trouble::HandOver => drop(self.site.hand_over(&self.running[at], None, a_while)),
@@ -228,12 +216,7 @@ impl<'a> Arena<'a> {
 
     fn kill(&mut self, at: usize) {
         let mut replica = self.running.remove(at);
-        let killed = History::now();
-        replica.kill();
-        self.history.mark(killed, replica.id(), 0, Happened::Unwanted);
-        // With a crash witness, its claim may end from this moment on, before its expiry.
-        let last = replica.said().iter().rev().find_map(|said| said.fence);
-        self.history.mark(killed, replica.id(), last.unwrap_or(0), Happened::Vacated);
+        self.history.kill(&mut replica);
         self.gone.push(replica);
         self.bear();
     }
@@ -246,25 +229,9 @@ impl<'a> Arena<'a> {
         self.bear();
     }
 
-    fn pause(&mut self, at: usize) {
-        let now = History::now();
-        self.running[at].pause();
-        let id = self.running[at].id();
-        self.history.mark(now, id, 0, Happened::Paused);
-        self.history.mark(now, id, 0, Happened::Unwanted);
-    }
-
-    fn resume(&mut self, at: usize) {
-        self.running[at].resume();
-        let now = History::now();
-        let id = self.running[at].id();
-        self.history.mark(now, id, 0, Happened::Resumed);
-        self.history.mark(now, id, 0, Happened::Wanted);
-    }
-
     /// Ends the faults, changes the leader once by plan, stops all replicas, and checks that they left nothing in the
     /// store.
-    pub(crate) fn heal_and_report(mut self) -> Report {
+    pub(crate) fn heal_and_report(mut self) -> Vec<Event> {
         self.history.mark(History::now(), "test", 0, Happened::Healed);
         self.goes_on();
         if let Some(at) = self.leader() {
@@ -294,6 +261,8 @@ impl<'a> Arena<'a> {
             .map(|entry| entry.at)
             .collect();
         let longest = taken.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0);
-        Report { history, troubles: self.troubles, longest_silence: Duration::from_nanos(longest) }
+        let (traffic, longest) = (Traffic::of(&history), Duration::from_nanos(longest));
+        eprintln!("{:?}\n{traffic:?}\nlongest time without a write: {longest:?}", self.troubles);
+        history
     }
 }

@@ -24,19 +24,9 @@ pub(crate) enum Trouble {
 impl Trouble {
     /// A random fault that applies to this store.
     pub(crate) fn any(site: &Site, dice: &mut StdRng) -> Self {
-        let all = [
-            Self::Kill,
-            Self::Pause,
-            Self::Terminate,
-            Self::HandOver,
-            Self::Force,
-            Self::Kill,
-            Self::Pause,
-            // Those below are for stores that have a server.
-            Self::Cut,
-            Self::Cut,
-            Self::Restart,
-        ];
+        use Trouble::{Cut, Force, HandOver, Kill, Pause, Restart, Terminate};
+        // The last three are for stores that have a server.
+        let all = [Kill, Pause, Terminate, HandOver, Force, Kill, Pause, Cut, Cut, Restart];
         all[dice.random_range(0..if site.server().is_some() { 10 } else { 7 })]
     }
 }

@@ -56,7 +56,7 @@ fn what_cannot_be_done_is_said_and_the_work_goes_on() {
     let scene = Scene::open(&site);
     let leader = scene.leader();
     let fence = site.fence();
-    let declining = scene.waiting(scene.casting().declining());
+    let declining = scene.waiting(scene.casting().flags("--declines"));
     declining.heard("its refusal to take over", |said| said.what == What::Declines);
     for (to, within, why) in [
         (Some(leader.id()), WITHIN, "is already the leader"),

@@ -35,7 +35,7 @@ impl Fault {
                 scene.kill(replica);
                 return None;
             }
-            Self::Pause => scene.pause(&replica),
+            Self::Pause => scene.site.between_writes(|| scene.history.pause(&replica)),
             Self::Cut(proxy) => proxy.blackhole(Direction::Both),
         }
         Some(replica)
@@ -47,7 +47,7 @@ impl Fault {
             proxy.reset();
             proxy.heal();
         } else {
-            scene.resume(replica);
+            scene.history.resume(replica);
         }
         scene.rejoins(replica);
     }
@@ -76,8 +76,8 @@ fn a_leader_that_is_cut_off_at_any_step_is_followed() {
 fn leader_fails(site: &Site, fault: &Fault, step: &str) {
     let mut scene = Scene::open(site);
     let is_killed = matches!(fault, Fault::Kill);
-    let casting = fault.prepare(site, scene.casting().patient());
-    let mut leader = scene.leading(if is_killed { casting.crash_witness() } else { casting });
+    let casting = fault.prepare(site, scene.casting().flags("--patient"));
+    let mut leader = scene.leading(if is_killed { casting.flags("--crash-witness") } else { casting });
     let (mut next, before) = (scene.candidate(), site.fence());
     leader.halt_at(step);
     let _errand = site.hand_over(&leader, Some(next.id()), WITHIN);
@@ -170,13 +170,13 @@ fn a_leader_that_comes_back_under_its_name_disturbs_nobody() {
     in_parallel(["proposed", "ready", "joined"], |step| {
         let site = crate::sqlite();
         let mut scene = Scene::open(&site);
-        let mut leader = scene.leading(scene.named("a").crash_witness());
+        let mut leader = scene.leading(scene.named("a").flags("--crash-witness"));
         let (next, before) = (scene.candidate(), site.fence());
         leader.halt_at(step);
         let _errand = site.hand_over(&leader, Some(next.id()), WITHIN);
         leader.halted(step);
         scene.kill(leader);
-        let back = scene.named("a").patient().elect();
+        let back = scene.named("a").flags("--patient").elect();
         // Either may win, and can then hand over to the other.
         scene.goes_on(site.wait_for_fence_above(before));
         let (first, mut second) = if back.leads() { (back, next) } else { (next, back) };
@@ -199,7 +199,7 @@ fn a_store_that_restarts_at_any_step_ends_no_work_for_good() {
         site.restart_server();
         leader.order(Order::Go);
         leader.wait("the end of the handoff", |said| {
-            matches!(&said.what, What::Handoff { step, .. } if ["done", "vacated"].contains(&step.as_str()))
+            matches!(&said.what, What::Handoff { step } if ["done", "vacated"].contains(&step.as_str()))
         });
         // The window may have run out during the restart, so either may lead.
         scene.goes_on(site.wait_for_fence_above(before));

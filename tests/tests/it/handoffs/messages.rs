@@ -14,7 +14,8 @@ pub(crate) fn garbage_in_an_inbox_is_ignored(site: &Site) {
     for reader in [&leader, &next] {
         match &*site.server() {
             Server::Redis(server) => put_on_redis(server, reader.id()),
-            other => put_on_postgres(other.postgres(), reader.id()),
+            Server::Postgres(server) => put_on_postgres(server, reader.id()),
+            other => panic!("no garbage for {other:?}"),
         }
     }
     scene.goes_on(before);

@@ -13,9 +13,9 @@ pub(crate) const WITHIN: Duration = Duration::from_secs(120);
 
 /// The replicas of one test. Each leader writes to one log all the time.
 pub(crate) struct Scene<'a> {
-    site: &'a Site,
+    pub(crate) site: &'a Site,
     pub(crate) log: FencedLog,
-    history: History,
+    pub(crate) history: History,
     started: Cell<usize>,
     gone: Vec<Replica>,
 }
@@ -43,7 +43,7 @@ impl<'a> Scene<'a> {
 
     /// Starts the first replica, and waits until it works.
     pub(crate) fn leader(&self) -> Replica {
-        self.leading(self.casting().patient())
+        self.leading(self.casting().flags("--patient"))
     }
 
     pub(crate) fn leading(&self, casting: Casting) -> Replica {
@@ -54,7 +54,7 @@ impl<'a> Scene<'a> {
 
     /// Starts another replica, and waits until it is in line.
     pub(crate) fn candidate(&self) -> Replica {
-        self.waiting(self.casting().patient())
+        self.waiting(self.casting().flags("--patient"))
     }
 
     pub(crate) fn waiting(&self, casting: Casting) -> Replica {
@@ -88,27 +88,8 @@ impl<'a> Scene<'a> {
     }
 
     pub(crate) fn kill(&mut self, mut replica: Replica) {
-        let from = History::now();
-        replica.kill();
-        self.history.mark(from, replica.id(), 0, Happened::Unwanted);
-        // Its claim may end from this moment on, together with its session.
-        let last = replica.said().iter().rev().find_map(|said| said.fence);
-        self.history.mark(from, replica.id(), last.unwrap_or(0), Happened::Vacated);
+        self.history.kill(&mut replica);
         self.gone.push(replica);
-    }
-
-    pub(crate) fn pause(&mut self, replica: &Replica) {
-        let from = History::now();
-        self.site.between_writes(|| replica.pause());
-        self.history.mark(from, replica.id(), 0, Happened::Paused);
-        self.history.mark(from, replica.id(), 0, Happened::Unwanted);
-    }
-
-    pub(crate) fn resume(&mut self, replica: &Replica) {
-        replica.resume();
-        let now = History::now();
-        self.history.mark(now, replica.id(), 0, Happened::Resumed);
-        self.history.mark(now, replica.id(), 0, Happened::Wanted);
     }
 
     /// Waits for the exit of a replica that was asked to stop, and asserts that it was orderly.

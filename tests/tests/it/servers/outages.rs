@@ -29,7 +29,7 @@ pub(crate) fn a_waiter_that_lost_its_subscription_still_takes_over(site: &Site) 
 pub(crate) fn a_leader_whose_session_is_cut_off_leads_on_or_is_followed(site: &Site) {
     let log = FencedLog::open();
     let elect = |id| {
-        let replica = site.replica(id).renewing_often().crash_witness().writing_to(&log);
+        let replica = site.replica(id).renewing_often().flags("--crash-witness").writing_to(&log);
         replica.writing_every(Duration::from_millis(20)).elect()
     };
     let mut a = elect("a");

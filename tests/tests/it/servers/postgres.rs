@@ -70,6 +70,8 @@ fn behind_a_pooler_that_lends_sessions_by_the_transaction_leases_are_held_and_pa
 
 #[test]
 fn extended_on_postgresql_18_a_crash_is_seen_long_before_the_ttl() {
-    let site = Site::on_server(Postgres::new().flavour(Flavour::Postgres18), REPLICA);
+    let runtime = Runtime::new().unwrap();
+    let server = runtime.block_on(Postgres::new().flavour(Flavour::Postgres18).start()).unwrap();
+    let site = Site::at(format!("{}?migrate=yes", server.url()), REPLICA);
     crate::crash::with_a_crash_witness_a_crash_is_seen_long_before_the_ttl(&site);
 }
