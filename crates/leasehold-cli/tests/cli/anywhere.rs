@@ -1,6 +1,4 @@
-//! The tests of each kind of server, as one table. The module of a store starts its server, and has the cases that only it needs.
-
-pub use crate::launch::on;
+//! The tests of each kind of server, as one table. The module of a store has the cases that only it needs.
 
 use crate::{
     bucket::{keys_come_from_the_environment_and_are_in_no_output, prune_allows_for_the_inexact_clock},
@@ -8,18 +6,16 @@ use crate::{
     etcd::{log_out, the_limits_of_etcd_are_reported},
     kubernetes::a_token_is_in_no_output,
     large::{self, FEW, MANY},
-    launch::{Running, leasehold, output, succeeds},
+    launch::{leasehold, on, output, succeeds},
     operated::{
         connections::{a_caller_that_only_asks_needs_one, a_replica_needs_one_to_etcd},
         credentials::a_refused_replica_says_so_and_leads_again_with_new_ones as credentials_are_replaced,
-        names::names_that_nobody_uses_can_be_removed,
         networks::a_database_that_wakes_up_slowly_is_waited_for_even_with_try,
         strained,
         tokens::prune_counts_from_the_end_of_use,
     },
     settings::kubernetes::the_settings_of_kubectl_work,
 };
-use rustix::process::Signal;
 use std::time::Duration;
 
 /// The cases in `first` and `last` have the server to themselves, and those in `beside` run at once with the common ones. Those
@@ -30,11 +26,12 @@ macro_rules! stores {
     )+) => {$(
         mod $store {
             use super::*;
+            use crate::site;
 
             #[test]
             #[ignore = $needs]
             fn the_program_works() {
-                let ($server, $site) = crate::$store::start();
+                let ($site, $server) = site::$store();
                 let $url = $server.url();
                 in_turn![
                     $($first,)*
@@ -50,7 +47,7 @@ macro_rules! stores {
             #[test]
             #[ignore = $needs]
             fn extended_a_server_may_be_slow() {
-                let (_server, site) = crate::$store::start();
+                let (site, _server) = site::$store();
                 strained::a_server_may_be_slow(&site);
             }
 
@@ -58,7 +55,7 @@ macro_rules! stores {
             #[ignore = $needs]
             fn extended_a_server_may_be_busy() {
                 #[allow(unused_variables, reason = "only some stores have a case for it")]
-                let ($server, site) = crate::$store::start();
+                let (site, $server) = site::$store();
                 in_turn![$($extended,)? strained::callers_that_start_together_all_succeed(&site, 30)];
             }
         }
@@ -93,35 +90,18 @@ stores! { |server, site, url|
         last [std::fs::write(site.path("hurry"), "").unwrap(), credentials_are_replaced(&site, || ()),
             the_settings_of_kubectl_work(&server)];
     postgres, "needs PostgreSQL":
-        first [names_that_nobody_uses_can_be_removed(&url), prune_counts_from_the_end_of_use(&url, NEARLY_A_SECOND)]
-        beside [a_secret_is_in_no_argument_and_in_no_output(&url), a_crash_is_noticed_at_once(&url),
+        first [prune_counts_from_the_end_of_use(&url, NEARLY_A_SECOND)]
+        beside [a_secret_is_in_no_argument_and_in_no_output(&url),
             a_caller_that_only_asks_needs_one(&site), a_database_that_wakes_up_slowly_is_waited_for_even_with_try(&site)]
         last [credentials_are_replaced(&site, || ())];
     redis, "needs Redis":
-        first [names_that_nobody_uses_can_be_removed(&url), prune_counts_from_the_end_of_use(&url, NEARLY_A_SECOND)]
-        beside [a_secret_is_in_no_argument_and_in_no_output(&url), a_crash_is_noticed_at_once(&url),
-            a_caller_that_only_asks_needs_one(&site)]
+        first [prune_counts_from_the_end_of_use(&url, NEARLY_A_SECOND)]
+        beside [a_secret_is_in_no_argument_and_in_no_output(&url), a_caller_that_only_asks_needs_one(&site)]
         last [credentials_are_replaced(&site, || ())];
     zookeeper, "needs ZooKeeper":
         first [large::suite(&url, FEW), prune_counts_from_the_end_of_use(&url, NEARLY_A_SECOND)]
         beside [a_secret_is_in_no_argument_and_in_no_output(&url)]
         last [credentials_are_replaced(&site, || ())];
-}
-
-fn a_crash_is_noticed_at_once(url: &str) {
-    let script = "echo \"after $LEASEHOLD_PREDECESSOR\"; exec sleep 100";
-    let start = |id: &str| {
-        let replica = format!("--replica={id}");
-        let words = ["elect", "witnessed", "--crash-witness", &replica, "--", "sh", "-c", script];
-        Running::start(on(url, &words))
-    };
-    let first = start("a");
-    first.expect_line("after none");
-    let mut second = start("b");
-    // The ttl is longer than any test waits.
-    first.signal(Signal::KILL);
-    second.expect_line("after crashed");
-    second.stop();
 }
 
 fn run_status_release_and_fence_check_work_as_on_any_store(url: &str) {

@@ -1,6 +1,6 @@
 //! Whatever blocks in the program, its leases are renewed.
 
-use crate::launch::{JOB, RENEWALS, Running, Store, eventually, output, with_env_of};
+use crate::launch::{RENEWALS, Running, Store, eventually, with_env_of};
 use leasehold_testkit::{needs, steps::blocking_poll_within};
 use rustix::{
     fs::{CWD, FileType, Mode, OFlags, mknodat},
@@ -29,10 +29,9 @@ fn blocking_script(store: &Store) -> Running {
 /// A host whose crontab has a job that runs on, and `more`. That job prints `up`.
 fn host(store: &Store, more: &str) -> Running {
     let long = "# leasehold: long --ttl 12s\n@every 1s echo up; exec sleep 1000\n";
-    fs::write(store.path("crontab"), format!("{long}{more}")).unwrap();
-    let mut command = store.leasehold(["crontab", "crontab"]);
-    command.args(RENEWALS).current_dir(store.path(""));
-    Running::until(command, "up")
+    let host = store.host_with(&format!("{long}{more}"), &RENEWALS);
+    host.expect_line("up");
+    host
 }
 
 #[test]
@@ -56,11 +55,9 @@ fn a_start_that_blocks_holds_up_neither_renewals_nor_other_jobs() {
 fn a_lease_that_is_lost_during_the_start_starts_nothing() {
     let store = Store::new();
     let mut script = blocking_script(&store);
-    let mut command = store.leasehold(["run", JOB, "--ttl=12s", "--", "./script"]);
-    command.current_dir(store.path(""));
-    let mut run = Running::start(command);
+    let mut run = Running::start(store.command("run job --ttl=12s -- ./script"));
     script.expect_line("blocked");
-    assert_eq!(output(&mut store.leasehold(["release", JOB, "--force", "--reason=test"])).0, 0);
+    store.ok("release job --force --reason=test");
     assert_eq!(run.code(), 76);
     script.close_stdin();
     // A command that had started would keep this output open.
@@ -99,7 +96,7 @@ fn extended_forty_busy_jobs_that_start_together_on_one_core_lose_no_lease() {
     let crontab = store.leasehold(["crontab", "crontab", "--events=events"]);
     let mut pinned = Command::new(needs::program("util-linux", "taskset"));
     pinned.args(["-c", cores.trim().split([',', '-']).next().unwrap()]);
-    pinned.arg(crontab.get_program()).args(crontab.get_args()).current_dir(store.path(""));
+    pinned.arg(crontab.get_program()).args(crontab.get_args());
     with_env_of(&mut pinned, &crontab);
     let _host = Running::start(pinned);
     let lost = || {

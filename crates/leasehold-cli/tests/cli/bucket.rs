@@ -19,10 +19,10 @@ impl Bucket {
     }
 }
 
-pub fn start() -> (Bucket, Site) {
+pub fn start() -> (Site, Bucket) {
     let s3 = block_on(S3::start()).unwrap();
     let site = Site::new("s3://leasehold?endpoint=http://ADDR", s3.addr());
-    (Bucket { keys: s3.user(&policy()).unwrap(), s3 }, site)
+    (site, Bucket { keys: s3.user(&policy()).unwrap(), s3 })
 }
 
 /// The server's clock may be 30 s off.

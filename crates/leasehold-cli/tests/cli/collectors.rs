@@ -15,7 +15,7 @@ use tokio_rustls::{
 /// process has only 2 s. `variables` are separated by spaces, and `~` stands for `OTEL_EXPORTER_OTLP_`. Returns the messages.
 fn run(store: &Store, variables: &str, is_done: impl Fn() -> bool) -> String {
     let mut run = store.run(&[], "cat");
-    run.current_dir(store.path("")).env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", "/nonexistent");
+    run.env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", "/nonexistent");
     run.env("OTEL_BSP_SCHEDULE_DELAY", "100").env("OTEL_METRIC_EXPORT_INTERVAL", "100");
     let variables = variables.replace('~', "OTEL_EXPORTER_OTLP_");
     run.envs(variables.split(' ').map(|pair| pair.split_once('=').unwrap()));

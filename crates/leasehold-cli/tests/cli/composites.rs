@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 #[test]
 fn watch_follows_the_members_of_a_group_or_semaphore_even_if_it_starts_later() {
     let store = Store::new();
-    assert_eq!(output(&mut store.leasehold(["run", "grp/other", "--", "true"])).0, 0);
+    store.ok("run grp/other -- true");
     let watch = |name| Running::start(store.leasehold(["watch", name, "--json"]));
     let acquired = |watch: &Running, count| {
         let mut leases = BTreeSet::new();
@@ -23,7 +23,7 @@ fn watch_follows_the_members_of_a_group_or_semaphore_even_if_it_starts_later() {
     let _group =
         Running::start(store.leasehold("elect grp --shards=2 --settle=1ms -- sleep 1000".split(' ')));
     assert_eq!(acquired(&watch("grp"), 2), ["grp/shard/0", "grp/shard/1"]);
-    let _holder = Running::start(store.leasehold(["run", "sem", "--limit=2", "--", "sleep", "1000"]));
+    let _holder = Running::start(store.command("run sem --limit=2 -- sleep 1000"));
     assert_eq!(acquired(&early, 1), ["sem/place/0"]);
 }
 
@@ -31,10 +31,8 @@ fn watch_follows_the_members_of_a_group_or_semaphore_even_if_it_starts_later() {
 fn a_verb_for_one_lease_or_schedule_points_to_the_members() {
     let store = Store::new();
     let start = |line: &str| {
-        Running::until(
-            store.with_script(&Vec::from_iter(line.split(' ')), &[], "echo ready; exec sleep 1000"),
-            "ready",
-        )
+        let verb = Vec::from_iter(line.split(' '));
+        Running::until(store.with_script(&verb, &[], "echo ready; exec sleep 1000"), "ready")
     };
     let _running = [start("run sem --limit=2"), start("elect grp --shards=1 --settle=1ms")];
     for (name, hint) in [("sem", "sem/place/0 is held"), ("grp", "grp/shard/INDEX")] {

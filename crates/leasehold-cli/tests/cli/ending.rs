@@ -6,17 +6,6 @@ use crate::launch::{Running, Store, eventually, runs, state};
 use rustix::process::{Pid, Signal, kill_process};
 
 #[test]
-fn a_command_that_ends_within_its_grace_is_not_killed() {
-    let store = Store::new();
-    let script = "trap 'sleep 0.2; echo cleaned; exit 0' TERM; echo ready; while :; do sleep 0.02; done";
-    let mut running = Running::until(store.elect(&["--grace=20s"], script), "ready");
-    running.signal(Signal::TERM);
-    running.expect_line("cleaned");
-    assert_eq!(running.code(), 0);
-    assert_eq!(store.status()["predecessor"]["fate"], "released");
-}
-
-#[test]
 fn a_command_that_ignores_term_is_killed_after_its_grace_even_if_it_is_stopped() {
     for stop in ["", "sh -c 'kill -STOP $$' & kill -STOP $$;"] {
         let store = Store::new();
@@ -66,34 +55,32 @@ fn an_orphan_of_an_orphan_is_ended_and_reaped() {
 }
 
 #[test]
-fn a_stopped_member_gets_its_term() {
+fn a_stopped_command_gets_its_term_and_is_not_killed_within_its_grace() {
     let store = Store::new();
-    let script = "trap 'echo term; exit 0' TERM; echo $$; kill -STOP $$; while :; do sleep 0.02; done";
+    let script =
+        "trap 'sleep 0.2; echo term; exit 0' TERM; echo $$; kill -STOP $$; while :; do sleep 0.02; done";
     let mut running = Running::start(store.elect(&["--grace=20s"], script));
     let command = running.pid_line();
     eventually("it stops", || state(command) == Some('T'));
     running.signal(Signal::TERM);
     running.expect_line("term");
-    assert_eq!(running.code(), 0);
-    assert!(!runs(command));
+    assert_eq!((running.code(), runs(command)), (0, false));
+    assert_eq!(store.status()["predecessor"]["fate"], "released");
 }
 
 #[test]
 fn a_zombie_that_its_parent_never_reaps_does_not_hold_the_wrapper() {
     let store = Store::new();
     // The subshell starts a sleep in the group and then leaves the group itself, for a program that reaps nothing.
-    let script = "(sleep 100 & echo $! > \"$0\"; exec setsid sleep 100) & echo $!; read end; exit 0";
-    let mut command = store.run(&["--grace=100ms"], script);
-    let member = store.path("member");
-    command.arg(&member).stdin(std::process::Stdio::piped());
-    let mut running = Running::start(command);
+    let script = "(sleep 100 & echo $! > member; exec setsid sleep 100) & echo $!; read end; exit 0";
+    let mut running = Running::with_input(store.run(&["--grace=100ms"], script));
     let deserter = running.pid_line();
     // As long as it is a shell it may still reap.
     eventually("it has left", || {
         let name = std::fs::read_to_string(format!("/proc/{}/comm", deserter.as_raw_pid()));
         name.is_ok_and(|name| name == "sleep\n")
     });
-    let member = Pid::from_raw(std::fs::read_to_string(member).unwrap().trim().parse().unwrap()).unwrap();
+    let member = Pid::from_raw(store.lines("member")[0].parse().unwrap()).unwrap();
     running.close_stdin();
     assert_eq!(running.code(), 0);
     assert_eq!(state(member), Some('Z'), "dead, and its parent does not care");
@@ -105,12 +92,15 @@ fn a_zombie_that_its_parent_never_reaps_does_not_hold_the_wrapper() {
 #[test]
 fn waiting_for_the_lease_can_be_broken_off() {
     let store = Store::new();
-    let _holder = Running::until(store.run(&[], "echo held; exec sleep 100"), "held");
-    for (verb, code) in [("run", 128 + 15), ("elect", 0)] {
-        let mut waiting =
-            Running::start(store.leasehold([verb, "job", "--", "sh", "-c", "echo must not run"]));
+    let _holder = store.holder(&[]);
+    for (verb, signal, code) in [
+        ("run job", Signal::TERM, 128 + 15),
+        ("elect job", Signal::TERM, 0),
+        ("slot job --at=2026-03-01T02:00Z", Signal::QUIT, 128 + 3),
+    ] {
+        let mut waiting = Running::start(store.command(&format!("{verb} -- echo must not run")));
         store.wait_for_candidates(1);
-        waiting.signal(Signal::TERM);
+        waiting.signal(signal);
         assert_eq!(waiting.code(), code, "{verb}");
         assert_eq!(store.status()["candidates"], serde_json::json!([]), "nothing of it stays (I11)");
     }

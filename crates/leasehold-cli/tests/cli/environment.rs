@@ -1,6 +1,8 @@
 //! What the command finds in its environment, and the notes that terms leave each other.
 
-use crate::launch::{JOB, Store, output};
+use crate::launch::{JOB, Running, Store, eventually, exits, output, runs};
+use rustix::process::Signal;
+use std::{fs::File, path::PathBuf};
 
 #[test]
 fn the_command_knows_its_lease_and_nothing_of_an_outer_one() {
@@ -40,7 +42,7 @@ fn each_term_has_a_higher_fence_and_knows_how_the_one_before_ended() {
     let told = |status: &str| output(store.run(&[], tells).arg(status)).1;
     assert_eq!(told("0"), "1 none finished\n");
     assert_eq!(told("3"), "2 released finished\n");
-    assert_eq!(output(&mut store.leasehold(["run", "job", "--", "/no/such/program"])).0, 127);
+    assert_eq!(output(&mut store.command("run job -- /no/such/program")).0, 127);
     assert_eq!(told("0"), "4 released failed\n", "whoever did not begin changed nothing");
     assert_eq!(told("0"), "5 released finished\n");
 }
@@ -66,23 +68,22 @@ fn a_note_goes_to_the_very_next_term_and_to_no_other() {
     let script = "test -n \"$LEASEHOLD_NOTE_IN\" && cat \"$LEASEHOLD_NOTE_IN\"; printf %s \"$0\" > \"$LEASEHOLD_NOTE_OUT\"";
     let term = |note: &str| output(store.run(&[], script).arg(note)).1;
     assert_eq!(term("from the first"), "");
+    // The next deployment names a program that is not there.
+    exits(&mut store.command("run job -- /no/such/program"), 127, "");
     assert_eq!(term("from the second"), "from the first");
     let silent = "cat \"$LEASEHOLD_NOTE_IN\"; dirname \"$LEASEHOLD_NOTE_IN\"";
     let (_, stdout, _) = output(&mut store.run(&[], silent));
     let directory = stdout.strip_prefix("from the second").unwrap().trim();
     assert!(!std::path::Path::new(directory).exists(), "{directory} goes with its term");
-    let (_, stdout, _) = output(&mut store.run(&[], "echo ${LEASEHOLD_NOTE_IN-none}"));
-    assert_eq!(stdout, "none\n");
+    assert_eq!(output(&mut store.run(&[], "echo ${LEASEHOLD_NOTE_IN-none}")).1, "none\n");
 }
 
 /// The message names the size that the file has, and the lease is free for the next term, which is given nothing.
 #[test]
 fn a_note_that_is_too_large_is_refused_and_the_lease_is_released() {
     let store = Store::new();
-    let leave = |bytes: u32| {
-        let script = format!("head -c {bytes} /dev/zero > \"$LEASEHOLD_NOTE_OUT\"");
-        output(&mut store.run(&[], &script))
-    };
+    let leave =
+        |bytes: u32| output(&mut store.run(&[], &format!("head -c {bytes} /dev/zero >$LEASEHOLD_NOTE_OUT")));
     let next = || {
         output(&mut store.run(&[], "wc -c < \"${LEASEHOLD_NOTE_IN-/dev/null}\"; echo $LEASEHOLD_PREDECESSOR"))
     };
@@ -100,21 +101,30 @@ fn a_note_that_is_too_large_is_refused_and_the_lease_is_released() {
     assert_eq!(next().1, "262144\nreleased\n", "the largest is passed on whole");
 }
 
+/// Cron and systemd start programs with an almost empty environment.
 #[test]
-fn a_relative_store_is_the_same_from_every_directory() {
+fn a_relative_store_is_the_same_from_every_directory_and_needs_no_environment() {
     let store = Store::new();
     let script = "cd / && \"$0\" fence check door $LEASEHOLD_FENCE && echo admitted";
     let mut command = store.run(&["--store=sqlite:leases.db"], script);
-    command.arg(env!("CARGO_BIN_EXE_leasehold")).current_dir(store.path(""));
-    assert_eq!(output(&mut command).1, "admitted\n");
+    command.arg(env!("CARGO_BIN_EXE_leasehold")).env_clear();
+    assert_eq!(output(&mut command), (0, "admitted\n".into(), String::new()));
 }
 
-/// Cron and systemd start programs with an almost empty environment.
+/// Cleaners of temporary files go by age, and skip a locked directory. The guard removes what a killed wrapper leaves.
 #[test]
-fn an_empty_environment_is_enough() {
+fn the_place_for_notes_is_locked_while_it_is_needed_and_goes_even_with_a_killed_wrapper() {
     let store = Store::new();
-    let mut command =
-        store.leasehold(["run", JOB, "--store", &store.url(), "--", "/bin/sh", "-c", "echo ran"]);
-    command.env_clear();
-    assert_eq!(output(&mut command), (0, "ran\n".into(), String::new()));
+    let scratch = store.path("tmp");
+    std::fs::create_dir(&scratch).unwrap();
+    let mut command = store.run(&[], "dirname \"$LEASEHOLD_NOTE_OUT\"; echo $$; exec sleep 100");
+    command.env("TMPDIR", &scratch);
+    let running = Running::start(command);
+    let notes = PathBuf::from(running.line());
+    assert!(notes.starts_with(&scratch), "{notes:?}");
+    File::open(&notes).unwrap().try_lock().expect_err("a cleaner sees that it is used");
+    let command = running.pid_line();
+    running.wait_until_idle();
+    running.signal(Signal::KILL);
+    eventually("nothing is left", || !runs(command) && std::fs::read_dir(&scratch).unwrap().next().is_none());
 }

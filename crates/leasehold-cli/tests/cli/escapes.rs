@@ -17,8 +17,7 @@ fn check(text: &str) {
 fn control_characters_are_escaped_in_every_output_and_json_keeps_its_values() {
     for format in ["--log-format=text", "--log-format=json"] {
         let store = Store::new();
-        let events = format!("--events={}", store.path("events").display());
-        let options = ["--replica", NAME, "--log=debug", format, &events];
+        let options = ["--replica", NAME, "--log=debug", format, "--events=events"];
         let mut holder =
             Running::until(store.with_script(&["run", NAME], &options, "echo up; exec sleep 100"), "up");
         let watch = Running::start(store.leasehold(["watch", NAME]));

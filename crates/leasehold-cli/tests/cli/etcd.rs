@@ -1,16 +1,10 @@
 //! The program on an etcd server.
 
 use crate::{
-    launch::{block_on, on, output},
-    site::{SECRET, Site},
+    launch::{on, output},
+    site::SECRET,
 };
-use leasehold_testkit::etcd::{Etcd, EtcdServer};
-
-pub fn start() -> (EtcdServer, Site) {
-    let server = block_on(Etcd::new().password(SECRET).start()).unwrap();
-    let site = Site::new("etcd://app@ADDR?password_file=DIR/secret", server.addr());
-    (server, site)
-}
+use leasehold_testkit::etcd::EtcdServer;
 
 pub fn log_out(server: &EtcdServer) {
     server.ctl(&["user", "delete", "app"]);

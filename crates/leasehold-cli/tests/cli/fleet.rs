@@ -177,16 +177,11 @@ fn share_failures(old: &Host<'_>, new: &Host<'_>) {
     assert!(runs[1]["failed_attempts"][1]["stderr"].as_str().unwrap().contains("/no/such"), "{history}");
 }
 
-/// A release whose program `cargo xtask release` builds, and names in `variable`.
-struct Release {
-    variable: &'static str,
-    has_groups_and_semaphores: bool,
-}
-
-fn upgrade_and_roll_back(release: &Release, url: &str) {
-    let Ok(program) = std::env::var(release.variable) else {
+/// `cargo xtask release` builds the program of a release, and names it in `variable`.
+fn upgrade_and_roll_back(variable: &str, has_groups_and_semaphores: bool, url: &str) {
+    let Ok(program) = std::env::var(variable) else {
         eprintln!("\nunmet need: the program of a release; run `cargo xtask release` in a full git clone");
-        panic!("{} is not set", release.variable);
+        panic!("{variable} is not set");
     };
     let old = Host { name: "old", program, url };
     let new = Host { name: "new", program: env!("CARGO_BIN_EXE_leasehold").to_owned(), url };
@@ -197,7 +192,7 @@ fn upgrade_and_roll_back(release: &Release, url: &str) {
     share_an_election(&old, &new);
     share_a_schedule(&old, &new);
     share_failures(&old, &new);
-    if release.has_groups_and_semaphores {
+    if has_groups_and_semaphores {
         for (first, second) in [(&old, &new), (&new, &old)] {
             share_a_group(first, second);
             share_a_semaphore(first, second);
@@ -206,47 +201,35 @@ fn upgrade_and_roll_back(release: &Release, url: &str) {
 }
 
 macro_rules! on_each_store {
-    ($name:ident, $release:expr) => {
+    ($name:ident, $variable:literal, $has_groups:literal) => {
         mod $name {
-            use crate::fleet::{Release, upgrade_and_roll_back};
+            use crate::{fleet::upgrade_and_roll_back, launch::Store, site::patient};
             use leasehold_testkit::{postgres::Postgres, redis::Redis};
 
             #[test]
             #[ignore = "needs the program of a release"]
             fn sqlite() {
-                let dir = tempfile::tempdir().unwrap();
-                let url = format!("sqlite:{}/leases.db?busy_timeout=30s", dir.path().display());
-                upgrade_and_roll_back(&$release, &url);
+                upgrade_and_roll_back($variable, $has_groups, &Store::new().url());
             }
 
             #[tokio::test]
             #[ignore = "needs Redis, and the program of a release"]
             async fn redis() {
                 let server = Redis::new().start().await.unwrap();
-                upgrade_and_roll_back(
-                    &$release,
-                    &format!("{}?timeout=30s&response_timeout=30s", server.url()),
-                );
+                upgrade_and_roll_back($variable, $has_groups, &patient(&server.url()));
             }
 
             #[tokio::test]
             #[ignore = "needs PostgreSQL, and the program of a release"]
             async fn postgres() {
                 let server = Postgres::new().start().await.unwrap();
-                let url = format!("{}?connect_timeout=30&response_timeout=30s", server.url());
-                upgrade_and_roll_back(&$release, &url);
+                upgrade_and_roll_back($variable, $has_groups, &patient(&server.url()));
             }
         }
     };
 }
 
 mod extended {
-    on_each_store!(
-        with_the_last_release,
-        Release { variable: "LEASEHOLD_RELEASED", has_groups_and_semaphores: true }
-    );
-    on_each_store!(
-        with_393a635,
-        Release { variable: "LEASEHOLD_RELEASED_393A635", has_groups_and_semaphores: false }
-    );
+    on_each_store!(with_the_last_release, "LEASEHOLD_RELEASED", true);
+    on_each_store!(with_393a635, "LEASEHOLD_RELEASED_393A635", false);
 }

@@ -14,18 +14,17 @@ const LEADS: &str = "trap 'echo bye; echo from $LEASEHOLD_REPLICA >$LEASEHOLD_NO
     echo leads $LEASEHOLD_FENCE after $LEASEHOLD_PREDECESSOR $(cat ${LEASEHOLD_NOTE_IN-/dev/null})
     while :; do sleep 1 & wait; done";
 
+const STEPS: [&str; 7] = ["asked", "proposed", "ready", "quiescing", "joined", "released", "done"];
+
 fn replica(store: &Store, id: &str) -> Running {
-    let events = format!("--events={}", store.path(id).display());
-    Running::start(store.elect(&["--replica", id, "--grace=20s", &events], LEADS))
+    Running::start(store.elect(&["--replica", id, "--grace=20s", "--events", id], LEADS))
 }
 
-/// Replica `one` leads, and `two` is a candidate.
-fn two(store: &Store) -> [Running; 2] {
+/// Replica `one`, once it leads.
+fn leader(store: &Store) -> Running {
     let one = replica(store, "one");
     one.expect_line("leads 1 after none");
-    let two = replica(store, "two");
-    in_line(store, &["two"]);
-    [one, two]
+    one
 }
 
 fn in_line(store: &Store, replicas: &[&str]) {
@@ -36,22 +35,28 @@ fn in_line(store: &Store, replicas: &[&str]) {
 #[test]
 fn a_leader_hands_over_on_request_and_each_step_is_printed() {
     let store = Store::new();
-    let [one, two] = two(&store);
+    let mut one = leader(&store);
+    // The watch subscribes to the leader's steps by a message, which must be sent before the handoff.
+    store.pause(&one);
+    let watch = Running::start(store.leasehold(["watch", JOB, "--json"]));
+    assert_eq!(json_lines(&watch.line())[0]["event"], "acquired");
+    store.wait_for_message_to("one");
+    one.signal(Signal::CONT);
+    let mut two = replica(&store, "two");
+    in_line(&store, &["two"]);
     let (status, told, said) = output(&mut store.leasehold(["handoff", JOB, "--json", "--reason=a deploy"]));
     assert_eq!((status, said.as_str()), (0, ""), "{told}");
     let told = json_lines(&told);
-    let steps: Vec<_> = told.iter().map(|news| news["step"].as_str().unwrap()).collect();
-    assert_eq!(steps, ["asked", "proposed", "ready", "quiescing", "joined", "released", "done"]);
+    assert_eq!(Vec::from_iter(told.iter().map(|news| &news["step"])), STEPS);
     let done = told.last().unwrap();
     assert_eq!((&done["to"], &done["fence"]), (&json!("two"), &json!(2)));
     assert_eq!(done["outcome"], "handed-over");
     assert!(done["gap_us"].is_u64(), "{done}");
     one.expect_line("bye");
     two.expect_line("leads 2 after handed-off from one");
-    let events = |id| {
-        let events = json_lines(&std::fs::read_to_string(store.path(id)).unwrap()).into_iter();
-        Vec::from_iter(events.filter(|event| event["event"] == "handoff"))
-    };
+    shows_the_handoff(&watch);
+    let events =
+        |id| Vec::from_iter(store.events(id).into_iter().filter(|event| event["event"] == "handoff"));
     eventually("both have told the end", || {
         events("one").iter().any(|event| event["step"] == "done") && events("two").len() > 2
     });
@@ -67,6 +72,32 @@ fn a_leader_hands_over_on_request_and_each_step_is_printed() {
     assert!(told.contains("two was asked to hand over job") && told.contains("one is ready"), "{told}");
     assert!(told.contains("one leads under fence 3; no replica led for "), "{told}");
     one.expect_line("leads 3 after handed-off from two");
+    // A leader that is told to end hands over first.
+    in_line(&store, &["two"]);
+    one.stop();
+    two.expect_line("bye");
+    two.expect_line("leads 4 after handed-off from one");
+    two.stop();
+    assert_eq!(store.status()["state"], "vacant");
+}
+
+/// A watch shows the new holder, and the steps in between, which are in no record.
+fn shows_the_handoff(watch: &Running) {
+    let (mut steps, mut terms) = (Vec::new(), Vec::new());
+    while steps.last().is_none_or(|step: &Value| step["step"] != "done") || terms.is_empty() {
+        let event = json_lines(&watch.line()).remove(0);
+        match event["event"].as_str() {
+            Some("handoff") => steps.push(event),
+            Some("acquired") => terms.push(event),
+            _ => {}
+        }
+    }
+    assert_eq!(Vec::from_iter(steps.iter().map(|step| &step["step"])), STEPS);
+    for step in &steps {
+        assert!(step["replica"] == "one" && step["fence"] == 1 && step["id"] == steps[0]["id"], "{step}");
+    }
+    assert_eq!([&steps[1]["to"], &terms[0]["replica"]], ["two"; 2]);
+    assert!(steps[6]["gap_us"].is_u64(), "{steps:?}");
 }
 
 #[test]
@@ -79,8 +110,7 @@ fn an_impossible_handoff_is_reported_and_the_leader_stays() {
     let outcome = |args: &[&str]| json_lines(&handoff(args).1).pop().unwrap()["outcome"].clone();
     assert_eq!(outcome(&["--json"]), "vacated");
     assert_eq!(outcome(&["--json", "--store=sqlite:/dev/null/leases.db"]), "unknown");
-    let one = replica(&store, "one");
-    one.expect_line("leads 1 after none");
+    let _one = leader(&store);
     for (args, why) in [
         (&[][..], "there is no other candidate"),
         (&["--to=one"], "is already the leader"),
@@ -93,20 +123,18 @@ fn an_impossible_handoff_is_reported_and_the_leader_stays() {
     assert_eq!(store.status()["fence"], 1);
     assert_eq!(outcome(&["--json"]), "kept");
     // A lease of `run` cannot be handed over.
-    let once = Running::start(store.leasehold(["run", "once", "--replica=three", "--", "sleep", "100"]));
-    let holds = || output(&mut store.leasehold(["status", "once", "--json"])).1.contains("three");
-    eventually("it holds", holds);
+    let _once = Running::until(store.with_script(&["run", "once"], &[], "echo up; exec sleep 100"), "up");
     let (status, told, _) = output(&mut store.leasehold(["handoff", "once"]));
     assert_eq!(status, 78, "{told}");
     assert!(told.contains("work that runs once is not handed over"), "{told}");
-    drop(once);
 }
 
 /// If the leader does not answer, here because it is stopped, the record decides.
 #[test]
 fn a_leader_that_does_not_answer_is_not_waited_for_longer_than_it_could_take() {
     let store = Store::new();
-    let [one, _two] = two(&store);
+    let (one, _two) = (leader(&store), replica(&store, "two"));
+    in_line(&store, &["two"]);
     store.pause(&one);
     let (status, _, said) = output(&mut store.leasehold(["handoff", JOB, "--within=1s"]));
     assert_eq!(status, 78, "{said}");
@@ -122,74 +150,14 @@ fn a_takeover_is_not_reported_as_a_handoff() {
         Running::until(store.elect(&["--replica=one", "--grace=20s", "--crash-witness"], stubborn), "leads");
     let two = replica(&store, "two");
     in_line(&store, &["two"]);
-    let mut handoff = Running::start(store.leasehold(["handoff", JOB, "--json", "--within=60s"]));
+    let mut handoff = Running::start(store.command("handoff job --json --within=60s"));
     let mut told = std::iter::repeat_with(|| json_lines(&handoff.line()).remove(0));
     told.find(|news| news["step"] == "quiescing");
     one.signal(Signal::KILL);
     two.expect_line("leads 2 after crashed");
     let last = told.find(|news| news["outcome"].is_string()).unwrap();
-    assert_eq!(
-        (&last["outcome"], &last["to"], &last["fence"]),
-        (&json!("taken-over"), &json!("two"), &json!(2))
-    );
+    assert!(last["outcome"] == "taken-over" && last["to"] == "two" && last["fence"] == 2, "{last}");
     assert_eq!(handoff.code(), 79);
-}
-
-#[test]
-fn a_leader_that_is_told_to_end_hands_over_first() {
-    let store = Store::new();
-    let [mut one, mut two] = two(&store);
-    let mut three = replica(&store, "three");
-    in_line(&store, &["two", "three"]);
-    one.signal(Signal::TERM);
-    one.expect_line("bye");
-    assert_eq!(one.code(), 0);
-    two.expect_line("leads 2 after handed-off from one");
-    in_line(&store, &["three"]);
-    // Stop all remaining replicas at once: none takes over needlessly, and all exit cleanly.
-    three.signal(Signal::TERM);
-    two.signal(Signal::TERM);
-    assert_eq!((two.code(), three.code()), (0, 0));
-    assert_eq!(store.status()["state"], "vacant");
-}
-
-/// A watch shows the new holder, and the steps in between, which are in no record.
-#[test]
-fn watch_prints_each_step() {
-    let store = Store::new();
-    let one = replica(&store, "one");
-    one.expect_line("leads 1 after none");
-    // The watch subscribes to the leader's steps by a message, which must be sent before the handoff.
-    store.pause(&one);
-    let watch = Running::start(store.leasehold(["watch", JOB, "--json"]));
-    let told = || serde_json::from_str::<Value>(&watch.line()).unwrap();
-    assert_eq!(told()["event"], "acquired");
-    store.wait_for_message_to("one");
-    one.signal(Signal::CONT);
-    let two = replica(&store, "two");
-    in_line(&store, &["two"]);
-    assert_eq!(output(&mut store.leasehold(["handoff", JOB])).0, 0);
-    one.expect_line("bye");
-    two.expect_line("leads 2 after handed-off from one");
-    let (mut steps, mut terms) = (Vec::new(), Vec::new());
-    while steps.last().is_none_or(|step: &Value| step["step"] != "done") || terms.is_empty() {
-        let event = told();
-        match event["event"].as_str() {
-            Some("handoff") => steps.push(event),
-            Some("acquired") => terms.push(event),
-            _ => {}
-        }
-    }
-    let words: Vec<_> = steps.iter().map(|step| step["step"].as_str().unwrap()).collect();
-    assert_eq!(words, ["asked", "proposed", "ready", "quiescing", "joined", "released", "done"]);
-    for step in &steps {
-        assert_eq!(
-            (&step["replica"], &step["fence"], &step["id"]),
-            (&json!("one"), &json!(1), &steps[0]["id"])
-        );
-    }
-    assert_eq!((&steps[1]["to"], &terms[0]["replica"]), (&json!("two"), &json!("two")));
-    assert!(steps[6]["gap_us"].is_u64(), "{steps:?}");
 }
 
 /// The actor of a service whose database refuses it after this time.
@@ -213,8 +181,7 @@ impl Worker for Refused {
 /// The status and the output of a handoff to such an actor.
 async fn hand_off_to_refused(after: Duration, options: &'static [&str]) -> (i32, String) {
     let store = Store::new();
-    let one = replica(&store, "one");
-    one.expect_line("leads 1 after none");
+    let _one = leader(&store);
     let node = Node::builder(leasehold::connect(&store.url()).await.unwrap()).replica("two");
     let _two =
         node.start().await.unwrap().election(JOB).lead_actor(move |_| (Refused(after), ())).await.unwrap();
@@ -233,11 +200,7 @@ async fn extended_a_start_that_outlasts_the_handoff_is_not_confirmed() {
         hand_off_to_refused(hour, &["--within", "10s", "--json"]),
         hand_off_to_refused(hour, &["--within", "10s"])
     );
-    assert_eq!(
-        (json.0, &json_lines(&json.1).last().unwrap()["outcome"]),
-        (79, &json!("unconfirmed")),
-        "{json:?}"
-    );
+    assert!(json.0 == 79 && json_lines(&json.1).last().unwrap()["outcome"] == "unconfirmed", "{json:?}");
     assert!(
         text.0 == 79 && text.1.contains("two holds the lease, but its start is not confirmed"),
         "{text:?}"

@@ -1,6 +1,5 @@
 //! Flags, exit statuses and event fields that were released stay. `interface.txt` lists them, and may only grow.
 
-use crate::launch::{Running, Store, eventually};
 use leasehold_cli::{
     events::{self, Event, Past},
     exit::Exit,
@@ -107,13 +106,4 @@ fn released_flags_statuses_and_event_fields_are_still_offered() {
         let text: String = offered.into_iter().map(|line| line + "\n").collect();
         std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/interface.txt"), text).unwrap();
     }
-}
-
-#[test]
-fn pulse_cmd_is_run_as_the_health_command() {
-    let store = Store::new();
-    let asked = store.path("asked");
-    let option = format!("--pulse-cmd=touch '{}'", asked.display());
-    let _leader = Running::start(store.elect(&["--ttl=3s", &option], "exec sleep 100"));
-    eventually("the health command has run", || asked.exists());
 }

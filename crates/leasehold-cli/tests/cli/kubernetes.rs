@@ -14,7 +14,7 @@ const PLUGIN: &str = r#"
     [ "$token" = wrong ] && life=9999
     echo "{\"status\": {\"token\": \"$token\", \"expirationTimestamp\": \"$(date -u -d "$life sec" +%FT%TZ)\"}}""#;
 
-pub fn start() -> (KubeApiServer, Site) {
+pub fn start() -> (Site, KubeApiServer) {
     let server = block_on(KubeApiServer::start()).unwrap();
     let exec = "exec: { apiVersion: client.authentication.k8s.io/v1, command: sh, args: [DIR/plugin] }";
     let config = fs::read_to_string(server.kubeconfig(server.addr(), SECRET)).unwrap();
@@ -22,7 +22,7 @@ pub fn start() -> (KubeApiServer, Site) {
         config.replace(&server.addr().to_string(), "ADDR").replace(&format!("token: \"{SECRET}\""), exec);
     let site = Site::new("kubernetes:default?kubeconfig=CONFIG", server.addr()).with_config(config);
     fs::write(site.path("plugin"), PLUGIN).unwrap();
-    (server, site)
+    (site, server)
 }
 
 pub fn a_token_is_in_no_output(server: &KubeApiServer) {

@@ -7,8 +7,7 @@ mod pruning;
 mod verbs;
 
 use crate::{
-    anywhere::on,
-    launch::{Store, block_on, output, succeeds},
+    launch::{Store, block_on, on, output, succeeds},
     site::patient,
 };
 use leasehold::SharedStore;

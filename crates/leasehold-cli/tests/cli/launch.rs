@@ -110,8 +110,28 @@ impl Store {
         format!("sqlite:{}?busy_timeout=30s", self.path("leases.db").display())
     }
 
+    /// The program, in the folder of the store.
     pub fn leasehold<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Command {
-        on(&self.url(), &Vec::from_iter(args))
+        let mut command = on(&self.url(), &Vec::from_iter(args));
+        command.current_dir(&self.dir);
+        command
+    }
+
+    /// The same, with arguments that are separated by blanks.
+    pub fn command(&self, line: &str) -> Command {
+        self.leasehold(line.split(' '))
+    }
+
+    /// Runs a line that must succeed. Returns stdout.
+    #[track_caller]
+    pub fn ok(&self, line: &str) -> String {
+        succeeds(&mut self.command(line))
+    }
+
+    /// A `run` that holds [`JOB`] until it is ended.
+    #[track_caller]
+    pub fn holder(&self, options: &[&str]) -> Running {
+        Running::until(self.run(options, "echo held; exec sleep 100"), "held")
     }
 
     /// `run` around a shell script.
@@ -126,6 +146,17 @@ impl Store {
 
     pub fn with_script(&self, verb: &[&str], options: &[&str], script: &str) -> Command {
         self.leasehold([verb, options, &["--", "sh", "-c", script]].concat())
+    }
+
+    /// The lines of a file, none if there is no file yet.
+    pub fn lines(&self, name: &str) -> Vec<String> {
+        let text = fs::read_to_string(self.path(name)).unwrap_or_default();
+        text.lines().map(str::to_owned).collect()
+    }
+
+    /// The events that `--events` has written to a file.
+    pub fn events(&self, name: &str) -> Vec<serde_json::Value> {
+        json_lines(&fs::read_to_string(self.path(name)).unwrap())
     }
 
     /// The status of [`JOB`].
@@ -345,14 +376,16 @@ pub fn succeeds(command: &mut Command) -> String {
     stdout
 }
 
-pub fn json_lines(text: &str) -> Vec<serde_json::Value> {
-    text.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
+/// Runs to its end, which must be this status, with `cause` on stderr and nothing on stdout. Returns stderr.
+#[track_caller]
+pub fn exits(command: &mut Command, status: i32, cause: &str) -> String {
+    let (code, out, said) = output(command);
+    assert!(code == status && out.is_empty() && said.contains(cause), "{command:?}: {code} {out}{said}");
+    said
 }
 
-pub fn with_args<S: AsRef<OsStr>>(args: impl IntoIterator<Item = S>) -> Command {
-    let mut command = leasehold();
-    command.args(args);
-    command
+pub fn json_lines(text: &str) -> Vec<serde_json::Value> {
+    text.lines().map(|line| serde_json::from_str(line).expect(line)).collect()
 }
 
 /// The command inside of a shell script, which finds it as `"$0" "$@"`.
@@ -365,8 +398,11 @@ pub fn in_shell(script: &str, command: &Command) -> Command {
     shell
 }
 
-/// Gives one command the environment that was set for another.
+/// Gives one command the environment and the folder that were set for another.
 pub fn with_env_of(command: &mut Command, other: &Command) {
+    if let Some(dir) = other.get_current_dir() {
+        command.current_dir(dir);
+    }
     for (name, value) in other.get_envs() {
         match value {
             Some(value) => command.env(name, value),

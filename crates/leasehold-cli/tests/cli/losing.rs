@@ -1,6 +1,6 @@
 //! The lease is lost, or given up, while the command runs (B121).
 
-use crate::launch::{JOB, Running, Store, output, state};
+use crate::launch::{Running, Store, output, state};
 use rustix::process::Signal;
 
 #[test]
@@ -12,7 +12,7 @@ fn an_election_goes_on_after_a_loss_and_after_the_command_has_ended() {
     ));
     running.expect_line("1 none");
     running.expect_line("2 released");
-    assert_eq!(output(&mut store.leasehold(["release", JOB, "--force", "--reason=test"])).0, 0);
+    store.ok("release job --force --reason=test");
     running.expect_line("3 forced");
     running.stop();
     let said = running.stderr();
@@ -22,7 +22,7 @@ fn an_election_goes_on_after_a_loss_and_after_the_command_has_ended() {
 #[test]
 fn an_election_whose_command_does_not_exist_is_no_endless_loop() {
     let store = Store::new();
-    assert_eq!(output(&mut store.leasehold(["elect", JOB, "--", "no-such-command-anywhere"])).0, 127);
+    assert_eq!(output(&mut store.command("elect job -- no-such-command-anywhere")).0, 127);
     assert_eq!(store.status()["predecessor"]["fate"], "released");
 }
 
@@ -41,7 +41,6 @@ mod real_deadline {
         cases::at_once,
         launch::{Running, Store, eventually, runs},
     };
-    use std::fs;
 
     #[test]
     fn a_wrapper_that_is_cut_off_from_the_store_ends_its_command() {
@@ -56,9 +55,8 @@ mod real_deadline {
 
     fn a_command_ends_before_the_next_one_begins() {
         let store = Store::new();
-        let log = store.path("log");
         let script = |name: &str| {
-            let work = format!("echo {name} >> '{}'", log.display());
+            let work = format!("echo {name} >> log");
             format!("trap 'echo term' TERM; {work}; echo up; while :; do {work}; sleep 0.1; done")
         };
         let mut first = Running::until(store.run(&TIMING, &script("first")), "up");
@@ -68,7 +66,7 @@ mod real_deadline {
         assert_eq!(first.code(), 76);
         drop(locked);
         second.expect_line("up");
-        let log = fs::read_to_string(&log).unwrap();
+        let log = store.lines("log").concat();
         assert!(log.find("second").unwrap() > log.rfind("first").unwrap(), "one after the other");
     }
 
@@ -108,7 +106,8 @@ mod real_deadline {
 
     fn a_check_knows_the_place_of_a_semaphore() {
         let store = Store::new();
-        let options = ["--limit=1", "--ttl=15s", "--health-cmd=echo place $LEASEHOLD_PLACE >&2; false"];
+        // `--pulse-cmd` is the released name of `--health-cmd`.
+        let options = ["--limit=1", "--ttl=15s", "--pulse-cmd=echo place $LEASEHOLD_PLACE >&2; false"];
         let mut running = Running::start(store.run(&options, "exec sleep 100"));
         running.expect_error("place 0");
         assert_eq!(running.code(), 76);
@@ -116,15 +115,12 @@ mod real_deadline {
 
     fn a_good_check_is_repeated_under_the_same_term() {
         let store = Store::new();
-        let checks = store.path("checks");
         // `cat` would hang if it had the command's input.
-        let check = format!("echo $LEASEHOLD_FENCE >> '{}'; cat", checks.display());
-        let options = ["--ttl=15s", "--health-cmd", &check];
+        let options = ["--ttl=15s", "--health-cmd=echo $LEASEHOLD_FENCE >> checks; cat"];
         let mut running = Running::with_input(store.run(&options, "read end; exit 5"));
-        let fences = || fs::read_to_string(&checks).unwrap_or_default();
-        eventually("three checks have run", || fences().lines().count() >= 3);
+        eventually("three checks have run", || store.lines("checks").len() >= 3);
         running.close_stdin();
         assert_eq!(running.code(), 5);
-        assert!(fences().lines().all(|fence| fence == "1"));
+        assert!(store.lines("checks").iter().all(|fence| fence == "1"));
     }
 }

@@ -1,48 +1,31 @@
 //! A command that asks for what one of its ancestors holds is refused, and does not wait for ever.
 
-use crate::launch::{Store, output};
-
-/// Runs the program, with `L` for a further call of it.
-fn nest(store: &Store, line: &str) -> (i32, String) {
-    let words = line.split(' ').flat_map(|word| match word {
-        "L" => vec![env!("CARGO_BIN_EXE_leasehold")],
-        "run" | "elect" | "slot" => vec![word, "--ttl=60s"],
-        _ => vec![word],
-    });
-    let (code, _, stderr) = output(&mut store.leasehold(words));
-    (code, stderr)
-}
+use crate::launch::{Store, exits};
 
 #[test]
-fn what_an_ancestor_holds_is_not_waited_for() {
-    for line in [
-        "run a -- L run a -- true",
-        "run a -- L run b -- L run a -- true",
-        "run a -- L run b -- L run c -- L elect a -- true",
-        "run a -- L slot a --at=2026-03-01T02:00Z -- true",
-        "slot a --at=2026-03-01T02:00Z --attempts=1 -- L run b -- L run a -- true",
-        "run a --limit=2 -- L run a --limit=2 -- L run a --limit=2 -- true",
-        "run a -- L fence check door 1 -- L fence check door 1 -- true",
-    ] {
-        let (code, stderr) = nest(&Store::new(), line);
-        assert_eq!(
-            (code, stderr.contains("by the command that started this one")),
-            (75, true),
-            "{line}: {stderr}"
-        );
-    }
-}
-
-#[test]
-fn a_free_place_another_gate_and_another_store_are_no_deadlock() {
+fn only_what_an_ancestor_holds_is_not_waited_for() {
     let other = Store::new();
-    for line in [
-        "run a -- L run b -- true",
-        "run a --limit=2 -- L run b -- L run a --limit=2 -- true",
-        "run a -- L fence check door 1 -- L fence check window 1 -- true",
-        &format!("run a -- L run b --store={} -- L run a -- true", other.url()),
+    // `L` is a further call of the program.
+    for (line, status) in [
+        ("run a -- L run a -- true", 75),
+        ("run a -- L run b -- L run a -- true", 75),
+        ("run a -- L run b -- L run c -- L elect a -- true", 75),
+        ("run a -- L slot a --at=2026-03-01T02:00Z -- true", 75),
+        ("slot a --at=2026-03-01T02:00Z --attempts=1 -- L run b -- L run a -- true", 75),
+        ("run a --limit=2 -- L run a --limit=2 -- L run a --limit=2 -- true", 75),
+        ("run a -- L fence check door 1 -- L fence check door 1 -- true", 75),
+        ("run a -- L run b -- true", 0),
+        ("run a --limit=2 -- L run b -- L run a --limit=2 -- true", 0),
+        ("run a -- L fence check door 1 -- L fence check window 1 -- true", 0),
+        (&format!("run a -- L run b --store={} -- L run a -- true", other.url()), 0),
     ] {
-        let (code, stderr) = nest(&Store::new(), line);
-        assert_eq!((code, &*stderr), (0, ""), "{line}");
+        let words = line.split(' ').flat_map(|word| match word {
+            "L" => vec![env!("CARGO_BIN_EXE_leasehold")],
+            "run" | "elect" | "slot" => vec![word, "--ttl=60s"],
+            _ => vec![word],
+        });
+        let cause = if status == 0 { "" } else { "by the command that started this one" };
+        let said = exits(&mut Store::new().leasehold(words), status, cause);
+        assert_eq!(said.is_empty(), status == 0, "{line}: {said}");
     }
 }

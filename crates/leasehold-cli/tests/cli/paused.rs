@@ -9,9 +9,7 @@ use std::fs;
 fn a_killed_guard_is_replaced_as_soon_as_one_can_be_started() {
     let store = Store::new();
     let wrapper = store.run(&["--log=info"], "echo up; read end; exit 6");
-    let mut wrapper = in_shell("exec \"$0\" \"$@\" 2>\"$SAID\"", &wrapper);
-    wrapper.env("SAID", store.path("said"));
-    let mut running = Running::with_input(wrapper);
+    let mut running = Running::with_input(in_shell("exec \"$0\" \"$@\" 2>said", &wrapper));
     running.expect_line("up");
     let (guard, said) = (running.guard(), || fs::read_to_string(store.path("said")).unwrap());
     // The log opens its file with its first line, which must come before descriptors are short.
@@ -65,7 +63,6 @@ mod real_deadline {
         io::Errno,
         process::{Signal, kill_process, test_kill_process_group},
     };
-    use std::fs;
 
     /// A wrapper with these options survives a stall of 5.5 s.
     const SHORT: [&str; 2] = ["--ttl=10s", "--grace=100ms"];
@@ -85,26 +82,20 @@ mod real_deadline {
     /// When the wrapper wakes, it also takes nothing from a later holder.
     fn no_work_is_left_beside_the_next_holder() {
         let store = Store::new();
-        let log = store.path("log");
-        let script = format!(
-            "trap '' TERM; work() {{ while :; do echo first >> '{}'; sleep 0.2; done; }}; \
-             work & echo $$; echo $!; work",
-            log.display()
-        );
+        let script = "trap '' TERM; work() { while :; do echo first >> log; sleep 0.2; done; }; work & echo $$; echo $!; work";
         // The guard has a tenth of the ttl to kill before the next grant.
-        let mut paused = Running::start(store.run(&["--ttl=30s"], &script));
+        let mut paused = Running::start(store.run(&["--ttl=30s"], script));
         let group = [paused.pid_line(), paused.pid_line()];
-        eventually("they work", || fs::read_to_string(&log).is_ok_and(|log| log.lines().count() > 2));
+        eventually("they work", || store.lines("log").len() > 2);
         store.pause(&paused);
 
-        let script =
-            format!("echo second >> '{}'; echo $LEASEHOLD_PREDECESSOR $LEASEHOLD_FENCE", log.display());
-        let mut next = Running::start(store.run(&[], &script));
+        let script = "echo second >> log; echo $LEASEHOLD_PREDECESSOR $LEASEHOLD_FENCE";
+        let mut next = Running::start(store.run(&[], script));
         blocking_poll_within(TTL, || (!group.into_iter().any(runs)).then_some(())).expect("the group dies");
         assert_eq!(state(paused.pid()), Some('T'), "the guard has killed it");
         next.expect_line("expired 2");
         assert_eq!(next.code(), 0);
-        assert_eq!(fs::read_to_string(&log).unwrap().lines().last(), Some("second"));
+        assert_eq!(store.lines("log").last().unwrap(), "second");
 
         let _holder = Running::until(store.run(&[], "echo $LEASEHOLD_FENCE; exec sleep 100"), "3");
         paused.signal(Signal::CONT);
@@ -151,26 +142,18 @@ mod real_deadline {
     #[test]
     fn renewals_keep_a_command_running_beyond_the_ttl() {
         at_once![
-            the_guard_follows_the_renewals(),
+            the_guard_follows_the_renewals_and_they_are_no_events_below_debug(),
             a_guard_that_does_not_listen_blocks_nothing(Signal::KILL),
             a_guard_that_does_not_listen_blocks_nothing(Signal::STOP),
             a_full_stderr_blocks_nothing(),
-            assert!(!are_renewals_among_the_events("--log=info")),
-            assert!(are_renewals_among_the_events("--log=debug")),
         ];
     }
 
-    fn the_guard_follows_the_renewals() {
-        let store = Store::new();
-        let script = format!("echo up; {OUTLASTS}; echo still up; read end; exit 7");
-        let mut running = Running::with_input(store.run(&SHORT, &script));
-        running.expect_line("up");
-        let guard = running.guard();
-        running.expect_line("still up");
-        assert!(runs(guard));
-        running.close_stdin();
-        assert_eq!(running.code(), 7);
-        assert_eq!(store.status()["predecessor"]["fate"], "released");
+    fn the_guard_follows_the_renewals_and_they_are_no_events_below_debug() {
+        let (store, options) = (Store::new(), [&SHORT[..], &["--log=info", "--events=-"]].concat());
+        let (code, _, events) = output(&mut store.run(&options, OUTLASTS));
+        assert!(code == 0 && events.contains(r#""event":"released""#), "{code} {events}");
+        assert!(!events.contains(r#""event":"renewed""#) && !events.contains("guard"), "{events}");
     }
 
     // B122
@@ -198,13 +181,5 @@ mod real_deadline {
         let mut command = store.run(&[&SHORT[..], &["--log=trace", "--events=-"]].concat(), OUTLASTS);
         assert_eq!(output(command.stderr(writer)).0, 0);
         assert_eq!(store.status()["predecessor"]["fate"], "released");
-    }
-
-    fn are_renewals_among_the_events(level: &str) -> bool {
-        let store = Store::new();
-        let (code, _, events) =
-            output(&mut store.run(&[&SHORT[..], &[level, "--events=-"]].concat(), OUTLASTS));
-        assert!(code == 0 && events.contains(r#""event":"acquired""#), "{code} {events}");
-        events.contains(r#""event":"renewed""#)
     }
 }

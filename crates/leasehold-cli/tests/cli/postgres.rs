@@ -2,8 +2,8 @@
 
 use crate::{
     cases::in_turn,
-    launch::{Running, block_on, on, output, succeeds},
-    site::{SECRET, Site},
+    launch::{Running, block_on, exits, on, output, succeeds},
+    site::SECRET,
 };
 use leasehold_testkit::postgres::{Postgres, PostgresServer};
 
@@ -14,12 +14,6 @@ pub fn migrated(postgres: Postgres) -> PostgresServer {
     server
 }
 
-pub fn start() -> (PostgresServer, Site) {
-    let server = migrated(Postgres::new().password(SECRET));
-    let site = Site::new("postgres://postgres@ADDR/postgres?password_file=DIR/secret", server.addr());
-    (server, site)
-}
-
 #[test]
 #[ignore = "needs PostgreSQL"]
 fn an_empty_database_can_be_laid_out() {
@@ -28,27 +22,14 @@ fn an_empty_database_can_be_laid_out() {
         server.sql(&format!("CREATE DATABASE {name}"));
         format!("postgres://postgres@{}/{name}", server.addr())
     };
-    let (empty, strict) = (database("empty"), database("strict"));
+    let strict = database("strict");
     // A snapshot from before the others had finished must not be looked at.
     server.sql("ALTER DATABASE strict SET default_transaction_isolation = 'serializable'");
     in_turn![
-        a_database_without_the_layout_is_refused_with_what_to_do(&empty),
         a_verb_that_reads_creates_the_schema_only_if_the_address_asks(&database),
         any_number_of_hosts_may_lay_out_a_database_at_once(&strict),
         the_printed_statements_lay_out_a_database_for_a_role_that_may_nothing_else(&server),
     ];
-}
-
-/// A start without the schema names the remedy, and repeating the migration is harmless.
-fn a_database_without_the_layout_is_refused_with_what_to_do(url: &str) {
-    let (code, out, err) = output(&mut on(url, &["run", "job", "--", "echo", "worked"]));
-    assert_eq!((code, &*out), (69, ""), "{err}");
-    assert!(err.contains("doctor --migrate"), "{err}");
-    for _ in 0..2 {
-        succeeds(&mut on(url, &["doctor", "--migrate"]));
-    }
-    let (code, out, err) = output(&mut on(url, &["run", "job", "--", "echo", "worked"]));
-    assert!(code == 0 && out.contains("worked"), "{code} {out} {err}");
 }
 
 fn a_verb_that_reads_creates_the_schema_only_if_the_address_asks(database: &impl Fn(&str) -> String) {
@@ -57,8 +38,7 @@ fn a_verb_that_reads_creates_the_schema_only_if_the_address_asks(database: &impl
     {
         let (url, words) = (database(name), Vec::from_iter(line.split(' ')));
         for _ in 0..2 {
-            let (code, _, err) = output(&mut on(&url, &words));
-            assert!(code == 69 && err.contains("does not exist"), "{line}: {code} {err}");
+            exits(&mut on(&url, &words), 69, "does not exist");
         }
         let (code, _, err) = output(&mut on(&format!("{url}?migrate=yes&password={SECRET}"), &words));
         assert!(code == expected && !err.contains(SECRET), "{line}: {code} {err}");
@@ -69,11 +49,14 @@ fn a_verb_that_reads_creates_the_schema_only_if_the_address_asks(database: &impl
 
 /// An init container of each pod does it.
 fn any_number_of_hosts_may_lay_out_a_database_at_once(url: &str) {
+    let mut run = on(url, &["run", "job", "--", "echo", "worked"]);
+    exits(&mut run, 69, "doctor --migrate");
     for _ in 0..2 {
         for mut host in [(); 6].map(|()| Running::start(on(url, &["doctor", "--migrate"]))) {
             assert_eq!(host.code(), 0, "{}", host.stderr());
         }
     }
+    assert_eq!(succeeds(&mut run), "worked\n");
 }
 
 /// What an administrator runs by hand does as much as `--migrate`, and a role needs no more than what is printed for it.

@@ -16,7 +16,6 @@ use std::{
     io::Write,
     os::fd::OwnedFd,
     process::{Command, Stdio},
-    time::Duration,
 };
 
 /// The user's side of a terminal, with a session of programs at the other.
@@ -103,22 +102,15 @@ impl Pty {
         tcgetpgrp(&self.keyboard).unwrap()
     }
 
-    /// Waits until a command has the terminal and waits for input.
+    /// Waits until this command, or else any, has the terminal and waits for input.
     ///
     /// The kernel discards a Ctrl-Z that is pressed while a stopped command is being given the terminal, because CONT
     /// follows.
     #[track_caller]
-    pub fn waits_for_a_key(&self, command: Pid) {
+    pub fn waits_for_a_key(&self, command: Option<Pid>) {
         self.eventually("the command reads from the terminal", || {
-            tcgetpgrp(&self.keyboard) == Ok(command) && state(command) == Some('S')
-        });
-    }
-
-    /// As [`waits_for_a_key`](Self::waits_for_a_key), of a command that has the terminal and whose number is not known here.
-    #[track_caller]
-    pub fn is_waited_at(&self) {
-        self.eventually("who has the terminal reads from it", || {
-            tcgetpgrp(&self.keyboard).is_ok_and(|command| state(command) == Some('S'))
+            tcgetpgrp(&self.keyboard)
+                .is_ok_and(|group| command.is_none_or(|it| it == group) && state(group) == Some('S'))
         });
     }
 
@@ -134,16 +126,6 @@ impl Pty {
 
     pub fn echoes(&self) -> bool {
         tcgetattr(&self.line).unwrap().local_modes.contains(LocalModes::ECHO)
-    }
-
-    /// Presses a key again and again, until a process has ended.
-    #[track_caller]
-    pub fn press_until_it_ends(&self, key: &str, process: Pid) {
-        self.eventually("the process ends", || {
-            (&self.keyboard).write_all(key.as_bytes()).unwrap();
-            std::thread::sleep(Duration::from_millis(50));
-            !crate::launch::runs(process)
-        });
     }
 
     /// The exit status of the program at the other side, once it has ended.

@@ -34,8 +34,8 @@ fn a_verb_that_needs_an_existing_store_creates_none() {
 #[test]
 fn a_verb_that_reads_creates_the_file_if_the_address_asks() {
     let store = Store::new();
-    let (code, _, stderr) = output(&mut on(&format!("{}&mode=rwc", store.url()), &["status"]));
-    assert_eq!((code, store.path("leases.db").exists()), (0, true), "{stderr}");
+    store.ok(&format!("status --store={}&mode=rwc", store.url()));
+    assert!(store.path("leases.db").exists());
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_dry_run_names_what_prune_then_removes() {
     for name in ["old/1", "old/2", "new"] {
         assert_eq!(output(&mut store.leasehold(["run", name, "--", "true"])).0, 0);
     }
-    assert_eq!(output(&mut store.leasehold(["fence", "check", "door", "1", "--lease=old/1"])).0, 0);
+    store.ok("fence check door 1 --lease=old/1");
     let prune =
         |options: &[&str]| output(store.leasehold(["prune", "--retired=old/", "--log=info"]).args(options));
     let before = output(&mut store.leasehold(["status", "--json"])).1;

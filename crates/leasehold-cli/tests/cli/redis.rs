@@ -1,16 +1,7 @@
 //! The program on a Redis server.
 
-use crate::{
-    launch::{block_on, on, output},
-    site::{SECRET, Site},
-};
-use leasehold_testkit::redis::{Redis, RedisServer};
-
-pub fn start() -> (RedisServer, Site) {
-    let server = block_on(Redis::new().password(SECRET).start()).unwrap();
-    let site = Site::new("redis://ADDR?password_file=DIR/secret", server.addr());
-    (server, site)
-}
+use crate::launch::{block_on, on, output};
+use leasehold_testkit::redis::Redis;
 
 /// Dangerous settings are reported once, by verbs that hold leases and by `doctor`.
 #[test]

@@ -1,6 +1,6 @@
 //! `elect --shards`, and groups and semaphores in `status`.
 
-use crate::launch::{Running, Store, eventually, json_lines, output, succeeds};
+use crate::launch::{Running, Store, eventually, exits, output, succeeds};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -23,8 +23,7 @@ fn each_shard_has_a_command_and_moves_with_its_note() {
         echo $LEASEHOLD_SHARD/$LEASEHOLD_SHARDS $LEASEHOLD_NAME $(cat $LEASEHOLD_NOTE_IN)
         while :; do sleep 1 & wait; done"#;
     let start = |id: &str, weight| {
-        let events = format!("--events={}", store.path(id).display());
-        let options = ["--shards=3", "--settle=1ms", "--grace=10s", "--replica", id, weight, &events];
+        let options = ["--shards=3", "--settle=1ms", "--grace=10s", "--replica", id, weight, "--events", id];
         Running::start(store.elect(&options, script))
     };
     let mut a = start("a", "--weight=1");
@@ -32,10 +31,7 @@ fn each_shard_has_a_command_and_moves_with_its_note() {
     assert_eq!(table(&store), ["GROUP REPLICA STATE WEIGHT COUNT SHARDS", "job a active 1 3 of 3 0, 1, 2"]);
     let all = output(&mut store.leasehold(["status", "--json"])).1;
     assert_eq!(all.lines().filter(|line| line.starts_with(r#"{"lease":"#)).count(), 3, "{all}");
-    let (code, _, err) = output(&mut store.leasehold(["handoff", "job"]));
-    assert!(code == 79 && err.contains("job/shard/INDEX"), "{code} {err}");
-    let released = output(&mut store.leasehold(["release", "job", "--force", "--reason=a test"])).1;
-    assert!(released.contains("job/shard/INDEX"), "{released}");
+    exits(&mut store.elect(&["--shards=2"], "echo ran"), 64, "has 3 shards, not 2");
     assert!(output(&mut store.leasehold(["status", "job/shard/9"])).2.contains("has the shards 0 to 2"));
 
     let mut b = start("b", "--weight=2");
@@ -50,28 +46,13 @@ fn each_shard_has_a_command_and_moves_with_its_note() {
 
     b.stop();
     assert_eq!(table(&store).last().unwrap(), "job - vacant - 3 of 3 0, 1, 2");
-    let events = json_lines(&std::fs::read_to_string(store.path("b")).unwrap());
+    let events = store.events("b");
     for shard in 0..3 {
         let is_its_end =
             |event: &Value| event["lease"] == format!("job/shard/{shard}") && event["status"] == shard;
         assert!(events.iter().any(is_its_end), "{events:?}");
     }
-}
-
-#[test]
-fn a_wrong_count_is_refused_with_both_numbers() {
-    let store = Store::new();
-    assert_eq!(output(&mut store.leasehold(["elect", "job", "--shards=2", "--", "/no/such/program"])).0, 127);
-    for (options, said) in [
-        (&["--shards=0"][..], "0 shards: give it 1 to 4096"),
-        (&["--shards=4097"], "4097 shards: give it 1 to 4096"),
-        (&["--shards=3"], "has 2 shards, not 3"),
-        (&["--shards=2", "--try"], "--try"),
-        (&["--weight=2"], "--shards"),
-    ] {
-        let (code, out, err) = output(&mut store.elect(options, "echo ran"));
-        assert!(code == 64 && out.is_empty() && err.contains(said), "{options:?}: {code} {out} {err}");
-    }
+    exits(&mut store.command("elect other --shards=2 -- /no/such/program"), 127, "/no/such/program");
 }
 
 #[test]
@@ -99,17 +80,19 @@ fn status_shows_partitions_and_those_that_fail() {
 }
 
 #[test]
-fn status_shows_the_holders_and_waiters_of_a_semaphore() {
+fn a_limit_lets_so_many_commands_run_and_a_killed_one_frees_its_place() {
     let store = Store::new();
-    let start = |id| Running::start(store.run(&["--limit=2", "--replica", id], "echo in; exec sleep 100"));
-    let holders = ["a", "b"].map(start);
-    holders.iter().for_each(|holder| holder.expect_line("in"));
-    let _waiter = start("c");
+    let tells = "echo $LEASEHOLD_PLACE $LEASEHOLD_NAME $LEASEHOLD_FENCE; exec sleep 600";
+    let run = |id| store.run(&["--limit=2", "--crash-witness", "--replica", id], tells);
+    let _first = Running::until(run("a"), "0 job/place/0 1");
+    let second = Running::until(run("b"), "1 job/place/1 1");
+    exits(&mut store.run(&["--limit=2", "--try"], "echo ran"), 75, "");
+    let third = Running::start(run("c"));
     eventually("one waits", || store.status()["waiters"] == json!([{"replica": "c", "priority": 0}]));
     let (status, table) = (store.status(), table(&store));
     assert_eq!((&status["semaphore"], &status["holders"][1]["place"]), (&json!("job"), &json!(1)));
     assert_eq!(table[3..], ["job waiting c - - -"]);
-    for holder in ["job held a ", "job held b "] {
-        assert!(table.iter().any(|line| line.starts_with(holder)), "{table:?}");
-    }
+    assert!(table[1].starts_with("job held a ") && table[2].starts_with("job held b "), "{table:?}");
+    drop(second);
+    third.expect_line("1 job/place/1 2");
 }

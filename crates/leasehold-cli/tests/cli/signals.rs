@@ -2,17 +2,7 @@
 
 use crate::launch::{JOB, Running, Store, eventually, in_shell, runs, state};
 use rustix::process::Signal;
-use std::process::{Command, Stdio};
-
-/// An outer and an inner shell in one group, which print the signal that they get.
-fn two_shells(store: &Store, signal: &str) -> Command {
-    let script = format!(
-        "trap 'echo outer {signal}' {signal}
-         sh -c 'trap \"echo inner {signal}; exit 0\" {signal}; echo ready; while :; do sleep 0.02; done'
-         exit 7"
-    );
-    store.run(&[], &script)
-}
+use std::process::Command;
 
 #[test]
 fn every_handled_signal_reaches_the_whole_group() {
@@ -26,34 +16,18 @@ fn every_handled_signal_reaches_the_whole_group() {
         ("USR2", Signal::USR2),
         ("WINCH", Signal::WINCH),
     ] {
-        let mut running = Running::until(two_shells(&store, name), "ready");
+        // An outer and an inner shell in one group, which print the signal that they get.
+        let script = format!(
+            "trap 'echo outer {name}' {name}
+             sh -c 'trap \"echo inner {name}; exit 0\" {name}; echo ready; while :; do sleep 0.02; done'
+             exit 7"
+        );
+        let mut running = Running::until(store.run(&[], &script), "ready");
         running.signal(signal);
         running.expect_line(&format!("inner {name}"));
         running.expect_line(&format!("outer {name}"));
         assert_eq!(running.code(), 7, "{name}");
     }
-}
-
-#[test]
-fn the_second_int_is_kill() {
-    let store = Store::new();
-    let script = "trap 'echo int' INT; echo ready; while :; do sleep 0.02; done";
-    let mut running = Running::until(store.run(&[], script), "ready");
-    running.signal(Signal::INT);
-    running.expect_line("int");
-    running.signal(Signal::INT);
-    assert_eq!(running.code(), 128 + 9);
-}
-
-#[test]
-fn a_term_is_answered_in_the_commands_own_time() {
-    let store = Store::new();
-    // The grace applies only when leasehold ends the command, not to a signal from outside.
-    let script = "trap 'sleep 0.3; echo cleaned; exit 0' TERM; echo ready; while :; do sleep 0.02; done";
-    let mut running = Running::until(store.run(&["--grace", "10ms"], script), "ready");
-    running.signal(Signal::TERM);
-    running.expect_line("cleaned");
-    assert_eq!(running.code(), 0);
 }
 
 /// What `nohup` ignores must stay ignored, by the wrapper and by the command.
@@ -74,11 +48,12 @@ fn a_signal_that_was_ignored_at_the_start_stays_ignored() {
 }
 
 #[test]
-fn a_stopped_command_can_be_asked_to_end_and_to_go_on() {
+fn a_stopped_command_can_go_on_and_answers_a_term_in_its_own_time() {
     let store = Store::new();
-    let script = "trap 'echo usr1' USR1; trap 'echo term; exit 3' TERM; echo $$; kill -STOP $$; echo awake
+    let script = "trap 'sleep 0.3; echo term; exit 3' TERM; echo $$; kill -STOP $$; echo awake
                   while :; do sleep 0.02; done";
-    let mut running = Running::start(store.run(&[], script));
+    // The grace applies only when leasehold ends the command, not to a signal from outside.
+    let mut running = Running::start(store.run(&["--grace=10ms"], script));
     let command = running.pid_line();
     eventually("the command stops", || state(command) == Some('T'));
     running.signal(Signal::CONT);
@@ -98,15 +73,37 @@ fn a_command_of_another_user_is_reported_once_and_waited_for() {
     let script = "echo ready; read end; exit 6";
     let command = ["setpriv", "--reuid=65534", "--clear-groups", "sh", "-c", script];
     let wrapper = store.leasehold(["run", JOB, "--ttl=60s", "--"].iter().chain(&command));
-    let mut wrapper =
-        in_shell("exec setpriv --inh-caps=-kill --bounding-set=-kill \"$0\" \"$@\" 2>\"$SAID\"", &wrapper);
+    let wrapper =
+        in_shell("exec setpriv --inh-caps=-kill --bounding-set=-kill \"$0\" \"$@\" 2>said", &wrapper);
     let said = || std::fs::read_to_string(store.path("said")).unwrap();
-    wrapper.env("SAID", store.path("said")).stdin(Stdio::piped());
-    let mut running = Running::until(wrapper, "ready");
+    let mut running = Running::with_input(wrapper);
+    running.expect_line("ready");
     running.signal(Signal::TERM);
     eventually("it is told", || said().contains("`sudo leasehold run … -- COMMAND`"));
     running.close_stdin();
     assert_eq!(running.code(), 6);
     // TERM, and the CONT that goes with it, were both refused.
     assert_eq!(said().lines().count(), 1, "{}", said());
+}
+
+/// A certificate renewal sends HUP to all daemons.
+#[test]
+fn a_reload_goes_to_the_command_and_a_waiter_ignores_it() {
+    let store = Store::new();
+    let script = "trap 'echo reloaded' HUP; trap 'exit 0' TERM; echo leads; while :; do sleep 0.02; done";
+    // Without a terminal that could be hung up.
+    let daemon = |command: &Command| Running::start(in_shell("exec setsid \"$0\" \"$@\"", command));
+    let mut leader = daemon(&store.elect(&["--replica=one"], script));
+    leader.expect_line("leads");
+    let candidate = daemon(&store.elect(&["--replica=two"], script));
+    let waiting = daemon(&store.run(&["--replica=three", "--priority=-1"], "echo runs"));
+    store.wait_for_candidates(2);
+    for running in [&leader, &candidate, &waiting] {
+        running.signal(Signal::HUP);
+    }
+    leader.expect_line("reloaded");
+    leader.stop();
+    candidate.expect_line("leads");
+    candidate.signal(Signal::TERM);
+    waiting.expect_line("runs");
 }

@@ -1,7 +1,17 @@
 //! A store on a server, as a deployment sees it: an address, with its secret in a file.
 
+pub use crate::{bucket::start as bucket, kubernetes::start as kubernetes};
+
 use crate::launch::{block_on, on};
-use leasehold_testkit::{faults::Proxy, s3::S3};
+use leasehold_testkit::{
+    consul::{Consul, ConsulServer},
+    etcd::{Etcd, EtcdServer},
+    faults::Proxy,
+    postgres::{Postgres, PostgresServer},
+    redis::{Redis, RedisServer},
+    s3::S3,
+    zookeeper::{ZooKeeper, ZooKeeperServer},
+};
 use std::{fs, net::SocketAddr, path::PathBuf, process::Command};
 use tempfile::TempDir;
 
@@ -74,4 +84,31 @@ pub fn patient(url: &str) -> String {
         _ => "",
     };
     format!("{url}{}response_timeout=30s{connect}", if url.contains('?') { '&' } else { '?' })
+}
+
+pub fn consul() -> (Site, ConsulServer) {
+    let server = block_on(Consul::new().in_memory().token(SECRET).start()).unwrap();
+    (Site::new("consul://ADDR?token_file=DIR/secret", server.addr()), server)
+}
+
+pub fn etcd() -> (Site, EtcdServer) {
+    let server = block_on(Etcd::new().password(SECRET).start()).unwrap();
+    (Site::new("etcd://app@ADDR?password_file=DIR/secret", server.addr()), server)
+}
+
+pub fn redis() -> (Site, RedisServer) {
+    let server = block_on(Redis::new().password(SECRET).start()).unwrap();
+    (Site::new("redis://ADDR?password_file=DIR/secret", server.addr()), server)
+}
+
+pub fn zookeeper() -> (Site, ZooKeeperServer) {
+    // As with ZooKeeper's usual tick of 2 s.
+    let server =
+        block_on(ZooKeeper::new().password(SECRET).setting("maxSessionTimeout=40000").start()).unwrap();
+    (Site::new("zookeeper://app@ADDR?password_file=DIR/secret", server.addr()), server)
+}
+
+pub fn postgres() -> (Site, PostgresServer) {
+    let server = crate::postgres::migrated(Postgres::new().password(SECRET));
+    (Site::new("postgres://postgres@ADDR/postgres?password_file=DIR/secret", server.addr()), server)
 }

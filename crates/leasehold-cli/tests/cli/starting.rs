@@ -1,6 +1,6 @@
 //! Each failure to start names its cause.
 
-use crate::launch::{JOB, Store, in_shell, output};
+use crate::launch::{JOB, Store, exits, in_shell, output};
 use std::process::Command;
 
 #[test]
@@ -20,30 +20,24 @@ fn a_command_that_cannot_start_is_explained() {
         ("/", 126, "a directory"),
         ("echo a && echo b", 127, "sh -c"),
     ] {
-        let (code, out, said) =
-            output(store.leasehold(["run", JOB, "--events=-", "--", command]).current_dir(store.path("")));
-        assert!(
-            code == status && out.is_empty() && said.contains(cause) && said.contains("not-started"),
-            "{command}: {code} {said}"
-        );
+        let said = exits(store.command("run job --events=- --").arg(command), status, cause);
+        assert!(said.contains("not-started"), "{command}: {said}");
     }
 }
 
 #[test]
 fn a_lack_of_file_descriptors_is_named_wherever_it_strikes() {
-    let fails = |limit: &u32| {
+    let is_too_low = |limit: &u32| {
         let store = Store::new();
-        let (code, _, said) = output(&mut in_shell(
-            &format!("ulimit -n {limit}; exec \"$0\" \"$@\""),
-            &store.run(&["--try"], "true"),
-        ));
+        let script = format!("ulimit -n {limit}; exec \"$0\" \"$@\"");
+        let (code, _, said) = output(&mut in_shell(&script, &store.run(&["--try"], "true")));
         assert!(
             code == 0 || (matches!(code, 69 | 70) && said.contains("Too many open files")),
             "{limit}: {code} {said}"
         );
         code != 0
     };
-    assert!((3..60).contains(&(8..80).take_while(fails).count()));
+    assert!((3..60).contains(&(8..80).take_while(is_too_low).count()));
 }
 
 #[test]
@@ -82,7 +76,6 @@ fn without_a_shell_a_plain_health_command_runs_and_another_is_refused_before_the
         unshare.args(["--mount", "sh", "-ec", script, env!("CARGO_BIN_EXE_leasehold")]);
         // The first check runs after a third of the ttl.
         unshare.args(["run", JOB, "--ttl=30s", "--health-cmd", check, "--", "./sleep", "100"]);
-        let (code, _, said) = output(unshare.env("LEASEHOLD_STORE", store.url()).current_dir(store.path("")));
-        assert!(code == status && said.contains(cause), "{check}: {code} {said}");
+        exits(unshare.env("LEASEHOLD_STORE", store.url()).current_dir(store.path("")), status, cause);
     }
 }

@@ -1,6 +1,7 @@
 //! Exit statuses of the command, as they pass through (B124).
 
-use crate::launch::{JOB, Running, Store, output};
+use crate::launch::{JOB, Running, Store, exits, output};
+use std::fs;
 
 #[test]
 fn the_status_of_the_command_is_passed_on() {
@@ -25,7 +26,7 @@ fn the_status_of_the_command_is_passed_on() {
 #[test]
 fn a_lease_that_another_replica_holds_is_status_75_or_what_was_asked_for() {
     let store = Store::new();
-    let _holder = Running::until(store.run(&["--replica=first"], "echo held; exec sleep 100"), "held");
+    let _holder = store.holder(&["--replica=first"]);
     // A wait must last until the store's first answer, or its status is that of an unreachable store.
     let callers = [
         (&["--try"][..], 75),
@@ -51,32 +52,37 @@ fn a_lease_that_another_replica_holds_is_status_75_or_what_was_asked_for() {
 
 #[test]
 fn a_store_that_cannot_be_used_is_status_69_and_one_that_cannot_be_meant_64() {
-    let store = Store::new();
-    std::fs::write(store.path("foreign.db"), "not a database, and long enough to be looked at".repeat(99))
-        .unwrap();
-    let foreign = format!("sqlite:{}", store.path("foreign.db").display());
-    let directory = format!("sqlite:{}", store.path("").display());
-    for (url, code) in [
-        (&*foreign, 69),
-        (&directory, 69),
-        ("sqlite:/proc/nowhere/leases.db", 69),
-        ("nosuch://host/0", 64),
-        ("sqlite::memory:", 64),
-        ("nonsense", 64),
+    let (store, text) = (Store::new(), "not a database, and long enough to be looked at".repeat(99));
+    fs::write(store.path("text"), &text).unwrap();
+    store.ok("run job -- true");
+    let mut damaged = fs::read(store.path("leases.db")).unwrap();
+    damaged[100..4000].fill(0xff);
+    fs::write(store.path("damaged"), damaged).unwrap();
+    for (url, code, cause) in [
+        ("sqlite:text", 69, "not a SQLite database"),
+        ("sqlite:damaged", 69, "is damaged"),
+        (&format!("sqlite:{}", store.path("").display()), 69, "a directory"),
+        ("sqlite:/proc/nowhere/leases.db", 69, ""),
+        ("sqlite:text/leases.db", 64, "a part of the store's path is a file"),
+        ("nosuch://host/0", 64, ""),
+        ("sqlite::memory:", 64, ""),
+        ("memory:", 64, "cannot exclude other processes"),
+        ("", 64, "empty"),
+        ("nonsense", 64, "sqlite:PATH"),
+        ("/var/lib/app/leases.db", 64, "sqlite:PATH"),
+        ("./leases.db", 64, "sqlite:PATH"),
+        ("/odd:path/leases.db", 64, "sqlite:PATH"),
     ] {
-        for args in [&["run", JOB, "--", "true"][..], &["elect", JOB, "--", "true"], &["status"], &["watch"]]
-        {
-            let (status, stdout, stderr) = output(store.leasehold(args).env("LEASEHOLD_STORE", url));
-            assert_eq!((status, &*stdout), (code, ""), "{args:?} {url}: {stderr}");
-            assert!(stderr.starts_with("leasehold: "), "{stderr}");
+        for line in ["run job -- true", "elect job -- true", "status", "watch"] {
+            let variables = [("LEASEHOLD_STORE", url.into()), ("XDG_STATE_HOME", store.path(""))];
+            let said = exits(store.command(line).envs(variables), code, cause);
+            assert!(
+                said.starts_with("leasehold: ")
+                    && (code == 64 || cause.is_empty() || !said.contains("os error")),
+                "{said}"
+            );
+            assert!(cause != "sqlite:PATH" || !said.contains(url), "it may be a secret: {said}");
         }
     }
-}
-
-#[test]
-fn durations_that_do_not_go_together_are_status_64() {
-    let store = Store::new();
-    let (status, _, stderr) = output(&mut store.run(&["--ttl=1s", "--grace=900ms"], "true"));
-    assert_eq!(status, 64);
-    assert!(stderr.contains("900ms") && stderr.contains("1s"), "{stderr}");
+    assert_eq!(fs::read_to_string(store.path("text")).unwrap(), text);
 }

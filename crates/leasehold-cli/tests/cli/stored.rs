@@ -4,10 +4,7 @@ mod postgres;
 mod redis;
 mod sqlite;
 
-use crate::{
-    anywhere::on,
-    launch::{Running, output, succeeds},
-};
+use crate::launch::{Running, exits, on, output, succeeds};
 use serde_json::Value;
 
 const LAYOUT_1: &str = "883b39d";
@@ -31,8 +28,7 @@ fn done(url: &str, args: &[&str]) -> String {
 
 #[track_caller]
 fn refused(url: &str, args: &[&str], why: &str) {
-    let (code, out, err) = output(&mut on(url, args));
-    assert!(code == 69 && out.is_empty() && err.contains(why), "{args:?}: {code} {out}{err}");
+    exits(&mut on(url, args), 69, why);
 }
 
 fn check(url: &str, token: u64) -> i32 {
@@ -127,8 +123,7 @@ fn assert_group_and_semaphore_are_whole(url: &str, then: &str) {
         names
     };
 
-    let (code, _, err) = output(&mut on(url, &["elect", "feeds", "--shards=3", "--", "true"]));
-    assert!(code == 64 && err.contains("has 2 shards, not 3"), "{code} {err}");
+    exits(&mut on(url, &["elect", "feeds", "--shards=3", "--", "true"]), 64, "has 2 shards, not 3");
     let member = start("elect feeds --shards=2");
     assert_eq!(sorted([&member; 2].map(continued)), ["feeds/shard/0", "feeds/shard/1"]);
 

@@ -1,17 +1,17 @@
 //! Streams that are pipes, closed, or not read.
 
-use crate::launch::{JOB, Running, Store, eventually, in_shell, json_lines, output, with_args};
+use crate::launch::{JOB, Running, Store, eventually, exits, in_shell, json_lines, output};
 use std::{
     fs::{self, File},
     io::{PipeReader, PipeWriter},
 };
 
 #[test]
-fn stdin_and_stdout_are_the_commands_own() {
+fn the_streams_and_a_file_that_was_passed_down_are_the_commands_own() {
     let store = Store::new();
-    let wrapper = store.run(&["--log=trace"], "cat; echo err >&2");
-    let (_, stdout, stderr) = output(&mut in_shell("printf 'one\\ntwo' | \"$0\" \"$@\"", &wrapper));
-    assert_eq!(stdout, "one\ntwo");
+    let wrapper = store.run(&["--log=trace"], "cat; echo err >&2; echo through >&7");
+    let (_, stdout, stderr) = output(&mut in_shell("printf 'one\\ntwo' | \"$0\" \"$@\" 7>file", &wrapper));
+    assert_eq!((&*stdout, &*store.lines("file").concat()), ("one\ntwo", "through"));
     assert!(stderr.contains("err\n"), "{stderr}");
 }
 
@@ -32,28 +32,20 @@ fn a_log_of_json_is_json_to_its_last_line() {
     assert!(last["message"].as_str().unwrap().contains("was lost"), "{stderr}");
     // The program's messages appear at any level.
     let mut unknown = store.run(&["--log=off", "--log-format=json"], "true");
-    unknown.env("LEASEHOLD_STORE", "sqlite:/dev/null/leases.db");
-    let (code, _, stderr) = output(&mut unknown);
-    assert_eq!(code, 64, "{stderr}");
+    let stderr = exits(unknown.env("LEASEHOLD_STORE", "sqlite:/dev/null/leases.db"), 64, "");
     assert!(serde_json::from_str::<serde_json::Value>(&stderr).is_ok(), "{stderr}");
 }
 
 #[test]
 fn closed_streams_are_replaced_by_the_null_device() {
     let store = Store::new();
-    let dir = tempfile::tempdir().unwrap();
-    let seen = dir.path().join("seen");
-    let inner = format!(
-        "for fd in 0 1 2; do readlink /proc/$$/fd/$fd; done > {seen}.tmp; mv {seen}.tmp {seen}; echo lost; exit 4",
-        seen = seen.display()
-    );
+    let inner = "for fd in 0 1 2; do readlink /proc/$$/fd/$fd; done > seen; echo lost; exit 4";
     // The redirection replaces fd 1 only for the loop, so the test looks at another descriptor.
-    let wrapper = store.run(&[], &inner);
+    let wrapper = store.run(&[], inner);
     let mut shell = in_shell("exec \"$0\" \"$@\" <&- >&- 2>&-", &wrapper);
     assert_eq!(shell.status().unwrap().code(), Some(4));
-    let seen = std::fs::read_to_string(seen).unwrap();
-    let seen: Vec<_> = seen.lines().collect();
-    assert_eq!((seen[0], seen[2]), ("/dev/null", "/dev/null"));
+    let seen = store.lines("seen");
+    assert_eq!([&seen[0], &seen[2]], ["/dev/null"; 2]);
 }
 
 #[test]
@@ -61,47 +53,24 @@ fn a_stderr_that_nobody_reads_harms_nobody() {
     let store = Store::new();
     for (mut command, code) in [
         (store.run(&["--log=trace"], "exit 6"), 6),
-        (store.leasehold(["run", "n", "--", "no-such-command-anywhere"]), 127),
-        (with_args(["no-such-verb"]), 64),
+        (store.command("run n -- no-such-command-anywhere"), 127),
+        (store.command("no-such-verb"), 64),
     ] {
         assert_eq!(output(command.stderr(closed_pipe())).0, code);
-    }
-}
-
-#[test]
-fn a_stdout_that_nobody_reads_ends_a_text_quietly() {
-    let store = Store::new();
-    assert_eq!(output(&mut store.run(&[], "true")).0, 0);
-    for verb in
-        [&["man"][..], &["completions", "bash"], &["--help"], &["run", "--help"], &["status"], &["watch"]]
-    {
-        let (code, _, stderr) = output(store.leasehold(verb).stdout(closed_pipe()));
-        assert_eq!((code, &*stderr), (0, ""), "{verb:?}");
     }
 }
 
 /// A script that saves the output must not take a part of it for the whole.
 #[test]
 #[cfg(target_os = "linux")]
-fn an_unwritable_stdout_is_reported_with_status_70() {
+fn an_unwritable_stdout_is_status_70_and_one_that_nobody_reads_ends_a_text_quietly() {
     let store = Store::new();
-    assert_eq!(output(&mut store.run(&[], "true")).0, 0);
-    for verb in [&["status"][..], &["status", "--json"], &["watch"], &["man"], &["--help"]] {
+    store.ok("run job -- true");
+    for line in ["status", "status --json", "watch", "man", "completions bash", "--help", "run --help"] {
         let full = File::options().write(true).open("/dev/full").unwrap();
-        let (code, _, said) = output(store.leasehold(verb).stdout(full));
-        assert_eq!(code, 70, "{verb:?}: {said}");
-        assert!(said.contains("No space left on device"), "{verb:?}: {said}");
+        exits(store.command(line).stdout(full), 70, "No space left on device");
+        assert_eq!(exits(store.command(line).stdout(closed_pipe()), 0, ""), "", "{line}");
     }
-}
-
-#[test]
-fn a_file_that_was_passed_down_reaches_the_command() {
-    let store = Store::new();
-    let wrapper = store.run(&[], "echo through >&7");
-    let shell = in_shell("exec \"$0\" \"$@\" 7>&1 >/dev/null", &wrapper);
-    let mut running = Running::until(shell, "through");
-    assert_eq!(running.code(), 0);
-    assert_eq!(running.stderr(), "");
 }
 
 /// A pipe without a reader.

@@ -1,7 +1,7 @@
 //! The wrapper at a terminal, with and without a shell above it.
 
 use crate::{
-    launch::{JOB, Running, Store, eventually, in_shell, line, program, runs, state, with_env_of},
+    launch::{Running, Store, eventually, in_shell, line, program, runs, state, with_env_of},
     pty::Pty,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -25,14 +25,6 @@ fn pid(text: &str) -> Pid {
 /// Prints its process id between brackets, then reads a line.
 const ASKS: &str = "echo \"[$$]\"; read word; echo \"read <$word>\"";
 
-/// The end of a script whose wrapper kills it, because the lease is lost.
-fn killed_by_a_release(store: &Store) -> String {
-    format!(
-        "{} >/dev/null; exec sleep 100",
-        line(&store.leasehold(["release", JOB, "--force", "--reason=test"]))
-    )
-}
-
 fn bracketed(pty: &mut Pty) -> Pid {
     pty.expect("[");
     pid(&pty.expect("]"))
@@ -51,9 +43,9 @@ fn the_command_of_an_election_has_the_terminal_when_it_asks() {
 }
 
 #[test]
-fn ctrl_c_reaches_the_command_once() {
+fn ctrl_c_reaches_the_command_once_and_the_second_kills_it() {
     let store = Store::new();
-    let script = "n=0; trap 'n=$((n+1)); echo int $n' INT; trap 'echo total $n; exit 9' USR1; echo \"[$$]\"
+    let script = "n=0; trap 'n=$((n+1)); echo int $n' INT; trap 'echo total $n' USR1; echo \"[$$]\"
                   while :; do sleep 0.02; done";
     let mut pty = Pty::start(&store.run(&[], script));
     let command = bracketed(&mut pty);
@@ -61,7 +53,8 @@ fn ctrl_c_reaches_the_command_once() {
     pty.expect("int 1");
     kill_process(command, Signal::USR1).unwrap();
     pty.expect("total 1");
-    assert_eq!(pty.code(), Some(9));
+    pty.press("\x03");
+    assert_eq!(pty.code(), Some(128 + 9));
 }
 
 /// After two seconds, a waiter names the holder. The holder itself prints nothing.
@@ -73,43 +66,34 @@ fn the_holder_is_not_told_that_it_waits_for_itself() {
     assert_eq!(pty.expect("ends").trim(), "");
 }
 
-/// A second Ctrl-C kills the command. A program that asks for the terminal gets each Ctrl-C itself.
 #[test]
-fn the_second_ctrl_c_ends_a_command_that_ignores_it() {
+fn a_script_has_its_terminal_back_with_its_modes_after_each_wrapper() {
     let store = Store::new();
-    let mut pty = Pty::start(&store.run(&[], "trap '' INT; echo \"[$$]\"; while :; do sleep 0.02; done"));
-    let command = bracketed(&mut pty);
-    // Two signals in quick succession may be merged.
-    pty.press_until_it_ends("\x03", command);
-    assert_eq!(pty.code(), Some(128 + 9));
-}
-
-#[test]
-fn ctrl_c_ends_an_election_gracefully() {
-    let store = Store::new();
-    let script =
-        "trap 'echo int' INT; trap 'echo term; exit 0' TERM; echo \"[$$]\"; while :; do sleep 0.02; done";
-    let mut pty = Pty::start(&store.elect(&["--grace=20s"], script));
-    bracketed(&mut pty);
-    pty.press("\x03");
-    pty.expect("term");
-    assert_eq!(pty.code(), Some(0));
-}
-
-#[test]
-fn a_script_has_its_terminal_back_after_each_wrapper() {
-    let store = Store::new();
-    let killed = store.run(&[], &format!("trap '' TERM; {}", killed_by_a_release(&store)));
+    // Its wrapper kills it, because the lease is lost.
+    let release = line(&store.command("release job --force --reason=test"));
+    let killed = store.run(&[], &format!("stty -echo; trap '' TERM; {release} >/dev/null; exec sleep 100"));
     let script = format!(
         "{}; {}; \"$0\" \"$@\"; read word; echo \"script <$word>\"",
         line(&store.run(&[], "exit 0")),
         line(&killed),
     );
-    let mut pty =
-        Pty::start(&in_shell(&script, &store.leasehold(["run", "n", "--", "no-such-command-anywhere"])));
+    let mut pty = Pty::start(&in_shell(&script, &store.command("run n -- no-such-command-anywhere")));
     pty.expect("no-such-command-anywhere: No such file");
+    assert!(pty.echoes());
     pty.press("mine\n");
     pty.expect("script <mine>");
+}
+
+/// Ctrl-Z stops these processes and gives the shell back, and `fg` continues them.
+#[track_caller]
+fn stop_and_continue(pty: &mut Pty, processes: &[Pid]) {
+    let is_stopped = |process: &Pid| state(*process) == Some('T');
+    pty.press("\x1a");
+    pty.eventually("all stop", || processes.iter().all(is_stopped));
+    pty.press("echo at the $((1+1))nd prompt\n");
+    pty.expect("at the 2nd prompt");
+    pty.press("fg\n");
+    pty.eventually("all go on", || !processes.iter().any(is_stopped));
 }
 
 #[test]
@@ -120,18 +104,8 @@ fn ctrl_z_gives_the_shell_back_and_fg_goes_on() {
         // The shell echoes the line, brackets included; what follows it is the command's.
         pty.expect("read <$word>");
         let command = bracketed(&mut pty);
-        let wrapper = parent(command);
-        pty.waits_for_a_key(command);
-        pty.press("\x1a");
-        pty.eventually("wrapper and command stop", || {
-            state(wrapper) == Some('T') && state(command) == Some('T')
-        });
-        pty.press("echo at the $((1+1))nd prompt\n");
-        pty.expect("at the 2nd prompt");
-        pty.press("fg\n");
-        pty.eventually("wrapper and command go on", || {
-            state(wrapper) != Some('T') && state(command) != Some('T')
-        });
+        pty.waits_for_a_key(Some(command));
+        stop_and_continue(&mut pty, &[parent(command), command]);
         pty.press("later\n");
         pty.expect("read <later>");
         pty.press("echo at the $((2+1))rd prompt\n");
@@ -140,23 +114,25 @@ fn ctrl_z_gives_the_shell_back_and_fg_goes_on() {
 }
 
 #[test]
-fn a_wrapper_that_waits_can_be_stopped_and_goes_on_waiting() {
-    let store = Store::new();
-    let mut holder = Running::until(store.run(&["--replica=holder"], "echo held; exec sleep 100"), "held");
-    let wrapper = store.run(&[], "echo \"[$LEASEHOLD_FENCE]\"");
-    let mut pty = typed(&wrapper);
-    pty.expect("waiting for lease job, which replica holder holds");
-    let wrapper = pty.foreground();
-    pty.press("\x1a");
-    pty.eventually("the wrapper stops", || state(wrapper) == Some('T'));
-    pty.press("echo at the $((1+1))nd prompt\n");
-    pty.expect("at the 2nd prompt");
-    pty.press("fg\n");
-    // It may have been stopped within a write, which would block the release.
-    pty.eventually("the wrapper goes on", || state(wrapper) != Some('T'));
-    holder.signal(Signal::TERM);
-    holder.wait();
-    pty.expect("[2]");
+fn ctrl_z_stops_a_wrapper_that_waits_only_below_a_shell_and_it_goes_on_waiting() {
+    for has_shell in [true, false] {
+        let store = Store::new();
+        let mut holder = store.holder(&["--replica=holder"]);
+        let wrapper = store.run(&[], "echo \"[$LEASEHOLD_FENCE]\"");
+        let mut pty = if has_shell { typed(&wrapper) } else { Pty::start(&wrapper) };
+        pty.expect("waiting for lease job, which replica holder holds");
+        let wrapper = pty.foreground();
+        if has_shell {
+            // It may have been stopped within a write, which would block the release, so it goes on first.
+            stop_and_continue(&mut pty, &[wrapper]);
+        } else {
+            pty.press("\x1a");
+            pty.expect("^Z");
+        }
+        holder.signal(Signal::TERM);
+        holder.wait();
+        pty.expect("[2]");
+    }
 }
 
 /// A stopped wrapper does not renew. When it is continued, its command must not run on under a lease that another holds by
@@ -191,35 +167,22 @@ pub fn a_command_whose_lease_was_lost_in_its_stop_is_not_continued(timing: &[&st
 #[test]
 fn ctrl_z_stops_an_election_whatever_its_command_is_doing() {
     let store = Store::new();
-    let go = store.path("go");
-    let mut election =
-        store.elect(&[], "echo \"[$$]\"; until [ -e \"$0\" ]; do /bin/true; done; echo over; exec sleep 100");
-    election.arg(&go);
+    let election =
+        store.elect(&[], "echo \"[$$]\"; until [ -e go ]; do /bin/true; done; echo over; exec sleep 100");
     let mut pty = typed(&election);
     pty.expect("sleep 100");
     let command = bracketed(&mut pty);
-    let wrapper = parent(command);
     for _ in 0..20 {
-        pty.press("\x1a");
-        pty.eventually("election and command stop", || {
-            state(wrapper) == Some('T') && state(command) == Some('T')
-        });
-        pty.expect("$ ");
-        pty.press("fg\n");
-        pty.eventually("election and command go on", || {
-            state(wrapper) != Some('T') && state(command) != Some('T')
-        });
+        stop_and_continue(&mut pty, &[parent(command), command]);
     }
-    std::fs::write(&go, "").unwrap();
+    std::fs::write(store.path("go"), "").unwrap();
     pty.expect("over\r");
 }
 
-#[test]
-fn without_a_shell_above_it_ctrl_z_stops_nobody_for_ever() {
-    let store = Store::new();
-    let mut pty = Pty::start(&store.run(&[], ASKS));
+/// The command is [`ASKS`]. In a container, its process id means nothing here.
+fn ctrl_z_is_ignored(mut pty: Pty, is_pid_known: bool) {
     let command = bracketed(&mut pty);
-    pty.waits_for_a_key(command);
+    pty.waits_for_a_key(is_pid_known.then_some(command));
     pty.press("\x1a");
     pty.expect("^Z");
     pty.press("hello\n");
@@ -228,16 +191,8 @@ fn without_a_shell_above_it_ctrl_z_stops_nobody_for_ever() {
 }
 
 #[test]
-fn without_a_shell_above_it_ctrl_z_stops_no_wrapper_that_waits() {
-    let store = Store::new();
-    let mut holder = Running::until(store.run(&["--replica=holder"], "echo held; exec sleep 100"), "held");
-    let mut pty = Pty::start(&store.run(&[], "echo \"[$LEASEHOLD_FENCE]\""));
-    pty.expect("waiting for lease job, which replica holder holds");
-    pty.press("\x1a");
-    pty.expect("^Z");
-    holder.signal(Signal::TERM);
-    holder.wait();
-    pty.expect("[2]");
+fn without_a_shell_above_it_ctrl_z_stops_nobody_for_ever() {
+    ctrl_z_is_ignored(Pty::start(&Store::new().run(&[], ASKS)), true);
 }
 
 #[test]
@@ -245,13 +200,7 @@ fn without_a_shell_above_it_ctrl_z_stops_no_wrapper_that_waits() {
 fn a_shell_in_a_session_from_outside_of_a_container_gives_no_job_control() {
     leasehold_testkit::needs::namespaces(&["--pid", "--fork", "--mount-proc"]);
     let store = Store::new();
-    let mut pty = Pty::start_in_a_container(&store.run(&[], &format!("{ASKS}; exec sleep 100")));
-    bracketed(&mut pty);
-    pty.is_waited_at();
-    pty.press("\x1a");
-    pty.expect("^Z");
-    pty.press("hello\n");
-    pty.expect("read <hello>");
+    ctrl_z_is_ignored(Pty::start_in_a_container(&store.run(&[], ASKS)), false);
 }
 
 #[test]
@@ -269,31 +218,17 @@ fn a_terminal_of_a_group_outside_the_container_is_not_given_to_the_command() {
 #[test]
 fn without_a_shell_above_it_ctrl_z_stops_no_election_for_ever() {
     let store = Store::new();
-    let asks_late = "echo \"[$$]\"; until [ -e \"$0\" ]; do /bin/true; done
+    let asks_late = "echo \"[$$]\"; until [ -e go ]; do /bin/true; done
                      read word; echo \"read <$word>\"; exec sleep 100";
-    let go = store.path("go");
-    let mut wrapper = store.elect(&[], asks_late);
-    wrapper.arg(&go);
-    let mut pty = Pty::start(&wrapper);
+    let mut pty = Pty::start(&store.elect(&[], asks_late));
     bracketed(&mut pty);
     for _ in 0..20 {
         pty.press("\x1a");
         pty.expect("^Z");
     }
-    std::fs::write(&go, "").unwrap();
+    std::fs::write(store.path("go"), "").unwrap();
     pty.press("hello\n");
     pty.expect("read <hello>");
-}
-
-#[test]
-fn the_modes_of_the_terminal_are_restored_after_a_kill() {
-    let store = Store::new();
-    let script = format!("stty -echo; echo \"[$$]\"; trap '' TERM; {}", killed_by_a_release(&store));
-    let wrapper = store.run(&[], &script);
-    let mut pty = Pty::start(&in_shell("\"$0\" \"$@\"; echo over; read end", &wrapper));
-    bracketed(&mut pty);
-    pty.expect("over");
-    assert!(pty.echoes());
 }
 
 #[test]

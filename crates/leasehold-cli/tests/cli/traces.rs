@@ -1,6 +1,6 @@
 //! What a collector receives of a run (B118). A broken collector costs only its data.
 
-use crate::launch::{JOB, Running, Store, closed_port, output};
+use crate::launch::{JOB, Running, Store, closed_port, exits, output};
 use leasehold_testkit::{
     collector::{Collector, Span},
     server::free_port,
@@ -8,7 +8,7 @@ use leasehold_testkit::{
 };
 use rustix::process::Signal;
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     net::{Ipv4Addr, TcpListener},
     process::Command,
 };
@@ -47,34 +47,28 @@ fn named<'a>(spans: &'a [Span], name: &str) -> &'a Span {
 const ALL: [&str; 4] = ["command", "lease.acquire", "lease.release", "leasehold run"];
 
 #[test]
-fn a_run_is_one_trace_each_time() {
-    for turn in 0..5 {
-        let (store, collector) = (Store::new(), Collector::start().unwrap());
-        let mut run = traced(store.leasehold(["run", JOB, "--", "true"]), &collector);
-        // Both protocols, by the standard's variable.
-        run.env("OTEL_EXPORTER_OTLP_PROTOCOL", ["http/protobuf", "grpc"][turn % 2]);
-        assert_eq!(output(&mut run), (0, String::new(), String::new()));
-        let spans = whole(&collector, &ALL);
-        let [acquire, command] = ["lease.acquire", "command"].map(|name| named(&spans, name));
-        assert_eq!(acquire.parent, named(&spans, "leasehold run").id);
-        assert_eq!((&command.parent, &*command.attributes["process.exit.code"]), (&acquire.id, "0"));
-        assert!(command.began >= acquire.began && command.ended > command.began, "its real time: {spans:#?}");
-    }
-}
-
-#[test]
 fn a_run_is_one_trace_however_it_ends() {
     // The run itself fails only if it cannot start the command.
     for (command, status, span, fault) in [
-        (&["sh", "-c", "exit 3"][..], 3, "command", "3"),
-        (&["sh", "-c", "kill -KILL $$"], 137, "command", "137"),
-        (&["/no/such/command"], 127, "leasehold run", "not-found"),
+        (&["true"][..], 0, "command", None),
+        (&["sh", "-c", "exit 3"], 3, "command", Some("3")),
+        (&["sh", "-c", "kill -KILL $$"], 137, "command", Some("137")),
+        (&["/no/such/command"], 127, "leasehold run", Some("not-found")),
     ] {
-        let (store, collector) = (Store::new(), Collector::start().unwrap());
-        assert_eq!(output(traced(store.leasehold(["run", JOB, "--"]), &collector).args(command)).0, status);
-        let spans = whole(&collector, &ALL);
-        assert_eq!(named(&spans, span).error.as_deref(), Some(fault));
-        assert_eq!(named(&spans, "leasehold run").error.is_some(), status == 127);
+        for protocol in ["http/protobuf", "grpc"] {
+            let (store, collector) = (Store::new(), Collector::start().unwrap());
+            let mut run = traced(store.command("run job --"), &collector);
+            let said = exits(run.env("OTEL_EXPORTER_OTLP_PROTOCOL", protocol).args(command), status, "");
+            let spans = whole(&collector, &ALL);
+            let [root, acquire, command] =
+                ["leasehold run", "lease.acquire", "command"].map(|name| named(&spans, name));
+            assert_eq!((named(&spans, span).error.as_deref(), root.error.is_some()), (fault, status == 127));
+            assert_eq!([&acquire.parent, &command.parent], [&root.id, &acquire.id]);
+            if status == 0 {
+                assert_eq!([&said, &command.attributes["process.exit.code"]], ["", "0"]);
+                assert!(command.began >= acquire.began && command.ended > command.began, "{spans:#?}");
+            }
+        }
     }
 }
 
@@ -85,9 +79,7 @@ fn a_run_that_loses_its_lease_is_one_trace() {
     let (forced, ..) = output(&mut store.leasehold(["release", JOB, "--force", "--reason=a test"]));
     assert_eq!((forced, run.code()), (0, 76));
     let spans = collector.spans();
-    let names: HashSet<_> = spans.iter().map(|span| &*span.name).collect();
-    let mut names: Vec<_> = names.into_iter().collect();
-    names.sort_unstable();
+    let names = Vec::from_iter(BTreeSet::from_iter(spans.iter().map(|span| &*span.name)));
     let spans = whole(&collector, &names);
     assert_eq!(named(&spans, "leasehold run").error.as_deref(), Some("lease-lost"));
     let lost = named(&spans, "lease.lost");
@@ -102,16 +94,12 @@ fn a_run_that_is_told_to_end_is_one_trace() {
     let mut working = Running::until(traced(store.run(&[], "echo up; exec sleep 100"), &collector), "up");
 
     let second = Collector::start().unwrap();
-    let mut waiting = Running::start(traced(store.leasehold(["run", JOB, "--", "true"]), &second));
+    let mut waiting = Running::start(traced(store.command("run job -- true"), &second));
     store.wait_for_candidates(1);
     waiting.signal(Signal::TERM);
     assert_eq!(waiting.code(), 128 + 15);
     let spans = whole(&second, &["lease.acquire", "leasehold run"]);
-    assert_eq!(
-        spans.iter().filter(|span| span.error.is_some()).count(),
-        0,
-        "a lease that is held is no error"
-    );
+    assert!(spans.iter().all(|span| span.error.is_none()), "a lease that is held is no error");
 
     working.signal(Signal::TERM);
     assert_eq!(working.code(), 128 + 15);
@@ -165,7 +153,7 @@ fn a_traceparent_that_is_none_is_ignored_wherever_it_comes_from() {
                       json_object('from', 'x', 'lease', name, 'kind', 'ask', 'trace', ?1, 'text', ''), boot, until \
                       FROM entry WHERE collection = 'lease' AND name = 'job'";
         assert_eq!(database.execute(message, [&trace]).unwrap(), 1);
-        let mut run = traced(store.leasehold(["run", "other", "--", "true"]), &collector);
+        let mut run = traced(store.command("run other -- true"), &collector);
         let (status, _, stderr) = output(run.env("TRACEPARENT", &trace));
         assert_eq!((status, stderr.as_str()), (0, ""));
         let spans = whole(&collector, &ALL);
@@ -290,10 +278,7 @@ fn prometheus_reads_who_leads() {
         "{leads}"
     );
 
-    let second =
-        store.leasehold(["run", "other", &format!("--metrics={address}"), "--", "true"]).output().unwrap();
-    assert_eq!(second.status.code(), Some(64));
-    assert!(String::from_utf8_lossy(&second.stderr).contains(&address), "{second:?}");
+    exits(&mut store.command(&format!("run other --metrics={address} -- true")), 64, &address);
     run.signal(Signal::TERM);
     assert_eq!(run.code(), 128 + 15);
 }

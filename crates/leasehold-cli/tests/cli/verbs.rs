@@ -1,6 +1,6 @@
 //! `status`, `watch`, `release`, `fence check`, `doctor`.
 
-use crate::launch::{JOB, Running, Store, block_on, eventually, in_shell, json_lines, output};
+use crate::launch::{JOB, Running, Store, block_on, eventually, exits, in_shell, json_lines, output};
 use leasehold::store::driver::{Condition, Driver, Key, Swap, Swapped};
 use leasehold_sqlite::SqliteStore;
 use rustix::process::Signal;
@@ -11,7 +11,7 @@ use std::time::Duration;
 fn status_shows_who_holds_what_and_who_waits() {
     let store = Store::new();
     assert_eq!(output(&mut store.leasehold(["status"])), (0, String::new(), String::new()));
-    let _holder = Running::until(store.run(&["--replica=one"], "echo held; exec sleep 100"), "held");
+    let _holder = store.holder(&["--replica=one"]);
     let _waits = Running::start(store.run(&["--replica=two", "--priority=7"], "true"));
     eventually("two waits", || store.status()["candidates"] == json!([{ "replica": "two", "priority": 7 }]));
 
@@ -30,20 +30,7 @@ fn status_shows_who_holds_what_and_who_waits() {
     // A name that was never held is vacant, not unknown.
     let (_, other, _) = output(&mut store.leasehold(["status", "other", "--json"]));
     assert_eq!(json_lines(&other)[0]["state"], "vacant");
-}
-
-#[test]
-fn odd_names_are_ordinary() {
-    let store = Store::new();
-    let names = ["*", "{a}b", "%2F", "a b", "'\"", "é/..", " "];
-    for name in names {
-        assert_eq!(output(&mut store.leasehold(["run", name, "--", "true"])).0, 0, "{name}");
-    }
-    let (_, all, _) = output(&mut store.leasehold(["status", "--json"]));
-    let mut told: Vec<_> =
-        json_lines(&all).iter().map(|row| row["lease"].as_str().unwrap().to_owned()).collect();
-    told.sort_by_key(|name| names.iter().position(|known| known == name));
-    assert_eq!(told, names);
+    assert_eq!(store.ok("release other --force --reason=x"), "lease other: no replica holds it\n");
 }
 
 /// Shortens the ttl. Unlike with [`Store::expire`], no watcher is notified of the expiry itself.
@@ -77,26 +64,20 @@ fn watch_prints_every_term_and_every_vacancy() {
     assert_eq!(next("released")["fence"], 2);
     assert_eq!(next("vacant")["predecessor"], json!({ "fate": "released", "fence": 2 }));
 
-    let two = Running::until(store.run(&["--replica=two"], "echo held; exec sleep 100"), "held");
+    let two = store.holder(&["--replica=two"]);
     assert_eq!(next("acquired")["replica"], "two");
     drop(two);
     block_on(expire_soon(&store));
     // The lease is neither released nor taken, so the watch must notice the expiry itself.
     let lost = next("lost");
-    assert_eq!(
-        (&lost["replica"], &lost["fence"], &lost["cause"]),
-        (&json!("two"), &json!(3), &json!("expired"))
-    );
+    assert!(lost["replica"] == "two" && lost["fence"] == 3 && lost["cause"] == "expired", "{lost}");
     assert_eq!(next("vacant")["predecessor"]["fate"], "expired");
 
-    let _three = Running::until(store.run(&["--replica=three"], "echo held; exec sleep 100"), "held");
+    let _three = store.holder(&["--replica=three"]);
     assert_eq!(next("acquired")["predecessor"], json!({ "fate": "expired", "fence": 3 }));
-    output(&mut store.leasehold(["release", JOB, "--force", "--reason=why", "--replica=ops"]));
+    output(&mut store.command("release job --force --reason=why --replica=ops"));
     let forced = next("forced");
-    assert_eq!(
-        (&forced["by"], &forced["reason"], &forced["fence"]),
-        (&json!("ops"), &json!("why"), &json!(4))
-    );
+    assert!(forced["by"] == "ops" && forced["reason"] == "why" && forced["fence"] == 4, "{forced}");
     next("vacant");
 
     watch.signal(Signal::INT);
@@ -110,19 +91,12 @@ fn watch_for_people_is_a_line_per_event_and_ends_with_its_reader() {
         "{ \"$0\" \"$@\"; echo ended $? >&2; } | head -1",
         &store.leasehold(["watch"]),
     ));
-    let _holder = Running::until(store.run(&["--replica=one"], "echo held; exec sleep 100"), "held");
+    let _holder = store.holder(&["--replica=one"]);
     let line = watch.line();
     assert!(line.ends_with("job  held by one (fence 1), never held before"), "{line}");
     // There are no more events, so only polling the pipe shows that it is closed.
     assert_eq!(watch.code(), 0);
     assert_eq!(watch.stderr(), "ended 0\n");
-}
-
-#[test]
-fn release_of_a_vacant_lease_is_done_already() {
-    let store = Store::new();
-    let (code, stdout, _) = output(&mut store.leasehold(["release", JOB, "--force", "--reason=x"]));
-    assert_eq!((code, &*stdout), (0, "lease job: no replica holds it\n"));
 }
 
 /// I1, from a script's point of view.
@@ -137,15 +111,14 @@ fn a_token_is_accepted_until_a_higher_one_was() {
     };
     assert_eq!(check("1", &[]), (0, String::new(), String::new()));
     assert_eq!(check("2", &["--", "sh", "-c", "echo in; exit 9"]), (9, "in\n".into(), String::new()));
-    let (code, stdout, stderr) = check("1", &["--", "echo", "must not run"]);
-    let events = store.path("events");
-    assert_eq!(check("1", &["--events", events.to_str().unwrap()]).0, 77);
-    let told = json_lines(&std::fs::read_to_string(events).unwrap());
-    let told =
-        told.iter().map(|told| json!([told["event"], told["resource"], told["presented"], told["highest"]]));
-    assert_eq!(Vec::from_iter(told), [json!(["stale-refused", "door", 1, 2])]);
-    assert_eq!((code, &*stdout), (77, ""));
-    assert!(stderr.contains("door") && stderr.contains('2'), "{stderr}");
+    let (code, stdout, stderr) = check("1", &["--events=events", "--", "echo", "must not run"]);
+    assert!(code == 77 && stdout.is_empty() && stderr.contains("door") && stderr.contains('2'), "{stderr}");
+    assert_eq!(check("1", &[]).0, 77);
+    let gist = |told: &Value| json!([told["event"], told["resource"], told["presented"], told["highest"]]);
+    assert_eq!(
+        Vec::from_iter(store.events("events").iter().map(gist)),
+        [json!(["stale-refused", "door", 1, 2])]
+    );
     assert_eq!(check("3", &[]).0, 64, "never issued");
     assert_eq!(check("2", &["--", "no-such-command-anywhere"]).0, 127);
     assert_eq!(check("2", &["--", "sh", "-c", "kill -9 $$"]).0, 137);
@@ -158,29 +131,21 @@ fn the_command_behind_a_gate_keeps_others_out_and_is_of_the_same_lease() {
     let mut first = store.run(&[], script);
     first.arg(env!("CARGO_BIN_EXE_leasehold")).stdin(std::process::Stdio::piped());
     let mut first = Running::until(first, "job 1");
-    let log = store.path("log");
-    let second = format!("echo second >> '{}'; echo second", log.display());
-    let mut second = Running::start(
-        store.leasehold(["fence", "check", "door", "1", "--lease", JOB, "--", "sh", "-c", &second]),
-    );
+    let check = |rest: &str| store.command(&format!("fence check door 1 --lease job {rest}"));
+    let mut second = Running::start(check("-- touch log"));
     // A caller that does not wait is refused.
-    for (how, code) in [(&["--try"][..], 75), (&["--wait=50ms", "--conflict-exit-code=9"], 9)] {
-        let mut busy = store.leasehold(["fence", "check", "door", "1", "--lease", JOB]);
-        let (status, stdout, stderr) = output(busy.args(how).args(["--", "echo", "must not run"]));
-        assert_eq!((status, &*stdout), (code, ""), "{how:?}");
-        assert!(stderr.contains("gate of resource door"), "{stderr}");
+    for (how, code) in [("--try", 75), ("--wait=50ms --conflict-exit-code=9", 9)] {
+        exits(&mut check(&format!("{how} -- echo must not run")), code, "gate of resource door");
     }
     // It waits at the gate: it can be asked to end there, and has not run.
-    let mut impatient =
-        Running::start(store.leasehold(["fence", "check", "door", "1", "--lease", JOB, "--", "true"]));
+    let mut impatient = Running::start(check("-- true"));
     impatient.wait_until_it_handles_signals();
     impatient.signal(Signal::TERM);
     assert_eq!(impatient.code(), 128 + 15);
-    assert!(!log.exists());
+    assert!(!store.path("log").exists());
     first.close_stdin();
     first.expect_line("out");
-    second.expect_line("second");
-    assert_eq!((first.code(), second.code()), (0, 0));
+    assert_eq!((first.code(), second.code(), store.path("log").exists()), (0, 0, true));
 }
 
 #[test]

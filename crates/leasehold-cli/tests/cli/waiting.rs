@@ -1,6 +1,8 @@
 //! What a wrapper says while it waits.
 
 use crate::launch::{JOB, Running, Store, in_shell, output};
+use leasehold_testkit::steps::PATIENCE;
+use std::os::unix::net::UnixDatagram;
 
 /// A lease that needs an operator's repair is reported, and the wait goes on by itself after the repair.
 #[test]
@@ -24,23 +26,20 @@ fn a_store_that_cannot_grant_is_no_silence() {
     }
 }
 
+/// Under `Type=notify`, systemd keeps restarting a unit that never reports readiness.
 #[test]
-fn a_limit_lets_so_many_commands_run_and_a_killed_one_frees_its_place() {
+fn a_replica_in_line_is_ready() {
     let store = Store::new();
-    let tells = "echo $LEASEHOLD_PLACE $LEASEHOLD_NAME $LEASEHOLD_FENCE";
-    let start = || {
-        Running::start(store.run(&["--limit", "2", "--crash-witness"], &format!("{tells}; exec sleep 600")))
-    };
-    let [_first, second] = [0, 1].map(|place| {
-        let holder = start();
-        holder.expect_line(&format!("{place} {JOB}/place/{place} 1"));
-        holder
-    });
-    assert_eq!(output(&mut store.run(&["--limit", "2", "--try"], tells)).0, 75);
-    let third = start();
-    drop(second);
-    third.expect_line(&format!("1 {JOB}/place/1 2"));
-    for limit in ["0", "257", "-1"] {
-        assert_eq!(output(&mut store.run(&["--limit", limit], tells)).0, 64);
+    let _holder = Running::until(store.elect(&[], "echo up; exec sleep 100"), "up");
+    let path = store.path("notify");
+    let systemd = UnixDatagram::bind(&path).unwrap();
+    systemd.set_read_timeout(Some(PATIENCE)).unwrap();
+    for mut waiting in [store.elect(&[], "true"), store.run(&[], "true")] {
+        waiting.env("NOTIFY_SOCKET", &path);
+        let _waiting = Running::start(waiting);
+        let mut told = [0; 200];
+        let length = systemd.recv(&mut told).unwrap();
+        let told = String::from_utf8_lossy(&told[..length]);
+        assert!(told.contains("READY=1") && told.contains("STATUS="), "{told}");
     }
 }

@@ -3,45 +3,26 @@
 use futures_util::{StreamExt, stream};
 use leasehold::{
     ResourceName, SharedStore,
-    store::{
-        AcquireRequest, Admit, AttemptId, Candidacy, Message, Note, Release, ReleaseOptions, TraceContext,
-    },
+    store::{AcquireRequest, Admit, Message, Note, Release, ReleaseOptions},
 };
 use leasehold_testkit::{
     conformance::{lease, replica, won},
-    steps::request,
+    steps::{self, request},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{collections::BTreeSet, time::Duration};
 
 const LONG: Duration = Duration::from_secs(600);
 /// What has a meaning in the keys, paths or files of some server.
-const PIECES: [&str; 16] = [
-    "/",
-    ".",
-    "..",
-    " ",
-    "%2F",
-    "%",
-    "+",
-    "-",
-    "{",
-    "}:",
-    "^",
-    "~",
-    "value",
-    "leasehold.",
-    "xl.meta",
-    "__XLDIR__",
-];
+const PIECES: &str = "/|.|..| |%2F|%|+|-|{|}:|^|~|value|leasehold.|xl.meta|__XLDIR__";
 
 fn random_name(rng: &mut StdRng) -> String {
-    let mut name = String::new();
+    let (mut name, pieces) = (String::new(), Vec::from_iter(PIECES.split('|')));
     for _ in 0..[1, 2, 3, 8, 60, 200][rng.random_range(0..6)] {
         match rng.random_range(0..4) {
             0 => name.push(rng.random_range(' '..='~')),
             1 => name.push(rng.random_range('\u{a0}'..=char::MAX)),
-            _ => name.push_str(PIECES[rng.random_range(0..PIECES.len())]),
+            _ => name.push_str(pieces[rng.random_range(0..pieces.len())]),
         }
     }
     name[..name.floor_char_boundary(200)].to_owned()
@@ -86,22 +67,12 @@ async fn in_every_role(store: &SharedStore, text: &str) {
     store.hold_gate(&resource, &name, second.claim.fence).await.unwrap().open().await;
     assert!(matches!(store.admit(&resource, &name, first.fence).await, Admit::Stale(_)), "I1: {text:?}");
 
-    let candidacy =
-        Candidacy { name: name.clone(), replica: me.clone(), id: AttemptId::random(), priority: 0 };
+    let candidacy = steps::candidacy(text, text);
     store.announce(&candidacy, LONG).await.unwrap();
     assert_eq!(store.candidates(&name).await.unwrap(), [candidacy]);
 
     let mut inbox = store.inbox(&me).await.unwrap();
-    let message = Message {
-        from: me.clone(),
-        lease: name,
-        kind: "test".into(),
-        body: [].into(),
-        trace: TraceContext::NONE,
-    };
+    let message = Message { from: me.clone(), lease: name, body: [].into(), ..steps::message("test") };
     store.send(&me, &message).await.unwrap();
-    assert_eq!(
-        tokio::time::timeout(leasehold_testkit::steps::PATIENCE, inbox.next()).await,
-        Ok(Some(message))
-    );
+    assert_eq!(steps::within(inbox.next()).await, Some(message));
 }

@@ -5,13 +5,13 @@ use crate::{launch::output, pty::Pty};
 use futures_util::{StreamExt, stream};
 use leasehold::{
     ResourceName,
-    store::{AcquireRequest, Admit, AttemptId, Candidacy, Claim, Note, Release, ReleaseOptions},
+    store::{AcquireRequest, Admit, Candidacy, Claim, Note, Release, ReleaseOptions},
 };
 use leasehold_testkit::{
-    conformance::{lease, replica, won},
+    conformance::won,
     faults::{Direction, Framing, Proxy},
     redis::Redis,
-    steps::request,
+    steps::{candidacy, request},
 };
 use std::time::Duration;
 
@@ -48,13 +48,7 @@ pub(super) async fn all_names_are_shown_and_retired_ones_removed(site: &Site, co
     use_once(site, "other", None).await;
     use_once(site, "order-wanted", None).await;
     for (id, priority) in [("second", 0), ("first", 1)] {
-        let candidacy = Candidacy {
-            name: lease("order-wanted"),
-            replica: replica(id),
-            id: AttemptId::random(),
-            priority,
-        };
-        store.announce(&candidacy, LONG).await.unwrap();
+        store.announce(&Candidacy { priority, ..candidacy("order-wanted", id) }, LONG).await.unwrap();
     }
     let kept = ["order-held", "order-nightly", "order-wanted", "other"].map(String::from);
 
@@ -81,9 +75,17 @@ async fn requests_are_by_the_page_and_undone_work_is_an_error() {
     let mut site = Site::at(format!("{}?{PATIENT}", server.url())).await;
     site.url = format!("redis://{}?{PATIENT}", proxy.addr());
     let orders = orders(&site, MANY).await;
-    site.ok("status");
+    site.ok("slot nightly --at=2026-03-01T02:00Z -- true");
+    server.cli(&["CONFIG", "RESETSTAT"]);
+    let before = proxy.commands();
+    assert!(site.ok("status").contains("nightly"));
+    // The server may be a cache as well, with millions of keys.
+    let asked = server.cli(&["INFO", "commandstats"]).text();
+    assert!(asked.contains("cmdstat_sunion") && !asked.contains("cmdstat_scan"), "{asked}");
     // Beside the 67 commands, sent at once, with which a connection is tested for shards.
-    assert!(proxy.commands() < 67 + 60, "{} requests", proxy.commands());
+    assert!(proxy.commands() - before < 67 + 60, "{} requests", proxy.commands() - before);
+    site.ok("schedule remove nightly");
+    site.ok("prune --retired nightly");
 
     // One name needs no listing, and no right to other names.
     server.cli(&["ACL", "SETUSER", "one", "on", ">secret", "+@all", "~leasehold:{order-000007}:*"]);

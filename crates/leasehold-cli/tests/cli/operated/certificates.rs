@@ -6,17 +6,32 @@ use crate::{
     postgres,
 };
 use leasehold_testkit::{
-    etcd::Etcd,
-    postgres::Postgres,
-    redis::{Cluster, Redis},
+    etcd::{Etcd, EtcdServer},
+    postgres::{Postgres, PostgresServer},
+    redis::{Cluster, Redis, RedisServer},
     server::{Certificates, Server},
 };
+use std::ops::DerefMut;
 
 /// One test, because each case waits 20 s for a renewal.
 #[test]
 #[ignore = "needs PostgreSQL, Redis and etcd"]
 fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connection() {
-    at_once![on_postgresql(), on_redis(), on_a_redis_cluster(), on_etcd()];
+    at_once![
+        across_a_restart(postgres::migrated(Postgres::new().tls()), PostgresServer::url),
+        across_a_restart(
+            block_on(Redis::new().tls().appendonly("always").start()).unwrap(),
+            RedisServer::url
+        ),
+        across_a_restart(block_on(Etcd::new().tls().start()).unwrap(), EtcdServer::url),
+        on_a_redis_cluster(),
+    ];
+}
+
+fn across_a_restart<S: DerefMut<Target = Server>>(mut server: S, url: fn(&S) -> String) {
+    a_leader_outlives_its_certificates(&url(&server), &server.certificates(), || {
+        block_on(server.restart()).unwrap()
+    });
 }
 
 /// Another authority signs for the server and for us, while a replica leads. All connections end with the server, and the lease is
@@ -33,25 +48,6 @@ fn a_leader_outlives_its_certificates(url: &str, files: &Certificates, restart: 
     leader.expect_renewal();
     let lease = status(url, "service");
     assert_eq!((&lease["state"], &lease["fence"]), (&"held".into(), &fence.into()));
-}
-
-fn across_a_restart(url: &str, server: &mut Server) {
-    a_leader_outlives_its_certificates(url, &server.certificates(), || block_on(server.restart()).unwrap());
-}
-
-fn on_postgresql() {
-    let mut server = postgres::migrated(Postgres::new().tls());
-    across_a_restart(&server.url(), &mut server);
-}
-
-fn on_redis() {
-    let mut server = block_on(Redis::new().tls().appendonly("always").start()).unwrap();
-    across_a_restart(&server.url(), &mut server);
-}
-
-fn on_etcd() {
-    let mut server = block_on(Etcd::new().tls().start()).unwrap();
-    across_a_restart(&server.url(), &mut server);
 }
 
 /// Its client connects to the nodes by itself.

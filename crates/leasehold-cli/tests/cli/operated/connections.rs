@@ -19,10 +19,8 @@ pub fn a_caller_that_only_asks_needs_one(site: &Site) {
 
 /// Ten idle replicas are no burden to a small server: one leads and four wait, and each has so many connections.
 fn replicas_have(url: &str, service: &str, options: &[&str], each: usize, connections: impl Fn() -> usize) {
-    let replica = || {
-        let command = ["--", "sh", "-c", "echo up; exec sleep 100"];
-        Running::start(on(url, &[&["elect", service], options, &command].concat()))
-    };
+    let script = ["--", "sh", "-c", "echo up; exec sleep 100"];
+    let replica = || Running::start(on(url, &[&["elect", service], options, &script].concat()));
     let mut leader = replica();
     leader.expect_line("up");
     let candidates: Vec<_> = (0..4).map(|_| replica()).collect();

@@ -58,7 +58,7 @@ pub fn a_database_that_wakes_up_slowly_is_waited_for_even_with_try(site: &Site) 
 mod real_deadline {
     use crate::{
         cases::at_once,
-        launch::{Running, block_on, on, succeeds},
+        launch::{Running, Store, block_on, on, succeeds},
         postgres,
     };
     use leasehold_testkit::{
@@ -105,21 +105,17 @@ mod real_deadline {
         let proxy = block_on(Proxy::start(server.addr())).unwrap();
         let url = format!("redis://{}", proxy.addr());
         let fence = succeeds(&mut on(&url, &["run", "job", "--", "sh", "-c", "printf $LEASEHOLD_FENCE"]));
-        let scratch = tempfile::tempdir().unwrap();
-        let file = scratch.path().join("written");
+        let files = Store::new();
         let write = |url: &str, word: &str| {
-            let script = format!(
-                "w() {{ echo {word} >> {}; }}; w; echo up; while w; do sleep 0.1; done",
-                file.display()
-            );
+            let script = format!("w() {{ echo {word} >> log; }}; w; echo up; while w; do sleep 0.1; done");
             let check = ["fence", "check", "door", &fence, "--lease=job", "--", "sh", "-c", &script];
-            Running::until(on(url, &check), "up")
+            Running::until(files.leasehold([&["--store", url], &check[..]].concat()), "up")
         };
         let mut old = write(&url, "old");
         proxy.blackhole(Direction::Both);
         let _new = write(&server.url(), "new");
         assert_eq!(old.code(), 76, "{}", old.stderr());
-        let written = std::fs::read_to_string(&file).unwrap();
+        let written = files.lines("log").concat();
         assert!(written.rfind("old") < written.find("new"), "{written}");
     }
 }

@@ -29,25 +29,16 @@ fn a_lease_is_held_for_neighbours_that_were_told_of_another_boot() {
 
 /// Without a store of their own, hosts would each run the job on a file that no other one sees.
 #[test]
-fn the_default_store_draws_a_warning_and_one_in_memory_is_refused() {
+fn the_default_store_draws_a_warning() {
     let home = tempfile::tempdir().unwrap();
-    let run = |named: Option<&str>| {
-        let mut command = leasehold();
-        command.env("XDG_STATE_HOME", home.path()).args(["run", JOB, "--ttl=60s", "--", "echo", "ran"]);
-        if let Some(url) = named {
-            command.env("LEASEHOLD_STORE", url);
-        }
-        output(&mut command)
-    };
-    let (code, out, err) = run(None);
+    let mut run = leasehold();
+    run.env("XDG_STATE_HOME", home.path()).args(["run", JOB, "--ttl=60s", "--", "echo", "ran"]);
+    let (code, out, err) = output(&mut run);
     assert_eq!((code, &*out), (0, "ran\n"), "{err}");
     let file = format!("sqlite:{}/leasehold/leases.db", home.path().display());
     assert!(err.contains(&file) && err.contains("LEASEHOLD_STORE") && err.lines().count() == 1, "{err}");
-    assert_eq!(run(Some(&file)), (0, "ran\n".into(), String::new()), "asked for by name, it is no news");
-    for (url, why) in [("", "empty"), ("memory:", "cannot exclude other processes")] {
-        let (code, out, err) = run(Some(url));
-        assert!(code == 64 && out.is_empty() && err.contains(why), "{url:?}: {code} {err}");
-    }
+    run.env("LEASEHOLD_STORE", file);
+    assert_eq!(output(&mut run), (0, "ran\n".into(), String::new()), "asked for by name, it is no news");
 }
 
 /// Status 0 means that the requested successor leads.

@@ -3,7 +3,7 @@
 
 use crate::{
     cases::at_once,
-    launch::{Running, eventually, output, succeeds},
+    launch::{Running, eventually, exits, output, succeeds},
     site::Site,
 };
 use leasehold_testkit::{
@@ -47,8 +47,7 @@ fn a_dead_holder_does_not_block_a_lone_caller(site: &Site) {
 fn a_store_that_comes_up_late_is_waited_for(site: &Site, words: &str) {
     let proxy = site.proxy();
     proxy.turn_away(usize::MAX, b"");
-    let (code, _, err) = output(&mut site.run(proxy.addr(), "run now --try", "true"));
-    assert!(code == 69 && err.contains("cannot be reached"), "{code} {err}");
+    exits(&mut site.run(proxy.addr(), "run now --try", "true"), 69, "cannot be reached");
     let mut waiting = Running::start(site.run(proxy.addr(), words, "echo ran"));
     waiting.expect_error("retrying");
     // Consul refuses a valid token while it replays its log.

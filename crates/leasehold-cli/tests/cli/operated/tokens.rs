@@ -54,9 +54,10 @@ fn a_command_whose_gate_is_gone_is_ended_with_that_cause() {
     let (url, script) = (store.url(), "trap '' TERM; echo up; exec cat");
     assert_eq!(token(&url), 1);
     for ends_by_itself in [false, true] {
-        let mut old = Running::with_input(on(
-            &url,
-            &["fence", "check", "disk", "1", "--lease", "job", "--", "sh", "-c", script],
+        let mut old = Running::with_input(store.with_script(
+            &["fence", "check", "disk", "1"],
+            &["--lease=job"],
+            script,
         ));
         old.expect_line("up");
         store.lock().execute_batch("DELETE FROM entry WHERE collection = 'gate'; COMMIT").unwrap();

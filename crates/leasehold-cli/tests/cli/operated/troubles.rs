@@ -1,7 +1,7 @@
 //! Each failure of a store has its own message, with the cause and the remedy.
 
 use crate::{
-    launch::{Store, block_on, closed_port, on, output},
+    launch::{block_on, closed_port, on, output},
     postgres,
 };
 use leasehold_testkit::{etcd::Etcd, postgres::Postgres, redis::Redis};
@@ -87,22 +87,4 @@ fn each_failure_of_etcd_has_its_own_message() {
         (&format!("etcds://{addr}"), "does not support TLS"),
         (&url, "etcdctl alarm disarm"),
     ]);
-}
-
-#[test]
-fn each_failure_of_a_file_has_its_own_message() {
-    let store = Store::new();
-    std::fs::write(store.path("text"), "no database, and longer than the first words of one").unwrap();
-    assert_eq!(output(&mut store.run(&[], "true")).0, 0);
-    let mut damaged = std::fs::read(store.path("leases.db")).unwrap();
-    damaged[100..4000].fill(0xff);
-    std::fs::write(store.path("damaged"), damaged).unwrap();
-    let at = |name: &str| format!("sqlite:{}", store.path(name).display());
-    assert_messages(&[
-        (&at(""), "a directory"),
-        (&at("text"), "not a SQLite database"),
-        (&at("damaged"), "is damaged"),
-    ]);
-    let (code, _, err) = output(&mut on(&at("text/leases.db"), &["run", "job", "--try", "--", "true"]));
-    assert!(code == 64 && err.contains("a part of the store's path is a file"), "{code} {err}");
 }

@@ -13,23 +13,18 @@ use std::{collections::BTreeSet, fs};
 impl Store {
     fn check(&self, text: impl AsRef<[u8]>) -> (i32, String, String) {
         fs::write(self.path("crontab"), text).unwrap();
-        output(self.leasehold(["crontab", "--check", "--json", "--tz=UTC"]).arg(self.path("crontab")))
+        output(&mut self.command("crontab crontab --check --json --tz=UTC"))
     }
 
-    /// A host with this crontab, which works in the folder of the store.
-    fn host_with(&self, text: &str, options: &[&str]) -> Running {
+    /// A host with this crontab.
+    pub fn host_with(&self, text: &str, options: &[&str]) -> Running {
         fs::write(self.path("crontab"), text).unwrap();
-        let mut command = self.leasehold(["crontab", "crontab"]);
-        command.args(options).current_dir(self.path(""));
-        Running::start(command)
+        Running::start(self.leasehold([&["crontab", "crontab"], options].concat()))
     }
 
-    /// A host that works in the folder of the store, and writes its messages to `log`.
+    /// A host that writes its messages to `log`.
     fn host(&self) -> Running {
-        let mut command =
-            in_shell("exec \"$0\" \"$@\" 2>> log", &self.leasehold(["crontab", "crontab", "--drain=1h"]));
-        command.current_dir(self.path(""));
-        Running::start(command)
+        Running::start(in_shell("exec \"$0\" \"$@\" 2>> log", &self.command("crontab crontab --drain=1h")))
     }
 }
 

@@ -69,12 +69,13 @@ fn a_stop_that_ends_on_failure_is_logged() {
 #[test]
 fn on_failure_runs_on_one_of_several_hosts() {
     let store = super::operating::left_at("2026-03-01T00:00Z");
-    let hook = "--on-failure=echo $LEASEHOLD_FAILURE $LEASEHOLD_SLOT >> \"$OUT\"";
+    let hook = "--on-failure=echo $LEASEHOLD_FAILURE $LEASEHOLD_SLOT >> calls";
     let start = |options: &[&str]| {
-        let mut command =
-            store.with_script(&["cron", JOB, hook, "--attempts=1", "--drain=1m"], options, "false");
-        command.env("OUT", store.path("calls"));
-        Running::start(command)
+        Running::start(store.with_script(
+            &["cron", JOB, hook, "--attempts=1", "--drain=1m"],
+            options,
+            "false",
+        ))
     };
     // The same timetable as before the outage.
     let mut first = start(&["--schedule=0 2 * * *"]);

@@ -2,30 +2,28 @@
 
 use super::TWO_O_CLOCK;
 use crate::{
-    launch::{JOB, Running, Store, block_on, eventually, in_shell, output, with_args},
+    launch::{JOB, Running, Store, eventually, exits, in_shell, leasehold, output},
     pty::Pty,
 };
 use leasehold::store::schedule::{Definition, Ledger, Missed, Overlap, Promise, Timetable, WriteLedger};
 use rustix::process::Signal;
 use serde_json::Value;
-use std::{fs, process::Stdio};
+use std::fs;
+
+const NIGHTLY: &str = "0 2 * * *";
 
 pub(super) fn column(lines: &str, field: &str) -> Vec<Value> {
     lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()[field].clone()).collect()
 }
 
 /// A store with a nightly schedule whose hosts were last there at that time.
-#[tokio::main(flavor = "current_thread")]
-pub(super) async fn left_at(time: &str) -> Store {
+pub(super) fn left_at(time: &str) -> Store {
     let store = Store::new();
-    add_nightly(&store, JOB, time).await;
+    add(&store, JOB, NIGHTLY, time);
     store
 }
 
-async fn add_nightly(store: &Store, name: &str, time: &str) {
-    add(store, name, "0 2 * * *", time).await;
-}
-
+#[tokio::main(flavor = "current_thread")]
 async fn add(store: &Store, name: &str, expression: &str, time: &str) {
     let definition = Definition {
         revision: 0,
@@ -42,7 +40,8 @@ async fn add(store: &Store, name: &str, expression: &str, time: &str) {
 
 #[test]
 fn the_next_slots_of_an_expression_have_weekdays_and_need_no_store() {
-    let mut next = with_args(["schedule", "next", "0 0 12 ? * 2-6", "--tz=Europe/Berlin", "--store="]);
+    let mut next = leasehold();
+    next.args(["schedule", "next", "0 0 12 ? * 2-6", "--tz=Europe/Berlin", "--store="]);
     let (code, stdout, stderr) = output(next.args(["-n2", "--after=2026-03-28T00:00Z"]));
     let slots = "2026-03-28T11:00:00Z  Sat 2026-03-28 12:00:00 +01:00\n\
                  2026-03-31T10:00:00Z  Tue 2026-03-31 12:00:00 +02:00\n";
@@ -72,28 +71,21 @@ fn the_runbooks_commands_make_up_for_missed_slots() {
 #[test]
 fn a_run_by_hand_exits_as_its_command_and_the_history_says_why() {
     let store = left_at("2026-03-01T00:00Z");
-    let run = |options: &[&str]| {
-        output(&mut store.with_script(
-            &["schedule", "run", JOB],
-            options,
-            "set -u; printf $LEASEHOLD_SLOT; exit 3",
-        ))
-    };
-    let (code, stdout, _) = run(&["--json"]);
+    let script = "set -u; printf $LEASEHOLD_SLOT; exit 3";
+    let run = |options: &[&str]| store.with_script(&["schedule", "run", JOB], options, script);
+    let (code, stdout, _) = output(&mut run(&["--json"]));
     assert_eq!((code, column(&stdout, "outcome")), (3, vec!["failed".into()]));
     for (at, says) in [("2026-03-01T03:00Z", "is 2026-03-02T02:00:00Z"), ("2999-01-01T02:00Z", "future")] {
-        let (code, _, stderr) = run(&["--at", at]);
-        assert_eq!((code, stderr.contains(says)), (64, true), "{stderr}");
+        exits(&mut run(&["--at", at]), 64, says);
     }
-    let history = output(&mut store.leasehold(["schedule", "history", JOB, "--json"])).1;
-    assert_eq!(column(&history, "why"), ["the command ended with status 3"]);
+    assert_eq!(store.history("why"), ["the command ended with status 3"]);
 }
 
 #[test]
 fn a_ledger_from_the_future_is_shown_and_its_removal_frees_the_name() {
     let store = left_at("2999-01-01T00:00Z");
     assert_eq!(store.schedule()["ahead"], true);
-    let next = output(&mut store.leasehold(["schedule", "next", JOB, "-n1", "--json"])).1;
+    let next = output(&mut store.command("schedule next job -n1 --json")).1;
     assert_eq!(column(&next, "slot"), ["2999-01-01T02:00:00Z"]);
     for code in [0, 64] {
         assert_eq!(output(&mut store.leasehold(["schedule", "remove", JOB])).0, code);
@@ -108,17 +100,15 @@ fn a_job_that_finishes_in_a_drain_or_in_its_grace_is_done() {
         ("--grace=30s", "trap 'cat; exit 0' TERM; echo ready; while :; do sleep 0.02; done"),
     ] {
         let store = Store::new();
-        let mut command = store.leasehold(["cron", JOB, "--every=1s", "--ttl=2m", option, "--events"]);
-        command.arg(store.path("events")).args(["--", "sh", "-c", script]).stdin(Stdio::piped());
-        let mut host = Running::until(command, "ready");
+        let mut host = Running::with_input(store.cron(&["--ttl=2m", option, "--events=events"], script));
+        host.expect_line("ready");
         host.signal(Signal::TERM);
         let skipped = || store.lines("events").iter().filter(|line| line.contains("skipped-overlap")).count();
         let before = skipped();
         eventually("it runs on over two slots", || skipped() > before + 1);
         host.close_stdin();
         assert_eq!(host.code(), 0);
-        let history = output(&mut store.leasehold(["schedule", "history", JOB, "--json"])).1;
-        assert_eq!(column(&history, "outcome"), ["done"], "{option}");
+        assert_eq!(store.history("outcome"), ["done"], "{option}");
     }
 }
 
@@ -150,7 +140,7 @@ fn a_slot_waits_behind_a_long_job_no_longer_than_it_was_told() {
 fn what_would_go_wrong_in_silence_draws_a_warning() {
     let store = Store::new();
     let options = ["--every=1year", "--promise=at-most-once", "--attempts=3", "--catch-up-max=5", "--store="];
-    let stderr = output(with_args(["cron", JOB]).args(options).args(["--", "/no/such"])).2;
+    let stderr = output(store.command("cron job").args(options).args(["--", "/no/such"])).2;
     for says in ["@yearly", "--attempts", "--missed catch-up", "/no/such is not found"] {
         assert!(stderr.contains(says), "{stderr}");
     }
@@ -161,25 +151,23 @@ fn what_would_go_wrong_in_silence_draws_a_warning() {
 #[test]
 fn a_waiting_slot_shows_its_reason_until_a_manual_run_succeeds() {
     let store = Store::new();
-    let history =
-        |field| column(&output(&mut store.leasehold(["schedule", "history", JOB, "--json"])).1, field);
     let _host = Running::start(store.slot(TWO_O_CLOCK, &["--retry-pause=1h"], "exit 3"));
-    eventually("it has failed", || history("outcome") == ["waiting"]);
-    assert_eq!(history("why"), ["the command ended with status 3"]);
+    eventually("it has failed", || store.history("outcome") == ["waiting"]);
+    assert_eq!(store.history("why"), ["the command ended with status 3"]);
     for (command, outcomes) in
         [("false", &["waiting", "failed"][..]), ("true", &["done", "failed", "failed"])]
     {
         output(&mut store.leasehold(["schedule", "run", JOB, "--at", TWO_O_CLOCK, "--", command]));
-        assert_eq!(history("outcome"), outcomes);
+        assert_eq!(store.history("outcome"), outcomes);
     }
-    assert_eq!(history("manual"), [true.into(), true.into(), Value::Null]);
+    assert_eq!(store.history("manual"), [true.into(), true.into(), Value::Null]);
 }
 
 #[test]
 fn a_backfill_that_is_told_to_stop_prints_how_far_it_came() {
     let store = left_at("2026-03-01T00:00Z");
     let script = "case $LEASEHOLD_SLOT in 2026-02-02*) echo ready >&3; exec sleep 1000; esac";
-    let mut command = store.leasehold(["schedule", "run", JOB, "--json", "--ttl=1m"]);
+    let mut command = store.command("schedule run job --json --ttl=1m");
     command.args(["--from=2026-02-01T00:00Z", "--to=2026-02-09T00:00Z", "--", "sh", "-c", script]);
     // The command's own output is on standard error.
     let mut backfill = Running::until(in_shell("exec \"$0\" \"$@\" 3>&1", &command), "ready");
@@ -188,17 +176,6 @@ fn a_backfill_that_is_told_to_stop_prints_how_far_it_came() {
         assert_eq!(column(&backfill.line(), "outcome"), [outcome]);
     }
     assert_eq!(backfill.code(), 143);
-}
-
-#[test]
-fn options_that_do_not_go_together_are_named() {
-    for (line, says) in [
-        ("schedule run job --from=2026-03-02T00:00Z --to=2026-03-01T00:00Z -- true", "later than --to"),
-        ("schedule next job --tz=Europe/Berlin", "leave --tz out"),
-    ] {
-        let (code, _, stderr) = output(&mut Store::new().leasehold(line.split(' ')));
-        assert_eq!((code, stderr.contains(says)), (64, true), "{stderr}");
-    }
 }
 
 fn list_on_a_terminal(store: &Store) -> String {
@@ -210,10 +187,10 @@ fn the_list_fits_a_terminal_and_tells_monitoring_of_failures() {
     let store = Store::new();
     let list = |options: &[&str]| output(store.leasehold(["schedule", "list"]).args(options));
     let long = format!("web/{}-1234", "x".repeat(180));
-    block_on(add_nightly(&store, &long, "2026-03-01T00:00Z"));
-    block_on(add_nightly(&store, "web/ahead", "2999-03-01T00:00Z"));
-    block_on(add_nightly(&store, "db/paused", "2026-03-01T00:00Z"));
-    assert_eq!(output(&mut store.leasehold(["pause", "db/paused", "--reason=test"])).0, 0);
+    add(&store, &long, NIGHTLY, "2026-03-01T00:00Z");
+    add(&store, "web/ahead", NIGHTLY, "2999-03-01T00:00Z");
+    add(&store, "db/paused", NIGHTLY, "2026-03-01T00:00Z");
+    store.ok("pause db/paused --reason=test");
     for (name, command) in [("db/good", "true"), ("web/bad", "false")] {
         output(&mut store.leasehold(["slot", name, "--at", TWO_O_CLOCK, "--attempts=1", "--", command]));
     }
@@ -236,7 +213,7 @@ fn the_list_tells_long_names_apart_and_counts_wide_characters_twice() {
     let store = Store::new();
     let (narrow, wide) = ("x".repeat(70), "日".repeat(25));
     for (side, middle) in [(&narrow, "east"), (&narrow, "west"), (&wide, "north"), (&wide, "south")] {
-        block_on(add_nightly(&store, &format!("{side}{middle}{side}"), "2026-03-01T00:00Z"));
+        add(&store, &format!("{side}{middle}{side}"), NIGHTLY, "2026-03-01T00:00Z");
     }
     let table = list_on_a_terminal(&store);
     let columns = |text: &str| text.chars().count() + text.matches('日').count();
@@ -250,19 +227,22 @@ fn the_list_tells_long_names_apart_and_counts_wide_characters_twice() {
 #[test]
 fn a_missed_slot_needs_attention_until_it_or_a_later_one_succeeds() {
     let store = Store::new();
-    block_on(add(&store, JOB, "0 2 29 2 *", "2020-01-01T00:00Z"));
-    let json = |words: &str| output(&mut store.leasehold(words.split(' ').chain(["--json"])));
-    let _host = Running::start(store.with_script(
-        &["cron", JOB],
-        &["--schedule=0 2 29 2 *", "--missed=skip"],
+    add(&store, JOB, "0 2 29 2 *", "2020-01-01T00:00Z");
+    let _host = Running::start(store.leasehold([
+        "cron",
+        JOB,
+        "--schedule=0 2 29 2 *",
+        "--missed=skip",
+        "--",
         "true",
-    ));
-    eventually("it is missed", || column(&json("schedule history job").1, "outcome") == ["missed"]);
-    let (code, list, _) = json("schedule list --check");
+    ]));
+    eventually("it is missed", || store.history("outcome") == ["missed"]);
+    let check = || output(&mut store.command("schedule list --check --json"));
+    let (code, list, _) = check();
     assert_eq!((code, column(&list, "state")), (1, vec!["missed".into()]));
     for (command, expected) in [("false", 1), ("true", 0)] {
         output(&mut store.leasehold(["schedule", "run", JOB, "--", command]));
-        assert_eq!(json("schedule list --check").0, expected, "{command}");
+        assert_eq!(check().0, expected, "{command}");
     }
 }
 

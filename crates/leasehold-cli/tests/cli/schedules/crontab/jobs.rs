@@ -1,20 +1,12 @@
 //! A job's result, user, input and output.
 
-use super::super::operating::column;
-use crate::launch::{Running, Store, eventually, output, program, with_env_of};
+use crate::launch::{Running, Store, eventually, exits, output, program, with_env_of};
 use leasehold_testkit::{needs, steps::blocking_poll};
 use serde_json::Value;
 use std::{fs, os::unix::fs::PermissionsExt, process::Stdio};
 
 const NAMED: &str = "# leasehold: job --ttl 5m --grace 1m";
 const SLOT: &str = "2026-03-01T02:00:00Z";
-
-impl Store {
-    /// A field of the oldest run in the history of `job`.
-    fn first_run(&self, field: &str) -> Option<Value> {
-        column(&output(&mut self.leasehold(["schedule", "history", "job", "--json"])).1, field).pop()
-    }
-}
 
 #[test]
 fn after_term_the_result_is_that_of_the_job_and_not_of_its_shell() {
@@ -32,7 +24,7 @@ fn after_term_the_result_is_that_of_the_job_and_not_of_its_shell() {
         let mut host = store.host_with(&format!("{NAMED}\n@every 1s {command}"), &[]);
         host.expect_line("up");
         host.stop();
-        let outcome = store.first_run("outcome").unwrap();
+        let outcome = store.history("outcome").pop().unwrap();
         assert_eq!((outcome == "done", store.lines("rest").len()), (is_done, rest), "{command}: {outcome}");
     }
 }
@@ -45,7 +37,7 @@ fn the_history_names_the_signal_that_ended_a_job() {
         let store = Store::new();
         let text = format!("{NAMED} --attempts 1\n@every 1s cd . && sh -c 'kill -KILL $$'{rest}");
         let _host = store.host_with(&text, &[]);
-        let why = blocking_poll("the job fails", || store.first_run("why").filter(Value::is_string));
+        let why = blocking_poll("the job fails", || store.history("why").pop().filter(Value::is_string));
         assert_eq!(why, format!("the command ended with {expected}"));
     }
 }
@@ -55,7 +47,7 @@ fn a_job_with_input_needs_no_temporary_directory() {
     let store = Store::new();
     fs::write(store.path("crontab"), format!("{NAMED} --keep-stderr 1\n@every 1s cat%hello")).unwrap();
     let mut command = store.leasehold(["crontab", "crontab"]);
-    command.current_dir(store.path("")).env("TMPDIR", "/proc");
+    command.env("TMPDIR", "/proc");
     Running::start(command).expect_line("hello");
 }
 
@@ -66,16 +58,11 @@ fn a_job_is_run_by_hand_with_its_variables_and_input() {
     let mut host = store.host_with(&text, &[]);
     eventually("the job is known", || !store.schedule().is_null());
     host.stop();
-    let run =
-        |job| output(store.leasehold(["crontab", "--run", job, "--at", SLOT]).arg(store.path("crontab")));
-    let (code, stdout, stderr) = run("job");
+    let (code, stdout, stderr) = output(store.command("crontab crontab --run job --at").arg(SLOT));
     assert_eq!((code, stdout), (7, format!("one {SLOT} two\n")), "{stderr}");
-    assert_eq!(store.first_run("manual").unwrap(), true);
-    let (code, _, stderr) = run("other");
-    assert!(code == 64 && stderr.contains("no job other"), "{stderr}");
-    let (code, _, stderr) =
-        output(store.leasehold(["crontab", "--run=job", "--prefix=other/"]).arg(store.path("crontab")));
-    assert!(code == 64 && stderr.contains("same --prefix"), "{stderr}");
+    assert_eq!(store.history("manual").pop().unwrap(), true);
+    exits(store.command("crontab crontab --run other --at").arg(SLOT), 64, "no job other");
+    exits(&mut store.command("crontab crontab --run=job --prefix=other/"), 64, "same --prefix");
 }
 
 #[test]
@@ -104,12 +91,9 @@ fn a_system_job_runs_as_its_user_or_not_at_all() {
         fs::set_permissions(store.path(name), fs::Permissions::from_mode(mode)).unwrap();
     }
     let mut command = program(needs::program("util-linux", "setpriv").to_str().unwrap());
-    command
-        .args(["--reuid=nobody", "./leasehold", "crontab", "--system", "crontab"])
-        .current_dir(store.path(""));
+    command.args(["--reuid=nobody", "./leasehold", "crontab", "--system", "crontab"]);
     with_env_of(&mut command, &store.leasehold(["crontab"]));
-    let (code, _, stderr) = output(&mut command);
-    assert!(code == 64 && stderr.contains("crontab:1: the job must run as root"), "{stderr}");
+    exits(&mut command, 64, "crontab:1: the job must run as root");
     let (code, stdout, stderr) = output(command.arg("--check"));
     assert_eq!(
         (code, stdout.matches("as root").count(), stderr.matches("warning: the job must").count()),
@@ -132,9 +116,7 @@ fn a_daemon_that_keeps_the_pipes_open_does_not_hold_up_the_result() {
     let store = Store::new();
     let daemon = "setsid sh -c 'touch up; while test -e up; do sleep 0.05; done' &";
     let script = format!("{daemon} until test -e up; do sleep 0.05; done; printf last");
-    let mut command = store.slot(SLOT, &["--label-output"], &script);
-    command.current_dir(store.path(""));
-    let mut slot = Running::start(command);
+    let mut slot = Running::start(store.slot(SLOT, &["--label-output"], &script));
     assert_eq!(slot.code(), 0);
     slot.expect_line(&format!("job {SLOT} | last"));
 }
@@ -147,6 +129,6 @@ fn a_job_ends_although_nobody_reads_its_standard_error() {
     let mut command = store.slot(SLOT, &["--keep-stderr=1", "--attempts=1"], script);
     command.stdout(Stdio::null()).stderr(writer);
     assert_eq!(Running::start_as_given(command).code(), 3);
-    let history = output(&mut store.leasehold(["schedule", "history", "job", "--json", "--stderr"])).1;
+    let history = output(&mut store.command("schedule history job --json --stderr")).1;
     assert!(history.contains("\"the reason\""), "{history}");
 }

@@ -151,33 +151,23 @@ fn the_extensions_of_cronie_are_read() {
 }
 
 #[test]
-fn a_no_break_space_from_a_web_page_is_named() {
+fn a_column_of_users_and_a_no_break_space_from_a_web_page_are_named() {
     let store = Store::new();
-    for line in ["0\u{a0}2 * * * true", "@daily\u{a0}true", "# leasehold: a\u{a0}--label-output\n@daily true"]
-    {
-        assert_problem(&store, line, 64, 1, "no-break space");
+    for (line, text) in [
+        ("0 2 * * * nobody /usr/bin/report", "add --system"),
+        ("@daily daemon cd /srv && report", "add --system"),
+        ("@daily root report", "add --system"),
+        ("@daily nobody $HOME/report", "add --system"),
+        ("0\u{a0}2 * * * true", "no-break space"),
+        ("@daily\u{a0}true", "no-break space"),
+        ("# leasehold: a\u{a0}--label-output\n@daily true", "no-break space"),
+    ] {
+        assert_problem(&store, line, 64, 1, text);
     }
     assert_eq!(store.check("@daily echo 10\u{a0}km").0, 0);
-}
-
-#[test]
-fn a_column_of_users_is_noticed_for_any_account() {
-    let store = Store::new();
-    for line in [
-        "0 2 * * * nobody /usr/bin/report",
-        "@daily daemon cd /srv && report",
-        "@daily root report",
-        "@daily nobody $HOME/report",
-    ] {
-        assert_problem(&store, line, 64, 1, "add --system");
-    }
     fs::write(store.path("crontab"), "@daily /bin/echo hi\n@daily root\n").unwrap();
-    let (code, _, stderr) =
-        output(store.leasehold(["crontab", "--check", "--system"]).arg(store.path("crontab")));
-    assert!(
-        code == 64 && stderr.contains(":1: there is no user") && stderr.contains(":2: expected"),
-        "{stderr}"
-    );
+    let (code, _, said) = output(&mut store.command("crontab crontab --check --system"));
+    assert!(code == 64 && said.contains(":1: there is no user") && said.contains(":2: expected"), "{said}");
 }
 
 #[test]
@@ -192,12 +182,7 @@ fn defaults_apply_to_the_jobs_below_and_are_listed() {
         @daily echo 4";
     fs::write(store.path("crontab"), text).unwrap();
     let check = |more: &[&str]| {
-        output(
-            store
-                .leasehold(["crontab", "--check", "--defaults", "--missed skip"])
-                .arg(store.path("crontab"))
-                .args(more),
-        )
+        output(store.command("crontab crontab --check --defaults").arg("--missed skip").args(more))
     };
     let (code, stdout, stderr) = check(&["--json"]);
     assert_eq!((code, &*stderr), (0, ""));
@@ -222,13 +207,8 @@ fn defaults_add_up_and_the_later_one_wins() {
     assert_eq!((code, &*stderr), (0, ""));
     assert_eq!(column(&stdout, "promise"), ["at-most-once"]);
     assert_eq!(column(&stdout, "options"), [json!(["--label-output", "--missed=catch-up"])]);
-    assert_problem(
-        &Store::new(),
-        &"# leasehold: --defaults --label-output\n".repeat(257),
-        64,
-        257,
-        "256 words",
-    );
+    let many = "# leasehold: --defaults --label-output\n".repeat(257);
+    assert_problem(&Store::new(), &many, 64, 257, "256 words");
 }
 
 #[test]
@@ -240,13 +220,7 @@ fn several_files_and_directories_are_read_each_with_its_own_variables() {
     for name in ["b", "a.cron", "b.dpkg-old", "b~", ".hidden", "b.rpmsave", "notes.txt", "below/c"] {
         fs::write(store.path("cron.d").join(name), job(name)).unwrap();
     }
-    let check = || {
-        output(
-            store
-                .leasehold(["crontab", "--check", "--json", "--tz=UTC", "main", "cron.d"])
-                .current_dir(store.path("")),
-        )
-    };
+    let check = || output(&mut store.command("crontab --check --json --tz=UTC main cron.d"));
     let (code, stdout, stderr) = check();
     assert_eq!((code, stderr.lines().count()), (0, 1), "{stderr}");
     assert!(stderr.contains("cron.d/notes.txt: skipped"), "{stderr}");

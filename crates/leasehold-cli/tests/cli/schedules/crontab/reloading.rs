@@ -1,6 +1,6 @@
 //! A reload changes all or nothing.
 
-use crate::launch::{JOB, Running, Store, block_on, eventually, on, output};
+use crate::launch::{JOB, Running, Store, block_on, eventually, output};
 use jiff::Timestamp;
 use leasehold_testkit::{etcd::Etcd, server::free_port, steps::blocking_poll};
 use rustix::process::Signal;
@@ -26,11 +26,7 @@ impl Store {
 fn options_that_the_store_refuses_change_nothing() {
     let (files, server) = (Store::new(), block_on(Etcd::new().start()).unwrap());
     let url = crate::site::patient(&server.url());
-    let program = |option| {
-        let mut command = on(&url, &["crontab", "crontab", option]);
-        command.current_dir(files.path(""));
-        command
-    };
+    let program = |option| files.leasehold(["crontab", "crontab", option, "--store", &url]);
     let long = "# leasehold: long --ttl 1m\n@every 1s echo begun; until test -e go; do sleep 0.05; done; echo ended\n";
     fs::write(files.path("crontab"), format!("{TICKING}{long}")).unwrap();
     let mut host = Running::until(program("--drain=1h"), "begun");
@@ -54,7 +50,7 @@ fn a_pipe_that_cannot_be_read_again_keeps_its_jobs() {
     writer.write_all(TICKING.as_bytes()).unwrap();
     drop(writer);
     let mut command = store.leasehold(["crontab", "/dev/stdin"]);
-    command.current_dir(store.path("")).stdin(reader);
+    command.stdin(reader);
     let mut host = Running::start(command);
     store.wait_for_ticks(1);
     host.signal(Signal::HUP);
@@ -114,10 +110,7 @@ fn a_line_that_comes_back_does_not_make_up_for_the_time_without_it() {
 #[test]
 fn a_job_that_is_removed_during_an_outage_is_retired_after_it() {
     let store = Store::new();
-    fs::write(store.path("crontab"), "# leasehold: job\n@yearly true").unwrap();
-    let mut command = on(&format!("sqlite:{}", store.path("leases.db").display()), &["crontab"]);
-    command.arg(store.path("crontab"));
-    let mut host = Running::start(command);
+    let mut host = store.host_with("# leasehold: job\n@yearly true", &["--store=sqlite:leases.db"]);
     host.wait_until_it_handles_signals();
     eventually("the job is known", || !store.schedule().is_null());
     let outage = store.lock();

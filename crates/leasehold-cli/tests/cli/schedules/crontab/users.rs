@@ -1,7 +1,7 @@
 //! What root keeps from the jobs of other users, and which files it trusts.
 
 use crate::{
-    launch::{Running, Store, eventually, in_shell, output},
+    launch::{Running, Store, eventually, exits, in_shell, output},
     pty::Pty,
 };
 use leasehold_testkit::needs;
@@ -31,7 +31,7 @@ impl Store {
     /// `crontab --system` in the folder of the store, after a shell has run `before` it.
     fn system(&self, before: &str, arguments: &str) -> Command {
         let crontab = self.leasehold(["crontab", "--system"].into_iter().chain(arguments.split(' ')));
-        in_shell(&format!("cd '{}'; {before} \"$0\" \"$@\"", self.path("").display()), &crontab)
+        in_shell(&format!("{before} \"$0\" \"$@\""), &crontab)
     }
 }
 
@@ -167,8 +167,7 @@ fn a_config_map_is_trusted_and_each_reload_checks_again() {
     publish("first", 0);
     symlink("..data/jobs", store.path("map/jobs")).unwrap();
     store.chmod("map", 0o2777);
-    let (code, _, stderr) = output(&mut store.system("", "map --check"));
-    assert!(code == 64 && stderr.contains("chmod go-w"), "it is not read-only: {stderr}");
+    exits(&mut store.system("", "map --check"), 64, "chmod go-w");
     let mount = r#"mount --bind map pod && mount -o remount,bind,ro pod && exec "$0" "$@""#;
     let mut host =
         Running::start(store.system(&format!("mkdir pod; exec unshare --mount sh -c '{mount}'"), "pod"));
