@@ -134,7 +134,7 @@ fn mark() -> Mark {
 }
 
 // I1
-async fn the_next_holder_takes_over_what_is_unfinished(storage: impl Storage + Clone) {
+async fn assert_taken_over(storage: impl Storage + Clone) {
     let open =
         async |number| Journal::<_, String>::open(storage.clone(), mark(), &fence(number)).await.unwrap();
     let mut old = open(1).await;
@@ -147,16 +147,10 @@ async fn the_next_holder_takes_over_what_is_unfinished(storage: impl Storage + C
 }
 
 #[tokio::test]
-async fn a_journal_in_a_file_passes_to_the_next_holder() {
+async fn a_journal_in_a_file_or_an_object_passes_to_the_next_holder() {
     let dir = tempfile::tempdir().unwrap();
     let file = file::Fenced::new(dir.path().join("journal"), mark()).unwrap();
-    the_next_holder_takes_over_what_is_unfinished(file).await;
-}
-
-#[cfg(feature = "object")]
-#[tokio::test]
-async fn a_journal_in_an_object_passes_to_the_next_holder() {
     let store = Arc::new(object_store::memory::InMemory::new());
     let object = leasehold_fence::object::Fenced::open(store, "journal", mark()).await.unwrap();
-    the_next_holder_takes_over_what_is_unfinished(object).await;
+    leasehold_testkit::run_cases!(assert_taken_over(file), assert_taken_over(object));
 }

@@ -22,19 +22,11 @@ mod file;
 mod formats;
 #[cfg(feature = "http")]
 mod http;
-#[cfg(all(feature = "idempotent", feature = "file"))]
+#[cfg(all(feature = "file", feature = "idempotent", feature = "object"))]
 mod idempotent;
 #[cfg(feature = "object")]
 mod object;
-#[cfg(all(
-    feature = "file",
-    feature = "http",
-    feature = "idempotent",
-    feature = "object",
-    feature = "postgres",
-    feature = "redis",
-    feature = "sqlite"
-))]
+#[cfg(all(feature = "file", feature = "postgres", feature = "sqlite"))]
 mod paused;
 #[cfg(feature = "postgres")]
 mod postgres;

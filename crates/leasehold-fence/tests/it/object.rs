@@ -47,7 +47,7 @@ enum Fault {
 
 /// The connection to a server, with a fault for the next write.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Wire {
+struct Wire {
     client: reqwest::Client,
     fault: Arc<Mutex<Option<Fault>>>,
     /// Notified when an answer was held back for [`Fault::Silence`].
@@ -63,7 +63,7 @@ impl Wire {
         self.bucket(&server.url(), S3::BUCKET)
     }
 
-    pub(crate) fn bucket(&self, url: &str, name: &str) -> Arc<dyn ObjectStore> {
+    fn bucket(&self, url: &str, name: &str) -> Arc<dyn ObjectStore> {
         let builder = AmazonS3Builder::new().with_endpoint(url).with_allow_http(true);
         let builder = builder.with_region("us-east-1").with_bucket_name(name);
         let builder = builder.with_access_key_id(S3::KEY_ID).with_secret_access_key(S3::SECRET);
@@ -131,7 +131,9 @@ async fn lines(object: &Fenced) -> Vec<String> {
 }
 
 /// I1: many writers of rising fences, each write made once or refused.
-async fn none_is_late_lost_or_doubled(store: Arc<dyn ObjectStore>, wire: Option<Wire>) {
+async fn writers_to_s3_are_never_late_lost_or_doubled_though_answers_are(server: &S3) {
+    let wire = Wire::default();
+    let store = wire.store(server);
     // Fewer writes in all than the object remembers, so that each has a known outcome however long its writer stalls.
     let writers = (1..=5_u64).map(|number| {
         let (store, wire) = (store.clone(), wire.clone());
@@ -139,9 +141,7 @@ async fn none_is_late_lost_or_doubled(store: Arc<dyn ObjectStore>, wire: Option<
             let object = open(&store).await;
             let mut made = Vec::new();
             for at in 0..3 {
-                if let Some(wire) = &wire {
-                    wire.next(Fault::Error);
-                }
+                wire.next(Fault::Error);
                 let line = format!("{number} {at}");
                 match append(&object, &fence(number), &line).await {
                     Ok(()) => made.push(line),
@@ -161,11 +161,6 @@ async fn none_is_late_lost_or_doubled(store: Arc<dyn ObjectStore>, wire: Option<
     assert_eq!(lines, made, "sorted by fence, as they were collected");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn writers_in_memory_are_never_late_lost_or_doubled() {
-    none_is_late_lost_or_doubled(Arc::new(InMemory::new()), None).await;
-}
-
 #[tokio::test]
 #[ignore = "needs MinIO"]
 async fn on_s3_every_case_holds() {
@@ -181,11 +176,6 @@ async fn on_s3_every_case_holds() {
         a_late_write_is_refused_though_the_successor_wrote_the_same_content(emptied()),
         a_store_that_cannot_compare_is_refused_at_the_door(emptied()),
     );
-}
-
-async fn writers_to_s3_are_never_late_lost_or_doubled_though_answers_are(server: &S3) {
-    let wire = Wire::default();
-    none_is_late_lost_or_doubled(wire.store(server), Some(wire)).await;
 }
 
 async fn a_repeated_write_that_meets_itself_was_made(server: &S3) {

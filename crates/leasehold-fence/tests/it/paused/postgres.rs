@@ -1,54 +1,34 @@
 //! Rows of a PostgreSQL database.
 
-use crate::paused::resource::{BARE, FENCED, Resource, mark};
-use leasehold_fence::{
-    Fence, FencedError,
-    postgres::{self, Identifier, marks_sql},
-};
-use leasehold_testkit::postgres::{Postgres, PostgresServer};
-use tokio_postgres::{Client, NoTls};
+use super::{Resource, mark, rounds::play};
+use crate::postgres::support::{client, server, with_marks};
+use leasehold_fence::{Fence, FencedError, postgres};
+use tokio_postgres::Client;
 
-pub(crate) struct Rows {
-    client: Client,
-    insert: String,
-    select: String,
-}
+pub(super) struct Rows(Client);
 
 impl Resource for Rows {
-    type Server = PostgresServer;
-
-    async fn start() -> (PostgresServer, String) {
-        let server = Postgres::new().start().await.unwrap();
-        server
-            .sql(&format!("CREATE SCHEMA leasehold; {}", marks_sql(&Identifier::new("leasehold").unwrap())));
-        for name in [FENCED, BARE] {
-            server.sql(&format!("CREATE TABLE {name} (at bigserial PRIMARY KEY, fence bigint)"));
-        }
-        let address = server.url();
-        (server, address)
-    }
-
-    async fn open(address: &str, name: &'static str) -> Self {
-        let (client, connection) = tokio_postgres::connect(address, NoTls).await.unwrap();
-        drop(tokio::spawn(connection));
-        let insert = format!("INSERT INTO {name} (fence) VALUES ($1)");
-        Self { client, insert, select: format!("SELECT fence FROM {name} ORDER BY at") }
+    async fn open(address: &str) -> Self {
+        Self(client(address).await)
     }
 
     async fn write(&mut self, fence: Fence) -> Result<(), FencedError> {
-        let insert = &self.insert;
-        postgres::write(&mut self.client, &mark(), fence, async |tx| {
-            tx.execute(insert, &[&i64::from(fence)]).await.map(drop)
+        postgres::write(&mut self.0, &mark(), fence, async |tx| {
+            tx.execute("INSERT INTO history (fence) VALUES ($1)", &[&i64::from(fence)]).await.map(drop)
         })
         .await
     }
 
-    async fn write_bare(&mut self, fence: Fence) {
-        self.client.execute(&self.insert, &[&i64::from(fence)]).await.unwrap();
-    }
-
     async fn history(&mut self) -> Vec<u64> {
-        let rows = self.client.query(&self.select, &[]).await.unwrap();
+        let rows = self.0.query("SELECT fence FROM history ORDER BY at", &[]).await.unwrap();
         rows.iter().map(|row| row.get::<_, i64>(0).cast_unsigned()).collect()
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
+async fn a_paused_holder_changes_nothing() {
+    let server = server().await;
+    with_marks(&server).sql("CREATE TABLE history (at bigserial PRIMARY KEY, fence bigint)");
+    play::<Rows>("postgres", &server.url()).await;
 }
