@@ -1,6 +1,7 @@
 //! Marks and journals that the library of a release has written, and those that a later version may write.
 
-use leasehold_core::{Fence, FencedError, Mark};
+use crate::fence;
+use leasehold_core::{FencedError, Mark};
 use leasehold_fence::{file, idempotent::Journal, object};
 use object_store::{ObjectStoreExt, memory::InMemory};
 use std::{fs, sync::Arc};
@@ -12,10 +13,6 @@ const BEGINNINGS: [&str; 2] = ["{", "{\"later\": 1,"];
 
 fn mark() -> Mark {
     Mark::new("payments", "feed").unwrap()
-}
-
-fn token(number: u64) -> Fence {
-    Fence::new(number).unwrap()
 }
 
 fn assert_too_new(error: &FencedError) {
@@ -32,7 +29,7 @@ async fn a_file_mark_and_a_journal_open_and_keep_later_fields() {
     let open = async |beginnings: [&str; 2], number| {
         fs::write(&paths[0], MARK.replace('{', beginnings[0])).unwrap();
         fs::write(&paths[1], JOURNAL.replace('{', beginnings[1])).unwrap();
-        Journal::<_, String>::open(file::Fenced::new(&paths[1], mark()).unwrap(), mark(), &token(number))
+        Journal::<_, String>::open(file::Fenced::new(&paths[1], mark()).unwrap(), mark(), &fence(number))
             .await
     };
     for beginning in BEGINNINGS {
@@ -40,7 +37,7 @@ async fn a_file_mark_and_a_journal_open_and_keep_later_fields() {
         let mut journal = open([beginning; 2], 8).await.unwrap();
         let (key, request) = journal.unfinished().remove(0);
         assert_eq!((key.as_str(), &*request), (include_str!("../../testdata/393a635/key"), "invoice 12"));
-        journal.note(&token(8), "invoice 13".into()).await.unwrap();
+        journal.note(&fence(8), "invoice 13".into()).await.unwrap();
     }
     assert_eq!(
         paths.each_ref().map(|path| fs::read_to_string(path).unwrap().matches("later").count()),
@@ -66,11 +63,11 @@ async fn an_object_opens_and_keeps_later_fields() {
     let stored = |beginning| include_str!("../../testdata/393a635/object").replace('{', beginning).into();
     for beginning in BEGINNINGS {
         store.put(&"o".into(), stored(beginning)).await.unwrap();
-        assert!(matches!(fenced.put(&token(6), "late").await, Err(FencedError::Stale(_))));
+        assert!(matches!(fenced.put(&fence(6), "late").await, Err(FencedError::Stale(_))));
         assert_eq!(fenced.get().await.unwrap().unwrap(), "content");
-        fenced.put(&token(8), "new").await.unwrap();
+        fenced.put(&fence(8), "new").await.unwrap();
     }
     assert!(store.get(&"o".into()).await.unwrap().bytes().await.unwrap().ends_with(b"\"later\":1}\nnew"));
     store.put(&"o".into(), stored("{\"v\":2,")).await.unwrap();
-    assert_too_new(&fenced.put(&token(8), "new").await.unwrap_err());
+    assert_too_new(&fenced.put(&fence(8), "new").await.unwrap_err());
 }

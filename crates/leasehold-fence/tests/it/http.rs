@@ -38,6 +38,27 @@ async fn put(url: &str, sent: &[(&str, &str)]) -> reqwest::Response {
     sent.iter().fold(request, |request, (name, value)| request.header(*name, *value)).send().await.unwrap()
 }
 
+async fn status(url: &str, token: &str) -> u16 {
+    steps::within(put(url, &[("fence-lease", "price%20feed"), ("fence-token", token)]))
+        .await
+        .status()
+        .as_u16()
+}
+
+/// A request under this token that needs no connection.
+fn request<B>(token: u64, body: B) -> Request<B> {
+    Request::put("/").header("fence-lease", "price%20feed").header("fence-token", token).body(body).unwrap()
+}
+
+/// A store that has issued so many tokens of the lease.
+async fn store_after(terms: usize, lease: &str) -> Arc<MemoryStore> {
+    let store = MemoryStore::new(Arc::new(BootClock));
+    for _ in 0..terms {
+        steps::round(&store, lease).await;
+    }
+    Arc::new(store)
+}
+
 #[tokio::test]
 async fn each_refusal_has_its_status_and_says_why() {
     let handler = |fence: Option<Extension<Fence>>| async move { format!("{fence:?}") };
@@ -82,7 +103,7 @@ async fn each_refusal_has_its_status_and_says_why() {
         let text = refused.text().await.unwrap();
         assert!(text.contains(why), "{text}");
     }
-    assert_eq!(put(&url, &[lease, ("fence-token", "7")]).await.status(), 200, "no refusal raises the mark");
+    assert_eq!(status(&url, "7").await, 200, "no refusal raises the mark");
 
     let url = serve(Router::new().route("/prices", any(handler)).layer(layer().optional())).await;
     assert_eq!(put(&url, &[]).await.text().await.unwrap(), "None", "while not all clients send one");
@@ -135,21 +156,15 @@ async fn no_handlers_of_two_fences_overlap(layer: FenceLayer) {
 
 // I1
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn handlers_under_a_higher_fence_wait_for_those_under_lower_ones() {
-    no_handlers_of_two_fences_overlap(layer()).await;
-}
-
-// I1
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_store_keeps_the_marks_for_all_replicas_of_a_service() {
-    let store = Arc::new(MemoryStore::new(Arc::new(BootClock)));
-    for _ in 0..13 {
-        steps::round(&*store, lease().as_str()).await;
-    }
-    no_handlers_of_two_fences_overlap(layer().marks(store.clone())).await;
+async fn handlers_under_a_higher_fence_wait_and_a_store_keeps_the_marks_for_all_replicas() {
+    let store = store_after(13, lease().as_str()).await;
+    leasehold_testkit::run_cases!(
+        no_handlers_of_two_fences_overlap(layer()),
+        no_handlers_of_two_fences_overlap(layer().marks(store.clone())),
+    );
     // The mark outlives the service.
     let url = serve(Router::new().route("/prices", any(async || ())).layer(layer().marks(store))).await;
-    assert_eq!(put(&url, &[("fence-lease", "price%20feed"), ("fence-token", "1")]).await.status(), 409);
+    assert_eq!(status(&url, "1").await, 409);
 }
 
 #[tokio::test(start_paused = true)]
@@ -157,10 +172,7 @@ async fn a_handler_that_never_ends_makes_a_higher_fence_fail_without_running() {
     let never_answers =
         service_fn(|_: Request<Body>| std::future::pending::<Result<http::Response<Body>, std::io::Error>>());
     let service = layer().layer(never_answers);
-    let send = |token: u64| {
-        let request = Request::put("/").header("fence-lease", "price%20feed").header("fence-token", token);
-        service.clone().oneshot(request.body(Body::empty()).unwrap())
-    };
+    let send = |token| service.clone().oneshot(request(token, Body::empty()));
     let refused = tokio::select! {
         biased;
         _ = send(7) => panic!("it never ends"),

@@ -8,8 +8,8 @@ use leasehold_fence::redis::{Fenced, FencedScript};
 use leasehold_testkit::{
     faults::Proxy,
     fenced::term,
-    redis::{Cluster, Flavour, Redis, RedisServer},
-    steps::{PATIENCE, within},
+    redis::{Flavour, Redis, RedisServer},
+    steps::within,
 };
 use redis::{AsyncConnectionConfig, Value, aio::MultiplexedConnection};
 use std::time::Duration;
@@ -46,9 +46,27 @@ fn stale(error: &FencedError) -> Stale {
 
 #[tokio::test]
 #[ignore = "needs Redis"]
-async fn every_kind_of_write_is_refused_under_a_lower_fence_and_leaves_nothing() {
+async fn every_case_holds() {
     let server = Redis::new().start().await.unwrap();
-    let data = fenced(&server).await;
+    let emptied = || {
+        server.cli(&["FLUSHALL"]);
+        &server
+    };
+    leasehold_testkit::run_cases!(
+        every_kind_of_write_is_refused_under_a_lower_fence_and_leaves_nothing(emptied()),
+        a_script_of_ones_own_sees_its_own_keys_and_arguments(emptied()),
+        what_is_no_fence_accepts_nothing_and_is_left_alone(emptied()),
+        a_mark_may_have_a_key_of_its_own(emptied()),
+        a_write_whose_answer_was_lost_is_unknown_and_may_be_made_again(emptied()),
+        a_script_takes_as_many_arguments_as_the_server_does(emptied()),
+        an_error_of_a_proxy_is_no_refusal(emptied()),
+        // Last, because its write arrives after its end.
+        the_answer_is_waited_for_as_long_as_the_lease_is_surely_held(emptied()),
+    );
+}
+
+async fn every_kind_of_write_is_refused_under_a_lower_fence_and_leaves_nothing(server: &RedisServer) {
+    let data = fenced(server).await;
     let (old, new) = (fence(9), fence(10));
     data.set(new, "{d}:s", "new").await.unwrap();
     data.set_for(new, "{d}:e", "new", Duration::from_secs(60)).await.unwrap();
@@ -57,7 +75,7 @@ async fn every_kind_of_write_is_refused_under_a_lower_fence_and_leaves_nothing()
     let id = data.stream_add(new, "{d}:x", &[("field", "new")]).await.unwrap();
     assert!(id.contains('-'));
     let dump = || {
-        let each = keys(&server).into_iter().map(|key| (server.cli(&["DUMP", &key]), key));
+        let each = keys(server).into_iter().map(|key| (server.cli(&["DUMP", &key]), key));
         each.collect::<Vec<_>>()
     };
     let before = dump();
@@ -81,11 +99,8 @@ async fn every_kind_of_write_is_refused_under_a_lower_fence_and_leaves_nothing()
     assert!(data.delete(new, "{d}:s").await.unwrap() && !data.delete(new, "{d}:s").await.unwrap());
 }
 
-#[tokio::test]
-#[ignore = "needs Redis"]
-async fn a_script_of_ones_own_sees_its_own_keys_and_arguments() {
-    let server = Redis::new().start().await.unwrap();
-    let data = fenced(&server).await;
+async fn a_script_of_ones_own_sees_its_own_keys_and_arguments(server: &RedisServer) {
+    let data = fenced(server).await;
     let add =
         FencedScript::new("return redis.call('INCRBY', KEYS[1], ARGV[1]) -- the last line may be a comment");
     let none: [&str; 0] = [];
@@ -105,11 +120,8 @@ async fn a_script_of_ones_own_sees_its_own_keys_and_arguments() {
     assert_eq!(server.cli(&["GET", "{d}:fence:l"]).text(), "4");
 }
 
-#[tokio::test]
-#[ignore = "needs Redis"]
-async fn what_is_no_fence_accepts_nothing_and_is_left_alone() {
-    let server = Redis::new().start().await.unwrap();
-    let data = fenced(&server).await;
+async fn what_is_no_fence_accepts_nothing_and_is_left_alone(server: &RedisServer) {
+    let data = fenced(server).await;
     let refused = async || match data.set(fence(5), "{d}:s", "x").await {
         Err(FencedError::Unreadable { mark: of, problem }) => {
             assert!(of == mark() && problem.contains("{d}:fence:l"), "{of}: {problem}");
@@ -127,59 +139,20 @@ async fn what_is_no_fence_accepts_nothing_and_is_left_alone() {
     assert_eq!(server.cli(&["EXISTS", "{d}:s"]).number(), Some(0));
 }
 
-#[tokio::test]
-#[ignore = "needs Redis"]
-async fn a_mark_may_have_a_key_of_its_own() {
-    let server = Redis::new().start().await.unwrap();
-    fenced(&server).await.with_key("mine").set(fence(5), "data", "x").await.unwrap();
-    assert_eq!(keys(&server), ["data", "mine"]);
+async fn a_mark_may_have_a_key_of_its_own(server: &RedisServer) {
+    fenced(server).await.with_key("mine").set(fence(5), "data", "x").await.unwrap();
+    assert_eq!(keys(server), ["data", "mine"]);
 }
 
 /// The server has the write, and does not answer while the lease is surely held.
-#[tokio::test]
-#[ignore = "needs Redis"]
-async fn the_answer_is_waited_for_as_long_as_the_lease_is_surely_held() {
-    let server = Redis::new().start().await.unwrap();
-    let data = fenced(&server).await;
+async fn the_answer_is_waited_for_as_long_as_the_lease_is_surely_held(server: &RedisServer) {
+    let data = fenced(server).await;
     data.set(fence(7), "{d}:s", "early").await.unwrap();
     let term = term(&mark(), fence(7), Duration::from_millis(50));
     server.pause();
     let late = within(data.set(term.grant(), "{d}:s", "late")).await.unwrap_err();
     assert!(matches!(late, FencedError::Unknown(_)) && late.to_string().contains("50ms"), "{late}");
     server.resume();
-}
-
-#[tokio::test]
-#[ignore = "needs Redis"]
-async fn a_mark_survives_a_restart_and_a_full_server_refuses_the_whole() {
-    let mut server = Redis::new().appendonly("always").start().await.unwrap();
-    let data = fenced(&server).await;
-    data.set(fence(7), "{d}:s", "x").await.unwrap();
-    server.kill().await;
-    server.restart().await.unwrap();
-    let data = fenced(&server).await;
-    assert_eq!(stale(&data.set(fence(6), "{d}:s", "y").await.unwrap_err()).highest, fence(7));
-    server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
-    let full = data.set(fence(8), "{d}:s", "y").await.unwrap_err();
-    assert!(matches!(full, FencedError::Failed(_)) && full.to_string().contains("raise maxmemory"), "{full}");
-    assert_eq!(
-        (server.cli(&["GET", "{d}:fence:l"]).text(), server.cli(&["GET", "{d}:s"]).text()),
-        ("7".into(), "x".into())
-    );
-}
-
-#[tokio::test]
-#[ignore = "needs Redis"]
-async fn in_a_cluster_mark_and_data_share_a_slot_or_the_error_says_how() {
-    let cluster = Cluster::start().await.unwrap();
-    let nodes: Vec<String> = cluster.nodes.iter().map(RedisServer::url).collect();
-    let client =
-        redis::cluster::ClusterClient::builder(nodes).connection_timeout(PATIENCE).response_timeout(PATIENCE);
-    let connection = client.build().unwrap().get_async_connection().await.unwrap();
-    let data = Fenced::new(connection, mark());
-    data.set(fence(1), "{d}:s", "x").await.unwrap();
-    let error = data.set(fence(1), "elsewhere", "x").await.unwrap_err();
-    assert!(error.to_string().contains("the same hash tag"), "{error}");
 }
 
 #[tokio::test]
@@ -264,6 +237,7 @@ async fn check_refusals(flavour: Flavour) {
     for number in [10, 9] {
         assert_eq!(named(data.set(fence(number), "{d}:s", "y").await.unwrap_err()), "full");
     }
+    assert_eq!(server.cli(&["GET", "{d}:fence:l"]).text(), "9", "{flavour:?}: the mark was not raised");
     server.cli(&["CONFIG", "SET", "maxmemory", "0"]);
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     server.cli(&["REPLICAOF", "127.0.0.1", &silent.local_addr().unwrap().port().to_string()]);
@@ -285,10 +259,7 @@ async fn check_rights(flavour: Flavour) {
 }
 
 /// I7: whatever the answer would have been, nobody knows it.
-#[tokio::test]
-#[ignore = "needs Redis"]
-async fn a_write_whose_answer_was_lost_is_unknown_and_may_be_made_again() {
-    let server = Redis::new().start().await.unwrap();
+async fn a_write_whose_answer_was_lost_is_unknown_and_may_be_made_again(server: &RedisServer) {
     let proxy = Proxy::start(server.addr()).await.unwrap();
     let url = format!("redis://{}", proxy.addr());
     let data = Fenced::new(connect(&url).await, mark());
@@ -302,11 +273,8 @@ async fn a_write_whose_answer_was_lost_is_unknown_and_may_be_made_again() {
 }
 
 /// Whoever refreshes a cache writes much of it at once.
-#[tokio::test]
-#[ignore = "needs Redis"]
-async fn a_script_takes_as_many_arguments_as_the_server_does() {
-    let server = Redis::new().start().await.unwrap();
-    let fenced = fenced(&server).await;
+async fn a_script_takes_as_many_arguments_as_the_server_does(server: &RedisServer) {
+    let fenced = fenced(server).await;
     let script = FencedScript::new("return {#KEYS, #ARGV, ARGV[#ARGV]}");
     let args: Vec<u32> = (1..=20_000).collect();
     let keys: Vec<String> = args.iter().map(|n| format!("key {n}")).collect();
@@ -316,10 +284,7 @@ async fn a_script_takes_as_many_arguments_as_the_server_does() {
 }
 
 /// A proxy sends its own trouble as an error reply, whether or not the server has run the script.
-#[tokio::test]
-#[ignore = "needs Redis"]
-async fn an_error_of_a_proxy_is_no_refusal() {
-    let server = Redis::new().start().await.unwrap();
+async fn an_error_of_a_proxy_is_no_refusal(server: &RedisServer) {
     let proxy = Proxy::start(server.addr()).await.unwrap();
     let mut settings =
         redis::IntoConnectionInfo::into_connection_info(format!("redis://{}", proxy.addr())).unwrap();

@@ -115,11 +115,14 @@ async fn redis_refuses_the_tokens_of_retired_marks() {
 
 #[tokio::test]
 #[ignore = "needs Redis"]
-async fn a_cluster_refuses_the_tokens_of_retired_marks() {
+async fn a_cluster_refuses_the_tokens_of_retired_marks_and_keys_of_another_slot() {
     let cluster = Cluster::start().await.unwrap();
     let client = redis::cluster::ClusterClient::builder(cluster.nodes.iter().map(RedisServer::url));
     let client = client.connection_timeout(PATIENCE).response_timeout(PATIENCE).build().unwrap();
-    check_redis(client.get_async_connection().await.unwrap()).await;
+    let connection = client.get_async_connection().await.unwrap();
+    check_redis(connection.clone()).await;
+    let error = Fenced::new(connection, mark("any")).set(fence(1), "elsewhere", "x").await.unwrap_err();
+    assert!(error.to_string().contains("the same hash tag"), "{error}");
 }
 
 #[tokio::test]

@@ -1,11 +1,10 @@
 //! Clients that disconnect, stall, or come all at once, over real connections.
 
-use super::{layer, lease, put, serve};
+use super::{layer, lease, request, serve, status};
 use axum::{
     Extension, Router,
     extract::Request,
     middleware::{Next, from_fn},
-    routing::any,
 };
 use http_body_util::{BodyExt, StreamBody};
 use leasehold_core::Fence;
@@ -34,10 +33,6 @@ async fn replicas(dir: &TempDir) -> [[FenceLayer; 2]; 2] {
     };
     let shared = layer();
     [[shared.clone(), shared], [open().await, open().await]]
-}
-
-async fn status(url: &str, token: &str) -> u16 {
-    within(put(url, &[("fence-lease", "price%20feed"), ("fence-token", token)])).await.status().as_u16()
 }
 
 /// Sends the head of a request under token 1.
@@ -112,12 +107,8 @@ async fn so_is_one_with_the_body_of_tonic_or_of_any_other_type() {
         }
         Ok(http::Response::new(()))
     }
-    let request = |token: u64| {
-        let never = futures_util::stream::pending::<Result<http_body::Frame<bytes::Bytes>, Infallible>>();
-        let request =
-            http::Request::put("/").header("fence-lease", "price%20feed").header("fence-token", token);
-        request.body(StreamBody::new(never)).unwrap()
-    };
+    let never = futures_util::stream::pending::<Result<http_body::Frame<bytes::Bytes>, Infallible>>;
+    let request = |token| request(token, StreamBody::new(never()));
     let other = layer().layer(service_fn(|request| read(interruptible(request).map(axum::body::Body::new))));
     let tonic = layer()
         .layer(service_fn(read))
@@ -137,12 +128,7 @@ async fn requests_under_one_token_are_handled_together_on_all_replicas() {
     let dir = TempDir::new().unwrap();
     for [one, other] in replicas(&dir).await {
         let all = Arc::new(Barrier::new(50));
-        let app = Router::new().route(
-            "/prices",
-            any(async move || {
-                all.wait().await;
-            }),
-        );
+        let app = Router::new().fallback(async move || _ = all.wait().await);
         let urls = [serve(app.clone().layer(one)).await, serve(app.layer(other)).await];
         let requests = urls.iter().cycle().take(50).map(|url| status(url, "2"));
         assert_eq!(futures_util::future::join_all(requests).await, [200; 50]);

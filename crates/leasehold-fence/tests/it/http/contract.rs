@@ -3,13 +3,11 @@
 use axum::body::Body;
 use http::{Request, Response};
 use leasehold_core::{
-    BootClock, MemoryStore,
+    FencedError, Mark, MemoryStore, Writer,
     driver::{Collection, Condition, Driver, Key, Swap},
 };
-use leasehold_core::{FencedError, Mark, Writer};
 use leasehold_fence::http::{FenceLayer, PresentLayer, is_unknown, stale};
 use leasehold_testkit::fenced::{Counter, Halfway, Resource};
-use leasehold_testkit::steps;
 use std::{
     convert::Infallible,
     sync::{Arc, Mutex},
@@ -19,17 +17,17 @@ use tower::{Layer, ServiceExt, service_fn};
 
 struct Service {
     layer: FenceLayer,
-    store: Option<MemoryStore>,
+    store: Option<Arc<MemoryStore>>,
     number: Arc<Mutex<Option<u64>>>,
     /// Each running handler has a receiver.
     handlers: watch::Sender<()>,
 }
 
 impl Service {
-    fn new(store: Option<MemoryStore>) -> Self {
+    fn new(store: Option<Arc<MemoryStore>>) -> Self {
         let mut layer = FenceLayer::new(Mark::new("invoices", "invoice-run").unwrap());
         if let Some(store) = store.clone() {
-            layer = layer.marks(Arc::new(store));
+            layer = layer.marks(store);
         }
         Self { layer, store, number: Arc::default(), handlers: watch::Sender::default() }
     }
@@ -102,11 +100,7 @@ async fn in_process() -> Service {
 }
 
 async fn in_a_store() -> Service {
-    let store = MemoryStore::new(Arc::new(BootClock));
-    for _ in 0..100 {
-        steps::round(&store, "invoice-run").await;
-    }
-    Service::new(Some(store))
+    Service::new(Some(super::store_after(100, "invoice-run").await))
 }
 
 mod marks_in_process {

@@ -73,13 +73,13 @@ struct Row {
 }
 
 impl Row {
-    async fn new(server: Arc<PostgresServer>, has_trigger: bool) -> Self {
+    async fn new<const HAS_TRIGGER: bool>(server: Arc<PostgresServer>) -> Self {
         let rows = rows(server).await;
         rows.0.sql("ALTER TABLE number ADD fence bigint; INSERT INTO number VALUES ('one')");
-        if has_trigger {
+        if HAS_TRIGGER {
             rows.0.sql("SELECT leasehold.guard_table('number', 'invoices', 'invoice-run')");
         }
-        Self { rows, has_trigger }
+        Self { rows, has_trigger: HAS_TRIGGER }
     }
 
     async fn begin<'a>(
@@ -130,29 +130,21 @@ impl Counter for Row {
 }
 
 mod trigger {
-    use super::{Arc, PostgresServer, Row, server};
-
-    async fn row(server: Arc<PostgresServer>) -> Row {
-        Row::new(server, true).await
-    }
+    use super::{Row, server};
 
     under_trouble!(
         #[ignore = "needs PostgreSQL"]
-        row,
+        Row::new::<true>,
         on server
     );
 }
 
 mod column {
-    use super::{Arc, PostgresServer, Row, server};
-
-    async fn row(server: Arc<PostgresServer>) -> Row {
-        Row::new(server, false).await
-    }
+    use super::{Row, server};
 
     under_trouble!(
         #[ignore = "needs PostgreSQL"]
-        row,
+        Row::new::<false>,
         on server
     );
 }

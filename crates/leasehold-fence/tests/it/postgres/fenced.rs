@@ -1,7 +1,10 @@
 //! Writes behind a fence, in the same transaction (I1).
 
 pub(crate) use crate::fence;
-use crate::postgres::support::{client, server, with_marks, within};
+use crate::postgres::{
+    once::{BLOCKED, LEVELS},
+    support::{client, server, with_marks, within},
+};
 use leasehold_core::fenced::MAX_JUMP;
 use leasehold_fence::{
     FencedError, Mark,
@@ -11,8 +14,6 @@ use leasehold_testkit::{fenced::term, postgres::PostgresServer, steps::ok};
 use std::{future::pending, time::Duration};
 use tokio::sync::oneshot;
 use tokio_postgres::{Client, IsolationLevel, error::SqlState, types::Type};
-
-const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
 
 pub(crate) fn invoices() -> Mark {
     Mark::new("invoices", "it's a run").expect("good names")
@@ -37,31 +38,30 @@ pub(crate) const TABLE: &str = "CREATE TABLE invoice (id bigserial PRIMARY KEY, 
 #[ignore = "needs PostgreSQL"]
 async fn every_case_holds() {
     let server = server().await;
+    let ready = || {
+        with_marks(&server).sql(TABLE);
+        &server
+    };
     leasehold_testkit::run_cases!(
-        a_lower_fence_is_refused_and_its_transaction_cannot_be_committed_by_oversight(with_marks(&server)),
-        a_higher_fence_waits_for_the_lower_ones_transaction_and_what_comes_after_is_stale(with_marks(
-            &server
-        )),
-        a_snapshot_from_before_the_raise_cannot_get_past_it(with_marks(&server)),
-        many_writers_under_many_fences_commit_in_the_order_of_their_fences(with_marks(&server)),
-        what_is_no_fence_accepts_nothing_and_is_left_alone(with_marks(&server)),
-        a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_lasted(with_marks(&server)),
-        work_that_began_before_its_fence_was_refused_changes_nothing_and_is_ended(with_marks(&server)),
-        a_new_holder_reads_what_was_committed_under_the_fence_that_it_waited_for(with_marks(&server)),
-        a_write_is_committed_whole_or_not_at_all_and_says_which(with_marks(&server)),
-        a_database_without_the_marks_says_so(with_marks(&server)),
-        a_row_remembers_its_own_fence(with_marks(&server)),
-        a_new_holder_gets_through_though_the_old_ones_writes_never_pause(with_marks(&server)),
+        a_lower_fence_is_refused_and_its_transaction_cannot_be_committed_by_oversight(ready()),
+        a_snapshot_from_before_the_raise_cannot_get_past_it(ready()),
+        many_writers_under_many_fences_commit_in_the_order_of_their_fences(ready()),
+        what_is_no_fence_accepts_nothing_and_is_left_alone(ready()),
+        a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_lasted(ready()),
+        work_that_began_before_its_fence_was_refused_changes_nothing_and_is_ended(ready()),
+        a_new_holder_reads_what_was_committed_under_the_fence_that_it_waited_for(ready()),
+        a_write_is_committed_whole_or_not_at_all_and_says_which(ready()),
+        a_database_without_the_marks_says_so(ready()),
+        a_row_remembers_its_own_fence(ready()),
+        a_new_holder_gets_through_though_the_old_ones_writes_never_pause(ready()),
     );
 }
 
 async fn a_lower_fence_is_refused_and_its_transaction_cannot_be_committed_by_oversight(
     server: &PostgresServer,
 ) {
-    server.sql(TABLE);
     let mut client = client(&server.url()).await;
-    for level in [IsolationLevel::ReadCommitted, IsolationLevel::RepeatableRead, IsolationLevel::Serializable]
-    {
+    for level in LEVELS {
         for number in [7, 7, 8] {
             write(&mut client, number, level).await.unwrap();
         }
@@ -82,35 +82,7 @@ async fn a_lower_fence_is_refused_and_its_transaction_cannot_be_committed_by_ove
     accept(&client, &Mark::new("invoices", "other").unwrap(), fence(1)).await.unwrap();
 }
 
-async fn a_higher_fence_waits_for_the_lower_ones_transaction_and_what_comes_after_is_stale(
-    server: &PostgresServer,
-) {
-    server.sql(TABLE);
-    let (mut old, mut same, mut new) =
-        (client(&server.url()).await, client(&server.url()).await, client(&server.url()).await);
-    for level in [IsolationLevel::ReadCommitted, IsolationLevel::RepeatableRead] {
-        server.sql("TRUNCATE invoice, leasehold.mark");
-        write(&mut old, 7, level).await.unwrap();
-        let tx = old.build_transaction().isolation_level(level).start().await.unwrap();
-        accept(&tx, &invoices(), fence(7)).await.unwrap();
-        // Its own sisters do not wait for it.
-        within(write(&mut same, 7, level)).await.unwrap();
-        let raising = tokio::spawn(async move {
-            let done = write(&mut new, 8, IsolationLevel::ReadCommitted).await;
-            (new, done)
-        });
-        server.until(BLOCKED, "1").await;
-        tx.execute("INSERT INTO invoice (fence) VALUES (7)", &[]).await.unwrap();
-        tx.commit().await.unwrap();
-        let (back, done) = within(raising).await.unwrap();
-        done.unwrap();
-        new = back;
-        assert_eq!(server.sql("SELECT string_agg(fence::text, ' ' ORDER BY id) FROM invoice"), "7 7 7 8");
-    }
-}
-
 async fn a_snapshot_from_before_the_raise_cannot_get_past_it(server: &PostgresServer) {
-    server.sql(TABLE);
     let (mut old, mut new) = (client(&server.url()).await, client(&server.url()).await);
     for first in [Some(7), None] {
         server.sql("TRUNCATE invoice, leasehold.mark");
@@ -130,8 +102,6 @@ async fn a_snapshot_from_before_the_raise_cannot_get_past_it(server: &PostgresSe
 }
 
 async fn many_writers_under_many_fences_commit_in_the_order_of_their_fences(server: &PostgresServer) {
-    // The order of commits, as far as a table can tell it: each id is drawn behind the fence.
-    server.sql(TABLE);
     let mut writers = Vec::new();
     for number in 1..=8 {
         let mut client = client(&server.url()).await;
@@ -155,6 +125,7 @@ async fn many_writers_under_many_fences_commit_in_the_order_of_their_fences(serv
         written += within(writer).await.unwrap();
     }
     assert_eq!(server.sql("SELECT count(*) FROM invoice"), written.to_string());
+    // The order of commits, as far as a table can tell it: each id is drawn behind the fence.
     let back = "SELECT count(*) FROM (SELECT fence < lag(fence) OVER (ORDER BY id) AS back FROM invoice) AS i WHERE back";
     assert_eq!(server.sql(back), "0");
     assert_eq!(server.sql("SELECT fence FROM leasehold.mark"), "8");
@@ -182,7 +153,6 @@ async fn what_is_no_fence_accepts_nothing_and_is_left_alone(server: &PostgresSer
 async fn a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_lasted(
     server: &PostgresServer,
 ) {
-    server.sql(TABLE);
     let (mut old, mut new) = (client(&server.url()).await, client(&server.url()).await);
     let paused = old.transaction().await.unwrap();
     let brief = term(&invoices(), fence(7), Duration::from_millis(300));
@@ -192,7 +162,7 @@ async fn a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_
     assert!(paused.commit().await.is_err(), "the server has ended it");
     assert_eq!(server.sql("SELECT fence FROM invoice"), "8");
     // It has its own limit, if that is lower, and none of ours without a term.
-    let idle = async |limit: &str, trusted_for: u64| {
+    let mut idle = async |limit: &str, trusted_for: u64| {
         let tx = new.transaction().await.unwrap();
         tx.batch_execute(&format!("SET LOCAL idle_in_transaction_session_timeout = '{limit}'"))
             .await
@@ -205,7 +175,6 @@ async fn a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_
         let row = tx.query_one("SHOW idle_in_transaction_session_timeout", &[]).await.unwrap();
         row.get::<_, String>(0)
     };
-    let mut idle = idle;
     for (limit, trusted_for, wanted) in
         [("0", 60, "1min"), ("2min", 60, "1min"), ("50s", 60, "50s"), ("0", 0, "0"), ("50s", 0, "50s")]
     {
@@ -215,7 +184,6 @@ async fn a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_
 
 /// After the first write of a term, the work does not wait for the fence's answer, and gains nothing by it.
 async fn work_that_began_before_its_fence_was_refused_changes_nothing_and_is_ended(server: &PostgresServer) {
-    server.sql(TABLE);
     let (mut old, mut new) = (client(&server.url()).await, client(&server.url()).await);
     let mark = Mark::new("invoices", "of no other test").unwrap();
     // Such a snapshot would be from before the new holder's commit.
@@ -250,7 +218,6 @@ async fn work_that_began_before_its_fence_was_refused_changes_nothing_and_is_end
 }
 
 async fn a_new_holder_reads_what_was_committed_under_the_fence_that_it_waited_for(server: &PostgresServer) {
-    server.sql(TABLE);
     let (mut old, mut new) = (client(&server.url()).await, client(&server.url()).await);
     new.batch_execute("SET default_transaction_isolation = 'repeatable read'").await.unwrap();
     let (mark, count) = (invoices(), "SELECT count(*) FROM invoice");
@@ -279,7 +246,6 @@ async fn a_new_holder_reads_what_was_committed_under_the_fence_that_it_waited_fo
 }
 
 async fn a_write_is_committed_whole_or_not_at_all_and_says_which(server: &PostgresServer) {
-    server.sql(TABLE);
     let mut client = client(&server.url()).await;
     let insert = "INSERT INTO invoice (id) VALUES (1)";
     let mark = invoices();
@@ -348,26 +314,32 @@ async fn a_row_remembers_its_own_fence(server: &PostgresServer) {
 /// The case that fences exist for: the old holder's writers overlap, so that one of them is always at it. Whoever shares the lock of
 /// a row passes by those who wait to change it.
 async fn a_new_holder_gets_through_though_the_old_ones_writes_never_pause(server: &PostgresServer) {
-    server.sql(TABLE);
-    let (mut one, mut two) = (client(&server.url()).await, client(&server.url()).await);
-    write(&mut one, 7, IsolationLevel::ReadCommitted).await.unwrap();
-    let mut new = client(&server.url()).await;
-    let first = one.transaction().await.unwrap();
-    accept(&first, &invoices(), fence(7)).await.unwrap();
-    let raising = tokio::spawn(async move { write(&mut new, 8, IsolationLevel::ReadCommitted).await });
-    server.until(BLOCKED, "1").await;
-    // The next one begins before the first has ended: it stands behind the new holder, and is stale.
-    let late = async {
-        let second = two.transaction().await.map_err(refused)?;
-        accept(&second, &invoices(), fence(7)).await
-    };
-    let end = async {
-        server.until(BLOCKED, "2").await;
-        first.execute("INSERT INTO invoice (fence) VALUES (7)", &[]).await.unwrap();
-        first.commit().await.unwrap();
-    };
-    let (late, ()) = within(async { tokio::join!(late, end) }).await;
-    assert!(matches!(late, Err(FencedError::Stale(stale)) if stale.highest == fence(8)), "{late:?}");
-    within(raising).await.unwrap().unwrap();
-    assert_eq!(server.sql("SELECT string_agg(fence::text, ' ' ORDER BY id) FROM invoice"), "7 7 8");
+    let url = server.url();
+    let (mut one, mut two, mut new) = (client(&url).await, client(&url).await, client(&url).await);
+    for level in [IsolationLevel::ReadCommitted, IsolationLevel::RepeatableRead] {
+        server.sql("TRUNCATE invoice, leasehold.mark");
+        write(&mut one, 7, level).await.unwrap();
+        let first = one.build_transaction().isolation_level(level).start().await.unwrap();
+        accept(&first, &invoices(), fence(7)).await.unwrap();
+        // Its own sisters do not wait for it.
+        within(write(&mut two, 7, level)).await.unwrap();
+        let raising = write(&mut new, 8, IsolationLevel::ReadCommitted);
+        // The next one begins before the first has ended: it stands behind the new holder, and is stale.
+        let late = async {
+            server.until(BLOCKED, "1").await;
+            write(&mut two, 7, IsolationLevel::ReadCommitted).await
+        };
+        let end = async {
+            server.until(BLOCKED, "2").await;
+            first.execute("INSERT INTO invoice (fence) VALUES (7)", &[]).await.unwrap();
+            first.commit().await.unwrap();
+        };
+        let (raised, late, ()) = within(async { tokio::join!(raising, late, end) }).await;
+        raised.unwrap();
+        assert!(
+            matches!(late, Err(FencedError::Stale(stale)) if stale.highest == fence(8)),
+            "{level:?}: {late:?}"
+        );
+        assert_eq!(server.sql("SELECT string_agg(fence::text, ' ' ORDER BY id) FROM invoice"), "7 7 7 8");
+    }
 }

@@ -1,6 +1,7 @@
 //! The effect of a slot, made once.
 
 use crate::postgres::support::{client, server, with_marks, within};
+use futures_util::future::join_all;
 use leasehold_core::schedule::{Slot, SlotId};
 use leasehold_fence::postgres::{
     CommitError, Identifier, OnceError, SlotTransaction, exactly_once, grants_sql,
@@ -11,12 +12,12 @@ use leasehold_testkit::{
     postgres::{PgBouncer, PoolMode, PostgresServer, framing},
 };
 use std::{convert::Infallible, future::pending, time::Duration};
-use tokio::sync::oneshot;
+use tokio::sync::{Barrier, Notify, oneshot};
 use tokio_postgres::{Client, Error, IsolationLevel, Transaction};
 
 pub(super) const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
 pub(super) const INVOICES: &str = "SELECT count(*) FROM invoice";
-const LEVELS: [IsolationLevel; 3] =
+pub(super) const LEVELS: [IsolationLevel; 3] =
     [IsolationLevel::ReadCommitted, IsolationLevel::RepeatableRead, IsolationLevel::Serializable];
 
 pub(super) fn id(schedule: &str, slot: &str) -> SlotId {
@@ -109,31 +110,20 @@ async fn of_two_runs_at_once_the_later_one_waits_and_does_what_the_earlier_one_d
     for level in LEVELS {
         for first_commits in [true, false] {
             server.sql("TRUNCATE invoice, leasehold.slot_mark");
-            let (begun, beginning) = oneshot::channel();
-            let (go_on, waiting) = oneshot::channel::<()>();
-            let first = tokio::spawn(async move {
-                let done = SlotTransaction::new(&march()).isolation_level(level).run(&mut one, async |tx| {
-                    bill(tx).await.unwrap();
-                    begun.send(()).unwrap();
-                    waiting.await.unwrap();
-                    if first_commits { Ok(()) } else { Err("it fails") }
-                });
-                let done = done.await.is_ok_and(|committed| committed.is_new());
-                (one, done)
+            let (slot, begun) = (march(), Notify::new());
+            let first = SlotTransaction::new(&slot).isolation_level(level).run(&mut one, async |tx| {
+                bill(tx).await.unwrap();
+                begun.notify_one();
+                server.until(BLOCKED, "1").await;
+                first_commits.then_some(()).ok_or("it fails")
             });
-            within(beginning).await.unwrap();
-            let second = tokio::spawn(async move {
-                let done = SlotTransaction::new(&march()).isolation_level(level).run(&mut two, bill).await;
-                (two, done.unwrap().is_new())
-            });
-            server.until(BLOCKED, "1").await;
-            go_on.send(()).unwrap();
-            let done;
-            (one, done) = within(first).await.unwrap();
-            assert_eq!(done, first_commits, "{level:?}");
-            let done;
-            (two, done) = within(second).await.unwrap();
-            assert_eq!(done, !first_commits, "{level:?}");
+            let second = async {
+                begun.notified().await;
+                SlotTransaction::new(&slot).isolation_level(level).run(&mut two, bill).await.unwrap()
+            };
+            let (first, second) = within(async { tokio::join!(first, second) }).await;
+            assert_eq!(first.is_ok_and(|committed| committed.is_new()), first_commits, "{level:?}");
+            assert_eq!(second.is_new(), !first_commits, "{level:?}");
             assert_eq!(server.sql(INVOICES), "1", "{level:?}");
         }
     }
@@ -147,23 +137,17 @@ async fn runs_of_different_slots_do_not_wait_for_each_other(server: &PostgresSer
     );
     for level in LEVELS {
         server.sql("TRUNCATE invoice");
-        let all_begun = std::sync::Arc::new(tokio::sync::Barrier::new(8));
-        let mut runs = Vec::new();
-        for year in 2018..2026 {
+        let all_begun = Barrier::new(8);
+        let backfill = async |year| {
             let mut client = client(&server.url()).await;
-            let all_begun = all_begun.clone();
-            runs.push(tokio::spawn(async move {
-                let id = id(&format!("{level:?}"), &format!("{year}-01-01T00:00:00Z"));
-                let run = SlotTransaction::new(&id).isolation_level(level).run(&mut client, async |tx| {
-                    all_begun.wait().await;
-                    bill(tx).await
-                });
-                run.await.unwrap().is_new()
-            }));
-        }
-        for run in runs {
-            assert!(within(run).await.unwrap(), "{level:?}");
-        }
+            let id = id(&format!("{level:?}"), &format!("{year}-01-01T00:00:00Z"));
+            let run = SlotTransaction::new(&id).isolation_level(level).run(&mut client, async |tx| {
+                all_begun.wait().await;
+                bill(tx).await
+            });
+            run.await.unwrap().is_new()
+        };
+        assert_eq!(within(join_all((2018..2026).map(&backfill))).await, [true; 8], "{level:?}");
         assert_eq!(server.sql(INVOICES), "8", "{level:?}");
     }
     assert_eq!(server.sql("SELECT count(*) FROM leasehold.slot_mark WHERE schedule = 'old'"), "0");
@@ -288,21 +272,14 @@ async fn a_transaction_that_idles_is_ended_by_the_server_unless_the_session_has_
 async fn it_works_behind_a_pooler_in_transaction_mode(server: &PostgresServer) {
     let pooler = PgBouncer::new(PoolMode::Transaction).config("default_pool_size", "3");
     let pooler = pooler.in_front_of(server).await.unwrap();
-    let mut runs = Vec::new();
-    for _ in 0..6 {
-        let mut client = client(&pooler.url()).await;
-        runs.push(tokio::spawn(async move {
-            let mut new = 0;
-            for day in 10..20 {
-                new += u32::from(run(&mut client, &id("daily", &format!("2026-03-{day}T00:00:00Z"))).await);
-            }
-            new
-        }));
-    }
-    let mut new = 0;
-    for run in runs {
-        new += within(run).await.unwrap();
-    }
+    let replica = async |_| {
+        let (mut client, mut new) = (client(&pooler.url()).await, 0);
+        for day in 10..20 {
+            new += u32::from(run(&mut client, &id("daily", &format!("2026-03-{day}T00:00:00Z"))).await);
+        }
+        new
+    };
+    let new: u32 = join_all((0..6).map(&replica)).await.iter().sum();
     assert_eq!((new, server.sql(INVOICES).as_str()), (10, "10"));
 }
 

@@ -12,19 +12,8 @@ use tokio_postgres::Transaction;
 
 const BILL: &str = "INSERT INTO invoice VALUES (7)";
 
-/// Runs the statements as the work of each verb, which must fail. The work ignores their errors, unless `is_honest`.
+/// Runs the statements and then `last` as the work of each verb, which must fail. The work ignores their errors, unless `is_honest`.
 async fn assert_all_fail(
-    server: &PostgresServer,
-    url: &str,
-    statements: &[&'static str],
-    is_honest: bool,
-    wanted: (bool, &str),
-) {
-    assert_all_fail_after(server, url, statements, is_honest, wanted, || ()).await;
-}
-
-/// `last` is the last step of the work.
-async fn assert_all_fail_after(
     server: &PostgresServer,
     url: &str,
     statements: &[&'static str],
@@ -87,21 +76,25 @@ async fn every_case_holds() {
 
 async fn work_that_ends_its_transaction_is_told_and_the_next_one_is_rolled_back(server: &PostgresServer) {
     let url = url_of(server, "app");
-    assert_all_fail(server, &url, &[BILL, "ROLLBACK"], true, (true, "0")).await;
-    assert_all_fail(server, &url, &[BILL, "ROLLBACK AND CHAIN", BILL], true, (true, "0")).await;
-    assert_all_fail(server, &url, &[BILL, "COMMIT; BEGIN", BILL], true, (true, "1")).await;
-    assert_all_fail(server, &url, &[BILL, "COMMIT AND CHAIN", BILL], true, (true, "1")).await;
-    for is_honest in [true, false] {
-        assert_all_fail(server, &url, &[BILL, "COMMIT AND CHAIN", "SELECT 1 / 0"], is_honest, (true, "1"))
-            .await;
-        assert_all_fail(server, &url, &[BILL, "SELECT 1 / 0"], is_honest, (false, "0")).await;
+    for (statements, is_honest, wanted) in [
+        (&[BILL, "ROLLBACK"][..], true, (true, "0")),
+        (&[BILL, "ROLLBACK AND CHAIN", BILL], true, (true, "0")),
+        (&[BILL, "COMMIT; BEGIN", BILL], true, (true, "1")),
+        (&[BILL, "COMMIT AND CHAIN", BILL], true, (true, "1")),
+        (&[BILL, "COMMIT AND CHAIN", "SELECT 1 / 0"], true, (true, "1")),
+        (&[BILL, "COMMIT AND CHAIN", "SELECT 1 / 0"], false, (true, "1")),
+        (&[BILL, "SELECT 1 / 0"], true, (false, "0")),
+        (&[BILL, "SELECT 1 / 0"], false, (false, "0")),
+    ] {
+        assert_all_fail(server, &url, statements, is_honest, wanted, || ()).await;
     }
 }
 
 async fn only_an_error_of_the_server_refuses_a_commit(server: &PostgresServer) {
     server.sql("CREATE TABLE late (id int UNIQUE DEFERRABLE INITIALLY DEFERRED); GRANT ALL ON late TO app");
     let url = url_of(server, "app");
-    assert_all_fail(server, &url, &[BILL, "INSERT INTO late VALUES (1), (1)"], true, (false, "0")).await;
+    assert_all_fail(server, &url, &[BILL, "INSERT INTO late VALUES (1), (1)"], true, (false, "0"), || ())
+        .await;
     // As poolers send them when they have lost their server.
     for fields in ["SFATAL\0VFATAL\0CXX000\0Mhandler exited\0", "SERROR\0CXX000\0Mcompute is gone\0"] {
         let pooler = Proxy::start(server.addr()).await.unwrap();
@@ -110,7 +103,7 @@ async fn only_an_error_of_the_server_refuses_a_commit(server: &PostgresServer) {
             [b"E", &u32::try_from(fields.len() + 5).unwrap().to_be_bytes()[..], fields.as_bytes(), b"\0"]
                 .concat();
         let fail_commit = || pooler.replace_reply_to(1, "COMMIT", &error);
-        assert_all_fail_after(server, &url, &[BILL], true, (true, "1"), &fail_commit).await;
+        assert_all_fail(server, &url, &[BILL], true, (true, "1"), &fail_commit).await;
         let mut own = client(&url).await;
         let tx = own.transaction().await.unwrap();
         tx.batch_execute(BILL).await.unwrap();

@@ -14,16 +14,12 @@ use leasehold_fence::{
     sqlx::{Database, TransactionError, TransactionLock, sql_state},
 };
 use leasehold_testkit::{
-    Proxy,
+    Proxy, Stepper,
     fenced::term,
     postgres::{PostgresServer, framing},
 };
-use sqlx::{Error, Executor, PgConnection, PgPool, Row, postgres::PgPoolOptions};
-use std::{future::poll_fn, task::Poll, time::Duration};
-
-fn pool(url: &str) -> PgPool {
-    PgPoolOptions::new().max_connections(1).connect_lazy(url).unwrap()
-}
+use sqlx::{Error, Executor, PgConnection, Row, postgres::PgPoolOptions};
+use std::time::Duration;
 
 async fn bill(tx: &mut PgConnection) -> Result<(), Error> {
     tx.execute("INSERT INTO invoice DEFAULT VALUES").await.map(drop)
@@ -41,6 +37,9 @@ async fn every_case_holds() {
         a_write_that_is_dropped_at_any_await_leaves_no_transaction_in_the_pool(ready(&server)),
         a_lock_excludes_the_other_client_and_its_work_sees_what_that_committed(ready(&server)),
         a_cancelled_wait_ends_at_the_server_and_frees_its_room_in_the_pool(ready(&server)),
+        once::a_run_waits_for_that_of_the_other_client_and_does_what_that_did_not(ready(&server)),
+        once::only_a_commit_leaves_a_mark_even_if_its_answer_is_lost_and_marks_expire(ready(&server)),
+        once::all_works_behind_a_pooler_in_transaction_mode(ready(&server)),
     );
 }
 
@@ -109,21 +108,14 @@ async fn a_writer_may_idle_for_as_long_as_it_is_trusted_or_for_its_own_lower_lim
 }
 
 async fn a_write_that_is_dropped_at_any_await_leaves_no_transaction_in_the_pool(server: &PostgresServer) {
-    let (pool, mark) = (pool(&server.url()), invoices());
-    let db = Database::new(pool.clone());
-    for mut polls in 1.. {
-        let mut write = Box::pin(db.write(&mark, fence(7), bill));
-        let is_done = poll_fn(move |context| {
-            polls -= 1;
-            let is_done = write.as_mut().poll(context).map(Result::unwrap).is_ready();
-            if is_done || polls == 0 { Poll::Ready(is_done) } else { Poll::Pending }
-        });
-        let is_done = is_done.await;
+    let pool = PgPoolOptions::new().max_connections(1).connect_lazy(&server.url()).unwrap();
+    let (db, mark) = (Database::new(pool.clone()), invoices());
+    Stepper::at_every_await(async |stepper| {
+        let ended = stepper.run(db.write(&mark, fence(7), bill)).await.map(Result::unwrap);
         pool.execute("VACUUM invoice").await.expect("only a transaction refuses this");
-        if is_done {
-            break;
-        }
-    }
+        ended.is_some()
+    })
+    .await;
 }
 
 async fn a_lock_excludes_the_other_client_and_its_work_sees_what_that_committed(server: &PostgresServer) {

@@ -126,8 +126,7 @@ async fn a_statement_that_waited_for_a_former_holder_doubles_no_invoice(server: 
     present(&tx, fence(7)).await.unwrap();
     tx.execute(ONCE, &[]).await.unwrap();
     let (waited, ()) = tokio::join!(write(&mut new, 8, ONCE), async {
-        let waits = async || server.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1";
-        leasehold_testkit::steps::eventually("the new holder waits", waits).await;
+        server.until("SELECT count(*) FROM pg_locks WHERE NOT granted", "1").await;
         tx.commit().await.unwrap();
     });
     assert_eq!(leasehold_fence::postgres::sql_state(&waited.unwrap_err()).unwrap().code(), "40001");

@@ -3,8 +3,8 @@
 use super::{bill, database};
 use crate::postgres::{
     fenced::{fence, invoices},
-    once::{BLOCKED, INVOICES, id, march, ready},
-    support::{client, server, within},
+    once::{BLOCKED, INVOICES, id, march},
+    support::{client, within},
 };
 use leasehold_fence::{postgres::exactly_once, sqlx::TransactionError};
 use leasehold_testkit::{
@@ -15,18 +15,9 @@ use sqlx::Executor;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
-async fn every_case_holds() {
-    let server = server().await;
-    leasehold_testkit::run_cases!(
-        a_run_waits_for_that_of_the_other_client_and_does_what_that_did_not(ready(&server)),
-        only_a_commit_leaves_a_mark_even_if_its_answer_is_lost_and_marks_expire(ready(&server)),
-        all_works_behind_a_pooler_in_transaction_mode(ready(&server)),
-    );
-}
-
-async fn a_run_waits_for_that_of_the_other_client_and_does_what_that_did_not(server: &PostgresServer) {
+pub(super) async fn a_run_waits_for_that_of_the_other_client_and_does_what_that_did_not(
+    server: &PostgresServer,
+) {
     let (mut other, slot) = (client(&server.url()).await, march());
     for level in ["read committed", "repeatable read", "serializable"] {
         server.sql(&format!("ALTER ROLE postgres SET default_transaction_isolation = '{level}'"));
@@ -49,7 +40,9 @@ async fn a_run_waits_for_that_of_the_other_client_and_does_what_that_did_not(ser
     }
 }
 
-async fn only_a_commit_leaves_a_mark_even_if_its_answer_is_lost_and_marks_expire(server: &PostgresServer) {
+pub(super) async fn only_a_commit_leaves_a_mark_even_if_its_answer_is_lost_and_marks_expire(
+    server: &PostgresServer,
+) {
     let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
     let db = database(&format!("{}?sslmode=disable", server.url_at(proxy.addr()))).keep_for(Duration::ZERO);
     let failed = db.exactly_once(&march(), async |tx| Err::<(), _>(bill(tx).await.is_ok())).await;
@@ -67,7 +60,7 @@ async fn only_a_commit_leaves_a_mark_even_if_its_answer_is_lost_and_marks_expire
     assert!(db.exactly_once(&march(), bill).await.unwrap().is_new());
 }
 
-async fn all_works_behind_a_pooler_in_transaction_mode(server: &PostgresServer) {
+pub(super) async fn all_works_behind_a_pooler_in_transaction_mode(server: &PostgresServer) {
     let pooler = PgBouncer::new(PoolMode::Transaction).config("default_pool_size", "2");
     let pooler = pooler.config("ignore_startup_parameters", "extra_float_digits");
     let pooler = pooler.in_front_of(server).await.unwrap();
