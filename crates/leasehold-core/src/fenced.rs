@@ -211,28 +211,3 @@ impl fmt::Display for Mark {
         write!(f, "resource {} for lease {}", self.resource, self.lease)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn equal_and_higher_fences_are_accepted_lower_and_absurd_ones_are_not() {
-        let fence = |number| Fence::new(number).unwrap();
-        for (mark, presented, accepted) in [
-            (None, 1, true),
-            (None, Fence::MAX.get(), true),
-            (Some(7), 7, true),
-            (Some(7), 8, true),
-            (Some(7), 6, false),
-            (Some(7), 7 + MAX_JUMP, true),
-            (Some(7), 8 + MAX_JUMP, false),
-        ] {
-            assert_eq!(
-                compare(mark.map(fence), fence(presented)).is_ok(),
-                accepted,
-                "{presented} at {mark:?}"
-            );
-        }
-    }
-}

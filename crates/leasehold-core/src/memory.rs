@@ -143,6 +143,3 @@ impl Driver for MemoryDriver {
         }])
     }
 }
-
-#[cfg(test)]
-mod tests;

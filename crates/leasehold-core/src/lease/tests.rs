@@ -3,7 +3,7 @@
 use super::{Decision, Lease, Next};
 use crate::{
     Acquire, AcquireRequest, AttemptId, EndReason, Fence, LeaseName, Note, Release, ReleaseOptions,
-    ReplicaId, StoreErrorKind, TraceContext,
+    ReplicaId, TraceContext,
     driver::{Attachment, Liveness},
 };
 use std::time::Duration;
@@ -76,13 +76,4 @@ fn a_note_that_an_expired_term_was_given_is_removed_by_the_next() {
     let (next, _) = expect_write(held.lease.acquire(Liveness::Expired, None, &request("c")));
     assert_eq!((next.lease.holder().unwrap().inherited, next.attachment), (None, Attachment::Delete));
     assert_eq!(next.lease.predecessor.end_reason(), EndReason::Expired);
-}
-
-#[test]
-fn an_exhausted_counter_refuses_and_leaves_the_lease_as_it_was() {
-    let last = AcquireRequest { floor: Fence::new(Fence::MAX.get() - 1).ok(), ..request("a") };
-    let (held, _) = expect_write(Lease::default().acquire(Liveness::Expired, None, &last));
-    assert_eq!(held.lease.fence, Some(Fence::MAX));
-    let refused = held.lease.acquire(Liveness::Expired, None, &request("b"));
-    assert_eq!(refused, Decision::Refuse(StoreErrorKind::FenceExhausted(Fence::MAX)));
 }

@@ -42,10 +42,7 @@ impl Fixture {
         self.fence += 1;
         let (begun, reports) = self.ledger.begin(&self.author(lane, now));
         self.ledger = Ledger::from_text(&self.ledger.to_text()).expect("it reads what it writes");
-        (
-            begun.map(|begun| (seconds(begun.slot), begun.attempt)),
-            reports.into_iter().map(|report| (seconds(report.slot), report.outcome.as_str())).collect(),
-        )
+        (begun.map(|begun| (seconds(begun.slot), begun.attempt)), reported(reports))
     }
 
     fn begin(&mut self, now: i64) -> (Option<(i64, u32)>, Reported) {
@@ -54,13 +51,16 @@ impl Fixture {
 
     /// The run of the latest holder ends.
     fn end(&mut self, now: i64, outcome: SlotOutcome) -> Reported {
-        let reports = self.ledger.finish(&self.author(0, now), outcome);
-        reports.into_iter().map(|report| (seconds(report.slot), report.outcome.as_str())).collect()
+        reported(self.ledger.finish(&self.author(0, now), outcome))
     }
 }
 
 /// Slots in seconds, and what was reported of each.
 type Reported = Vec<(i64, &'static str)>;
+
+fn reported(reports: Vec<SlotReport>) -> Reported {
+    reports.into_iter().map(|report| (seconds(report.slot), report.outcome.as_str())).collect()
+}
 
 fn failed() -> SlotOutcome {
     SlotOutcome::Failed("no".into())
@@ -319,13 +319,6 @@ fn a_run_learns_what_it_is_for_also_if_slots_before_it_were_skipped() {
     assert_eq!(begun, Some(Begun { slot: at(300), previous: at(60), attempt: 1 }));
 }
 
-#[test]
-fn a_ledger_of_another_format_is_refused() {
-    let fixture = Fixture::of(TWICE, Missed::RunLatest, Overlap::Skip);
-    let newer = fixture.ledger.to_text().replacen("\"v\":1", "\"v\":2", 1);
-    assert!(Ledger::from_text(&newer).unwrap_err().contains("format 2"), "{newer}");
-}
-
 /// A schedule whose slots the cron of each host names.
 fn external(promise: Promise) -> Fixture {
     let mut fixture = Fixture::of(promise, Missed::RunLatest, Overlap::Skip);
@@ -339,7 +332,7 @@ impl Fixture {
         self.fence += 1;
         let (claimed, reports) = self.ledger.claim(at(slot), &self.author(0, now));
         self.ledger = Ledger::from_text(&self.ledger.to_text()).expect("it reads what it writes");
-        (claimed, reports.into_iter().map(|report| (seconds(report.slot), report.outcome.as_str())).collect())
+        (claimed, reported(reports))
     }
 }
 

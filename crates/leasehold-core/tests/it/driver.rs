@@ -1,6 +1,6 @@
 //! Many processes on one lease, through a driver whose requests are late, lost and doubled.
 
-mod faulty;
+pub(crate) mod faulty;
 mod journal;
 mod replica;
 

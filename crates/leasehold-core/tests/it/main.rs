@@ -1,9 +1,10 @@
 //! The types, machines and stores of this crate, through its public API.
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+mod common;
 mod driver;
 mod formats;
-mod grant_race;
+mod grant;
 mod handoff;
 mod properties;
 mod public_types;

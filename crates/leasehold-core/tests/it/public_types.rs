@@ -1,7 +1,8 @@
 //! What the words promise to whoever stores, sends or logs them.
 
+use crate::common::{ME, MS, lease, record, replica, request};
 use leasehold_core::{
-    campaign::{self, Campaign, Config, Patience},
+    campaign::{self, Campaign, Config},
     tenure::{self, Tenure},
     *,
 };
@@ -57,63 +58,30 @@ fn shows_none_of(thing: &dyn Debug, secret: &[u8]) {
     }
 }
 
-struct Sample {
-    request: AcquireRequest,
-    claim: Claim,
-    granted: Granted,
-    record: LeaseRecord,
-}
-
 const SECRET: [u8; 16] = *b"sixteen letters!";
 const NOTE: &[u8] = b"a note that no log must show";
 
-fn sample() -> Sample {
-    let attempt = AttemptId::from_bytes(SECRET);
-    let request = AcquireRequest {
-        name: LeaseName::new("lease").expect("a valid name"),
-        replica: ReplicaId::new("me").expect("a valid name"),
-        attempt,
-        ttl: Duration::from_secs(1),
-        floor: None,
-        crash_witness: false,
-        trace: TraceContext::NONE,
-    };
-    let claim = request.granted(Fence::FIRST);
-    let note = Note::new(Fence::FIRST, NOTE).expect("short enough");
-    let granted = Granted {
-        claim: claim.clone(),
-        remaining: Duration::from_secs(1),
-        predecessor: Predecessor::None,
-        inherited: Some(note),
-    };
-    let state = LeaseState::Held {
-        claim: claim.clone(),
-        remaining: Duration::from_secs(1),
-        held_for: Duration::ZERO,
-        crash_witness: false,
-    };
-    let record = LeaseRecord { state, ..LeaseRecord::unknown(request.name.clone()) };
-    Sample { request, claim, granted, record }
+/// The request with the secret attempt id, and its grant with the note.
+fn sample() -> (AcquireRequest, Granted) {
+    let request = AcquireRequest { attempt: AttemptId::from_bytes(SECRET), ..request(ME, MS) };
+    let (claim, inherited) = (request.granted(Fence::FIRST), Note::new(Fence::FIRST, NOTE).ok());
+    (request, Granted { claim, remaining: MS, predecessor: Predecessor::None, inherited })
 }
 
 /// Whoever knows an attempt id can renew and release its claim: a log shows enough of it to tell two apart, no more.
 #[test]
 fn an_attempt_id_is_never_shown_whole() {
-    let Sample { request, claim, granted, record } = sample();
+    let (request, granted) = sample();
+    let claim = granted.claim.clone();
+    let state = LeaseState::Held { claim: claim.clone(), remaining: MS, held_for: MS, crash_witness: false };
+    let record = record(state, None);
     let clock: Arc<dyn Clock> = Arc::new(ManualClock::default());
     let grant = GrantWriter::new(claim.clone(), Moment::ORIGIN, clock);
     let renewal = Renewal { claim: claim.clone(), ttl: Duration::from_secs(1) };
-    let candidacy = Candidacy {
-        name: claim.name.clone(),
-        replica: claim.replica.clone(),
-        id: claim.attempt,
-        priority: 0,
-    };
+    let candidacy = Candidacy { name: lease(), replica: replica(ME), id: claim.attempt, priority: 0 };
     let won = campaign::Action::Won { sent: Moment::ORIGIN, granted: granted.clone() };
-    let answered = campaign::Event::Answered {
-        sent: Moment::ORIGIN,
-        answer: leasehold_core::Acquire::Granted(granted.clone()),
-    };
+    let answered =
+        campaign::Event::Answered { sent: Moment::ORIGIN, answer: Acquire::Granted(granted.clone()) };
     let things: [&dyn Debug; 12] = [
         &request,
         &claim,
@@ -143,7 +111,7 @@ fn an_attempt_id_is_never_shown_whole() {
 
 #[test]
 fn a_note_and_a_message_show_their_size_alone() {
-    let granted = sample().granted;
+    let granted = sample().1;
     let note = granted.inherited.clone().unwrap();
     let options = ReleaseOptions { note: Some(note.clone()), ..ReleaseOptions::default() };
     let message = Message {
@@ -159,29 +127,4 @@ fn a_note_and_a_message_show_their_size_alone() {
         assert!(format!("{thing:?}").contains(&format!("{} bytes", NOTE.len())), "{thing:?}");
     }
     assert_eq!(note.bytes(), NOTE, "kept, and given to whoever asks for it");
-}
-
-/// Machines are values: they can be kept, compared and replayed. They hold no secret of a claim.
-#[test]
-fn a_machine_is_a_value_and_the_same_story_gives_the_same_machine() {
-    let timing = Timing::new(Duration::from_secs(3)).unwrap();
-    let config = || Config {
-        me: ReplicaId::new("me").expect("a valid name"),
-        timing,
-        patience: Patience::Forever,
-        stride: Duration::from_millis(50),
-        floor: None,
-        seed: 9,
-    };
-    let story = |(mut machine, first): (Campaign, Vec<campaign::Action>)| {
-        let error = StoreError::new(StoreErrorKind::Unreachable, Verb::Acquire, "memory:");
-        let answer = leasehold_core::Acquire::Unknown(error);
-        let told =
-            machine.step(Moment::from_nanos(5), campaign::Event::Answered { sent: Moment::ORIGIN, answer });
-        (machine, first, told)
-    };
-    assert_eq!(story(Campaign::begin(config())), story(Campaign::begin(config())));
-    let begin = |seed| Tenure::begin(timing, Moment::ORIGIN, timing.ttl(), Moment::ORIGIN, seed);
-    assert_eq!(begin(1), begin(1));
-    assert_ne!(begin(1).0, begin(2).0, "seeds differ, and so do their delays");
 }

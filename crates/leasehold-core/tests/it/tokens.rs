@@ -1,79 +1,35 @@
 //! Fence tokens on a server that answers at once, so that terms follow each other at any rate.
 
+use crate::{
+    common::{self, ME, MS},
+    driver::faulty::Faulty,
+};
 use leasehold_core::{
-    Acquire, AcquireRequest, AttemptId, Capabilities, Claim, DriverStore, Fence, Finding, LeaseName,
-    LeaseStore, ManualClock, Moment, Reach, Release, ReleaseOptions, ReplicaId, TraceContext,
-    driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped},
-    memory::{MemoryDriver, MemorySubscription},
+    Acquire, AcquireRequest, Claim, Clock, DriverStore, Fence, LeaseName, LeaseStore, Moment, Release,
+    ReleaseOptions, driver::Driver, memory::MemoryDriver,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
-const MS: Duration = Duration::from_millis(1);
 /// The server's time at the start of a test.
 const START: u64 = 1_800_000_000_000;
 
-/// Entries in memory, with tokio's clock as the time of day.
+/// The time of day, by tokio's clock since the start of a test.
 #[derive(Debug)]
-struct Server(MemoryDriver, Capabilities, Instant);
+struct ServerClock(Instant);
 
-fn empty_store(started: Instant) -> DriverStore<Server> {
-    let memory = MemoryDriver::new(Arc::new(ManualClock::starting_at(Moment::from_nanos(1))));
-    let mut capabilities = memory.capabilities().clone();
-    capabilities.reach = Reach::Network;
-    DriverStore::on(Server(memory, capabilities, started))
+impl Clock for ServerClock {
+    fn now(&self) -> Moment {
+        common::at(START).after(self.0.elapsed())
+    }
 }
 
-impl Driver for Server {
-    type Subscription = MemorySubscription;
-
-    fn address(&self) -> &str {
-        self.0.address()
-    }
-
-    fn capabilities(&self) -> &Capabilities {
-        &self.1
-    }
-
-    fn time(&self) -> Option<u64> {
-        Some(START + u64::try_from(self.2.elapsed().as_millis()).unwrap())
-    }
-
-    async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        self.0.get(keys).await
-    }
-
-    async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
-        self.0.attachment(key).await
-    }
-
-    async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
-        self.0.compare_and_swap(swaps).await
-    }
-
-    async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
-        self.0.list(collection, selection).await
-    }
-
-    async fn subscribe(&self) -> Result<MemorySubscription, DriverError> {
-        self.0.subscribe().await
-    }
-
-    async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
-        self.0.diagnose().await
-    }
+fn empty_store(started: Instant) -> DriverStore<Faulty> {
+    DriverStore::on(Faulty::faultless_server(MemoryDriver::new(Arc::new(ServerClock(started)))))
 }
 
 fn request(name: &str) -> AcquireRequest {
-    AcquireRequest {
-        name: LeaseName::new(name).unwrap(),
-        replica: ReplicaId::new("me").unwrap(),
-        attempt: AttemptId::random(),
-        ttl: Duration::from_secs(30),
-        floor: None,
-        crash_witness: false,
-        trace: TraceContext::NONE,
-    }
+    AcquireRequest { name: LeaseName::new(name).unwrap(), ..common::request(ME, Duration::from_secs(30)) }
 }
 
 fn claim(answer: Acquire) -> Claim {
@@ -81,7 +37,7 @@ fn claim(answer: Acquire) -> Claim {
     granted.claim
 }
 
-async fn term(store: &DriverStore<Server>, request: AcquireRequest) -> Fence {
+async fn term(store: &DriverStore<Faulty>, request: AcquireRequest) -> Fence {
     let claim = claim(store.acquire(&request).await);
     assert_eq!(store.release(&claim, &ReleaseOptions::default()).await, Release::Released);
     claim.fence

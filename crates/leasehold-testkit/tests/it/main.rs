@@ -1,7 +1,6 @@
 //! Tests of the testkit's tools, and of the faults that its suites must find.
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
-mod faultless;
 mod faulty_store;
 mod flawed_stores;
 mod kubernetes;

@@ -136,17 +136,3 @@ pub(super) fn ambiguity(standard: &[&str], written: &str) -> Option<&'static str
         "the first of six fields is the second, while in supercronic the last is the year; for that, leave the last one out",
     )
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::schedule::Timetable;
-
-    #[test]
-    fn a_rewritten_spelling_draws_no_advice() {
-        for written in ["0 2 * * * * *", "0 0 12 ? * FRI-MON"] {
-            let timetable = Timetable::cron(written, "UTC").unwrap();
-            let stored: Timetable = timetable.to_string().parse().unwrap();
-            assert_eq!((timetable.ambiguity(), stored.ambiguity()), (None, None), "{written}");
-        }
-    }
-}

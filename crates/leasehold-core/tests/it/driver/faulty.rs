@@ -1,7 +1,7 @@
 //! A driver whose requests are late, lost, and carried out after their caller has given up.
 
 use leasehold_core::{
-    Capabilities, Finding, StoreErrorKind,
+    Capabilities, Finding, Reach, StoreErrorKind,
     driver::{
         Collection, Condition, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped, Write,
     },
@@ -52,15 +52,24 @@ impl Dice {
 }
 
 #[derive(Debug)]
-pub(super) struct Faulty {
+pub(crate) struct Faulty {
     driver: MemoryDriver,
-    dice: Dice,
+    capabilities: Capabilities,
+    /// Without dice, each request is answered at once.
+    dice: Option<Dice>,
     flaw: Option<Flaw>,
 }
 
 impl Faulty {
-    pub(super) const fn new(driver: MemoryDriver, dice: Dice, flaw: Option<Flaw>) -> Self {
-        Self { driver, dice, flaw }
+    pub(super) fn new(driver: MemoryDriver, dice: Dice, flaw: Option<Flaw>) -> Self {
+        Self { capabilities: driver.capabilities().clone(), driver, dice: Some(dice), flaw }
+    }
+
+    /// A server that hosts share, so that its fences follow its clock. It has no faults.
+    pub(crate) fn faultless_server(driver: MemoryDriver) -> Self {
+        let mut capabilities = driver.capabilities().clone();
+        capabilities.reach = Reach::Network;
+        Self { driver, capabilities, dice: None, flaw: None }
     }
 }
 
@@ -68,12 +77,9 @@ async fn carry_out(driver: MemoryDriver, mut swap: Swap, flaw: Option<Flaw>) -> 
     let found = driver.get(std::slice::from_ref(&swap.key)).await.remove(0)?;
     let is_extension = swap.write == Write::Extend;
     if let (Condition::Unchanged { version, live }, Some(entry)) = (&mut swap.condition, found) {
-        match flaw {
-            Some(Flaw::IgnoresLiveness) => *live = entry.liveness.is_live(),
-            Some(Flaw::ExtendsWhateverIsThere) if is_extension => {
-                (*version, *live) = (entry.version, entry.liveness.is_live());
-            }
-            Some(Flaw::ForgetsConditions) if !is_extension => {
+        match (flaw, is_extension) {
+            (Some(Flaw::IgnoresLiveness), _) => *live = entry.liveness.is_live(),
+            (Some(Flaw::ExtendsWhateverIsThere), true) | (Some(Flaw::ForgetsConditions), false) => {
                 (*version, *live) = (entry.version, entry.liveness.is_live());
             }
             _ => {}
@@ -90,7 +96,7 @@ impl Driver for Faulty {
     }
 
     fn capabilities(&self) -> &Capabilities {
-        self.driver.capabilities()
+        &self.capabilities
     }
 
     fn time(&self) -> Option<u64> {
@@ -98,9 +104,10 @@ impl Driver for Faulty {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        self.dice.wait(8).await;
+        let Some(dice) = &self.dice else { return self.driver.get(keys).await };
+        dice.wait(8).await;
         let found = self.driver.get(keys).await;
-        self.dice.wait(8).await;
+        dice.wait(8).await;
         found
     }
 
@@ -109,40 +116,36 @@ impl Driver for Faulty {
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        let Some(dice) = &self.dice else { return self.driver.compare_and_swap(swaps).await };
         let mut answers = Vec::new();
         for swap in swaps {
-            self.dice.wait(8).await;
+            dice.wait(8).await;
             let lost = DriverError::unknown(StoreErrorKind::Unreachable);
-            let done = carry_out(self.driver.clone(), swap.clone(), self.flaw);
-            answers.push(match self.dice.roll(12) {
-                0 => Err(lost),
-                1 => {
+            let now = || carry_out(self.driver.clone(), swap.clone(), self.flaw);
+            let later = || {
+                let (dice, done) = (dice.clone(), now());
+                tokio::spawn(async move {
+                    dice.wait(400).await;
                     drop(done.await);
-                    Err(lost)
-                }
+                });
+            };
+            answers.push(match dice.roll(12) {
+                0 => Err(lost),
+                1 => now().await.and(Err(lost)),
                 // Still on its way when its caller has given up.
                 2 => {
-                    let dice = self.dice.clone();
-                    tokio::spawn(async move {
-                        dice.wait(400).await;
-                        drop(done.await);
-                    });
+                    later();
                     Err(lost)
                 }
                 // Twice, and the second time late.
                 3 => {
-                    let answer = done.await;
-                    let again = carry_out(self.driver.clone(), swap.clone(), self.flaw);
-                    let dice = self.dice.clone();
-                    tokio::spawn(async move {
-                        dice.wait(400).await;
-                        drop(again.await);
-                    });
+                    let answer = now().await;
+                    later();
                     answer
                 }
-                _ => done.await,
+                _ => now().await,
             });
-            self.dice.wait(8).await;
+            dice.wait(8).await;
         }
         answers
     }

@@ -4,9 +4,10 @@ use super::{
     faulty::{Dice, Faulty},
     journal::Journal,
 };
+use crate::common::request;
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, Claim, Clock, DriverStore, LeaseStore, ManualClock, Release,
-    ReleaseOptions, Renew, Renewal, TraceContext,
+    ReleaseOptions, Renew, Renewal,
 };
 use std::{
     sync::{Arc, Mutex},
@@ -34,7 +35,8 @@ pub(super) async fn live(
         match held.clone() {
             None => {
                 let highest = journal().highest();
-                match store.acquire(&request(id, attempt)).await {
+                let request = AcquireRequest { attempt, ..request(&format!("replica {id}"), TTL) };
+                match store.acquire(&request).await {
                     Acquire::Granted(granted) => {
                         let mut journal = journal();
                         journal.is_granted(&granted.claim, highest);
@@ -72,17 +74,5 @@ pub(super) async fn live(
                 }
             }
         }
-    }
-}
-
-fn request(id: usize, attempt: AttemptId) -> AcquireRequest {
-    AcquireRequest {
-        name: "feed".try_into().unwrap(),
-        replica: format!("replica {id}").try_into().unwrap(),
-        attempt,
-        ttl: TTL,
-        floor: None,
-        crash_witness: false,
-        trace: TraceContext::NONE,
     }
 }

@@ -134,27 +134,11 @@ mod extended {
 }
 
 #[test]
-fn without_the_join_a_lease_is_released_under_a_worker() {
+fn each_mutant_breaks_its_rule() {
     breaks(Mutation::NoJoin, "I6: no release before the worker was joined");
     breaks(Mutation::NoJoin, "I8: whoever works holds the lease");
-}
-
-#[test]
-fn without_the_successor_check_somebody_else_gets_the_lease() {
     breaks(Mutation::NoSuccessorCheck, "I8: only the successor is granted in its window");
-}
-
-#[test]
-fn a_successor_that_takes_yours_for_a_grant_is_a_second_believer() {
     breaks(Mutation::YoursIsAGrant, "I8: whoever works holds the lease");
-}
-
-#[test]
-fn a_release_that_is_taken_for_done_when_nobody_knows_is_noticed() {
     breaks(Mutation::UnknownIsReleased, "I7: an unknown release is never reported as done");
-}
-
-#[test]
-fn a_note_that_is_not_taken_away_is_given_twice() {
     breaks(Mutation::NoteStays, "I9: a note is given to the very next term only");
 }

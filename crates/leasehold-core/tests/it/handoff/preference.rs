@@ -1,6 +1,6 @@
 //! Leadership moves to whoever is preferred, and does not flap.
 
-use super::common::{lease, replica};
+use crate::common::{lease, replica};
 use leasehold_core::{
     AttemptId, Candidacy, Moment, ReplicaId,
     handoff::{Preference, preference::Preferring},

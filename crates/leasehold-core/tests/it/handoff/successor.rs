@@ -1,8 +1,9 @@
 //! The successor, step by step.
 
-use super::common::{MS, PROPOSE, at, fence, id, lease, message, replica};
+use super::{PROPOSE, id, message};
+use crate::common::{MS, at, fence, holding, lease, record, replica};
 use leasehold_core::{
-    AttemptId, Claim, LeaseRecord, LeaseState,
+    LeaseState,
     handoff::{
         MessageKind, Successor,
         successor::{Action, Event},
@@ -33,7 +34,7 @@ fn warms_up(todo: &[Action]) -> bool {
 
 fn reserved_for(successor: &str, counter: u64) -> Event {
     let state = LeaseState::Reserved { successor: replica(successor), remaining: MS };
-    Event::Observed(LeaseRecord { counter: Some(fence(counter)), state, ..LeaseRecord::unknown(lease()) })
+    Event::Observed(record(state, Some(fence(counter))))
 }
 
 #[test]
@@ -117,18 +118,8 @@ fn how_long_leadership_stays_is_told_to_whoever_takes_over() {
 /// Anyone with access to the store can write a message; only who holds the lease has it to give.
 #[test]
 fn only_the_holder_s_proposal_counts_where_it_is_known_who_that_is() {
-    let claim = Claim {
-        name: lease(),
-        replica: replica("holder"),
-        attempt: AttemptId::from_bytes([1; 16]),
-        fence: fence(7),
-    };
-    let state = LeaseState::Held { claim, remaining: MS, held_for: MS, crash_witness: false };
     let mut b = successor();
-    b.step(
-        at(0),
-        Event::Observed(LeaseRecord { counter: Some(fence(7)), state, ..LeaseRecord::unknown(lease()) }),
-    );
+    b.step(at(0), Event::Observed(record(holding("holder", fence(7), MS), Some(fence(7)))));
     assert!(heard(&mut b, 1, 1, 7, PROPOSE).is_empty(), "of a stranger");
     let message = message(2, 7, PROPOSE);
     assert!(warms_up(&b.step(at(2), Event::Message { from: replica("holder"), message })));

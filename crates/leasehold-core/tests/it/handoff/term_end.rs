@@ -1,6 +1,7 @@
 //! The end of a term, step by step.
 
-use super::common::{MS, ask, at, each as all, fence, id, lease, message, plan, replica};
+use super::{ask, each as all, id, message, plan};
+use crate::common::{MS, at, fence, lease, replica};
 use leasehold_core::{
     Fence, NotHolder, Release, ReplicaId, StoreError, StoreErrorKind, Verb,
     handoff::{Ending, Kept, MessageKind, Otherwise, Plan, Refusal, Step, To, Vacated},

@@ -1,6 +1,7 @@
 //! The bytes of a message: whole, from older and newer peers, and damaged.
 
-use super::common::{PROPOSE, fence, lease, message, replica};
+use super::{PROPOSE, message};
+use crate::common::{fence, lease, replica};
 use leasehold_core::{
     Message, TraceContext,
     handoff::{

@@ -2,8 +2,9 @@
 
 use super::{
     config,
-    world::{self, ME, MS, OTHER, granted, held, holding, record, replica},
+    world::{self, OTHER, Pause, duration, held, pause},
 };
+use crate::common::{ME, MS, granted, holding, record, replica};
 use leasehold_core::{
     Acquire, Fence, LeaseState, Moment, Retry, StoreError, StoreErrorKind, Timing, Verb,
     campaign::{Action, Campaign, Config, Defeat, Event, Patience},
@@ -20,22 +21,6 @@ enum Happening {
     ReadFailed(StoreErrorKind),
     /// To the request in flight, if there is one.
     Answer(Acquire),
-}
-
-#[derive(Debug, Clone)]
-enum Pause {
-    /// Until the moment the campaign asked for.
-    Asked,
-    For(Duration),
-}
-
-fn duration() -> impl Strategy<Value = Duration> {
-    prop_oneof![
-        4 => (0..4000u32).prop_map(|n| MS * n),
-        1 => any::<u64>().prop_map(Duration::from_nanos),
-        1 => Just(Duration::ZERO),
-        1 => Just(Duration::MAX),
-    ]
 }
 
 fn fence() -> impl Strategy<Value = Fence> {
@@ -82,15 +67,6 @@ fn happening() -> impl Strategy<Value = Happening> {
         2 => error_kind().prop_map(Happening::ReadFailed),
         1 => prop_oneof![0..20usize, Just(usize::MAX)].prop_map(Happening::Ranked),
         1 => Just(Happening::Invited),
-    ]
-}
-
-fn pause() -> impl Strategy<Value = Pause> {
-    prop_oneof![
-        5 => Just(Pause::Asked),
-        3 => Just(Pause::For(Duration::ZERO)),
-        3 => (1..2000u32).prop_map(|n| Pause::For(MS * n)),
-        1 => any::<u64>().prop_map(|n| Pause::For(Duration::from_nanos(n))),
     ]
 }
 

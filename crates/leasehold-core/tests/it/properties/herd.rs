@@ -1,6 +1,7 @@
 //! Many candidates of one lease, in virtual time: a vacancy is filled soon (I10), and by few requests.
 
-use super::world::{MS, granted, held, holding, record, replica};
+use super::world::held;
+use crate::common::{MS, granted, holding, record, replica};
 use leasehold_core::{
     Acquire, Fence, LeaseRecord, LeaseState, Moment, Timing,
     campaign::{Action, Campaign, Config, Event, Patience},

@@ -1,13 +1,17 @@
 //! What holds for a [`Tenure`] whatever happens to it, in whatever order.
 
-use super::{config, world::MS};
+use super::{
+    config,
+    world::{Pause, duration, pause},
+};
+use crate::common::MS;
 use leasehold_core::{
     Fence, Moment, NotHolder, Stale, Standing, StoreError, StoreErrorKind, Timing, Verb,
     standing::LostCause,
     tenure::{Action, Answer, Event, Tenure},
 };
 use proptest::{prelude::*, test_runner::TestCaseError};
-use std::{collections::VecDeque, time::Duration};
+use std::time::Duration;
 
 /// One thing that happens after a while.
 #[derive(Debug, Clone)]
@@ -28,14 +32,6 @@ enum Reply {
     NotHolder,
 }
 
-/// How long until something happens.
-#[derive(Debug, Clone)]
-enum Pause {
-    /// Until the moment the tenure asked for.
-    Asked,
-    For(Duration),
-}
-
 fn error_kind() -> impl Strategy<Value = StoreErrorKind> {
     prop_oneof![
         Just(StoreErrorKind::Unreachable),
@@ -46,18 +42,9 @@ fn error_kind() -> impl Strategy<Value = StoreErrorKind> {
     ]
 }
 
-fn remaining() -> impl Strategy<Value = Duration> {
-    prop_oneof![
-        4 => (0..4000u32).prop_map(|n| MS * n),
-        1 => any::<u64>().prop_map(Duration::from_nanos),
-        1 => Just(Duration::ZERO),
-        1 => Just(Duration::MAX),
-    ]
-}
-
 fn happening() -> impl Strategy<Value = Happening> {
     let reply = prop_oneof![
-        6 => remaining().prop_map(Reply::Renewed),
+        6 => duration().prop_map(Reply::Renewed),
         5 => error_kind().prop_map(Reply::Failed),
         1 => Just(Reply::NotHolder),
     ];
@@ -68,15 +55,6 @@ fn happening() -> impl Strategy<Value = Happening> {
         8 => (0..4usize, reply).prop_map(|(which, reply)| Happening::Answer(which, reply)),
         1 => Just(Happening::Outranked),
         3 => Just(Happening::Recheck),
-    ]
-}
-
-fn pause() -> impl Strategy<Value = Pause> {
-    prop_oneof![
-        6 => Just(Pause::Asked),
-        2 => Just(Pause::For(Duration::ZERO)),
-        4 => (1..3000u32).prop_map(|n| Pause::For(MS * n)),
-        1 => any::<u64>().prop_map(|n| Pause::For(Duration::from_nanos(n))),
     ]
 }
 
@@ -109,7 +87,7 @@ struct Observed {
     allowed: Moment,
     trusted_until: Moment,
     wake_at: Option<Moment>,
-    ended: bool,
+    end: Option<LostCause>,
 }
 
 impl Observed {
@@ -119,9 +97,10 @@ impl Observed {
         took: Duration,
         remaining: Duration,
         silence: Option<Duration>,
+        seed: u64,
     ) -> Result<Self, TestCaseError> {
         let now = sent.after(took);
-        let (tenure, todo) = Tenure::begin(timing, sent, remaining, now, 3);
+        let (tenure, todo) = Tenure::begin(timing, sent, remaining, now, seed);
         let tenure = if let Some(silence) = silence { tenure.with_heartbeats(silence) } else { tenure };
         let mut observed = Self {
             tenure,
@@ -131,7 +110,7 @@ impl Observed {
             allowed: sent.after(timing.trust()),
             trusted_until: Moment::ORIGIN,
             wake_at: None,
-            ended: false,
+            end: None,
         };
         observed.check(&todo)?;
         Ok(observed)
@@ -147,7 +126,7 @@ impl Observed {
     }
 
     fn check(&mut self, todo: &[Action]) -> Result<(), TestCaseError> {
-        prop_assert!(!self.ended || todo.is_empty(), "after the end: {todo:?}");
+        prop_assert!(self.end.is_none() || todo.is_empty(), "after the end: {todo:?}");
         self.wake_at = None;
         for (i, action) in todo.iter().enumerate() {
             match action {
@@ -171,9 +150,9 @@ impl Observed {
                     prop_assert!(*at <= self.trusted_until, "the deadline needs nobody's answer (I4)");
                     self.wake_at = Some(*at);
                 }
-                Action::End(_) => {
+                Action::End(cause) => {
                     prop_assert_eq!(i + 1, todo.len(), "the end is last");
-                    self.ended = true;
+                    self.end = Some(cause.clone());
                 }
                 Action::LastCall { within } => {
                     prop_assert!(*within <= self.timing.grace() && !within.is_zero());
@@ -191,10 +170,11 @@ impl Observed {
                 Action::Anomaly(odd) => prop_assert!(odd.remaining > odd.asked),
             }
         }
-        prop_assert_eq!(self.ended, self.tenure.is_over());
-        prop_assert!(self.ended || self.now < self.tenure.trusted_until(), "past the deadline (I4)");
-        prop_assert!(self.ended || self.tenure.trusted_until() == self.trusted_until);
-        prop_assert!(self.ended || self.wake_at.is_some(), "a living term asks to be woken");
+        let ended = self.end.is_some();
+        prop_assert_eq!(ended, self.tenure.is_over());
+        prop_assert!(ended || self.now < self.tenure.trusted_until(), "past the deadline (I4)");
+        prop_assert!(ended || self.tenure.trusted_until() == self.trusted_until);
+        prop_assert!(ended || self.wake_at.is_some(), "a living term asks to be woken");
         Ok(())
     }
 }
@@ -210,12 +190,12 @@ proptest! {
         // Also moments at both ends of what a clock can show.
         start in prop_oneof![Just(0), Just(u64::MAX), Just(u64::MAX - 1_000_000), 0..u64::MAX],
         took in (0..4000u32).prop_map(|n| MS * n),
-        first in prop_oneof![3 => Just(None), 1 => remaining().prop_map(Some)],
+        first in prop_oneof![3 => Just(None), 1 => duration().prop_map(Some)],
         silence in prop_oneof![2 => Just(None), 1 => (1..5000u32).prop_map(|n| Some(MS * n))],
         story in prop::collection::vec((pause(), happening()), 0..60),
     ) {
         let first = first.unwrap_or_else(|| timing.ttl());
-        let mut term = Observed::begin(timing, Moment::from_nanos(start), took, first, silence)?;
+        let mut term = Observed::begin(timing, Moment::from_nanos(start), took, first, silence, 3)?;
         for (pause, happening) in story {
             let now = match pause {
                 Pause::Asked => term.wake_at.unwrap_or(term.now),
@@ -257,7 +237,7 @@ proptest! {
     ) {
         let start = Moment::from_nanos(1 << 40);
         let slowest = ((timing.trust() - timing.renew_every()) / 3).min(timing.trust() / 4);
-        let mut term = Observed::begin(timing, start, Duration::ZERO, timing.ttl(), None)?;
+        let mut term = Observed::begin(timing, start, Duration::ZERO, timing.ttl(), None, 3)?;
         for share in round_trips {
             let due = term.wake_at.unwrap_or(term.now);
             if term.attempts.last().is_none_or(|(_, _, done)| *done) {
@@ -271,7 +251,7 @@ proptest! {
             let (sent, answered) = (*sent, sent.after(slowest.mul_f64(share)));
             prop_assert!(answered < *give_up_at);
             term.step(answered, Event::Answered { sent, answer: Answer::Renewed { remaining: timing.ttl() } })?;
-            prop_assert!(!term.ended);
+            prop_assert!(term.end.is_none());
         }
         prop_assert!(term.attempts.len() > 90, "{} renewals", term.attempts.len());
     }
@@ -282,38 +262,22 @@ proptest! {
     fn a_store_that_fails_at_once_is_not_hammered(seed in any::<u64>(), silence in 0..300u32) {
         let timing = Timing::new(MS * 2000).expect("a usual ttl");
         let start = Moment::from_nanos(1 << 40);
-        let (mut tenure, mut todo) = Tenure::begin(timing, start, timing.ttl(), start, seed);
-        let mut recent = VecDeque::new();
-        let (mut now, mut sent) = (start, 0);
-        let end = loop {
-            let mut wake = None;
-            let mut asked = None;
-            for action in &todo {
-                match action {
-                    Action::Renew { sent, .. } => asked = Some(*sent),
-                    Action::WakeAt(at) => wake = Some(*at),
-                    Action::End(cause) => { prop_assert_eq!(cause, &LostCause::Expired); }
-                    _ => {}
-                }
-            }
-            if tenure.is_over() {
-                break now;
-            }
-            let Some(at) = asked else {
-                now = wake.expect("a living term asks to be woken");
-                todo = tenure.step(now, Event::Wake);
+        let mut term = Observed::begin(timing, start, Duration::ZERO, timing.ttl(), None, seed)?;
+        while term.end.is_none() {
+            let recent = term.attempts.iter().filter(|(sent, ..)| term.now.since(*sent) < MS * 1000).count();
+            prop_assert!(recent <= 10, "{recent} requests within a second");
+            // Some answer at once, some after a while.
+            let took = MS * (silence / 3) * u32::from(term.attempts.len().is_multiple_of(3));
+            let Some((sent, _, done)) = term.attempts.last_mut().filter(|(_, _, done)| !done) else {
+                term.step(term.wake_at.unwrap_or(term.now), Event::Wake)?;
                 continue;
             };
-            sent += 1;
-            recent.push_back(at);
-            recent.retain(|earlier| at.since(*earlier) < Duration::from_secs(1));
-            prop_assert!(recent.len() <= 10, "{} requests within a second", recent.len());
-            // Some answer at once, some after a while.
-            now = now.after(MS * (silence / 3) * u32::from(sent % 3 == 0)).min(tenure.trusted_until());
+            *done = true;
             let error = StoreError::new(StoreErrorKind::Unreachable, Verb::Renew, "memory:");
-            todo = tenure.step(now, Event::Answered { sent: at, answer: Answer::Failed(error) });
-        };
-        prop_assert_eq!(end, start.after(timing.trust()));
-        prop_assert!(sent >= 3, "at least two retries (B21)");
+            let failed = Event::Answered { sent: *sent, answer: Answer::Failed(error) };
+            term.step(term.now.after(took).min(term.trusted_until), failed)?;
+        }
+        prop_assert_eq!((term.end, term.now), (Some(LostCause::Expired), start.after(timing.trust())));
+        prop_assert!(term.attempts.len() >= 3, "at least two retries (B21)");
     }
 }

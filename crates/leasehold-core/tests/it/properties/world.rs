@@ -1,39 +1,40 @@
-//! Answers and records for a campaign.
+//! What happens to the machines: pauses, and the answers and records of a store.
 
-use leasehold_core::{
-    Acquire, AttemptId, Claim, Fence, Granted, Held, LeaseName, LeaseRecord, LeaseState, Predecessor,
-    ReplicaId, StoreError, StoreErrorKind, Verb, campaign::Event,
-};
+use crate::common::{ME, MS, granted, holding, record, replica};
+use leasehold_core::{Acquire, Fence, Held, LeaseState, StoreError, StoreErrorKind, Verb, campaign::Event};
+use proptest::prelude::*;
 use std::time::Duration;
 
-pub(super) const MS: Duration = Duration::from_millis(1);
-pub(super) const ME: &str = "me";
 pub(super) const OTHER: &str = "other";
 
-pub(super) fn replica(name: &str) -> ReplicaId {
-    ReplicaId::new(name).expect("a valid name")
+/// How long until something happens.
+#[derive(Debug, Clone)]
+pub(super) enum Pause {
+    /// Until the moment the machine asked for.
+    Asked,
+    For(Duration),
 }
 
-pub(super) fn claim(by: &str, fence: Fence) -> Claim {
-    let name = LeaseName::new("lease").expect("a valid name");
-    Claim { name, replica: replica(by), attempt: AttemptId::from_bytes([1; 16]), fence }
+pub(super) fn pause() -> impl Strategy<Value = Pause> {
+    prop_oneof![
+        6 => Just(Pause::Asked),
+        2 => Just(Pause::For(Duration::ZERO)),
+        4 => (1..3000u32).prop_map(|n| Pause::For(MS * n)),
+        1 => any::<u64>().prop_map(|n| Pause::For(Duration::from_nanos(n))),
+    ]
 }
 
-pub(super) fn granted(fence: Fence, remaining: Duration) -> Acquire {
-    let predecessor = Predecessor::None;
-    Acquire::Granted(Granted { claim: claim(ME, fence), remaining, predecessor, inherited: None })
+pub(super) fn duration() -> impl Strategy<Value = Duration> {
+    prop_oneof![
+        4 => (0..4000u32).prop_map(|n| MS * n),
+        1 => any::<u64>().prop_map(Duration::from_nanos),
+        1 => Just(Duration::ZERO),
+        1 => Just(Duration::MAX),
+    ]
 }
 
 pub(super) fn held(fence: Fence, remaining: Duration, reserved: bool) -> Acquire {
     Acquire::Held(Held { by: replica(OTHER), fence, remaining, reserved })
-}
-
-pub(super) fn holding(by: &str, fence: Fence, remaining: Duration) -> LeaseState {
-    LeaseState::Held { claim: claim(by, fence), remaining, held_for: Duration::MAX, crash_witness: true }
-}
-
-pub(super) fn record(state: LeaseState, counter: Option<Fence>) -> LeaseRecord {
-    LeaseRecord { counter, state, ..LeaseRecord::unknown(claim(ME, Fence::FIRST).name) }
 }
 
 /// Answers to a request that help nobody.

@@ -1,7 +1,7 @@
 //! Plays a [`Campaign`] of replica `me`.
 //!
 //! ```text
-//! begin [for-ever|once] [until=5000] [ttl=3000] [stride=100] [floor=7] [seed=]
+//! begin [for-ever|once] [until=5000] [stride=100] [floor=7]
 //! wake [at=]                                  at the moment last asked for, or another
 //! granted fence=8 [remaining=]                the answers to the request in flight
 //! held by=b fence=7 remaining=1500 [reserved]
@@ -13,14 +13,14 @@
 
 use super::{
     command::{Command, MOST_STEPS, Mistake},
-    show::{self, MS, ZERO, at, ms},
+    show::{self, ZERO, at, ms},
 };
+use crate::common::{self, ME, MS, granted, holding, replica};
 use leasehold_core::{
-    Acquire, AttemptId, Claim, Fence, Granted, Held, LeaseName, LeaseRecord, LeaseState, Moment, Predecessor,
-    ReplicaId, Timing, Verb,
+    Acquire, Held, LeaseRecord, LeaseState, Moment, Timing, Verb,
     campaign::{Action, Campaign, Config, Defeat, Event, Obstacle, Patience},
 };
-use std::{fmt::Write, time::Duration};
+use std::fmt::Write;
 
 #[derive(Default)]
 pub(crate) struct Stage {
@@ -61,13 +61,7 @@ impl Stage {
             "granted" => {
                 let fence = Command::must("fence", command.fence("fence")?)?;
                 let remaining = command.ms("remaining")?.unwrap_or(MS * 3000);
-                let claim = claim(me(), fence);
-                self.answer(Acquire::Granted(Granted {
-                    claim,
-                    remaining,
-                    predecessor: Predecessor::None,
-                    inherited: None,
-                }))?
+                self.answer(granted(fence, remaining))?
             }
             "held" => {
                 let by = Command::must("by", command.replica("by")?)?;
@@ -76,14 +70,8 @@ impl Stage {
                 let reserved = command.word().is_some_and(|word| word == "reserved");
                 self.answer(Acquire::Held(Held { by, fence, remaining, reserved }))?
             }
-            "refused" => {
-                let error = command.error(Verb::Acquire)?;
-                self.answer(Acquire::Refused(error))?
-            }
-            "unknown" => {
-                let error = command.error(Verb::Acquire)?;
-                self.answer(Acquire::Unknown(error))?
-            }
+            "refused" => self.answer(Acquire::Refused(command.error(Verb::Acquire)?))?,
+            "unknown" => self.answer(Acquire::Unknown(command.error(Verb::Acquire)?))?,
             "observed" => Event::Observed(record(command)?),
             "read-failed" => Event::ReadFailed(command.error(Verb::Inspect)?),
             _ => return Err("no such command".to_owned()),
@@ -99,14 +87,13 @@ impl Stage {
             (Some("once"), None) => Patience::Try,
             other => return Err(format!("{other:?}: for-ever, once or until=…")),
         };
-        let ttl = command.ms("ttl")?.unwrap_or(MS * 3000);
         let config = Config {
-            me: me(),
-            timing: Timing::new(ttl).map_err(|e| e.to_string())?,
+            me: replica(ME),
+            timing: Timing::new(MS * 3000).map_err(|e| e.to_string())?,
             patience,
             stride: command.ms("stride")?.unwrap_or(MS * 100),
             floor: command.fence("floor")?,
-            seed: command.value("seed")?.unwrap_or(7),
+            seed: 7,
         };
         let (campaign, todo) = Campaign::begin(config);
         *self = Self { campaign: Some(campaign), now: ZERO, ..Self::default() };
@@ -201,35 +188,23 @@ impl Stage {
     }
 }
 
-fn me() -> ReplicaId {
-    ReplicaId::new("me").expect("a valid name")
-}
-
-fn claim(replica: ReplicaId, fence: Fence) -> Claim {
-    let name = LeaseName::new("lease").expect("a valid name");
-    Claim { name, replica, attempt: AttemptId::from_bytes([7; 16]), fence }
-}
-
 fn record(command: &mut Command) -> Result<LeaseRecord, Mistake> {
     let kind = command.word().ok_or("observed vacant, held or reserved?")?;
     let fence = command.fence("fence")?;
     let remaining = command.ms("remaining")?;
     let state = match kind.as_str() {
         "vacant" => LeaseState::Vacant,
-        "held" => LeaseState::Held {
-            claim: claim(Command::must("by", command.replica("by")?)?, Command::must("fence", fence)?),
-            remaining: Command::must("remaining", remaining)?,
-            held_for: Duration::ZERO,
-            crash_witness: false,
-        },
+        "held" => {
+            let by = Command::must("by", command.replica("by")?)?;
+            holding(by.as_str(), Command::must("fence", fence)?, Command::must("remaining", remaining)?)
+        }
         "reserved" => LeaseState::Reserved {
             successor: Command::must("successor", command.replica("successor")?)?,
             remaining: Command::must("remaining", remaining)?,
         },
         _ => return Err(format!("{kind}: a lease is vacant, held or reserved")),
     };
-    let counter = command.fence("counter")?.or(fence);
-    Ok(LeaseRecord { counter, state, ..LeaseRecord::unknown(claim(me(), Fence::FIRST).name) })
+    Ok(common::record(state, command.fence("counter")?.or(fence)))
 }
 
 fn show_defeat(defeat: &Defeat) -> String {

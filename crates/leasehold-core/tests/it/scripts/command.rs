@@ -1,6 +1,7 @@
 //! One command of a script: a verb, then words and `key=value` pairs, each of which must be understood.
 
-use super::show::{MS, ZERO};
+use super::show::ZERO;
+use crate::common::MS;
 use leasehold_core::{Fence, Moment, ReplicaId, StoreError, StoreErrorKind, Verb};
 use std::{fmt::Display, str::FromStr, time::Duration};
 

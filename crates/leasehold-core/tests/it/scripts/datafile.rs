@@ -1,29 +1,24 @@
 //! Reads a script, plays its commands, and compares, or rewrites, what they answer.
 
 use super::command::{Command, Mistake};
-use std::{collections::BTreeSet, env, fmt::Write, fs, path::PathBuf};
+use std::{env, fmt::Write, fs, path::Path};
 
-fn folder(machine: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata").join(machine)
-}
-
-/// The names of a machine's scripts.
-pub(crate) fn names(machine: &str) -> BTreeSet<String> {
-    let entries = fs::read_dir(folder(machine)).expect("the scripts are part of the repository");
-    let name = |path: PathBuf| {
-        (path.extension()? == "txt")
-            .then(|| path.file_stem().map(|stem| stem.to_string_lossy().into_owned()))?
-    };
-    entries.filter_map(|entry| name(entry.expect("readable").path())).collect()
-}
-
-/// Plays `testdata/MACHINE/NAME.txt`.
+/// Plays each `testdata/MACHINE/*.txt` on a new stage.
 ///
 /// # Panics
-/// If a command answers something else than the script says, with every difference.
-pub(crate) fn play(machine: &str, name: &str, mut act: impl FnMut(Command) -> Result<String, Mistake>) {
-    let path = folder(machine).join(format!("{name}.txt"));
-    let text = fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+/// If a command answers something else than its script says, with every difference.
+pub(crate) fn play_all<S: Default>(machine: &str, act: fn(&mut S, Command) -> Result<String, Mistake>) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(machine);
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let scripts: Vec<_> = paths.filter(|path| path.extension() == Some("txt".as_ref())).collect();
+    assert!(!scripts.is_empty(), "{machine} has no scripts");
+    let complaints: String = scripts.iter().map(|path| play(path, act)).collect();
+    assert!(complaints.is_empty(), "{complaints}\n(LEASEHOLD_REWRITE=1 accepts what the machine says)");
+}
+
+/// Returns the differences that were not written into the script.
+fn play<S: Default>(path: &Path, act: fn(&mut S, Command) -> Result<String, Mistake>) -> String {
+    let (text, mut stage) = (fs::read_to_string(path).unwrap(), S::default());
     let rewrite = env::var_os("LEASEHOLD_REWRITE").is_some_and(|v| v == "1");
     let (mut rewritten, mut complaints, mut played) = (String::new(), String::new(), 0);
     let mut commands = Vec::new();
@@ -44,7 +39,7 @@ pub(crate) fn play(machine: &str, name: &str, mut act: impl FnMut(Command) -> Re
         let mut actual = String::new();
         for command in commands.drain(..) {
             played += 1;
-            let answer = Command::parse(command).and_then(&mut act);
+            let answer = Command::parse(command).and_then(|command| act(&mut stage, command));
             actual += &answer
                 .unwrap_or_else(|mistake| panic!("{}:{}: {command}: {mistake}", path.display(), number));
         }
@@ -60,11 +55,9 @@ pub(crate) fn play(machine: &str, name: &str, mut act: impl FnMut(Command) -> Re
     }
     assert!(commands.is_empty(), "{}: no ---- after {commands:?}", path.display());
     assert!(played > 0, "{}: no command", path.display());
-    if rewrite {
-        if rewritten != text {
-            fs::write(&path, rewritten).expect("LEASEHOLD_REWRITE=1 needs a writable checkout");
-        }
-    } else {
-        assert!(complaints.is_empty(), "{complaints}\n(LEASEHOLD_REWRITE=1 accepts what the machine says)");
+    if rewrite && rewritten != text {
+        fs::write(path, rewritten).expect("LEASEHOLD_REWRITE=1 needs a writable checkout");
+        complaints.clear();
     }
+    complaints
 }

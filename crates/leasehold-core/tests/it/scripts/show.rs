@@ -3,8 +3,6 @@
 use leasehold_core::{Moment, Standing, StoreError, StoreErrorKind, standing::JeopardyCause};
 use std::{fmt::Write, time::Duration};
 
-pub(crate) const MS: Duration = Duration::from_millis(1);
-
 /// The 0 of every script: far from the clock's origin, as on a machine that has been up for a while.
 pub(crate) const ZERO: Moment = Moment::from_nanos(3_600_000_000_000);
 
@@ -19,10 +17,7 @@ pub(crate) fn ms(d: Duration) -> String {
 
 /// A moment, in milliseconds since the script's beginning.
 pub(crate) fn at(moment: Moment) -> String {
-    match moment.as_nanos() {
-        u64::MAX => "the end of time".to_owned(),
-        _ => ms(moment.since(ZERO)),
-    }
+    ms(moment.since(ZERO))
 }
 
 pub(crate) fn error(error: &StoreError) -> String {
@@ -44,9 +39,7 @@ pub(crate) fn standing(standing: &Standing) -> String {
             format!("in jeopardy until {} (store: {})", at(*until), error(e))
         }
         Standing::Jeopardy { until, cause } => format!("in jeopardy until {} ({cause})", at(*until)),
-        Standing::HandingOver { until, step } => {
-            format!("handing over until {} ({})", at(*until), step.as_str())
-        }
+        Standing::HandingOver { .. } => panic!("a tenure hands nothing over"),
         Standing::Lost { cause } => format!("lost ({})", cause.as_str()),
     }
 }

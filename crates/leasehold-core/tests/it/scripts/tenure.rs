@@ -1,7 +1,7 @@
 //! Plays a [`Tenure`].
 //!
 //! ```text
-//! begin ttl=3000 [renew= margin= grace=] [heartbeat-within=] sent=0 [remaining=] at=40
+//! begin ttl=3000 [margin= grace=] [heartbeat-within=] sent=0 [remaining=] at=40
 //! wake [at=]                      at the moment last asked for, or another
 //! batch                           renewals of other leases are sent now
 //! renewed|failed|not-holder [#2]  the answer to an attempt, by default the latest
@@ -12,8 +12,9 @@
 
 use super::{
     command::{Command, MOST_STEPS, Mistake},
-    show::{self, MS, ZERO, at, ms},
+    show::{self, ZERO, at, ms},
 };
+use crate::common::MS;
 use leasehold_core::{
     Fence, Moment, NotHolder, Stale, Timing, Verb,
     tenure::{Action, Answer, Event, Tenure},
@@ -79,9 +80,6 @@ impl Stage {
         let mut timing = Timing::new(command.ms("ttl")?.unwrap_or(MS * 3000)).map_err(|e| e.to_string())?;
         if let Some(margin) = command.ms("margin")? {
             timing = timing.with_margin(margin).map_err(|e| e.to_string())?;
-        }
-        if let Some(renew) = command.ms("renew")? {
-            timing = timing.with_renew_every(renew).map_err(|e| e.to_string())?;
         }
         if let Some(grace) = command.ms("grace")? {
             timing = timing.with_grace(grace).map_err(|e| e.to_string())?;

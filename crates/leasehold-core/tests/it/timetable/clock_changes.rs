@@ -9,8 +9,8 @@ use jiff::{
     civil::{DateTime, Weekday},
     tz::{self, TimeZone},
 };
-use leasehold_core::schedule::{Slot, Timetable};
-use std::{collections::BTreeMap, time::Duration};
+use leasehold_core::schedule::Slot;
+use std::time::Duration;
 
 /// An expression, and which times of the clock it means.
 type Meaning = (&'static str, fn(DateTime) -> bool);
@@ -37,6 +37,7 @@ const SHOWN: [Meaning; 6] = [
     }),
 ];
 
+// B101, B105
 #[test]
 fn fixed_times_are_due_once_and_others_whenever_the_clocks_show_them() {
     assert_slots_around_the_first_changes(2);
@@ -77,53 +78,6 @@ fn a_nightly_job_runs_once_in_the_night_of_a_clock_change() {
     assert_eq!(autumn, [slot("2025-11-02T01:30:00-04:00"), slot("2025-11-03T01:30:00-05:00")]);
 }
 
-// B101
-#[test]
-fn every_minute_has_one_slot_on_days_of_23_and_25_hours_too() {
-    let minutes_of = |name: &str, from: &str, until: &str| {
-        let zone = TimeZone::get(name).unwrap();
-        let mut days = BTreeMap::new();
-        for slot in cron("* * * * *", name).between(slot(from), slot(until)) {
-            let at = Timestamp::from_second(slot.unix()).unwrap();
-            *days.entry(zone.to_datetime(at).date().to_string()).or_insert(0) += 1;
-        }
-        days
-    };
-    for (name, day, minutes) in [
-        ("America/New_York", "2025-03-09", 1380),
-        ("America/New_York", "2025-03-10", 1440),
-        ("America/New_York", "2025-11-02", 1500),
-        ("Europe/Berlin", "2025-03-30", 1380),
-        ("Europe/Berlin", "2025-10-26", 1500),
-        ("Australia/Lord_Howe", "2025-10-05", 1410),
-        ("Australia/Lord_Howe", "2025-04-06", 1470),
-        ("America/Santiago", "2025-09-07", 1380),
-        ("America/Santiago", "2025-04-05", 1500),
-    ] {
-        let noon = slot(&format!("{day}T12:00:00Z"));
-        let (from, until) = (noon.plus(-129_600), noon.plus(129_600));
-        assert_eq!(minutes_of(name, &from.to_string(), &until.to_string())[day], minutes, "{day} in {name}");
-    }
-}
-
-// B101
-#[test]
-fn a_quarter_of_an_hour_keeps_its_beat_through_every_clock_change() {
-    for name in ZONES {
-        let quarters = cron("*/15 * * * *", name);
-        for change in changes(&TimeZone::get(name).unwrap()) {
-            let before = Slot::from_unix(change.as_second() - 10_800);
-            let slots: Vec<_> =
-                quarters.between(before, Slot::from_unix(change.as_second() + 10_800)).collect();
-            assert_eq!(slots.len(), 24, "{name} at {change}");
-            assert!(
-                slots.windows(2).all(|pair| pair[1].unix() - pair[0].unix() == 900),
-                "{name} at {change}"
-            );
-        }
-    }
-}
-
 // B101, B103
 #[test]
 fn from_every_instant_near_a_clock_change_there_is_a_later_slot_and_an_earlier_one() {
@@ -157,24 +111,6 @@ fn assert_later_and_earlier_slots(name: &str) {
             }
         }
     }
-}
-
-// B105
-#[test]
-fn a_process_that_ran_through_a_clock_change_agrees_with_one_that_started_after_it() {
-    let started_before = cron("0 */2 * * *", "Europe/Berlin");
-    let change = slot("2025-03-30T01:00:00Z");
-    let last = started_before.between(slot("2025-03-01T00:00:00Z"), change).last().unwrap();
-    let started_after: Timetable = started_before.to_string().parse().unwrap();
-    let slots = |timetable: &Timetable, after| {
-        timetable
-            .between(after, slot("2026-01-01T00:00:00Z"))
-            .filter(|slot| *slot > change)
-            .take(100)
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(slots(&started_before, last), slots(&started_after, change));
-    assert_eq!(started_after.next(change), Some(slot("2025-03-30T04:00:00+02:00")));
 }
 
 // B115

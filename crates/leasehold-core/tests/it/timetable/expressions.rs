@@ -211,4 +211,9 @@ fn what_another_cron_reads_differently_is_pointed_out() {
     for expression in ["0 2 1-7 * +*/7", "0 0 13 * 5", "0 0 12 ? * FRI#3", "*/10 * * * * *", "@daily"] {
         assert_eq!(cron(expression, "UTC").ambiguity(), None, "{expression}");
     }
+    for rewritten in ["0 2 * * * * *", "0 0 12 ? * FRI-MON"] {
+        let timetable = cron(rewritten, "UTC");
+        let stored: Timetable = timetable.to_string().parse().unwrap();
+        assert_eq!((timetable.ambiguity(), stored.ambiguity()), (None, None), "{rewritten}");
+    }
 }

@@ -4,8 +4,9 @@ use super::{
     bounds::{Bounds, Kind, Mutation},
     rules,
     store::Store,
-    world::{Replica, Sent, Worker, World, fence},
+    world::{Replica, Sent, Worker, World},
 };
+use crate::common::fence;
 use leasehold_core::{
     NotHolder, Release, StoreError, StoreErrorKind, Verb,
     handoff::{Otherwise, successor},

@@ -1,6 +1,5 @@
 //! What one exploration contains.
 
-use super::super::common;
 use leasehold_core::handoff::{Otherwise, Plan, To};
 use std::time::Duration;
 
@@ -63,7 +62,7 @@ impl Bounds {
             to: To::Anyone,
             otherwise: Otherwise::LeadOn,
             within: each * 2,
-            plan: common::each(each),
+            plan: crate::handoff::each(each),
             ttl: 1,
             terms: 2,
             mishaps,

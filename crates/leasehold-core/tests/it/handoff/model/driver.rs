@@ -1,12 +1,15 @@
 //! Does what the machines say, as the actors of a replica would.
 
 use super::{
-    super::common,
     bounds::{Bounds, Mutation},
-    world::{Replica, Sent, Worker, World, fence, id, index},
+    world::{Replica, Sent, Worker, World, id, index},
+};
+use crate::{
+    common::{fence, holding, record},
+    handoff,
 };
 use leasehold_core::{
-    AttemptId, Claim, LeaseRecord, LeaseState,
+    LeaseState,
     handoff::{Ending, HandoffId, HandoffMessage, Otherwise, Vacated, successor, wire},
     term_end::{self, Event, Phase},
 };
@@ -98,7 +101,7 @@ impl Bounds {
             leader.asked_at = now;
         }
         let within = if number == 1 { self.within } else { Duration::from_millis(1) };
-        let ask = common::ask(self.to.clone(), within, otherwise);
+        let ask = handoff::ask(self.to.clone(), within, otherwise);
         self.leader(world, replica, Event::HandOff { id: HandoffId::from_u128(number), ask });
     }
 
@@ -106,31 +109,20 @@ impl Bounds {
         let holder = world.store.holder.map(|(by, number)| (id(by), fence(number)));
         self.leader(world, replica, Event::Observed(holder.clone()));
         let state = match (holder, world.store.reserved) {
-            (Some((by, fence)), _) => LeaseState::Held {
-                claim: Claim {
-                    name: common::lease(),
-                    replica: by,
-                    attempt: AttemptId::from_bytes([0; 16]),
-                    fence,
-                },
-                remaining: Duration::ZERO,
-                held_for: Duration::ZERO,
-                crash_witness: false,
-            },
+            (Some((by, fence)), _) => holding(by.as_str(), fence, Duration::ZERO),
             (None, Some((successor, _))) => {
                 LeaseState::Reserved { successor: id(successor), remaining: Duration::ZERO }
             }
             (None, None) => LeaseState::Vacant,
         };
-        let counter = Some(fence(world.store.counter));
-        let record = LeaseRecord { counter, state, ..LeaseRecord::unknown(common::lease()) };
+        let record = record(state, Some(fence(world.store.counter)));
         self.successor(world, replica, successor::Event::Observed(record));
     }
 
     pub(super) fn deliver(&self, world: &mut World, sent: &Sent) {
         let (from, to) = (id(sent.from), sent.to);
         let mut message =
-            wire::encode(&common::message(0, 1, leasehold_core::handoff::MessageKind::Abort), &from);
+            wire::encode(&handoff::message(0, 1, leasehold_core::handoff::MessageKind::Abort), &from);
         (message.kind, message.body) = (sent.kind.as_str().into(), sent.body.as_slice().into());
         let message = wire::decode(&message).expect("our own message");
         match &world.replicas[to] {

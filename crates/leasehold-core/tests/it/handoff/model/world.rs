@@ -1,8 +1,9 @@
 //! The state of the whole: a store, some replicas, the messages under way.
 
-use super::{super::common, bounds::Bounds, store::Store};
+use super::{bounds::Bounds, store::Store};
+use crate::common;
 use leasehold_core::{
-    Fence, Moment, ReplicaId,
+    Moment, ReplicaId,
     handoff::{Ending, HandoffId, Successor},
     term_end::TermEnd,
 };
@@ -76,10 +77,6 @@ pub(super) fn id(replica: usize) -> ReplicaId {
 
 pub(super) fn index(replica: &ReplicaId) -> usize {
     ["a", "b", "c"].iter().position(|name| *name == replica.as_str()).expect("one of ours")
-}
-
-pub(super) fn fence(number: u64) -> Fence {
-    common::fence(number)
 }
 
 impl World {

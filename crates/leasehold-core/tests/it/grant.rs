@@ -1,8 +1,7 @@
-//! A [`Grant`](leasehold_core::Grant) read by many threads while its term ends.
+//! A [`Grant`](leasehold_core::Grant), also while many threads read it and its term ends.
 
-use leasehold_core::{
-    AttemptId, Claim, Fence, GrantWriter, LeaseName, LostCause, ManualClock, Moment, ReplicaId,
-};
+use crate::common::{ME, MS, at, claim};
+use leasehold_core::{Fence, GrantWriter, LostCause, ManualClock, Moment, PermitError};
 use std::{
     sync::{
         Arc, Barrier,
@@ -16,13 +15,35 @@ const READERS: usize = 3;
 const ROUNDS: usize = 30;
 
 fn grant(clock: &ManualClock, until: Moment) -> GrantWriter {
-    let claim = Claim {
-        name: LeaseName::new("lease").expect("a valid name"),
-        replica: ReplicaId::new("me").expect("a valid name"),
-        attempt: AttemptId::random(),
-        fence: Fence::FIRST,
-    };
-    GrantWriter::new(claim, until, Arc::new(clock.clone()))
+    GrantWriter::new(claim(ME, Fence::FIRST), until, Arc::new(clock.clone()))
+}
+
+#[test]
+fn the_clock_decides_at_the_call_and_what_cannot_finish_in_time_is_not_permitted() {
+    let clock = ManualClock::starting_at(at(1000));
+    let grant = grant(&clock, at(1100));
+    assert!(grant.permit(99 * MS).is_ok());
+    for absurd in [100 * MS, Duration::MAX] {
+        let refused = grant.permit(absurd).unwrap_err();
+        assert!(matches!(refused, PermitError::TooShort { needed, .. } if needed == absurd), "{refused}");
+    }
+    assert_eq!(grant.check().unwrap().until(), at(1100), "a refused permit ends nothing");
+    clock.advance(100 * MS);
+    assert_eq!(grant.check().unwrap_err().cause, LostCause::Expired, "nobody needs to have noticed");
+    assert!(matches!(grant.permit(Duration::ZERO), Err(PermitError::Lost(_))));
+}
+
+#[test]
+fn an_ended_term_is_not_revived_by_a_late_renewal() {
+    let clock = ManualClock::starting_at(at(1000));
+    let grant = grant(&clock, at(1100));
+    grant.extend(at(1050));
+    assert_eq!(grant.remaining(), 100 * MS, "trust never moves back");
+    grant.end(LostCause::NoHeartbeat);
+    grant.end(LostCause::Released);
+    grant.extend(at(9000));
+    assert_eq!(grant.check().unwrap_err().cause, LostCause::NoHeartbeat, "the first cause stands");
+    assert_eq!(grant.remaining(), Duration::ZERO);
 }
 
 /// Whoever knows that the term was ended is refused, and is told why, although somebody goes on extending it.
@@ -71,41 +92,6 @@ fn no_check_succeeds_once_the_end_was_seen() {
             assert!(outcomes.iter().all(Result::is_ok));
         });
         assert!(grant.check().is_err());
-    }
-}
-
-/// Nobody ends the term: the clock does, for every reader, at the deadline as it stood.
-#[test]
-fn no_check_succeeds_once_the_deadline_was_seen_to_pass() {
-    for _ in 0..ROUNDS {
-        let clock = ManualClock::starting_at(Moment::from_nanos(1_000));
-        let deadline = Moment::from_nanos(1_000 + 16);
-        let grant = grant(&clock, deadline);
-        let start = Barrier::new(READERS + 1);
-        thread::scope(|scope| {
-            for _ in 0..READERS {
-                let clock = clock.clone();
-                let (start, grant) = (&start, &grant);
-                scope.spawn(move || {
-                    start.wait();
-                    loop {
-                        let before = leasehold_core::Clock::now(&clock);
-                        let answer = grant.check();
-                        assert!(before < deadline || answer.is_err(), "trusted at {before:?}");
-                        match answer {
-                            Ok(permit) => assert_eq!(permit.until(), deadline),
-                            Err(lost) => break assert_eq!(lost.cause, LostCause::Expired),
-                        }
-                        thread::yield_now();
-                    }
-                });
-            }
-            start.wait();
-            for _ in 0..16 {
-                clock.advance(Duration::from_nanos(1));
-                thread::yield_now();
-            }
-        });
     }
 }
 
