@@ -314,35 +314,31 @@ fn a_renewal_that_extends_nothing_is_caught_in_real_time() {
     )));
 }
 
-macro_rules! caught {
-    ($($test:ident: $flaw:ident fails $case:literal;)*) => {
-        $(#[test]
-        fn $test() {
-            assert!(fails($case, || on_a_manual_clock(Flaw::$flaw)), "{:?} went through", Flaw::$flaw);
-        })*
-    };
-}
-
-caught! {
-    releasing_by_name_is_caught: ReleasesByName fails "rule_03_a_late_release";
-    renewing_by_name_is_caught: RenewsByName fails "rule_03_a_late_renewal";
-    a_renewal_taken_for_granted_is_caught: TakesRenewalsForGranted fails "rule_03_an_expired_claim";
-    a_renewal_that_extends_nothing_is_caught: TakesRenewalsForGranted fails "rule_03_renewing_keeps";
-    forgotten_attempts_are_caught: ForgetsAttempts fails "rule_04_a_repeated_attempt";
-    a_spent_attempt_granted_again_is_caught: ForgetsSpentAttempts fails "rule_04_an_attempt_is_spent";
-    an_ignored_floor_is_caught: IgnoresFloors fails "rule_01_the_floor";
-    an_ignored_successor_is_caught: IgnoresSuccessors fails "rule_05_until";
-    a_lost_note_is_caught: LosesNotes fails "rule_06_a_note_goes";
-    a_hidden_predecessor_is_caught: HidesPredecessors fails "rule_06_every_end";
-    a_lost_reason_is_caught: ForcesForNoReason fails "rule_06_every_end";
-    a_clamped_ttl_is_caught: ClampsTtls fails "a_ttl_outside";
-    a_clamped_renewal_is_caught: ClampsTtls fails "a_renewal_outside";
-    folded_case_is_caught: FoldsCase fails "rule_12_odd_names";
-    a_wildcard_is_caught: MatchesWildcards fails "rule_12_prefixes";
-    an_untold_vacancy_is_caught: TellsNoVacancy fails "rule_07_every_change";
-    an_overstated_remaining_time_is_caught: OverstatesWhatIsLeft fails "rule_11_what_is_left";
-    an_open_gate_is_caught: OpensEveryGate fails "a_gate_never_accepts";
-    a_wrong_order_is_caught: RanksNobody fails "candidates_are_ranked";
-    lost_messages_are_caught: LosesMessages fails "a_message_waits";
-    an_overwritten_ledger_is_caught: OverwritesLedgers fails "a_ledger_is_written_only";
+#[test]
+fn each_flaw_fails_a_case_that_is_about_it() {
+    for (flaw, case) in [
+        (Flaw::ReleasesByName, "rule_03_a_late_release"),
+        (Flaw::RenewsByName, "rule_03_a_late_renewal"),
+        (Flaw::TakesRenewalsForGranted, "rule_03_an_expired_claim"),
+        (Flaw::TakesRenewalsForGranted, "rule_03_renewing_keeps"),
+        (Flaw::ForgetsAttempts, "rule_04_a_repeated_attempt"),
+        (Flaw::ForgetsSpentAttempts, "rule_04_an_attempt_is_spent"),
+        (Flaw::IgnoresFloors, "rule_01_the_floor"),
+        (Flaw::IgnoresSuccessors, "rule_05_until"),
+        (Flaw::LosesNotes, "rule_06_a_note_goes"),
+        (Flaw::HidesPredecessors, "rule_06_every_end"),
+        (Flaw::ForcesForNoReason, "rule_06_every_end"),
+        (Flaw::ClampsTtls, "a_ttl_outside"),
+        (Flaw::ClampsTtls, "a_renewal_outside"),
+        (Flaw::FoldsCase, "rule_12_odd_names"),
+        (Flaw::MatchesWildcards, "rule_12_prefixes"),
+        (Flaw::TellsNoVacancy, "rule_07_every_change"),
+        (Flaw::OverstatesWhatIsLeft, "rule_11_what_is_left"),
+        (Flaw::OpensEveryGate, "a_gate_never_accepts"),
+        (Flaw::RanksNobody, "candidates_are_ranked"),
+        (Flaw::LosesMessages, "a_message_waits"),
+        (Flaw::OverwritesLedgers, "a_ledger_is_written_only"),
+    ] {
+        assert!(fails(case, || on_a_manual_clock(flaw)), "{flaw:?} went through {case}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, BoxFuture, Capabilities, Clock, DriverStore, Durability, Finding,
-    LeaseName, LeaseStore, ManualClock, Moment, Reach, Renew, Renewal, StoreErrorKind, TraceContext,
+    LeaseName, LeaseStore, ManualClock, Moment, Reach, Renew, Renewal, StoreErrorKind,
     driver::{
         Change, Changes, Collection, Condition, Content, Document, Documents, Driver, DriverError, Key,
         ListedDocuments, ObservedDriver, Revision, Selection, Swap, Swapped, Topic,
@@ -155,6 +155,14 @@ impl Changes for Polling {
     }
 }
 
+/// A clock, a shelf by it, and a first process.
+fn scene() -> (ManualClock, Shelf, Store) {
+    let clock = ManualClock::default();
+    let shelf = Shelf::by(&clock);
+    let first = shelf.visitor(&clock);
+    (clock, shelf, first)
+}
+
 mod conformance {
     use super::*;
 
@@ -164,9 +172,8 @@ mod conformance {
     }
 
     async fn fresh() -> Subject {
-        let clock = ManualClock::default();
-        let shelf = Shelf::by(&clock);
-        let (one, other) = (shelf.visitor(&clock), shelf.visitor(&clock));
+        let (clock, shelf, one) = scene();
+        let other = shelf.visitor(&clock);
         let time = Observing::by(clock, [one.clone(), other.clone()]);
         Subject::new(Arc::new(one), Arc::new(other), time).damaged_by(move |name| damage(&shelf, &name))
     }
@@ -181,40 +188,17 @@ mod conformance {
 
 mod time {
     use super::*;
-    use leasehold_testkit::conformance::{lease, replica};
+    use leasehold_testkit::steps::request;
 
     const TTL: Duration = Duration::from_secs(10);
 
-    struct Scene {
-        clock: ManualClock,
-        shelf: Shelf,
-        holder: Store,
-    }
-
-    impl Scene {
-        fn new() -> Self {
-            let clock = ManualClock::default();
-            let shelf = Shelf::by(&clock);
-            Self { holder: shelf.visitor(&clock), clock, shelf }
-        }
-    }
-
     async fn ask(store: &Store, by: &str) -> Acquire {
-        let request = AcquireRequest {
-            name: lease("feed"),
-            replica: replica(by),
-            attempt: AttemptId::random(),
-            ttl: TTL,
-            floor: None,
-            crash_witness: false,
-            trace: TraceContext::NONE,
-        };
-        store.acquire(&request).await
+        store.acquire(&AcquireRequest { ttl: TTL, ..request("feed", by) }).await
     }
 
     #[tokio::test]
     async fn whoever_watched_a_lease_takes_it_when_it_was_not_renewed_for_its_ttl() {
-        let Scene { clock, shelf, holder } = Scene::new();
+        let (clock, shelf, holder) = scene();
         let candidate = shelf.visitor(&clock);
         let claim = won(ask(&holder, "a").await).claim;
         assert!(matches!(ask(&candidate, "b").await, Acquire::Held(held) if held.remaining == TTL));
@@ -230,7 +214,7 @@ mod time {
     /// A process cannot know when the lease was last renewed, only that it was not renewed since its first read.
     #[tokio::test]
     async fn whoever_comes_later_waits_for_the_whole_ttl() {
-        let Scene { clock, shelf, holder } = Scene::new();
+        let (clock, shelf, holder) = scene();
         let claim = won(ask(&holder, "a").await).claim;
         clock.advance(TTL);
         let candidate = shelf.visitor(&clock);
@@ -243,7 +227,7 @@ mod time {
     /// A command that starts every minute reads once and exits, so it would never get the lease of a killed holder.
     #[tokio::test]
     async fn whoever_comes_long_after_the_end_takes_the_lease_at_once() {
-        let Scene { clock, shelf, holder } = Scene::new();
+        let (clock, shelf, holder) = scene();
         let claim = won(ask(&holder, "a").await).claim;
         clock.advance(TTL + Duration::from_secs(31));
         let command = shelf.visitor(&clock);
@@ -253,7 +237,7 @@ mod time {
     /// Each host of the service may have its own clock, and report the time by it.
     #[tokio::test]
     async fn where_clocks_may_be_far_apart_the_end_must_be_as_long_ago() {
-        let Scene { clock, mut shelf, holder } = Scene::new();
+        let (clock, mut shelf, holder) = scene();
         shelf.skew = Duration::from_mins(5);
         let _ = won(ask(&holder, "a").await);
         clock.advance(TTL + shelf.skew - Duration::from_secs(1));
@@ -265,7 +249,7 @@ mod time {
     /// After its first read, a process relies only on its own observations, however the store's clock is set.
     #[tokio::test]
     async fn a_clock_that_leaps_ahead_ends_no_lease_that_is_watched() {
-        let Scene { clock, shelf, holder } = Scene::new();
+        let (clock, shelf, holder) = scene();
         let own = ManualClock::starting_at(Moment::from_nanos(77));
         let candidate = shelf.visitor(&own);
         let _ = won(ask(&holder, "a").await);
@@ -293,9 +277,7 @@ mod messages {
 
     #[tokio::test]
     async fn one_that_may_have_been_read_is_not_sent_again() {
-        let clock = ManualClock::default();
-        let shelf = Shelf::by(&clock);
-        let sender = shelf.visitor(&clock);
+        let (_, shelf, sender) = scene();
         shelf.is_read_at_once.store(true, Ordering::Relaxed);
         let sent = change(&sender, Swap::put(key(), Condition::Absent, "hello", MINUTE)).await;
         assert!(sent.is_err_and(|error| error.is_unknown()));
@@ -304,18 +286,16 @@ mod messages {
 
     #[tokio::test]
     async fn one_whose_repetition_was_refused_is_not_sent_again() {
-        let clock = ManualClock::default();
-        let shelf = Shelf::by(&clock);
+        let (_, shelf, sender) = scene();
         shelf.is_read_and_refused.store(true, Ordering::Relaxed);
-        change(&shelf.visitor(&clock), Swap::put(key(), Condition::Absent, "hello", MINUTE)).await.unwrap();
+        change(&sender, Swap::put(key(), Condition::Absent, "hello", MINUTE)).await.unwrap();
         assert!(shelf.documents.lock().unwrap().is_empty());
     }
 
     #[tokio::test]
     async fn one_that_two_have_seen_is_taken_by_one_of_them() {
-        let clock = ManualClock::default();
-        let shelf = Shelf::by(&clock);
-        let readers = [shelf.visitor(&clock), shelf.visitor(&clock)];
+        let (clock, shelf, first) = scene();
+        let readers = [first, shelf.visitor(&clock)];
         change(&readers[0], Swap::put(key(), Condition::Absent, "hello", MINUTE)).await.unwrap();
         let mut taking = Vec::new();
         for reader in &readers {

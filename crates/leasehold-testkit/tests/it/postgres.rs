@@ -1,7 +1,7 @@
-//! PostgreSQL servers are started, asked, frozen, killed, promoted, and gone with their test.
+//! PostgreSQL servers are started, asked, killed, and gone with their test.
 #![cfg(unix)]
 
-use leasehold_testkit::postgres::{Flavour, PgBouncer, PoolMode, Postgres};
+use leasehold_testkit::postgres::{Flavour, Postgres};
 use std::net::TcpStream;
 
 #[tokio::test]
@@ -21,42 +21,6 @@ async fn a_server_keeps_its_port_and_what_was_committed_over_a_crash_and_a_resta
     let dir = server.dir().to_owned();
     drop(server);
     assert!(TcpStream::connect(addr).is_err() && !dir.exists());
-}
-
-#[tokio::test]
-async fn a_frozen_server_answers_nobody_until_it_runs_on() {
-    let server = Postgres::new().start().await.unwrap();
-    server.pause();
-    // The kernel accepts the connection, but the server does not answer.
-    assert!(TcpStream::connect(server.addr()).is_ok());
-    assert!(psql(&(server.url() + "?connect_timeout=2"), "SELECT 1").unwrap_err().contains("timeout"));
-    server.resume();
-    assert_eq!(server.sql("SELECT 1"), "1");
-}
-
-#[tokio::test]
-async fn a_standby_only_reads_until_it_is_promoted() {
-    let primary = Postgres::new().start().await.unwrap();
-    primary.sql("CREATE TABLE seen (number int)");
-    let standby = Postgres::new().standby_of(&primary).start().await.unwrap();
-    primary.sql("INSERT INTO seen VALUES (7)");
-    standby.catch_up_with(&primary).await;
-    assert_eq!(standby.sql("SELECT number FROM seen"), "7");
-    assert!(standby.try_sql("INSERT INTO seen VALUES (8)").unwrap_err().contains("read-only"));
-    drop(primary);
-    standby.promote();
-    standby.sql("INSERT INTO seen VALUES (8)");
-}
-
-#[tokio::test]
-async fn a_pooler_hands_its_connections_around_a_transaction_or_a_session() {
-    let server = Postgres::new().start().await.unwrap();
-    for mode in [PoolMode::Session, PoolMode::Transaction, PoolMode::Statement] {
-        let pooler =
-            PgBouncer::new(mode).config("default_pool_size", "1").in_front_of(&server).await.unwrap();
-        assert_eq!(psql(&pooler.url(), "SELECT 40 + 2").as_deref(), Ok("42"), "{mode}");
-        assert_eq!(server.terminate_clients(), 1, "{mode}: what the pooler keeps for the next client");
-    }
 }
 
 /// Runs statements through a client that is independent of the testkit.

@@ -77,11 +77,17 @@ impl Client {
     }
 }
 
+/// A proxy in front of a new [`echo`], a client of it, and the count of that server.
+async fn connected() -> (Proxy, Client, Arc<AtomicU64>) {
+    let (server, done) = echo().await;
+    let proxy = Proxy::start(server).await.unwrap();
+    let client = Client::connect(&proxy).await;
+    (proxy, client, done)
+}
+
 #[tokio::test]
 async fn a_proxy_forwards_faithfully_until_it_is_told_otherwise() {
-    let (server, _) = echo().await;
-    let proxy = Proxy::start(server).await.unwrap();
-    let mut client = Client::connect(&proxy).await;
+    let (proxy, mut client, _) = connected().await;
     assert_eq!(client.ask("a").await.unwrap(), "1 a");
     let large = "x".repeat(300_000);
     assert_eq!(client.ask(&large).await.unwrap(), format!("2 {large}"));
@@ -96,10 +102,8 @@ async fn a_proxy_forwards_faithfully_until_it_is_told_otherwise() {
 
 #[tokio::test]
 async fn a_delayed_reply_comes_later_and_the_server_acted_at_once() {
-    let (server, done) = echo().await;
     for slow_down in [Proxy::delay, Proxy::latency] {
-        let proxy = Proxy::start(server).await.unwrap();
-        let mut client = Client::connect(&proxy).await;
+        let (proxy, mut client, done) = connected().await;
         slow_down(&proxy, Direction::Down, SHORT);
         let asked = tokio::time::Instant::now();
         assert!(client.ask("a").await.unwrap().ends_with(" a"));
@@ -116,34 +120,34 @@ async fn a_delayed_reply_comes_later_and_the_server_acted_at_once() {
 /// The proxy reads 16 KiB at a time. One delay after another would take a minute in each direction.
 #[tokio::test]
 async fn latencies_do_not_add_up() {
-    let (server, _) = echo().await;
-    let proxy = Proxy::start(server).await.unwrap();
-    let mut client = Client::connect(&proxy).await;
+    let (proxy, mut client, _) = connected().await;
     proxy.latency(Direction::Both, SHORT * 5);
     let large = "x".repeat(2 << 20);
     assert!(within(client.ask(&large)).await.unwrap() == format!("1 {large}"));
 }
 
 #[tokio::test]
-async fn healing_ends_a_latency_and_the_end_of_the_stream_comes_last() {
-    let (server, done) = echo().await;
-    let proxy = Proxy::start(server).await.unwrap();
-    let mut client = Client::connect(&proxy).await;
-    proxy.latency(Direction::Up, HOUR);
-    client.send("a").await.unwrap();
-    client.0.get_mut().shutdown().await.unwrap();
-    assert!(client.hears_nothing().await);
-    assert_eq!(done.load(Ordering::SeqCst), 0);
-    proxy.heal();
-    assert_eq!(within(client.reply()).await.unwrap(), "1 a");
-    assert_eq!(within(client.reply()).await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+async fn healing_ends_a_latency_or_a_hold_and_the_end_of_the_stream_comes_last() {
+    for is_held in [false, true] {
+        let (proxy, mut client, done) = connected().await;
+        if is_held {
+            proxy.hold(Direction::Up);
+        } else {
+            proxy.latency(Direction::Up, HOUR);
+        }
+        client.send("a").await.unwrap();
+        client.0.get_mut().shutdown().await.unwrap();
+        assert!(client.hears_nothing().await, "held: {is_held}");
+        assert_eq!(done.load(Ordering::SeqCst), 0, "held: {is_held}");
+        proxy.heal();
+        assert_eq!(within(client.reply()).await.unwrap(), "1 a");
+        assert_eq!(within(client.reply()).await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    }
 }
 
 #[tokio::test]
 async fn the_next_connections_are_turned_away_with_an_answer() {
-    let (server, _) = echo().await;
-    let proxy = Proxy::start(server).await.unwrap();
-    let mut open = Client::connect(&proxy).await;
+    let (proxy, mut open, _) = connected().await;
     assert_eq!(open.ask("a").await.unwrap(), "1 a");
     proxy.turn_away(2, b"busy\n");
     for _ in 0..2 {
@@ -165,10 +169,7 @@ async fn the_next_connections_are_turned_away_with_an_answer() {
 
 #[tokio::test]
 async fn a_black_hole_swallows_one_way_or_both_and_the_connection_stays_up() {
-    let (server, done) = echo().await;
-    let proxy = Proxy::start(server).await.unwrap();
-
-    let mut client = Client::connect(&proxy).await;
+    let (proxy, mut client, done) = connected().await;
     proxy.blackhole(Direction::Up);
     client.send("lost").await.unwrap();
     eventually("it is swallowed", async || proxy.swallowed() == 5).await;
@@ -190,23 +191,8 @@ async fn a_black_hole_swallows_one_way_or_both_and_the_connection_stays_up() {
 }
 
 #[tokio::test]
-async fn what_is_held_arrives_late() {
-    let (server, done) = echo().await;
-    let proxy = Proxy::start(server).await.unwrap();
-    let mut client = Client::connect(&proxy).await;
-    proxy.hold(Direction::Up);
-    client.send("patient").await.unwrap();
-    assert!(client.hears_nothing().await);
-    assert_eq!(done.load(Ordering::SeqCst), 0);
-    proxy.heal();
-    assert_eq!(client.reply().await.unwrap(), "1 patient");
-}
-
-#[tokio::test]
 async fn a_reset_breaks_open_connections_and_new_ones_work() {
-    let (server, _) = echo().await;
-    let proxy = Proxy::start(server).await.unwrap();
-    let mut client = Client::connect(&proxy).await;
+    let (proxy, mut client, _) = connected().await;
     assert_eq!(client.ask("a").await.unwrap(), "1 a");
     proxy.reset();
     let error = tokio::time::timeout(PATIENCE, client.reply()).await.unwrap().unwrap_err();
@@ -223,10 +209,8 @@ async fn a_reset_breaks_open_connections_and_new_ones_work() {
 
 #[tokio::test]
 async fn a_message_is_truncated_at_every_byte() {
-    let (server, _) = echo().await;
     for bytes in 0..=4 {
-        let proxy = Proxy::start(server).await.unwrap();
-        let mut client = Client::connect(&proxy).await;
+        let (proxy, mut client, _) = connected().await;
         proxy.truncate(Direction::Down, bytes);
         client.send("abc").await.unwrap();
         let mut read = Vec::new();
@@ -295,9 +279,7 @@ async fn commands_are_told_apart_though_they_come_in_one_piece() {
 
 #[tokio::test]
 async fn the_end_of_a_proxy_ends_its_connections() {
-    let (server, _) = echo().await;
-    let proxy = Proxy::start(server).await.unwrap();
-    let mut client = Client::connect(&proxy).await;
+    let (proxy, mut client, _) = connected().await;
     assert_eq!(client.ask("a").await.unwrap(), "1 a");
     let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
     drop(proxy);
