@@ -267,27 +267,3 @@ impl Meter {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use leasehold::store::BootClock;
-    use opentelemetry::metrics::MeterProvider;
-    use opentelemetry_sdk::metrics::SdkMeterProvider;
-
-    #[test]
-    fn a_late_timer_is_told_by_its_runtime() {
-        let registry = prometheus::Registry::new();
-        let reader = opentelemetry_prometheus::exporter().with_registry(registry.clone()).build().unwrap();
-        let provider = SdkMeterProvider::builder().with_reader(reader).build();
-        let meter = Meter::new(&provider.meter("test"), 1, Arc::new(BootClock));
-        let late = Duration::from_millis(700);
-        meter.measurement(&Measurement::RuntimeLag { runtime: "workers", late });
-        let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
-        let sum = text.lines().find(|line| line.starts_with("leasehold_runtime_lag_seconds_sum"));
-        assert!(
-            sum.is_some_and(|sum| sum.contains("runtime=\"workers\"") && sum.ends_with(" 0.7")),
-            "{text}"
-        );
-    }
-}

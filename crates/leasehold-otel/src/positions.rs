@@ -181,21 +181,6 @@ mod tests {
     use leasehold::store::ManualClock;
 
     #[test]
-    fn a_process_that_slept_past_its_trust_does_not_claim_to_lead() {
-        let clock = ManualClock::starting_at(Moment::from_nanos(1));
-        let positions = Positions::new(Arc::new(clock.clone()));
-        let (lease, replica) = ("l".try_into().unwrap(), "r".try_into().unwrap());
-        let who = (&lease, &replica);
-        positions.join(who, KeyValue::new("lease", "l"));
-        positions.set(who, 7, Duration::from_secs(9));
-        clock.advance(Duration::from_secs(4));
-        assert_eq!(positions.now()[0].remaining, Duration::from_secs(5));
-        clock.advance(Duration::from_secs(60));
-        let asleep = &positions.now()[0];
-        assert_eq!((asleep.remaining, asleep.fence), (Duration::ZERO, Some(7)), "the fence of its last term");
-    }
-
-    #[test]
     fn a_lease_that_is_held_now_and_then_is_not_one_without_a_leader_in_between() {
         let positions = Positions::new(Arc::new(ManualClock::starting_at(Moment::from_nanos(1))));
         let (lease, replica) = ("nightly".try_into().unwrap(), "r".try_into().unwrap());

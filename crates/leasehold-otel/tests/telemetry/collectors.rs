@@ -70,35 +70,21 @@ async fn lives_with(url: &str, protocol: Protocol) -> Result<(), Undelivered> {
 }
 
 #[tokio::test]
-async fn a_dead_collector_costs_no_lease() {
+async fn a_collector_that_is_dead_refuses_is_slow_or_says_nothing_costs_no_lease() {
     // Bound, so that no other test gets the port, but not listening.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(crate::rig::ANY).unwrap();
-    let url = format!("http://{}", socket.local_addr().unwrap());
+    let dead = format!("http://{}", socket.local_addr().unwrap());
     for protocol in [Protocol::Http, Protocol::Grpc] {
-        assert!(lives_with(&url, protocol).await.is_err());
-    }
-}
-
-#[tokio::test]
-async fn a_collector_that_refuses_costs_no_lease() {
-    for protocol in [Protocol::Http, Protocol::Grpc] {
-        assert!(lives_with(&listening(refuses), protocol).await.is_err());
-    }
-}
-
-#[tokio::test]
-async fn a_collector_that_says_nothing_costs_no_lease() {
-    for protocol in [Protocol::Http, Protocol::Grpc] {
+        for (collector, url) in
+            [("dead", &dead), ("refusing", &listening(refuses)), ("slow", &listening(drips))]
+        {
+            println!("{protocol:?}, {collector}");
+            assert!(lives_with(url, protocol).await.is_err());
+        }
+        println!("{protocol:?}, silent");
         let ended = lives_with(&listening(swallows), protocol).await;
         assert!(matches!(ended, Err(Undelivered::InTime { .. })), "{ended:?}");
-    }
-}
-
-#[tokio::test]
-async fn a_slow_collector_costs_no_lease() {
-    for protocol in [Protocol::Http, Protocol::Grpc] {
-        assert!(lives_with(&listening(drips), protocol).await.is_err());
     }
 }
 

@@ -113,7 +113,7 @@ async fn the_last_count_of_a_backlog_is_reported_for_five_minutes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_are_counted_in_line_and_by_the_reason_of_their_failure() {
+async fn lag_is_told_by_runtime_and_calls_are_counted_in_line_and_by_the_reason_of_their_failure() {
     let rig = Rig::with_page();
     let node = rig.node("a").await;
     let (service, lease) = (leasehold::extension::Instruments::of(&node), "feed".try_into().unwrap());
@@ -122,7 +122,9 @@ async fn calls_are_counted_in_line_and_by_the_reason_of_their_failure() {
     service.call_admission(&lease, Some("overloaded"), SECOND);
     service.call_ended(&lease, None, "ok", None, SECOND);
     service.call_ended(&lease, None, "not-delivered", Some("overloaded"), SECOND);
+    service.record(&leasehold::observe::Measurement::RuntimeLag { runtime: "workers", late: SECOND / 2 });
     let text = rig.metrics_after(SECOND).await;
+    assert_eq!(value(&text, "leasehold_runtime_lag_seconds_sum", &[("runtime", "workers")]), Some(0.5));
     let (feed, overloaded) = (("lease", "feed"), ("error_type", "overloaded"));
     assert_eq!(value(&text, "leasehold_calls_waiting", &[feed]), Some(2.0));
     assert_eq!(value(&text, "leasehold_call_queue_duration_seconds_sum", &[feed]), Some(1.0));
@@ -169,10 +171,14 @@ async fn a_process_that_was_paused_past_its_trust_does_not_claim_to_lead() {
     let election = node.election("feed").lead(|_| pending::<()>()).await.unwrap();
     leads(&election).await;
     // From here on this thread, and with it the node, does nothing but ask.
-    let leader = |text: &str| value(text, "leasehold_leader", &[("replica", "a")]);
-    assert_eq!(leader(&scrape(page, "/metrics").1), Some(1.0));
+    let gauge = |name| value(&scrape(page, "/metrics").1, &format!("leasehold_{name}"), &[("replica", "a")]);
+    let before = gauge("trust_remaining_seconds").unwrap();
+    clock.advance(SECOND);
+    assert_eq!(gauge("leader"), Some(1.0));
+    assert!((before - gauge("trust_remaining_seconds").unwrap() - 1.0).abs() < 1e-6);
     clock.advance(Duration::from_secs(3600));
-    assert_eq!(leader(&scrape(page, "/metrics").1), Some(0.0));
+    assert_eq!(["leader", "trust_remaining_seconds"].map(gauge), [Some(0.0); 2]);
+    assert_eq!(gauge("fence"), Some(1.0), "the fence of its last term");
 }
 
 #[tokio::test(start_paused = true)]

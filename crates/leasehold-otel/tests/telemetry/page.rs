@@ -34,29 +34,19 @@ async fn readiness_is_what_the_service_says_and_not_who_leads() {
 
 /// For a load balancer that sends requests to the leader.
 #[tokio::test(start_paused = true)]
-async fn whoever_asks_for_the_leader_is_answered_by_the_leader_alone() {
-    let rig = Rig::with_page();
-    let page = rig.page();
-    let asked = move || ["/leader", "/leader/team/feed", "/leader/other"].map(|path| scrape(page, path).0);
-    let node = rig.node("a").await;
-    assert_eq!(asked(), [503; 3]);
-    let led = node.lease("team/feed").hold(move |_| async move { ok(asked()) });
-    assert_eq!(led.await.unwrap().output, [200, 200, 503]);
-    assert_eq!(asked(), [503; 3], "released");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_leader_is_found_beyond_the_limit_of_labels() {
+async fn whoever_asks_for_the_leader_is_answered_by_the_leader_alone_also_beyond_the_limit_of_labels() {
     let rig = Rig::start(Telemetry::builder("test").prometheus(ANY).lease_names(1));
-    let page = rig.page();
-    let asked = move || ["/leader", "/leader/second", "/leader/other"].map(|path| scrape(page, path).0);
-    let node = rig.node("a").await;
-    let _ = node.lease("first").hold(|_| async {}).await.unwrap();
-    let led = node.lease("second").hold(move |_| async move { ok((asked(), scrape(page, "/metrics").1)) });
-    let (statuses, metrics) = led.await.unwrap().output;
-    assert_eq!(statuses, [200, 200, 503]);
-    assert!(!metrics.contains("\"second\""), "{metrics}");
-    assert_eq!(asked(), [503; 3], "released");
+    let (page, node) = (rig.page(), rig.node("a").await);
+    for (name, has_label) in [("team/feed", true), ("second", false)] {
+        let asked =
+            move || ["/leader", &format!("/leader/{name}"), "/leader/other"].map(|path| scrape(page, path).0);
+        assert_eq!(asked(), [503; 3], "{name}");
+        let led = node.lease(name).hold(move |_| async move { ok((asked(), scrape(page, "/metrics").1)) });
+        let (statuses, metrics) = led.await.unwrap().output;
+        assert_eq!(statuses, [200, 200, 503], "{name}");
+        assert_eq!(metrics.contains(&format!("\"{name}\"")), has_label, "{metrics}");
+        assert_eq!(asked(), [503; 3], "{name} is released");
+    }
 }
 
 #[test]
