@@ -47,7 +47,7 @@ fn work_under_the_lock_of_a_session() {
 /// Work that never ends by itself. `alive` has one more owner until it is dropped.
 async fn endless(alive: Arc<()>) {
     let _alive = alive;
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
 
 /// Holds the lock for such work, which spawns such a task, and waits until it has begun.
