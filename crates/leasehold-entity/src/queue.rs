@@ -23,6 +23,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(15);
 const REMEMBER_FOR: Duration = Duration::from_mins(1);
 /// If so many keys fail alone, and none succeeds, the cause is the database.
 const WIDESPREAD: usize = 3;
+/// A smaller half would not be worth a request of its own.
+const LEAST_HALF: usize = 16;
 
 pub(crate) trait Item {
     fn kind(&self) -> &Arc<str>;
@@ -118,6 +120,12 @@ impl<'a, T: Item> Queue<'a, T> {
 
     /// It is empty if nothing can be sent now.
     pub(crate) fn next(&mut self) -> Vec<T> {
+        self.next_beside(usize::MAX)
+    }
+
+    /// Like [`next`](Self::next), while `answered` items go back to their senders, who may send again. The batch has at most half
+    /// of all these items. Otherwise the senders and the database would take turns, and each would idle while the other works.
+    pub(crate) fn next_beside(&mut self, answered: usize) -> Vec<T> {
         self.receive();
         let is_remembered =
             |key: &Suspect<T>| key.failed_alone > 0 && key.pauses_until.elapsed() < REMEMBER_FOR;
@@ -126,7 +134,10 @@ impl<'a, T: Item> Queue<'a, T> {
             && self.waiting.0.is_empty()
             && total_size(&self.arrived) <= self.limit.get()
         {
-            return std::mem::take(&mut self.arrived);
+            let count = self.arrived.len();
+            let half = count.saturating_add(answered).div_ceil(2).max(LEAST_HALF);
+            let rest = self.arrived.split_off(half.min(count));
+            return std::mem::replace(&mut self.arrived, rest);
         }
         self.enter_lanes();
         let mut batch = if self.turn.1 { self.next_suspects() } else { Vec::new() };
@@ -376,6 +387,19 @@ mod tests {
             for write in batch {
                 ends[writes.iter().position(|of| *of.0 == *write.0).unwrap()] = began.elapsed().as_secs();
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn callers_that_wait_for_their_answers_settle_into_two_equal_batches() {
+        let (sender, mut arrivals) = unbounded_channel();
+        let mut queue = Queue::new(&mut arrivals, Health::start().check(""), 1024);
+        (0..63).for_each(|key| sender.send(Write("".into(), key.to_string().into(), 1)).unwrap());
+        let mut answered = vec![Write("".into(), "63".into(), 1)];
+        for first in [0, 32, 0, 32] {
+            let batch = queue.next_beside(answered.len());
+            assert!(batch.iter().map(|write| write.1.parse()).eq((first..first + 32).map(Ok)));
+            std::mem::replace(&mut answered, batch).into_iter().for_each(|write| sender.send(write).unwrap());
         }
     }
 

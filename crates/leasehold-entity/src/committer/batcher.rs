@@ -66,12 +66,15 @@ impl<'a> Batcher<'a> {
             if self.queue.has_suspects() {
                 self.end_hopeless(None);
             }
-            let changes = self.queue.next();
+            let changes = self.queue.next_beside(self.written.len());
             if !changes.is_empty() {
                 self.commit(changes).await;
             } else if !self.written.is_empty() {
                 self.confirm_written();
-            } else if !self.queue.wait(self.doubts.first().map(|_| self.settle_next.1)).await {
+            } else if self.queue.wait(self.doubts.first().map(|_| self.settle_next.1)).await {
+                // The first change of a burst must not take a commit for itself while the other turns are ready to run.
+                tokio::task::yield_now().await;
+            } else {
                 return;
             }
         }

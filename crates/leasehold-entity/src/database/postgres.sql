@@ -173,7 +173,7 @@ BEGIN
         END IF;
         INSERT INTO @schema@.state
           SELECT kinds[s.part], s.key, s.version, s.state::json
-          FROM unnest(s_part, s_key, s_version, s_state) s(part, key, version, state)
+          FROM (SELECT unnest(s_part), unnest(s_key), unnest(s_version), unnest(s_state)) s(part, key, version, state)
           WHERE s.part = ANY (written) AND s.state IS NOT NULL
           ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, state = excluded.state;
       END IF;
@@ -195,7 +195,7 @@ BEGIN
       IF cardinality(r_part) > 0 THEN
         INSERT INTO @schema@.receipt
           SELECT r.id, kinds[r.part], r.key, r.reply, moment + r.millis * interval '1 ms'
-          FROM unnest(r_part, r_key, r_id, r_reply, r_millis) r(part, key, id, reply, millis)
+          FROM (SELECT unnest(r_part), unnest(r_key), unnest(r_id), unnest(r_reply), unnest(r_millis)) r(part, key, id, reply, millis)
           WHERE r.part = ANY (written);
       END IF;
     EXCEPTION WHEN lock_not_available THEN
