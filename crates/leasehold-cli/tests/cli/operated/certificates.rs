@@ -30,7 +30,7 @@ fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connection() {
 
 fn across_a_restart<S: DerefMut<Target = Server>>(mut server: S, url: fn(&S) -> String) {
     a_leader_outlives_its_certificates(&url(&server), &server.certificates(), || {
-        block_on(server.restart()).unwrap()
+        block_on(server.restart()).unwrap();
     });
 }
 

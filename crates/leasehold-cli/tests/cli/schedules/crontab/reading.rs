@@ -182,7 +182,7 @@ fn defaults_apply_to_the_jobs_below_and_are_listed() {
         @daily echo 4";
     fs::write(store.path("crontab"), text).unwrap();
     let check = |more: &[&str]| {
-        output(store.command("crontab crontab --check --defaults").arg("--missed skip").args(more))
+        output(store.command("crontab crontab --check").args(["--defaults", "--missed skip"]).args(more))
     };
     let (code, stdout, stderr) = check(&["--json"]);
     assert_eq!((code, &*stderr), (0, ""));
