@@ -332,6 +332,8 @@ impl Running {
     pub fn code(&mut self) -> i32 {
         let status = self.wait();
         let Some(code) = status.code() else { panic!("{status}; {}", self.process.report()) };
+        // A failed test shows this, which names the cause of an unexpected status.
+        eprintln!("{status}; {}", self.process.report());
         code
     }
 
