@@ -22,7 +22,10 @@ impl Bucket {
 pub fn start() -> (Site, Bucket) {
     let s3 = block_on(S3::start()).unwrap();
     let site = Site::new("s3://leasehold?endpoint=http://ADDR", s3.addr());
-    (site, Bucket { keys: s3.user(&policy()).unwrap(), s3 })
+    let keys = s3.user(&policy()).unwrap();
+    // Unsigned requests get the same rights.
+    s3.ask("PUT", "?policy", &policy().replace(r#""Effect""#, r#""Principal": "*", "Effect""#)).unwrap();
+    (site, Bucket { s3, keys })
 }
 
 /// The server's clock may be 30 s off.

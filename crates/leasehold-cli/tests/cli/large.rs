@@ -105,9 +105,6 @@ pub fn suite(url: &str, count: usize) {
 
 /// The same with the keys of a user who has the documented policy.
 pub fn suite_on_s3(server: &S3, keys: &Keys) {
-    // This process has no keys. It gets the same rights.
-    let unsigned = crate::bucket::policy().replace(r#""Effect""#, r#""Principal": "*", "Effect""#);
-    server.ask("PUT", "?policy", &unsigned).unwrap();
     block_on(async {
         let mut site = Site::at(format!("{}&poll=100ms&{PATIENT}", server.address())).await;
         site.env =
