@@ -7,6 +7,7 @@
 //! | `Cast` | the user's request | empty |
 //! | `Calls` | a [stream] of calls and casts | a stream of their answers |
 //! | `Subscribe` | the first sequence number | a stream of [`Batch`]es |
+//! | `Heartbeat` | none | a stream of empty messages |
 //! | `Hint` | a [`Hint`]; the recipient's lease is the group | empty |
 //!
 //! Messages are JSON, except for the framing of a batch and of a stream of calls.
@@ -25,6 +26,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use tokio::time::Instant;
 use tonic::{Code, Status, codec};
 
 pub(crate) const PROBE: &str = "/leasehold.v1.Service/Probe";
@@ -35,6 +37,8 @@ pub(crate) const CALLS: &str = "/leasehold.v1.Service/Calls";
 pub(crate) const SUBSCRIBE: &str = "/leasehold.v1.Service/Subscribe";
 /// Release 0.1.4 answers "unimplemented".
 pub(crate) const HINT: &str = "/leasehold.v1.Service/Hint";
+/// Release 0.1.4 answers "unimplemented".
+pub(crate) const HEARTBEAT: &str = "/leasehold.v1.Service/Heartbeat";
 
 /// The lease of a probe that only asks whether a process answers.
 pub(crate) const KNOCK: &str = "leasehold/knock";
@@ -62,6 +66,8 @@ pub(crate) const BATCH_BYTES: usize = 64 << 10;
 pub(crate) const HINT_BYTES: usize = 16 << 10;
 /// The streams of one connection.
 pub(crate) const STREAMS: u32 = 8192;
+/// The bytes of one stream that may be under way, in each direction.
+pub(crate) const STREAM_WINDOW: u32 = 256 << 10;
 /// A silent peer is pinged after this time, and has as long again to answer.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
@@ -84,6 +90,7 @@ impl Recipient {
 }
 
 /// What accompanies a request to the actor.
+#[derive(Clone)]
 pub(crate) struct Envelope {
     pub(crate) is_cast: bool,
     /// Three quarters of the caller's time, which is how long a leader of release 0.1.4 lets it wait.
@@ -95,6 +102,11 @@ pub(crate) struct Envelope {
 impl Envelope {
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
         self.wait = timeout * 3 / 4;
+    }
+
+    /// Takes the time since `began` from the caller's.
+    pub(crate) fn spend(&mut self, began: Instant) {
+        self.set_timeout(self.timeout().saturating_sub(began.elapsed()));
     }
 
     /// How long the caller waits.

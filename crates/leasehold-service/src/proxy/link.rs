@@ -33,7 +33,10 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
 use tonic::{
     Extensions, Request, Status, Streaming,
     body::Body,
@@ -108,8 +111,8 @@ impl Link {
         match &self.connection {
             Connection::Local(server, _) => server.probe(&self.to, until_open).await,
             Connection::Remote(pool) => {
-                let request = self.request(Payload::new(until_open.to_string().into()));
-                let info = exchange(&pool.origin, pool.slot(false).await?, wire::PROBE, request).await;
+                let request = self.request(body(Payload::new(until_open.to_string().into()), ()));
+                let info = exchange(&pool.origin, &pool.slot(false).await?, wire::PROBE, request).await;
                 wire::decode(&info.map_err(|status| reason(&pool.origin, &status))?)
             }
         }
@@ -119,8 +122,8 @@ impl Link {
         match &self.connection {
             Connection::Local(server, _) => server.hint(&self.to, hint),
             Connection::Remote(pool) => {
-                let request = self.request(Payload::new(wire::encode(hint, usize::MAX)?));
-                let answer = exchange(&pool.origin, pool.slot(false).await?, wire::HINT, request).await;
+                let request = self.request(body(Payload::new(wire::encode(hint, usize::MAX)?), ()));
+                let answer = exchange(&pool.origin, &pool.slot(false).await?, wire::HINT, request).await;
                 answer.map(drop).map_err(|status| reason(&pool.origin, &status))
             }
         }
@@ -176,9 +179,18 @@ impl Link {
         own: Option<Bytes>,
         payload: &Payload,
     ) -> Result<Bytes, CallError> {
-        let slot = if is_large { pool.slot_for_large().await } else { pool.slot(false).await };
+        let (began, mut envelope) = (Instant::now(), envelope.clone());
+        let (room, slot) = if is_large {
+            // The other half is for sending it, and for the answer.
+            let room = pool.room_for_large(payload.size, envelope.timeout() / 2).await;
+            (Some(room.map_err(NotDelivered)?), pool.slot_for_large().await)
+        } else {
+            (None, pool.slot(false).await)
+        };
         let slot = slot.map_err(NotDelivered)?;
-        let mut request = self.request(payload.clone());
+        envelope.spend(began);
+        let (writing, written) = oneshot::channel::<()>();
+        let mut request = self.request(body(payload.clone(), writing));
         let metadata = request.metadata_mut();
         metadata.insert(wire::SIZE, payload.size.into());
         metadata.insert(wire::WAIT, (envelope.wait.as_millis() as u64).into());
@@ -193,9 +205,19 @@ impl Link {
             own.set_sensitive(true);
             metadata.insert_bin(wire::METADATA, own);
         }
-        let answer =
-            exchange(&pool.origin, slot, if envelope.is_cast { wire::CAST } else { wire::CALL }, request)
-                .await;
+        let make_room = async {
+            if let Some(_room) = room {
+                let _ = written.await;
+                pool.wait_for_arrival(&slot).await;
+            }
+            std::future::pending().await
+        };
+        let method = if envelope.is_cast { wire::CAST } else { wire::CALL };
+        let answer = tokio::select! {
+            biased;
+            answer = exchange(&pool.origin, &slot, method, request) => answer,
+            never = make_room => never,
+        };
         answer.map_err(|status| match wire::from_status(&status) {
             Some(error) => error,
             None if is_unprocessed(&status) => NotDelivered(reason(&pool.origin, &status)),
@@ -212,8 +234,8 @@ impl Link {
                 .boxed()),
             Connection::Remote(pool) => {
                 let (slot, request) =
-                    (pool.slot(true).await?, self.request(Payload::new(from.to_string().into())));
-                let body = send_one(&pool.origin, &slot, wire::SUBSCRIBE, request)
+                    (pool.slot(true).await?, self.request(body(Payload::new(from.to_string().into()), ())));
+                let body = send(&pool.origin, &slot, wire::SUBSCRIBE, request)
                     .await
                     .map_err(|status| reason(&pool.origin, &status))?;
                 let largest = wire::LARGEST_MESSAGE + 2 * wire::BATCH_BYTES;
@@ -273,23 +295,18 @@ impl Drop for Reader {
     }
 }
 
-/// Returns when the response to a request of one message has begun.
-async fn send_one(
-    origin: &Uri,
-    slot: &Slot,
-    method: &'static str,
-    request: Request<Payload>,
-) -> Result<Incoming, Status> {
-    send(origin, slot, method, request.map(|payload| unary::request(move || payload.take()))).await
+/// The body of a request of one message. `guard` lasts until that is written.
+fn body(payload: Payload, guard: impl Send + Unpin + 'static) -> Body {
+    unary::request(move || payload.take(), guard)
 }
 
 async fn exchange(
     origin: &Uri,
-    slot: Slot,
+    slot: &Slot,
     method: &'static str,
-    request: Request<Payload>,
+    request: Request<Body>,
 ) -> Result<Bytes, Status> {
-    let body = send_one(origin, &slot, method, request).await?;
+    let body = send(origin, slot, method, request).await?;
     // The response has begun, so no later error may pass for a refusal.
     let read = unary::read(body, wire::LARGEST_MESSAGE, Duration::MAX).await;
     read.ok().and_then(|read| read.message).ok_or_else(|| Status::unknown("the answer broke off"))

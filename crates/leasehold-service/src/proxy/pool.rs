@@ -2,16 +2,19 @@
 //!
 //! There is usually one. But beyond its limit of streams, a connection holds back all requests, also those to other actors. So
 //! streams are counted here, and another connection is opened when all are full. Large requests have a connection of their own,
-//! because nothing can overtake what is in a socket's buffer.
+//! because nothing can overtake what is in a socket's buffer. For the same reason, only a few of them are under way at a time.
 
 use super::stream::Stream;
 use crate::{
     Reason, Transport, lock,
     transport::Io,
-    wire::{self, KEEP_ALIVE},
+    wire::{self, KEEP_ALIVE, STREAM_WINDOW},
 };
 use http::{Request, Uri, header::CONTENT_TYPE};
-use hyper::client::conn::http2::{self, SendRequest};
+use hyper::{
+    body::{Body as _, Incoming},
+    client::conn::http2::{self, SendRequest},
+};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::{
     future::poll_fn,
@@ -25,20 +28,20 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
+    sync::{Semaphore, SemaphorePermit},
     time::{Instant, timeout},
 };
 use tonic::body::Body;
 
 /// The largest that HTTP/2 allows, so that streams which are not read cannot hold up the others.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
-const STREAM_WINDOW: u32 = 256 << 10;
 /// h2 charges an unread frame up to 256 bytes, and closes the connection if that exceeds half of its window. So many streams
 /// stay below that, even if their windows are full of the smallest batches, of 18 bytes.
 const SUBSCRIPTIONS: usize = 256;
 /// The time to open a further connection.
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
-/// How long a ping may wait behind large requests. A peer that has gone is noticed on the first connection.
-const PING_BEHIND_LARGE: Duration = Duration::from_mins(5);
+/// The bytes of large requests that may be under way.
+const UPLOAD_WINDOW: usize = 4 * STREAM_WINDOW as usize;
 
 pub(super) struct Pool {
     pub(super) origin: Uri,
@@ -50,6 +53,7 @@ pub(super) struct Pool {
     opening: tokio::sync::Mutex<()>,
     /// The connection for large requests, and when it was last dialled.
     large: tokio::sync::Mutex<(Option<Arc<Channel>>, Option<Instant>)>,
+    uploads: Semaphore,
     /// The stream that takes new calls, and its place.
     pub(super) calls: Mutex<Option<(Arc<Stream>, Weak<Slot>)>>,
     /// That of the connections. A caller's own may end before them.
@@ -76,13 +80,14 @@ pub(super) struct Slot {
 impl Pool {
     pub(super) async fn dial(transport: &Transport, url: &str) -> Result<Self, Reason> {
         Ok(Self {
-            first: Channel::dial(transport, url, KEEP_ALIVE).await?,
+            first: Channel::dial(transport, url).await?,
             origin: url.parse().map_err(|error| unreachable(url, error))?,
             transport: transport.clone(),
             url: url.into(),
             further: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             large: tokio::sync::Mutex::default(),
+            uploads: Semaphore::new(UPLOAD_WINDOW),
             calls: Mutex::default(),
             runtime: Handle::current(),
         })
@@ -100,6 +105,16 @@ impl Pool {
         opened.unwrap_or_else(|_| Err(unreachable(&self.url, "a further connection is not answered")))
     }
 
+    /// Waits for room on the link. Keep it until the request has arrived.
+    pub(super) async fn room_for_large(
+        &self,
+        bytes: usize,
+        within: Duration,
+    ) -> Result<SemaphorePermit<'_>, Reason> {
+        let room = self.uploads.acquire_many(bytes.min(STREAM_WINDOW as usize) as u32);
+        timeout(within, room).await.ok().and_then(Result::ok).ok_or(Reason::Overloaded)
+    }
+
     /// If their connection cannot be opened, large requests share the others for a while.
     pub(super) async fn slot_for_large(&self) -> Result<Slot, Reason> {
         let mut large = self.large.lock().await;
@@ -107,10 +122,7 @@ impl Pool {
         channel.take_if(|channel| channel.sender.is_closed());
         if channel.is_none() && dialled.is_none_or(|at| at.elapsed() > 2 * OPEN_WITHIN) {
             *dialled = Some(Instant::now());
-            *channel = timeout(OPEN_WITHIN, Box::pin(self.dial_further(PING_BEHIND_LARGE)))
-                .await
-                .ok()
-                .and_then(Result::ok);
+            *channel = timeout(OPEN_WITHIN, Box::pin(self.dial_for_large())).await.ok().and_then(Result::ok);
         }
         let slot = channel.as_ref().and_then(|channel| channel.slot(false));
         drop(large);
@@ -133,21 +145,29 @@ impl Pool {
         if let Some(slot) = self.free_slot(is_subscription) {
             return Ok(slot);
         }
-        let channel = self.dial_further(KEEP_ALIVE).await?;
+        let channel = Channel::dial(&self.transport, &self.url).await?;
+        drop(channel.knock(&self.url, wire::PROBE).await?);
         let slot =
             channel.slot(is_subscription).ok_or_else(|| unreachable(&self.url, "it allows no streams"))?;
         lock(&self.further).push(channel);
         Ok(slot)
     }
 
-    async fn dial_further(&self, ping_within: Duration) -> Result<Arc<Channel>, Reason> {
-        let channel = Channel::dial(&self.transport, &self.url, ping_within).await?;
-        // Any answer shows that the listener has kept the connection. If a call found out, its outcome would be unknown.
-        let ping =
-            Request::post(format!("{}{}", self.url, wire::PROBE)).header(CONTENT_TYPE, "application/grpc");
-        let ping = ping.body(Body::empty()).map_err(|error| unreachable(&self.url, error))?;
-        channel.sender.clone().send_request(ping).await.map_err(|error| unreachable(&self.url, error))?;
+    /// A ping could wait behind large requests for too long. None is sent while the peer's heartbeat arrives.
+    async fn dial_for_large(&self) -> Result<Arc<Channel>, Reason> {
+        let channel = Channel::dial(&self.transport, &self.url).await?;
+        let (slot, mut beats) = (channel.slot(false), channel.knock(&self.url, wire::HEARTBEAT).await?);
+        self.runtime.spawn(async move {
+            while slot.as_ref().is_some_and(|slot| Arc::strong_count(&slot.channel) > 1)
+                && let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut beats).poll_frame(cx)).await
+            {}
+        });
         Ok(channel)
+    }
+
+    /// Returns when all that was written to the slot's connection has arrived, or that has failed.
+    pub(super) async fn wait_for_arrival(&self, slot: &Slot) {
+        let _ = slot.channel.knock(&self.url, wire::PROBE).await;
     }
 }
 
@@ -158,12 +178,12 @@ impl Drop for Pool {
 }
 
 impl Channel {
-    async fn dial(transport: &Transport, url: &str, ping_within: Duration) -> Result<Arc<Self>, Reason> {
+    async fn dial(transport: &Transport, url: &str) -> Result<Arc<Self>, Reason> {
         let stream = transport.dial(url).await?;
         let handshake = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(ping_within)
+            .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .initial_stream_window_size(STREAM_WINDOW)
@@ -185,6 +205,15 @@ impl Channel {
             if driver.is_some() { Poll::Pending } else { Poll::Ready(()) }
         }));
         Ok(Arc::new(Self { sender, driver, most_streams, streams: 0.into(), subscriptions: 0.into() }))
+    }
+
+    /// Sends an empty request. Any answer shows that the listener has kept a new connection: if a call found out, its outcome
+    /// would be unknown.
+    async fn knock(&self, url: &str, method: &str) -> Result<Incoming, Reason> {
+        let knock = Request::post(format!("{url}{method}")).header(CONTENT_TYPE, "application/grpc");
+        let knock = knock.body(Body::empty()).map_err(|error| unreachable(url, error))?;
+        let answer = self.sender.clone().send_request(knock).await;
+        Ok(answer.map_err(|error| unreachable(url, error))?.into_body())
     }
 
     fn slot(self: &Arc<Self>, is_subscription: bool) -> Option<Slot> {

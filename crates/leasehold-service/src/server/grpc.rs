@@ -5,10 +5,10 @@ use crate::{
     CallError::{self, NotDelivered},
     Reason,
     unary::{self, ReadBody},
-    wire::{self, Envelope, Metadata, Recipient},
+    wire::{self, Envelope, KEEP_ALIVE, Metadata, Recipient},
 };
 use bytes::Bytes;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt, stream::repeat};
 use http::{HeaderValue, Request, Response, header::CONTENT_TYPE};
 use hyper::body::Incoming;
 use leasehold::store::TraceContext;
@@ -16,6 +16,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
+use tokio::time::{Instant, sleep};
 use tonic::{Status, body::Body, metadata::MetadataMap};
 
 /// The largest request that is not for the actor, without the keys of a hint.
@@ -28,6 +29,9 @@ pub(super) async fn answer(
     caller: Arc<Caller>,
     request: Request<Incoming>,
 ) -> Response<Body> {
+    if request.uri().path() == wire::HEARTBEAT {
+        return response(heartbeat(server));
+    }
     if !matches!(
         request.uri().path(),
         wire::CALL | wire::CAST | wire::CALLS | wire::PROBE | wire::SUBSCRIBE | wire::HINT
@@ -64,7 +68,7 @@ async fn dispatch(
     }
     let state = || text(wire::TRACE_STATE).unwrap_or_default();
     let metadata = binary(wire::METADATA).map(|json| Metadata::decode(&json).map(Arc::new));
-    let envelope = Envelope {
+    let mut envelope = Envelope {
         is_cast: method == wire::CAST,
         wait: Duration::from_millis(number(wire::WAIT)?.into()),
         trace: text(wire::TRACE)
@@ -73,9 +77,25 @@ async fn dispatch(
     };
     let (size, admission) = (number(wire::SIZE)? as usize, server.find(&to).map_err(NotDelivered)?);
     let charge = admission.reserve(size, &envelope)?;
-    let request = read(body, size).await.map_err(NotDelivered)?;
+    let began = Instant::now();
+    let request = tokio::select! {
+        biased;
+        request = read(body, size) => request,
+        () = server.wait_for_close() => Err(Reason::NotReady),
+        // Early enough for the caller to learn that it has not run.
+        () = sleep(envelope.timeout() * 9 / 10) => Err(Reason::Overloaded),
+    };
+    let request = request.map_err(NotDelivered)?;
+    envelope.spend(began);
     let answer = admission.call(caller, &envelope, request, charge).await?;
     Ok(response(unary::response(&answer.json, answer.charge)))
+}
+
+/// A caller that hears this sends no pings, which would wait behind its large requests.
+fn heartbeat(server: Arc<Server>) -> Body {
+    let beats = repeat(Bytes::from(unary::prefix(0))).then(|beat| sleep(KEEP_ALIVE / 2).map(|()| beat));
+    let mut beats = beats.take_until(async move { server.wait_for_close().await }).boxed();
+    wire::stream::response(move |cx| beats.poll_next_unpin(cx))
 }
 
 async fn control(

@@ -4,7 +4,7 @@ use super::{Caller, Server, grpc};
 use crate::{
     TARGET, Transport,
     transport::{Io, Listener},
-    wire::{KEEP_ALIVE, STREAMS},
+    wire::{KEEP_ALIVE, STREAM_WINDOW, STREAMS},
 };
 use futures_util::FutureExt;
 use hyper::{server::conn::http2, service::service_fn};
@@ -79,6 +79,7 @@ async fn serve(stream: Box<dyn Io>, transport: Transport, server: Arc<Server>) -
         .auto_date_header(false)
         .max_concurrent_streams(STREAMS)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .initial_stream_window_size(STREAM_WINDOW)
         // Cancelled calls and unread refusals are normal, and must not cost the other calls their connection.
         .max_pending_accept_reset_streams(STREAMS as usize)
         .max_local_error_reset_streams(None)

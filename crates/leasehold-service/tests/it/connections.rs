@@ -12,8 +12,8 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use leasehold::Node;
-use leasehold_service::{Network, Proxy, Transport, call};
+use leasehold::{Node, Stopped};
+use leasehold_service::{CallError, Network, Proxy, Reason, Transport, call};
 use leasehold_testkit::{
     faults::Direction,
     steps::{TTL, eventually, within},
@@ -23,9 +23,11 @@ use std::{
     pin::Pin,
     sync::{Arc, Mutex},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 use tokio::{
     net::{TcpListener, TcpStream},
+    task::JoinHandle,
     time::Instant,
 };
 
@@ -71,7 +73,7 @@ impl Body for Chopped {
     }
 }
 
-/// The methods of the requests so far, except for probes, and where each came from.
+/// The methods of the calls so far, and where each came from.
 type Methods = Arc<Mutex<Vec<(String, SocketAddr)>>>;
 
 async fn behind_sidecar(cluster: &Cluster, streams: u32) -> (Node, Network, Methods) {
@@ -97,7 +99,7 @@ async fn sidecar(listener: TcpListener, upstream: SocketAddr, streams: u32, meth
         tokio::spawn(connection);
         let methods = methods.clone();
         let forward = service_fn(move |request: http::Request<Incoming>| {
-            let method = request.uri().path().rsplit('/').next().filter(|method| *method != "Probe");
+            let method = request.uri().path().rsplit('/').next().filter(|method| method.starts_with("Call"));
             methods.lock().unwrap().extend(method.map(|method| (method.into(), from)));
             sender
                 .clone()
@@ -234,20 +236,68 @@ async fn a_dropped_call_is_cancelled_at_the_leader_and_frees_its_unread_reply() 
     assert_eq!(cluster.handled()[5..], ["1", "abandoned"]);
 }
 
-#[tokio::test]
-async fn a_request_that_takes_a_minute_over_a_slow_link_arrives() {
-    let cluster = Cluster::new();
+/// A leader, and a caller whose connections to it are open. They pass 16 KiB for each `delay`.
+async fn uplink(cluster: &Cluster, delay: Duration) -> (Node, impl Sized, ProxiedPort, Proxy<Jobs>) {
     let (node, port) = (cluster.node("a").await, ProxiedPort::new().await);
     let network = Network::builder(&node, Transport::loopback()).listen(port.listen);
     let network = network.advertise(port.proxy.addr()).start().await.unwrap();
-    let _a = cluster.serve_desk(&node, &network, "jobs").await;
-    let jobs = jobs(&cluster).await;
+    let desk = cluster.serve_desk(&node, &network, "jobs").await;
+    let jobs = jobs(cluster).await;
     assert_eq!(call!(jobs, Jobs::Upload, "x".repeat(20_000)), Ok(20_000));
-    // For each 16 KiB.
-    port.proxy.delay(Direction::Up, SECOND);
-    let upload = tokio::spawn(async move { call!(jobs, Jobs::Upload, "x".repeat(1_000_000)) });
+    port.proxy.delay(Direction::Up, delay);
+    (node, desk, port, jobs)
+}
+
+fn upload(jobs: &Proxy<Jobs>, bytes: usize) -> JoinHandle<Result<usize, CallError>> {
+    let jobs = jobs.clone();
+    tokio::spawn(async move { call!(jobs, Jobs::Upload, "x".repeat(bytes)) })
+}
+
+#[tokio::test]
+async fn a_request_that_takes_a_minute_arrives_with_a_minute_less_to_its_deadline() {
+    let cluster = Cluster::new();
+    let (_node, _desk, _port, jobs) = uplink(&cluster, SECOND).await;
+    let upload = tokio::spawn(async move { call!(jobs, Jobs::DescribeUpload, "x".repeat(1_000_000)) });
     skip(80).await;
+    let left = within(upload).await.unwrap().unwrap().time_left.unwrap();
+    assert!((8 * MINUTE..9 * MINUTE + 5 * SECOND).contains(&left), "{left:?}");
+}
+
+#[tokio::test]
+async fn a_saturated_link_carries_the_requests_that_it_can_and_refuses_the_others() {
+    let cluster = Cluster::new();
+    let (_node, _desk, _port, jobs) = uplink(&cluster, SECOND / 4).await;
+    let jobs = jobs.timeout(30 * SECOND);
+    let uploads = [(); 12].map(|()| upload(&jobs, 270_000));
+    skip(30).await;
+    let results: Vec<_> = within(join_all(uploads)).await.into_iter().map(Result::unwrap).collect();
+    let count = |wanted| results.iter().filter(|result| **result == wanted).count();
+    let (done, refused) = (count(Ok(270_000)), count(Err(CallError::NotDelivered(Reason::Overloaded))));
+    assert!(done >= 4 && done + refused == 12, "{results:?}");
+}
+
+#[tokio::test]
+async fn a_silent_connection_of_large_requests_is_replaced_like_any_other() {
+    let cluster = Cluster::new();
+    let (_node, _desk, port, jobs) = uplink(&cluster, Duration::ZERO).await;
+    port.proxy.forget();
+    let upload = upload(&jobs.idempotent(), 20_000);
+    skip(25).await;
+    assert_eq!(within(upload).await.unwrap(), Ok(20_000));
+}
+
+#[tokio::test]
+async fn a_request_that_is_under_way_at_a_shutdown_goes_to_the_successor() {
+    let cluster = Cluster::new();
+    let (node, _desk, _port, jobs) = uplink(&cluster, SECOND).await;
+    let upload = upload(&jobs, 1_000_000);
+    skip(3).await;
+    let (successor, network) = cluster.network("b", Transport::loopback()).await;
+    let stopped = tokio::spawn(async move { node.shutdown(MINUTE).await });
+    let _desk = cluster.serve_desk(&successor, &network, "jobs").await;
+    skip(12).await;
     assert_eq!(within(upload).await.unwrap(), Ok(1_000_000));
+    assert_eq!(within(stopped).await.unwrap(), Stopped::Clean);
 }
 
 /// With hyper's default window, h2 closes a connection that has about 10,000 such frames unread.

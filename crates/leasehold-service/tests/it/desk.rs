@@ -32,6 +32,7 @@ pub(crate) enum Jobs {
     /// Is answered with so many bytes.
     Download(usize, Reply<String>),
     Upload(String, Reply<usize>),
+    DescribeUpload(String, Reply<Description>),
     /// The actor sends itself so many chores of ten seconds, one after the other. If the flag is set, the last one fails.
     Chores(u32, bool),
 }
@@ -131,7 +132,7 @@ impl Actor for Desk {
                 polls.push(reply.long_poll());
             }
             Jobs::AwaitFence(_, reply) => reply.send(self.term.fence().get()),
-            Jobs::Describe(reply) => {
+            Jobs::Describe(reply) | Jobs::DescribeUpload(_, reply) => {
                 let description = Description {
                     time_left: reply.deadline().map(|deadline| deadline - Instant::now()),
                     peer: reply.peer().map(|peer| peer.names().to_vec()),
