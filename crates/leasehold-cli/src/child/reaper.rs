@@ -6,7 +6,7 @@
 //! Other children of other threads, such as credential plugins, are left alone.
 
 use super::{ChildStatus, Guard, Keeper, group::Group, output};
-use leasehold::store::sync::lock;
+use leasehold::store::{BootClock, Clock, sync::lock};
 use rustix::{
     io::Errno,
     process::{Pid, WaitOptions, WaitStatus, waitpgid, waitpid},
@@ -154,10 +154,8 @@ impl Reaper {
 
     /// Blocks until a group that was sent KILL is gone, but not longer than `at_most`.
     pub(super) fn reap_killed(&self, group: &Group, at_most: Duration) {
-        for _ in 0..at_most.as_millis() {
-            if self.reap(group) {
-                return;
-            }
+        let until = BootClock.now().after(at_most);
+        while !self.reap(group) && BootClock.now() < until {
             std::thread::sleep(Duration::from_millis(1));
         }
     }

@@ -73,6 +73,9 @@ fn a_zombie_that_its_parent_never_reaps_does_not_hold_the_wrapper() {
     let store = Store::new();
     // The subshell starts a sleep in the group and then leaves the group itself, for a program that reaps nothing.
     let script = "(sleep 100 & echo $! > member; exec setsid sleep 100) & echo $!; read end; exit 0";
+    // The wrapper inherits this, and its sleeps last as long as on a busy host.
+    #[cfg(target_os = "linux")]
+    rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(50_000_000)).unwrap();
     let mut running = Running::with_input(store.run(&["--grace=100ms"], script));
     let deserter = running.pid_line();
     // As long as it is a shell it may still reap.
