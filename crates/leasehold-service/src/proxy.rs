@@ -17,6 +17,7 @@ mod sharded;
 mod stream;
 mod subscription;
 mod target;
+mod uploads;
 
 pub(crate) use client::Client;
 pub use hints::{Hints, Listening};

@@ -173,21 +173,20 @@ impl Link {
 
     async fn call_alone(
         &self,
-        pool: &Pool,
+        pool: &Arc<Pool>,
         is_large: bool,
         envelope: &Envelope,
         own: Option<Bytes>,
         payload: &Payload,
     ) -> Result<Bytes, CallError> {
         let (began, mut envelope) = (Instant::now(), envelope.clone());
-        let (room, slot) = if is_large {
-            // The other half is for sending it, and for the answer.
-            let room = pool.room_for_large(payload.size, envelope.timeout() / 2).await;
-            (Some(room.map_err(NotDelivered)?), pool.slot_for_large().await)
+        let (upload, slot) = if is_large {
+            let upload = pool.uploads.begin(payload.size, envelope.timeout()).await;
+            (Some(upload.map_err(NotDelivered)?), pool.slot_for_large().await)
         } else {
             (None, pool.slot(false).await)
         };
-        let slot = slot.map_err(NotDelivered)?;
+        let slot = Arc::new(slot.map_err(NotDelivered)?);
         envelope.spend(began);
         let (writing, written) = oneshot::channel::<()>();
         let mut request = self.request(body(payload.clone(), writing));
@@ -205,19 +204,17 @@ impl Link {
             own.set_sensitive(true);
             metadata.insert_bin(wire::METADATA, own);
         }
-        let make_room = async {
-            if let Some(_room) = room {
+        if let Some(upload) = upload {
+            // In a task, because the bytes of a cancelled call are still on the link.
+            let (owner, slot) = (pool.clone(), slot.clone());
+            pool.runtime.spawn(async move {
                 let _ = written.await;
-                pool.wait_for_arrival(&slot).await;
-            }
-            std::future::pending().await
-        };
+                owner.wait_for_arrival(&slot).await;
+                drop(upload);
+            });
+        }
         let method = if envelope.is_cast { wire::CAST } else { wire::CALL };
-        let answer = tokio::select! {
-            biased;
-            answer = exchange(&pool.origin, &slot, method, request) => answer,
-            never = make_room => never,
-        };
+        let answer = exchange(&pool.origin, &slot, method, request).await;
         answer.map_err(|status| match wire::from_status(&status) {
             Some(error) => error,
             None if is_unprocessed(&status) => NotDelivered(reason(&pool.origin, &status)),

@@ -2,9 +2,9 @@
 //!
 //! There is usually one. But beyond its limit of streams, a connection holds back all requests, also those to other actors. So
 //! streams are counted here, and another connection is opened when all are full. Large requests have a connection of their own,
-//! because nothing can overtake what is in a socket's buffer. For the same reason, only a few of them are under way at a time.
+//! because nothing can overtake what is in a socket's buffer.
 
-use super::stream::Stream;
+use super::{stream::Stream, uploads::Uploads};
 use crate::{
     Reason, Transport, lock,
     transport::Io,
@@ -28,7 +28,6 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
-    sync::{Semaphore, SemaphorePermit},
     time::{Instant, timeout},
 };
 use tonic::body::Body;
@@ -40,8 +39,6 @@ const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 const SUBSCRIPTIONS: usize = 256;
 /// The time to open a further connection.
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
-/// The bytes of large requests that may be under way.
-const UPLOAD_WINDOW: usize = 4 * STREAM_WINDOW as usize;
 
 pub(super) struct Pool {
     pub(super) origin: Uri,
@@ -53,7 +50,7 @@ pub(super) struct Pool {
     opening: tokio::sync::Mutex<()>,
     /// The connection for large requests, and when it was last dialled.
     large: tokio::sync::Mutex<(Option<Arc<Channel>>, Option<Instant>)>,
-    uploads: Semaphore,
+    pub(super) uploads: Uploads,
     /// The stream that takes new calls, and its place.
     pub(super) calls: Mutex<Option<(Arc<Stream>, Weak<Slot>)>>,
     /// That of the connections. A caller's own may end before them.
@@ -87,7 +84,7 @@ impl Pool {
             further: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             large: tokio::sync::Mutex::default(),
-            uploads: Semaphore::new(UPLOAD_WINDOW),
+            uploads: Uploads::new(),
             calls: Mutex::default(),
             runtime: Handle::current(),
         })
@@ -103,16 +100,6 @@ impl Pool {
         }
         let opened = timeout(OPEN_WITHIN, Box::pin(self.open(is_subscription))).await;
         opened.unwrap_or_else(|_| Err(unreachable(&self.url, "a further connection is not answered")))
-    }
-
-    /// Waits for room on the link. Keep it until the request has arrived.
-    pub(super) async fn room_for_large(
-        &self,
-        bytes: usize,
-        within: Duration,
-    ) -> Result<SemaphorePermit<'_>, Reason> {
-        let room = self.uploads.acquire_many(bytes.min(STREAM_WINDOW as usize) as u32);
-        timeout(within, room).await.ok().and_then(Result::ok).ok_or(Reason::Overloaded)
     }
 
     /// If their connection cannot be opened, large requests share the others for a while.

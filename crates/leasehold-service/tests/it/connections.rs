@@ -277,6 +277,20 @@ async fn a_saturated_link_carries_the_requests_that_it_can_and_refuses_the_other
 }
 
 #[tokio::test]
+async fn a_link_that_stays_saturated_goes_on_carrying_requests() {
+    let cluster = Cluster::new();
+    let (_node, _desk, _port, jobs) = uplink(&cluster, SECOND / 4).await;
+    let (jobs, mut uploads) = (jobs.timeout(16 * SECOND), Vec::new());
+    for _ in 0..80 {
+        uploads.extend([(); 2].map(|()| upload(&jobs, 100_000)));
+        skip(1).await;
+    }
+    skip(16).await;
+    let results: Vec<_> = within(join_all(uploads)).await.into_iter().map(Result::unwrap).collect();
+    assert!(results[100..].iter().filter(|result| result.is_ok()).count() >= 3, "{results:?}");
+}
+
+#[tokio::test]
 async fn a_silent_connection_of_large_requests_is_replaced_like_any_other() {
     let cluster = Cluster::new();
     let (_node, _desk, port, jobs) = uplink(&cluster, Duration::ZERO).await;
