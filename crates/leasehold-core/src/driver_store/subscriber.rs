@@ -20,7 +20,7 @@ pub(super) use requests::Subscribers;
 
 use super::{Shared, cache::Snapshot, messages};
 use crate::{
-    LeaseName, LeaseState, ReplicaId, Verb,
+    LeaseName, LeaseState, ReplicaId, StoreErrorKind, Verb,
     backoff::{Retry, now, until},
     driver::{Collection, Driver, DriverError, Entry, Event, Key, Liveness, SessionId, Subscription},
 };
@@ -87,7 +87,9 @@ impl<D: Driver> Subscriber<D> {
             let (retry, expiry) = (self.retry.due(), self.expiring.keys().next().copied());
             let is_subscribed = self.subscription.is_some();
             tokio::select! {
-                () = requests.receive(&mut batch, BATCH) => self.serve(batch.drain(..)).await,
+                () = requests.receive(&mut batch, BATCH) => for request in self.serve(batch.drain(..)).await {
+                    self.serve([request].into_iter()).await;
+                },
                 () = watcher_left.notified() => if self.sweep_to_empty() && requests.end() { return },
                 () = reader_left.notified() => if self.sweep_to_empty() && requests.end() { return },
                 event = next(&mut self.subscription) => self.on_events(event).await,
@@ -110,7 +112,10 @@ impl<D: Driver> Subscriber<D> {
         self.watches.is_empty() && self.inboxes.is_empty()
     }
 
-    async fn serve(&mut self, requests: impl Iterator<Item = Request>) {
+    /// Returns the requests that must be served one by one, because the store does not say whose topic it has refused.
+    async fn serve(&mut self, requests: impl Iterator<Item = Request>) -> Vec<Request> {
+        // The topic of a watch that was refused would fail these requests too.
+        self.sweep_to_empty();
         let (mut watchers, mut readers) = (Vec::new(), Vec::new());
         for request in requests {
             match request {
@@ -118,29 +123,41 @@ impl<D: Driver> Subscriber<D> {
                     watchers.push((answer, scope.clone(), self.watches.add(scope)));
                 }
                 Request::Inbox(me, leases, answer) => {
-                    readers.push((answer, me.clone(), self.inboxes.open(me, leases)));
+                    readers.push((answer, me.clone(), leases.clone(), self.inboxes.open(me, leases)));
                 }
             }
         }
         self.topics.invalidate();
-        let SyncResult { subscribed, watched, .. } = self.sync().await;
+        let subscribed = self.subscribe().await;
+        let is_refused = self.subscription.is_some()
+            && subscribed.as_ref().is_err_and(|error| *error.kind() == StoreErrorKind::Denied);
+        if is_refused && watchers.len() + readers.len() > 1 {
+            let watchers = watchers.into_iter().map(|(answer, scope, _)| Request::Watch(scope, answer));
+            let readers =
+                readers.into_iter().map(|(answer, me, leases, _)| Request::Inbox(me, leases, answer));
+            return watchers.chain(readers).collect();
+        }
+        // A refusal is no trouble of the other watches.
+        let watched = if is_refused { Ok(()) } else { self.catch_up(subscribed.clone()).await.watched };
         // If a caller has stopped waiting, its watch or inbox is dropped here, and swept later.
         for (answer, scope, watch) in watchers {
             let read = if self.watches.is_unread(&scope) { watched.clone() } else { Ok(()) };
             answer.send(subscribed.clone().and(read).map(|()| watch)).ok();
         }
-        for (answer, me, inbox) in readers {
+        for (answer, me, _, inbox) in readers {
             let fetched = self.unreadable.get(&me).map_or(Ok(()), |error| Err(error.clone()));
             answer.send(subscribed.clone().and(fetched).map(|()| inbox)).ok();
         }
+        Vec::new()
     }
 
     /// Brings the subscription up to date, and reads what may have changed. Failures are retried later.
     async fn sync(&mut self) -> SyncResult {
-        if self.watches.follow() {
-            self.topics.invalidate();
-        }
         let subscribed = self.subscribe().await;
+        self.catch_up(subscribed).await
+    }
+
+    async fn catch_up(&mut self, subscribed: Result<(), DriverError>) -> SyncResult {
         let (watched, fetched) = match &subscribed {
             Ok(()) => self.read().await,
             Err(error) => {
@@ -159,6 +176,9 @@ impl<D: Driver> Subscriber<D> {
 
     /// Opens the subscription if it is needed, and sets its topics to exactly what is watched.
     async fn subscribe(&mut self) -> Result<(), DriverError> {
+        if self.watches.follow() {
+            self.topics.invalidate();
+        }
         if self.watches.is_empty() && self.inboxes.is_empty() {
             self.subscription = None;
             return Ok(());

@@ -51,15 +51,22 @@ async fn a_watch_that_is_refused_costs_the_others_nothing() {
     let mut watch = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
     let before = listeners(&server);
     for _ in 0..3 {
-        let error = store.watch(Scope::Names(vec![lease("other")])).await.unwrap_err();
+        // These two share one update of the subscription.
+        let named = |name| store.watch(Scope::Names(vec![lease(name)]));
+        let (again, refused) = tokio::join!(named("job"), named("other"));
+        let (mut again, error) = (again.unwrap(), refused.unwrap_err());
         assert_eq!(*error.kind(), StoreErrorKind::Denied, "{error}");
         // Its pattern is refused too, so it polls.
         let mut all = store.watch(Scope::All).await.unwrap();
         let heard = server.cli(&["PUBLISH", "leasehold:{job}:lease", ""]);
         assert_eq!(heard.number(), Some(1), "the other watch still has its channel");
-        let mut again = store.watch(Scope::Names(vec![lease("job")])).await.unwrap();
         let granted = win(&other, "job").await;
-        until(&mut watch, |record| record.claim() == Some(&granted.claim)).await;
+        loop {
+            let WatchEvent::State(seen) = next(&mut watch).await else { panic!("no trouble of ours") };
+            if seen.claim() == Some(&granted.claim) {
+                break;
+            }
+        }
         until(&mut again, |record| record.claim() == Some(&granted.claim)).await;
         until(&mut all, |record| record.claim() == Some(&granted.claim)).await;
         release(&other, &granted.claim).await;
