@@ -33,10 +33,7 @@ use std::{
     sync::{Arc, Weak},
     time::Duration,
 };
-use tokio::{
-    sync::oneshot,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 use tonic::{
     Extensions, Request, Status, Streaming,
     body::Body,
@@ -173,22 +170,21 @@ impl Link {
 
     async fn call_alone(
         &self,
-        pool: &Arc<Pool>,
+        pool: &Pool,
         is_large: bool,
         envelope: &Envelope,
         own: Option<Bytes>,
         payload: &Payload,
     ) -> Result<Bytes, CallError> {
         let (began, mut envelope) = (Instant::now(), envelope.clone());
-        let (upload, slot) = if is_large {
-            let upload = pool.uploads.begin(payload.size, envelope.timeout()).await;
-            (Some(upload.map_err(NotDelivered)?), pool.slot_for_large().await)
+        let (slot, writing) = if is_large {
+            let (slot, writing) =
+                pool.upload(payload.size, envelope.timeout()).await.map_err(NotDelivered)?;
+            (slot, Some(writing))
         } else {
-            (None, pool.slot(false).await)
+            (pool.slot(false).await.map_err(NotDelivered)?, None)
         };
-        let slot = Arc::new(slot.map_err(NotDelivered)?);
         envelope.spend(began);
-        let (writing, written) = oneshot::channel::<()>();
         let mut request = self.request(body(payload.clone(), writing));
         let metadata = request.metadata_mut();
         metadata.insert(wire::SIZE, payload.size.into());
@@ -203,15 +199,6 @@ impl Link {
             let mut own = BinaryMetadataValue::from_bytes(&own);
             own.set_sensitive(true);
             metadata.insert_bin(wire::METADATA, own);
-        }
-        if let Some(upload) = upload {
-            // In a task, because the bytes of a cancelled call are still on the link.
-            let (owner, slot) = (pool.clone(), slot.clone());
-            pool.runtime.spawn(async move {
-                let _ = written.await;
-                owner.wait_for_arrival(&slot).await;
-                drop(upload);
-            });
         }
         let method = if envelope.is_cast { wire::CAST } else { wire::CALL };
         let answer = exchange(&pool.origin, &slot, method, request).await;

@@ -28,6 +28,7 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
+    sync::oneshot,
     time::{Instant, timeout},
 };
 use tonic::body::Body;
@@ -50,13 +51,14 @@ pub(super) struct Pool {
     opening: tokio::sync::Mutex<()>,
     /// The connection for large requests, and when it was last dialled.
     large: tokio::sync::Mutex<(Option<Arc<Channel>>, Option<Instant>)>,
-    pub(super) uploads: Uploads,
+    uploads: Uploads,
     /// The stream that takes new calls, and its place.
     pub(super) calls: Mutex<Option<(Arc<Stream>, Weak<Slot>)>>,
     /// That of the connections. A caller's own may end before them.
     pub(super) runtime: Handle,
 }
 
+type Writing = oneshot::Sender<()>;
 type Driver = http2::Connection<TokioIo<Box<dyn Io>>, Body, TokioExecutor>;
 
 struct Channel {
@@ -102,8 +104,27 @@ impl Pool {
         opened.unwrap_or_else(|_| Err(unreachable(&self.url, "a further connection is not answered")))
     }
 
+    /// A slot for a large request, and a guard to drop when that is written.
+    pub(super) async fn upload(
+        &self,
+        bytes: usize,
+        call_timeout: Duration,
+    ) -> Result<(Slot, Writing), Reason> {
+        let upload = self.uploads.begin(bytes, call_timeout).await?;
+        let (slot, (writing, written)) = (self.slot_for_large().await?, oneshot::channel());
+        let (channel, url) = (slot.channel.clone(), self.url.clone());
+        // In a task, because the bytes of a cancelled call are still on the link.
+        self.runtime.spawn(async move {
+            let _ = written.await;
+            // Its answer shows that all bytes before it have arrived.
+            let _ = channel.knock(&url, wire::PROBE).await;
+            drop(upload);
+        });
+        Ok((slot, writing))
+    }
+
     /// If their connection cannot be opened, large requests share the others for a while.
-    pub(super) async fn slot_for_large(&self) -> Result<Slot, Reason> {
+    async fn slot_for_large(&self) -> Result<Slot, Reason> {
         let mut large = self.large.lock().await;
         let (channel, dialled) = &mut *large;
         channel.take_if(|channel| channel.sender.is_closed());
@@ -150,11 +171,6 @@ impl Pool {
             {}
         });
         Ok(channel)
-    }
-
-    /// Returns when all that was written to the slot's connection has arrived, or that has failed.
-    pub(super) async fn wait_for_arrival(&self, slot: &Slot) {
-        let _ = slot.channel.knock(&self.url, wire::PROBE).await;
     }
 }
 
