@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 const ROUNDS: usize = 3;
 /// How many seeds run between two reports.
-const SEEDS: u64 = 50;
+const SEEDS: u64 = 30;
 
 /// It goes on until there were `LEASEHOLD_FAULTS` faults. `LEASEHOLD_FIRST_SEED` chooses other seeds.
 #[test]
