@@ -132,6 +132,8 @@ impl Post {
                 }
             }
             Letter::Record(shard, offset) => {
+                // Far from the ids of the other letters.
+                *shared.record().runs.entry(!(offset * u64::from(SHARDS) + shard as u64)).or_default() += 1;
                 let last = std::mem::replace(&mut self.records[shard], offset);
                 if offset != last + RECORD_EVERY {
                     self.violations.push(format!("I22, I23: the record {offset} came after {last}"));
