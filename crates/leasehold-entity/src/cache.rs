@@ -41,8 +41,9 @@ impl Cache {
 
     /// The key must not be in the cache.
     pub(crate) fn put(&mut self, key: CacheKey, state: State, mut memo: Option<Box<Memo>>) {
+        let room_for_values = (self.limits.bytes / 8).max((self.limits.bytes - self.bytes) / 2);
         if let Some(memo) = &mut memo
-            && self.parsed_bytes + state.json.len() > self.limits.bytes / 8
+            && self.parsed_bytes + state.json.len() > room_for_values
         {
             memo.entity = None;
         }
