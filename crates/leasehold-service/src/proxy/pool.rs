@@ -116,6 +116,7 @@ impl Pool {
         // In a task, because the bytes of a cancelled call are still on the link.
         self.runtime.spawn(async move {
             let _ = written.await;
+            let _counted = channel.slot(false);
             // Its answer shows that all bytes before it have arrived.
             let _ = channel.knock(&url, wire::PROBE).await;
             drop(upload);

@@ -277,6 +277,21 @@ async fn a_saturated_link_carries_the_requests_that_it_can_and_refuses_the_other
 }
 
 #[tokio::test]
+async fn a_cancelled_request_keeps_its_room_until_its_bytes_have_left_the_link() {
+    let cluster = Cluster::new();
+    let (_node, _desk, _port, jobs) = uplink(&cluster, SECOND / 4).await;
+    let cancelled = [(); 4].map(|()| upload(&jobs, 270_000));
+    skip(1).await;
+    cancelled.iter().for_each(JoinHandle::abort);
+    let jobs = jobs.timeout(2 * SECOND);
+    for wanted in [Err(CallError::NotDelivered(Reason::Overloaded)), Ok(20_000)] {
+        let next = upload(&jobs, 20_000);
+        skip(30).await;
+        assert_eq!(within(next).await.unwrap(), wanted);
+    }
+}
+
+#[tokio::test]
 async fn a_link_that_stays_saturated_goes_on_carrying_requests() {
     let cluster = Cluster::new();
     let (_node, _desk, _port, jobs) = uplink(&cluster, SECOND / 4).await;
