@@ -126,8 +126,13 @@ pub fn command() -> clap::Command {
 }
 
 fn try_parse(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result<Parsed, clap::Error> {
-    let mut command = command();
-    let matches = command.try_get_matches_from_mut(arguments)?;
+    let (mut command, arguments) = (command(), Vec::from_iter(arguments));
+    let matches = command.try_get_matches_from_mut(arguments.clone()).map_err(|error| {
+        let strict = with_strict_durations(Cli::command()).try_get_matches_from(arguments).err();
+        strict
+            .filter(|strict| error.use_stderr() && strict.kind() == ErrorKind::InvalidValue)
+            .unwrap_or(error)
+    })?;
     refuse_passwords(&command, &matches)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     if cli.verb.takes_messages()
@@ -147,6 +152,15 @@ fn try_parse(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Resu
         database_in_arguments: given("database"),
         telemetry_in_arguments,
     })
+}
+
+/// A duration may begin with a hyphen, so that a negative one gets its own error. A forgotten one then takes the next option for
+/// its value, and only this definition names the cause.
+fn with_strict_durations(command: clap::Command) -> clap::Command {
+    let is_duration = |arg: &clap::Arg| arg.get_value_names().is_some_and(|names| names == ["DUR"]);
+    command
+        .mut_args(|arg| if is_duration(&arg) { arg.allow_hyphen_values(false) } else { arg })
+        .mut_subcommands(with_strict_durations)
 }
 
 /// Refuses an address with a password in place of a path, a prefix, a zone or any other word that messages quote.
@@ -233,6 +247,18 @@ mod tests {
     #[test]
     fn the_definition_is_consistent() {
         command().debug_assert();
+    }
+
+    #[test]
+    fn a_forgotten_duration_is_named() {
+        for (line, cause) in [
+            ("run job --wait -- sh -c true", "a value is required for '--wait"),
+            ("run job --ttl --wait 5s -- true", "a value is required for '--ttl"),
+            ("run job --wait -5s -- true", "must not be negative"),
+        ] {
+            let error = try_parse(["leasehold"].into_iter().chain(line.split(' '))).err().unwrap();
+            assert!(error.to_string().contains(cause), "{line}: {error}");
+        }
     }
 
     #[test]
