@@ -37,8 +37,6 @@ use tracing::{Instrument, Span, field::Empty};
 const SHED_EVERY: Duration = Duration::from_millis(50);
 /// How long a turn may hold up the handoff of its shard. It is then dropped, and runs again at the successor.
 const FINISH_WITHIN: Duration = Duration::from_secs(1);
-/// On a smaller state, a turn is too short to be worth a look at the sockets.
-const YIELD_FROM_BYTES: usize = 8 << 10;
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
 
 /// By call id: the text of its receipt, or that it has none.
@@ -189,26 +187,8 @@ impl KeyTask {
             }
         }
         self.shard.kind.storage.0.health.until_up().await;
-        self.room(state.as_ref()).await;
+        self.shard.owner.room().await;
         Ok((state, receipts))
-    }
-
-    /// Waits until a turn may begin. The runtime does not interrupt turns, so those on large states let other tasks and the
-    /// sockets go first. Otherwise renewals would wait for a whole burst of them.
-    async fn room(&self, state: Option<&State>) {
-        let Shard { kind, owner, .. } = &*self.shard;
-        loop {
-            owner.room().await;
-            if state.is_none_or(|state| state.json.len() < YIELD_FROM_BYTES) {
-                return;
-            }
-            let _next = Box::pin(kind.next_large_turns.acquire()).await;
-            // In a task, because any second poll would end it.
-            let _ = tokio::spawn(tokio::task::yield_now()).await;
-            if !owner.is_full() {
-                return;
-            }
-        }
     }
 
     async fn alarm(&mut self, running: RunningAlarm) {
@@ -220,7 +200,7 @@ impl KeyTask {
                 self.shard.owner.confirm(&self.lineage).await.ok()?;
             }
             let (state, mut found) = self.read(state, vec![Table::Alarm]).await.ok()?;
-            self.room(state.as_ref()).await;
+            self.shard.owner.room().await;
             Some((state, found.pop()??))
         };
         let prepared = self.await_while_shedding(pin!(prepare), || self.shard.refusal()).await.ok().flatten();

@@ -26,11 +26,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::{
-    runtime::Handle,
-    sync::{Semaphore, SetOnce},
-    time::sleep,
-};
+use tokio::{sync::SetOnce, time::sleep};
 use tracing::Span;
 
 const TRIM_CACHE_EVERY: Duration = Duration::from_secs(1);
@@ -58,8 +54,6 @@ pub(crate) struct Kind {
     pub(super) runner: Box<dyn Runner>,
     pub(super) instruments: Instruments,
     pub(super) cache: Mutex<Cache>,
-    /// A permit for each thread of the runtime. A turn gives it back when it begins.
-    pub(super) next_large_turns: Semaphore,
     /// Since the last report.
     pub(super) loads: AtomicU64,
     /// Those that have claimed their rows.
@@ -98,7 +92,6 @@ impl Kind {
             _listening: hints.listen(layout.name(), wake),
             hints,
             cache: Mutex::new(Cache::new(settings.cache)),
-            next_large_turns: Semaphore::new(Handle::current().metrics().num_workers()),
             loads: AtomicU64::new(0),
             shards: Mutex::default(),
             lease_store: storage.lease_store(node.store()),

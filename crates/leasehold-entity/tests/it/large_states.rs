@@ -1,7 +1,6 @@
 //! What turns on a large state cost, and that the savings change no result.
 
 use crate::cluster::{Cluster, Database, assert_failed, group, network, on_both};
-use futures_util::future::try_join_all;
 use leasehold::BoxError;
 use leasehold_entity::{Entities, Entity, Turn};
 use leasehold_service::{Reply, call, protocol};
@@ -9,10 +8,7 @@ use leasehold_testkit::postgres::{Flavour, Postgres};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{cell::Cell, collections::HashSet};
 
-on_both!(
-    a_turn_reads_and_writes_a_large_state_once_and_sees_only_what_is_stored,
-    other_tasks_run_between_the_turns_of_a_burst
-);
+on_both!(a_turn_reads_and_writes_a_large_state_once_and_sees_only_what_is_stored);
 
 /// The default server of the tests is built without it.
 #[tokio::test]
@@ -119,25 +115,4 @@ async fn a_turn_reads_and_writes_a_large_state_once_and_sees_only_what_is_stored
         page.watch(|reply| Msg::Change(1.0, 0, reply)).await.map(drop).unwrap();
     }
     assert_eq!(cluster.sql("SELECT state FROM @state"), stored);
-}
-
-/// Otherwise a renewal would wait for the whole burst.
-async fn other_tasks_run_between_the_turns_of_a_burst(cluster: Cluster) {
-    let (node, storage) = (cluster.node("a").await, cluster.storage().await);
-    let network = network(&node).await;
-    let _shards = storage.host::<Page>(()).serve(&network, group(&node, "pages", 1)).await.unwrap();
-    let pages = Entities::<Msg>::new(&network, "pages", 1).unwrap();
-    let burst = || {
-        let calls = (0..40).map(|n| pages.key(n.to_string()));
-        tokio::spawn(try_join_all(calls.map(|page| async move { call!(page, Msg::Change, 2.0, 0) })))
-    };
-    burst().await.unwrap().unwrap();
-    let (burst, mut most) = (burst(), 0);
-    while !burst.is_finished() {
-        PASSES.set((0, 0));
-        tokio::task::yield_now().await;
-        most = most.max(PASSES.get().0);
-    }
-    burst.await.unwrap().unwrap();
-    assert!((1..=2).contains(&most), "{most} turns ran in a row");
 }
