@@ -126,13 +126,8 @@ pub fn command() -> clap::Command {
 }
 
 fn try_parse(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Result<Parsed, clap::Error> {
-    let (mut command, arguments) = (command(), Vec::from_iter(arguments));
-    let matches = command.try_get_matches_from_mut(arguments.clone()).map_err(|error| {
-        let strict = with_strict_durations(Cli::command()).try_get_matches_from(arguments).err();
-        strict
-            .filter(|strict| error.use_stderr() && strict.kind() == ErrorKind::InvalidValue)
-            .unwrap_or(error)
-    })?;
+    let mut command = command();
+    let matches = match_arguments(&mut command, &Vec::from_iter(arguments))?;
     refuse_passwords(&command, &matches)?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     if cli.verb.takes_messages()
@@ -151,6 +146,20 @@ fn try_parse(arguments: impl IntoIterator<Item: Into<OsString> + Clone>) -> Resu
         store_in_arguments: given("store"),
         database_in_arguments: given("database"),
         telemetry_in_arguments,
+    })
+}
+
+/// Reads arguments like clap, but names a duration that was forgotten.
+pub(crate) fn match_arguments(
+    command: &mut clap::Command,
+    arguments: &[impl Into<OsString> + Clone],
+) -> Result<ArgMatches, clap::Error> {
+    command.try_get_matches_from_mut(arguments.iter().cloned()).map_err(|error| {
+        let strict =
+            with_strict_durations(command.clone()).try_get_matches_from(arguments.iter().cloned()).err();
+        strict
+            .filter(|strict| error.use_stderr() && strict.kind() == ErrorKind::InvalidValue)
+            .unwrap_or(error)
     })
 }
 

@@ -1,6 +1,6 @@
 //! Reads the options of a job with the parser of `leasehold cron`.
 
-use crate::cli::{Cron, redact_error};
+use crate::cli::{Cron, match_arguments, redact_error};
 use clap::{ArgMatches, Args, FromArgMatches, parser::ValueSource};
 
 /// Options of `cron` that the lines of the file or the command line of `crontab` decide.
@@ -34,7 +34,7 @@ impl JobParser {
 
     /// Returns the job, and the options that were given for it other than its promise, as they may be shown.
     pub(super) fn parse(&mut self, arguments: &[String]) -> Result<(Cron, Vec<String>), String> {
-        let matches = self.0.try_get_matches_from_mut(arguments).map_err(one_line)?;
+        let matches = match_arguments(&mut self.0, arguments).map_err(one_line)?;
         Ok((Cron::from_arg_matches(&matches).map_err(one_line)?, self.given_options(&matches)))
     }
 
@@ -61,4 +61,16 @@ fn one_line(error: clap::Error) -> String {
     let error = redact_error(error);
     let problem = error.trim_start_matches("error: ").lines().take_while(|line| !line.is_empty());
     problem.map(str::trim).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_forgotten_duration_is_named() {
+        let options = ["--at-most-for", "--missed", "catch-up"].map(str::to_owned);
+        let error = JobParser::new().defaults(&options).err().unwrap();
+        assert!(error.contains("a value is required for '--at-most-for"), "{error}");
+    }
 }
