@@ -60,8 +60,8 @@ impl<E: Entity> Host<E> {
 
     /// The same in bytes of keys and JSON. Each entity needs about 250 bytes more. Default: 256 MiB.
     ///
-    /// States of 1 KiB or more are also kept as values, whose memory is not counted. Their JSON may amount to an eighth of this
-    /// limit, or to half of its unused part if that is more.
+    /// States of 1 KiB or more are also kept as values, whose memory is not counted. A further one is kept so if their JSON
+    /// then fits into an eighth of this limit, or into half of its unused part.
     pub const fn max_cached_bytes(mut self, bytes: usize) -> Self {
         self.settings.cache.bytes = bytes;
         self
