@@ -46,7 +46,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{Notify, Semaphore},
+    sync::{Notify, Semaphore, oneshot},
     time::{Instant, timeout},
 };
 use tracing::Span;
@@ -87,6 +87,8 @@ struct Active {
     memo: Option<Box<Memo>>,
     queue: VecDeque<Job>,
     has_task: bool,
+    /// Dropping it ends a long sleep of the task.
+    wake: Option<oneshot::Sender<()>>,
     /// Whether a turn has changed the state since the key became active.
     has_changed: bool,
     uncommitted: VecDeque<Uncommitted>,
@@ -112,16 +114,17 @@ struct Call {
     id: Arc<str>,
     attempt: Attempt,
     is_watch: bool,
-    /// The name of the request's variant.
-    variant: Option<&'static str>,
-    arrived: Instant,
+    timing: Timing,
     parent: Span,
 }
 
-impl Call {
-    fn timeout(&self) -> Duration {
-        self.inner.deadline() - self.arrived
-    }
+/// What decides how long a call may wait.
+#[derive(Clone, Copy)]
+struct Timing {
+    /// The name of the request's variant.
+    variant: Option<&'static str>,
+    arrived: Instant,
+    timeout: Duration,
 }
 
 impl Shard {
@@ -195,6 +198,7 @@ impl Shard {
                 memo: memo.flatten(),
                 queue: VecDeque::with_capacity(1),
                 has_task: false,
+                wake: None,
                 has_changed: false,
                 uncommitted: VecDeque::new(),
             }
@@ -203,6 +207,7 @@ impl Shard {
             && active.has_task
         {
             call.inner.queue();
+            active.wake = None;
         }
         active.queue.push_back(job);
         if !std::mem::replace(&mut active.has_task, true) {
@@ -314,6 +319,11 @@ impl KeyedHandler for Shard {
         // A watch has no effect, and needs the present state, so it has no receipt.
         let attempt = if is_watch { Attempt::First } else { attempt };
         let (variant, arrived, parent) = (self.kind.runner.variant(&inner), Instant::now(), Span::current());
-        self.queue(key, Job::Call(Box::new(Call { inner, id, attempt, is_watch, variant, arrived, parent })));
+        let timing = Timing { variant, arrived, timeout: inner.deadline() - arrived };
+        self.queue(key, Job::Call(Box::new(Call { inner, id, attempt, is_watch, timing, parent })));
+    }
+
+    fn on_close(&self) {
+        lock(&self.keys).active.values_mut().for_each(|active| active.wake = None);
     }
 }

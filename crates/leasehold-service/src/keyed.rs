@@ -89,6 +89,9 @@ pub fn check_name(what: &str, name: &str) -> Result<(), String> {
 pub trait KeyedHandler: Handler {
     /// Takes a call, on its caller's task. It passes no mailbox.
     fn handle(self: Arc<Self>, header: Header, call: KeyedCall);
+
+    /// No further calls are admitted, and the term waits for the answers to the others.
+    fn on_close(&self) {}
 }
 
 pub(crate) fn key_prefix(key: &str) -> Vec<u8> {

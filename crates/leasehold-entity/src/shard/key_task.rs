@@ -2,7 +2,7 @@
 
 mod delivery;
 
-use super::{Active, Call, Job, Shard, Uncommitted, alarms::RunningAlarm, mailboxes::SEARCH_PAUSE};
+use super::{Active, Call, Job, Shard, Timing, Uncommitted, alarms::RunningAlarm, mailboxes::SEARCH_PAUSE};
 use crate::{
     StorageError, TARGET,
     committer::{Lineage, Writes},
@@ -18,6 +18,7 @@ use crate::{
 };
 use bytes::Bytes;
 use delivery::{Delivery, Page};
+use futures_util::future::{Either, select};
 use leasehold_service::{
     Reason,
     extension::{Attempt, Estimate, KeyedCall},
@@ -30,11 +31,16 @@ use std::{
     task::Poll,
     time::Duration,
 };
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
+};
 use tracing::{Instrument, Span, field::Empty};
 
 /// How often a key that is held up looks for calls that are cancelled, or that it can no longer answer in time.
-const SHED_EVERY: Duration = Duration::from_millis(50);
+const SHED_EVERY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// That pause grows by this with each key that is held up. Otherwise thousands of them would keep the threads busy.
+const SHED_SPACING: Duration = Duration::from_micros(500);
 /// How long a turn may hold up the handoff of its shard. It is then dropped, and runs again at the successor.
 const FINISH_WITHIN: Duration = Duration::from_secs(1);
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
@@ -47,6 +53,8 @@ pub(super) struct KeyTask {
     lineage: Arc<Lineage>,
     /// What is known of the queued calls.
     receipts: Replies,
+    /// Of the call that has left the queue, until its turn begins.
+    preparing: Option<Timing>,
     page: Option<Page>,
     /// Whether the last turn has erased the entity.
     has_erased: bool,
@@ -60,6 +68,7 @@ impl KeyTask {
             shard,
             lineage,
             receipts: Replies::new(),
+            preparing: None,
             page: None,
             has_erased: false,
             estimates: Mutex::default(),
@@ -93,10 +102,12 @@ impl KeyTask {
 
     async fn call(&mut self, mut call: Box<Call>) {
         let span = self.span(Some(&call.parent), "call");
+        self.preparing = Some(call.timing);
         let prepared = self
             .await_while_shedding(pin!(self.prepare(&call)), || self.refusal(&call))
             .instrument(span.clone())
             .await;
+        self.preparing = None;
         let (stored, receipts) =
             match prepared.flatten().and_then(|prepared| self.refusal(&call).map_or(Ok(prepared), Err)) {
                 Ok(prepared) => prepared,
@@ -107,7 +118,7 @@ impl KeyTask {
             self.receipts = receipts;
         }
         // The proxy's own ids belong to one request.
-        let variant = call.variant.filter(|_| call.attempt == Attempt::Once);
+        let variant = call.timing.variant.filter(|_| call.attempt == Attempt::Once);
         if let Some(Some(receipt)) = self.receipts.get(&call.id) {
             let reply = receipt::reply_for(receipt, variant);
             self.report(&span, "call", if reply.is_ok() { "repeated" } else { "failed" }, Duration::ZERO);
@@ -120,9 +131,9 @@ impl KeyTask {
         }
         let began = Instant::now();
         let result = self.turn(stored, Trigger::Call(&call.inner, &call.id), &span).await;
-        let (waited, took) = (began - call.arrived, began.elapsed());
-        self.estimate(call.variant, |estimate| {
-            estimate.add(call.timeout(), waited, took, took, began + took);
+        let (waited, took) = (began - call.timing.arrived, began.elapsed());
+        self.estimate(call.timing.variant, |estimate| {
+            estimate.add(call.timing.timeout, waited, took, took, began + took);
         });
         match result {
             Ok(outcome) if call.is_watch => {
@@ -335,28 +346,38 @@ impl KeyTask {
     async fn await_while_shedding<T>(
         &self,
         mut work: Pin<&mut impl Future<Output = T>>,
-        mut give_up: impl FnMut() -> Option<Reason>,
+        give_up: impl FnMut() -> Option<Reason>,
     ) -> Result<T, Reason> {
         // Most work is done at once, and needs no timer.
         if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await {
             return Ok(value);
         }
-        let mut next = Instant::now() + SHED_EVERY;
+        match select(work, Box::pin(self.shed_until(give_up))).await {
+            Either::Left((value, _)) => Ok(value),
+            Either::Right((reason, _)) => Err(reason),
+        }
+    }
+
+    async fn shed_until(&self, mut give_up: impl FnMut() -> Option<Reason>) -> Reason {
+        sleep(SHED_EVERY.0).await;
+        let held_up = self.shard.kind.held_up.clone();
         loop {
-            if let Ok(value) = Box::pin(timeout_at(next, work.as_mut())).await {
-                return Ok(value);
-            }
-            let now = Instant::now();
-            next = now + SHED_EVERY;
+            let (now, (wake, woken)) = (Instant::now(), oneshot::channel());
+            let pause = SHED_SPACING * Arc::strong_count(&held_up) as u32;
+            let mut next = now + pause.clamp(SHED_EVERY.0, SHED_EVERY.1);
+            // The refusal of a call with a short timeout must not be late too.
+            let mut wake_for =
+                |timing| next = next.min(self.latest_start(timing, now).max(now + SHED_EVERY.0 / 10));
+            self.preparing.into_iter().for_each(&mut wake_for);
             self.update(|active| {
+                active.wake = (!self.shard.outlet.is_closed()).then_some(wake);
                 for job in std::mem::take(&mut active.queue) {
                     match job {
                         Job::Call(call) if let Some(reason) = self.refusal(&call) => {
                             call.inner.refuse(reason);
                         }
                         Job::Call(call) => {
-                            // The refusal of a call with a short timeout must not be late too.
-                            next = next.min(self.latest_start(&call, now).max(now + SHED_EVERY / 10));
+                            wake_for(call.timing);
                             active.queue.push_back(Job::Call(call));
                         }
                         other => active.queue.push_back(other),
@@ -364,7 +385,10 @@ impl KeyTask {
                 }
             });
             if let Some(reason) = give_up() {
-                return Err(reason);
+                return reason;
+            }
+            if timeout_at(next, woken).await.is_ok() {
+                sleep_until(next.min(now + SHED_EVERY.0)).await;
             }
         }
     }
@@ -374,7 +398,7 @@ impl KeyTask {
         let failure =
             || self.shard.kind.storage.0.health.failure().or_else(|| lock(&self.lineage.read_error).clone());
         let cause = || failure().map_or(Reason::Overloaded, |why| Reason::Database(truncate_error(why)));
-        let is_late = || (call.inner.is_cancelled() || self.is_late(call)).then(cause);
+        let is_late = || (call.inner.is_cancelled() || self.is_late(call.timing)).then(cause);
         self.obstacle().or_else(is_late)
     }
 
@@ -383,17 +407,17 @@ impl KeyTask {
         self.shard.refusal().or_else(|| self.lineage.rejection.get().map(turn_error))
     }
 
-    fn is_late(&self, call: &Call) -> bool {
+    fn is_late(&self, call: Timing) -> bool {
         let now = Instant::now();
         let is_late = now > self.latest_start(call, now);
         if is_late {
-            self.estimate(call.variant, |estimate| estimate.on_late(call.timeout(), now));
+            self.estimate(call.variant, |estimate| estimate.on_late(call.timeout, now));
         }
         is_late
     }
 
-    fn latest_start(&self, call: &Call, now: Instant) -> Instant {
-        call.arrived + self.estimate(call.variant, |estimate| estimate.allowed_wait(call.timeout(), now))
+    fn latest_start(&self, call: Timing, now: Instant) -> Instant {
+        call.arrived + self.estimate(call.variant, |estimate| estimate.allowed_wait(call.timeout, now))
     }
 
     fn estimate<T>(&self, variant: Option<&'static str>, change: impl FnOnce(&mut Estimate) -> T) -> T {

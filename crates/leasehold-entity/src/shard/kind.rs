@@ -54,6 +54,8 @@ pub(crate) struct Kind {
     pub(super) runner: Box<dyn Runner>,
     pub(super) instruments: Instruments,
     pub(super) cache: Mutex<Cache>,
+    /// Each key that is held up has a clone, so that they can be counted.
+    pub(super) held_up: Arc<()>,
     /// Since the last report.
     pub(super) loads: AtomicU64,
     /// Those that have claimed their rows.
@@ -92,6 +94,7 @@ impl Kind {
             _listening: hints.listen(layout.name(), wake),
             hints,
             cache: Mutex::new(Cache::new(settings.cache)),
+            held_up: Arc::default(),
             loads: AtomicU64::new(0),
             shards: Mutex::default(),
             lease_store: storage.lease_store(node.store()),

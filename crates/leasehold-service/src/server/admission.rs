@@ -331,6 +331,9 @@ impl Control {
                     within = within.saturating_sub(asked.elapsed());
                 }
                 line.close();
+                if let Some(handler) = self.admission.handler.get().and_then(Weak::upgrade) {
+                    handler.on_close();
+                }
                 // The order of the mailbox is not enough: the actor may have passed replies to tasks or children.
                 let began = Instant::now();
                 let is_overdue = timeout(drain.min(within / 2), line.wait_until_drained()).await.is_err();
