@@ -137,14 +137,17 @@ impl Owner {
     /// Waits until another turn may begin.
     pub(crate) async fn room(&self) {
         let (all, own) = (&self.storage.0.committer.uncommitted, &self.uncommitted);
-        let is_full = || all.is_full() && own.is_full();
-        while is_full() {
+        while self.is_full() {
             // Boxed, because it is rare, and each active key has this future.
             let has_room = select(Box::pin(all.has_room.notified()), Box::pin(own.has_room.notified()));
-            if is_full() {
+            if self.is_full() {
                 has_room.await;
             }
         }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.storage.0.committer.uncommitted.is_full() && self.uncommitted.is_full()
     }
 
     /// Must succeed before the first read. A write of a former owner is then either seen by that read, or refused.

@@ -67,6 +67,7 @@ mod lease_store;
 mod limit;
 mod null_options;
 mod outbox;
+mod pacer;
 mod proxy;
 mod queue;
 mod receipt;

@@ -200,8 +200,15 @@ impl<E: Entity> TestEntity<E> {
 
     async fn turn(&mut self, trigger: Trigger<'_>) -> Result<Bytes, CallError> {
         let stored = self.stored.clone();
-        let input =
-            Input { owner: None, lineage: &self.lineage, stored, memo: None, trigger, on_unreadable: &|| () };
+        let input = Input {
+            owner: None,
+            lineage: &self.lineage,
+            stored,
+            memo: None,
+            end: None,
+            trigger,
+            on_unreadable: &|| (),
+        };
         let Outcome { state, alarm, mail, events, reply, .. } =
             self.runner.run(input).await.map_err(|reason| match reason {
                 Reason::Turn(_) => CallError::Failed(reason),

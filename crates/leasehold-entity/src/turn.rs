@@ -11,6 +11,7 @@ use crate::{
     error::{truncate_error, turn_error},
     json::{check_size, encode, encode_and_read, parse},
     outbox::Outbox,
+    pacer::Lane,
     receipt::KEEP_RECEIPT,
     task::RunFacts,
 };
@@ -24,7 +25,9 @@ use leasehold_service::{Protocol, Reason, extension::KeyedCall};
 use std::{
     any::{Any, TypeId},
     error::Error,
+    future::poll_fn,
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -99,6 +102,8 @@ pub(crate) struct Input<'a> {
     pub(crate) lineage: &'a Arc<Lineage>,
     pub(crate) stored: Option<State>,
     pub(crate) memo: Option<Box<Memo>>,
+    /// Paces the writing of the state, if the handler has waited.
+    pub(crate) end: Option<&'a Lane>,
     pub(crate) trigger: Trigger<'a>,
     pub(crate) on_unreadable: &'a (dyn Fn() + Sync),
 }
@@ -195,7 +200,7 @@ impl<E: Entity> Runner for RunnerOf<E> {
 }
 
 async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Reason> {
-    let Input { owner, lineage, stored, memo, trigger, on_unreadable } = input;
+    let Input { owner, lineage, stored, memo, end, trigger, on_unreadable } = input;
     let (request, reply, call_id, sender) = match trigger {
         Trigger::Call(call, id) => {
             call.request().map(|(request, reply)| (Some(request), reply, Some(id.clone()), None))?
@@ -220,9 +225,10 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
 
     let (setup, owner, lineage) = (setup.clone(), owner.cloned(), lineage.clone());
     let mut turn = Turn::<E> { setup, owner, lineage, call_id, sender, effects: Effects::default() };
+    let mut has_waited = false;
     let handled = match request {
-        Some(request) => entity.handle(request, &mut turn).await,
-        None => entity.alarm(&mut turn).await,
+        Some(request) => note_wait(pin!(entity.handle(request, &mut turn)), &mut has_waited).await,
+        None => note_wait(pin!(entity.alarm(&mut turn)), &mut has_waited).await,
     };
     handled.map_err(|error| turn_error(with_causes(&*error)))?;
     let Effects { alarm, deletes, erases, outbox, events, failure, .. } = turn.effects;
@@ -245,13 +251,26 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
         return Ok(Outcome { state: Some(None), memo: None, alarm, mail, events, reply });
     }
     let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
-    let (json, again) = encode_and_read("state", &entity, before.as_deref()).map_err(turn_error)?.unzip();
+    let end = end.filter(|_| has_waited);
+    if let Some(end) = end {
+        end.ready().await;
+    }
+    let write = || encode_and_read("state", &entity, before.as_deref());
+    let (json, again) = end.map_or_else(write, |end| end.measure(write)).map_err(turn_error)?.unzip();
     let memo = json.as_ref().or(stored_json.as_ref()).filter(|json| Memo::pays(json)).map(|_| {
         let is_stable =
             (was_stable || before == stored_json) && !may_be_reordered(json.as_ref(), stored_json.as_ref());
         Box::new(Memo { entity: again.map(|again| Box::new(again) as _), is_stable })
     });
     Ok(Outcome { state: json.map(|json| Some(State { version, json })), memo, alarm, mail, events, reply })
+}
+
+fn note_wait<F: Future + Unpin>(mut work: F, has_waited: &mut bool) -> impl Future<Output = F::Output> {
+    poll_fn(move |cx| {
+        let polled = work.poll_unpin(cx);
+        *has_waited |= polled.is_pending();
+        polled
+    })
 }
 
 /// Whether two texts could be the same bytes in another order.

@@ -198,8 +198,20 @@ impl KeyTask {
             }
         }
         self.shard.kind.storage.0.health.until_up().await;
-        self.shard.owner.room().await;
+        self.room(state.as_ref()).await;
         Ok((state, receipts))
+    }
+
+    /// Waits until both the committer and the runtime have room for a turn.
+    async fn room(&self, state: Option<&State>) {
+        let Shard { kind, owner, .. } = &*self.shard;
+        loop {
+            owner.room().await;
+            kind.starts.lane(state).ready().await;
+            if !owner.is_full() {
+                return;
+            }
+        }
     }
 
     async fn alarm(&mut self, running: RunningAlarm) {
@@ -211,7 +223,7 @@ impl KeyTask {
                 self.shard.owner.confirm(&self.lineage).await.ok()?;
             }
             let (state, mut found) = self.read(state, vec![Table::Alarm]).await.ok()?;
-            self.shard.owner.room().await;
+            self.room(state.as_ref()).await;
             Some((state, found.pop()??))
         };
         let prepared = self.await_while_shedding(pin!(prepare), || self.shard.refusal()).await.ok().flatten();
@@ -280,10 +292,15 @@ impl KeyTask {
         let on_unreadable = &|| self.update(|active| drop(active.state.take_if(|_| !active.has_changed)));
         let is_large = stored.as_ref().is_some_and(|stored| Memo::pays(&stored.json));
         let memo = if is_large { self.update(|active| active.memo.take()) } else { None };
+        let (start, end) = (kind.starts.lane(stored.as_ref()), Some(kind.ends.lane(stored.as_ref())));
         let input =
-            Input { owner: Some(owner), lineage: &self.lineage, stored, memo, trigger, on_unreadable };
+            Input { owner: Some(owner), lineage: &self.lineage, stored, memo, end, trigger, on_unreadable };
         let turn = timeout(limit, async {
-            let mut outcome = kind.runner.run(input).await?;
+            let mut run = kind.runner.run(input);
+            let mut outcome = match poll_fn(|cx| Poll::Ready(start.measure(|| run.as_mut().poll(cx)))).await {
+                Poll::Ready(ran) => ran?,
+                Poll::Pending => run.await?,
+            };
             if outcome.mail.is_some() {
                 Box::pin(self.admit(&mut outcome.mail, trigger)).await?;
             }

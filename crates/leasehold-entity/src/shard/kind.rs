@@ -11,6 +11,7 @@ use crate::{
     database::messages::{Backlog, Message},
     lease_store::LeaseStore,
     lock,
+    pacer::Pacer,
     turn::Runner,
 };
 use leasehold::{Node, RosterEntry, extension::Instruments, shards::Layout};
@@ -54,6 +55,9 @@ pub(crate) struct Kind {
     pub(super) runner: Box<dyn Runner>,
     pub(super) instruments: Instruments,
     pub(super) cache: Mutex<Cache>,
+    /// For a turn until its handler first waits, and for the writing of its state after that.
+    pub(super) starts: Pacer,
+    pub(super) ends: Pacer,
     /// Each key that is held up has a clone, so that they can be counted.
     pub(super) held_up: Arc<()>,
     /// Since the last report.
@@ -94,6 +98,8 @@ impl Kind {
             _listening: hints.listen(layout.name(), wake),
             hints,
             cache: Mutex::new(Cache::new(settings.cache)),
+            starts: Pacer::new(),
+            ends: Pacer::new(),
             held_up: Arc::default(),
             loads: AtomicU64::new(0),
             shards: Mutex::default(),

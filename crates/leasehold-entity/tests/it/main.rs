@@ -4,6 +4,7 @@
 
 mod agent;
 mod alarms;
+mod bursts;
 mod calls;
 mod cart;
 mod checkpoints;

@@ -103,7 +103,7 @@ impl KeyTask {
         let Some(row) = page.rows.pop_front() else { return };
         let prepare = async {
             let (state, _) = self.read(self.update(|active| active.state.clone()), Vec::new()).await?;
-            self.shard.owner.room().await;
+            self.room(state.as_ref()).await;
             Ok(state)
         };
         let began = Instant::now();

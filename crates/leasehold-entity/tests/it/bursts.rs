@@ -1,0 +1,124 @@
+//! However many keys are busy or wait, the runtime keeps time for its other tasks, such as renewals.
+
+use crate::cluster::{Cluster, SECOND, group, network};
+use futures_util::future::join_all;
+use leasehold::{BoxError, shards::Shards};
+use leasehold_entity::{Entities, Entity, Turn};
+use leasehold_service::{CallError, Reason, Reply, call, protocol};
+use serde::{Deserialize, Serialize, Serializer};
+use std::{cell::Cell, future::poll_fn, task::Poll, time::Duration};
+use tokio::{
+    sync::Barrier,
+    task::{JoinHandle, yield_now},
+    time::sleep,
+};
+
+const KEYS: usize = 60;
+
+thread_local! {
+    /// Counts the writes of costly states, and the polls of hanging turns.
+    static WORK: Cell<usize> = const { Cell::new(0) };
+}
+
+#[derive(Serialize, Deserialize)]
+enum Msg {
+    Change(Reply<()>),
+    /// Waits for the turns of all keys first.
+    ChangeTogether(Reply<()>),
+    Hang(Reply<()>),
+}
+
+protocol!(Msg, name = "costly");
+
+#[derive(Default, Serialize, Deserialize)]
+struct Costly(#[serde(serialize_with = "write_slowly")] bool);
+
+fn write_slowly<S: Serializer>(is_changed: &bool, serializer: S) -> Result<S::Ok, S::Error> {
+    if *is_changed {
+        WORK.set(WORK.get() + 1);
+        // It keeps the thread, as a large state does.
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    serializer.serialize_bool(*is_changed)
+}
+
+impl Entity for Costly {
+    const KIND: &str = "costly";
+    type Protocol = Msg;
+    type Shared = Barrier;
+
+    async fn handle(&mut self, msg: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+        match msg {
+            Msg::Change(reply) => reply.send(()),
+            Msg::ChangeTogether(reply) => {
+                turn.shared().wait().await;
+                reply.send(());
+            }
+            Msg::Hang(_reply) => {
+                poll_fn(|_| {
+                    WORK.set(WORK.get() + 1);
+                    Poll::<()>::Pending
+                })
+                .await;
+            }
+        }
+        self.0 = true;
+        Ok(())
+    }
+}
+
+async fn serve(cluster: &Cluster) -> (Entities<Msg>, Shards, leasehold::Node) {
+    let (node, storage) = (cluster.node("a").await, cluster.storage().await);
+    let network = network(&node).await;
+    let host = storage.host::<Costly>(Barrier::new(KEYS));
+    let shards = host.serve(&network, group(&node, "costly", 4)).await.unwrap();
+    (Entities::new(&network, "costly", 4).unwrap(), shards, node)
+}
+
+fn burst(
+    all: &Entities<Msg>,
+    keys: usize,
+    msg: fn(Reply<()>) -> Msg,
+) -> JoinHandle<Vec<Result<(), CallError>>> {
+    let entities = (0..keys).map(|n| all.key(n.to_string()));
+    tokio::spawn(join_all(entities.map(|entity| async move { entity.ask(msg).await })))
+}
+
+async fn assert_others_run_during(msg: fn(Reply<()>) -> Msg) {
+    let (all, _shards, _node) = serve(&Cluster::memory().await).await;
+    let (calls, mut most) = (burst(&all, KEYS, msg), 0);
+    while !calls.is_finished() {
+        yield_now().await;
+        most = most.max(WORK.take());
+    }
+    assert_eq!(calls.await.unwrap(), vec![Ok(()); KEYS]);
+    assert!((1..=6).contains(&most), "{most} turns ran in a row");
+}
+
+#[tokio::test]
+async fn other_tasks_run_between_costly_turns() {
+    assert_others_run_during(Msg::Change).await;
+}
+
+#[tokio::test]
+async fn other_tasks_run_between_costly_turns_whose_handlers_wake_together() {
+    assert_others_run_during(Msg::ChangeTogether).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn thousands_of_keys_that_wait_wake_rarely_and_still_refuse_in_time() {
+    let (all, _shards, node) = serve(&Cluster::memory().await).await;
+    call!(all.key("first"), Msg::Change).unwrap();
+    let _calls = burst(&all, 2000, Msg::Hang);
+    sleep(2 * SECOND).await;
+    WORK.take();
+    sleep(2 * SECOND).await;
+    assert!((2000..20_000).contains(&WORK.get()), "{} polls", WORK.get());
+    for n in 0..5 {
+        let hasty = all.key(n.to_string()).timeout(SECOND / 4);
+        assert_eq!(call!(hasty, Msg::Change), Err(CallError::NotDelivered(Reason::Overloaded)));
+    }
+    let began = tokio::time::Instant::now();
+    let _ = node.shutdown(30 * SECOND).await;
+    assert!(began.elapsed() < SECOND * 5 / 4, "the turns were dropped after {:?}", began.elapsed());
+}
