@@ -369,7 +369,8 @@ impl KeyTask {
         if let Poll::Ready(value) = poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await {
             return Ok(value);
         }
-        match select(work, Box::pin(self.shed_until(give_up))).await {
+        // A busy handler can use up the task's budget in each poll, and the timers would then never fire.
+        match select(work, Box::pin(tokio::task::unconstrained(self.shed_until(give_up)))).await {
             Either::Left((value, _)) => Ok(value),
             Either::Right((reason, _)) => Err(reason),
         }
