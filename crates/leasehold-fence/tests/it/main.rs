@@ -26,7 +26,15 @@ mod http;
 mod idempotent;
 #[cfg(feature = "object")]
 mod object;
-#[cfg(all(feature = "file", feature = "postgres", feature = "sqlite"))]
+#[cfg(all(
+    feature = "file",
+    feature = "http",
+    feature = "idempotent",
+    feature = "object",
+    feature = "postgres",
+    feature = "redis",
+    feature = "sqlite"
+))]
 mod paused;
 #[cfg(feature = "postgres")]
 mod postgres;

@@ -47,7 +47,7 @@ enum Fault {
 
 /// The connection to a server, with a fault for the next write.
 #[derive(Debug, Clone, Default)]
-struct Wire {
+pub(crate) struct Wire {
     client: reqwest::Client,
     fault: Arc<Mutex<Option<Fault>>>,
     /// Notified when an answer was held back for [`Fault::Silence`].
@@ -63,7 +63,7 @@ impl Wire {
         self.bucket(&server.url(), S3::BUCKET)
     }
 
-    fn bucket(&self, url: &str, name: &str) -> Arc<dyn ObjectStore> {
+    pub(crate) fn bucket(&self, url: &str, name: &str) -> Arc<dyn ObjectStore> {
         let builder = AmazonS3Builder::new().with_endpoint(url).with_allow_http(true);
         let builder = builder.with_region("us-east-1").with_bucket_name(name);
         let builder = builder.with_access_key_id(S3::KEY_ID).with_secret_access_key(S3::SECRET);

@@ -1,26 +1,40 @@
 //! Lines of a file.
 
-use super::{Resource, mark, rounds::play};
+use crate::paused::resource::{Resource, mark, numbers};
 use leasehold_fence::{Fence, FencedError, file::Fenced};
+use std::{fs::File, io::Write, path::PathBuf};
+use tempfile::TempDir;
 
-pub(super) struct Lines(Fenced);
+pub(crate) struct Lines {
+    path: PathBuf,
+    fenced: Fenced,
+}
 
 impl Resource for Lines {
-    async fn open(address: &str) -> Self {
-        Self(Fenced::new(address, mark()).unwrap())
+    type Server = TempDir;
+
+    async fn start() -> (TempDir, String) {
+        let dir = tempfile::tempdir().unwrap();
+        let address = dir.path().to_str().unwrap().to_owned();
+        (dir, address)
+    }
+
+    async fn open(address: &str, name: &'static str) -> Self {
+        let path = PathBuf::from(address).join(name);
+        Self { fenced: Fenced::new(&path, mark()).unwrap(), path }
     }
 
     async fn write(&mut self, fence: Fence) -> Result<(), FencedError> {
-        self.0.append(&fence, format!("{}\n", fence.get()))
+        self.fenced.append(&fence, format!("{}\n", fence.get()))
+    }
+
+    async fn write_bare(&mut self, fence: Fence) {
+        let mut file = File::options().create(true).append(true).open(&self.path).unwrap();
+        file.write_all(format!("{}\n", fence.get()).as_bytes()).unwrap();
+        file.sync_all().unwrap();
     }
 
     async fn history(&mut self) -> Vec<u64> {
-        str::from_utf8(&self.0.read().unwrap()).unwrap().lines().map(|line| line.parse().unwrap()).collect()
+        numbers(str::from_utf8(&self.fenced.read().unwrap()).unwrap())
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_holder_changes_nothing() {
-    let dir = tempfile::tempdir().unwrap();
-    play::<Lines>("file", dir.path().join("lines").to_str().unwrap()).await;
 }
