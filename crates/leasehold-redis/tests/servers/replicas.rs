@@ -3,13 +3,15 @@
 mod found_again;
 
 use crate::common::{
-    acquire_all, clock_passes, connections_made, drive_until, end_wait, ends_in, eventually, keys, lease,
-    numbered, open, refused, release, renew, replica, request, waiting_client, win, win_all, within, won,
+    acquire_all, clock_passes, connect, connections_made, drive_until, end_wait, ends_in, eventually, keys,
+    lease, numbered, open, refused, release, renew, replica, request, waiting_client, win, win_all, within,
+    won,
 };
 use leasehold_core::{
     Acquire, AcquireRequest, EndReason, Force, Held, LeaseState, LeaseStore, Note, Predecessor, Release,
     ReleaseOptions, Renew, Scope, StoreErrorKind, WatchEvent,
 };
+use leasehold_fence::{FencedError, Mark, redis::Fenced};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     faults::{Direction, Proxy},
@@ -328,4 +330,31 @@ async fn many_who_wait_for_replicas_at_once_share_a_few_connections() {
     // A server that restarts, or closes what is idle, ends them all at once. That costs no acquire.
     primary.server.cli(&["CLIENT", "KILL", "TYPE", "normal"]);
     win(&primary.slow, "another").await;
+}
+
+/// Replication is asynchronous, so the promoted replica has neither the last claim nor its fence. Decision 0023: the next fence is
+/// higher even for a process that remembers nothing.
+#[tokio::test]
+async fn a_replica_that_lagged_issues_no_fence_again() {
+    let primary = Primary::new().await;
+    let (replica, cable) = primary.add_replica().await;
+    let seen = win(&primary.slow, "job").await.claim;
+    primary.cut(&cable).await;
+    release(&primary.plain, &seen).await;
+    let last = win(&primary.plain, "job").await.claim;
+    // The data stays on the old primary, so its mark is not lost.
+    let data = Fenced::new(connect(&primary.server).await, Mark::new("data", "job").unwrap());
+    data.set(last.fence, "data", "last").await.unwrap();
+
+    replica.cli(&["REPLICAOF", "NO", "ONE"]);
+    clock_passes(&replica, last.fence).await;
+    let promoted = open(&replica.url()).await;
+    assert_eq!(promoted.inspect(&seen.name).await.unwrap().claim(), Some(&seen), "it missed the last term");
+    release(&promoted, &seen).await;
+    let next = win(&promoted, "job").await.claim;
+    assert!(next.fence > last.fence, "I2: {} after {}", next.fence, last.fence);
+    data.set(next.fence, "data", "next").await.unwrap();
+    let late = data.set(last.fence, "data", "late").await;
+    assert!(matches!(late, Err(FencedError::Stale(_))), "I1: {late:?}");
+    assert_eq!(primary.server.cli(&["GET", "data"]).text(), "next");
 }
