@@ -76,6 +76,30 @@ fn a_holder_that_wakes_to_a_free_lease_begins_a_new_term() {
     assert_eq!(log.lines(), [by(first, "by a"), by(second, "by b"), by(third.fence, "by a again")]);
 }
 
+/// A restarted pod has the replica id of its predecessor. The old holder's renewal and release name its claim, not only that id.
+#[test]
+fn a_namesake_that_wakes_up_late_leaves_the_claim_alone() {
+    let (site, log) = (crate::sqlite(), FencedLog::open());
+    let mut old = site.replica("twin").renewing_often().hold();
+    let first = old.acquired().fence;
+    site.between_writes(|| old.pause());
+    site.expire(&site.lease());
+    let mut new = site.replica("twin").writing_to(&log).hold();
+    let second = new.acquired();
+    assert_eq!(second.after, ("expired".into(), Some(first)));
+    let claim = site.inspect().claim().expect("a holder").clone();
+
+    old.resume();
+    old.lost(first);
+    old.wait("the end of the old hold", |said| matches!(said.what, What::NotHeld { .. }));
+    // A shutdown waits for all requests to the store.
+    old.stop();
+    old.says(&What::Stopped { how: "clean".into() });
+    assert_eq!(site.inspect().claim(), Some(&claim));
+    new.write("by the new one");
+    assert_eq!(log.lines(), [(second.fence, "by the new one".to_owned())]);
+}
+
 /// The newcomer knows no earlier fence, and neither does the server (I1, I2).
 #[test]
 fn a_paused_holder_that_the_server_forgot_is_refused() {
