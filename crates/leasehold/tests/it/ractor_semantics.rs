@@ -9,7 +9,7 @@ use ractor::{
 };
 use std::{future::pending, sync::mpsc};
 use tokio::{
-    sync::watch,
+    sync::{oneshot, watch},
     task::{AbortHandle, JoinHandle},
 };
 
@@ -19,6 +19,10 @@ enum Step {
     PreStart,
     PostStart,
     Handle,
+    /// The rest of a handler that has waited.
+    Resume,
+    /// The message with this number.
+    Read(u8),
     PostStop,
     /// A child has terminated, for this reason.
     Told(Option<String>),
@@ -29,6 +33,9 @@ enum Cue {
     Hang(Option<Probe>),
     /// Moves the probe into the state.
     Keep(Probe),
+    /// Ends when the sender is dropped.
+    Wait(oneshot::Receiver<()>),
+    Number(u8),
     Fail,
     Panic,
 }
@@ -87,6 +94,11 @@ impl Actor for Puppet {
         match cue {
             Cue::Hang(_probe) => pending().await,
             Cue::Keep(probe) => *kept = Some(probe),
+            Cue::Wait(gate) => {
+                let _ = gate.await;
+                self.begin(Step::Resume).await?;
+            }
+            Cue::Number(number) => self.begin(Step::Read(number)).await?,
             Cue::Fail => return Err("planned".into()),
             Cue::Panic => panic!("planned"),
         }
@@ -216,6 +228,58 @@ async fn kill_before_the_first_poll_keeps_pre_start_from_running() {
     worker.actor.kill();
     assert!(within(start).await.unwrap().is_err() && worker.is_killed().await);
     assert_eq!(*worker.steps.borrow(), []);
+}
+
+/// The last resort of I4: a kill waits in no queue, so it overtakes a stop and all messages.
+#[tokio::test(start_paused = true)]
+async fn kill_overtakes_stop() {
+    for is_busy in [true, false] {
+        let (worker, task) = Player::start(None, None).await;
+        if is_busy {
+            worker.hang(None).await;
+        }
+        let before = worker.steps.borrow().clone();
+        worker.actor.cast(Cue::Number(1)).unwrap();
+        worker.actor.stop(None);
+        worker.actor.kill();
+        within(task).await.unwrap();
+        assert_eq!(*worker.steps.borrow(), before, "I4, busy: {is_busy}");
+    }
+}
+
+/// A child's end overtakes every message that was sent before it. So an election sends the end of its holder to itself as a
+/// message, which then follows the holder's report. The test tries all orders of three messages and three ends.
+#[tokio::test(start_paused = true)]
+async fn supervision_overtakes_all_messages_and_each_keeps_its_order() {
+    for order in (0_u8..64).filter(|bits| bits.count_ones() == 3) {
+        let is_message = |at: &u8| order & (1 << at) != 0;
+        let (parent, _) = Player::start(None, None).await;
+        let mut children = Vec::new();
+        for _ in 0..3 {
+            children.push(Player::start(Some(&parent), None).await);
+        }
+        let (open, gate) = oneshot::channel();
+        parent.actor.cast(Cue::Wait(gate)).unwrap();
+        parent.reaches(Step::Handle).await;
+        for at in 0..6 {
+            if is_message(&at) {
+                parent.actor.cast(Cue::Number(at)).unwrap();
+            } else {
+                let (child, task) = children.pop().unwrap();
+                child.actor.stop(Some(at.to_string()));
+                within(task).await.unwrap();
+            }
+        }
+        drop(open);
+
+        let (messages, ends): (Vec<_>, Vec<_>) = (0..6).partition(is_message);
+        let mut expected = vec![Step::PreStart, Step::PostStart, Step::Handle, Step::Resume];
+        expected.extend(ends.iter().map(|at| Step::Told(Some(at.to_string()))));
+        expected.extend(messages.iter().flat_map(|at| [Step::Handle, Step::Read(*at)]));
+        within(parent.steps.clone().wait_for(|steps| steps.len() >= expected.len())).await.unwrap();
+        assert_eq!(*parent.steps.borrow(), expected, "{order:#08b}");
+        parent.actor.kill();
+    }
 }
 
 /// I5: a worker may have children of its own by the time its `pre_start` is killed.
