@@ -15,10 +15,16 @@
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `entities` | durable calls on PostgreSQL, beside row locks and one statement; their takeover and their memory |
 //! | `entities/messages` | transfers and deliveries, beside SQL; their latency beside a backlog, and their rate beside a snapshot |
+//! | `idle` | what a waiting candidate writes |
 //! | `scale` | what it costs one process to hold a hundred thousand leases |
+//! | `pairs` | acquire and release on Redis, beside bare commands |
+//! | `renewals` | ten thousand renewals on Redis, together and one by one |
+//! | `postgres` | pairs, transactions and renewals on PostgreSQL, beside bare statements |
+//! | `waiters` | what a thousand candidates ask of a Redis server |
 //! | `stores` | four numbers of each kind of store |
 //! | `schedules` | ten thousand schedules, and their punctuality |
 //! | `shards` | the moves, takeovers and idle traffic of a group on Redis |
+//! | `status` | `status` and `prune` of many names, beside the store's own listing |
 //! | `telemetry` | what metrics and spans add to a renewal and to a fenced write |
 //! | `child` | this program, started again for a part of a measurement |
 //! | `cores` | a server on one core, its clients on the others |
@@ -36,22 +42,28 @@ mod entities;
 mod fenced;
 mod fences;
 mod holds;
+mod idle;
 mod memory;
+mod pairs;
+mod postgres;
+mod renewals;
 mod scale;
 mod schedules;
 mod services;
 mod shards;
+mod status;
 mod stores;
 mod table;
 mod takeover;
 mod telemetry;
+mod waiters;
 
 use anyhow::{Context, bail};
 use std::{fs, num::NonZero, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has. The other parts run only with `--only`.
-const TOPICS: [(&str, &[&str]); 11] = [
+const TOPICS: [(&str, &[&str]); 13] = [
     ("Stores compared", &["stores"]),
     ("Takeover", &["takeover"]),
     ("Entities", &["entities"]),
@@ -62,7 +74,9 @@ const TOPICS: [(&str, &[&str]); 11] = [
     ("Shards", &["shards", "shards-idle"]),
     ("Checks and fenced writes", &["check", "fenced", "fences"]),
     ("Metrics", &["telemetry"]),
+    ("Store calls", &["pairs", "postgres", "renewals", "idle", "waiters"]),
     ("Many leases", &["scale", "schedules"]),
+    ("Many names", &["status"]),
 ];
 /// This takes a quarter of an hour, so it runs only when it is named.
 const BUILDS: (&str, &[&str]) = ("Builds", &["builds"]);
@@ -89,6 +103,16 @@ fn main() -> anyhow::Result<()> {
             entities::messages::run(&mut table, part, divisor.parse()?)?;
             print!("{}", table.markdown());
         }
+        ["--only", "pairs", url] if url.contains(':') => {
+            let mut table = Table::default();
+            pairs::at(&mut table, url)?;
+            print!("{}", table.markdown());
+        }
+        ["--only", "status", program] if program.contains('/') => {
+            let mut table = Table::default();
+            status::run(&mut table, Some(program.as_ref()))?;
+            print!("{}", table.markdown());
+        }
         ["--only", parts @ ..] if !parts.is_empty() => print!("{}", measure(parts)?.markdown()),
         ["stores", kind @ ..] if kind.len() < 2 => {
             let mut table = Table::default();
@@ -100,12 +124,14 @@ fn main() -> anyhow::Result<()> {
         ["callers", kind, url, count] => holds::callers(kind, url, count.parse()?)?,
         ["mover", rest @ ..] => takeover::mover(rest)?,
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
+        ["list", url] => status::list(url)?,
+        ["select", file] => status::select(file)?,
         ["entities", url] => entities::replica(url)?,
         ["schedules"] => schedules::child()?,
         ["shards", url, count] => shards::member(url, count)?,
         ["telemetry", what] => telemetry::child(what)?,
         _ => bail!(
-            "usage: leasehold-bench [--keep FILE [PART…] | --draw FILE | --only PART… | stores [KIND] | --only messages DIVISOR | --only scale STORE LEASES]"
+            "usage: leasehold-bench [--keep FILE [PART…] | --draw FILE | --only PART… | stores [KIND] | --only messages DIVISOR | --only pairs REDIS_URL | --only status PROGRAM | --only scale STORE LEASES]"
         ),
     }
     Ok(())
@@ -124,12 +150,18 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "shards" => shards::run(&mut table)?,
             "shards-large" => shards::large(&mut table)?,
             "shards-idle" => shards::idle(&mut table)?,
+            "status" => status::run(&mut table, None)?,
             "stores" => stores::run(&mut table, None)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,
             "round-trips" => holds::round_trips::run(&mut table)?,
+            "idle" => idle::run(&mut table)?,
             "takeover" => takeover::run(&mut table)?,
             "services" => services::run(&mut table)?,
+            "pairs" => pairs::run(&mut table)?,
+            "renewals" => renewals::run(&mut table)?,
+            "waiters" => waiters::run(&mut table)?,
+            "postgres" => postgres::run(&mut table)?,
             _ if part.starts_with("entities") => entities::run(&mut table, part)?,
             _ if part.starts_with("messages") => {
                 entities::messages::run(&mut table, part, NonZero::<u32>::MIN)?;
