@@ -5,7 +5,10 @@ use leasehold::{
     Election, Fence, MemoryStore, Node, SharedStore,
     handoff::To,
     schedule::{AtMostOnce, Run},
-    store::{LeaseStore, ManualClock, Moment},
+    store::{
+        LeaseStore, ManualClock, Moment,
+        driver::{Collection, Condition, Driver, Key, Swap},
+    },
 };
 use leasehold_otel::Telemetry;
 use leasehold_testkit::steps::{self, within};
@@ -85,6 +88,14 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     service.entity_commit(1, "ok", TTL);
     service.entity_cache(&lease, 1, 1, 1);
     service.entity_alarm(&lease, TTL);
+    service.entity_delivery(&lease, "message", TTL);
+    service.entity_task(&lease, "charge", "ok", TTL);
+    service.entity_attempt(&lease, "message", 1);
+    service.entity_backlog(&lease, 1, 1, TTL);
+    service.listener(node.replica(), "https://a", None, Some(TTL), true);
+    let damage = Swap::put(Key::new(Collection::Lease, "damaged", ""), Condition::Always, "?", None);
+    rig.store.driver().compare_and_swap(&[damage]).await.remove(0).unwrap();
+    let _obstructed = node.election("damaged").lead(|_| async {}).await;
     rig.telemetry.set_reload_failed(false);
     // Only a node on the default clock measures the lag of its runtime.
     let probed =
