@@ -13,6 +13,8 @@ const LAYOUT_2: &str = "393a635";
 const WITH_GROUPS: &str = "f1cb9cc";
 /// It adds the failed attempts of a slot, and rosters.
 const WITH_HISTORY: &str = "dcc7307";
+/// It adds the versions of a schedule's job.
+const WITH_JOB_VERSIONS: &str = "7c64444";
 const NOTED: &str = "noted {ä}%";
 const RESOURCE: &str = "disk:{ö}";
 const MIGRATE: &[&str] = &["doctor", "--migrate"];
@@ -93,10 +95,10 @@ fn assert_whole(url: &str, release: &str, store: &str) {
             |at| output(&mut on(url, &["slot", "nightly", "--at", at, "--ttl=60s", "--", "echo", "ran"])).1;
         assert_eq!([slot("2020-03-01T02:00Z"), slot("2020-03-02T02:00Z")], ["", "ran\n"]);
     }
-    if [WITH_GROUPS, WITH_HISTORY].contains(&release) {
+    if [WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS].contains(&release) {
         assert_group_and_semaphore_are_whole(url, &then);
     }
-    if release == WITH_HISTORY {
+    if [WITH_HISTORY, WITH_JOB_VERSIONS].contains(&release) {
         // The ledger is written again, and keeps what it had.
         done(url, &["slot", "failing", "--at=2020-03-02T02:00Z", "--attempts=2", "--ttl=60s", "--", "true"]);
         let now = done(url, &["schedule", "history", "failing", "--json", "--stderr"]);

@@ -70,6 +70,9 @@ if has_history; then
   await large ',63,64]'
   sleep 5
   sqlite3 "$dir/rosters.db" "SELECT name, value FROM entry WHERE collection = 'candidate' AND name LIKE '%~%' ORDER BY 1, 2" >rosters.txt
+  # The id of such an entry has the hashes of the definition and of the job.
+  versions=$(sqlite3 "$dir/rosters.db" "SELECT name, item, value FROM entry WHERE name LIKE 'versions~%'")
+  if [[ $versions ]]; then echo "$versions" >versions.txt; fi
   kill $(jobs -p) && wait
 fi
 

@@ -16,6 +16,7 @@ fn the_schemas_of_all_releases_open_whole() {
         opens(LAYOUT_2),
         opens(WITH_GROUPS),
         opens(WITH_HISTORY),
+        opens(WITH_JOB_VERSIONS),
         layout_1_is_migrated_with_its_owner_grants_and_triggers(&server),
         the_functions_of_fences_are_replaced_and_keep_their_marks(&server),
         a_holder_or_a_view_of_the_user_stops_the_migration_and_nothing_is_lost(&server),

@@ -27,7 +27,7 @@ fn an_hour_from_now() -> (String, i64) {
 
 #[test]
 fn layout_2_opens_whole() {
-    for release in [LAYOUT_2, WITH_GROUPS, WITH_HISTORY] {
+    for release in [LAYOUT_2, WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS] {
         let (_dir, _db, url) = stored(release);
         assert_whole(&url, release, "sqlite");
     }
@@ -96,10 +96,10 @@ fn members_holders_and_waiters_are_written_as_a_release_wrote_them() {
     assert_eq!(markers(&db), markers(&stored(WITH_GROUPS).1));
 }
 
-/// The commands are those by which `write.sh` has made `rosters.txt`. Replicas of two releases find each other only under
+/// The commands are those by which `write.sh` has made `rosters.txt` and `versions.txt`. Replicas of two releases find each other only under
 /// the same hashes.
 #[test]
-fn definitions_starts_and_digests_are_announced_as_a_release_announced_them() {
+fn definitions_job_versions_starts_and_digests_are_announced_as_a_release_announced_them() {
     let (_dir, db, url) = stored(LAYOUT_2);
     let elect = |options: &str| {
         let line = format!("elect large --shards=65 --ttl=60s {options} -- sleep 100");
@@ -110,8 +110,14 @@ fn definitions_starts_and_digests_are_announced_as_a_release_announced_them() {
     let _all = elect("--settle=1ms --replica=all");
     let _others = [1, 2, 3, 4].map(|n| elect(&format!("--weight=0 --replica=none-{n}")));
 
-    let recorded = fixture(WITH_HISTORY, "rosters.txt");
-    let find = "SELECT count(*) > 0 FROM entry WHERE collection = 'candidate' AND name || '|' || value = ?";
+    let files = [
+        (WITH_HISTORY, "rosters.txt"),
+        (WITH_JOB_VERSIONS, "rosters.txt"),
+        (WITH_JOB_VERSIONS, "versions.txt"),
+    ];
+    let recorded = files.map(|(release, file)| fixture(release, file)).concat();
+    let find = "SELECT count(*) > 0 FROM entry WHERE collection = 'candidate' \
+                AND ? IN (name || '|' || value, name || '|' || item || '|' || value)";
     let is_announced = |line: &str| db.query_row(find, [line], |row| row.get::<_, bool>(0)).unwrap();
     let mut missing = Vec::new();
     blocking_poll_within(PATIENCE, || {
