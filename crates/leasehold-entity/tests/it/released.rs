@@ -1,18 +1,28 @@
-//! This version and the last release: what that has stored, what it sends, and both in one group.
+//! This version and the releases: what they have stored, what they send, and both in one group.
 //!
 //! | file | what it has |
 //! |---|---|
 //! | `program` | a replica that takes orders. It is built with the libraries of either version |
-//! | `stored` | the recorded databases |
-//! | `calls` | the recorded calls |
-//! | `fleet` | a rolling upgrade and its rollback; one with transfers by message |
+//! | `mail_program` | the same with messages, timers and tasks, which came with 0.1.5 |
+//! | `stored`, `stored_mail` | the recorded databases |
+//! | `calls`, `streams` | the recorded calls of 0.1.4, and of 0.1.5 |
+//! | `fleet` | a rolling upgrade and its rollback; one from 0.1.4 with transfers by message |
+//! | `fleet_mail` | one in which both versions have messages, timers and tasks |
 //!
 //! `tests/stored/write.sh` makes the recordings.
 
 mod calls;
+#[path = "../../../leasehold-service/tests/it/formats/conversation.rs"]
+mod conversation;
 mod fleet;
+mod fleet_mail;
+mod mail_program;
 mod program;
 mod stored;
+mod stored_mail;
+mod streams;
+#[path = "../../../leasehold-service/tests/it/formats/wire.rs"]
+mod wire;
 
 use leasehold_service::Reply;
 use leasehold_testkit::{
@@ -20,6 +30,7 @@ use leasehold_testkit::{
     process::{Process, is_role},
     steps::PATIENCE,
 };
+use mail_program::Letter;
 use program::{Cart, Msg};
 use std::{
     os::unix::process::CommandExt,
@@ -27,15 +38,21 @@ use std::{
     process::{Command, Stdio},
 };
 
-const RELEASE: &str = "dcc7307";
+/// The folders of the recordings: 0.1.4, and 0.1.5.
+const WITHOUT_MESSAGES: &str = "dcc7307";
+const WITH_MESSAGES: &str = "7c64444";
+/// The variables in which `cargo xtask release` names a program of a release.
+const LAST: &str = "LEASEHOLD_RELEASED";
+const LAST_WITHOUT_MESSAGES: &str = "LEASEHOLD_RELEASED_DCC7307";
+const MAIL_ROLE: &str = "released::role_of_mail_program";
 const ROLE: &str = "released::role_of_program";
 
 fn path(release: &str, file: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "tests/stored", release, file].iter().collect()
 }
 
-fn fixture(file: &str) -> String {
-    std::fs::read_to_string(path(RELEASE, file)).unwrap()
+fn fixture(release: &str, file: &str) -> String {
+    std::fs::read_to_string(path(release, file)).unwrap()
 }
 
 fn url_of(server: &PostgresServer, role: &str) -> String {
@@ -51,12 +68,24 @@ fn role_of_program() {
     }
 }
 
-/// The test's side of a [`program`].
+#[test]
+#[ignore = "a process that other tests start"]
+fn role_of_mail_program() {
+    if is_role(MAIL_ROLE) {
+        mail_program::main().unwrap();
+    }
+}
+
+/// The test's side of a [`program`] or a [`mail_program`].
 struct Replica(Process);
 
 impl Replica {
     async fn of_this_version(name: &str, url: &str) -> Self {
         Self::start(Process::role(ROLE), name, url).await
+    }
+
+    async fn with_mail(name: &str, url: &str) -> Self {
+        Self::start(Process::role(MAIL_ROLE), name, url).await
     }
 
     async fn start(mut command: Command, name: &str, url: &str) -> Self {
@@ -70,6 +99,10 @@ impl Replica {
     async fn ask(&mut self, order: &str) -> String {
         self.0.write_line(order).unwrap();
         self.0.line("answer: ", PATIENCE).await.split_once("answer: ").unwrap().1.to_owned()
+    }
+
+    async fn letters(&mut self, key: &str) -> Vec<Letter> {
+        serde_json::from_str(&self.ask(&format!("letters {key}")).await).unwrap()
     }
 
     async fn stop(mut self) {

@@ -1,6 +1,8 @@
 //! Replicas of different releases call each other. `tests/stored/write.sh` has recorded one conversation of each release with
-//! itself. Here, today's code plays either side of it.
+//! itself. Here, today's code plays either side of it. This file has that of 0.1.3, and `streams` that of 0.1.5.
 
+mod conversation;
+mod streams;
 mod wire;
 
 use crate::{

@@ -1,11 +1,9 @@
-//! One recorded conversation of the release with itself. Today's code plays either side of it.
-
-#[path = "../../../../leasehold-service/tests/it/formats/wire.rs"]
-mod wire;
+//! One recorded conversation of release 0.1.4 with itself. Today's code plays either side of it.
 
 use super::{
-    fixture, path,
+    WITHOUT_MESSAGES, path,
     program::{Cart, Msg, SHARDS},
+    wire::{ANY_TEXT, Exchange, Peer, Server},
 };
 use crate::cluster::{Cluster, MINUTE, group};
 use leasehold::{
@@ -18,7 +16,6 @@ use leasehold_service::{CallError, Network, Reason, Transport, call};
 use leasehold_testkit::steps::{TTL, within};
 use serde_json::json;
 use std::{collections::BTreeSet, net::SocketAddr};
-use wire::{ANY_TEXT, Exchange, Peer, Server};
 
 struct Leader {
     cluster: Cluster,
@@ -76,6 +73,10 @@ async fn converse(node: &Node) {
     assert_eq!(call!(other.metadata("user", "ö"), Msg::User), Ok(Some("ö".into())));
     assert_eq!(other.once("order-1").tell(Msg::Remind(3600)).await, Ok(()));
     assert_eq!(other.tell(Msg::Fail).await, Err(CallError::Failed(Reason::Turn("out of stock".into()))));
+}
+
+fn fixture(file: &str) -> String {
+    super::fixture(WITHOUT_MESSAGES, file)
 }
 
 fn exchanges(lines: &str) -> Vec<Exchange> {

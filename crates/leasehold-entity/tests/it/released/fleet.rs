@@ -1,7 +1,7 @@
-//! A rolling upgrade and its rollback: replicas of the last release and of this version serve one group.
+//! A rolling upgrade and its rollback: replicas of a release and of this version serve one group.
 
 use super::{
-    ROLE, Replica,
+    LAST, LAST_WITHOUT_MESSAGES, ROLE, Replica,
     program::{BUSY_KEYS, SHARDS},
     url_of,
 };
@@ -16,22 +16,21 @@ use std::{path::PathBuf, process::Command};
 
 const ACCOUNTS: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
 
-fn released() -> Command {
-    let Some(program) = std::env::var_os("LEASEHOLD_RELEASED") else {
-        eprintln!(
-            "\nunmet need: the programs of the last release; run `cargo xtask release` in a full git clone"
-        );
-        panic!("LEASEHOLD_RELEASED is not set");
+/// `release` is the variable that names one of its programs.
+pub(super) fn released(release: &str, example: &str) -> Command {
+    let Some(program) = std::env::var_os(release) else {
+        eprintln!("\nunmet need: the programs of a release; run `cargo xtask release` in a full git clone");
+        panic!("{release} is not set");
     };
-    Command::new(PathBuf::from(program).with_file_name("examples/entities"))
+    Command::new(PathBuf::from(program).with_file_name("examples").join(example))
 }
 
-async fn install(mut program: Command, url: &str) {
+pub(super) async fn install(mut program: Command, url: &str) {
     let mut process = Process::spawn(program.env("DATABASE", url).env("INSTALL", "1")).unwrap();
     assert!(process.exit(PATIENCE).await.success(), "{}", process.report());
 }
 
-async fn until_it_leads_all(replica: &mut Replica) {
+pub(super) async fn until_it_leads_all(replica: &mut Replica) {
     eventually("it leads all shards", async || replica.ask("leading").await == SHARDS.to_string()).await;
 }
 
@@ -63,8 +62,9 @@ async fn stop_writer(mut replica: Replica, name: &str) -> Vec<String> {
     (0..rounds).map(|round| format!("{name}-{round}")).collect()
 }
 
-async fn upgrade_and_roll_back(cluster: &Cluster) {
-    let (url, owner) = &install_release(cluster).await;
+async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
+    let released = || released(release, "entities");
+    let (url, owner) = &install_release(cluster, release).await;
     let mut old = Replica::start(released(), "old", url).await;
     until_it_leads_all(&mut old).await;
     old.ask("write").await;
@@ -123,9 +123,10 @@ async fn transfer(replica: &mut Replica, random: &mut StdRng) -> Vec<Transfer> {
     confirmed
 }
 
-/// The release refuses transfers, and leaves the messages to its shards waiting.
+/// Release 0.1.4 refuses transfers, and leaves the messages to its shards waiting.
 async fn upgrade_with_transfers(cluster: &Cluster) {
-    let (url, owner) = &install_release(cluster).await;
+    let released = || released(LAST_WITHOUT_MESSAGES, "entities");
+    let (url, owner) = &install_release(cluster, LAST_WITHOUT_MESSAGES).await;
     let (random, layout) = (&mut StdRng::seed_from_u64(1), Layout::new("carts", SHARDS).unwrap());
     let mut first = Replica::start(released(), "old", url).await;
     first.ask("write").await;
@@ -167,7 +168,8 @@ async fn upgrade_with_transfers(cluster: &Cluster) {
 }
 
 /// Lets the release install its tables. Returns the addresses for replicas and for the owner of the tables.
-async fn install_release(cluster: &Cluster) -> (String, String) {
+pub(super) async fn install_release(cluster: &Cluster, release: &str) -> (String, String) {
+    let released = || released(release, "entities");
     let Database::Postgres(server) = &cluster.database else {
         let url = format!("{}?busy_timeout=30s", cluster.url());
         install(released(), &url).await;
@@ -182,13 +184,25 @@ async fn install_release(cluster: &Cluster) -> (String, String) {
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_sqlite() {
-    upgrade_and_roll_back(&Cluster::sqlite()).await;
+    upgrade_and_roll_back(&Cluster::sqlite(), LAST).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the programs of release 0.1.4"]
+async fn extended_with_0_1_4_on_sqlite() {
+    upgrade_and_roll_back(&Cluster::sqlite(), LAST_WITHOUT_MESSAGES).await;
     upgrade_with_transfers(&Cluster::sqlite()).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_postgres() {
-    upgrade_and_roll_back(&Cluster::postgres().await).await;
+    upgrade_and_roll_back(&Cluster::postgres().await, LAST).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the programs of release 0.1.4"]
+async fn extended_with_0_1_4_on_postgres() {
+    upgrade_and_roll_back(&Cluster::postgres().await, LAST_WITHOUT_MESSAGES).await;
     upgrade_with_transfers(&Cluster::postgres().await).await;
 }

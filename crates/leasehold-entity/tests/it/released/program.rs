@@ -1,6 +1,6 @@
 //! A replica that serves carts, and answers one order for each line of its input. It leaves when the input ends.
 //!
-//! `cargo xtask release` also builds this file as an example of the last release, so it may use only what that has.
+//! `cargo xtask release` also builds this file as an example of releases 0.1.4 and 0.1.5, so it may use only what both have.
 //!
 //! `REPLICA` is its name. `DATABASE` keeps both the entities and the leases. With `INSTALL`, it only creates the tables.
 
@@ -16,7 +16,7 @@ pub(crate) const SHARDS: u32 = 2;
 pub(crate) const BUSY_KEYS: [&str; 4] = ["w", "x", "y", "z"];
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Sends an item to the cart with a key. The release cannot, and leaves this unset.
+/// Sends an item to the cart with a key. Release 0.1.4 cannot, so only this version sets it.
 pub(crate) static SEND: OnceLock<SendItem> = OnceLock::new();
 type SendItem = fn(&mut Turn<Cart>, &str, String);
 

@@ -1,6 +1,10 @@
-//! The databases of the release open whole, each with the leases that it kept too.
+//! The databases of the releases open whole, each with the leases that it kept too.
 
-use super::{Replica, fixture, url_of};
+use super::{
+    Replica, WITH_MESSAGES, WITHOUT_MESSAGES, fixture,
+    stored_mail::{assert_another_store_is_refused, assert_mail_goes_on, pass_for_the_original},
+    url_of,
+};
 use crate::cluster::{Cluster, Database};
 use leasehold_entity::Storage;
 use leasehold_testkit::steps::eventually;
@@ -38,39 +42,77 @@ async fn assert_whole(cluster: &Cluster, url: &str) {
     );
 }
 
-#[tokio::test]
-async fn a_sqlite_file_opens_whole() {
+/// Also returns its address.
+fn sqlite_of(release: &str) -> (Cluster, String) {
     let cluster = Cluster::sqlite();
     let Database::Sqlite(dir) = &cluster.database else { unreachable!() };
     let db = rusqlite::Connection::open(dir.path().join("app.db")).unwrap();
     db.pragma_update(None, "journal_mode", "WAL").unwrap();
-    db.execute_batch(&fixture("sqlite.sql")).unwrap();
-    assert_whole(&cluster, &format!("{}?busy_timeout=30s", cluster.url())).await;
+    db.execute_batch(&fixture(release, "sqlite.sql")).unwrap();
+    let url = format!("{}?busy_timeout=30s", cluster.url());
+    (cluster, url)
 }
 
-/// The replica's role owns nothing, and has only the grants of the release.
 #[tokio::test]
-async fn postgres_schemas_open_whole_as_they_are_and_after_an_installation() {
+async fn a_sqlite_file_opens_whole() {
+    let (cluster, url) = sqlite_of(WITHOUT_MESSAGES);
+    assert_whole(&cluster, &url).await;
+}
+
+#[tokio::test]
+async fn a_sqlite_file_with_messages_opens_whole_as_it_is_and_after_an_installation() {
+    for is_installed in [false, true] {
+        let (cluster, url) = sqlite_of(WITH_MESSAGES);
+        pass_for_the_original(&cluster);
+        if is_installed {
+            Storage::install(&url).await.unwrap();
+        } else {
+            assert_another_store_is_refused(&cluster, &url).await;
+        }
+        assert_mail_goes_on(&cluster, &url).await;
+        assert_whole(&cluster, &url).await;
+    }
+}
+
+/// Calls `check` for the schemas as the release has left them, and after each way to install. It gets the address of a role that
+/// owns nothing, and has only the grants of the release.
+async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &str)) {
     let cluster = Cluster::postgres().await;
     let server = cluster.server();
     server
         .sql("CREATE ROLE keeper LOGIN; CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE postgres TO keeper");
     let restore = || {
         server.sql("DROP SCHEMA IF EXISTS leasehold, leasehold_entity CASCADE");
-        server.sql(&format!("SET ROLE keeper; {}", fixture("postgres.sql")));
+        server.sql(&format!("SET ROLE keeper; {}", fixture(release, "postgres.sql")));
     };
     let app = url_of(server, "app");
 
     restore();
     // A program that calls this at each start goes on working without the right to change the schema.
     Storage::install(&app).await.unwrap();
-    assert_whole(&cluster, &app).await;
+    check(&cluster, &app).await;
 
     restore();
     Storage::install(&url_of(server, "keeper")).await.unwrap();
-    assert_whole(&cluster, &app).await;
+    check(&cluster, &app).await;
 
     restore();
     server.sql(&format!("SET ROLE keeper; {}", Storage::postgres_sql("leasehold").unwrap()));
-    assert_whole(&cluster, &app).await;
+    check(&cluster, &app).await;
+}
+
+#[tokio::test]
+async fn postgres_schemas_open_whole_as_they_are_and_after_an_installation() {
+    with_each_installation(WITHOUT_MESSAGES, assert_whole).await;
+}
+
+#[tokio::test]
+async fn postgres_schemas_with_messages_open_whole_as_they_are_and_after_an_installation() {
+    with_each_installation(WITH_MESSAGES, async |cluster, url| {
+        pass_for_the_original(cluster);
+        assert_another_store_is_refused(cluster, url).await;
+        assert_mail_goes_on(cluster, url).await;
+        assert_whole(cluster, url).await;
+    })
+    .await;
 }

@@ -1,9 +1,16 @@
 //! gRPC as plain HTTP/2. It uses none of the crate's own code, so a change there cannot change both sides at once.
 //! The tests of `leasehold-entity` include this file, too.
 
+#[path = "wire/stream.rs"]
+pub(super) mod stream;
+
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::join_all;
-use h2::{RecvStream, client::SendRequest, server::SendResponse};
+use h2::{
+    RecvStream, SendStream,
+    client::{ResponseFuture, SendRequest},
+    server::SendResponse,
+};
 use http::{HeaderMap, Request, Response};
 use leasehold_testkit::steps::within;
 use serde::{Deserialize, Serialize};
@@ -14,6 +21,7 @@ use std::{
 };
 use tokio::{
     net::{TcpListener, TcpStream},
+    sync::{mpsc, watch},
     task::{JoinHandle, JoinSet},
 };
 use tonic::metadata::{BinaryMetadataKey, BinaryMetadataValue, KeyAndValueRef, MetadataMap};
@@ -87,18 +95,18 @@ impl Message {
                 (_, now) => now.is_some_and(|now| includes(now, then)),
             })
         };
-        // A keyed call has two lines of JSON.
-        let json = |line: &str| serde_json::from_str(line).unwrap_or_else(|_| Value::from(line));
-        let lines = |message: &Self| -> Vec<Value> {
-            message.body.iter().flat_map(|text| text.split('\n')).map(json).collect()
-        };
-        let (now, then) = (lines(self), lines(recorded));
         has_headers(&self.headers, &recorded.headers)
             && has_headers(&self.trailers, &recorded.trailers)
             && self.body.len() == recorded.body.len()
-            && now.len() == then.len()
-            && now.iter().zip(&then).all(|(now, then)| includes(now, then))
+            && self.body.iter().zip(&recorded.body).all(|(now, then)| includes_lines(now, then))
     }
+}
+
+/// A keyed call has two lines of JSON, and so has the reply to a watch.
+fn includes_lines(now: &str, then: &str) -> bool {
+    let json = |line: &str| serde_json::from_str(line).unwrap_or_else(|_| Value::from(line));
+    let [now, then] = [now, then].map(|text| text.split('\n').map(json).collect::<Vec<Value>>());
+    now.len() == then.len() && now.iter().zip(&then).all(|(now, then)| includes(now, then))
 }
 
 fn includes(now: &Value, then: &Value) -> bool {
@@ -146,18 +154,44 @@ impl Peer {
 
     /// Returns when the answer begins.
     pub(super) async fn send(&self, method: &str, message: &Message) -> Response<RecvStream> {
-        let mut request = Request::post(format!("http://{}{method}", self.1)).body(()).unwrap();
-        *request.headers_mut() = encode(&message.headers);
-        let (answer, mut body) = self.0.clone().ready().await.unwrap().send_request(request, false).unwrap();
+        let (answer, mut body) = self.open(method, message).await;
         body.send_data(message.framed_body(), true).unwrap();
         within(answer).await.unwrap()
     }
+
+    /// Sends only the headers.
+    async fn open(&self, method: &str, message: &Message) -> (ResponseFuture, SendStream<Bytes>) {
+        let mut request = Request::post(format!("http://{}{method}", self.1)).body(()).unwrap();
+        *request.headers_mut() = encode(&message.headers);
+        self.0.clone().ready().await.unwrap().send_request(request, false).unwrap()
+    }
 }
+
+/// What has arrived at a [`Server`]: the names of methods, and of the items of streams.
+#[derive(Clone, Default)]
+pub(super) struct Seen(watch::Sender<Vec<String>>);
+
+impl Seen {
+    fn note(&self, name: &str) {
+        self.0.send_modify(|seen| seen.push(name.rsplit('/').next().unwrap().to_owned()));
+    }
+
+    pub(super) async fn until(&self, name: &str, times: usize) {
+        let mut seen = self.0.subscribe();
+        drop(within(seen.wait_for(|seen| seen.iter().filter(|it| *it == name).count() >= times)).await);
+    }
+}
+
+/// A request for a stream of calls.
+type Opened = (Request<RecvStream>, SendResponse<Bytes>);
+type Streams = mpsc::UnboundedReceiver<Opened>;
 
 /// Stands where a leader listens.
 pub(super) struct Server {
     pub(super) address: SocketAddr,
+    pub(super) seen: Seen,
     listener: Option<TcpListener>,
+    streams: (mpsc::UnboundedSender<Opened>, Option<Streams>),
 }
 
 /// The exchanges so far, in the order of their requests.
@@ -174,20 +208,27 @@ impl Recording {
 impl Server {
     pub(super) async fn bind() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        Self { address: listener.local_addr().unwrap(), listener: Some(listener) }
+        let (address, (sender, streams)) = (listener.local_addr().unwrap(), mpsc::unbounded_channel());
+        Self { address, seen: Seen::default(), listener: Some(listener), streams: (sender, Some(streams)) }
+    }
+
+    /// Streams of calls are left to whoever takes this.
+    pub(super) fn streams(&mut self) -> Streams {
+        self.streams.1.take().unwrap()
     }
 
     /// Gives the recorded answers. Any other request gets none, and is printed.
     pub(super) fn replay(&mut self, recorded: Vec<Exchange>) {
-        let recorded = Arc::new(recorded);
+        let (recorded, seen) = (Arc::new(recorded), self.seen.clone());
         self.serve(move |request, mut respond| {
-            let recorded = recorded.clone();
+            let (recorded, seen) = (recorded.clone(), seen.clone());
             tokio::spawn(async move {
                 let (method, request) = read_request(request).await;
                 let known =
                     recorded.iter().find(|known| known.method == method && request.includes(&known.request));
                 let answer =
                     &known.unwrap_or_else(|| panic!("the release never sent {method} {request:?}")).answer;
+                seen.note(&method);
                 let is_refusal = answer.trailers.is_empty();
                 let mut body = respond.send_response(head(encode(&answer.headers)), is_refusal).unwrap();
                 if !is_refusal {
@@ -201,9 +242,9 @@ impl Server {
     /// Passes requests on to a real leader.
     pub(super) fn record(&mut self, leader: Peer) -> Recording {
         let recording = Recording::default();
-        let exchanges = recording.clone();
+        let (exchanges, seen) = (recording.clone(), self.seen.clone());
         self.serve(move |request, mut respond| {
-            let leader = leader.clone();
+            let (leader, seen) = (leader.clone(), seen.clone());
             exchanges.0.lock().unwrap().push(tokio::spawn(async move {
                 let (method, request) = read_request(request).await;
                 let (parts, stream) = leader.send(&method, &request).await.into_parts();
@@ -213,6 +254,7 @@ impl Server {
                 let pass_on = |data| drop(body.as_mut().map(|body| body.send_data(data, false)));
                 let answer = Message::read(parts.headers, stream, pass_on).await;
                 drop(body.map(|mut body| body.send_trailers(encode(&answer.trailers))));
+                seen.note(&method);
                 Exchange { method, request, answer }
             }));
         });
@@ -221,6 +263,14 @@ impl Server {
 
     fn serve(&mut self, handle: impl Fn(Request<RecvStream>, SendResponse<Bytes>) + Clone + Send + 'static) {
         let (listener, mut connections) = (self.listener.take().unwrap(), JoinSet::new());
+        let streams = self.streams.0.clone();
+        let handle = move |request: Request<RecvStream>, respond| {
+            if request.uri().path() == stream::CALLS {
+                drop(streams.send((request, respond)));
+            } else {
+                handle(request, respond);
+            }
+        };
         tokio::spawn(async move {
             loop {
                 let ((socket, _), handle) = (listener.accept().await.unwrap(), handle.clone());
