@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use release::{LAST, OLDEST_IN_A_FLEET};
+use release::{LAST, OLDEST_IN_A_FLEET, WITHOUT_MESSAGES};
 
 /// The step `api` of `check`, once the documentation is built.
 pub(crate) fn api() -> Result<()> {
@@ -28,9 +28,11 @@ pub(crate) fn semver() -> Result<&'static str> {
 
 /// Builds the programs of earlier releases for the tests of mixed fleets. Without them, those report an unmet need.
 pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
-    for (variable, release) in
-        [("LEASEHOLD_RELEASED", LAST), ("LEASEHOLD_RELEASED_393A635", OLDEST_IN_A_FLEET)]
-    {
+    for (variable, release) in [
+        ("LEASEHOLD_RELEASED", LAST),
+        ("LEASEHOLD_RELEASED_DCC7307", WITHOUT_MESSAGES),
+        ("LEASEHOLD_RELEASED_393A635", OLDEST_IN_A_FLEET),
+    ] {
         if std::env::var_os(variable).is_none() && release.is_in_history() {
             tests.env(variable, release.program()?);
         }

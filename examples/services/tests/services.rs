@@ -62,20 +62,30 @@ async fn both_replicas_reach_one_counter_which_outlives_its_leader() {
     share_a_counter(OLD_FORM.as_ref(), OLD_FORM.as_ref()).await;
 }
 
-#[tokio::test]
-#[ignore = "needs the programs of the last release"]
-async fn extended_this_version_and_the_last_release_call_each_other() {
-    let Some(program) = std::env::var_os("LEASEHOLD_RELEASED") else {
-        eprintln!(
-            "\nunmet need: the programs of the last release; run `cargo xtask release` in a full git clone"
-        );
-        panic!("LEASEHOLD_RELEASED is not set");
+/// `cargo xtask release` builds the programs of a release, and names one of them in `variable`.
+async fn share_counters_with(variable: &str) {
+    let Some(program) = std::env::var_os(variable) else {
+        eprintln!("\nunmet need: the programs of a release; run `cargo xtask release` in a full git clone");
+        panic!("{variable} is not set");
     };
     for ours in [COUNTER, OLD_FORM].map(Path::new) {
         let released = Path::new(&program).with_file_name(ours.file_name().unwrap());
         share_a_counter(&released, ours).await;
         share_a_counter(ours, &released).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "needs the programs of the last release"]
+async fn extended_this_version_and_the_last_release_call_each_other() {
+    share_counters_with("LEASEHOLD_RELEASED").await;
+}
+
+/// That release has no streams of calls.
+#[tokio::test]
+#[ignore = "needs the programs of release 0.1.4"]
+async fn extended_this_version_and_0_1_4_call_each_other() {
+    share_counters_with("LEASEHOLD_RELEASED_DCC7307").await;
 }
 
 const FILES: &str =

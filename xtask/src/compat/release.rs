@@ -13,19 +13,29 @@ use crate::step;
 pub(super) struct Release {
     pub(super) commit: &'static str,
     /// The programs that the tests of mixed fleets start, and an example. With one, dependencies have the features of our
-    /// tests, and are compiled once for both.
+    /// tests, and are compiled once for both. The first is a `--bin`.
     targets: &'static str,
     /// Programs of our tests that are built with its libraries: the file here, and where its cargo finds it.
     added: &'static [(&'static str, &'static str)],
 }
 
+const ENTITIES: (&str, &str) =
+    ("crates/leasehold-entity/tests/it/released/program.rs", "crates/leasehold-entity/examples/entities.rs");
+const MESSAGES: (&str, &str) = (
+    "crates/leasehold-entity/tests/it/released/mail_program.rs",
+    "crates/leasehold-entity/examples/messages.rs",
+);
+
 pub(super) const LAST: Release = Release {
+    commit: "7c64444ef89aca0eb8c0d9e2cf6aec2194cabe98",
+    targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages",
+    added: &[ENTITIES, MESSAGES],
+};
+/// The last release whose replicas have neither messages nor streams of calls.
+pub(super) const WITHOUT_MESSAGES: Release = Release {
     commit: "dcc73074a87eeed101a6e4128560ffbfc3864df4",
-    targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities",
-    added: &[(
-        "crates/leasehold-entity/tests/it/released/program.rs",
-        "crates/leasehold-entity/examples/entities.rs",
-    )],
+    targets: "--bin=counter --bin=counter-0-1-3 --example=entities",
+    added: &[ENTITIES],
 };
 /// The first release with today's layouts. A rollback to it is promised.
 pub(super) const OLDEST_IN_A_FLEET: Release = Release {
@@ -57,7 +67,7 @@ impl Release {
         Ok(source)
     }
 
-    /// Builds its programs, and returns the path of `leasehold`. The others are beside it, or there in `examples`.
+    /// Builds its programs, and returns the path of the first. The others are beside it, or there in `examples`.
     pub(super) fn program(&self) -> Result<PathBuf> {
         let source = self.source()?;
         for (ours, theirs) in self.added {
@@ -74,7 +84,8 @@ impl Release {
                 .args(["build", "--locked", "--workspace"])
                 .args(self.targets.split(' ')),
         )?;
-        Ok(products.join("debug/leasehold"))
+        let first = self.targets.split([' ', '=']).nth(1).context("a release has a program")?;
+        Ok(products.join("debug").join(first))
     }
 }
 
