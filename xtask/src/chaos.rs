@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::features::UNIFY;
 use crate::{servers, step};
 
 const STORES: [&str; 8] =
@@ -32,7 +33,7 @@ pub(crate) fn run(options: &[String]) -> Result<bool> {
     }
     // Cargo's own runner: it puts no limit on a test's time.
     let mut test = step::cargo();
-    test.args(["test", "--locked", "--package", "leasehold-tests", "--test", "it", "--"]);
+    test.args(["test", "--locked", "--package", "leasehold-tests", UNIFY, "--test", "it", "--"]);
     test.args([&format!("chaos::extended::{store}::"), "--nocapture"])
         .env("LEASEHOLD_CHAOS", format!("{minutes}m"));
     if let Some(seed) = seed {

@@ -13,9 +13,10 @@ use crate::{step, tools};
 const NO_TOOL: Verdict = "skipped: its tool cannot be installed; the cause and the remedy are above";
 
 /// Cheap and frequent failures come first.
-const STEPS: [Step; 9] = [
+const STEPS: [Step; 10] = [
     ("merges", merges),
     ("fmt", fmt),
+    ("unified", crate::features::check),
     ("clippy", clippy),
     ("rustdoc", rustdoc),
     ("api", api),

@@ -2,13 +2,14 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `check` | the gate of every change: unfinished merges, format, lints, docs, released names, dependencies, book, links, snapshots |
+//! | `check` | the gate of every change: unfinished merges, format, shared features, lints, docs, released names, dependencies, book, links, snapshots |
 //! | `release` | the gate of a release: features, compatibility, packages, the extended tests, seeded faults |
 //! | `gate` | runs the steps of a gate, and prints the summary |
 //! | `package` | a step of `release`: the packages, used from outside the checkout |
 //! | `compat` | the comparison with earlier releases |
 //! | `fix` | the mutating twin: what a machine can repair |
-//! | `test` | the tests of the workspace, and the closing line with the counts |
+//! | `test` | the tiers of tests, their times, and the closing line with the counts |
+//! | `features` | one set of features for all builds of tests |
 //! | `chaos` | a test of every trouble at once, for as long as wanted |
 //! | `bench` | the measurements, kept in the book |
 //! | `servers` | the servers that the tests run against: found, or installed |
@@ -20,6 +21,7 @@ mod bench;
 mod chaos;
 mod check;
 mod compat;
+mod features;
 mod fix;
 mod gate;
 mod package;
@@ -38,19 +40,23 @@ use test::Tier;
 const HELP: &str = "\
 Usage: cargo xtask <VERB>
 
-  test [ARG…]     the tests, with every store on a real server; or those that nextest selects by ARG, such as
-                  `-p leasehold-redis`. Ends with a line `N passed, N failed, N skipped`
+  test [-p PACKAGE]… [FILTER]…
+                  the quick tests, which need no server and install nothing: the core, the actors, services, entities on
+                  SQLite and the test cluster. Or those of the packages, with a filter in their names
+  test --all [ARG…]
+                  all tests, with every store on a real server; or those that nextest selects by ARG, such as
+                  `-p leasehold-redis`. It installs the servers that they need
   test --extended [ARG…]
                   the tests that only a release needs: mixed fleets, other server versions, slow servers, chaos
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
-                  merges fmt clippy rustdoc api deny book links snapshots
+                  merges fmt unified clippy rustdoc api deny book links snapshots
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
                   features semver package extended faults
   fix             format, and apply the lint fixes a machine can make
   chaos STORE [--minutes N] [--seed S]
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was
                   logged. STORE is sqlite, redis, postgres, etcd, zookeeper, consul, kubernetes or bucket
-  servers         install the servers of the tests into target/tools; `test` does it, too
+  servers         install all servers of the tests into target/tools
   bench           measure, print the table, and keep it in docs/performance.md; takes minutes
   help            this text
 ";
@@ -66,7 +72,10 @@ fn main() -> ExitCode {
         ("fix", []) => fix::run(),
         ("release", steps) => release::run(steps),
         ("test", [flag, selection @ ..]) if flag == "--extended" => test::run(Tier::Extended, selection),
-        ("test", selection) => test::run(Tier::Ordinary, selection),
+        ("test", words) if words.iter().any(|word| word == "--all") => {
+            test::run(Tier::All, &words.iter().filter(|word| *word != "--all").cloned().collect::<Vec<_>>())
+        }
+        ("test", selection) => test::run(Tier::Quick, selection),
         ("chaos", options) => chaos::run(options),
         ("servers", []) => servers::ready().map(|missing| missing.is_empty()),
         ("bench", []) => bench::run(),

@@ -39,7 +39,7 @@ fn features() -> Result<Verdict> {
 }
 
 fn faults() -> Result<Verdict> {
-    let line = "test --locked --profile simulation --package leasehold-test-cluster --test it stack:: -- --nocapture";
+    let line = "test --locked --profile simulation --package leasehold-test-cluster --test it stack:: -- --include-ignored --nocapture";
     step::run(
         step::cargo().args(gate::words(line)).env("LEASEHOLD_FAULTS", "100000").env_remove("LEASEHOLD_SEED"),
     )?;

@@ -1,5 +1,7 @@
 //! The servers that the tests run against. `leasehold_testkit::needs` finds them by these names.
 
+use std::process::Command;
+
 use anyhow::Result;
 
 use crate::setup::{Outcome, Package};
@@ -18,6 +20,7 @@ const SERVERS: &[Package] = &[
     Package::conda("postgres-18", &["postgresql=18.6"], POSTGRES),
     // It is linked with the system's libraries, so it is that of the system's own release.
     Package::debian("pgbouncer", None, &["pgbouncer"], "usr/sbin", &["pgbouncer"]),
+    Package::debian("haproxy", None, &["haproxy"], "usr/sbin", &["haproxy"]).version_flag("-v"),
     Package::conda("etcd-3.4", &["etcd=3.4.16"], ETCD),
     Package::debian("etcd-3.5", Some("trixie"), &["etcd-server=3.5.*", "etcd-client=3.5.*"], "usr/bin", ETCD),
     Package::conda("consul", &["consul=1.7.3"], &["consul"]),
@@ -50,6 +53,32 @@ const SERVERS: &[Package] = &[
     Package::conda("prometheus", &["prometheus=2.34.0"], &["prometheus"]),
     Package::debian("promtool", Some("trixie"), &["promtool"], "usr/bin", &["promtool"]),
 ];
+
+/// A test that looks for a server here reports an unmet need.
+const NOWHERE: &str = "/nonexistent";
+
+/// Lets the tests find no server, so that they do the same on every machine.
+pub(crate) fn hide_all(tests: &mut Command) {
+    tests.envs(SERVERS.iter().map(|server| (server.variable(), NOWHERE)));
+}
+
+/// Keeps the tests from taking a server of the system for one that is still to be installed.
+///
+/// # Errors
+/// When a variable names a place that does not have its server.
+pub(crate) fn hide_missing(tests: &mut Command) -> Result<()> {
+    for server in SERVERS {
+        if server.find()?.is_none() {
+            tests.env(server.variable(), NOWHERE);
+        }
+    }
+    Ok(())
+}
+
+/// The server that tests ask for by this name.
+pub(crate) fn named(name: &str) -> Option<&'static Package> {
+    SERVERS.iter().find(|server| server.name == name)
+}
 
 /// Installs what is missing. Returns a line for each server that cannot be had, with the cause and the remedy.
 ///

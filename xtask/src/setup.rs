@@ -3,6 +3,7 @@
 mod conda;
 mod debian;
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
@@ -17,11 +18,12 @@ const RECEIPT: &str = "receipt";
 #[derive(Debug)]
 pub(crate) struct Package {
     /// Names its folder and its variable: `etcd-3.5` has `LEASEHOLD_ETCD_3_5`.
-    name: &'static str,
+    pub(crate) name: &'static str,
     source: Source,
     /// What it must have; the main program first.
     files: Words,
     path_first: bool,
+    version_flag: &'static str,
 }
 
 type Words = &'static [&'static str];
@@ -43,7 +45,7 @@ pub(crate) enum Outcome {
 
 impl Package {
     pub(crate) const fn conda(name: &'static str, specs: Words, files: Words) -> Self {
-        Self { name, source: Source::Conda(specs), files, path_first: false }
+        Self { name, source: Source::Conda(specs), files, path_first: false, version_flag: step::VERSION }
     }
 
     /// `folder` is where the packages have the files. Without a `release`, it is the system's own.
@@ -54,7 +56,13 @@ impl Package {
         folder: &'static str,
         files: Words,
     ) -> Self {
-        Self { name, source: Source::Debian { release, packages, folder }, files, path_first: false }
+        Self {
+            name,
+            source: Source::Debian { release, packages, folder },
+            files,
+            path_first: false,
+            version_flag: step::VERSION,
+        }
     }
 
     /// Its version does not matter, so one on `PATH` saves the download.
@@ -62,16 +70,28 @@ impl Package {
         Self { path_first: true, ..self }
     }
 
+    /// The flag with which its main program only prints its version.
+    pub(crate) const fn version_flag(self, version_flag: &'static str) -> Self {
+        Self { version_flag, ..self }
+    }
+
+    /// Its main program, if nothing has to be installed.
+    ///
+    /// # Errors
+    /// As [`Self::named`].
+    pub(crate) fn find(&self) -> Result<Option<PathBuf>> {
+        let on_path = || (self.path_first && self.runs(self.files[0])).then(|| self.files[0].into());
+        let installed = || self.main_in(&tools().canonicalize().ok()?.join("packages").join(self.name));
+        Ok(self.named()?.or_else(on_path).or_else(installed))
+    }
+
     /// Finds it, or installs it.
     ///
     /// # Errors
     /// As [`Self::named`].
     pub(crate) fn ready(&self) -> Result<Outcome> {
-        if let Some(program) = self.named()? {
+        if let Some(program) = self.find()? {
             return Ok(Outcome::Ready(program));
-        }
-        if self.path_first && step::answers(self.files[0]) {
-            return Ok(Outcome::Ready(self.files[0].into()));
         }
         let missing = |error| {
             let (name, variable, files) = (self.name, self.variable(), self.files.join(", "));
@@ -79,10 +99,10 @@ impl Package {
                 "cannot install {name}: {error:#}. Set {variable} to a folder with {files}"
             ))
         };
-        Ok(self.installed().map_or_else(missing, Outcome::Ready))
+        Ok(self.install().map_or_else(missing, Outcome::Ready))
     }
 
-    fn variable(&self) -> String {
+    pub(crate) fn variable(&self) -> String {
         match self.name {
             "redis-8" => "LEASEHOLD_REDIS_8_2".to_owned(),
             name => format!("LEASEHOLD_{}", name.to_uppercase().replace(['-', '.'], "_")),
@@ -100,7 +120,7 @@ impl Package {
         };
         let named = format!("{variable} names {}", place.display());
         let is_alone = self.files.len() == 1;
-        if is_alone && (place.is_absolute() || place.components().count() == 1) && step::answers(&place) {
+        if is_alone && (place.is_absolute() || place.components().count() == 1) && self.runs(&place) {
             return Ok(Some(place));
         }
         ensure!(place.is_absolute(), "{named}; give an absolute path, since tests run in other folders");
@@ -113,12 +133,28 @@ impl Package {
         }
         let main = folder.join(self.files[0]);
         let is_jar = main.extension().is_some_and(|end| end == "jar");
-        ensure!(is_jar || step::answers(&main), "{} does not run on this system", self.files[0]);
+        ensure!(is_jar || self.runs(&main), "{} does not run on this system", self.files[0]);
         Ok(main)
     }
 
-    fn installed(&self) -> Result<PathBuf> {
-        let tools = crate::target().join("tools");
+    fn runs(&self, program: impl AsRef<OsStr>) -> bool {
+        step::answers_to(program, self.version_flag)
+    }
+
+    /// conda writes the prefix into the programs, so a checkout that has moved needs them anew.
+    fn receipt(&self, prefix: &Path) -> String {
+        format!("{:?} in {}\n", self.source, prefix.display())
+    }
+
+    /// The main program of a complete and current installation.
+    fn main_in(&self, prefix: &Path) -> Option<PathBuf> {
+        let is_current =
+            fs::read_to_string(prefix.join(RECEIPT)).is_ok_and(|found| found == self.receipt(prefix));
+        Some(prefix.join("bin").join(self.files[0])).filter(|main| is_current && main.is_file())
+    }
+
+    fn install(&self) -> Result<PathBuf> {
+        let tools = tools();
         fs::create_dir_all(tools.join("packages"))
             .with_context(|| format!("cannot make {}", tools.display()))?;
         let tools = tools.canonicalize()?;
@@ -126,10 +162,7 @@ impl Package {
         let lock = fs::File::create(tools.join("lock"))?;
         lock.lock()?;
         let prefix = tools.join("packages").join(self.name);
-        // conda writes the prefix into the programs, so a checkout that has moved needs them anew.
-        let receipt = format!("{:?} in {}\n", self.source, prefix.display());
-        let main = prefix.join("bin").join(self.files[0]);
-        if main.is_file() && fs::read_to_string(prefix.join(RECEIPT)).is_ok_and(|found| found == receipt) {
+        if let Some(main) = self.main_in(&prefix) {
             return Ok(main);
         }
         clear(&prefix)?;
@@ -144,9 +177,13 @@ impl Package {
             clear(&prefix)?;
             return Err(error);
         }
-        fs::write(prefix.join(RECEIPT), receipt)?;
-        Ok(main)
+        fs::write(prefix.join(RECEIPT), self.receipt(&prefix))?;
+        Ok(prefix.join("bin").join(self.files[0]))
     }
+}
+
+fn tools() -> PathBuf {
+    crate::target().join("tools")
 }
 
 /// Removes an outdated or unfinished installation, unless the user relies on it.

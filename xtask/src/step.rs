@@ -24,7 +24,7 @@ impl Stopwatch {
 
 /// A duration as tables print it: `12.3 s`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Seconds(Duration);
+pub(crate) struct Seconds(pub(crate) Duration);
 
 impl fmt::Display for Seconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -92,10 +92,17 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
+/// How most programs are asked for their version.
+pub(crate) const VERSION: &str = "--version";
+
 /// Whether a program is there and runs.
 pub(crate) fn answers(program: impl AsRef<OsStr>) -> bool {
+    answers_to(program, VERSION)
+}
+
+pub(crate) fn answers_to(program: impl AsRef<OsStr>, flag: &str) -> bool {
     let mut ask = Command::new(program);
-    ask.arg("--version").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    ask.arg(flag).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     ask.status().is_ok_and(|status| status.success())
 }
 

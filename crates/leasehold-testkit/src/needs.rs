@@ -15,7 +15,7 @@ use std::{
 /// 2. in `target/tools`, where `cargo xtask servers` installs it;
 /// 3. on `PATH` and in `/usr/sbin`, unless the package's name demands a version.
 ///
-/// If it is nowhere, the need is reported, and the result is a path that does not exist.
+/// If it is nowhere, or the variable names a missing place, the need is reported, and the result is a path that does not exist.
 #[must_use]
 pub fn program(package: &str, name: &str) -> PathBuf {
     find(package, name).unwrap_or_else(|| missing(package, name))
@@ -23,6 +23,9 @@ pub fn program(package: &str, name: &str) -> PathBuf {
 
 pub(crate) fn find(package: &str, name: &str) -> Option<PathBuf> {
     if let Some(named) = env::var_os(variable(package)).filter(|value| !value.is_empty()).map(PathBuf::from) {
+        if named.is_absolute() && !named.exists() {
+            missing(package, name);
+        }
         return Some(if named.is_dir() { named.join(name) } else { named });
     }
     // The test's program is `target/PROFILE/deps/NAME`.

@@ -2,12 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use roxmltree::{Document, Node};
 
+use crate::step::{Seconds, Stopwatch};
+
 /// What `leasehold_testkit::needs` prints before a test fails for want of something.
 const UNMET: &str = "unmet need: ";
+
+/// How many of the slowest tests are named.
+const SLOWEST: usize = 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Report {
@@ -19,28 +25,83 @@ pub(super) struct Report {
     skipped: BTreeMap<String, Vec<String>>,
     /// The names of the extended tests, if they did not run.
     left_to_release: Vec<String>,
+    /// How many tests are not quick.
+    left_to_other_tiers: usize,
+    remarks: Vec<String>,
+    phases: Vec<(&'static str, Duration)>,
+    durations: Vec<(Duration, String)>,
+}
+
+/// One run of a test.
+#[derive(Debug)]
+pub(super) struct Case {
+    /// Its binary, a space, and its path there.
+    pub(super) name: String,
+    pub(super) took: Seconds,
+    pub(super) has_failed: bool,
+    pub(super) output: String,
+}
+
+impl Case {
+    pub(super) fn unmet_need(&self) -> Option<&str> {
+        self.output.lines().find_map(|line| line.strip_prefix(UNMET)).filter(|_| self.has_failed)
+    }
 }
 
 impl Report {
+    pub(super) fn add(&mut self, case: Case) {
+        if let Some(need) = case.unmet_need() {
+            return self.skipped.entry(need.to_owned()).or_default().push(case.name.clone());
+        }
+        self.durations.push((case.took.0, case.name.clone()));
+        if case.has_failed {
+            self.failed += 1;
+            self.failures.push((case.name, case.output));
+        } else {
+            self.passed += 1;
+        }
+    }
+
     pub(super) fn add_junit(&mut self, text: &str) -> Result<()> {
         let document = Document::parse(text).context("cannot read nextest's report")?;
         for case in document.descendants().filter(|node| node.has_tag_name("testcase")) {
             let name = ["classname", "name"].map(|part| case.attribute(part).unwrap_or_default()).join(" ");
             let has = |tags: &[&str]| case.children().any(|child| tags.contains(&child.tag_name().name()));
-            let output = output(case);
+            let took =
+                case.attribute("time").and_then(|time| Duration::try_from_secs_f64(time.parse().ok()?).ok());
             // A failed attempt counts, also if somebody has asked nextest for retries.
             let has_failed = has(&["failure", "error", "flakyFailure", "flakyError"]);
-            let need = output.lines().find_map(|line| line.strip_prefix(UNMET));
-            if let Some(need) = need.filter(|_| has_failed) {
-                self.skip(need, &name);
-            } else if has_failed {
-                self.failed += 1;
-                self.failures.push((name, output));
-            } else if !has(&["skipped"]) {
-                self.passed += 1;
+            if has_failed || !has(&["skipped"]) {
+                self.add(Case {
+                    name,
+                    took: Seconds(took.unwrap_or_default()),
+                    has_failed,
+                    output: output(case),
+                });
             }
         }
         Ok(())
+    }
+
+    /// Adds the time of `work` to that of a phase.
+    pub(super) fn timed<T>(&mut self, phase: &'static str, work: impl FnOnce(&mut Self) -> T) -> T {
+        let watch = Stopwatch::start();
+        let result = work(self);
+        match self.phases.iter_mut().find(|(known, _)| *known == phase) {
+            Some((_, took)) => *took += watch.elapsed().0,
+            None => self.phases.push((phase, watch.elapsed().0)),
+        }
+        result
+    }
+
+    /// The time of each phase, and the slowest tests.
+    pub(super) fn times(&self) -> String {
+        let line = |took: &Duration, what: &str| format!("{:>12}  {what}\n", Seconds(*took));
+        let phases: String = self.phases.iter().map(|(phase, took)| line(took, phase)).collect();
+        let mut tests: Vec<_> = self.durations.iter().collect();
+        tests.sort();
+        let slowest: String = tests.iter().rev().take(SLOWEST).map(|(took, name)| line(took, name)).collect();
+        format!("{phases}\nThe slowest tests:\n{slowest}")
     }
 
     /// Counts `test result: ok. 3 passed; 0 failed; …`, the last line of each test program, and notes the failed ones.
@@ -52,8 +113,25 @@ impl Report {
         self.failures.extend(failed.map(|name| (name.to_owned(), String::new())));
     }
 
-    pub(super) fn skip(&mut self, need: &str, test: &str) {
-        self.skipped.entry(need.to_owned()).or_default().push(test.to_owned());
+    pub(super) fn add_remark(&mut self, remark: String) {
+        self.remarks.push(remark);
+    }
+
+    pub(super) const fn leave_to_other_tiers(&mut self) {
+        self.left_to_other_tiers += 1;
+    }
+
+    /// The packages for want of which tests were skipped.
+    pub(super) fn lacking_programs(&self) -> Vec<String> {
+        self.skipped.keys().map(|need| package_of(need).to_owned()).collect()
+    }
+
+    /// Forgets the tests that were skipped for want of a package, and returns them.
+    pub(super) fn take_those_without(&mut self, package: &str) -> Vec<String> {
+        self.skipped
+            .extract_if(.., |need, _| package_of(need) == package)
+            .flat_map(|(_, tests)| tests)
+            .collect()
     }
 
     pub(super) const fn has_run(&self) -> bool {
@@ -79,11 +157,7 @@ impl Report {
     /// A filter for nextest's `-E`; empty if there is no such test.
     pub(super) fn filter_of_those_that_need_root(&self) -> String {
         let tests = self.skipped.iter().filter(|(need, _)| is_a_right(need)).flat_map(|(_, tests)| tests);
-        let parts = tests.filter_map(|test| test.split_once(' '));
-        parts
-            .map(|(binary, name)| format!("(binary_id(={binary}) & test(={name}))"))
-            .collect::<Vec<_>>()
-            .join(" | ")
+        tests.map(|test| format!("({})", filter_of(test))).collect::<Vec<_>>().join(" | ")
     }
 
     /// All that the failed tests printed.
@@ -98,14 +172,24 @@ impl Report {
         let left = left.map(|tests| list("here; `cargo xtask release` runs them", tests));
         let skipped = self.skipped.iter().map(|(need, tests)| list(&format!("without {need}"), tests));
         let failed = self.failures.iter().map(|(name, output)| format!("\nFAILED {name}{}", message(output)));
-        left.into_iter().chain(skipped).chain(failed).collect()
+        let others = Some(self.left_to_other_tiers).filter(|count| *count > 0).map(|count| {
+            format!("\nSKIPPED {count} tests that need a server or take long; `cargo xtask test --all` and `--extended` run them\n")
+        });
+        let remarks = self.remarks.iter().map(|remark| format!("\n{remark}\n"));
+        left.into_iter().chain(others).chain(skipped).chain(remarks).chain(failed).collect()
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let skipped: usize = self.skipped.values().chain([&self.left_to_release]).map(Vec::len).sum();
-        write!(f, "{} passed, {} failed, {skipped} skipped", self.passed, self.failed)
+        write!(
+            f,
+            "{} passed, {} failed, {} skipped",
+            self.passed,
+            self.failed,
+            skipped + self.left_to_other_tiers
+        )
     }
 }
 
@@ -124,6 +208,16 @@ fn message(output: &str) -> String {
     let lines =
         lines.take_while(|line| !line.starts_with("stack backtrace") && !line.starts_with("note: run with"));
     lines.take(5).map(|line| format!("\n    {line:.300}")).collect()
+}
+
+/// The filterset of nextest that selects one test.
+pub(super) fn filter_of(test: &str) -> String {
+    let (binary, name) = test.split_once(' ').unwrap_or_default();
+    format!("binary_id(={binary}) & test(={name})")
+}
+
+fn package_of(need: &str) -> &str {
+    need.split(';').next().unwrap_or_default()
 }
 
 /// Whether root would meet this need.
@@ -150,6 +244,17 @@ mod tests {
         assert_eq!(report.details(), "\nSKIPPED without consul; install it\n    suite test\n");
         assert!(report.lacks_a_program() && !report.lacks_a_right() && !report.has_failed());
         assert_eq!(report.filter_of_those_that_need_root(), "");
+    }
+
+    #[test]
+    fn a_test_whose_server_is_installed_later_counts_once() {
+        let mut report = of("<failure/><system-err>unmet need: redis-8; install it</system-err>");
+        assert_eq!(report.lacking_programs(), ["redis-8"]);
+        assert!(report.take_those_without("redis").is_empty());
+        assert_eq!(report.take_those_without("redis-8"), ["suite test"]);
+        report.add_junit(r#"<a><testcase classname="suite" name="test" time="61.25"/></a>"#).unwrap();
+        assert_eq!(report.to_string(), "1 passed, 0 failed, 0 skipped");
+        assert!(report.times().ends_with("61.2 s  suite test\n"), "{}", report.times());
     }
 
     #[test]

@@ -1,0 +1,182 @@
+//! The quick tests. They need nothing but cargo, so they cannot use nextest. As there, each runs in a process of its own.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+
+use super::report::{Case, Report};
+use crate::features::UNIFY;
+use crate::gate::words;
+use crate::servers;
+use crate::step::{self, Stopwatch};
+
+const PACKAGES: [&str; 6] = [
+    "leasehold-core",
+    "leasehold-sqlite",
+    "leasehold",
+    "leasehold-service",
+    "leasehold-entity",
+    "leasehold-test-cluster",
+];
+/// Most tests wait for timers or sockets, not for a processor.
+const TESTS_AT_ONCE: usize = 6;
+/// Only a hang takes this long.
+const TIMEOUT: Duration = Duration::from_mins(10);
+
+/// A program with tests.
+struct Binary {
+    /// As nextest names it.
+    id: String,
+    path: PathBuf,
+    package: PathBuf,
+}
+
+struct Test<'a> {
+    binary: &'a Binary,
+    name: String,
+}
+
+/// `selection` has packages, each after `-p`, and texts of which a test's name must have one.
+pub(super) fn run(selection: &[String], report: &mut Report) -> Result<()> {
+    let (packages, filters) = parse(selection)?;
+    let binaries = report.timed("build", |_| build(&packages))?;
+    let mut tests = Vec::new();
+    for binary in &binaries {
+        let ignored = binary.list(&["--ignored"])?;
+        for name in binary.list(&filters)? {
+            let has_part = |start| name.split("::").any(|part| part.starts_with(start));
+            if has_part("role_of_") {
+                // It is a process that another test starts.
+            } else if has_part("extended") || ignored.contains(&name) {
+                report.leave_to_other_tiers();
+            } else {
+                tests.push(Test { binary, name });
+            }
+        }
+    }
+    // The seeded faults keep every core busy, which would starve the tests with real deadlines.
+    let (busy, others) = tests.into_iter().partition(|test| test.name.starts_with("stack::"));
+    report.timed("tests", |report| run_all(others, TESTS_AT_ONCE, report))?;
+    report.timed("seeded faults", |report| run_all(busy, 1, report))
+}
+
+fn parse(selection: &[String]) -> Result<(Vec<&str>, Vec<&str>)> {
+    let (mut words, mut packages, mut filters) =
+        (selection.iter().map(String::as_str), Vec::new(), Vec::new());
+    while let Some(word) = words.next() {
+        if matches!(word, "-p" | "--package") {
+            packages.push(words.next().with_context(|| format!("{word} needs the name of a package"))?);
+        } else if let Some(package) = word.strip_prefix("--package=").or_else(|| word.strip_prefix("-p")) {
+            packages.push(package);
+        } else if word.starts_with('-') {
+            bail!("the quick tests take no `{word}`; `cargo xtask test --all` passes it on to nextest");
+        } else {
+            filters.push(word);
+        }
+    }
+    Ok((if packages.is_empty() { PACKAGES.into() } else { packages }, filters))
+}
+
+fn build(packages: &[&str]) -> Result<Vec<Binary>> {
+    let mut cargo = step::cargo();
+    cargo.args(words("test --locked --no-run --message-format=json-render-diagnostics")).arg(UNIFY);
+    step::announce(cargo.args(packages.iter().map(|package| format!("--package={package}"))));
+    let built = cargo.stderr(Stdio::inherit()).output().context("cannot start cargo")?;
+    ensure!(built.status.success(), "the tests did not build");
+    let binary = |message: Value| {
+        let path = message["executable"].as_str().filter(|_| message["profile"]["test"] == true)?.into();
+        let package = PathBuf::from(message["manifest_path"].as_str()?).parent()?.to_owned();
+        let mut id = package.file_name()?.to_string_lossy().into_owned();
+        if message["target"]["kind"][0] != "lib" {
+            id = format!("{id}::{}", message["target"]["name"].as_str()?);
+        }
+        Some(Binary { id, path, package })
+    };
+    let messages = String::from_utf8(built.stdout)?;
+    let mut binaries: Vec<_> =
+        messages.lines().filter_map(|line| binary(serde_json::from_str(line).ok()?)).collect();
+    binaries.sort_by(|a, b| a.id.cmp(&b.id));
+    Ok(binaries)
+}
+
+impl Binary {
+    /// Starts it as cargo would.
+    fn command(&self) -> Command {
+        let mut command = step::as_cargo(&self.path);
+        command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
+        servers::hide_all(&mut command);
+        command
+    }
+
+    fn list(&self, arguments: &[&str]) -> Result<Vec<String>> {
+        let listed = self.command().args(["--list", "--format=terse"]).args(arguments).output()?;
+        ensure!(listed.status.success(), "{} cannot list its tests", self.id);
+        let names = String::from_utf8(listed.stdout)?;
+        Ok(names.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+    }
+}
+
+fn run_all(tests: Vec<Test<'_>>, at_once: usize, report: &mut Report) -> Result<()> {
+    let (count, queue, (sender, cases)) = (tests.len(), Mutex::new(tests.into_iter()), mpsc::channel());
+    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    thread::scope(|scope| {
+        for sender in vec![sender; at_once] {
+            scope
+                .spawn(move || std::iter::from_fn(next).try_for_each(|test| sender.send(test.run())).is_ok());
+        }
+        for (number, case) in (1..).zip(cases) {
+            let case = case?;
+            if case.unmet_need().is_some() {
+                report.leave_to_other_tiers();
+                continue;
+            }
+            eprintln!(
+                "{:>12} [{:>8}] ({number:>4}/{count}) {}",
+                if case.has_failed { "FAIL" } else { "PASS" },
+                case.took,
+                case.name
+            );
+            report.add(case);
+        }
+        Ok(())
+    })
+}
+
+impl Test<'_> {
+    fn run(&self) -> Result<Case> {
+        // A file, since a process that the test leaves behind would keep a pipe open.
+        let (log, watch) = (tempfile::NamedTempFile::new()?, Stopwatch::start());
+        let mut command = self.binary.command();
+        command.args(["--exact", &self.name, "--nocapture"]);
+        command.stdout(log.as_file().try_clone()?).stderr(log.as_file().try_clone()?);
+        let mut child = command.spawn().with_context(|| format!("cannot start {}", self.binary.id))?;
+        let status = loop {
+            match child.try_wait()? {
+                Some(status) => break status,
+                None if watch.elapsed().0 > TIMEOUT => child.kill()?,
+                None => thread::sleep(
+                    (watch.elapsed().0 / 20).clamp(Duration::from_millis(1), Duration::from_millis(50)),
+                ),
+            }
+        };
+        let (took, output) = (watch.elapsed(), String::from_utf8_lossy(&fs::read(&log)?).into_owned());
+        let end =
+            if took.0 > TIMEOUT { "it has hung, and was killed".to_owned() } else { status.to_string() };
+        let name = format!("{} {}", self.binary.id, self.name);
+        Ok(Case { name, took, has_failed: !status.success(), output: format!("{end}\n{output}") })
+    }
+}
+
+#[test]
+fn packages_are_named_as_for_cargo_and_other_flags_are_refused() {
+    let selection = ["-p", "a", "timers", "-pb", "--package=c"].map(str::to_owned);
+    assert_eq!(parse(&selection).unwrap(), (vec!["a", "b", "c"], vec!["timers"]));
+    assert_eq!(parse(&[]).unwrap().0, PACKAGES);
+    assert!(parse(&["-E".into()]).unwrap_err().to_string().contains("--all"));
+}
