@@ -5,10 +5,12 @@ mod interception;
 mod notice;
 mod progress;
 mod scope;
+mod supervised;
 
 pub use interception::{Gate, Intercepted};
 pub use notice::{Notice, Pulse};
 pub(crate) use scope::{Scope, WarmUpOutput};
+pub(crate) use supervised::Supervised;
 
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};
 use leasehold_core::{
@@ -266,8 +268,8 @@ impl Term {
     /// ends, and the lease is released after the actor has ended (I6). This call returns before the actor's
     /// `pre_start` has run.
     ///
-    /// If the actor fails, the term ends as if the worker had failed. If the actor stops by itself, the term continues.
-    /// So it does, with a warning, if `pre_start` fails. To handle failures yourself, use [`spawn_child`](Self::spawn_child).
+    /// If the actor fails, or stops because a linked child of it has failed, the term ends as if the worker had failed. If the actor
+    /// stops by itself, the term continues. So it does, with a warning, if `pre_start` fails. To handle failures yourself, use [`spawn_child`](Self::spawn_child).
     ///
     /// # Errors
     /// [`SpawnErr`](ractor::SpawnErr) if the term is over.

@@ -16,11 +16,7 @@ pub(crate) use worker_cell::{KillOnDrop, WorkerCell};
 use crate::{
     client::store_client::{Keep, LastSeen, News, StoreClientMsg},
     context::Context,
-    observe::{
-        event::{Happening, WorkerOutcome},
-        probe::Probing,
-        standing::StandingFeed,
-    },
+    observe::{event::Happening, probe::Probing, standing::StandingFeed},
     support::{
         alarm::Alarm,
         reply::Callback,
@@ -129,18 +125,9 @@ impl Actor for Renewer {
         event: SupervisionEvent,
         s: &mut RenewerState,
     ) -> Result<(), ActorProcessingErr> {
-        match outcome_of(event) {
-            Some((child, outcome)) if self.guard.kills(&child) => {
-                s.args.holder.call(RenewerNews::WorkerEnded(outcome));
-            }
-            Some((_, WorkerOutcome::Failed(error))) => {
-                s.args
-                    .scope
-                    .belongings
-                    .report_failure(format!("an actor of the term failed: {error}").into());
-            }
-            // If an actor that the worker started stops normally, the worker does not need it any more.
-            _ => {}
+        // The other actors of the term report their own failures.
+        if let Some((_, outcome)) = outcome_of(event).filter(|(child, _)| self.guard.kills(child)) {
+            s.args.holder.call(RenewerNews::WorkerEnded(outcome));
         }
         Ok(())
     }

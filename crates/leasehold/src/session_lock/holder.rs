@@ -137,14 +137,10 @@ impl Actor for LockHolder {
         &self,
         _: ActorRef<LockHolderMsg>,
         event: SupervisionEvent,
-        s: &mut Holding,
+        _: &mut Holding,
     ) -> Result<(), ActorProcessingErr> {
-        if let SupervisionEvent::ActorFailed(child, error) = &event
-            && !self.kill_on_drop.kills(child)
-        {
-            s.scope.belongings.report_failure(format!("an actor of the work failed: {error}").into());
-        }
-        // The joiner notices the worker's end itself. The state may own running tasks, so it must not be kept here.
+        // The joiner notices the worker's end, and other actors report their own failures. The state may own running tasks, so it must
+        // not be kept here.
         drop(event);
         Ok(())
     }

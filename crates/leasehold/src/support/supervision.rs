@@ -27,15 +27,20 @@ pub(crate) fn ended_child(event: SupervisionEvent) -> Option<ActorId> {
 /// The child that has ended and how, if the event reports that. Its state is dropped, because it may own running tasks.
 pub(crate) fn outcome_of(event: SupervisionEvent) -> Option<(ActorCell, WorkerOutcome)> {
     match event {
-        SupervisionEvent::ActorTerminated(child, _, reason) => match reason.as_deref() {
-            Some("killed" | "actor_task_cancelled") => Some((child, WorkerOutcome::Killed)),
-            _ => Some((child, WorkerOutcome::Finished)),
-        },
+        SupervisionEvent::ActorTerminated(child, _, Some(reason)) if is_kill(&reason) => {
+            Some((child, WorkerOutcome::Killed))
+        }
+        SupervisionEvent::ActorTerminated(child, ..) => Some((child, WorkerOutcome::Finished)),
         SupervisionEvent::ActorFailed(child, error) => {
             Some((child, WorkerOutcome::Failed(error.to_string().into())))
         }
         _ => None,
     }
+}
+
+/// Whether ractor gives this reason for an actor that was cut off.
+pub(crate) fn is_kill(reason: &str) -> bool {
+    matches!(reason, "killed" | "actor_task_cancelled")
 }
 
 /// Waits for the end of an actor. If it did not start, returns why.

@@ -2,7 +2,7 @@
 
 mod supervisor;
 
-use super::panic_text;
+use super::{Supervised, panic_text};
 use crate::{
     observe::{
         event::WorkerOutcome,
@@ -77,11 +77,6 @@ impl Belongings {
         let _ = self.shared.panicked.set(Callback::new(callback));
     }
 
-    /// Reports a failure in the term that would otherwise go unnoticed.
-    pub(crate) fn report_failure(&self, why: Arc<str>) {
-        self.shared.report_failure(why);
-    }
-
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let (shared, traces) = (Arc::downgrade(&self.shared), self.traces().clone());
         // Boxed, because each future around it would have room for another copy.
@@ -139,6 +134,14 @@ impl Belongings {
                 started.supervisor.insert(supervisor).clone()
             }
         };
+        let (mut actor, weak) = (Supervised::new(actor), shared.clone());
+        if on_end.is_none() {
+            actor = actor.on_failure(move |error| {
+                if let Some(shared) = weak.upgrade() {
+                    shared.report_failure(format!("an actor of the term failed: {error}").into());
+                }
+            });
+        }
         // Under the lock, so that the end of the term either prevents the start or kills the actor.
         let (actor, starting) = ActorRuntime::spawn_linked_instant(None, actor, args, parent)?;
         let id = actor.get_id();

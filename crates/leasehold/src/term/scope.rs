@@ -43,7 +43,7 @@ pub(crate) struct Scope {
     pub(crate) max_note: usize,
     warmed: Mutex<Option<WarmUpOutput>>,
     // The outcome that the work itself reported.
-    work_end: Mutex<WorkEnd>,
+    work_end: Mutex<Option<WorkEnd>>,
     // Set if no work was done: the next term is then told what this one was told.
     unused: AtomicBool,
     /// Whether the inherited note is left again if the worker fails without leaving one.
@@ -203,11 +203,16 @@ impl Scope {
     }
 
     pub(super) fn work_ended(&self, how: WorkEnd) {
-        *lock(&self.work_end) = how;
+        *lock(&self.work_end) = Some(how);
+    }
+
+    /// The work may not have finished, unless it has said how it ended.
+    pub(crate) fn doubt_work(&self) {
+        lock(&self.work_end).get_or_insert(WorkEnd::Unknown);
     }
 
     pub(crate) fn work_end(&self) -> WorkEnd {
-        *lock(&self.work_end)
+        lock(&self.work_end).unwrap_or_default()
     }
 
     pub(crate) fn begin(&self) {

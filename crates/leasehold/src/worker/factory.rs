@@ -3,7 +3,7 @@
 use super::{LocalWorker, Notice, Worker, started::Startup, watched::WatchedWorker};
 use crate::{
     support::{reply::Callback, supervision::StartTask},
-    term::Term,
+    term::{Supervised, Term},
 };
 use ractor::{Actor, ActorCell, ActorRef, ActorRuntime, SpawnErr};
 use std::{
@@ -64,7 +64,8 @@ where
         scope.is_starting.store(true, Ordering::Relaxed);
         let startup = Startup::new(&scope, self.local.clone());
         let make = self.make.clone();
-        let worker = WatchedWorker::new(scope.clone(), startup.clone());
+        let (worker, doubted) = (WatchedWorker::new(scope.clone(), startup.clone()), scope.clone());
+        let worker = Supervised::new(worker).on_doubt(move || doubted.doubt_work());
         let (actor, join) = start(worker, Box::new(move || make(term)), renewer, app)?;
         let cell = actor.get_cell();
         let notify = move |notice| startup.notify::<W>(&scope, &actor, notice);

@@ -2,11 +2,11 @@
 //! of them.
 
 use super::Shared;
-use crate::{observe::event::WorkerOutcome, support::supervision::outcome_of};
+use crate::support::supervision::outcome_of;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::sync::Weak;
 
-/// Reports the end of a child to the worker, and the failure of another actor to the term.
+/// Reports the end of a child to the worker.
 pub(super) struct Supervisor(pub(super) Weak<Shared>);
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -25,11 +25,8 @@ impl Actor for Supervisor {
         event: SupervisionEvent,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        if let (Some((actor, outcome)), Some(shared)) = (outcome_of(event), self.0.upgrade())
-            && !shared.report(actor.get_id(), outcome.clone())
-            && let WorkerOutcome::Failed(error) = outcome
-        {
-            shared.report_failure(format!("an actor of the term failed: {error}").into());
+        if let (Some((actor, outcome)), Some(shared)) = (outcome_of(event), self.0.upgrade()) {
+            shared.report(actor.get_id(), outcome);
         }
         Ok(())
     }

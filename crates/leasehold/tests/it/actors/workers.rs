@@ -1,6 +1,7 @@
 //! Workers that fail, hang, return at once, never end, or spawn.
 
 mod children;
+mod linked;
 
 use super::{
     clockwork::{Habits, Notes, clockwork},

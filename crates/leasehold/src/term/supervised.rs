@@ -1,0 +1,165 @@
+//! Keeps the end of a linked child from passing for the success of its parent.
+//!
+//! By default, ractor answers any end of a child by stopping the parent in order, which its own supervisor cannot tell from
+//! finished work. So an actor that stops because of a child ends here as that child has.
+
+use super::panic_text;
+use crate::support::{reply::Callback, supervision::is_kill};
+use futures_util::FutureExt;
+use leasehold_core::sync::lock;
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
+use std::{
+    panic::AssertUnwindSafe,
+    sync::{Arc, Mutex},
+};
+
+type Outcome<T = ()> = Result<T, ActorProcessingErr>;
+
+/// A user's actor, with the same messages and state.
+pub(crate) struct Supervised<A> {
+    actor: A,
+    /// The end of a child that the actor has just handled, until it is known to go on.
+    cause: Mutex<Option<Cause>>,
+    on_failure: Option<Callback<Arc<str>>>,
+    on_doubt: Option<Callback<()>>,
+}
+
+enum Cause {
+    Failed(String),
+    Killed,
+    /// The child has stopped without a reason. It would have done so too if a child of its own had failed.
+    Unexplained,
+}
+
+impl<A> Supervised<A> {
+    pub(crate) const fn new(actor: A) -> Self {
+        Self { actor, cause: Mutex::new(None), on_failure: None, on_doubt: None }
+    }
+
+    /// `report` is called if the actor fails after its `pre_start`, and before anybody can see its end.
+    pub(crate) fn on_failure(self, report: impl Fn(Arc<str>) + Send + Sync + 'static) -> Self {
+        Self { on_failure: Some(Callback::new(report)), ..self }
+    }
+
+    /// `report` is called if the actor stops because of a child that has stopped without a reason.
+    pub(crate) fn on_doubt(self, report: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { on_doubt: Some(Callback::new(move |()| report())), ..self }
+    }
+
+    async fn run_hook<F: Future<Output = Outcome>>(&self, hook: impl FnOnce() -> F) -> Outcome {
+        let ended = AssertUnwindSafe(async { hook().await }).catch_unwind().await;
+        match (&ended, &self.on_failure) {
+            (Ok(Err(error)), Some(report)) => report.call(error.to_string().into()),
+            (Err(panic), Some(report)) => report.call(panic_text("it", &**panic)),
+            _ => {}
+        }
+        ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+}
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl<A: Actor> Actor for Supervised<A> {
+    type Msg = A::Msg;
+    type State = A::State;
+    type Arguments = A::Arguments;
+
+    async fn pre_start(&self, me: ActorRef<A::Msg>, args: A::Arguments) -> Outcome<A::State> {
+        self.actor.pre_start(me, args).await
+    }
+
+    async fn post_start(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {
+        self.run_hook(move || self.actor.post_start(me, state)).await
+    }
+
+    async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {
+        let cause = lock(&self.cause).take();
+        self.run_hook(move || async move {
+            self.actor.post_stop(me.clone(), state).await?;
+            match cause {
+                Some(Cause::Failed(error)) => return Err(format!("a linked child failed: {error}").into()),
+                Some(Cause::Killed) => {
+                    me.kill();
+                    std::future::pending::<()>().await;
+                }
+                Some(Cause::Unexplained) => self.on_doubt.iter().for_each(|report| report.call(())),
+                None => {}
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    async fn handle(&self, me: ActorRef<A::Msg>, message: A::Msg, state: &mut A::State) -> Outcome {
+        self.run_hook(move || self.actor.handle(me, message, state)).await
+    }
+
+    #[cfg(feature = "cluster")]
+    async fn handle_serialized(
+        &self,
+        me: ActorRef<A::Msg>,
+        message: ractor::message::SerializedMessage,
+        state: &mut A::State,
+    ) -> Outcome {
+        self.run_hook(move || self.actor.handle_serialized(me, message, state)).await
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        me: ActorRef<A::Msg>,
+        event: SupervisionEvent,
+        state: &mut A::State,
+    ) -> Outcome {
+        if event.actor_cell().is_some_and(|from| from.is_message_type_of::<Never>() == Some(true)) {
+            *lock(&self.cause) = None;
+            return Ok(());
+        }
+        let cause = match &event {
+            SupervisionEvent::ActorFailed(_, error) => Some(Cause::Failed(error.to_string())),
+            SupervisionEvent::ActorTerminated(_, _, None) => Some(Cause::Unexplained),
+            SupervisionEvent::ActorTerminated(_, _, Some(reason)) => is_kill(reason).then_some(Cause::Killed),
+            _ => None,
+        };
+        let cell = me.get_cell();
+        self.run_hook(move || self.actor.handle_supervisor_evt(me, event, state)).await?;
+        if let Some(cause) = cause {
+            // An actor that drains may see further children end. The worst end counts.
+            let mut known = lock(&self.cause);
+            if !matches!((&*known, &cause), (Some(Cause::Failed(_) | Cause::Killed), Cause::Unexplained)) {
+                *known = Some(cause);
+            }
+            drop(known);
+            send_probe(cell)?;
+        }
+        Ok(())
+    }
+}
+
+/// Sends an actor an event that it gets only if it goes on. ractor cannot be asked whether a stop is pending, but a stop overtakes
+/// all events, and an actor that drains gets no new child.
+fn send_probe(to: ActorCell) -> Outcome {
+    let probe = ActorRuntime::spawn_instant(None, Probe, ())?.0;
+    probe.link(to.clone());
+    probe.notify_supervisor(SupervisionEvent::ActorStarted(probe.get_cell()));
+    probe.unlink(to);
+    probe.kill();
+    Ok(())
+}
+
+struct Probe;
+
+/// Tells a probe from the user's actors.
+enum Never {}
+
+#[cfg(feature = "cluster")]
+impl ractor::Message for Never {}
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for Probe {
+    type Msg = Never;
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, _: ActorRef<Never>, (): ()) -> Outcome {
+        Ok(())
+    }
+}
