@@ -28,6 +28,9 @@ pub mod etcd;
 pub mod faults;
 pub mod fenced;
 mod fixtures;
+#[cfg(unix)]
+#[doc(hidden)]
+pub mod haproxy;
 pub mod history;
 #[cfg(unix)]
 pub mod kube_apiserver;

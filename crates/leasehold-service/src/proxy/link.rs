@@ -1,5 +1,8 @@
 //! Requests to one term, in this process or over gRPC, and what a failure says about delivery.
 //!
+//! Once a request has left, only the leader's own refusal proves that it was not delivered. The signals of HTTP/2 for an unprocessed
+//! stream prove nothing: HAProxy also sends them if its connection to the leader breaks before the answer.
+//!
 //! tonic's own channel is not used: it queues requests and reconnects by itself, and so hides whether one was sent.
 
 use super::{
@@ -202,10 +205,8 @@ impl Link {
         }
         let method = if envelope.is_cast { wire::CAST } else { wire::CALL };
         let answer = exchange(&pool.origin, &slot, method, request).await;
-        answer.map_err(|status| match wire::from_status(&status) {
-            Some(error) => error,
-            None if is_unprocessed(&status) => NotDelivered(reason(&pool.origin, &status)),
-            None => payload.abandon(reason(&pool.origin, &status)),
+        answer.map_err(|status| {
+            wire::from_status(&status).unwrap_or_else(|| payload.abandon(reason(&pool.origin, &status)))
         })
     }
 
@@ -252,11 +253,7 @@ struct Reader {
 
 impl Reader {
     async fn run(self, slot: Arc<Slot>, request: Request<Body>) {
-        let read = async {
-            let response = send(&self.origin, &slot, wire::CALLS, request).await;
-            let body = response.map_err(|status| (is_unprocessed(&status), status))?;
-            self.calls.read(body).await.map_err(|status| (false, status))
-        };
+        let read = async { self.calls.read(send(&self.origin, &slot, wire::CALLS, request).await?).await };
         let retire = async {
             sleep(STREAM_AGE).await;
             self.calls.retire();
@@ -267,15 +264,15 @@ impl Reader {
             ended = read => ended,
             never = retire => never,
         };
-        if let Err((is_unprocessed, status)) = ended {
-            self.calls.end(&reason(&self.origin, &status), is_unprocessed);
+        if let Err(status) = ended {
+            self.calls.break_off(&reason(&self.origin, &status));
         }
     }
 }
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        self.calls.end(&Reason::Unreachable(format!("{}: the answer broke off", self.origin)), false);
+        self.calls.break_off(&Reason::Unreachable(format!("{}: the answer broke off", self.origin)));
     }
 }
 
@@ -327,12 +324,4 @@ fn reason(origin: &Uri, status: &Status) -> Reason {
     }
     let cause = chain(status).skip(1).last().map_or_else(|| status.message().into(), ToString::to_string);
     Reason::Unreachable(format!("{origin}: {cause}"))
-}
-
-/// HTTP/2 has two ways for a server to say that it has not processed a stream (RFC 9113, section 8.7).
-fn is_unprocessed(status: &Status) -> bool {
-    chain(status).filter_map(|cause| cause.downcast_ref::<h2::Error>()).any(|error| {
-        let refusal = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
-        error.is_remote() && error.reason() == Some(refusal)
-    })
 }

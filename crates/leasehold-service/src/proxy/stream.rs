@@ -105,16 +105,18 @@ impl Stream {
         self.change(|state| state.is_retired = true);
     }
 
-    /// Ends the calls that are left. Unless they are known to be `unprocessed`, those that were sent may have been delivered.
-    pub(super) fn end(&self, reason: &Reason, unprocessed: bool) {
+    /// Ends the calls that are left. Those that were sent may have been delivered.
+    pub(super) fn break_off(&self, reason: &Reason) {
+        self.end(|payload| payload.abandon(reason.clone()));
+    }
+
+    fn end(&self, error: impl Fn(&Payload) -> CallError) {
         let calls = self.change(|state| {
             state.is_retired = true;
             std::mem::take(&mut state.calls)
         });
         for Pending { payload, waiter, .. } in calls.into_values() {
-            let error =
-                if unprocessed { NotDelivered(reason.clone()) } else { payload.abandon(reason.clone()) };
-            let _ = waiter.send(Progress::Answered(Err(error)));
+            let _ = waiter.send(Progress::Answered(Err(error(&payload))));
         }
     }
 
@@ -178,7 +180,8 @@ impl Stream {
                 let _ = waiter.send(progress);
             }
             if has_ended || is_done {
-                self.end(&Reason::NotReady, true);
+                // The leader has said that it has answered all that it has taken.
+                self.end(|_| NotDelivered(Reason::NotReady));
             }
         }
         Ok(())

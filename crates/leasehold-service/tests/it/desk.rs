@@ -32,6 +32,8 @@ pub(crate) enum Jobs {
     /// Is answered with so many bytes.
     Download(usize, Reply<String>),
     Upload(String, Reply<usize>),
+    /// Writes `recorded` into the journal, whatever the text.
+    Record(String, Reply<()>),
     DescribeUpload(String, Reply<Description>),
     /// The actor sends itself so many chores of ten seconds, one after the other. If the flag is set, the last one fails.
     Chores(u32, bool),
@@ -145,6 +147,10 @@ impl Actor for Desk {
                 reply.send("x".repeat(bytes));
             }
             Jobs::Upload(text, reply) => reply.send(text.len()),
+            Jobs::Record(_, reply) => {
+                (self.journal)("recorded");
+                reply.send(());
+            }
             Jobs::Chores(chores, fails) => me.cast(Msg::Chore(chores, fails))?,
         }
         Ok(())

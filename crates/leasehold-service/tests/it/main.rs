@@ -12,6 +12,7 @@ mod extension;
 mod feeds;
 mod formats;
 mod handoff_trace;
+mod intermediaries;
 mod local;
 mod overload;
 mod processes;
