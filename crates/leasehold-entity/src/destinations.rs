@@ -106,34 +106,32 @@ impl Storage {
         Ok(has_table)
     }
 
+    /// Whether there is a table of messages. Only a yes is taken from memory, because a wrong no would drop a write. While the
+    /// database fails, this waits.
+    pub(crate) async fn has_messages(&self) -> bool {
+        self.0.destinations.has_table() || until_answered(|| self.find_messages()).await
+    }
+
     /// Fails if there is no table for these rows, or one is for a kind that the database has never had. While the database fails,
     /// this waits.
     pub(crate) async fn check_destinations(&self, sent: &[NewMessage]) -> Result<(), StorageError> {
-        let destinations = &self.0.destinations;
+        if !self.has_messages().await {
+            let why = "the database has no table for messages, timers and tasks: call `Storage::install` as the owner of its tables, or \
+                have the text of `Storage::postgres_sql` run again";
+            return Err(StorageError::Config(why.into()));
+        }
         let unknown = || {
-            let known = lock(&destinations.known);
+            let known = lock(&self.0.destinations.known);
             sent.iter().map(|new| new.kind).find(|kind| !known.contains_key(*kind))
         };
-        let mut pauses = None;
-        loop {
-            let (found, missing) = if !destinations.has_table() {
-                let why = "the database has no table for messages, timers and tasks: call `Storage::install` as the owner of its tables, or \
-                    have the text of `Storage::postgres_sql` run again";
-                (self.find_messages().await, why.to_owned())
-            } else if let Some(kind) = unknown() {
-                let why = format!(
+        while let Some(kind) = unknown() {
+            if !until_answered(|| self.find_group(kind)).await {
+                return Err(StorageError::Config(format!(
                     "this database has never had entities of the kind `{kind}`: serve it before you send to it"
-                );
-                (self.find_group(kind).await, why)
-            } else {
-                return Ok(());
-            };
-            match found {
-                Ok(true) => {}
-                Ok(false) => return Err(StorageError::Config(missing)),
-                Err(_) => sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await,
+                )));
             }
         }
+        Ok(())
     }
 
     async fn find_group(&self, kind: &str) -> Result<bool, Fault> {
@@ -156,6 +154,16 @@ impl Storage {
             (to.is_full, to.full_keys) = (admitted >= MAX_WAITING, full_keys.into_iter().collect());
         }
         Ok(())
+    }
+}
+
+async fn until_answered<F: Future<Output = Result<bool, Fault>>>(ask: impl Fn() -> F) -> bool {
+    let mut pauses = retry_pauses();
+    loop {
+        match ask().await {
+            Ok(answer) => return answer,
+            Err(_) => sleep(pauses.next_delay()).await,
+        }
     }
 }
 

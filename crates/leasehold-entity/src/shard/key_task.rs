@@ -122,7 +122,7 @@ impl KeyTask {
         if let Some(Some(receipt)) = self.receipts.get(&call.id) {
             let reply = receipt::reply_for(receipt, variant);
             self.report(&span, "call", if reply.is_ok() { "repeated" } else { "failed" }, Duration::ZERO);
-            return self.submit(Writes::default(), Vec::new(), span, AfterCommit::Answer(call.inner, reply));
+            return self.submit(Submission::default(), span, AfterCommit::Answer(call.inner, reply));
         }
 
         if call.is_watch {
@@ -144,38 +144,28 @@ impl KeyTask {
                     ),
                     false => AfterCommit::Watch(call.inner, outcome.reply),
                 };
-                self.submit(Writes::default(), Vec::new(), span, then);
+                self.submit(Submission::default(), span, then);
             }
             Ok(outcome) => {
                 // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have one.
                 let has_receipt = outcome.has_effect() || call.attempt != Attempt::First;
                 let reply = outcome.reply.clone();
-                let (writes, events) = self.writes(outcome, &span);
+                let mut submission = self.submission(outcome, &span);
                 let is_kept = call.attempt == Attempt::Once
-                    && writes.mail.as_ref().is_none_or(|mail| mail.erasure.is_none());
+                    && submission.writes.mail.as_ref().is_none_or(|mail| mail.erasure.is_none());
                 let keep = if is_kept { self.shard.kind.settings.keep_receipts } else { KEEP_RECEIPT };
-                let receipt = has_receipt.then(|| Receipt {
+                submission.writes.receipt = has_receipt.then(|| Receipt {
                     id: call.id.clone(),
                     reply: receipt::encode(&reply, variant),
                     keep,
                 });
-                if let Some(receipt) = &receipt
-                    && let Some(known) = self.receipts.get_mut(&receipt.id)
-                {
-                    *known = Some(receipt.reply.clone());
-                }
-                let writes = Writes { receipt, held_bytes: reply.len(), ..writes };
+                submission.writes.held_bytes = reply.len();
                 call.inner.begin();
-                self.submit(writes, events, span, AfterCommit::Answer(call.inner, Ok(reply)));
+                self.submit(submission, span, AfterCommit::Answer(call.inner, Ok(reply)));
             }
             // An error may reveal uncommitted state, so it waits like a reply.
             Err(reason @ Reason::Turn(_)) => {
-                self.submit(
-                    Writes::default(),
-                    Vec::new(),
-                    span,
-                    AfterCommit::Answer(call.inner, Err(reason)),
-                );
+                self.submit(Submission::default(), span, AfterCommit::Answer(call.inner, Err(reason)));
             }
             Err(reason) => call.inner.refuse(reason),
         }
@@ -239,14 +229,13 @@ impl KeyTask {
         match self.turn(stored, Trigger::Alarm, &span).await {
             Ok(mut outcome) => {
                 outcome.alarm.get_or_insert(None);
-                let (writes, events) = self.writes(outcome, &span);
-                self.submit(writes, events, span, AfterCommit::Release(running, again));
+                self.submit(self.submission(outcome, &span), span, AfterCommit::Release(running, again));
             }
             Err(Reason::Turn(error)) => {
                 let lease = self.shard.owner.term.name();
                 tracing::warn!(target: TARGET, %lease, error, failures = again.failures, "an alarm has failed, and will come again");
                 let writes = Writes { alarm: Some(Some(again)), ..Writes::default() };
-                self.submit(writes, Vec::new(), span, AfterCommit::Release(running, again));
+                self.submit(writes.into(), span, AfterCommit::Release(running, again));
             }
             Err(_) => {}
         }
@@ -327,9 +316,10 @@ impl KeyTask {
     async fn admit(&self, mail: &mut Option<Box<Mail>>, trigger: Trigger<'_>) -> Result<(), Reason> {
         let storage = &self.shard.kind.storage;
         // Without the table, there is nothing to cancel.
-        mail.take_if(|mail| {
-            mail.sent.is_empty() && mail.erasure.is_none() && !storage.0.destinations.has_table()
-        });
+        let only_cancels = mail.as_ref().is_some_and(|mail| mail.sent.is_empty() && mail.erasure.is_none());
+        if only_cancels && !storage.has_messages().await {
+            *mail = None;
+        }
         let Some(mail) = mail else { return Ok(()) };
         storage.check_destinations(&mail.sent).await.map_err(turn_error)?;
         // Other turns are never refused, because two full mailboxes could then block each other.
@@ -339,15 +329,12 @@ impl KeyTask {
         Ok(())
     }
 
-    /// What a turn writes without its receipt, and its events. It must be submitted next, since its memo is kept here.
-    fn writes(
+    /// Without the turn's receipt.
+    fn submission(
         &self,
         Outcome { state, memo, alarm, mail, events, .. }: Outcome,
         span: &Span,
-    ) -> (Writes, Vec<Bytes>) {
-        if memo.is_some() {
-            self.update(|active| active.memo = memo);
-        }
+    ) -> Submission {
         let mail = mail.map(|mut mail| {
             if !mail.sent.is_empty() {
                 mail.trace = trace_text(&self.shard.kind.instruments.context_of(span));
@@ -356,7 +343,7 @@ impl KeyTask {
             Arc::from(mail)
         });
         let alarm = alarm.map(|delay| delay.map(|delay| self.alarm_in(delay, 0)));
-        (Writes { state, alarm, mail, ..Writes::default() }, events)
+        Submission { writes: Writes { state, alarm, mail, ..Writes::default() }, memo, events }
     }
 
     /// Awaits `work` until `give_up` has a reason. Meanwhile, queued calls that can no longer be answered are refused.
@@ -450,8 +437,14 @@ impl KeyTask {
     }
 
     /// Makes the turn's state the key's, and passes the turn to the committer.
-    fn submit(&mut self, mut writes: Writes, events: Vec<Bytes>, span: Span, then: AfterCommit) {
+    fn submit(&mut self, Submission { mut writes, memo, events }: Submission, span: Span, then: AfterCommit) {
+        if let Some(receipt) = &writes.receipt
+            && let Some(known) = self.receipts.get_mut(&receipt.id)
+        {
+            *known = Some(receipt.reply.clone());
+        }
         self.update(|active| {
+            active.memo = memo.or_else(|| active.memo.take());
             active.state = writes.state.clone().or_else(|| active.state.take());
             active.has_changed |= writes.state.is_some();
             active
@@ -538,6 +531,20 @@ impl Active {
             }
         }
         replies
+    }
+}
+
+/// All that a turn leaves. The key knows none of it until it is submitted, so it can be dropped at any time.
+#[derive(Default)]
+struct Submission {
+    writes: Writes,
+    memo: Option<Box<Memo>>,
+    events: Vec<Bytes>,
+}
+
+impl From<Writes> for Submission {
+    fn from(writes: Writes) -> Self {
+        Self { writes, ..Self::default() }
     }
 }
 

@@ -3,12 +3,12 @@
 use crate::cluster::{Cluster, SHARDS, group, network};
 use leasehold::{BoxError, Node, shards::Shards};
 use leasehold_entity::{Entities, Entity, Host, Run, Storage, Task, Turn};
-use leasehold_service::{CallError, Reply, call, protocol};
+use leasehold_service::{CallError, Network, Reply, call, protocol};
 use leasehold_testkit::steps::eventually;
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{Arc, Mutex},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 use tokio::sync::Semaphore;
 
@@ -34,6 +34,9 @@ pub(crate) enum Step {
     SendToOtherKind(Vec<Self>),
     Timer(String, Duration, Vec<Self>),
     TimerAtNowPlus(String, Duration, Vec<Self>),
+    TimerAt(String, SystemTime, Vec<Self>),
+    /// Notes the number of the present period since 1970, and comes again at the beginning of each of so many next ones.
+    Tick(Duration, u32),
     Start(String, Job),
     Cancel(String),
     Delete,
@@ -94,6 +97,20 @@ impl<const IS_OTHER: bool> Entity for Agent<IS_OTHER> {
                 Step::TimerAtNowPlus(name, delay, steps) => {
                     turn.timer_at(name, turn.now() + delay, Msg::Do(steps));
                 }
+                Step::TimerAt(name, time, steps) => turn.timer_at(name, time, Msg::Do(steps)),
+                Step::Tick(period, more) => {
+                    let number =
+                        turn.now().duration_since(SystemTime::UNIX_EPOCH)?.as_millis() / period.as_millis();
+                    self.log.push(number.to_string());
+                    if more > 0 {
+                        let next = Duration::from_millis(((number + 1) * period.as_millis()).try_into()?);
+                        turn.timer_at(
+                            "tick",
+                            SystemTime::UNIX_EPOCH + next,
+                            Msg::Do(vec![Step::Tick(period, more - 1)]),
+                        );
+                    }
+                }
                 Step::Start(name, job) => turn.start(name, JobOf(job)),
                 Step::Cancel(name) => turn.cancel(name),
                 Step::Delete => turn.delete(),
@@ -152,11 +169,28 @@ impl Agents {
         world: &Arc<World>,
         set: impl FnOnce(Host<Agent<IS_OTHER>>) -> Host<Agent<IS_OTHER>>,
     ) -> Self {
-        let (node, name) = (cluster.node(id).await, Agent::<IS_OTHER>::KIND);
-        let (network, host) = (network(&node).await, set(storage.host(world.clone())));
+        let node = cluster.node(id).await;
+        Self::serve(node.clone(), network(&node).await, storage, world, set).await
+    }
+
+    pub(crate) async fn serve<const IS_OTHER: bool>(
+        node: Node,
+        network: Network,
+        storage: Storage,
+        world: &Arc<World>,
+        set: impl FnOnce(Host<Agent<IS_OTHER>>) -> Host<Agent<IS_OTHER>>,
+    ) -> Self {
+        let (name, host) = (Agent::<IS_OTHER>::KIND, set(storage.host(world.clone())));
         let shards = host.serve(&network, group(&node, name, SHARDS)).await.unwrap();
         eventually("it leads a shard", async || !shards.leading().is_empty()).await;
         Self { node, storage, shards, all: Entities::new(&network, name, SHARDS).unwrap() }
+    }
+
+    /// Moves all shards to `other`.
+    pub(crate) async fn drain_to(&self, other: &Self) {
+        other.shards.set_weight(1);
+        self.shards.set_weight(0);
+        eventually("all shards have moved", async || other.shards.leading().len() == SHARDS as usize).await;
     }
 
     pub(crate) async fn tell(&self, key: &str, steps: impl Into<Vec<Step>>) -> Result<(), CallError> {

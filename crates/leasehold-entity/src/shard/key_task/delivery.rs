@@ -126,17 +126,17 @@ impl KeyTask {
             is_named: row.name.is_some(),
             permit: None,
         };
-        let (writes, events) = match self.turn(stored, trigger, &span).await {
+        let submission = match self.turn(stored, trigger, &span).await {
             Ok(mut outcome) => {
                 let mail = outcome.mail.get_or_insert_default();
                 mail.handled = Some(row.id);
                 mail.hops = if is_child { row.hops.saturating_add(1) } else { 1 };
-                self.writes(outcome, &span)
+                self.submission(outcome, &span)
             }
             Err(Reason::Turn(error)) => {
                 // The later messages wait for this one.
                 page.rows.retain(|later| row.name.is_some() || later.name.is_some());
-                (delivery.failure(&self.shard, &error), Vec::new())
+                delivery.failure(&self.shard, &error).into()
             }
             Err(_) => return,
         };
@@ -154,6 +154,6 @@ impl KeyTask {
             self.page = Some(page);
             self.update(|active| active.queue.insert(active.queue.len().min(1), Job::Row));
         }
-        self.submit(writes, events, span, AfterCommit::Delivered(delivery));
+        self.submit(submission, span, AfterCommit::Delivered(delivery));
     }
 }
