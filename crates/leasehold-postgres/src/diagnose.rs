@@ -1,6 +1,8 @@
 //! Finds server settings that endanger leases.
 
-use crate::{error::Fault, pool::Pool, pooler::POOLER_NOTICE, statements::Statements};
+use crate::{
+    error::Fault, layout::lagging_sequence, pool::Pool, pooler::POOLER_NOTICE, statements::Statements,
+};
 use leasehold_core::{Finding, Severity, driver::DriverError};
 use std::{collections::HashMap, fmt::Write};
 
@@ -33,7 +35,9 @@ const OLD_SECS: i64 = 3_600;
 /// Settings and conditions that endanger leases, the worst first.
 pub(crate) async fn diagnose(pool: &Pool) -> Result<Vec<Finding>, DriverError> {
     let mut facts = HashMap::new();
-    for sql in [SETTINGS, CONDITIONS, NOTIFY_QUEUE_SQL] {
+    let sequence =
+        format!("SELECT 'lagging-sequence', ids {}", lagging_sequence(pool.server.config.schema()));
+    for sql in [SETTINGS, CONDITIONS, NOTIFY_QUEUE_SQL, &sequence] {
         for row in pool.ask(pool.quick(), &Statements::read(sql.to_owned()), &[]).await?.rows {
             let (name, value): (String, Option<String>) =
                 (row.try_get(0).map_err(Fault::from)?, row.try_get(1).map_err(Fault::from)?);
@@ -94,6 +98,13 @@ fn check_facts(facts: &HashMap<String, String>) -> Vec<Finding> {
         let text = "default_transaction_read_only is on for this user, so no lease can be acquired. Turn it off for \
                     the user or the database.";
         add(Severity::Danger, "read-only", text.to_owned());
+    }
+    if let Some(sequence) = fact("lagging-sequence") {
+        let text = format!(
+            "The sequence {sequence} is behind its table, as after logical replication, so new candidates and messages \
+             overtake earlier ones. Run `leasehold doctor --migrate` as its owner."
+        );
+        add(Severity::Warning, "sequence-behind", text);
     }
     if fact("fsync") == Some("off") {
         let text = "fsync is off. A crash of the machine may damage the whole database, including leases and fence \

@@ -75,7 +75,9 @@ pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
     let connection = server.connect(None, None).await?;
     // Without a transaction, which a pooler in statement mode refuses.
     if let Ok(SchemaContent::Version(LAYOUT_VERSION)) = find(&connection, server.config.schema()).await {
-        return Ok(());
+        let advance =
+            format!("SELECT pg_catalog.setval(ids, highest) {}", lagging_sequence(server.config.schema()));
+        return Ok(connection.execute(&advance).await?);
     }
     // Every pooler keeps a transaction on one session. The lock ends with the transaction, and allows one migration at
     // a time.
@@ -103,6 +105,18 @@ pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
         connection.execute("ROLLBACK").await.ok();
     }
     done
+}
+
+/// The end of a query that has a row if the sequence `ids` is behind the `highest` of the numbers that order candidates and
+/// messages. Logical replication leaves it so. Only a role that may set the sequence gets an answer.
+pub(crate) fn lagging_sequence(schema: &Schema) -> String {
+    let schema = schema.quoted();
+    format!(
+        "FROM pg_catalog.pg_get_serial_sequence('{schema}.entry', 'created') ids, LATERAL (\
+           SELECT pg_catalog.max(created) AS highest FROM {schema}.entry \
+           WHERE collection OPERATOR(pg_catalog.=) ANY ('{{candidate,message}}') AND pg_catalog.has_sequence_privilege(ids, 'UPDATE')) e \
+         WHERE CASE WHEN highest IS NOT NULL THEN highest OPERATOR(pg_catalog.>) COALESCE(pg_catalog.pg_sequence_last_value(ids), 0) END"
+    )
 }
 
 /// Checks whether the store can be used.

@@ -31,7 +31,9 @@ const ODD: &str = "a\u{1b}[2J\u{9b}\u{202e}\r\nb";
 /// The commands of the runbook.
 const WITH_POSTGRES: [&str; 2] = [
     r#"pg_dump --dbname "$DATABASE" --format=custom --schema=leasehold_entity --file entities.dump"#,
-    r#"pg_restore --dbname "$DATABASE" --clean --if-exists --single-transaction entities.dump"#,
+    r#"pg_restore --file entities.sql entities.dump &&
+  psql "$DATABASE" --single-transaction --set ON_ERROR_STOP=1 --quiet \
+    --command 'DROP SCHEMA IF EXISTS leasehold_entity CASCADE' --file entities.sql"#,
 ];
 const WITH_SQLITE: [&str; 2] = [
     r#"sqlite3 app.db '.timeout 5000' "VACUUM INTO 'entities.backup'""#,
@@ -184,7 +186,7 @@ impl Site {
         };
         let script = format!("PATH=\"$0:$PATH\"; {line}");
         let (code, _, err) = output(shell.current_dir(self.files.path("")).args(["-c", &script]).arg(tools));
-        assert_eq!((code, &*err), (0, ""), "{line}");
+        assert!(code == 0 && (err.is_empty() || err.starts_with("NOTICE:  drop cascades")), "{line}: {err}");
     }
 }
 
@@ -213,6 +215,8 @@ fn entities_are_operated_in_postgres_by_a_role_with_the_printed_rights() {
     let server = site.server.as_ref().unwrap();
     server.sql(&site.text(&format!("doctor --print-sql --role app --store {app} --database {app}")));
     operate(&site);
+
+    a_backup_of_earlier_tables_is_restored_after_their_upgrade(&site, &owner);
 
     site.sql("REVOKE DELETE ON @message FROM app; DROP INDEX @receipt_key");
     site.sql("BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'forgotten'");
@@ -350,6 +354,25 @@ fn a_backup_is_restored(site: &Site, mut service: Service) -> Service {
     assert_eq!((service.items("ada"), stored()), (vec![ODD.to_owned()], before));
     assert!(!site.text("doctor").contains("warning"));
     service
+}
+
+fn a_backup_of_earlier_tables_is_restored_after_their_upgrade(site: &Site, owner: &str) {
+    // What the releases 0.1.5 and 0.1.4 lack.
+    for earlier in [
+        "DROP FUNCTION @advance_ids CASCADE",
+        "DROP TABLE @message, @lease_store; DROP FUNCTION @advance_ids",
+    ] {
+        let keys = site.text("entity list cart");
+        site.sql(earlier);
+        site.follow(WITH_POSTGRES[0]);
+        site.text(&format!("doctor --migrate --database {owner}"));
+        site.sql("DELETE FROM @state");
+        site.follow(WITH_POSTGRES[1]);
+        assert!(site.text("doctor").contains("old-tables"));
+        site.text(&format!("doctor --migrate --database {owner}"));
+        assert!(!site.text("doctor").contains("warning"));
+        assert!(keys.lines().count() > 1000 && site.text("entity list cart") == keys);
+    }
 }
 
 fn nothing_comes_back_after_an_erasure(site: &Site, service: Service) {

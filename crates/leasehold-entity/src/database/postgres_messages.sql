@@ -1,8 +1,13 @@
 -- Messages, timers and tasks. Replicas of release 0.1.4 ignore them.
 <<messages>>
+DECLARE
+  patience text := current_setting('lock_timeout');
 BEGIN
-EXIT messages WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1) OR to_regclass('@schema@.message') IS NOT NULL;
+-- The tables of release 0.1.5 lack the trigger, and get the functions anew.
+EXIT messages WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1)
+  OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('@schema@.message') AND tgname = 'advance_ids');
 
+IF to_regclass('@schema@.message') IS NULL THEN
 -- The sender's commit inserts a row, and the receiver's commit deletes it.
 CREATE TABLE @schema@.message (
   id          bigint GENERATED ALWAYS AS IDENTITY (CACHE 1) PRIMARY KEY,
@@ -52,6 +57,31 @@ CREATE OR REPLACE FUNCTION @schema@.send(kind text, key text, message text) RETU
   AS $$ SELECT @schema@.send($1, $2, $3::pg_catalog.json) $$;
 CREATE OR REPLACE FUNCTION @schema@.send(kind text, key text, message jsonb) RETURNS void LANGUAGE sql
   AS $$ SELECT @schema@.send($1, $2, $3::pg_catalog.json) $$;
+@grants of message@END IF;
+
+-- A mailbox is in the order of its ids. Logical replication copies the rows without the sequence, which would then issue lower ids.
+-- Senders need no right on the sequence, or on this function.
+CREATE OR REPLACE FUNCTION @schema@.advance_ids() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER @settings@ AS $$
+DECLARE
+  ids regclass := pg_get_serial_sequence(TG_RELID::regclass::text, 'id');
+  issued bigint;
+  highest bigint;
+BEGIN
+  -- The table may have got another owner than this function.
+  IF has_sequence_privilege(ids, 'UPDATE') THEN
+    issued := coalesce(pg_sequence_last_value(ids), 0);
+    highest := (SELECT id FROM @schema@.message WHERE id > issued ORDER BY id DESC LIMIT 1);
+    -- Mostly, another sender has taken that id meanwhile.
+    IF highest > coalesce(pg_sequence_last_value(ids), 0) THEN
+      PERFORM pg_advisory_xact_lock(hashtextextended('leasehold ids', TG_RELID::bigint));
+      IF highest > coalesce(pg_sequence_last_value(ids), 0) THEN
+        RAISE LOG 'the sequence % was behind its table, and goes on from %', ids, setval(ids, highest);
+      END IF;
+    END IF;
+  END IF;
+  RETURN NULL;
+END $$;
 
 -- `commit_batch`, and the messages of the parts that it has written: those that they have handled, the new ones, and as JSON the
 -- rarer changes.
@@ -71,6 +101,7 @@ DECLARE
   moment timestamptz := clock_timestamp();
   deleted bigint;
   ignored text;
+  places tid[];
   e record;
 BEGIN
   FOR at_position, its_fence, its_process, its_sequence IN SELECT * FROM @schema@.commit_batch(
@@ -86,12 +117,17 @@ BEGIN
   BEGIN
     -- The keys are compared because ids can return after a restore.
     IF updates IS NOT NULL THEN
+      PERFORM FROM json_to_recordset(updates::json) u(part bigint, id bigint), LATERAL (
+        SELECT FROM @schema@.message WHERE id = ANY (ARRAY[u.id]) AND u.part <> ALL (unwritten) FOR NO KEY UPDATE) t;
+      -- An update may wait for another commit that extends the table.
+      ignored := set_config('lock_timeout', '500ms', true);
       UPDATE @schema@.message t SET due_at = moment + u.millis * interval '1 ms', failures = u.failures, error = u.error,
           body = coalesce(u.body, t.body), version = coalesce(u.version, t.version), trace = coalesce(u.trace, t.trace),
           task = CASE WHEN u.body IS NULL THEN t.task END
         FROM json_to_recordset(updates::json)
           u(part bigint, key text, id bigint, millis bigint, failures bigint, error text, body text, version bigint, trace text)
         WHERE u.part <> ALL (unwritten) AND t.id = ANY (ARRAY[u.id]) AND t.key IS NOT DISTINCT FROM u.key;
+      ignored := set_config('lock_timeout', '10ms', true);
     END IF;
     IF cardinality(h_part) > 0 THEN
       DELETE FROM @schema@.message t USING unnest(h_part, h_key, h_id) h(part, key, id)
@@ -111,9 +147,16 @@ BEGIN
           SELECT id FROM @schema@.message WHERE kind = kinds[e.part] AND slot = e.slot AND key BETWEEN e.key AND e.key
             AND name IS NULL AND due_at IS NOT NULL ORDER BY key, id
         ) || ARRAY(SELECT id FROM @schema@.message WHERE kind = kinds[e.part] AND key = e.key AND due_at IS NULL));
+        -- An expired receipt that is locked is being swept. Only the lock of another one is waited for.
+        places := ARRAY(SELECT ctid FROM @schema@.receipt WHERE key BETWEEN e.key AND e.key
+          AND kind IS NOT DISTINCT FROM kinds[e.part] AND call_id IS DISTINCT FROM e.id ORDER BY key FOR NO KEY UPDATE SKIP LOCKED);
+        places := places || ARRAY(SELECT ctid FROM @schema@.receipt WHERE key BETWEEN e.key AND e.key
+          AND kind IS NOT DISTINCT FROM kinds[e.part] AND call_id IS DISTINCT FROM e.id AND expires_at > clock_timestamp()
+          ORDER BY key FOR NO KEY UPDATE);
+        ignored := set_config('lock_timeout', '500ms', true);
         UPDATE @schema@.receipt SET reply = '', expires_at = least(expires_at, moment + e.millis * interval '1 ms')
-          WHERE ctid = ANY (ARRAY(SELECT ctid FROM @schema@.receipt WHERE key BETWEEN e.key AND e.key ORDER BY key))
-            AND kind IS NOT DISTINCT FROM kinds[e.part] AND call_id IS DISTINCT FROM e.id;
+          WHERE ctid = ANY (places);
+        ignored := set_config('lock_timeout', '10ms', true);
       END LOOP;
     END IF;
     -- Without a name, all timers and tasks of the key go.
@@ -218,8 +261,13 @@ BEGIN
   RETURN NEXT;
 END $$;
 
-@grants of message@EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction THEN
-  RAISE WARNING 'the table of messages was not made: %', SQLERRM;
+-- Commits queue up while this waits for a transaction that has sent a message.
+PERFORM set_config('lock_timeout', '2s', true);
+CREATE TRIGGER advance_ids BEFORE INSERT ON @schema@.message FOR EACH STATEMENT EXECUTE FUNCTION @schema@.advance_ids();
+PERFORM set_config('lock_timeout', patience, true);
+EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation OR insufficient_privilege OR read_only_sql_transaction
+  OR lock_not_available THEN
+  RAISE WARNING 'the table of messages was not made or upgraded: %', SQLERRM;
 END messages;
 
 -- Without this index, an erasure reads all receipts. Commits wait while it is built, so that is left to you if there are many.

@@ -4,7 +4,7 @@ use crate::{
     MAX_JSON_BYTES, StorageError, check_name,
     checkpoint::{SEPARATOR, key_of},
     database::{
-        CHECKPOINT, Database, Fault, FaultKind, Install, Part, State,
+        CHECKPOINT, Database, Fault, FaultKind, Install, LACKS_TRIGGER, Part, State,
         messages::{Erasure, Mail},
         slot_of,
     },
@@ -408,6 +408,11 @@ impl Admin {
             add(Warning, "no-receipt-index", &format!("{text} {} (key)", self.database.table("receipt")));
         }
         if !self.address().starts_with("sqlite:") {
+            if self.has_messages && !self.query(LACKS_TRIGGER, &[], |_| ()).await?.is_empty() {
+                let text = "The tables are those of an earlier release, so a move by logical replication reorders messages, and the \
+                    sweep of receipts can fail an erasure. Run `leasehold doctor --migrate` as their owner.";
+                add(Warning, "old-tables", text);
+            }
             let denied = self.query(DENIED, &[], Columns::get::<String>).await?.join("; ");
             if !denied.is_empty() {
                 let remedy = "`leasehold doctor --print-sql --role ROLE` prints the grants.";

@@ -6,7 +6,10 @@ use leasehold_core::{
     StoreErrorKind,
 };
 use leasehold_postgres::{PostgresStore, Schema, grants_sql, layout_sql, migrate};
-use leasehold_testkit::postgres::{PgBouncer, PoolMode, Postgres, PostgresServer};
+use leasehold_testkit::{
+    postgres::{PgBouncer, PoolMode, Postgres, PostgresServer},
+    steps::candidacy,
+};
 
 #[tokio::test]
 async fn every_case_holds() {
@@ -22,6 +25,7 @@ async fn every_case_holds() {
         nothing_is_found_by_a_search_path(server.reset()),
         the_printed_text_is_a_guest_in_concurrent_serializable_migrations(server.reset()),
         a_lease_that_row_security_hides_is_an_error(server.reset()),
+        a_sequence_that_a_copy_lacks_is_reported_and_a_migration_repairs_it(server.reset()),
     );
 }
 
@@ -36,6 +40,26 @@ async fn many_replicas_that_start_at_once_lay_it_out_once(server: &PostgresServe
     }
     assert_eq!(server.sql("SELECT count(*) FROM leasehold.layout"), "1");
     round(&open(&server.url()).await, "job").await;
+}
+
+async fn a_sequence_that_a_copy_lacks_is_reported_and_a_migration_repairs_it(server: &PostgresServer) {
+    lay_out(server).await;
+    let store = open(&server.url()).await;
+    let announce = async |replica| store.announce(&candidacy("job", replica), TTL).await.unwrap();
+    let is_reported =
+        async || store.diagnose().await.unwrap().iter().any(|found| found.code == "sequence-behind");
+    for replica in ["a", "b", "c"] {
+        announce(replica).await;
+    }
+    assert!(!is_reported().await);
+    // As logical replication leaves it.
+    server.sql("ALTER TABLE leasehold.entry ALTER created RESTART");
+    assert!(is_reported().await);
+    lay_out(server).await;
+    assert!(!is_reported().await);
+    announce("d").await;
+    let line = store.candidates(&"job".try_into().unwrap()).await.unwrap();
+    assert_eq!(line.iter().map(|entry| entry.replica.as_str()).collect::<Vec<_>>(), ["a", "b", "c", "d"]);
 }
 
 async fn a_database_without_the_schema_is_an_error_that_says_what_to_do(server: &PostgresServer) {
