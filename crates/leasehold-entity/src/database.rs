@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use leasehold::{
     shards::Layout,
-    store::{AttemptId, SystemWallClock, WallClock, backoff::Backoff, driver::link::backoff},
+    store::{AttemptId, WallClock, backoff::Backoff, driver::link::backoff},
 };
 use messages::{Backlog, Found, Mail, Message, MessageSearch, PageRead};
 use std::{
@@ -30,6 +30,9 @@ pub(crate) const CHECKPOINT: &str = "checkpoint";
 pub(crate) const SLOTS: u32 = 4096;
 /// Tells this process from another with the same fence token, which a store of leases issues if it has lost its data.
 pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
+
+/// Returns a row if the table of messages on PostgreSQL is that of release 0.1.5, whose ids can fall behind in a copy.
+pub(crate) const LACKS_TRIGGER: &str = "SELECT '' WHERE NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('@message') AND tgname = 'advance_ids')";
 
 pub(crate) fn slot_of(key: &str) -> u32 {
     static LAYOUT: LazyLock<Layout> =
@@ -63,10 +66,8 @@ pub(crate) trait Database: Send + Sync {
     /// The name under which users find one of the tables.
     fn table(&self, name: &str) -> String;
 
-    /// What handlers see as the time.
-    fn clock(&self) -> Arc<dyn WallClock> {
-        Arc::new(SystemWallClock)
-    }
+    /// The time by which its alarms and timers are due. Handlers see no other.
+    fn clock(&self) -> Arc<dyn WallClock>;
 
     /// Whether there is a table that release 0.1.4 does not make. It can come and go at any time, by an installation or a restore.
     fn has_table<'a>(&'a self, _name: &'a str) -> Answer<'a, bool> {

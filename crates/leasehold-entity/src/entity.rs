@@ -100,7 +100,8 @@ impl<E: Entity> Turn<E> {
         &self.setup.shared
     }
 
-    /// The time of day. With the database `memory:`, and in a [`TestEntity`](crate::TestEntity), it follows tokio's clock, which
+    /// The time of day by the database's clock, within a round trip. In the turn of a timer, it is not before that timer's time.
+    /// With the database `memory:`, and in a [`TestEntity`](crate::TestEntity), it follows tokio's clock, which
     /// may be paused.
     #[must_use]
     pub fn now(&self) -> SystemTime {

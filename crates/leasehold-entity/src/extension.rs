@@ -52,6 +52,15 @@ pub struct Fate {
     pub failure: Option<Failure>,
 }
 
+/// A database like `memory:` whose time begins at `start`, and its clock.
+#[cfg(feature = "sqlite")]
+pub async fn in_memory(
+    start: std::time::SystemTime,
+) -> Result<(Storage, Arc<dyn WallClock>), crate::StorageError> {
+    let database = Arc::new(crate::database::sqlite::Sqlite::in_memory(start).await?);
+    Ok((Storage::new(database.clone()), database.clock()))
+}
+
 /// The database of `storage`, as another process would use it. `decide` sees each request.
 pub fn intercept(storage: &Storage, decide: impl Fn(&Request) -> Fate + Send + Sync + 'static) -> Storage {
     Storage::new(Arc::new(Intercepted { storage: storage.clone(), decide: Box::new(decide) }))

@@ -46,10 +46,8 @@ impl Replica {
     /// # Errors
     /// Without the feature `sqlite`.
     pub async fn in_memory() -> Result<Self, BoxError> {
-        Ok(Self {
-            storage: Storage::connect("memory:").await?,
-            service: service::Replica::in_memory().await?,
-        })
+        let storage = Storage::connect("memory:").await?;
+        Ok(Self { service: service::Replica::in_memory_with(storage.0.database.clock()).await?, storage })
     }
 
     /// Like [`Host::serve`], but the replica keeps the group, and you get the proxy.

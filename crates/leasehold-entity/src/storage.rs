@@ -135,7 +135,10 @@ pub(crate) async fn open_database(url: &str, install: Install) -> Result<Arc<dyn
         |feature| format!("enable the feature `{feature}` of the crate leasehold-entity for this address");
     let problem = match url.split_once(':').map_or("", |(scheme, _)| scheme) {
         #[cfg(feature = "sqlite")]
-        "memory" => return Ok(Arc::new(crate::database::sqlite::Sqlite::in_memory().await?)),
+        "memory" => {
+            use leasehold::store::{SystemWallClock, WallClock};
+            return Ok(Arc::new(crate::database::sqlite::Sqlite::in_memory(SystemWallClock.time()).await?));
+        }
         #[cfg(feature = "sqlite")]
         "sqlite" => return Ok(Arc::new(crate::database::sqlite::Sqlite::open(url, install).await?)),
         #[cfg(feature = "postgres")]

@@ -6,10 +6,11 @@ use crate::{Network, NetworkError, Proxy, Publisher, ServiceMessage, Sharded, TA
 use environment::Environment;
 use futures_util::{FutureExt, future::Shared};
 use leasehold::{
-    BoxError, ElectionBuilder, MemoryStore, Node, Stopped, Term, TokioClock, WorkResult,
+    BoxError, ElectionBuilder, MemoryStore, Node, Stopped, Term, TestWallClock, TokioClock, WorkResult,
     ractor::Actor,
     shards::ShardsBuilder,
     shutdown::{Signals, on_signal},
+    store::{SystemWallClock, WallClock},
 };
 use std::{
     any::Any,
@@ -107,13 +108,20 @@ impl Replica {
         Self { node, network, stop_within: STOP_WITHIN, is_ready: Arc::default(), owned: Arc::default() }
     }
 
-    /// For tests: a replica without sockets, whose store is its own and follows tokio's clock, which may be paused.
+    /// For tests: a replica without sockets, whose store is its own. That and its time of day follow tokio's clock, which may be paused.
     ///
     /// # Errors
     /// If its node or its network cannot start.
     pub async fn in_memory() -> Result<Self, BoxError> {
+        Self::in_memory_with(Arc::new(TestWallClock::starting_at(SystemWallClock.time()))).await
+    }
+
+    /// For `leasehold-entity`, whose database has the time of day.
+    #[doc(hidden)]
+    pub async fn in_memory_with(wall_clock: Arc<dyn WallClock>) -> Result<Self, BoxError> {
         let clock = Arc::new(TokioClock::new());
-        let node = Node::builder(Arc::new(MemoryStore::new(clock.clone()))).clock(clock).start().await?;
+        let node = Node::builder(Arc::new(MemoryStore::new(clock.clone()))).clock(clock);
+        let node = node.wall_clock(wall_clock).start().await?;
         let network = Network::builder(&node, Transport::in_process()).start().await?;
         Ok(Self::new(node, network))
     }

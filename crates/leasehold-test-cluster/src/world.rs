@@ -11,10 +11,10 @@ use crate::{
 };
 use futures_util::future::LocalBoxFuture;
 use leasehold::{
-    BoxError, MemoryStore, Node, TestWallClock, TokioClock,
-    store::{LeaseStore, ManualClock, StoreErrorKind},
+    BoxError, MemoryStore, Node, TokioClock,
+    store::{LeaseStore, ManualClock, StoreErrorKind, WallClock},
 };
-use leasehold_entity::Storage;
+use leasehold_entity::extension::in_memory;
 use leasehold_service::{Network, extension};
 use leasehold_testkit::{Fault as StoreFault, Faults, FaultyStore, faults::Mix};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
@@ -63,8 +63,8 @@ pub(crate) struct World {
     store: MemoryStore,
     store_clock: ManualClock,
     store_faults: RefCell<Vec<(Host, Faults)>>,
-    /// These follow the clock of the test's runtime, and so are made on it.
-    timed: OnceCell<(Database, TestWallClock)>,
+    /// The database, and the time of day of all. They follow the clock of the test's runtime, and so are made on it.
+    timed: OnceCell<(Database, Arc<dyn WallClock>)>,
 }
 
 enum Exit {
@@ -104,9 +104,8 @@ impl World {
         test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
     ) -> Result<(), BoxError> {
         let mut client = Process::new(async {
-            let database = Database::new(Storage::connect("memory:").await?, self.active().clone());
-            let _ =
-                self.timed.set((database, TestWallClock::starting_at(SystemTime::UNIX_EPOCH + BEGINNING)));
+            let (storage, clock) = in_memory(SystemTime::UNIX_EPOCH + BEGINNING).await?;
+            let _ = self.timed.set((Database::new(storage, self.active().clone()), clock));
             test(&Cluster::new(self.clone(), self.connect(CLIENT, self.node(CLIENT).await?).await?)).await
         });
         // Ahead of real time, at which the clock of each later process begins.
@@ -222,7 +221,7 @@ impl World {
         self.update_store_faults();
         let (_, wall_clock) = self.timed.get().expect("the client is made first");
         let node = Node::builder(store).replica(name(host)).clock(Arc::new(TokioClock::new()));
-        Ok(node.wall_clock(Arc::new(wall_clock.clone())).start().await?)
+        Ok(node.wall_clock(wall_clock.clone()).start().await?)
     }
 
     async fn connect(&self, host: Host, node: Node) -> Result<Replica, BoxError> {

@@ -8,6 +8,7 @@
 //!
 //! A session's time limit covers a whole request, even while its bytes still flow. So batches must be made to fit it.
 
+mod clock;
 mod messages;
 
 use super::{
@@ -18,8 +19,12 @@ use super::{
 };
 use crate::{StorageError, TARGET, lock};
 use bytes::Bytes;
+use clock::DatabaseClock;
 use futures_util::FutureExt;
-use leasehold::{shards::Layout, store::StoreErrorKind};
+use leasehold::{
+    shards::Layout,
+    store::{StoreErrorKind, WallClock},
+};
 use leasehold_postgres::{
     Config, Schema,
     extension::{Failure, Query, Session, may_hide_rows},
@@ -68,6 +73,7 @@ pub(crate) struct Postgres {
     /// For all that no call waits for.
     background: Session,
     thorough_until: Mutex<Instant>,
+    clock: Arc<DatabaseClock>,
     assign: Function,
     commit: Function,
     read: Function,
@@ -97,7 +103,7 @@ impl Function {
             let (setting, parameters) =
                 (setting.replace("@has_policies@", has_policies), parameters.join(", "));
             let sql = format!(
-                "SELECT /* {name}() */ f.*, g.unfinished, g.hidden FROM (SELECT {setting}, {check}) g LEFT JOIN LATERAL \
+                "SELECT /* {name}() */ f.*, g.unfinished, g.hidden, now() AS began FROM (SELECT {setting}, {check}) g LEFT JOIN LATERAL \
                  (SELECT * FROM \"{schema}\".{name}({parameters}) WHERE g.unfinished IS NULL AND g.hidden IS NULL OFFSET 0) f ON true"
             );
             Query::new(sql, types, place)
@@ -212,6 +218,7 @@ impl Postgres {
             schema,
             may_identify_server: false,
             thorough_until: Mutex::new(Instant::now()),
+            clock: Arc::new(DatabaseClock::new()),
         };
         if install == Install::Always || install == Install::ByAddress && database.background.migrates() {
             let install = Query::new(install_sql(config.schema().as_str())?, &[], None);
@@ -242,6 +249,9 @@ impl Postgres {
                     let remedy = "call `Storage::install` or run `leasehold doctor --migrate --database URL` as their owner, or have \
                         the text of `Storage::postgres_sql` run again";
                     tracing::warn!(target: TARGET, remedy, "the tables of the entities cannot yet keep messages, or refuse a second store of leases");
+                } else if !self.query(super::LACKS_TRIGGER, &[]).await?.is_empty() {
+                    let remedy = "run `leasehold doctor --migrate --database URL` as their owner";
+                    tracing::warn!(target: TARGET, remedy, "the tables of the entities would reorder messages after a move by logical replication");
                 } else if !self.has_table("receipt_key").await? {
                     let remedy =
                         format!("CREATE INDEX CONCURRENTLY receipt_key ON {} (key)", self.table("receipt"));
@@ -292,7 +302,8 @@ impl Postgres {
         function: &Function,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
-        let is_thorough = Instant::now() < *lock(&self.thorough_until);
+        let sent = Instant::now();
+        let is_thorough = sent < *lock(&self.thorough_until);
         let mut rows =
             self.send(on, if is_thorough { &function.thorough } else { &function.cheap }, values).await?;
         if rows.first().is_some_and(|first| matches!(first.try_get("unfinished"), Ok(Some("")))) {
@@ -300,6 +311,7 @@ impl Postgres {
             rows = self.send(on, &function.thorough, values).await?;
         }
         let first = rows.first().ok_or_else(|| schema_fault("no row"))?;
+        self.clock.observe(first.try_get("began").map_err(schema_fault)?, sent);
         if let Some(table) = first.try_get::<_, Option<&str>>("unfinished").map_err(schema_fault)? {
             return Err(self.obstacle(table, "has no primary key; a restore may be running"));
         }
@@ -456,6 +468,10 @@ impl Database for Postgres {
 
     fn table(&self, name: &str) -> String {
         format!("{}.{name}", self.schema)
+    }
+
+    fn clock(&self) -> Arc<dyn WallClock> {
+        self.clock.clone()
     }
 
     fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {

@@ -45,11 +45,10 @@ pub(crate) struct Sqlite {
 }
 
 impl Sqlite {
-    /// Its clock follows tokio's, so that tests need not wait for alarms.
-    pub(crate) async fn in_memory() -> Result<Self, StorageError> {
+    /// Its time begins at `start`, and follows tokio's clock, so that tests need not wait for alarms.
+    pub(crate) async fn in_memory(start: SystemTime) -> Result<Self, StorageError> {
         let connection = Connection::open_in_memory().map_err(|error| fault("memory:", &error))?;
-        let (writer, clock) =
-            (Arc::new(Mutex::new(connection)), TestWallClock::starting_at(SystemWallClock.time()));
+        let (writer, clock) = (Arc::new(Mutex::new(connection)), TestWallClock::starting_at(start));
         Self { address: "memory:".into(), reader: writer.clone(), writer, clock: Arc::new(clock) }
             .install()
             .await
