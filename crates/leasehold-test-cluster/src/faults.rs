@@ -119,7 +119,11 @@ impl Fault {
                 (Kind::Firewall { is_silent: flag, stops_itself, breaks_connections }, false)
             }
             11 => (Kind::CutLinks, true),
-            12 => (Kind::CutLinkTo((host + rng.random_range(1..=replicas)) % (replicas + 1)), false),
+            12 => {
+                let other =
+                    (u16::from(host) + u16::from(rng.random_range(1..=replicas))) % (u16::from(replicas) + 1);
+                (Kind::CutLinkTo(other as Host), false)
+            }
             13 | 14 => (Kind::StoreDown { hangs: flag }, true),
             15 => (Kind::LossyStore, true),
             16 => (Kind::DatabaseDown { hangs: flag }, true),
@@ -161,4 +165,15 @@ impl fmt::Display for Fault {
             kind => write!(f, "{host}: {kind:?}"),
         }
     }
+}
+
+#[test]
+fn each_replica_of_the_largest_cluster_is_cut_off_from_another_host() {
+    let rng = &mut <StdRng as rand::SeedableRng>::seed_from_u64(0);
+    let cuts = (0..10_000).filter_map(|_| match Fault::any(rng, 200) {
+        Fault { host: Some(host), kind: Kind::CutLinkTo(other) } => Some((host, other)),
+        _ => None,
+    });
+    let cuts: Vec<_> = cuts.collect();
+    assert!(cuts.len() > 100 && cuts.iter().all(|(host, other)| host != other && *other <= 200));
 }
