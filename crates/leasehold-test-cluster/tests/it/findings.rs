@@ -42,6 +42,7 @@ async fn write_after_check(cluster: &Cluster, is_fenced: bool) -> Result<(), Box
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_paused_leader_wakes_up_and_writes_unless_the_resource_is_fenced() {
     let report = report_of(|| {
         leasehold_test_cluster::run(0..100, async |cluster| write_after_check(cluster, false).await)

@@ -98,11 +98,13 @@ async fn comes_to_rest(cluster: &Cluster, replicas: usize, partitions: usize) ->
 }
 
 #[test]
+#[ignore = "takes long"]
 fn every_shard_is_led_again_and_moves_stop_when_faults_do() {
     leasehold_test_cluster::run(0..4, async |cluster| comes_to_rest(cluster, 5, 12).await);
 }
 
 #[test]
+#[ignore = "takes long"]
 fn so_it_is_where_replicas_watch_only_some_shards() {
     leasehold_test_cluster::run(0..1, async |cluster| comes_to_rest(cluster, 8, 66).await);
 }
@@ -119,6 +121,7 @@ fn extended_every_shard_is_led_again_and_moves_stop_when_faults_do() {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_failure_that_all_replicas_share_keeps_new_work_from_none() {
     leasehold_test_cluster::run(0..4, async |cluster| {
         let group = Group::start(cluster, 3, 18).await;

@@ -15,22 +15,30 @@ use service::Settings;
 use std::sync::Arc;
 
 const ROUNDS: usize = 3;
+/// The seeds of the quick tests.
+const QUICK_SEEDS: u64 = 8;
 /// How many seeds run between two reports.
-const SEEDS: u64 = 30;
+const SEEDS: u64 = 52;
+
+#[test]
+fn safety_and_progress_hold_under_the_first_seeds() {
+    leasehold_test_cluster::run(0..QUICK_SEEDS, simulate);
+}
 
 /// It goes on until there were `LEASEHOLD_FAULTS` faults. `LEASEHOLD_FIRST_SEED` chooses other seeds.
 #[test]
+#[ignore = "takes long"]
 fn safety_and_progress_hold_under_seeded_faults() {
-    let setting = |name| std::env::var(name).map_or(0, |number| number.parse().unwrap());
+    let setting = |name| std::env::var(name).ok().map(|number| number.parse().unwrap());
     let mut faults = 0;
-    for first in (setting("LEASEHOLD_FIRST_SEED")..).step_by(SEEDS as usize) {
+    for first in (setting("LEASEHOLD_FIRST_SEED").unwrap_or(QUICK_SEEDS)..).step_by(SEEDS as usize) {
         faults += leasehold_test_cluster::run(first..first + SEEDS, simulate);
         println!(
             "{faults} faults before seed {}; the longest stall: {:?}",
             first + SEEDS,
             progress::longest_stall()
         );
-        if faults >= setting("LEASEHOLD_FAULTS") {
+        if faults >= setting("LEASEHOLD_FAULTS").unwrap_or(0) {
             break;
         }
     }

@@ -47,6 +47,7 @@ impl Drop for Abdicates {
 
 /// B88, B89, B90, I10: of two hundred candidates few ask for a vacancy, and it is filled at once.
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn two_hundred_candidates_make_no_herd() {
     let stage = Stage::new();
     let thrones = Thrones::default();

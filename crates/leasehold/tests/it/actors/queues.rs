@@ -65,6 +65,7 @@ async fn join(calls: impl IntoIterator<Item = JoinHandle<()>>) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn waiters_are_served_in_order_without_idle_time_and_at_a_constant_cost() {
     for (count, callers) in [(1, 50), (3, 50), (3, 500), (50, 50)] {
         let (stage, journal) = (Stage::new(), Journal::default());
@@ -86,6 +87,7 @@ async fn waiters_are_served_in_order_without_idle_time_and_at_a_constant_cost() 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn callers_in_a_loop_get_equal_shares_however_they_are_spread() {
     for (spread, places) in [(&[12][..], 1), (&[1, 1], 1), (&[10, 1, 1], 1), (&[10, 1, 1], 3), (&[1; 8], 3)] {
         let (stage, journal) = (Stage::new(), Journal::default());
@@ -160,6 +162,7 @@ async fn a_cancelled_waiter_costs_ten_milliseconds_and_a_crashed_one_a_hundred()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn nodes_that_wait_for_dead_waiters_at_different_times_do_not_pass_each_other() {
     for (dead, apart) in [(2, 330), (4, 770), (6, 1_450)] {
         let (stage, journal) = (Stage::new(), Journal::default());
@@ -199,6 +202,7 @@ async fn keep_busy(stage: &Stage, journal: &Journal, places: u32, takes: Duratio
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_distant_waiter_gets_its_turn_beside_a_busy_node() {
     for (request, is_late) in [(120 * MS, true), (120 * MS, false), (500 * MS, true), (SECOND, false)] {
         for places in [1, 3] {

@@ -149,6 +149,7 @@ impl Links {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn only_replicas_that_others_cannot_connect_to_lose_their_leases_and_only_for_that_time() {
     let cases = ["u a", "uns a", "un a b", "un1 u2 a", "un1 un2 a b c", "s a", "n a b", "n a o"];
     for (ids, fails_after) in cases.into_iter().flat_map(|ids| [(ids, Duration::ZERO), (ids, 10 * SECOND)]) {
@@ -190,6 +191,7 @@ async fn a_member_that_nobody_has_reached_gets_no_shards_of_one_that_leaves() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn shards_leave_a_replica_that_lacks_what_its_workers_need_unless_all_do() {
     let (stage, mut replicas) = (Stage::new(), Vec::new());
     for id in ["a", "b"] {

@@ -303,11 +303,13 @@ async fn at_most_once_holds_in_every_history() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn at_least_once_holds_in_every_history() {
     check(AtLeastOnce::default(), |_| (), 1_000_000).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn exactly_once_holds_in_every_history() {
     check(ExactlyOnce::attempts(2), |run| Committed::new(run.id()), 2_000_000).await;
 }

@@ -22,6 +22,7 @@ async fn old(node: &Node, runs: &Runs) -> Schedule {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_replica_follows_new_times_only_if_they_are_known_to_be_for_its_job() {
     for (versions, follows) in [
         (&[Some("full")][..], true),

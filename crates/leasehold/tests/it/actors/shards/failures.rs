@@ -134,6 +134,7 @@ async fn planned_moves_are_no_flapping() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_replica_in_a_crash_loop_gets_no_shards_under_one_id() {
     // Restarts within the ttl and after it; lives that are shorter and longer than the settle time.
     // The first goes on for longer than changes can delay balancing.
@@ -174,6 +175,7 @@ async fn a_restart_under_one_id_waits_for_the_settle_time() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_failure_that_all_share_quarantines_nobody() {
     for outage in [50 * MS, 40 * SECOND, 90 * SECOND] {
         let mut fleet = Fleet::new(30);

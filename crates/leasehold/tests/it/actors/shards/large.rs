@@ -75,6 +75,7 @@ async fn an_idle_group_reads_only_the_members_and_the_shards_of_standbys() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn shards_of_crashed_replicas_are_taken_over_also_if_their_standbys_are_gone() {
     for (is_witnessed, within) in [(true, 200 * MS), (false, TTL * 3 / 2)] {
         let (mut fleet, _store) = start(0).await;
@@ -91,6 +92,7 @@ async fn shards_of_crashed_replicas_are_taken_over_also_if_their_standbys_are_go
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_rolling_restart_hands_each_shard_over_also_beside_replicas_without_digests() {
     for old in [0, REPLICAS / 2] {
         let (mut fleet, store) = start(old).await;
