@@ -7,7 +7,7 @@ use super::panic_text;
 use crate::support::{reply::Callback, supervision::is_kill};
 use futures_util::FutureExt;
 use leasehold_core::sync::lock;
-use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, ActorStatus, SupervisionEvent};
 use std::{
     panic::AssertUnwindSafe,
     sync::{Arc, Mutex},
@@ -110,7 +110,8 @@ impl<A: Actor> Actor for Supervised<A> {
         state: &mut A::State,
     ) -> Outcome {
         if event.actor_cell().is_some_and(|from| from.is_message_type_of::<Never>() == Some(true)) {
-            *lock(&self.cause) = None;
+            // The probe may be that of an earlier child than the one for which the actor drains.
+            lock(&self.cause).take_if(|_| me.get_status() != ActorStatus::Draining);
             return Ok(());
         }
         let cause = match &event {

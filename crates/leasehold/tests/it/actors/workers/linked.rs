@@ -23,6 +23,8 @@ enum Plan {
     Links(&'static Self),
     /// Drains when that child ends.
     LinksAndDrains(&'static Self),
+    /// Links two children that end at once, and drains when the second has.
+    LinksTwoAndDrains(&'static Self),
     /// Lets that child end, and is stopped from outside later.
     Outlives(&'static Self),
     /// Stops with that child, and says that its work is done.
@@ -46,15 +48,16 @@ impl Worker for Planned {
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for Planned {
     type Msg = Act;
-    type State = ();
+    type State = bool;
     type Arguments = ();
 
-    async fn pre_start(&self, me: ActorRef<Act>, (): ()) -> Result<(), BoxError> {
-        Ok(me.cast(Act)?)
+    async fn pre_start(&self, me: ActorRef<Act>, (): ()) -> Result<bool, BoxError> {
+        me.cast(Act)?;
+        Ok(false)
     }
 
     #[expect(clippy::disallowed_methods, reason = "users drain their actors")]
-    async fn handle(&self, me: ActorRef<Act>, Act: Act, (): &mut ()) -> Result<(), BoxError> {
+    async fn handle(&self, me: ActorRef<Act>, Act: Act, _: &mut bool) -> Result<(), BoxError> {
         sleep(SECOND).await;
         match self.0 {
             Fails => return Err("planned".into()),
@@ -66,11 +69,18 @@ impl Actor for Planned {
             Links(child) | LinksAndDrains(child) | Outlives(child) | FinishesWith(child) => {
                 Actor::spawn_linked(None, Self(*child, self.1.clone()), (), me.get_cell()).await?;
             }
+            LinksTwoAndDrains(child) => {
+                for _ in 0..2 {
+                    Actor::spawn_linked(None, Self(*child, self.1.clone()), (), me.get_cell()).await?;
+                }
+                // Both events wait meanwhile.
+                sleep(2 * SECOND).await;
+            }
         }
         Ok(())
     }
 
-    async fn post_stop(&self, _: ActorRef<Act>, (): &mut ()) -> Result<(), BoxError> {
+    async fn post_stop(&self, _: ActorRef<Act>, _: &mut bool) -> Result<(), BoxError> {
         if matches!(self.0, FailsInStop) { Err("planned".into()) } else { Ok(()) }
     }
 
@@ -79,12 +89,13 @@ impl Actor for Planned {
         &self,
         me: ActorRef<Act>,
         event: SupervisionEvent,
-        (): &mut (),
+        has_seen_one: &mut bool,
     ) -> Result<(), BoxError> {
         assert_eq!(event.actor_cell().unwrap().is_message_type_of::<Act>(), Some(true), "not its child");
         match (self.0, &event) {
             (_, SupervisionEvent::ActorStarted(_)) => {}
-            (LinksAndDrains(_), _) => me.drain()?,
+            (LinksTwoAndDrains(_), _) if !std::mem::replace(has_seen_one, true) => {}
+            (LinksAndDrains(_) | LinksTwoAndDrains(_), _) => me.drain()?,
             (Outlives(_), _) => drop(me.exit_after(SECOND)),
             (FinishesWith(_), _) => {
                 self.1.work_ended(WorkEnd::Finished);
@@ -110,7 +121,7 @@ impl Actor for Defaults {
     }
 }
 
-const ENDS: [(Plan, &str); 18] = [
+const ENDS: [(Plan, &str); 19] = [
     (Fails, "failed"),
     (Panics, "failed"),
     (FailsInStop, "failed"),
@@ -122,6 +133,7 @@ const ENDS: [(Plan, &str); 18] = [
     (Links(&Panics), "failed"),
     (Links(&FailsInStop), "failed"),
     (LinksAndDrains(&Fails), "failed"),
+    (LinksTwoAndDrains(&Fails), "failed"),
     (Links(&IsKilled), "killed"),
     (Links(&StopsWithReason), "finished"),
     (Outlives(&Fails), "finished"),
