@@ -217,6 +217,7 @@ fn entities_are_operated_in_postgres_by_a_role_with_the_printed_rights() {
     operate(&site);
 
     a_backup_of_earlier_tables_is_restored_after_their_upgrade(&site, &owner);
+    an_upgrade_that_is_left_out_fails(&site, &owner);
 
     site.sql("REVOKE DELETE ON @message FROM app; DROP INDEX @receipt_key");
     site.sql("BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'forgotten'");
@@ -373,6 +374,16 @@ fn a_backup_of_earlier_tables_is_restored_after_their_upgrade(site: &Site, owner
         assert!(!site.text("doctor").contains("warning"));
         assert!(keys.lines().count() > 1000 && site.text("entity list cart") == keys);
     }
+}
+
+fn an_upgrade_that_is_left_out_fails(site: &Site, owner: &str) {
+    let migrate = format!("doctor --migrate --database {owner}");
+    site.sql("DROP FUNCTION @advance_ids CASCADE");
+    site.fails("doctor --migrate", 69, "this role does not own them");
+    site.sql("BEGIN; SELECT @send('cart', 'ada', '1'); PREPARE TRANSACTION 'sender'");
+    site.fails(&migrate, 69, "an open transaction has sent a message");
+    site.sql("ROLLBACK PREPARED 'sender'");
+    site.text(&migrate);
 }
 
 fn nothing_comes_back_after_an_erasure(site: &Site, service: Service) {

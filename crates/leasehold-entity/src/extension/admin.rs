@@ -388,6 +388,23 @@ impl Admin {
         if self.has_messages { Ok(()) } else { Err(Error::Unavailable(format!("{} {why}", self.address()))) }
     }
 
+    /// Fails unless an installation has had its effect. PostgreSQL only warns if it leaves an upgrade out.
+    pub async fn need_upgraded_tables(&self) -> Result<()> {
+        self.need_messages()?;
+        let why = "still has the tables of an earlier release: this role does not own them, or an open transaction has sent a \
+            message. Run this again as their owner, when that transaction has ended";
+        if self.lacks_trigger().await? {
+            Err(Error::Unavailable(format!("{} {why}", self.address())))
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn lacks_trigger(&self) -> Result<bool> {
+        let can_have = self.has_messages && !self.address().starts_with("sqlite:");
+        Ok(can_have && !self.query(LACKS_TRIGGER, &[], |_| ()).await?.is_empty())
+    }
+
     /// What is wrong with the tables, beyond what keeps them from being opened.
     pub async fn diagnose(&self) -> Result<Vec<Finding>> {
         const DENIED: &str = "SELECT concat(string_agg(p, ', '), ' on ', t)
@@ -408,7 +425,7 @@ impl Admin {
             add(Warning, "no-receipt-index", &format!("{text} {} (key)", self.database.table("receipt")));
         }
         if !self.address().starts_with("sqlite:") {
-            if self.has_messages && !self.query(LACKS_TRIGGER, &[], |_| ()).await?.is_empty() {
+            if self.lacks_trigger().await? {
                 let text = "The tables are those of an earlier release, so a move by logical replication reorders messages, and the \
                     sweep of receipts can fail an erasure. Run `leasehold doctor --migrate` as their owner.";
                 add(Warning, "old-tables", text);

@@ -13,8 +13,7 @@ pub(super) struct Report {
 
 pub(super) async fn migrate(url: &str) -> Result<Exit, Exit> {
     let admin = Admin::open(url, true).await?;
-    // PostgreSQL only warns a role that may not upgrade the tables.
-    admin.need_messages()?;
+    admin.need_upgraded_tables().await?;
     Ok(say::answer(&format!("{} has the tables of entities of this version\n", admin.address()), Exit::Done))
 }
 
