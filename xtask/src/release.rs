@@ -39,10 +39,10 @@ fn features() -> Result<Verdict> {
 }
 
 fn faults() -> Result<Verdict> {
-    let line = "test --locked --profile simulation --package leasehold-test-cluster --test it stack:: -- --include-ignored --nocapture";
-    step::run(
-        step::cargo().args(gate::words(line)).env("LEASEHOLD_FAULTS", "100000").env_remove("LEASEHOLD_SEED"),
-    )?;
+    let line = "test --locked --profile simulation --package leasehold-test-cluster --test it -- --ignored --nocapture";
+    let mut tests = step::cargo();
+    tests.args(gate::words(line)).args(["stack::", "mailroom::each"]).env_remove("LEASEHOLD_SEED");
+    step::run(tests.env("LEASEHOLD_FAULTS", "100000").env("LEASEHOLD_SEEDS", "500"))?;
     Ok(OK)
 }
 

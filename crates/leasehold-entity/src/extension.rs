@@ -7,7 +7,7 @@ use crate::{
     Storage,
     database::{
         AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, OwnerRow, Part, Read, Record, Table,
-        messages::{Backlog, Found, MessageSearch},
+        messages::{Backlog, Found, MessageSearch, Update},
     },
 };
 use leasehold::{shards::Layout, store::WallClock};
@@ -31,6 +31,19 @@ pub struct Request {
     pub keys: Vec<Arc<str>>,
     /// Of the states that it writes.
     pub bytes: usize,
+    pub carries: Carries,
+}
+
+/// What a commit has.
+#[derive(Debug, Default)]
+pub struct Carries {
+    /// The receipt of a call.
+    pub receipt: bool,
+    /// The result of a task.
+    pub result: bool,
+    pub checkpoint: bool,
+    /// The key of the receiver of its first message.
+    pub receiver: Option<Arc<str>>,
 }
 
 /// How a request fails.
@@ -77,7 +90,10 @@ impl Intercepted {
     }
 
     fn without_keys<'a, T: Send + 'a>(&self, verb: Verb, request: Answer<'a, T>) -> Answer<'a, T> {
-        meet((self.decide)(&Request { verb, keys: Vec::new(), bytes: 0 }), request)
+        meet(
+            (self.decide)(&Request { verb, keys: Vec::new(), bytes: 0, carries: Carries::default() }),
+            request,
+        )
     }
 }
 
@@ -134,8 +150,16 @@ impl Database for Intercepted {
         let states = parts.iter().filter(|part| &*part.kind != CHECKPOINT).flat_map(|part| &part.states);
         let bytes = states.clone().flat_map(|(_, state)| state).map(|state| state.json.len()).sum();
         let keys = states.map(|(key, _)| key.clone()).collect();
+        let mut mail = parts.iter().flat_map(|part| &part.mail);
+        let mut sent = mail.clone().flat_map(|(_, mail)| &mail.sent);
+        let carries = Carries {
+            receiver: sent.find(|new| new.name.is_none()).map(|new| new.key.clone()),
+            receipt: parts.iter().any(|part| !part.receipts.is_empty()),
+            result: mail.any(|(_, mail)| matches!(mail.update, Some(Update::Result { .. }))),
+            checkpoint: parts.iter().any(|part| &*part.kind == CHECKPOINT && !part.states.is_empty()),
+        };
         let (fate, database) =
-            ((self.decide)(&Request { verb: Verb::Commit, keys, bytes }), self.inner().clone());
+            ((self.decide)(&Request { verb: Verb::Commit, keys, bytes, carries }), self.inner().clone());
         let commit = Box::pin(async move { database.commit(parts).await });
         let Some(delay) = fate.runs_after.filter(|delay| *delay > fate.answers_after) else {
             return meet(fate, commit);
@@ -150,8 +174,8 @@ impl Database for Intercepted {
 
     fn read(&self, reads: Vec<Read>) -> Answer<'_, Vec<Option<Record>>> {
         let states = reads.iter().filter(|read| matches!(read.of, Table::State) && &*read.kind != CHECKPOINT);
-        let request =
-            Request { verb: Verb::Read, keys: states.map(|read| read.key.clone()).collect(), bytes: 0 };
+        let keys = states.map(|read| read.key.clone()).collect();
+        let request = Request { verb: Verb::Read, keys, bytes: 0, carries: Carries::default() };
         meet((self.decide)(&request), Box::pin(async move { self.inner().read(reads).await }))
     }
 

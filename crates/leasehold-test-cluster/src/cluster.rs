@@ -1,21 +1,20 @@
 //! What a test is given.
 
 use crate::{
-    faults::{Fault, Host, Kind, millis},
-    lock,
+    faults::{Fault, Host, Kind, Origin, name},
     log::LOG,
-    world::{Machine, Main, Status, TICK, World},
+    round::Repertoire,
+    world::{Machine, Main, Status, World},
 };
-use futures_util::future::join_all;
 use leasehold::BoxError;
 use leasehold_entity::Replica;
-use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{any::Any, cell::RefCell, fmt, ops::Deref, rc::Rc, time::Duration};
 use tokio::time::{sleep, timeout};
 
 const MAX_REPLICAS: usize = 200;
-/// The time that each replica has to stop in a rolling restart, and to start.
-const RESTART_STEP: Duration = Duration::from_secs(10);
+/// The time that a replica has for an orderly stop, as in `Replica::run`.
+const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// The time that `main` has without faults.
 const START_WITHIN: Duration = Duration::from_secs(120);
 /// The bound of I20, at the default ttl.
@@ -28,6 +27,7 @@ const RECOVERY: Duration = Duration::from_secs(75);
 pub struct Cluster {
     world: Rc<World>,
     client: Replica,
+    repertoire: Repertoire,
     rng: RefCell<StdRng>,
 }
 
@@ -41,13 +41,14 @@ impl Deref for Cluster {
 
 impl Cluster {
     pub(crate) fn new(world: Rc<World>, client: Replica) -> Self {
-        Self { rng: RefCell::new(StdRng::seed_from_u64(world.seed)), world, client }
+        let mut rng = StdRng::seed_from_u64(world.trial.seed);
+        Self { repertoire: Repertoire::choose(&mut rng), rng: rng.into(), world, client }
     }
 
     /// The seed of this run. Choose the workload by it.
     #[must_use]
     pub fn seed(&self) -> u64 {
-        self.world.seed
+        self.world.trial.seed
     }
 
     /// Adds replicas, and waits until `main` has returned on each. What it returns, such as an election, is kept until the
@@ -64,18 +65,19 @@ impl Cluster {
         replicas: usize,
         main: impl AsyncFn(Replica) -> Result<T, BoxError> + 'static,
     ) {
-        let main = Rc::new(main);
-        let main: Rc<Main> = Rc::new(move |replica| {
-            let main = main.clone();
-            Box::pin(async move { Ok(Box::new(main(replica).await?) as Box<dyn Any>) })
-        });
-        let first = self.world.machines.borrow().len();
-        assert!(replicas <= MAX_REPLICAS - first, "a test cluster has at most {MAX_REPLICAS} replicas");
-        self.world
-            .machines
-            .borrow_mut()
-            .extend((0..replicas).map(|_| Machine { main: main.clone(), status: Status::Down }));
-        self.until_all_run().await;
+        let (main, program) = (erase(main), self.world.replicas());
+        assert!(
+            replicas <= MAX_REPLICAS - usize::from(program),
+            "a test cluster has at most {MAX_REPLICAS} replicas"
+        );
+        self.world.machines.borrow_mut().extend((0..replicas).map(|_| Machine {
+            main: main.clone(),
+            program,
+            status: Status::Down,
+        }));
+        for host in program + 1..=self.world.replicas() {
+            self.until_up(host).await;
+        }
     }
 
     /// Runs `work` under one [round of faults](Self::disturb) after the other. Then it [heals](Self::heal) the cluster, and gives it
@@ -103,7 +105,8 @@ impl Cluster {
         output
     }
 
-    /// Ends all faults, and runs a round of 2 to 8 new ones, or a rolling restart among them. That takes about 15 s.
+    /// Ends the faults of the last round, and runs a new one. Some of its faults come at random times, and others wait for a commit, a
+    /// step of a handoff, or the end of a task or a job. That takes 15 s to a minute.
     ///
     /// Some of them are still in force when this returns, but they leave the store, the database and one replica of each `start` working.
     /// So your service should work too, apart from one entity, whose row the database may refuse.
@@ -111,130 +114,146 @@ impl Cluster {
     /// # Panics
     /// If there is no replica.
     pub async fn disturb(&self) {
-        let (mut rng, replicas) = self.begin_round();
-        let ((spared, has_witness), mut at) = (self.spare(&mut rng), Duration::ZERO);
-        let planned: Vec<_> = (0..rng.random_range(2..=8))
-            .map(|_| {
-                let fault = Fault::any(&mut rng, replicas);
-                let longest = [500, 5000, 20_000][rng.random_range(0..3)];
-                let (length, lasts) = (
-                    millis(&mut rng, 20..=longest),
-                    fault.may_last(&spared, has_witness) && rng.random_bool(0.6),
-                );
-                at += millis(&mut rng, 0..=2000);
-                (at, fault, (!lasts).then_some(length))
-            })
-            .collect();
-        let faults = join_all(planned.into_iter().map(async |(at, fault, length)| {
-            sleep(at).await;
-            let number = self.begin(fault);
-            if let Some(length) = length {
-                sleep(length).await;
-                self.end(number);
-            }
-        }));
-        let (restarts, rest) = (rng.random_bool(0.1), millis(&mut rng, 0..=8000));
-        tokio::join!(faults, self.restart_each(if restarts { replicas } else { 0 }));
-        sleep(rest).await;
+        self.repertoire.play(&self.world, &mut self.begin_round()).await;
     }
 
-    /// Ends all faults, and makes links, the store or the database slow, for one replica or for all. Nothing is broken.
+    /// Ends the faults of the last round, and makes links, the store or the database slow, for one replica or for all. Nothing is broken.
     ///
     /// # Panics
     /// If there is no replica.
     pub fn slow_down(&self) {
-        let (mut rng, replicas) = self.begin_round();
+        let mut rng = self.begin_round();
         for _ in 0..rng.random_range(1..=3) {
-            self.begin(Fault::slow(&mut rng, replicas, 300));
-        }
-    }
-
-    /// Ends all faults, and waits until all replicas run. Leases that were lost may not be held again yet.
-    ///
-    /// # Panics
-    /// If a `main` has not succeeded after two simulated minutes.
-    pub async fn heal(&self) {
-        self.end_all();
-        self.until_all_run().await;
-    }
-
-    /// Adds a line to the list of faults that a failure prints, for what your test does.
-    pub fn note(&self, text: impl fmt::Display) {
-        LOG.with_borrow_mut(|log| log.push(false, &text.to_string()));
-    }
-
-    /// A round has random numbers of its own, so it is the same however the one before it went.
-    fn begin_round(&self) -> (StdRng, Host) {
-        self.end_all();
-        let replicas = self.world.machines.borrow().len();
-        assert!(replicas > 0, "faults need a replica: call `Cluster::start` first");
-        (StdRng::seed_from_u64(self.rng.borrow_mut().random()), replicas as Host)
-    }
-
-    async fn restart_each(&self, replicas: Host) {
-        for host in 1..=replicas {
-            let number =
-                self.begin(Fault { host: Some(host), kind: Kind::Shutdown { within: RESTART_STEP } });
-            // Another fault may keep it from stopping or from starting.
-            let _ = timeout(RESTART_STEP, self.until(usize::from(host) - 1, Status::Down)).await;
-            self.end(number);
-            let _ = timeout(RESTART_STEP, self.until(usize::from(host) - 1, Status::Up)).await;
-        }
-    }
-
-    fn begin(&self, fault: Fault) -> u64 {
-        let number = self.world.faults.get();
-        self.world.faults.set(number + 1);
-        self.note(format_args!("+ {fault}"));
-        lock(&self.world.active().0).push((number, fault));
-        self.world.update_store_faults();
-        number
-    }
-
-    fn end(&self, number: u64) {
-        for (_, fault) in lock(&self.world.active().0).extract_if(.., |(other, _)| *other == number) {
-            self.note(format_args!("- {fault}"));
-        }
-        self.world.update_store_faults();
-    }
-
-    fn end_all(&self) {
-        if !std::mem::take(&mut *lock(&self.world.active().0)).is_empty() {
-            self.note("all faults end");
-            self.world.update_store_faults();
-        }
-    }
-
-    async fn until_all_run(&self) {
-        let replicas = self.world.machines.borrow().len();
-        for index in 0..replicas {
-            let is_up = timeout(START_WITHIN, self.until(index, Status::Up)).await.is_ok();
-            assert!(
-                is_up,
-                "`main` of r{} keeps failing or does not return; let it return what must be kept",
-                index + 1
+            self.world.begin(
+                self.world.next_origin(),
+                Fault::slow(&mut rng, self.world.replicas(), 300),
+                None,
             );
         }
     }
 
-    /// One or two replicas of each program, and whether there are two of each.
-    fn spare(&self, rng: &mut StdRng) -> (Vec<Host>, bool) {
-        let (machines, wants_two) = (self.world.machines.borrow(), rng.random());
-        let (mut spared, mut has_two, mut first) = (Vec::new(), true, 1);
-        for program in machines.chunk_by(|a, b| Rc::ptr_eq(&a.main, &b.main)) {
-            let (count, end) =
-                (if wants_two && program.len() > 2 { 2 } else { 1 }, first + program.len() as Host);
-            spared.extend((first..end).sample(rng, count));
-            (has_two, first) = (has_two && count == 2, end);
+    /// Ends all faults, also those of your script, and waits until all replicas run. Leases that were lost may not be held again yet.
+    ///
+    /// # Panics
+    /// If a `main` has not succeeded after two simulated minutes.
+    pub async fn heal(&self) {
+        self.world.end(|_, _| true);
+        for host in 1..=self.world.replicas() {
+            self.until_up(host).await;
         }
-        (spared, has_two)
     }
 
-    async fn until(&self, index: usize, status: Status) {
-        while self.world.machines.borrow()[index].status != status {
-            sleep(TICK).await;
+    /// Adds a line to the list of faults that a failure prints, for what your test does.
+    pub fn note(&self, text: impl fmt::Display) {
+        LOG.with_borrow_mut(|log| log.note(&text.to_string()));
+    }
+
+    /// Kills the process of a replica, such as `"r2"`. It stays down until you [restart](Self::restart) it, or [heal](Self::heal) the cluster.
+    ///
+    /// # Panics
+    /// If there is no such replica.
+    pub async fn crash(&self, replica: impl AsRef<str>) {
+        self.take_down(self.host(replica.as_ref()), Kind::Crash { with_host: false }).await;
+    }
+
+    /// Shuts a replica down in order, as on SIGTERM, and waits for its end. It has 20 s, and is killed 10 s after those. It stays down
+    /// like one that has [crashed](Self::crash).
+    ///
+    /// # Panics
+    /// If there is no such replica.
+    pub async fn stop(&self, replica: impl AsRef<str>) {
+        let stop = self.take_down(self.host(replica.as_ref()), Kind::Shutdown { within: STOP_WITHIN });
+        if timeout(STOP_WITHIN + STOP_WITHIN / 2, stop).await.is_err() {
+            self.crash(replica).await;
         }
     }
+
+    /// Stops all tasks of a replica, as SIGSTOP does, and returns when they go on. To act meanwhile, use `tokio::join!`. If you drop the
+    /// future, the pause lasts until you [restart](Self::restart) the replica, or [heal](Self::heal) the cluster.
+    ///
+    /// # Panics
+    /// If there is no such replica.
+    pub async fn pause(&self, replica: impl AsRef<str>, length: Duration) {
+        let pause = Fault { host: Some(self.host(replica.as_ref())), kind: Kind::Pause };
+        self.world.begin(Origin::Script, pause, None);
+        sleep(length).await;
+        self.world.end(|origin, fault| origin == Origin::Script && fault == pause);
+    }
+
+    /// [Stops](Self::stop) a replica if it runs, starts it again, and waits until its `main` has returned.
+    ///
+    /// # Panics
+    /// If there is no such replica, or if its `main` has not succeeded after two simulated minutes without a fault.
+    pub async fn restart(&self, replica: impl AsRef<str>) {
+        self.restart_with(replica.as_ref(), None).await;
+    }
+
+    /// [Restarts](Self::restart) these replicas one after the other with another program, which they also run after later crashes. Name
+    /// only some to keep a mixed fleet.
+    ///
+    /// # Panics
+    /// Like [`restart`](Self::restart).
+    pub async fn roll_out<T: 'static>(
+        &self,
+        replicas: impl IntoIterator<Item = impl AsRef<str>>,
+        main: impl AsyncFn(Replica) -> Result<T, BoxError> + 'static,
+    ) {
+        let main = erase(main);
+        for replica in replicas {
+            self.restart_with(replica.as_ref(), Some(main.clone())).await;
+        }
+    }
+
+    async fn restart_with(&self, replica: &str, main: Option<Rc<Main>>) {
+        let host = self.host(replica);
+        self.stop(replica).await;
+        if let Some(main) = main {
+            self.world.machines.borrow_mut()[usize::from(host) - 1].main = main;
+        }
+        self.world.end(|origin, fault| origin == Origin::Script && fault.host == Some(host));
+        self.until_up(host).await;
+    }
+
+    async fn take_down(&self, host: Host, kind: Kind) {
+        self.world.begin(Origin::Script, Fault { host: Some(host), kind }, None);
+        self.world.until(host, Status::Down).await;
+    }
+
+    fn host(&self, replica: &str) -> Host {
+        let count = self.world.replicas();
+        let found = (1..=count).find(|host| name(*host) == replica);
+        found.unwrap_or_else(|| {
+            panic!(
+                "there is no replica {replica:?}: the cluster has {count}, which are called r1, r2 and so on"
+            )
+        })
+    }
+
+    /// A round has random numbers of its own, so it is the same however the one before it went.
+    fn begin_round(&self) -> StdRng {
+        self.world.end(|origin, _| origin != Origin::Script);
+        assert!(self.world.replicas() > 0, "faults need a replica: call `Cluster::start` first");
+        StdRng::seed_from_u64(self.rng.borrow_mut().random())
+    }
+
+    /// Rounds of faults beside this may keep the replica down for any time.
+    async fn until_up(&self, host: Host) {
+        let mut faults = self.world.faults.get();
+        while timeout(START_WITHIN, self.world.until(host, Status::Up)).await.is_err() {
+            assert!(
+                std::mem::replace(&mut faults, self.world.faults.get()) < faults,
+                "`main` of r{host} keeps failing or does not return; let it return what must be kept"
+            );
+        }
+    }
+}
+
+fn erase<T: 'static>(main: impl AsyncFn(Replica) -> Result<T, BoxError> + 'static) -> Rc<Main> {
+    let main = Rc::new(main);
+    Rc::new(move |replica| {
+        let main = main.clone();
+        Box::pin(async move { Ok(Box::new(main(replica).await?) as Box<dyn Any>) })
+    })
 }
 
 impl fmt::Debug for Cluster {

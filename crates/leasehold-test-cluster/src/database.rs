@@ -1,8 +1,10 @@
 //! What the faults do to a request for the database.
 
 use crate::{
+    aim::{self, Moment},
     faults::{Active, CLIENT, Host, Kind, millis},
     lock,
+    log::LOG,
 };
 use leasehold_entity::{
     Storage,
@@ -10,6 +12,7 @@ use leasehold_entity::{
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
+    collections::HashMap,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -24,18 +27,31 @@ pub(crate) struct Database {
     faults: Active,
     /// The key that was written last while no row was bad.
     last_key: Arc<Mutex<Option<Arc<str>>>>,
+    /// By key: the replica that has last read or written it.
+    owners: Arc<Mutex<HashMap<Arc<str>, Host>>>,
 }
 
 impl Database {
     pub(crate) fn new(storage: Storage, faults: Active) -> Self {
-        Self { storage, faults, last_key: Arc::default() }
+        Self { storage, faults, last_key: Arc::default(), owners: Arc::default() }
     }
 
     /// Its tasks run on the current runtime.
     pub(crate) fn connect(&self, host: Host, seed: u64) -> Storage {
         let (faults, last_key, rng) =
             (self.faults.clone(), self.last_key.clone(), Mutex::new(StdRng::seed_from_u64(seed)));
+        let owners = self.owners.clone();
         extension::intercept(&self.storage, move |request| {
+            LOG.with_borrow_mut(|log| log.witness((request.verb as u8, &request.keys, request.bytes)));
+            if request.carries.result {
+                aim::reach(Moment::TaskEnd);
+            } else if request.verb == Verb::Commit && (!request.keys.is_empty() || request.carries.checkpoint)
+            {
+                aim::reach(Moment::BeforeCommit);
+            }
+            lock(&owners).extend(request.keys.iter().map(|key| (key.clone(), host)));
+            let receiver = request.carries.receiver.as_ref().and_then(|key| lock(&owners).get(key).copied());
+            let receiver = receiver.filter(|owner| *owner != host);
             let bad_row = faults.find(CLIENT, |kind| {
                 if let Kind::BadRow { is_rejected } = kind { Some(is_rejected) } else { None }
             });
@@ -47,10 +63,30 @@ impl Database {
                 Some(true) if request.verb == Verb::Commit => refusal(LATENCY, Failure::Rejected),
                 // Like a damaged page.
                 Some(false) => refusal(LATENCY, Failure::Unavailable),
-                _ => fate(&faults, host, request, &mut lock(&rng)),
+                _ => aim_before_answer(request, receiver, fate(&faults, host, request, &mut lock(&rng))),
             }
         })
     }
+}
+
+/// `receiver` is the other replica to which it sends a message.
+fn aim_before_answer(request: &Request, receiver: Option<Host>, fate: Fate) -> Fate {
+    let moments = [
+        (request.carries.receipt, Moment::BeforeReply),
+        (request.carries.checkpoint, Moment::AfterSave),
+        (receiver.is_some(), Moment::BeforeDelivery),
+    ];
+    for (_, moment) in
+        moments.into_iter().filter(|(is_carried, moment)| *is_carried && aim::is_awaited(*moment))
+    {
+        if let Some(runs_after) = fate.runs_after.filter(|_| fate.failure.is_none()) {
+            tokio::spawn(async move {
+                tokio::time::sleep(runs_after + Duration::from_millis(1)).await;
+                aim::reach_with(moment, receiver);
+            });
+        }
+    }
+    fate
 }
 
 const fn refusal(answers_after: Duration, failure: Failure) -> Fate {
@@ -75,7 +111,11 @@ fn fate(faults: &Active, host: Host, request: &Request, rng: &mut StdRng) -> Fat
             statement_timeout,
         ))
     });
-    let (takes, statement_timeout) = slow.unwrap_or((LATENCY, None));
+    let slow_commit = faults.find(host, |kind| match kind {
+        Kind::SlowCommits { latency } if request.verb == Verb::Commit => Some((latency, None)),
+        _ => None,
+    });
+    let (takes, statement_timeout) = slow_commit.or(slow).unwrap_or((LATENCY, None));
     match statement_timeout {
         Some(limit) if takes > limit => refusal(limit, Failure::Cancelled),
         _ if takes > RESPONSE_TIMEOUT => unanswered(Some(takes)),

@@ -41,6 +41,9 @@ pub(crate) enum Kind {
         stops_itself: bool,
         breaks_connections: bool,
     },
+    NarrowLinks {
+        bytes_per_second: u32,
+    },
     CutLinks,
     CutLinkTo(Host),
     SlowStore {
@@ -56,6 +59,10 @@ pub(crate) enum Kind {
         per_kib: Duration,
         statement_timeout: Option<Duration>,
     },
+    /// Reads are as quick as ever, so turns pile up.
+    SlowCommits {
+        latency: Duration,
+    },
     DatabaseDown {
         hangs: bool,
     },
@@ -66,11 +73,51 @@ pub(crate) enum Kind {
     BadRow {
         is_rejected: bool,
     },
+    /// Of the node's time of day.
+    ClockOffset {
+        millis: i64,
+    },
 }
 
-/// The faults that are in force, each with a number.
+impl Kind {
+    pub(crate) const NAMES: [&str; 18] = [
+        "Crash",
+        "Pause",
+        "Shutdown",
+        "SlowLinks",
+        "Firewall",
+        "NarrowLinks",
+        "CutLinks",
+        "CutLinkTo",
+        "SlowStore",
+        "StoreDown",
+        "LossyStore",
+        "SlowDatabase",
+        "SlowCommits",
+        "DatabaseDown",
+        "DatabaseRefuses",
+        "LossyDatabase",
+        "BadRow",
+        "ClockOffset",
+    ];
+
+    pub(crate) fn name(self) -> String {
+        format!("{self:?}").chars().take_while(char::is_ascii_alphabetic).collect()
+    }
+}
+
+/// Where a fault comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// With its number in the plan of the run.
+    Seed(u32),
+    /// A new round does not end it.
+    Script,
+}
+
+/// The faults that are in force.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Active(pub(crate) Arc<Mutex<Vec<(u64, Fault)>>>);
+pub(crate) struct Active(pub(crate) Arc<Mutex<Vec<(Origin, Fault)>>>);
 
 impl Active {
     /// The latest fault of `host` for which `pick` has a value.
@@ -109,7 +156,7 @@ impl Fault {
 
     pub(crate) fn any(rng: &mut StdRng, replicas: Host) -> Self {
         let (host, flag) = (rng.random_range(1..=replicas), rng.random());
-        let (kind, may_hit_all) = match rng.random_range(0..20) {
+        let (kind, may_hit_all) = match rng.random_range(0..24) {
             0..3 => return Self::slow(rng, replicas, if flag { 300 } else { 1000 }),
             3 | 4 => (Kind::Crash { with_host: flag }, false),
             5 | 6 => (Kind::Pause, false),
@@ -132,6 +179,10 @@ impl Fault {
                 (Kind::DatabaseRefuses(*verb.expect("there are three")), true)
             }
             18 => (Kind::LossyDatabase, true),
+            19 => (Kind::NarrowLinks { bytes_per_second: rng.random_range(2000..=100_000) }, true),
+            20 => (Kind::SlowCommits { latency: millis(rng, 200..=4000) }, true),
+            21 => (Kind::ClockOffset { millis: rng.random_range(-5000..=5000) }, false),
+            22 => (Kind::Pause, false),
             _ => return Self { host: None, kind: Kind::BadRow { is_rejected: flag } },
         };
         Self { host: Some(host).filter(|_| !may_hit_all || rng.random_bool(0.7)), kind }
@@ -143,7 +194,10 @@ impl Fault {
             Kind::SlowLinks { .. }
             | Kind::SlowStore { .. }
             | Kind::SlowDatabase { .. }
-            | Kind::BadRow { .. } => true,
+            | Kind::BadRow { .. }
+            | Kind::ClockOffset { .. } => true,
+            // Calls would not fit their timeouts.
+            Kind::NarrowLinks { .. } | Kind::SlowCommits { .. } => false,
             // A leader that some can reach stays.
             Kind::CutLinkTo(_) => false,
             // Two replicas that cannot reach each other need a third to tell which is cut off.
@@ -176,4 +230,11 @@ fn each_replica_of_the_largest_cluster_is_cut_off_from_another_host() {
     });
     let cuts: Vec<_> = cuts.collect();
     assert!(cuts.len() > 100 && cuts.iter().all(|(host, other)| host != other && *other <= 200));
+}
+
+#[test]
+fn each_fault_has_its_name_in_the_list() {
+    let rng = &mut <StdRng as rand::SeedableRng>::seed_from_u64(0);
+    let names: std::collections::BTreeSet<_> = (0..2000).map(|_| Fault::any(rng, 3).kind.name()).collect();
+    assert_eq!(names, Kind::NAMES.map(String::from).into());
 }

@@ -4,93 +4,60 @@
 //! the clock, the store and the database are in memory. `docs/guide/testing.md` has an example, the faults and the limits.
 //!
 //! # Map
-//! * [`run`]: runs a test with each of many seeds.
-//! * [`Cluster`]: starts the replicas of one run, and gives them faults.
-//! * [`Replica`]: the node, the network and the storage of one process.
+//! * [`run`]: runs a test with each of many seeds. [`exact_replay!`] makes each repeat exactly, and a failure small.
+//! * [`Cluster`]: starts the replicas of one run, and gives them faults, at random or by your script.
+//! * [`Replica`]: the node, the network and the storage of one process. [`abort`] ends that process from within.
 
+mod aim;
 mod cluster;
 mod database;
+#[doc(hidden)]
+pub mod extension;
 mod faults;
 mod log;
 mod network;
 mod process;
+mod replay;
+mod round;
+mod search;
+mod subprocess;
+mod trial;
 mod world;
 
 pub use cluster::Cluster;
 pub use leasehold_entity::Replica;
 
-use leasehold::{BoxError, extension::panic_text, store::sync::lock};
-use log::{LOG, Recorder};
-use std::{
-    ops::Range,
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Mutex, PoisonError},
-    thread,
-};
-use tracing::subscriber::NoSubscriber;
-use world::World;
-
-const SEED_VARIABLE: &str = "LEASEHOLD_SEED";
+use leasehold::{BoxError, store::sync::lock};
+use std::{convert::Infallible, ops::Range};
 
 /// Runs `test` once for each seed, on all cores, and returns the number of faults. Call it from an ordinary `#[test]`.
 ///
-/// A seed repeats the faults of each round, their order and the times between them. It does not repeat the order of tasks, random
-/// pauses and ids, so a failure may need several runs to show again. With the environment variable `LEASEHOLD_SEED=N`, only the
-/// seed N runs, and a failure shows the whole log.
+/// With [`exact_replay!`], a seed repeats its whole run, and a failure is shrunk to the faults that it needs. Without it, a seed
+/// repeats only the plan of its faults, so a failure may need several runs to show again. With the environment variable
+/// `LEASEHOLD_SEED=N`, only the seed N runs, and a failure shows the whole log.
 ///
 /// # Panics
 /// At the first run that returns an error or takes more than an hour of simulated time, in which a node ends by itself, or in which
-/// any task, worker or handler panics. The message has the seed, the faults in order and the last log messages. Also if `seeds` is
-/// empty. For a panic that is part of your test, use [`resume_unwind`](std::panic::resume_unwind).
+/// any task, worker or handler panics. The message has the seed, the faults in order, your own log messages and the last ones of
+/// leasehold. Also if `seeds` is empty. For a panic that is part of your test, use [`resume_unwind`](std::panic::resume_unwind).
 #[track_caller]
 pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync) -> u64 {
-    assert!(!seeds.is_empty(), "the range {seeds:?} has no seed");
-    let chosen = std::env::var(SEED_VARIABLE).ok().filter(|text| !text.trim().is_empty());
-    let chosen = chosen.map(|text| {
-        text.trim()
-            .parse::<u64>()
-            .unwrap_or_else(|_| panic!("{SEED_VARIABLE} is {text:?}, which is no number"))
-    });
-    let seeds: Mutex<Box<dyn Iterator<Item = u64> + Send>> =
-        Mutex::new(chosen.map_or_else(|| Box::new(seeds) as _, |seed| Box::new([seed].into_iter()) as _));
-    let outcome = Mutex::new(Ok(0));
-    log::record_panics();
-    let work = || {
-        let has_subscriber = tracing::dispatcher::get_default(|current| !current.is::<NoSubscriber>());
-        let _recording = (!has_subscriber).then(|| tracing::subscriber::set_default(Recorder));
-        for seed in std::iter::from_fn(|| lock(&outcome).is_ok().then(|| lock(&seeds).next())?) {
-            let result = run_seed(seed, chosen.is_some(), &test);
-            let mut outcome = lock(&outcome);
-            if let Ok(before) = *outcome {
-                *outcome = result.map(|faults| before + faults);
-            }
-        }
-    };
-    thread::scope(|scope| {
-        (0..thread::available_parallelism().map_or(1, Into::into)).for_each(|_| drop(scope.spawn(work)));
-    });
-    match outcome.into_inner().unwrap_or_else(PoisonError::into_inner) {
-        Ok(faults) => faults,
-        Err(report) => panic!("{report}"),
+    let findings = search::search(seeds, search::Goal::SmallFailure, test);
+    match findings.failure {
+        Some(report) => panic!("{report}"),
+        None => findings.faults,
     }
 }
 
-fn run_seed(
-    seed: u64,
-    shows_all: bool,
-    test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
-) -> Result<u64, String> {
-    let world = World::new(seed);
-    let result = catch_unwind(AssertUnwindSafe(|| world.run(test)));
-    let log = LOG.take();
-    let why = match result {
-        Ok(Ok(())) => return Ok(world.faults.get()),
-        Ok(Err(error)) => error.to_string(),
-        Err(panic) => panic_text("the test", &*panic).to_string(),
-    };
-    Err(format!(
-        "seed {seed} has failed:\n{}{:8.2} s  {why}\n{SEED_VARIABLE}={seed} runs it alone",
-        log.show(shows_all),
-        log.now.as_secs_f64()
-    ))
+/// Ends the process of the calling replica, as a stack overflow or a lack of memory would. It starts again a second later. Await
+/// this in a handler or a task, in place of [`std::process::abort`].
+///
+/// # Panics
+/// Outside of a replica of a test cluster.
+pub async fn abort() -> Infallible {
+    assert!(
+        world::current().is_some_and(|world| world.abort()),
+        "only a replica of a test cluster can abort"
+    );
+    std::future::pending().await
 }

@@ -1,15 +1,25 @@
 //! The faults of a run and the log messages of its replicas, in their order.
 
 use crate::faults::{Host, name};
-use std::{cell::RefCell, fmt::Write, panic, sync::Once, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    fmt::Write,
+    hash::{DefaultHasher, Hash, Hasher},
+    panic,
+    sync::Once,
+    time::Duration,
+};
 use tracing::{
     Event, Level, Metadata, Subscriber,
     field::Field,
     span::{Attributes, Id, Record},
 };
 
-/// How many of the last log messages a failure shows.
-const SHOWN: usize = 60;
+/// How many of the libraries' last log messages a failure shows.
+const SHOWN: usize = 30;
+/// What the targets of their messages begin with.
+const LIBRARIES: [&str; 4] = ["leasehold", "ractor", "h2::", "hyper"];
 
 #[derive(Default)]
 pub(crate) struct Log {
@@ -20,8 +30,10 @@ pub(crate) struct Log {
     pub(crate) is_muted: bool,
     /// The first panic of any task.
     pub(crate) panic: Option<String>,
-    /// Whether each is a log message, and its text.
+    pub(crate) reached: BTreeMap<String, u64>,
+    /// Whether each is a message of a library, and its text.
     lines: Vec<(bool, String)>,
+    digest: DefaultHasher,
 }
 
 thread_local! {
@@ -30,21 +42,36 @@ thread_local! {
 }
 
 impl Log {
-    pub(crate) fn push(&mut self, is_message: bool, text: &str) {
+    /// Adds a line that a failure always shows.
+    pub(crate) fn note(&mut self, text: &str) {
+        self.push(false, text);
+    }
+
+    fn push(&mut self, is_of_library: bool, text: &str) {
         if !self.is_muted {
-            self.lines.push((is_message, format!("{:8.2} s  {text}\n", self.now.as_secs_f64())));
+            self.witness(text);
+            self.lines.push((is_of_library, format!("{:8.2} s  {text}\n", self.now.as_secs_f64())));
         }
     }
 
+    pub(crate) fn reach(&mut self, what: &str) {
+        *self.reached.entry(what.into()).or_default() += 1;
+    }
+
+    /// Adds an event to the digest, by which two runs are compared.
+    pub(crate) fn witness(&mut self, event: impl Hash) {
+        (self.now, self.host, event).hash(&mut self.digest);
+    }
+
+    pub(crate) fn digest(&self) -> u64 {
+        self.digest.finish()
+    }
+
     pub(crate) fn show(&self, is_whole: bool) -> String {
-        let mut hidden = self
-            .lines
-            .iter()
-            .filter(|(is_message, _)| *is_message && !is_whole)
-            .count()
-            .saturating_sub(SHOWN);
-        let shown = self.lines.iter().filter(|(is_message, _)| {
-            let is_hidden = *is_message && hidden > 0;
+        let of_libraries = self.lines.iter().filter(|(is_of_library, _)| *is_of_library && !is_whole);
+        let mut hidden = of_libraries.count().saturating_sub(SHOWN);
+        let shown = self.lines.iter().filter(|(is_of_library, _)| {
+            let is_hidden = *is_of_library && hidden > 0;
             hidden -= usize::from(is_hidden);
             !is_hidden
         });
@@ -87,8 +114,9 @@ impl Subscriber for Recorder {
                 write!(fields, " {field}={value:?}")
             };
         });
+        let is_of_library = LIBRARIES.iter().any(|library| event.metadata().target().starts_with(library));
         LOG.with_borrow_mut(|log| {
-            log.push(true, &format!("    {} {}{fields}", name(log.host), event.metadata().level()));
+            log.push(is_of_library, &format!("    {} {}{fields}", name(log.host), event.metadata().level()));
         });
     }
 

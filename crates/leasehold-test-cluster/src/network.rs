@@ -3,6 +3,7 @@
 use crate::{
     faults::{Active, Host, Kind},
     lock,
+    log::LOG,
 };
 use futures_util::future::BoxFuture;
 use leasehold_service::extension::{Io, Sockets};
@@ -23,6 +24,8 @@ use tokio::{
 
 /// How often a cut link is tried again.
 const RETRANSMIT_EVERY: Duration = Duration::from_millis(200);
+/// How far a narrow link can fall behind. Its backlog outlasts the fault, and must not outlast the recovery.
+const LONGEST_BACKLOG: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(crate) struct Wires {
@@ -47,6 +50,19 @@ impl Wires {
         let of = |host| {
             self.faults
                 .find(host, |kind| if let Kind::SlowLinks { latency } = kind { Some(latency) } else { None })
+        };
+        of(from).max(of(to)).filter(|_| from != to).unwrap_or_default()
+    }
+
+    /// How long so many bytes keep a link busy.
+    fn transmission(&self, from: Host, to: Host, bytes: usize) -> Duration {
+        let of = |host| {
+            self.faults.find(host, |kind| match kind {
+                Kind::NarrowLinks { bytes_per_second } => {
+                    Some(Duration::from_secs(bytes as u64) / bytes_per_second)
+                }
+                _ => None,
+            })
         };
         of(from).max(of(to)).filter(|_| from != to).unwrap_or_default()
     }
@@ -86,7 +102,17 @@ impl Sockets for HostSockets {
             let ((up, from_dialler), (down, from_listener)) = (unbounded_channel(), unbounded_channel());
             let end = |own, peer, sent, received| -> Box<dyn Io> {
                 let (wires, dialled) = (wires.clone(), (from, to));
-                Box::new(End { wires, own, peer, dialled, sent, received, unread: None, timer: None })
+                Box::new(End {
+                    wires,
+                    own,
+                    peer,
+                    dialled,
+                    sent,
+                    received,
+                    unread: None,
+                    timer: None,
+                    busy_until: Instant::now(),
+                })
             };
             let listener = lock(&wires.listeners)
                 .get(&to)
@@ -114,6 +140,8 @@ struct End {
     unread: Option<Segment>,
     /// Made by the reader, so that it follows the clock of its process.
     timer: Option<Pin<Box<Sleep>>>,
+    /// When all that it has written will have left.
+    busy_until: Instant,
 }
 
 impl AsyncRead for End {
@@ -148,9 +176,13 @@ impl AsyncRead for End {
 impl AsyncWrite for End {
     fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         // The sender learns of a closed connection only by reading, because its link may be cut.
-        if let Some(sent) = self.sent.as_ref().filter(|_| !bytes.is_empty()) {
-            let _ =
-                sent.send((Instant::now() + self.wires.latency(self.own, self.peer), bytes.to_vec().into()));
+        let Self { wires, own, peer, sent, busy_until, .. } = self.get_mut();
+        if let Some(sent) = sent.as_ref().filter(|_| !bytes.is_empty()) {
+            LOG.with_borrow_mut(|log| log.witness(bytes));
+            let (now, takes) = (Instant::now(), wires.transmission(*own, *peer, bytes.len()));
+            *busy_until =
+                if takes.is_zero() { now } else { (now.max(*busy_until) + takes).min(now + LONGEST_BACKLOG) };
+            let _ = sent.send((*busy_until + wires.latency(*own, *peer), bytes.to_vec().into()));
         }
         Poll::Ready(Ok(bytes.len()))
     }

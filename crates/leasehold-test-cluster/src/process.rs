@@ -6,6 +6,7 @@ use crate::log::LOG;
 use futures_util::{FutureExt, StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use tokio::{
     runtime::{Builder, Runtime},
+    sync::Notify,
     time::{Instant, advance, sleep_until},
 };
 
@@ -32,8 +33,8 @@ impl<'a, T> Process<'a, T> {
         Instant::now()
     }
 
-    /// Runs from one time to another. Timers that were due before `from` fire at once. Returns the result of its main future.
-    pub(crate) fn run(&mut self, from: Instant, until: Instant) -> Option<T> {
+    /// Runs from one time to another, or until an `interrupt`. Timers that were due before `from` fire at once. Returns the result of its main future.
+    pub(crate) fn run(&mut self, from: Instant, until: Instant, interrupt: &Notify) -> Option<T> {
         self.runtime.block_on(async {
             if let Some(missed) =
                 from.checked_duration_since(Instant::now()).filter(|missed| !missed.is_zero())
@@ -43,6 +44,7 @@ impl<'a, T> Process<'a, T> {
             // In this order, because tokio forgets to wake a future that yields in the last poll of `block_on`.
             tokio::select! {
                 biased;
+                () = interrupt.notified() => None,
                 () = sleep_until(until) => None,
                 result = self.main.next() => result,
             }

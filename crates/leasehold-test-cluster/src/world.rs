@@ -2,12 +2,15 @@
 
 use crate::{
     Cluster, Replica,
+    aim::{self, Aim, Moment},
     database::Database,
-    faults::{Active, CLIENT, Host, Kind, name},
+    faults::{Active, CLIENT, Fault, Host, Kind, Origin, name},
     lock,
     log::LOG,
     network::{HostSockets, Wires, address},
     process::Process,
+    replay::{self, BEGINNING},
+    trial::Trial,
 };
 use futures_util::future::LocalBoxFuture;
 use leasehold::{
@@ -21,21 +24,33 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 use std::{
     any::Any,
     cell::{Cell, OnceCell, RefCell},
+    collections::BTreeSet,
     pin::pin,
-    rc::Rc,
+    rc::{Rc, Weak},
     sync::Arc,
     time::{Duration, SystemTime},
 };
-use tokio::{sync::oneshot, time::Instant};
+use tokio::{
+    sync::{Notify, oneshot},
+    time::{Instant, sleep},
+};
 
 /// How long each process runs before the next one does. A message takes up to this long.
 pub(crate) const TICK: Duration = Duration::from_millis(20);
 /// A test that takes longer hangs.
 const LONGEST_RUN: Duration = Duration::from_hours(1);
-/// The pause before a replica whose start has failed is started again.
+/// The pause before a replica that has aborted, or whose start has failed, is started again.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
-/// 2030-01-01, 00:00 UTC.
-const BEGINNING: Duration = Duration::from_hours(525_960);
+
+thread_local! {
+    /// For the hooks in nodes, stores and databases, which must be `Send`. A run stays on one thread.
+    static CURRENT: RefCell<Weak<World>> = RefCell::default();
+}
+
+/// The world of the run on this thread.
+pub(crate) fn current() -> Option<Rc<World>> {
+    CURRENT.try_with(|world| world.borrow().upgrade()).ok()?
+}
 
 pub(crate) type Main = dyn Fn(Replica) -> LocalBoxFuture<'static, Result<Box<dyn Any>, BoxError>>;
 
@@ -48,16 +63,25 @@ pub(crate) enum Status {
 
 pub(crate) struct Machine {
     pub(crate) main: Rc<Main>,
+    /// The same for the replicas that were started together.
+    pub(crate) program: Host,
     pub(crate) status: Status,
 }
 
 pub(crate) struct World {
-    pub(crate) seed: u64,
+    pub(crate) trial: Trial,
     pub(crate) wires: Arc<Wires>,
     /// The one at index 0 is host 1.
     pub(crate) machines: RefCell<Vec<Machine>>,
-    /// How many faults have begun.
+    /// How many faults of the seed have begun, also those that the trial leaves out.
     pub(crate) faults: Cell<u64>,
+    /// The numbers of those that it keeps.
+    pub(crate) struck: RefCell<BTreeSet<u32>>,
+    pub(crate) aim: RefCell<Aim>,
+    planned: Cell<u32>,
+    /// Ends the turn of the running process, so that a fault strikes at once.
+    interrupt: Notify,
+    has_aborted: Cell<bool>,
     /// For all that is not a fault, so that the faults of a seed do not depend on it.
     rng: RefCell<StdRng>,
     store: MemoryStore,
@@ -79,14 +103,37 @@ struct Running {
     shut_down: Option<oneshot::Sender<Duration>>,
 }
 
+/// The time of day of a node.
+#[derive(Debug)]
+struct HostClock {
+    true_time: Arc<dyn WallClock>,
+    faults: Active,
+    host: Host,
+}
+
+impl WallClock for HostClock {
+    fn time(&self) -> SystemTime {
+        let offset = self.faults.find(self.host, |kind| {
+            if let Kind::ClockOffset { millis } = kind { Some(millis) } else { None }
+        });
+        let by = Duration::from_millis(offset.unwrap_or(0).unsigned_abs());
+        if offset > Some(0) { self.true_time.time() + by } else { self.true_time.time() - by }
+    }
+}
+
 impl World {
-    pub(crate) fn new(seed: u64) -> Rc<Self> {
-        let store_clock = ManualClock::default();
+    pub(crate) fn new(trial: Trial) -> Rc<Self> {
+        let (store_clock, seed) = (ManualClock::default(), trial.seed);
         Rc::new(Self {
-            seed,
+            trial,
             wires: Arc::default(),
             machines: RefCell::default(),
             faults: Cell::new(0),
+            struck: RefCell::default(),
+            aim: RefCell::default(),
+            planned: Cell::new(0),
+            interrupt: Notify::new(),
+            has_aborted: Cell::new(false),
             rng: RefCell::new(StdRng::seed_from_u64(!seed)),
             store: MemoryStore::new(Arc::new(store_clock.clone())),
             store_clock,
@@ -99,10 +146,78 @@ impl World {
         &self.wires.faults
     }
 
+    pub(crate) fn replicas(&self) -> Host {
+        self.machines.borrow().len() as Host
+    }
+
+    pub(crate) async fn until(&self, host: Host, status: Status) {
+        while self.machines.borrow()[usize::from(host) - 1].status != status {
+            sleep(TICK).await;
+        }
+    }
+
+    pub(crate) fn next_origin(&self) -> Origin {
+        Origin::Seed(self.planned.replace(self.planned.get() + 1))
+    }
+
+    /// Returns false if the trial leaves this fault out.
+    pub(crate) fn begin(&self, origin: Origin, fault: Fault, moment: Option<Moment>) -> bool {
+        if let Origin::Seed(number) = origin {
+            self.faults.set(self.faults.get() + 1);
+            if self.trial.kept.as_ref().is_some_and(|kept| !kept.contains(&number)) {
+                return false;
+            }
+            self.struck.borrow_mut().insert(number);
+        }
+        LOG.with_borrow_mut(|log| {
+            log.reach(&fault.kind.name());
+            moment.into_iter().for_each(|moment| log.reach(moment.name()));
+            log.note(&format!(
+                "+ {fault}{}",
+                moment.map(|moment| format!(", {}", moment.name())).unwrap_or_default()
+            ));
+        });
+        lock(&self.active().0).push((origin, fault));
+        self.update_store_faults();
+        if moment.is_some() {
+            self.interrupt.notify_waiters();
+        }
+        true
+    }
+
+    pub(crate) fn end(&self, is_over: impl Fn(Origin, Fault) -> bool) {
+        let ended: Vec<_> =
+            lock(&self.active().0).extract_if(.., |(origin, fault)| is_over(*origin, *fault)).collect();
+        for (_, fault) in &ended {
+            LOG.with_borrow_mut(|log| log.note(&format!("- {fault}")));
+        }
+        if !ended.is_empty() {
+            self.update_store_faults();
+        }
+    }
+
+    pub(crate) fn is_scripted(&self, host: Host) -> bool {
+        lock(&self.active().0)
+            .iter()
+            .any(|(origin, fault)| *origin == Origin::Script && fault.host == Some(host))
+    }
+
+    /// Ends the running process. Returns false if that is the client.
+    pub(crate) fn abort(&self) -> bool {
+        let host = LOG.with_borrow(|log| log.host);
+        if host != CLIENT {
+            LOG.with_borrow_mut(|log| log.note(&format!("{} aborts", name(host))));
+            self.has_aborted.set(true);
+            self.interrupt.notify_waiters();
+        }
+        host != CLIENT
+    }
+
     pub(crate) fn run(
         self: &Rc<Self>,
         test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
     ) -> Result<(), BoxError> {
+        CURRENT.set(Rc::downgrade(self));
         let mut client = Process::new(async {
             let (storage, clock) = in_memory(SystemTime::UNIX_EPOCH + BEGINNING).await?;
             let _ = self.timed.set((Database::new(storage, self.active().clone()), clock));
@@ -116,12 +231,13 @@ impl World {
                 replicas.push((None, now));
                 order.push(replicas.len() as Host);
             }
+            replay::set_time(now - began);
             order.shuffle(&mut *self.rng.borrow_mut());
             for &host in &order {
                 LOG.with_borrow_mut(|log| (log.now, log.host, log.is_muted) = (now - began, host, false));
                 if host != CLIENT {
                     self.supervise(host, &mut replicas[usize::from(host) - 1], now)?;
-                } else if let Some(result) = client.run(now, now + TICK) {
+                } else if let Some(result) = client.run(now, now + TICK, &Notify::new()) {
                     return LOG
                         .with_borrow_mut(|log| log.panic.take())
                         .map_or(result, |panic| Err(panic.into()));
@@ -149,11 +265,7 @@ impl World {
         let within =
             faults.find(host, |kind| if let Kind::Shutdown { within } = kind { Some(within) } else { None });
         if let Some(with_host) = crash {
-            if slot.take().is_some() && !with_host {
-                self.store.crash(&name(host).as_str().try_into()?);
-            }
-            self.set_status(host, Status::Down);
-            return Ok(());
+            return self.kill(host, slot, with_host);
         }
         if slot.is_none() && within.is_none() && now >= *not_before {
             let (shut_down, asked) = oneshot::channel();
@@ -169,7 +281,11 @@ impl World {
         {
             let _ = shut_down.send(within);
         }
-        match running.process.run(now, now + TICK) {
+        match running.process.run(now, now + TICK, &self.interrupt) {
+            _ if self.has_aborted.take() => {
+                *not_before = now + RESTART_AFTER;
+                return self.kill(host, slot, false);
+            }
             None => return Ok(()),
             Some(Exit::Stopped) => {}
             Some(Exit::Ended) => return Err(format!("the node of {} has ended by itself", name(host)).into()),
@@ -182,6 +298,14 @@ impl World {
             }
         }
         *slot = None;
+        self.set_status(host, Status::Down);
+        Ok(())
+    }
+
+    fn kill(&self, host: Host, slot: &mut Option<Running>, with_host: bool) -> Result<(), BoxError> {
+        if slot.take().is_some() && !with_host {
+            self.store.crash(&name(host).as_str().try_into()?);
+        }
         self.set_status(host, Status::Down);
         Ok(())
     }
@@ -216,12 +340,14 @@ impl World {
         let mut capabilities = self.store.capabilities().clone();
         capabilities.wake_up += 2 * TICK;
         let (store, faults) = FaultyStore::with_capabilities(Arc::new(self.store.peer()), capabilities);
+        faults.on_job_end(|| aim::reach(Moment::JobEnd));
         self.store_faults.borrow_mut().retain(|(other, _)| *other != host);
         self.store_faults.borrow_mut().push((host, faults));
         self.update_store_faults();
         let (_, wall_clock) = self.timed.get().expect("the client is made first");
         let node = Node::builder(store).replica(name(host)).clock(Arc::new(TokioClock::new()));
-        Ok(node.wall_clock(wall_clock.clone()).start().await?)
+        let wall_clock = HostClock { true_time: wall_clock.clone(), faults: self.active().clone(), host };
+        Ok(node.wall_clock(Arc::new(wall_clock)).observe(aim::observe).start().await?)
     }
 
     async fn connect(&self, host: Host, node: Node) -> Result<Replica, BoxError> {
@@ -233,7 +359,7 @@ impl World {
     }
 
     /// Links and the database look the faults up, but a store is told.
-    pub(crate) fn update_store_faults(&self) {
+    fn update_store_faults(&self) {
         for (host, plan) in &*self.store_faults.borrow() {
             plan.heal();
             let mut mix = Mix { seed: self.rng.borrow_mut().random(), chance: 0.0, faults: Vec::new() };

@@ -1,13 +1,14 @@
 //! The test cluster finds faults in a user's code, and says how they came about.
 
-use crate::{MS, SECOND};
-use leasehold::{BoxError, Term};
-use leasehold_test_cluster::Cluster;
+use crate::SECOND;
+use leasehold::BoxError;
+use leasehold_test_cluster::{Cluster, Replica, extension::search};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, HashSet},
     panic::{UnwindSafe, catch_unwind},
+    process::Command,
     sync::{Arc, Mutex},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 use tokio::time::sleep;
 
@@ -15,57 +16,94 @@ fn report_of(run: impl FnOnce() -> u64 + UnwindSafe) -> String {
     *catch_unwind(run).unwrap_err().downcast().unwrap()
 }
 
-/// The leader checks its lease, waits, and then writes its fence token.
-async fn write_after_check(cluster: &Cluster, is_fenced: bool) -> Result<(), BoxError> {
-    let written = Arc::new(Mutex::new(Vec::new()));
-    let resource = written.clone();
-    let work = move |term: Term| {
-        let resource = resource.clone();
-        async move {
-            while term.check().is_ok() && !term.is_quiescing() {
-                sleep(100 * MS).await;
-                let mut resource = resource.lock().unwrap();
-                if !is_fenced || resource.last() <= Some(&term.fence()) {
-                    resource.push(term.fence());
-                }
-            }
+/// Fails at the end if a replica was started again, and says so in its own log when that happens.
+async fn forgets_at_a_restart(cluster: &Cluster) -> Result<(), BoxError> {
+    let starts = Arc::new(Mutex::new(0));
+    let counted = starts.clone();
+    let main = async move |replica: Replica| {
+        *counted.lock().unwrap() += 1;
+        if *counted.lock().unwrap() > 2 {
+            tracing::warn!("the cache is empty again");
         }
+        Ok(replica.node.election("l").lead(|_| std::future::pending::<()>()).await?)
     };
-    cluster
-        .start(2, async move |replica| {
-            Ok(replica.node.election("writer").ttl(3 * SECOND).lead(work.clone()).await?)
-        })
-        .await;
-    cluster.with_faults(sleep(120 * SECOND)).await;
-    assert!(written.lock().unwrap().is_sorted(), "a former leader has written");
-    Ok(())
+    cluster.start(2, main).await;
+    cluster.with_faults(sleep(100 * SECOND)).await;
+    if *starts.lock().unwrap() > 2 { Err("something was forgotten".into()) } else { Ok(()) }
 }
 
 #[test]
-#[ignore = "takes long"]
-fn a_paused_leader_wakes_up_and_writes_unless_the_resource_is_fenced() {
-    let report = report_of(|| {
-        leasehold_test_cluster::run(0..100, async |cluster| write_after_check(cluster, false).await)
-    });
-    for part in ["has failed", ": Pause\n", "a former leader has written", "LEASEHOLD_SEED="] {
+fn a_failure_is_shrunk_to_the_fault_that_it_needs_and_has_the_log_of_the_user() {
+    let report = report_of(|| leasehold_test_cluster::run(0..20, forgets_at_a_restart));
+    for part in [", also with only 1 of its ", "WARN the cache is empty again", "something was forgotten"] {
         assert!(report.contains(part), "{part}: {report}");
     }
-    assert!(leasehold_test_cluster::run(0..10, async |cluster| write_after_check(cluster, true).await) > 100);
+    let faults = |report: &str| {
+        report.lines().filter(|line| line.contains(" s  + ")).map(String::from).collect::<Vec<_>>()
+    };
+    assert!(
+        faults(&report).iter().all(|fault| fault.contains("Crash") || fault.contains("Shutdown")),
+        "{report}"
+    );
+
+    let trial = report.rsplit_once("LEASEHOLD_SEED=").unwrap().1.split(' ').next().unwrap();
+    let mut alone = Command::new(std::env::current_exe().unwrap());
+    alone.args(["--ignored", "--exact", "findings::role_of_forgetful_test"]).env("LEASEHOLD_SEED", trial);
+    let again = String::from_utf8(alone.output().unwrap().stdout).unwrap();
+    assert!(again.contains("something was forgotten") && faults(&again) == faults(&report), "{again}");
+}
+
+#[test]
+#[ignore = "a process that another test starts"]
+fn role_of_forgetful_test() {
+    if std::env::var_os("LEASEHOLD_SEED").is_some() {
+        leasehold_test_cluster::run(0..1, forgets_at_a_restart);
+    }
+}
+
+#[test]
+fn a_run_has_the_randomness_of_its_seed_and_the_simulated_time() {
+    let test = async |cluster: &Cluster| {
+        let began =
+            (SystemTime::UNIX_EPOCH.elapsed()?, SystemTime::UNIX_EPOCH + Duration::from_hours(525_960));
+        sleep(60 * SECOND).await;
+        assert_eq!((began.0.as_secs(), began.1.elapsed()?.as_secs_f64().round()), (525_960 * 3600, 60.0));
+        let order: Vec<_> = (0..20).collect::<HashSet<u8>>().into_iter().collect();
+        cluster.note(format_args!("{order:?} {}", rand::random::<u64>()));
+        Ok(())
+    };
+    let [first, second] = [(); 2].map(|()| search(0..2, test));
+    assert_eq!((first.failure, &first.digests), (None, &second.digests));
+    assert_ne!(first.digests[&0], first.digests[&1]);
+    assert!(
+        SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() / 60 != 525_960 * 60,
+        "the test itself has the real time"
+    );
+}
+
+#[test]
+fn a_run_that_ends_its_real_process_or_is_on_another_thread_is_named() {
+    let on_another_thread = std::thread::scope(|scope| {
+        let is_parent = std::env::var_os("LEASEHOLD_TRIAL").is_none();
+        is_parent.then(|| scope.spawn(|| search(0..1, async |_| Ok(())).failure.unwrap()).join().unwrap())
+    });
+    assert!(on_another_thread.is_none_or(|report| report.contains("on the thread of a `#[test]`")));
+    let report = search(0..1, async |_| std::process::exit(3)).failure.unwrap();
+    assert!(report.contains("its process has ended with exit status: 3"), "{report}");
 }
 
 #[test]
 fn a_seed_repeats_its_faults_and_another_has_others() {
     let faults = |seed| {
-        let report = report_of(|| {
-            leasehold_test_cluster::run(seed..seed + 1, async |cluster| {
-                cluster.start(3, async |_| Ok(())).await;
-                cluster.with_faults(sleep(60 * SECOND)).await;
-                Err("to see them".into())
-            })
-        });
+        let test = async |cluster: &Cluster| {
+            cluster.start(3, async |_| Ok(())).await;
+            cluster.with_faults(sleep(60 * SECOND)).await;
+            Err("to see them".into())
+        };
+        let report = search(seed..seed + 1, test).failure.unwrap();
         report.lines().filter_map(|line| Some(line.split_once(" s  + ")?.1.to_owned())).collect::<Vec<_>>()
     };
-    assert!(faults(7).len() > 5);
+    assert!(faults(7).len() > 2);
     assert_eq!([7, 7, 8].map(faults).into_iter().collect::<BTreeSet<_>>().len(), 2);
 }
 

@@ -2,12 +2,24 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod bugs;
 mod clocks;
 mod findings;
+mod mailroom;
+mod scripts;
 mod shards;
 mod stack;
 
 use std::time::Duration;
 
+leasehold_test_cluster::exact_replay!();
+
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
+
+/// So many seeds, or as many as `LEASEHOLD_SEEDS` says. `LEASEHOLD_FIRST_SEED` chooses others.
+fn seeds(count: u64) -> std::ops::Range<u64> {
+    let setting = |name| std::env::var(name).ok().map(|number| number.parse().unwrap());
+    let first = setting("LEASEHOLD_FIRST_SEED").unwrap_or(0);
+    first..first + setting("LEASEHOLD_SEEDS").unwrap_or(count)
+}

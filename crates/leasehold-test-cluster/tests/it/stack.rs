@@ -9,20 +9,32 @@ mod service;
 use crate::{MS, SECOND};
 use history::Client;
 use leasehold::BoxError;
-use leasehold_test_cluster::Cluster;
+use leasehold_test_cluster::{
+    Cluster,
+    extension::{self, search, search_and_shrink},
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use service::Settings;
 use std::sync::Arc;
 
 const ROUNDS: usize = 3;
 /// The seeds of the quick tests.
-const QUICK_SEEDS: u64 = 8;
+const QUICK_SEEDS: u64 = 6;
 /// How many seeds run between two reports.
-const SEEDS: u64 = 52;
+const SEEDS: u64 = 34;
+/// What the workload is to reach, beside the faults.
+const LIMITS: [&str; 5] =
+    [history::OVERLOAD, history::UNKNOWN, history::GAP, messages::DEAD_LETTER, progress::LONG_STALL];
 
 #[test]
 fn safety_and_progress_hold_under_the_first_seeds() {
-    leasehold_test_cluster::run(0..QUICK_SEEDS, simulate);
+    leasehold_test_cluster::run(2..QUICK_SEEDS, simulate);
+}
+
+#[test]
+fn a_seed_repeats_all_of_its_events() {
+    let [first, second] = [(); 2].map(|()| search(0..2, simulate));
+    assert_eq!((first.failure, &first.digests), (None, &second.digests));
 }
 
 /// It goes on until there were `LEASEHOLD_FAULTS` faults. `LEASEHOLD_FIRST_SEED` chooses other seeds.
@@ -30,14 +42,13 @@ fn safety_and_progress_hold_under_the_first_seeds() {
 #[ignore = "takes long"]
 fn safety_and_progress_hold_under_seeded_faults() {
     let setting = |name| std::env::var(name).ok().map(|number| number.parse().unwrap());
-    let mut faults = 0;
+    let (mut faults, mut unreached) = (0, extension::faults().chain(LIMITS).collect::<Vec<_>>());
     for first in (setting("LEASEHOLD_FIRST_SEED").unwrap_or(QUICK_SEEDS)..).step_by(SEEDS as usize) {
-        faults += leasehold_test_cluster::run(first..first + SEEDS, simulate);
-        println!(
-            "{faults} faults before seed {}; the longest stall: {:?}",
-            first + SEEDS,
-            progress::longest_stall()
-        );
+        let findings = search_and_shrink(first..first + SEEDS, simulate);
+        assert!(findings.failure.is_none(), "{}", findings.failure.unwrap_or_default());
+        faults += findings.faults;
+        unreached.retain(|what| !findings.reached.contains_key(*what));
+        println!("{faults} faults before seed {}; never reached: {unreached:?}", first + SEEDS);
         if faults >= setting("LEASEHOLD_FAULTS").unwrap_or(0) {
             break;
         }

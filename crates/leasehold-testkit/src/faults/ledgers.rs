@@ -2,7 +2,7 @@
 
 use super::FaultyStore;
 use leasehold_core::{
-    BoxFuture, LeaseName, StoreError, Verb,
+    BoxFuture, LeaseName, StoreError, StoreErrorKind, Verb,
     schedule::{Ledger, Ledgers, NamedLedgers, StoredLedger, WriteLedger},
 };
 
@@ -28,6 +28,13 @@ impl Ledgers for FaultyStore {
             false => WriteLedger::Refused(error),
         };
         Box::pin(async move {
+            if before.is_some_and(|before| next.runs.len() < before.ledger.runs.len())
+                && self.faults.loses_job_end()
+            {
+                let error =
+                    StoreError::new(StoreErrorKind::Unreachable, Verb::WriteSchedule, self.store.address());
+                return failed(error, true);
+            }
             let request = || self.store.write_ledger(schedule, before, next);
             self.around(Verb::WriteSchedule, Some(schedule), request, failed).await.0
         })

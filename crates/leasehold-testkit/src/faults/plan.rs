@@ -35,6 +35,7 @@ struct Plan {
     mix: Option<(Mix, StdRng)>,
     counts: HashMap<Verb, u64>,
     met: u64,
+    on_job_end: Option<fn() -> bool>,
 }
 
 impl Faults {
@@ -59,6 +60,17 @@ impl Faults {
     pub fn seeded(&self, mix: Mix) {
         let rng = StdRng::seed_from_u64(mix.seed);
         lock(&self.plan).mix = Some((mix, rng));
+    }
+
+    /// For the test cluster: `is_lost` is asked before each write of a ledger that ends a run.
+    #[doc(hidden)]
+    pub fn on_job_end(&self, is_lost: fn() -> bool) {
+        lock(&self.plan).on_job_end = Some(is_lost);
+    }
+
+    pub(super) fn loses_job_end(&self) -> bool {
+        let is_lost = lock(&self.plan).on_job_end;
+        is_lost.is_some_and(|is_lost| is_lost())
     }
 
     /// Ends all faults. Requests that hang go on hanging.

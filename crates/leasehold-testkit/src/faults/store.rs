@@ -20,7 +20,7 @@ use std::{
 pub struct FaultyStore {
     pub(super) store: SharedStore,
     capabilities: Capabilities,
-    faults: Faults,
+    pub(super) faults: Faults,
     // The senders of deaf watches and inboxes. Dropping them would end the streams, which the reader would notice.
     deaf: Mutex<Vec<Box<dyn std::any::Any + Send>>>,
 }

@@ -5,8 +5,8 @@ use crate::SECOND;
 use futures_util::future::try_join_all;
 use leasehold::{BoxError, shards::Layout};
 use leasehold_entity::{Entities, Update};
-use leasehold_service::{CallError, Proxy, call};
-use leasehold_test_cluster::Cluster;
+use leasehold_service::{CallError, Proxy, Reason, call};
+use leasehold_test_cluster::{Cluster, extension::reach};
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
@@ -22,6 +22,10 @@ pub(super) type Key = (usize, String);
 pub(super) fn hot_keys() -> [Key; 3] {
     [(0, "ada".into()), (0, "bob".into()), (1, "eve".into())]
 }
+
+pub(super) const OVERLOAD: &str = "a call that is refused for overload";
+pub(super) const UNKNOWN: &str = "a call with an unknown outcome";
+pub(super) const GAP: &str = "a gap in a subscription";
 
 /// `None` is a gap.
 type Events = Arc<Mutex<Vec<Option<(usize, u64)>>>>;
@@ -89,6 +93,11 @@ impl<'a> Client<'a> {
             Err(error) if error.is_unknown() => Outcome::Unknown,
             Err(_) => Outcome::NoEffect,
         };
+        match &result {
+            Err(CallError::Unknown(_)) => reach(UNKNOWN),
+            Err(CallError::NotDelivered(Reason::Overloaded)) => reach(OVERLOAD),
+            _ => {}
+        }
         self.history(key, |history| history.appends.insert(id, (then, outcome)));
         result.map(drop)
     }
@@ -119,7 +128,7 @@ impl<'a> Client<'a> {
             let events = self.history(&key, |history| history.events.clone());
             tokio::spawn(async move {
                 loop {
-                    let event = subscription.recv().await;
+                    let event = subscription.recv().await.inspect_err(|_| reach(GAP));
                     events.lock().unwrap().push(event.ok().map(|event| event.value));
                 }
             });

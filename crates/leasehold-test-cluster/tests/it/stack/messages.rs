@@ -9,6 +9,7 @@ use crate::{MS, SECOND};
 use leasehold::BoxError;
 use leasehold_entity::{Run, Task, Turn};
 use leasehold_service::call;
+use leasehold_test_cluster::extension::reach;
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
@@ -16,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 /// By kind. A poison message of the first kind holds up its mailbox for the whole run.
 pub(super) const MAX_FAILURES: [u32; 2] = [10, 3];
+pub(super) const DEAD_LETTER: &str = "a dead letter";
 /// They send to each other.
 const PEERS: [(usize, &str); 3] = [(0, "ada's post"), (1, "bob's post"), (1, "eve's post")];
 /// The feed sends every third offset to the [`READER`].
@@ -219,7 +221,10 @@ fn compare(posts: &BTreeMap<Key, Post>, runs: &BTreeMap<u64, u32>) -> Result<(),
     };
     for (from, to) in PEERS.into_iter().flat_map(|from| PEERS.map(|to| (owned(from), owned(to)))) {
         let (mut sent, received) = (with(&to, &posts[&from].sent), with(&from, &posts[&to].received));
-        sent.retain(|id| received.contains(id) || runs.get(id).is_none_or(|runs| *runs < MAX_FAILURES[to.0]));
+        let is_dead = |id: &mut u64| {
+            !received.contains(id) && runs.get(id).is_some_and(|runs| *runs >= MAX_FAILURES[to.0])
+        };
+        sent.extract_if(.., is_dead).for_each(|_| reach(DEAD_LETTER));
         if sent != received {
             return Err(format!(
                 "I22, I23: {from:?} has sent {sent:?}, and {to:?} has received {received:?}"

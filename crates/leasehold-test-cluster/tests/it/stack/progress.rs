@@ -6,19 +6,15 @@ use super::{
 };
 use crate::SECOND;
 use futures_util::future::try_join_all;
-use std::{sync::Mutex, time::Duration};
+use leasehold_test_cluster::extension::reach;
+use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Beyond one ttl.
 const BOUND: Duration = Duration::from_secs(60);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-static LONGEST_STALL: Mutex<(Duration, String)> = Mutex::new((Duration::ZERO, String::new()));
-
-/// Of all runs so far, beyond one ttl.
-pub(super) fn longest_stall() -> (Duration, String) {
-    LONGEST_STALL.lock().unwrap().clone()
-}
+pub(super) const LONG_STALL: &str = "a stall of half the bound";
 
 pub(super) async fn eventually<T>(
     client: &Client<'_>,
@@ -38,9 +34,8 @@ pub(super) async fn eventually<T>(
     let value = timeout(ttl + BOUND, attempts)
         .await
         .map_err(|_| format!("{what} is not served after {:?}: {obstacle}", ttl + BOUND))?;
-    let (stall, mut longest) = (began.elapsed().saturating_sub(ttl), LONGEST_STALL.lock().unwrap());
-    if stall > longest.0 {
-        *longest = (stall, format!("{what}, seed {}", client.cluster.seed()));
+    if began.elapsed() > ttl + BOUND / 2 {
+        reach(LONG_STALL);
     }
     Ok(value)
 }

@@ -1,0 +1,41 @@
+//! What the tests of this crate need to measure its power, and what its macro expands to.
+//! Only for our own crates: it may change in any release.
+
+#[cfg(target_os = "linux")]
+pub use crate::replay::{clock_gettime, getrandom};
+pub use crate::search::Findings;
+
+use crate::{
+    Cluster,
+    aim::{CALLED_OFF, Moment},
+    faults::Kind,
+    log::LOG,
+    search,
+};
+use leasehold::BoxError;
+use std::ops::Range;
+
+/// Like [`run`](crate::run), but returns the first failure as it is.
+#[track_caller]
+pub fn search(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync) -> Findings {
+    search::search(seeds, search::Goal::AnyFailure, test)
+}
+
+/// Like [`search`], but shrinks the failure.
+#[track_caller]
+pub fn search_and_shrink(
+    seeds: Range<u64>,
+    test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync,
+) -> Findings {
+    search::search(seeds, search::Goal::SmallFailure, test)
+}
+
+/// Counts that a workload has reached a limit, or any other rare state.
+pub fn reach(what: &str) {
+    LOG.with_borrow_mut(|log| log.reach(what));
+}
+
+/// The names under which [`Findings::reached`] counts the faults, and the moments at which they are aimed.
+pub fn faults() -> impl Iterator<Item = &'static str> {
+    Kind::NAMES.into_iter().chain(Moment::ALL.map(Moment::name)).chain([CALLED_OFF])
+}

@@ -1,0 +1,216 @@
+//! Plans a round of faults, and plays it.
+//!
+//! A plan depends only on the seed, and each of its faults has a number. So a later run can leave some out, and keep the others.
+
+use crate::{
+    aim::{Moment, Trap, Victim},
+    faults::{Fault, Host, Kind, Origin, millis},
+    world::{Status, World},
+};
+use futures_util::future::join_all;
+use leasehold_entity::extension::Verb;
+use rand::{
+    RngExt,
+    rngs::StdRng,
+    seq::{IndexedRandom, IteratorRandom},
+};
+use std::time::Duration;
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
+
+/// The time that each replica has to stop in a rolling restart, and to start.
+const RESTART_STEP: Duration = Duration::from_secs(10);
+/// How long a fault waits for its moment.
+const ARMED_FOR: Duration = Duration::from_secs(12);
+/// The default of a lease.
+const TTL: Duration = Duration::from_secs(10);
+/// A longer ttl does not make the faults longer, or a run would take hours.
+const LONGEST_TTL: Duration = Duration::from_secs(20);
+
+/// What a seed draws its faults from. It leaves out some, so that the others go deep.
+pub(crate) struct Repertoire {
+    kinds: Vec<&'static str>,
+    moments: Vec<Moment>,
+}
+
+#[derive(Clone, Copy)]
+enum Length {
+    Fixed(Duration),
+    /// A multiple of one of the ttls that the run has shown.
+    Ttls {
+        which: usize,
+        times: f64,
+    },
+}
+
+enum Planned {
+    /// Without a length, it lasts until the next round.
+    Blind(Fault, Option<Length>),
+    Aimed(Moment, Victim, Kind, Length),
+    RollingRestart,
+}
+
+impl Repertoire {
+    pub(crate) fn choose(rng: &mut StdRng) -> Self {
+        let count = rng.random_range(4..=Kind::NAMES.len());
+        let moments = Moment::ALL.into_iter().filter(|_| rng.random_bool(0.75)).collect();
+        Self { kinds: Kind::NAMES.into_iter().sample(rng, count), moments }
+    }
+
+    fn fault(&self, rng: &mut StdRng, replicas: Host) -> Fault {
+        loop {
+            let fault = Fault::any(rng, replicas);
+            if self.kinds.contains(&&*fault.kind.name()) {
+                return fault;
+            }
+        }
+    }
+
+    /// Each with its time in the round.
+    fn plan(&self, world: &World, rng: &mut StdRng) -> Vec<(Duration, Planned)> {
+        let ((spared, has_witness), mut at, mut plan) = (spare(world, rng), Duration::ZERO, Vec::new());
+        for _ in 0..rng.random_range(1..=6) {
+            let fault = self.fault(rng, world.replicas());
+            let lasts = fault.may_last(&spared, has_witness) && rng.random_bool(0.4);
+            at += millis(rng, 0..=2000);
+            plan.push((at, Planned::Blind(fault, (!lasts).then(|| Length::of(fault.kind, rng)))));
+        }
+        for &moment in &self.moments {
+            let (at, (victim, kind, length)) = (millis(rng, 0..=6000), strike(moment, rng));
+            if rng.random_bool(0.5) {
+                plan.push((at, Planned::Aimed(moment, victim, kind, length)));
+                // A message is late only if its receiver neither gets the hint nor finds it by a search.
+                if victim == Victim::LinkToPeer {
+                    let refusal = Kind::DatabaseRefuses(Verb::SearchAlarms);
+                    plan.push((at, Planned::Aimed(moment, Victim::Peer, refusal, length)));
+                }
+                // Back-pressure keeps a leader quiescing for long enough that its successor can leave meanwhile.
+                if moment == Moment::HandoffQuiescing && rng.random_bool(0.6) {
+                    let slow =
+                        Fault { host: None, kind: Kind::SlowCommits { latency: millis(rng, 1000..=4000) } };
+                    plan.push((at, Planned::Blind(slow, Some(Length::Fixed(ARMED_FOR)))));
+                }
+            }
+        }
+        plan.extend(rng.random_bool(0.1).then_some((Duration::ZERO, Planned::RollingRestart)));
+        plan
+    }
+
+    pub(crate) async fn play(&self, world: &World, rng: &mut StdRng) {
+        let plan: Vec<_> =
+            self.plan(world, rng).into_iter().map(|planned| (world.next_origin(), planned)).collect();
+        let rest = millis(rng, 0..=8000);
+        join_all(plan.into_iter().map(async |(origin, (at, planned))| {
+            sleep(at).await;
+            planned.play(world, origin).await;
+        }))
+        .await;
+        sleep(rest).await;
+    }
+}
+
+/// The fault for a moment.
+fn strike(moment: Moment, rng: &mut StdRng) -> (Victim, Kind, Length) {
+    let (crash, stop) =
+        (Kind::Crash { with_host: rng.random() }, Kind::Shutdown { within: millis(rng, 1000..=20_000) });
+    let own = [crash, crash, crash, Kind::Pause, Kind::Pause, stop, Kind::CutLinks];
+    let (victim, kind) = match moment {
+        // A proxy repeats a call for 30 s by default, so only a longer outage leaves its caller in doubt.
+        Moment::BeforeReply if rng.random_bool(0.5) => {
+            return (Victim::All, Kind::CutLinks, Length::Fixed(millis(rng, 31_000..=35_000)));
+        }
+        // This calls the handoff off.
+        Moment::HandoffReady | Moment::HandoffQuiescing if rng.random_bool(0.6) => (Victim::Peer, stop),
+        Moment::BeforeDelivery if rng.random_bool(0.7) => {
+            return (Victim::LinkToPeer, Kind::CutLinks, Length::Fixed(millis(rng, 2000..=5000)));
+        }
+        Moment::Renewal => (Victim::Itself, Kind::Pause),
+        Moment::BeforeDelivery => (Victim::Peer, *own.choose(rng).expect("there are some")),
+        Moment::BeforeCommit | Moment::BeforeReply | Moment::AfterSave | Moment::TaskEnd | Moment::JobEnd => {
+            (Victim::Itself, *own.choose(rng).expect("there are some"))
+        }
+        _ => (
+            if rng.random() { Victim::Itself } else { Victim::Peer },
+            *own.choose(rng).expect("there are some"),
+        ),
+    };
+    (victim, kind, Length::of(kind, rng))
+}
+
+impl Length {
+    /// A pause does harm mostly if its lease ends meanwhile.
+    fn of(kind: Kind, rng: &mut StdRng) -> Self {
+        if rng.random_bool(if kind == Kind::Pause { 0.7 } else { 0.25 }) {
+            return Self::Ttls { which: rng.random::<u16>().into(), times: rng.random_range(0.8..2.0) };
+        }
+        let longest = if rng.random() { 500 } else { 5000 };
+        Self::Fixed(millis(rng, 20..=longest))
+    }
+
+    fn duration(self, world: &World) -> Duration {
+        match self {
+            Self::Fixed(length) => length,
+            Self::Ttls { which, times } => {
+                let ttls = &world.aim.borrow().ttls;
+                ttls.iter()
+                    .cycle()
+                    .nth(which % ttls.len().max(1))
+                    .unwrap_or(&TTL)
+                    .min(&LONGEST_TTL)
+                    .mul_f64(times)
+            }
+        }
+    }
+}
+
+impl Planned {
+    async fn play(self, world: &World, origin: Origin) {
+        let length = match self {
+            Self::Blind(fault, length) => {
+                world.begin(origin, fault, None);
+                length
+            }
+            Self::Aimed(moment, victim, kind, length) => {
+                let (sprung, mut has_sprung) = oneshot::channel();
+                world.aim.borrow_mut().traps.push(Trap { origin, moment, victim, kind, sprung });
+                let is_in_time = timeout(ARMED_FOR, &mut has_sprung).await.is_ok();
+                is_in_time.then_some(length)
+            }
+            Self::RollingRestart => return restart_each(world, origin).await,
+        };
+        if let Some(length) = length {
+            sleep(length.duration(world)).await;
+            world.end(|other, _| other == origin);
+        }
+    }
+}
+
+async fn restart_each(world: &World, origin: Origin) {
+    for host in 1..=world.replicas() {
+        if world.begin(
+            origin,
+            Fault { host: Some(host), kind: Kind::Shutdown { within: RESTART_STEP } },
+            None,
+        ) {
+            // Another fault may keep it from stopping or from starting.
+            let _ = timeout(RESTART_STEP, world.until(host, Status::Down)).await;
+            world.end(|other, _| other == origin);
+            let _ = timeout(RESTART_STEP, world.until(host, Status::Up)).await;
+        }
+    }
+}
+
+/// One or two replicas of each program, and whether there are two of each.
+fn spare(world: &World, rng: &mut StdRng) -> (Vec<Host>, bool) {
+    let (machines, wants_two) = (world.machines.borrow(), rng.random());
+    let hosts: Vec<_> = (1..).zip(&*machines).filter(|(host, _)| !world.is_scripted(*host)).collect();
+    let (mut spared, mut has_two) = (Vec::new(), true);
+    for program in hosts.chunk_by(|(_, a), (_, b)| a.program == b.program) {
+        let count = if wants_two && program.len() > 2 { 2 } else { 1 };
+        spared.extend(program.iter().map(|(host, _)| *host).sample(rng, count));
+        has_two &= count == 2;
+    }
+    (spared, has_two)
+}
