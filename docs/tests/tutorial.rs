@@ -8,8 +8,33 @@ use leasehold_testkit::{
 use std::{error::Error, path::Path, process::Command};
 
 #[allow(dead_code, reason = "only its test runs here")]
-#[path = "../tutorial/main.rs"]
-mod shop;
+mod shop {
+    include!("../tutorial/main.rs");
+
+    /// The tutorial's test, with the change that the page suggests.
+    #[test]
+    fn without_once_an_item_counts_twice() {
+        use tokio::time::{Duration, sleep};
+
+        let findings = leasehold_test_cluster::extension::search(0..12, async |cluster| {
+            cluster.start(3, serve).await;
+            let ada = cluster.network.entities::<CartMsg>(Cart::KIND, SHARDS)?.key("ada");
+            let tea = cluster.network.entities::<ProductMsg>(Product::KIND, SHARDS)?.key("tea");
+            let shopping = async {
+                for _ in 0..30 {
+                    while call!(ada, CartMsg::Add, "tea".into()).is_err() {
+                        sleep(Duration::from_secs(1)).await;
+                    }
+                    sleep(Duration::from_secs(1)).await;
+                }
+            };
+            cluster.with_faults(shopping).await;
+            if call!(tea, ProductMsg::Count)? > 30 { Err("an item has counted twice".into()) } else { Ok(()) }
+        });
+        let report = findings.failure.expect("no seed has caught it");
+        assert!(report.contains("an item has counted twice"), "{report}");
+    }
+}
 
 const PAGE: &str = include_str!("../tutorial.md");
 

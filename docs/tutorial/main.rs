@@ -1,4 +1,4 @@
-//! A shop whose carts and products are durable entities.
+// A shop whose carts and products are durable entities.
 
 use axum::{
     Router,
@@ -109,11 +109,14 @@ async fn main() -> Result<(), BoxError> {
     Ok(())
 }
 
+#[cfg(test)]
+leasehold_test_cluster::exact_replay!();
+
 #[test]
 fn each_item_counts_once_under_faults() {
     use tokio::time::{Duration, sleep};
 
-    leasehold_test_cluster::run(0..2, async |cluster| {
+    leasehold_test_cluster::run(0..12, async |cluster| {
         cluster.start(3, serve).await;
         let ada = cluster.network.entities::<CartMsg>(Cart::KIND, SHARDS)?.key("ada");
         let tea = cluster.network.entities::<ProductMsg>(Product::KIND, SHARDS)?.key("tea");
