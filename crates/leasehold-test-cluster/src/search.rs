@@ -62,7 +62,7 @@ pub(crate) fn search(
                 // Unless a run repeats, it proves nothing that it passes without a fault.
                 let shrinks = goal == Goal::SmallFailure && launcher.is_some() && chosen.is_none();
                 let struck = outcome.struck.len();
-                let (trial, outcome) = if shrinks { shrink(trial, outcome, &run) } else { (trial, outcome) };
+                let (trial, outcome) = if shrinks { shrink(trial, outcome, run) } else { (trial, outcome) };
                 findings.failure = Some(report(&trial, &outcome, struck));
                 break;
             } else if chosen.is_some() {

@@ -194,8 +194,10 @@ async fn operate(desks: &Entities<Msg>, bug: Bug, is_correct: bool, number: u32)
     match bug {
         StateInMemory => until_done(once(&key, 0), &|| Msg::Count).await,
         EffectBeforeCommit => {
-            _ = join_all([0, 1].map(async |part| until_done(once(&key, part), &|| Msg::Report(number)).await))
-                .await
+            _ = join_all(
+                [0, 1].map(async |part| until_done(once(&key, part), &|| Msg::Report(number)).await),
+            )
+            .await;
         }
         CallOvertakesMessage if is_correct || number.is_multiple_of(2) => {
             until_done(once(&format!("sender {}", u32::from(!is_correct) * number), 0), &|| {
@@ -206,7 +208,7 @@ async fn operate(desks: &Entities<Msg>, bug: Bug, is_correct: bool, number: u32)
         CallOvertakesMessage => until_done(once(&key, 0), &|| Msg::Note(number)).await,
         TaskWithoutKey => until_done(once(&key, 0), &|| Msg::Charge(number)).await,
         RetryWithoutOnce => {
-            until_done(if is_correct { once(&key, 0) } else { desks.key(&key) }, &|| Msg::Note(number)).await
+            until_done(if is_correct { once(&key, 0) } else { desks.key(&key) }, &|| Msg::Note(number)).await;
         }
         CheckpointBeforeWork | WriteWithoutFence | JobNotIdempotent => {}
     }

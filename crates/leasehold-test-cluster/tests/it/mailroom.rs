@@ -215,7 +215,7 @@ async fn simulate(cluster: &Cluster, hazard: Option<Hazard>) -> Result<(), BoxEr
     }
 
     let layout = Layout::new("clerks", settings.shards)?;
-    let shard = layout.shard_of(&key(0));
+    let shard = layout.shard_of(key(0));
     let neighbour =
         (0..).map(|n| format!("neighbour {n}")).find(|other| layout.shard_of(other) == shard).unwrap();
     let work = async {
@@ -233,7 +233,7 @@ async fn simulate(cluster: &Cluster, hazard: Option<Hazard>) -> Result<(), BoxEr
             .await;
             // The owner of the first key is drained in the middle of the burst, while calls wait in that shard.
             let errand = Errand::Takes(rng.random_range(0..2000) * MS);
-            let is_first = groups.borrow()["r1"].leading().iter().any(|led| *led == shard);
+            let is_first = groups.borrow()["r1"].leading().contains(&shard);
             let [owner, successor] = if is_first { ["r1", "r2"] } else { ["r2", "r1"] };
             let set_weight = |weight| groups.borrow()[owner].set_weight(weight);
             let (wait, restart_after) = (
