@@ -21,7 +21,7 @@ pub fn search(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxE
     search::search(seeds, search::Goal::AnyFailure, test)
 }
 
-/// Like [`search`], but shrinks the failure.
+/// Like `search`, but shrinks the failure.
 #[track_caller]
 pub fn search_and_shrink(
     seeds: Range<u64>,

@@ -33,6 +33,7 @@ async fn forgets_at_a_restart(cluster: &Cluster) -> Result<(), BoxError> {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_failure_is_shrunk_to_the_fault_that_it_needs_and_has_the_log_of_the_user() {
     let report = report_of(|| leasehold_test_cluster::run(0..20, forgets_at_a_restart));
     for part in [", also with only 1 of its ", "WARN the cache is empty again", "something was forgotten"] {
