@@ -46,8 +46,7 @@ pub(crate) fn run(tier: Tier, selection: &[String]) -> Result<bool> {
     ensure!(report.has_run(), "no test ran, which is not a pass");
     // A release, like CI, is not judged on a part of its tests. An ordinary user cannot help lacking root's rights.
     let is_root = fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0);
-    let lacks = report.lacks_a_program() || (is_root && report.lacks_a_right());
-    Ok(is_sound && !report.has_failed() && !(lacks && (crate::is_ci() || tier == Tier::Extended)))
+    Ok(is_sound && report.passes(crate::is_ci() || tier == Tier::Extended, is_root))
 }
 
 /// Only rustdoc knows these.

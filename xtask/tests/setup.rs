@@ -42,7 +42,9 @@ fn what_cannot_be_installed_is_skipped_with_the_remedy_except_in_ci() {
     let target = tempfile::tempdir().unwrap();
     let (is_done, said) = xtask(target.path(), &["check", "links"], &[]);
     assert!(is_done && said.contains("skipped") && said.contains("Set LEASEHOLD_LYCHEE"), "{said}");
-    for (words, why) in [(&["check", "links"][..], "FAILED: skipped"), (&["test"], "CI needs every server")] {
+    for (words, why) in
+        [(&["check", "links"][..], "FAILED: skipped"), (&["test", "--all"], "Set LEASEHOLD_NEXTEST")]
+    {
         let (is_done, said) = xtask(target.path(), words, &[("CI", Path::new("true"))]);
         assert!(!is_done && said.contains(why), "{said}");
     }

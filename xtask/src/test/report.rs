@@ -146,6 +146,12 @@ impl Report {
         self.failed > 0
     }
 
+    /// If `needs_all`, a test must not be skipped for want of what this user could have.
+    pub(super) fn passes(&self, needs_all: bool, is_root: bool) -> bool {
+        let lacks = self.lacks_a_program() || (is_root && self.lacks_a_right());
+        !(self.has_failed() || lacks && needs_all)
+    }
+
     pub(super) fn lacks_a_program(&self) -> bool {
         self.skipped.keys().any(|need| !is_a_right(need))
     }
@@ -255,6 +261,14 @@ mod tests {
         report.add_junit(r#"<a><testcase classname="suite" name="test" time="61.25"/></a>"#).unwrap();
         assert_eq!(report.to_string(), "1 passed, 0 failed, 0 skipped");
         assert!(report.times().ends_with("61.2 s  suite test\n"), "{}", report.times());
+    }
+
+    #[test]
+    fn ci_needs_every_server_and_as_root_every_right() {
+        let without = |need| of(&format!("<failure/><system-err>unmet need: {need}; get it</system-err>"));
+        assert!(without("consul").passes(false, false) && !without("consul").passes(true, false));
+        assert!(without("root").passes(true, false) && !without("root").passes(true, true));
+        assert!(!of("<failure/>").passes(false, false));
     }
 
     #[test]
