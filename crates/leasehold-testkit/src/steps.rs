@@ -150,6 +150,23 @@ pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     assert!(tokio::time::timeout(PATIENCE, waiting).await.is_ok(), "never: {what}");
 }
 
+/// As [`eventually`], for a check that blocks its thread, such as one that runs a server's client. The tasks that it waits for may
+/// share that thread, and get most of the time however slow the check is.
+///
+/// # Panics
+/// If it does not hold within [`PATIENCE`].
+pub async fn eventually_beside(what: &str, mut holds: impl FnMut() -> bool) {
+    let check = async || {
+        let began = tokio::time::Instant::now();
+        let holds = holds();
+        if !holds {
+            tokio::time::sleep(3 * began.elapsed()).await;
+        }
+        holds
+    };
+    eventually(what, check).await;
+}
+
 /// As [`eventually`], for a test without a runtime.
 ///
 /// # Panics

@@ -4,7 +4,7 @@ use super::{Flavour, Postgres, flavour::Programs, unprivileged};
 use crate::{
     process::Signal,
     server::{Server, launched},
-    steps::{PATIENCE, blocking_poll_within, eventually},
+    steps::{PATIENCE, blocking_poll_within, eventually_beside},
 };
 use std::{
     fs,
@@ -111,7 +111,7 @@ impl PostgresServer {
     /// # Panics
     /// As [`Self::sql`], and if it does not within [`PATIENCE`](crate::steps::PATIENCE).
     pub async fn until(&self, statement: &str, wanted: &str) {
-        eventually(&format!("{statement} answers {wanted}"), async || self.sql(statement) == wanted).await;
+        eventually_beside(&format!("{statement} answers {wanted}"), || self.sql(statement) == wanted).await;
     }
 
     /// As [`Self::sql`], for a server that may be down, and for statements that it may refuse.
