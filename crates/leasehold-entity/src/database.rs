@@ -14,9 +14,13 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use leasehold::{
     shards::Layout,
-    store::{AttemptId, WallClock, backoff::Backoff, driver::link::backoff},
+    store::{
+        AttemptId, WallClock,
+        backoff::Backoff,
+        driver::{address::normalize, link::backoff},
+    },
 };
-use messages::{Backlog, Found, Mail, Message, MessageSearch, PageRead};
+use messages::{Backlog, Found, Mail, MessageSearch, PageRead, Rows, TaskSearch};
 use std::{
     sync::{Arc, LazyLock},
     time::Duration,
@@ -31,8 +35,48 @@ pub(crate) const SLOTS: u32 = 4096;
 /// Tells this process from another with the same fence token, which a store of leases issues if it has lost its data.
 pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
 
-/// Returns a row if the table of messages on PostgreSQL is that of release 0.1.5, whose ids can fall behind in a copy.
-pub(crate) const LACKS_TRIGGER: &str = "SELECT '' WHERE NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('@message') AND tgname = 'advance_ids')";
+/// Whether the tables on PostgreSQL have all that this release installs. The replicas also work on those of earlier releases.
+const IS_CURRENT: &str = "to_regclass('@suspect') IS NOT NULL AND to_regclass('@lease_store') IS NOT NULL
+  AND to_regproc('@due_tasks') IS NOT NULL
+  AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('@message') AND tgname = 'advance_ids')";
+
+/// Only for PostgreSQL.
+pub(crate) async fn is_current(database: &dyn Database) -> Result<bool, Fault> {
+    static SQL: LazyLock<String> = LazyLock::new(|| format!("SELECT '' WHERE {IS_CURRENT}"));
+    Ok(!database.query(&SQL, &[]).await?.is_empty())
+}
+
+/// The name and the count of the group that has the kind.
+pub(crate) async fn group_of(database: &dyn Database, kind: &str) -> Result<Option<[String; 2]>, Fault> {
+    const FIND: &str = "SELECT group_name, CAST(shards AS text) FROM @assignment WHERE kind = $1";
+    Ok(database.query(FIND, &[kind]).await?.pop().and_then(|row| row.try_into().ok()))
+}
+
+pub(crate) async fn open(url: &str, install: Install) -> Result<Arc<dyn Database>, StorageError> {
+    let _ = install;
+    let url = normalize(url).map_err(|error| StorageError::Config(error.to_string()))?;
+    let url = if url == "sqlite::memory:" { "memory:" } else { &url };
+    let without =
+        |feature| format!("enable the feature `{feature}` of the crate leasehold-entity for this address");
+    let problem = match url.split_once(':').map_or("", |(scheme, _)| scheme) {
+        #[cfg(feature = "sqlite")]
+        "memory" => {
+            use leasehold::store::{SystemWallClock, WallClock};
+            return Ok(Arc::new(sqlite::Sqlite::in_memory(SystemWallClock.time()).await?));
+        }
+        #[cfg(feature = "sqlite")]
+        "sqlite" => return Ok(Arc::new(sqlite::Sqlite::open(url, install).await?)),
+        #[cfg(feature = "postgres")]
+        "postgres" | "postgresql" => {
+            return Ok(Arc::new(postgres::Postgres::connect(url, install).await?));
+        }
+        scheme if ["memory", "sqlite"].contains(&scheme) => without("sqlite"),
+        scheme if ["postgres", "postgresql"].contains(&scheme) => without("postgres"),
+        // The address is not repeated, because it may have a password.
+        _ => "entities and checkpoints need the address postgres://…, sqlite:PATH or memory:".to_owned(),
+    };
+    Err(StorageError::Config(problem))
+}
 
 pub(crate) fn slot_of(key: &str) -> u32 {
     static LAYOUT: LazyLock<Layout> =
@@ -69,10 +113,8 @@ pub(crate) trait Database: Send + Sync {
     /// The time by which its alarms and timers are due. Handlers see no other.
     fn clock(&self) -> Arc<dyn WallClock>;
 
-    /// Whether there is a table that release 0.1.4 does not make. It can come and go at any time, by an installation or a restore.
-    fn has_table<'a>(&'a self, _name: &'a str) -> Answer<'a, bool> {
-        Box::pin(std::future::ready(Ok(true)))
-    }
+    /// Whether there is a table that earlier releases do not make. It can come and go at any time, by an installation or a restore.
+    fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool>;
 
     /// Runs a rare statement that both databases understand. Its values are texts, and its columns texts or `bigint`s; NULL is
     /// returned as the empty text. `@` stands for what the names of the tables begin with, `@instance` for a text that differs in
@@ -100,6 +142,12 @@ pub(crate) trait Database: Send + Sync {
     fn due(&self, search: AlarmSearch) -> Answer<'_, Vec<(String, u32)>>;
 
     fn search(&self, search: MessageSearch) -> Answer<'_, Found>;
+
+    /// The key and the type of due tasks, the oldest first. The functions of release 0.1.5 give the empty text as the type.
+    fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>>;
+
+    /// Writes each, or deletes it if it has no interruption. That need not survive a crash of the database.
+    fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()>;
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog>;
 
@@ -195,6 +243,15 @@ pub(crate) struct Read {
     pub(crate) kind: Arc<str>,
     pub(crate) key: Arc<str>,
     pub(crate) of: Table,
+    /// The bytes for which the reader has room. For a page, that is for its messages, its timers and each type of its tasks. The
+    /// functions of release 0.1.5 ignore it.
+    pub(crate) allowance: usize,
+}
+
+impl Read {
+    pub(crate) const fn whole(kind: Arc<str>, key: Arc<str>, of: Table) -> Self {
+        Self { kind, key, of, allowance: usize::MAX }
+    }
 }
 
 #[derive(Clone)]
@@ -211,9 +268,28 @@ pub(crate) enum Table {
 pub(crate) enum Record {
     State(State),
     Reply(Bytes),
-    Alarm { late: Duration, failures: i64 },
-    Page(Vec<Message>),
-    Owner { fence: i64, sequence: i64 },
+    Alarm {
+        late: Duration,
+        failures: i64,
+    },
+    Page(Rows),
+    /// In place of a state or a reply beyond the allowance: its bytes.
+    TooLarge(usize),
+    Owner {
+        fence: i64,
+        sequence: i64,
+    },
+}
+
+/// A row of the table `suspect`: work that has been under way at a crash, or will have been if one comes now.
+#[derive(Clone)]
+pub(crate) struct Mark {
+    pub(crate) kind: Arc<str>,
+    pub(crate) work: Arc<str>,
+    /// How many crashes in a row have come while its own code ran.
+    pub(crate) crashes: i64,
+    /// How many of its runs have ended with a crash, also while they waited.
+    pub(crate) interruptions: i64,
 }
 
 pub(crate) struct AlarmSearch {

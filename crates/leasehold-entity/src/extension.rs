@@ -6,8 +6,9 @@ pub mod admin;
 use crate::{
     Storage,
     database::{
-        AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, OwnerRow, Part, Read, Record, Table,
-        messages::{Backlog, Found, MessageSearch, Update},
+        AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Mark, OwnerRow, Part, Read, Record,
+        Table,
+        messages::{Backlog, Found, MessageSearch, TaskSearch, Update},
     },
 };
 use leasehold::{shards::Layout, store::WallClock};
@@ -86,7 +87,7 @@ struct Intercepted {
 
 impl Intercepted {
     fn inner(&self) -> &Arc<dyn Database> {
-        &self.storage.0.database
+        self.storage.database()
     }
 
     fn without_keys<'a, T: Send + 'a>(&self, verb: Verb, request: Answer<'a, T>) -> Answer<'a, T> {
@@ -133,6 +134,10 @@ impl Database for Intercepted {
         self.inner().clock()
     }
 
+    fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {
+        self.without_keys(Verb::Other, self.inner().has_table(name))
+    }
+
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
         self.without_keys(Verb::Other, self.inner().query(sql, values))
     }
@@ -165,7 +170,7 @@ impl Database for Intercepted {
             return meet(fate, commit);
         };
         // It arrives even if its sender has crashed by then.
-        self.storage.0.health.runtime.spawn(async move {
+        self.storage.backend.health.runtime.spawn(async move {
             sleep(delay).await;
             commit.await
         });
@@ -185,6 +190,14 @@ impl Database for Intercepted {
 
     fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
         self.without_keys(Verb::SearchAlarms, self.inner().search(search))
+    }
+
+    fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>> {
+        self.without_keys(Verb::SearchAlarms, self.inner().due_tasks(search))
+    }
+
+    fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()> {
+        self.without_keys(Verb::Other, self.inner().mark(marks))
     }
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {

@@ -51,46 +51,30 @@
 // Without a database, nothing reads a batch.
 #![cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code))]
 
-mod cache;
-mod checkpoint;
-mod committer;
+// The way of a message is `api`, `key`, `shard`, `commit`, `database`. None of them imports an earlier one.
+// `ARCHITECTURE.md` has the map.
+mod api;
+mod commit;
 mod database;
-mod destinations;
-mod entity;
 mod error;
 #[doc(hidden)]
 pub mod extension;
-mod health;
-mod host;
-mod json;
-mod lease_store;
-mod limit;
-mod null_options;
-mod outbox;
-mod pacer;
-mod proxy;
-mod queue;
-mod receipt;
-mod replica;
+mod key;
 mod shard;
-mod storage;
-mod stored_checkpoint;
-mod task;
-mod test_entity;
-mod turn;
-mod watch;
 
-pub use checkpoint::Checkpoint;
-pub use entity::{Entity, Turn};
+pub use api::{
+    checkpoint::Checkpoint,
+    entity::{Entity, Turn},
+    host::Host,
+    proxy::{Entities, EntityRef, NetworkExt},
+    replica::Replica,
+    storage::Storage,
+    stored_checkpoint::StoredCheckpoint,
+    task::{Run, Task},
+    test_entity::TestEntity,
+    watch::{Update, Watch},
+};
 pub use error::{ServeError, StorageError};
-pub use host::Host;
-pub use proxy::{Entities, EntityRef, NetworkExt};
-pub use replica::Replica;
-pub use storage::Storage;
-pub use stored_checkpoint::StoredCheckpoint;
-pub use task::{Run, Task};
-pub use test_entity::TestEntity;
-pub use watch::{Update, Watch};
 
 pub use leasehold;
 pub use leasehold_service as service;

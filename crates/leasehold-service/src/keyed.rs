@@ -6,7 +6,7 @@
 
 use crate::{
     CallError, Event, Protocol, Reason,
-    budget::Budget,
+    budget::{Budget, Charge},
     limits::{DEFAULT_TIMEOUT, Limits},
     lock,
     method::Descriptor,
@@ -131,6 +131,8 @@ pub struct KeyedCall {
     port: Port,
     deadline: Instant,
     wait: Option<KeyedWait>,
+    /// For a reply that waits for its commit.
+    reply: Option<Charge>,
 }
 
 impl KeyedCall {
@@ -148,7 +150,7 @@ impl KeyedCall {
             .transpose()?;
         drop(permits);
         port.is_pristine = true;
-        Ok((header, Self { request: body[..divide].to_vec(), port, deadline, wait: None }))
+        Ok((header, Self { request: body[..divide].to_vec(), port, deadline, wait: None, reply: None }))
     }
 
     pub(crate) fn waiting(self, wait: KeyedWait) -> Self {
@@ -173,7 +175,7 @@ impl KeyedCall {
             answered: Arc::default(),
             permits: std::sync::Mutex::default(),
         };
-        Ok(Self { request, port: Port::new(Arc::new(call)).0, deadline, wait: None })
+        Ok(Self { request, port: Port::new(Arc::new(call)).0, deadline, wait: None, reply: None })
     }
 
     /// The name of the request's variant, if its JSON begins with one.
@@ -215,6 +217,17 @@ impl KeyedCall {
         if let Some(mut wait) = self.wait.take() {
             wait.refusal = refusal;
         }
+    }
+
+    /// Whether its caller has read enough of its replies.
+    #[must_use]
+    pub fn has_room_for_reply(&self) -> bool {
+        self.port.call.replies.as_ref().is_none_or(|replies| replies.has_room(1))
+    }
+
+    /// Counts a reply as unread, although it is not sent yet.
+    pub fn hold_reply(&mut self, bytes: usize) {
+        self.reply = self.port.call.replies.as_ref().map(|replies| replies.charge(bytes));
     }
 
     /// The call may have an effect from now on.

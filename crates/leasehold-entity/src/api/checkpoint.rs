@@ -1,12 +1,14 @@
 //! A stored value for any elected worker or shard.
 
+use super::{
+    json::{encode, parse},
+    outbox::Outbox,
+};
 use crate::{
     Entity, Storage, StorageError, TARGET, check_name,
-    committer::{Lineage, Owner, Writes},
+    commit::{Lineage, Owner, Sort, Writes},
     database::{CHECKPOINT, Read, Record, State, Table, retry_pauses},
-    json::{encode, parse},
-    lease_store::{LeaseStore, Rows},
-    outbox::Outbox,
+    shard::lease_store::{LeaseStore, Rows},
 };
 use leasehold::{Semaphore, Term, extension};
 use serde::{Serialize, de::DeserializeOwned};
@@ -43,6 +45,7 @@ const ROOM_EVERY: Duration = Duration::from_millis(100);
 /// }
 /// ```
 pub struct Checkpoint {
+    storage: Storage,
     owner: Arc<Owner>,
     saved: Option<State>,
     outbox: Outbox,
@@ -83,9 +86,9 @@ impl Storage {
     }
 
     async fn claim_checkpoint(&self, term: &Term, key: Arc<str>) -> Result<Checkpoint, StorageError> {
-        extension::needs(term, self.0.health.unfit.subscribe());
+        extension::needs(term, self.backend.health.unfit.subscribe());
         let lease_store = extension::store_of(term).map(|store| self.lease_store(&store));
-        let allowed = async {
+        let claimed = async {
             self.refuse_place(term).await?;
             let mut pauses = None;
             while let Some(lease_store) = &lease_store {
@@ -96,46 +99,72 @@ impl Storage {
                         }
                         sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await;
                     }
-                    bound => return bound,
+                    bound => {
+                        bound?;
+                        break;
+                    }
                 }
             }
-            Ok(())
+            term.check()?;
+            let owner = Owner::new(&self.backend, CHECKPOINT.into(), term.clone(), key, None);
+            owner.claim().await?;
+            let saved = owner.read(&owner.lineage(), vec![(Table::State, usize::MAX)]).await?.pop().flatten();
+            Ok((owner, if let Some(Record::State(state)) = saved { Some(state) } else { None }))
         };
-        tokio::select! {
-            biased;
-            () = term.ended() => {}
-            allowed = Box::pin(allowed) => allowed?,
-        }
-        term.check()?;
-        let owner = Owner::new(self, CHECKPOINT.into(), term.clone(), key.clone(), None);
-        owner.claim().await?;
-        let saved = match owner.read(&Lineage::new(key), vec![Table::State]).await?.pop().flatten() {
-            Some(Record::State(state)) => Some(state),
-            _ => None,
-        };
+        let (owner, saved) = while_held(term, Box::pin(claimed)).await?;
         term.spawn(keep_confirming(Arc::downgrade(&owner)));
-        Ok(Checkpoint { owner, saved, outbox: Outbox::default(), lineage: None, _lease_store: lease_store })
+        Ok(Checkpoint {
+            storage: self.clone(),
+            owner,
+            saved,
+            outbox: Outbox::default(),
+            lineage: None,
+            _lease_store: lease_store,
+        })
     }
 
     /// Release 0.1.4 gave each place a checkpoint. The semaphores that have used this keep it.
     async fn refuse_place(&self, term: &Term) -> Result<(), StorageError> {
         static WARNING: Once = Once::new();
         let Some(semaphore) = extension::semaphore_of(term) else { return Ok(()) };
-        let owner_row = |place| Read {
-            kind: CHECKPOINT.into(),
-            key: format!("{semaphore}/place/{place}").into(),
-            of: Table::Owner,
-        };
+        let owner_row =
+            |place| Read::whole(CHECKPOINT.into(), format!("{semaphore}/place/{place}").into(), Table::Owner);
         let why = format!(
             "a place of the semaphore {semaphore} goes to any caller, which would load another's checkpoint: hold a lease with \
              the name of the work, and use its term"
         );
         let rows = (0..Semaphore::MAX_LIMIT).map(owner_row).collect();
-        if self.read(&Lineage::new(semaphore.into()), rows).await.iter().all(Option::is_none) {
+        if self
+            .backend
+            .read(&Lineage::new(semaphore.into(), Sort::Call), rows)
+            .await
+            .iter()
+            .all(Option::is_none)
+        {
             return Err(StorageError::Config(why));
         }
         WARNING.call_once(|| tracing::warn!(target: TARGET, "{why}"));
         Ok(())
+    }
+}
+
+/// Ends a wait with its term. It comes first, so that its own error is told if that has ended the term.
+async fn while_held<T>(
+    term: &Term,
+    work: impl Future<Output = Result<T, StorageError>>,
+) -> Result<T, StorageError> {
+    let lost = async {
+        term.ended().await;
+        // The claim is given up a moment after the tasks of its term.
+        loop {
+            term.check()?;
+            sleep(ROOM_EVERY).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        done = work => done,
+        lost = lost => lost,
     }
 }
 
@@ -190,7 +219,7 @@ impl Checkpoint {
     /// delivers each record exactly once. The guarantees and limits are those of [`Turn::send`](crate::Turn::send). Each
     /// message begins a trace of its own.
     pub fn send<To: Entity>(&mut self, key: impl AsRef<str>, message: To::Protocol) {
-        self.lineage.get_or_insert_with(|| Lineage::new(self.owner.row.clone()));
+        self.lineage.get_or_insert_with(|| self.owner.lineage());
         self.outbox.push::<To>(key.as_ref(), None, &{ message });
     }
 
@@ -218,35 +247,32 @@ impl Checkpoint {
     /// Like [`save`](Self::save).
     pub async fn delete(mut self) -> Result<(), StorageError> {
         self.commit(None).await?;
-        self.owner
-            .storage
-            .forget_checkpoint(&self.owner.row, self.owner.term.fence().get().cast_signed())
-            .await
+        self.storage.forget_checkpoint(&self.owner.row, self.owner.term.fence().get().cast_signed()).await
     }
 
     async fn commit(&mut self, state: Option<State>) -> Result<(), StorageError> {
-        let Owner { storage, term, row, .. } = &*self.owner;
+        let Owner { backend, term, .. } = &*self.owner;
         let sent = self.outbox.check().map_err(StorageError::Invalid)?;
-        if !sent.is_empty() {
-            let admitted = async {
-                storage.check_destinations(sent).await?;
-                while storage.0.destinations.is_full(sent) && self.owner.check().is_ok() {
-                    sleep(ROOM_EVERY).await;
-                }
-                Ok::<_, StorageError>(())
-            };
-            tokio::select! {
-                biased;
-                () = term.ended() => {}
-                admitted = Box::pin(admitted) => admitted?,
+        let admitted = async {
+            if !sent.is_empty() {
+                backend.check_destinations(sent).await?;
             }
-        }
-        self.owner.room().await;
+            loop {
+                let room =
+                    self.owner.room(Sort::Call, state.as_ref().map_or(0, |state| state.json.len())).await;
+                if !backend.destinations.is_full(sent) || self.owner.check().is_err() {
+                    return Ok(room);
+                }
+                drop(room);
+                sleep(ROOM_EVERY).await;
+            }
+        };
+        let room = while_held(term, Box::pin(admitted)).await?;
         // From here to the committer, nothing is awaited, so a dropped future loses no message.
         let mail = std::mem::take(&mut self.outbox).finish().map_err(StorageError::Invalid)?.map(Arc::from);
-        let lineage = self.lineage.clone().unwrap_or_else(|| Lineage::new(row.clone()));
+        let lineage = self.lineage.clone().unwrap_or_else(|| self.owner.lineage());
         self.owner
-            .commit_now(&lineage, Writes { state: Some(state.clone()), mail, ..Writes::default() })
+            .commit_in(room, &lineage, Writes { state: Some(state.clone()), mail, ..Writes::default() })
             .await?;
         self.saved = state;
         Ok(())

@@ -1,18 +1,23 @@
 //! What a user implements.
 
+use super::{
+    outbox::Named,
+    runner::{Effects, Setup},
+};
 use crate::{
     Task,
-    committer::{Lineage, Owner},
+    commit::{Lineage, Owner},
     database::messages::Due,
-    outbox::Named,
-    turn::{Effects, Setup},
 };
 use leasehold::{BoxError, store::AttemptId};
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     fmt,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::{Duration, SystemTime},
 };
 
@@ -78,13 +83,14 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
 /// What a handler knows of its turn, and what it can do beside changing its state. All of that is committed together, or
 /// not at all.
 pub struct Turn<E: Entity> {
-    pub(crate) setup: Arc<Setup<E>>,
+    pub(super) setup: Arc<Setup<E>>,
     /// `None` in a [`TestEntity`](crate::TestEntity).
-    pub(crate) owner: Option<Arc<Owner>>,
-    pub(crate) lineage: Arc<Lineage>,
-    pub(crate) call_id: Option<Arc<str>>,
-    pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
-    pub(crate) effects: Effects,
+    pub(super) owner: Option<Arc<Owner>>,
+    pub(super) lineage: Arc<Lineage>,
+    pub(super) call_id: Option<Arc<str>>,
+    pub(super) sender: Option<(Arc<str>, Arc<str>)>,
+    pub(super) effects: Effects,
+    pub(super) has_awaited_commit: AtomicBool,
 }
 
 impl<E: Entity> Turn<E> {
@@ -213,13 +219,31 @@ impl<E: Entity> Turn<E> {
     }
 
     /// Waits until all earlier turns of this key are committed. Await it before an effect outside of the database that depends
-    /// on the state. This turn can still fail or run again, so that effect needs an idempotency key.
+    /// on the state. This turn can still fail or run again, so that effect needs an idempotency key. The first such wait of a turn
+    /// does not count towards its [timeout](crate::Host::turn_timeout).
     ///
     /// # Errors
     /// If those turns may not have been committed. Return the error.
     pub async fn committed(&self) -> Result<(), BoxError> {
         let Some(owner) = &self.owner else { return Ok(()) };
+        let _awaited = (!self.has_awaited_commit.swap(true, SeqCst)).then(|| Awaited::new(&self.lineage));
         Ok(owner.confirm(&self.lineage).await?)
+    }
+}
+
+/// While this lives, the handler waits for the database, which is not its own time.
+struct Awaited<'a>(&'a Lineage);
+
+impl<'a> Awaited<'a> {
+    fn new(lineage: &'a Lineage) -> Self {
+        lineage.is_awaited.store(true, SeqCst);
+        Self(lineage)
+    }
+}
+
+impl Drop for Awaited<'_> {
+    fn drop(&mut self) {
+        self.0.is_awaited.store(false, SeqCst);
     }
 }
 

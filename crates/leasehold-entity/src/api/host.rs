@@ -1,15 +1,14 @@
 //! Serving one kind of entity.
 
-use crate::{
-    Entity, ServeError, Storage, StorageError, Task,
-    cache::CacheLimits,
-    check_name,
-    database::{CHECKPOINT, FaultKind, retry_pauses},
-    lease_store::Rows,
+use super::{
     proxy::check_count,
-    receipt::KEEP_RECEIPT,
-    shard::{Kind, Settings, Shard, other_group},
-    turn::{RunnerOf, Setup, TaskEntry},
+    runner::{RunnerOf, Setup, TaskEntry},
+};
+use crate::{
+    Entity, ServeError, Storage, StorageError, Task, check_name,
+    database::{CHECKPOINT, FaultKind, retry_pauses},
+    key::{Common, Keys, receipt::KEEP_RECEIPT},
+    shard::{Kind, Settings, lease_store::Rows, other_group},
 };
 use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry,
@@ -17,7 +16,7 @@ use leasehold::{
     store::{AttemptId, Candidacy},
 };
 use leasehold_service::{Network, NetworkError, extension};
-use std::{fmt, sync::Arc, time::Duration};
+use std::{any::TypeId, fmt, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 const LONGEST_RECEIPT: Duration = Duration::from_hours(10 * 365 * 24);
@@ -39,11 +38,14 @@ impl Storage {
     /// Sets up this replica to serve the entities of type `E`. Each turn can use `shared`.
     pub fn host<E: Entity>(&self, shared: E::Shared) -> Host<E> {
         let settings = Settings {
-            cache: CacheLimits { entities: 100_000, bytes: 256 << 20, idle: Duration::from_mins(2) },
+            max_cached: 100_000,
+            max_cached_bytes: 256 << 20,
+            passivate_after: Duration::from_mins(2),
             turn_timeout: Duration::from_secs(10),
             keep_receipts: Duration::from_hours(24),
             max_failures: 10,
             max_running_tasks: 256,
+            task_types: 0,
             replacing: None,
         };
         Host { storage: self.clone(), shared, settings, tasks: Vec::new() }
@@ -54,27 +56,29 @@ impl<E: Entity> Host<E> {
     /// How many idle entities this process keeps in memory. The least recently used go first, and are read again with their
     /// next call. Default: 100,000.
     pub const fn max_cached(mut self, entities: usize) -> Self {
-        self.settings.cache.entities = entities;
+        self.settings.max_cached = entities;
         self
     }
 
     /// The same in bytes of keys and JSON. Each entity needs about 250 bytes more. Default: 256 MiB.
     ///
-    /// States of 1 KiB or more are also kept as values, whose memory is not counted. A further one is kept so if their JSON
-    /// then fits into an eighth of this limit, or into half of its unused part.
+    /// The entities that have work share this memory, and 16 MiB more. Idle ones give way to them. One with work counts as three
+    /// times its JSON and 8 KiB, and with the messages that it has read. Calls, messages, timers and alarms can each take half of
+    /// what the others leave, and wait beyond that.
     pub const fn max_cached_bytes(mut self, bytes: usize) -> Self {
-        self.settings.cache.bytes = bytes;
+        self.settings.max_cached_bytes = bytes;
         self
     }
 
     /// How long an idle entity stays in memory. Default: 2 minutes.
     pub const fn passivate_after(mut self, idle: Duration) -> Self {
-        self.settings.cache.idle = idle;
+        self.settings.passivate_after = idle;
         self
     }
 
     /// How long a turn may take before it is dropped and fails. This also ends a cycle of entities that call each other. A
-    /// handler that blocks its thread cannot be dropped. Default: 10 s. It must not be zero.
+    /// handler that blocks its thread cannot be dropped. Waits for the database or for memory do not count. Default: 10 s. It must
+    /// not be zero.
     pub const fn turn_timeout(mut self, timeout: Duration) -> Self {
         self.settings.turn_timeout = timeout;
         self
@@ -89,12 +93,15 @@ impl<E: Entity> Host<E> {
 
     /// Lets these entities [start](crate::Turn::start) tasks of the type `T`. Keep this while rows have such tasks.
     pub fn task<T: Task<Entity = E>>(mut self) -> Self {
-        self.tasks.push(TaskEntry::of::<T>());
+        if self.tasks.iter().all(|task| task.type_id != TypeId::of::<T>()) {
+            self.tasks.push(TaskEntry::of::<T>());
+            self.settings.task_types += 1;
+        }
         self
     }
 
-    /// How many tasks of these entities run in this process at once. One key gets half of that. The others wait in the database.
-    /// Default: 256. It must not be zero.
+    /// How many tasks of these entities run in this process at once. A key gets half of what the others leave, and so does each type of
+    /// tasks if there are several. The other tasks wait in the database, and the keys take turns. Default: 256. It must not be zero.
     pub const fn max_running_tasks(mut self, tasks: usize) -> Self {
         self.settings.max_running_tasks = tasks;
         self
@@ -130,12 +137,12 @@ impl<E: Entity> Host<E> {
         let layout = check_settings(E::KIND, &settings, &shards)?;
         check_tasks(&tasks).map_err(StorageError::Config)?;
         layout.check(shards.node().store()).await?;
-        storage.find_messages().await.map_err(StorageError::from)?;
+        storage.backend.find_messages().await.map_err(StorageError::from)?;
         let (replacing, lease_store) =
             (settings.replacing.clone(), storage.lease_store(shards.node().store()));
         lease_store.check(Rows::Kind(E::KIND)).await?;
         if let Some([group, count]) =
-            other_group(&storage, E::KIND, &layout).await.map_err(StorageError::from)?
+            other_group(&storage.backend, E::KIND, &layout).await.map_err(StorageError::from)?
             && replacing.as_ref() != Some(&group)
         {
             return Err(belongs_to(E::KIND, &group, count).into());
@@ -143,19 +150,21 @@ impl<E: Entity> Host<E> {
         let announced = announce(&storage, E::KIND, shards.node(), &layout).await?;
         let runner = Box::new(RunnerOf(Arc::new(Setup {
             shared,
-            clock: storage.0.database.clock(),
+            clock: storage.database().clock(),
             tasks: Some(tasks),
         })));
         let on = (shards.node(), extension::Hints::of(network));
-        let kind = Kind::new(E::KIND, storage.clone(), settings, layout.clone(), runner, on, announced);
+        let of_process = (storage.backend.clone(), storage.probation.clone(), lease_store.clone());
+        let common =
+            Common::new(Kind::new(E::KIND, of_process, settings, layout.clone(), on, announced), runner);
 
-        let (unfit, database) = (storage.0.health.unfit.subscribe(), storage.0.database.clone());
+        let (unfit, database) = (storage.backend.health.unfit.subscribe(), storage.database().clone());
         let shards = shards.warm_up(move |_| {
             let database = database.clone();
             async move { database.read(Vec::new()).await.map(drop).map_err(StorageError::from) }
         });
-        let of_shards = kind.clone();
-        let make = move |index, term, outlet| Shard::new(of_shards.clone(), index, term, outlet) as _;
+        let of_shards = common.clone();
+        let make = move |index, term, outlet| Keys::new(of_shards.clone(), index, term, outlet) as _;
         let shards = extension::serve::<E::Protocol>(network, shards, unfit, make).await?;
 
         // Last, so that the former group is not retired for one that cannot be joined.
@@ -167,7 +176,7 @@ impl<E: Entity> Host<E> {
             let _ = shards.stop(Duration::ZERO).await;
             return Err(error.into());
         }
-        kind.start();
+        common.start();
         Ok(shards)
     }
 }
@@ -200,7 +209,7 @@ fn check_settings(kind: &str, settings: &Settings, shards: &ShardsBuilder) -> Re
 fn check_tasks<E: Entity>(tasks: &[TaskEntry<E>]) -> Result<(), String> {
     for (at, task) in tasks.iter().enumerate() {
         check_name("kind of a task", task.kind)?;
-        if tasks[..at].iter().any(|other| other.kind == task.kind && other.type_id != task.type_id) {
+        if tasks[..at].iter().any(|other| other.kind == task.kind) {
             return Err(format!("two types of tasks have the kind `{}`: give each its own", task.kind));
         }
     }
@@ -215,7 +224,7 @@ async fn announce(
     node: &Node,
     layout: &Layout,
 ) -> Result<[RosterEntry; 2], ServeError> {
-    let (database, group) = (&storage.0.database, layout.name());
+    let (database, group) = (storage.database(), layout.name());
     let id = database.id().await.map_err(StorageError::from)?;
     let of_database = agree(node, format!("{group}/database"), &id).await?.map_err(|_| {
         StorageError::Config(format!(
@@ -259,7 +268,7 @@ async fn assign(
 ) -> Result<(), StorageError> {
     let (mut pauses, mut tries) = (retry_pauses(), 1);
     let (group, count) = loop {
-        match storage.0.database.assign(kind, layout, replacing).await {
+        match storage.database().assign(kind, layout, replacing).await {
             // The former group may be retired already.
             Err(fault) if fault.kind == FaultKind::Unknown && tries < ASSIGN_TRIES => tries += 1,
             answer => break answer?,

@@ -1,6 +1,7 @@
 //! Reads and writes the JSON of values that are stored.
 
-use crate::{MAX_JSON_BYTES, null_options};
+use super::null_options;
+use crate::MAX_JSON_BYTES;
 use bytes::Bytes;
 use leasehold_service::{Reason, extension::decode};
 use serde::{Serialize, de::DeserializeOwned};

@@ -1,12 +1,12 @@
 //! The messages, timers and tasks of one turn or checkpoint, until they are committed with it.
 
+use super::json::encode;
 use crate::{
     Entity, check_name,
     database::{
         messages::{Due, Mail, NewMessage},
         slot_of,
     },
-    json::encode,
 };
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};

@@ -1,6 +1,6 @@
 //! The caller's side.
 
-use crate::{check_name, database::SLOTS, watch::Watch};
+use crate::{Watch, check_name, database::SLOTS};
 use futures_util::FutureExt;
 use leasehold::store::AttemptId;
 use leasehold_service::{

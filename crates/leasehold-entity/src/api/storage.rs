@@ -1,49 +1,26 @@
-//! The handle of a database, and the tasks that read from it and clean it up.
+//! The handle of a database.
 
 use crate::{
     StorageError,
-    committer::{Committer, Lineage},
-    database::{Database, Install, Read, Record, retry_pauses},
-    destinations::{Destinations, count_backlogs},
-    health::{Check, Health},
-    lease_store::LeaseStore,
-    limit::Limit,
-    lock,
-    queue::{Cause, Item, Queue},
+    commit::Backend,
+    database::{self, Database, Install},
+    shard::{
+        Probation,
+        lease_store::{LeaseStore, LeaseStores},
+    },
 };
-use leasehold::store::driver::address::normalize;
-use std::{
-    fmt,
-    sync::{Arc, Mutex, Weak},
-    time::Duration,
-};
-use tokio::{
-    sync::{mpsc, oneshot},
-    time::{Instant, sleep},
-};
-
-/// For how many keys one request reads.
-const READ_KEYS: usize = 256;
-const SWEEP_EVERY: Duration = Duration::from_secs(2);
-const SWEEP_RECEIPTS: usize = 5000;
-
-/// The rows of one key, and then the owner row of its lease.
-struct Reading(Vec<Read>, oneshot::Sender<Vec<Option<Record>>>, Arc<Lineage>);
+use leasehold::store::SharedStore;
+use std::{fmt, sync::Arc};
 
 /// The database that keeps entities and checkpoints. The leases may be in any store, also in the same database.
 ///
 /// Make one for each process, and clone it: it commits the turns of all kinds and shards together. On PostgreSQL, it has three
 /// connections. They run on the runtime on which it was made, until the last clone and the last term that uses it are gone.
 #[derive(Clone)]
-pub struct Storage(pub(crate) Arc<Inner>);
-
-pub(crate) struct Inner {
-    pub(crate) database: Arc<dyn Database>,
-    pub(crate) health: Arc<Health>,
-    pub(crate) committer: Committer,
-    pub(crate) destinations: Destinations,
-    pub(crate) lease_stores: Mutex<Vec<Weak<LeaseStore>>>,
-    reader: mpsc::UnboundedSender<Reading>,
+pub struct Storage {
+    pub(crate) backend: Arc<Backend>,
+    pub(super) probation: Probation,
+    lease_stores: Arc<LeaseStores>,
 }
 
 impl Storage {
@@ -79,161 +56,30 @@ impl Storage {
     /// [`StorageError::Config`] for an invalid name.
     #[cfg(feature = "postgres")]
     pub fn postgres_sql(schema: &str) -> Result<String, StorageError> {
-        crate::database::postgres::install_sql(schema)
+        database::postgres::install_sql(schema)
     }
 
     async fn open(url: &str, install: Install) -> Result<Self, StorageError> {
-        Ok(Self::new(open_database(url, install).await?))
+        Ok(Self::new(database::open(url, install).await?))
     }
 
     /// Starts the tasks of a storage on the current runtime.
     pub(crate) fn new(database: Arc<dyn Database>) -> Self {
-        let (health, (reader, readings)) = (Health::start(), mpsc::unbounded_channel());
-        let (of_reads, readings) = (database.clone(), Arc::new(tokio::sync::Mutex::new(readings)));
-        health.supervise("reads", move |check| {
-            let (database, readings) = (of_reads.clone(), readings.clone());
-            async move { read_all(&*database, Queue::new(&mut *readings.lock().await, check, READ_KEYS)).await }
-        });
-        let (committer, lease_stores) = (Committer::start(database.clone(), &health), Mutex::default());
-        let inner = Arc::new(Inner {
-            database,
-            health,
-            committer,
-            destinations: Destinations::default(),
-            lease_stores,
-            reader,
-        });
-        let weak = Arc::downgrade(&inner);
-        inner.health.supervise("the sweep of receipts", move |check| sweep(weak.clone(), check));
-        let weak = Arc::downgrade(&inner);
-        inner.health.supervise("the count of messages", move |_| count_backlogs(weak.clone()));
-        Self(inner)
+        let backend = Backend::start(database);
+        Self { probation: Probation::start(&backend), lease_stores: Arc::default(), backend }
     }
 
-    /// Reads together with the other keys that wait. It tries until it succeeds, or is dropped.
-    pub(crate) async fn read(&self, lineage: &Arc<Lineage>, reads: Vec<Read>) -> Vec<Option<Record>> {
-        if reads.is_empty() {
-            return Vec::new();
-        }
-        let mut pauses = None;
-        loop {
-            let (sender, found) = oneshot::channel();
-            let _ = self.0.reader.send(Reading(reads.clone(), sender, lineage.clone()));
-            match found.await {
-                Ok(found) => return found,
-                Err(_) => sleep(pauses.get_or_insert_with(retry_pauses).next_delay()).await,
-            }
-        }
-    }
-}
-
-pub(crate) async fn open_database(url: &str, install: Install) -> Result<Arc<dyn Database>, StorageError> {
-    let _ = install;
-    let url = normalize(url).map_err(|error| StorageError::Config(error.to_string()))?;
-    let url = if url == "sqlite::memory:" { "memory:" } else { &url };
-    let without =
-        |feature| format!("enable the feature `{feature}` of the crate leasehold-entity for this address");
-    let problem = match url.split_once(':').map_or("", |(scheme, _)| scheme) {
-        #[cfg(feature = "sqlite")]
-        "memory" => {
-            use leasehold::store::{SystemWallClock, WallClock};
-            return Ok(Arc::new(crate::database::sqlite::Sqlite::in_memory(SystemWallClock.time()).await?));
-        }
-        #[cfg(feature = "sqlite")]
-        "sqlite" => return Ok(Arc::new(crate::database::sqlite::Sqlite::open(url, install).await?)),
-        #[cfg(feature = "postgres")]
-        "postgres" | "postgresql" => {
-            return Ok(Arc::new(crate::database::postgres::Postgres::connect(url, install).await?));
-        }
-        scheme if ["memory", "sqlite"].contains(&scheme) => without("sqlite"),
-        scheme if ["postgres", "postgresql"].contains(&scheme) => without("postgres"),
-        // The address is not repeated, because it may have a password.
-        _ => "entities and checkpoints need the address postgres://…, sqlite:PATH or memory:".to_owned(),
-    };
-    Err(StorageError::Config(problem))
-}
-
-impl Item for Reading {
-    fn kind(&self) -> &Arc<str> {
-        &self.0[0].kind
+    pub(crate) fn database(&self) -> &Arc<dyn Database> {
+        &self.backend.database
     }
 
-    fn lease(&self) -> &str {
-        &self.0[self.0.len() - 1].key
-    }
-
-    fn key(&self) -> &Arc<str> {
-        &self.0[0].key
-    }
-
-    fn size(&self) -> usize {
-        usize::from(self.0.len() > 1)
-    }
-}
-
-async fn read_all(database: &dyn Database, mut queue: Queue<'_, Reading>) {
-    let is_dropped = |reading: &Reading| reading.1.is_closed();
-    loop {
-        if queue.has_suspects() {
-            queue.extract(is_dropped);
-        }
-        let mut batch = queue.next();
-        if batch.is_empty() && !queue.wait(None).await {
-            return;
-        }
-        batch.retain(|reading| !is_dropped(reading));
-        if batch.is_empty() {
-            continue;
-        }
-        let (all, sent) = (batch.iter().flat_map(|reading| &reading.0).cloned().collect(), Instant::now());
-        let (found, took) = (queue.check.wait(database.read(all)).await, sent.elapsed());
-        match found.map(Vec::into_iter) {
-            Ok(mut found) => {
-                queue.succeeded(&batch, took);
-                for Reading(reads, reader, lineage) in batch {
-                    *lock(&lineage.read_error) = None;
-                    let _ = reader.send(found.by_ref().take(reads.len()).collect());
-                }
-            }
-            Err(fault) => {
-                for Reading(.., lineage) in &batch {
-                    *lock(&lineage.read_error) = Some(fault.why.clone());
-                }
-                let is_down = queue.check.wait(database.read(Vec::new())).await.is_err();
-                queue.failed(batch, took, if is_down { Cause::Outage } else { Cause::Unknown }, &fault.why);
-                // An outage shrinks no batches, and a replica without shards knows that it lasts.
-                let mut pauses = retry_pauses();
-                while is_down
-                    && !queue.is_closed()
-                    && queue.check.run(database.read(Vec::new())).await.is_err()
-                {
-                    queue.extract(is_dropped);
-                    sleep(pauses.next_delay()).await;
-                }
-            }
-        }
-    }
-}
-
-/// Deletes expired receipts. This also finds out whether the database works while nothing else is sent.
-async fn sweep(storage: Weak<Inner>, check: Check) {
-    let mut limit = Limit::new(SWEEP_RECEIPTS);
-    loop {
-        sleep(SWEEP_EVERY).await;
-        let Some(storage) = storage.upgrade() else { return };
-        loop {
-            let sent = Instant::now();
-            let swept =
-                limit.page(&check, |most| storage.database.sweep(most), |swept| *swept as usize).await;
-            let Some((_, true)) = swept else { break };
-            // Commits get at least half of the time.
-            sleep(sent.elapsed()).await;
-        }
+    pub(super) fn lease_store(&self, store: &SharedStore) -> Arc<LeaseStore> {
+        self.lease_stores.get(&self.backend, store)
     }
 }
 
 impl fmt::Debug for Storage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Storage({})", self.0.database.address())
+        write!(f, "Storage({})", self.database().address())
     }
 }

@@ -1,11 +1,13 @@
 //! Checkpoints from outside of their workers.
 
+use super::{
+    checkpoint::{SEPARATOR, key_of, parse_saved},
+    json::encode,
+};
 use crate::{
     Storage, StorageError,
-    checkpoint::{SEPARATOR, key_of, parse_saved},
-    committer::new_sequence,
+    commit::new_sequence,
     database::{CHECKPOINT, Database, Fault, FaultKind, PROCESS, Part, Read, Record, State, Table},
-    json::encode,
 };
 use leasehold::LeaseName;
 use serde::{Serialize, de::DeserializeOwned};
@@ -36,7 +38,7 @@ impl Storage {
     /// [`StorageError::Database`] if the database fails.
     pub async fn checkpoints(&self, prefix: &str) -> Result<Vec<StoredCheckpoint>, StorageError> {
         const LIST: &str = "SELECT lease FROM @owner WHERE kind = 'checkpoint' AND substr(lease, 1, length($1)) = $1 ORDER BY lease";
-        let keys = self.0.database.query(LIST, &[prefix]).await?.into_iter().flatten();
+        let keys = self.database().query(LIST, &[prefix]).await?.into_iter().flatten();
         let stored = |key: String| match key.split_once(SEPARATOR) {
             Some((lease, name)) => self.stored_checkpoint(lease).named(name),
             None => self.stored_checkpoint(key),
@@ -50,7 +52,7 @@ impl Storage {
         const STORE: &str =
             "DELETE FROM @lease_store WHERE kind = 'checkpoint' AND lease = $1 AND NOT EXISTS (
             SELECT 1 FROM @owner WHERE kind = 'checkpoint' AND lease BETWEEN $1 AND $2)";
-        let (database, lease) = (&self.0.database, key.split(SEPARATOR).next().unwrap_or(key));
+        let (database, lease) = (self.database(), key.split(SEPARATOR).next().unwrap_or(key));
         database.query(OWNER, &[key, &fence.to_string(), &PROCESS]).await?;
         if database.has_table("lease_store").await? {
             // The line feed follows the separator.
@@ -85,8 +87,8 @@ impl StoredCheckpoint {
     /// [`StorageError::Unreadable`] if it was saved with another `version`, or does not fit `T`. [`StorageError::Config`] for an
     /// invalid lease or name, and [`StorageError::Database`] if the database fails.
     pub async fn load<T: DeserializeOwned>(&self, version: u32) -> Result<Option<T>, StorageError> {
-        let read = Read { kind: CHECKPOINT.into(), key: self.key()?, of: Table::State };
-        match self.storage.0.database.read(vec![read]).await?.pop().flatten() {
+        let read = Read::whole(CHECKPOINT.into(), self.key()?, Table::State);
+        match self.storage.database().read(vec![read]).await?.pop().flatten() {
             Some(Record::State(saved)) => parse_saved(&self.lease, &saved, version).map(Some),
             _ => Ok(None),
         }
@@ -124,7 +126,7 @@ impl StoredCheckpoint {
     async fn replace(&self, state: Option<State>) -> Result<i64, StorageError> {
         let key = self.key()?;
         let writes = || Part { states: vec![(key.clone(), state.clone())], ..Part::default() };
-        Ok(write_as_next_term(&*self.storage.0.database, CHECKPOINT, &key, writes).await?)
+        Ok(write_as_next_term(&**self.storage.database(), CHECKPOINT, &key, writes).await?)
     }
 }
 
@@ -138,7 +140,7 @@ pub(crate) async fn write_as_next_term(
     writes: impl Fn() -> Part,
 ) -> Result<i64, Fault> {
     for _ in 0..TRIES {
-        let owner = database.read(vec![Read { kind: kind.into(), key: row.into(), of: Table::Owner }]).await;
+        let owner = database.read(vec![Read::whole(kind.into(), row.into(), Table::Owner)]).await;
         let owner = owner.map_err(|fault| Fault { kind: FaultKind::Unavailable, ..fault })?;
         let fence = match owner.first() {
             Some(Some(Record::Owner { fence, .. })) => fence.saturating_add(1),

@@ -1,8 +1,9 @@
 //! Slow work outside of the turns of a key.
 
-use crate::{Entity, TARGET, turn::Setup};
+use super::runner::Setup;
+use crate::{Entity, TARGET, key::handler::RunFacts};
 use leasehold::BoxError;
-use leasehold_service::{Protocol, extension::Outlet};
+use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -24,7 +25,7 @@ pub trait Task: Serialize + DeserializeOwned + Send + 'static {
     type Entity: Entity;
 
     /// Does the work. After an error or a panic, it runs again, with a pause that grows from 1 s to 5 minutes, and without end.
-    /// To give up, return a message that says so.
+    /// To give up, return a message that says so. Only a task that keeps ending its process becomes a dead letter.
     fn run(
         self,
         run: &Run<Self::Entity>,
@@ -33,15 +34,8 @@ pub trait Task: Serialize + DeserializeOwned + Send + 'static {
 
 /// What a [`Task`] knows of its run.
 pub struct Run<E: Entity> {
-    pub(crate) setup: Arc<Setup<E>>,
-    pub(crate) facts: RunFacts,
-}
-
-pub(crate) struct RunFacts {
-    pub(crate) key: Arc<str>,
-    pub(crate) id: String,
-    pub(crate) failures: i64,
-    pub(crate) outlet: Outlet,
+    pub(super) setup: Arc<Setup<E>>,
+    pub(super) facts: RunFacts,
 }
 
 impl<E: Entity> Run<E> {
@@ -63,22 +57,23 @@ impl<E: Entity> Run<E> {
         &self.setup.shared
     }
 
-    /// How many runs have failed before. A run that was cut off by a change of the owner is not counted.
+    /// How many runs have failed before. A run that was cut off by a crash or a change of the owner is not counted.
     #[must_use]
     pub fn failures(&self) -> u32 {
         self.facts.failures.try_into().unwrap_or(u32::MAX)
     }
 
     /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of the entity at once, without a commit. Another run
-    /// sends its events anew. An event that has over 256 KiB as JSON, or cannot be written, is logged and becomes a gap.
+    /// sends its events anew. Once a turn has cancelled or replaced the task, they are dropped. An event that has over 256 KiB as
+    /// JSON, or cannot be written, is logged and becomes a gap.
     pub fn publish(&self, event: &<E::Protocol as Protocol>::Event) {
         match serde_json::to_vec(event) {
             Ok(json) if json.len() <= crate::MAX_JSON_BYTES => {
-                self.facts.outlet.publish(self.key(), &json.into());
+                self.facts.events.publish(|outlet| outlet.publish(self.key(), &json.into()));
             }
             _ => {
                 tracing::warn!(target: TARGET, kind = E::KIND, "the event of a task is too large, or cannot be written as JSON");
-                self.facts.outlet.publish_gap();
+                self.facts.events.publish(|outlet| outlet.publish_gap());
             }
         }
     }

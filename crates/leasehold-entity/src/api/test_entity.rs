@@ -1,14 +1,17 @@
 //! Runs the turns of one entity alone, and keeps what a commit would store.
 
+use super::{
+    json::encode,
+    runner::{self, RunnerOf, Setup},
+};
 use crate::{
     Entity, Task,
-    committer::Lineage,
+    commit::{Lineage, Sort},
     database::{
         State,
         messages::{Due, Message, NewMessage},
     },
-    json::encode,
-    turn::{self, Input, Outcome, Runner, RunnerOf, Setup, Trigger},
+    key::handler::{Failure, Input, Outcome, Runner, Trigger},
 };
 use bytes::Bytes;
 use leasehold::store::{AttemptId, SystemWallClock, TestWallClock, WallClock};
@@ -75,8 +78,10 @@ impl<E: Entity> TestEntity<E> {
     /// An entity that has no row yet. Its turns get `shared` as from [`Storage::host`](crate::Storage::host).
     pub fn new(key: impl AsRef<str>, shared: E::Shared) -> Self {
         let clock = Arc::new(TestWallClock::starting_at(SystemWallClock.time()));
-        let (runner, lineage) =
-            (RunnerOf(Arc::new(Setup { shared, clock, tasks: None })), Lineage::new(key.as_ref().into()));
+        let (runner, lineage) = (
+            RunnerOf(Arc::new(Setup { shared, clock, tasks: None })),
+            Lineage::new(key.as_ref().into(), Sort::Call),
+        );
         Self { runner, lineage, stored: None, alarm: None, events: Vec::new(), rows: Vec::new() }
     }
 
@@ -116,7 +121,7 @@ impl<E: Entity> TestEntity<E> {
     /// # Errors
     /// [`CallError::Failed`] if the turn fails.
     pub async fn run_alarm(&mut self) -> Result<(), CallError> {
-        self.turn(Trigger::Alarm).await.map(drop)
+        self.turn(Trigger::Row(&Message::alarm(Duration::ZERO, 0))).await.map(drop)
     }
 
     /// Runs the turn of a timer now. Timers never run by themselves.
@@ -145,7 +150,7 @@ impl<E: Entity> TestEntity<E> {
             self.named(name).filter(|row| row.task.is_some() == result.is_some()).ok_or_else(missing)?;
         let (body, sender) =
             (result.unwrap_or_else(|| row.body.clone()), Some((E::KIND.into(), row.key.clone())));
-        self.turn(Trigger::Message(&Message { name: row.name.clone(), sender, body, ..Message::default() }))
+        self.turn(Trigger::Row(&Message { name: row.name.clone(), sender, body, ..Message::default() }))
             .await
             .map(drop)
     }
@@ -181,7 +186,7 @@ impl<E: Entity> TestEntity<E> {
     #[must_use]
     pub fn state(&self) -> Option<E> {
         // A turn has read it once before it was stored.
-        turn::read(self.stored.as_ref()?).ok()
+        runner::read(self.stored.as_ref()?).ok()
     }
 
     /// The delay with which its alarm was set, if it has one.
@@ -200,25 +205,19 @@ impl<E: Entity> TestEntity<E> {
 
     async fn turn(&mut self, trigger: Trigger<'_>) -> Result<Bytes, CallError> {
         let stored = self.stored.clone();
-        let input = Input {
-            owner: None,
-            lineage: &self.lineage,
-            stored,
-            memo: None,
-            end: None,
-            trigger,
-            on_unreadable: &|| (),
-        };
+        let input = Input { owner: None, lineage: &self.lineage, stored, value: None, trigger };
         let Outcome { state, alarm, mail, events, reply, .. } =
-            self.runner.run(input).await.map_err(|reason| match reason {
+            self.runner.run(input).await.map_err(|Failure { reason, .. }| match reason {
                 Reason::Turn(_) => CallError::Failed(reason),
                 _ => CallError::NotDelivered(reason),
             })?;
         self.stored = state.unwrap_or_else(|| self.stored.take());
         // An alarm that has run is cleared, unless its turn has set it again.
-        self.alarm = alarm.unwrap_or_else(|| self.alarm.filter(|_| !matches!(trigger, Trigger::Alarm)));
+        self.alarm = alarm.unwrap_or_else(|| {
+            self.alarm.filter(|_| !matches!(trigger, Trigger::Row(row) if row.is_alarm()))
+        });
         let mail = mail.unwrap_or_default();
-        let is_handled = |name| matches!(trigger, Trigger::Message(row) if row.name.as_ref() == Some(&name));
+        let is_handled = |name| matches!(trigger, Trigger::Row(row) if row.name.as_ref() == Some(&name));
         self.rows.retain(|row| row.name.clone().is_none_or(|name| !mail.cancels(&name) && !is_handled(name)));
         self.rows.extend(mail.sent);
         self.events.extend(events);

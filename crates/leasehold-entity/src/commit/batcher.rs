@@ -3,20 +3,30 @@
 //! After an unknown outcome, a part is *in doubt*, and its owner sends nothing but an empty part with the same previous number.
 //! If that is accepted, the part can never be written. Otherwise the owner row shows that it was.
 
-use super::{Change, Owner, new_sequence};
+use super::{
+    Owner,
+    change::{Change, Rejection},
+    health::Health,
+    new_sequence,
+    queue::{Cause, Item, Queue},
+};
 use crate::{
     StorageError, TARGET,
     database::{Database, Fault, FaultKind, OwnerRow, Part, retry_pauses},
-    queue::{Cause, Item, Queue},
 };
 use leasehold::{extension::Instruments, store::backoff::Backoff};
 use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
 };
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::{Mutex, mpsc},
+    time::{Instant, sleep},
+};
 use tracing::{Instrument, field::Empty};
 
+/// A batch has up to so many changes that write.
+const BATCH_CHANGES: usize = 1024;
 /// How long a shard that is being handed over waits for a change that fails.
 const LEAVE_AFTER: Duration = Duration::from_secs(2);
 /// A change that fails alone is rejected after so many failures and this time, if other keys succeed.
@@ -26,7 +36,19 @@ const REJECT_ANYWAY_AFTER: Duration = Duration::from_mins(1);
 /// The pause between attempts while all keys fail.
 const WIDESPREAD_PAUSE: Duration = Duration::from_millis(250);
 
-pub(super) struct Batcher<'a> {
+pub(super) fn start(database: Arc<dyn Database>, health: &Arc<Health>) -> mpsc::UnboundedSender<Change> {
+    let (sender, changes) = mpsc::unbounded_channel();
+    let changes = Arc::new(Mutex::new(changes));
+    health.supervise("commits", move |check| {
+        let (database, changes) = (database.clone(), changes.clone());
+        async move {
+            Batcher::new(database, Queue::new(&mut *changes.lock().await, check, BATCH_CHANGES)).run().await;
+        }
+    });
+    sender
+}
+
+struct Batcher<'a> {
     database: Arc<dyn Database>,
     queue: Queue<'a, Change>,
     /// The latest batch. Its senders are told while the database works on the next one.
@@ -49,17 +71,17 @@ struct Doubt {
 }
 
 impl<'a> Batcher<'a> {
-    pub(super) fn new(database: Arc<dyn Database>, queue: Queue<'a, Change>) -> Self {
+    fn new(database: Arc<dyn Database>, queue: Queue<'a, Change>) -> Self {
         let (doubts, settle_next, failure) = (Vec::new(), (1, Instant::now()), Default::default());
         Self { database, queue, written: Vec::new(), doubts, settle_next, pauses: retry_pauses(), failure }
     }
 
-    pub(super) async fn run(mut self) {
+    async fn run(mut self) {
         loop {
             if !self.doubts.is_empty() || self.queue.has_suspects() {
                 self.confirm_written();
             }
-            self.doubts.retain(|doubt| doubt.owner.end.get().is_none());
+            self.doubts.retain(|doubt| doubt.owner.error().is_none());
             if !self.doubts.is_empty() && self.settle_next.1 <= Instant::now() && !self.settle().await {
                 self.await_database().await;
             }
@@ -202,7 +224,7 @@ impl<'a> Batcher<'a> {
                 || is_repeated && change.fails_since.is_some_and(|since| since.elapsed() >= patience)
             {
                 tracing::warn!(target: TARGET, lease = change.lease(), error = why, "the database has rejected a change");
-                change.rejection = Some(why);
+                change.rejection = Some(Rejection { why, is_of_content: fault == FaultKind::Rejected });
             }
         }
         if cause == Cause::Outage {
@@ -278,10 +300,10 @@ impl<'a> Batcher<'a> {
         let is_hopeless = |change: &Change| {
             let has_waited =
                 change.fails_since.or(outage).is_some_and(|since| since.elapsed() >= LEAVE_AFTER);
-            if let Some(why) = change.rejection.as_ref().filter(|_| !change.is_blocked()) {
-                change.lineage.rejection.get_or_init(|| why.clone());
+            if let Some(rejection) = change.rejection.as_ref().filter(|_| !change.is_blocked()) {
+                change.lineage.rejection.get_or_init(|| rejection.clone());
             } else if has_waited && change.owner.is_leaving() {
-                change.owner.end.get_or_init(|| StorageError::Database(self.failure.0.clone()));
+                change.owner.end(StorageError::Database(self.failure.0.clone()));
             }
             change.owner.end_if_lost();
             change.is_hopeless()

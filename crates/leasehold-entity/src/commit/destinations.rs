@@ -1,15 +1,14 @@
 //! What a sender knows of the kinds that it sends to: that they exist, whether they are full, and whom to wake.
 
+use super::Backend;
 use crate::{
-    Storage, StorageError, TARGET,
+    StorageError, TARGET,
     database::{
-        Fault,
+        Fault, group_of,
         messages::{Backlog, NewMessage},
         retry_pauses,
     },
     lock,
-    shard::{Kind, group_of},
-    storage::Inner,
 };
 use leasehold::shards::Layout;
 use std::{
@@ -28,13 +27,26 @@ const COUNT_EVERY: Duration = Duration::from_secs(2);
 /// The pause after a count is so many times as long as the count, but from 2 to 20 s.
 const COUNT_PAUSE: u32 = 20;
 
+/// A kind that this process serves.
+pub(crate) trait Receiver: Send + Sync {
+    fn kind(&self) -> &str;
+
+    /// Returns false if the key is not served here.
+    fn wake(&self, key: &Arc<str>, slot: u32) -> bool;
+
+    /// Tells the owners of these keys, of any group, that they have messages.
+    fn hint(&self, group: &Layout, keys: Vec<Arc<str>>);
+
+    fn report(&self, backlog: &Backlog);
+}
+
 #[derive(Default)]
 pub(crate) struct Destinations {
     /// As it was last found. Tables of release 0.1.4 lack it.
     has_table: AtomicBool,
     /// The kinds that this process has served or sent to.
     known: Mutex<HashMap<Arc<str>, Destination>>,
-    served: Mutex<Vec<Weak<Kind>>>,
+    served: Mutex<Vec<Weak<dyn Receiver>>>,
 }
 
 struct Destination {
@@ -48,14 +60,14 @@ impl Destinations {
         self.has_table.load(Relaxed)
     }
 
-    pub(crate) fn serve(&self, kind: &Arc<Kind>) {
-        self.set_group(&kind.name, kind.layout.clone());
+    pub(crate) fn serve(&self, kind: &Arc<dyn Receiver>, group: Layout) {
+        self.set_group(kind.kind(), group);
         let mut served = lock(&self.served);
         served.retain(|kind| kind.strong_count() > 0);
         served.push(Arc::downgrade(kind));
     }
 
-    fn served(&self) -> Vec<Arc<Kind>> {
+    fn served(&self) -> Vec<Arc<dyn Receiver>> {
         lock(&self.served).iter().filter_map(Weak::upgrade).collect()
     }
 
@@ -80,36 +92,33 @@ impl Destinations {
         let messages: Vec<_> = sent.iter().filter(|new| new.name.is_none()).collect();
         let served = if messages.is_empty() { Vec::new() } else { self.served() };
         for of_kind in messages.chunk_by(|a, b| a.kind == b.kind) {
-            let mut elsewhere = Vec::new();
-            for new in of_kind {
-                match served
-                    .iter()
-                    .find(|kind| &*kind.name == new.kind && kind.open_shard(new.slot).is_some())
-                {
-                    Some(kind) => kind.mailboxes.wake([new.key.clone()]),
-                    None => elsewhere.push(new.key.clone()),
-                }
-            }
+            let is_woken = |new: &NewMessage| {
+                served.iter().any(|to| to.kind() == new.kind && to.wake(&new.key, new.slot))
+            };
+            let elsewhere: Vec<_> =
+                of_kind.iter().filter(|new| !is_woken(new)).map(|new| new.key.clone()).collect();
             if let Some(any) = served.last().filter(|_| !elsewhere.is_empty()) {
                 let group = lock(&self.known).get(of_kind[0].kind).map(|to| to.group.clone());
-                group.into_iter().for_each(|group| any.hints.send(&group, std::mem::take(&mut elsewhere)));
+                if let Some(group) = group {
+                    any.hint(&group, elsewhere);
+                }
             }
         }
     }
 }
 
-impl Storage {
+impl Backend {
     /// Finds out whether there is a table of messages.
     pub(crate) async fn find_messages(&self) -> Result<bool, Fault> {
-        let has_table = self.0.database.has_table("message").await?;
-        self.0.destinations.has_table.store(has_table, Relaxed);
+        let has_table = self.database.has_table("message").await?;
+        self.destinations.has_table.store(has_table, Relaxed);
         Ok(has_table)
     }
 
     /// Whether there is a table of messages. Only a yes is taken from memory, because a wrong no would drop a write. While the
     /// database fails, this waits.
     pub(crate) async fn has_messages(&self) -> bool {
-        self.0.destinations.has_table() || until_answered(|| self.find_messages()).await
+        self.destinations.has_table() || until_answered(|| self.find_messages()).await
     }
 
     /// Fails if there is no table for these rows, or one is for a kind that the database has never had. While the database fails,
@@ -121,7 +130,7 @@ impl Storage {
             return Err(StorageError::Config(why.into()));
         }
         let unknown = || {
-            let known = lock(&self.0.destinations.known);
+            let known = lock(&self.destinations.known);
             sent.iter().map(|new| new.kind).find(|kind| !known.contains_key(*kind))
         };
         while let Some(kind) = unknown() {
@@ -135,19 +144,19 @@ impl Storage {
     }
 
     async fn find_group(&self, kind: &str) -> Result<bool, Fault> {
-        let group = group_of(self, kind).await?;
+        let group = group_of(&*self.database, kind).await?;
         let group = group.and_then(|[name, count]| Layout::new(name, count.parse().ok()?).ok());
-        Ok(group.map(|group| self.0.destinations.set_group(kind, group)).is_some())
+        Ok(group.map(|group| self.destinations.set_group(kind, group)).is_some())
     }
 
     async fn count(&self, kind: Arc<str>) -> Result<(), Fault> {
-        let destinations = &self.0.destinations;
+        let destinations = &self.destinations;
         self.find_group(&kind).await?;
-        let backlog = self.0.database.count(kind.clone()).await?;
+        let backlog = self.database.count(kind.clone()).await?;
         destinations
             .served()
             .iter()
-            .filter(|served| served.name == kind)
+            .filter(|served| served.kind() == &*kind)
             .for_each(|served| served.report(&backlog));
         let Backlog { admitted, full_keys, .. } = backlog;
         if let Some(to) = lock(&destinations.known).get_mut(&kind) {
@@ -168,19 +177,19 @@ async fn until_answered<F: Future<Output = Result<bool, Fault>>>(ask: impl Fn() 
 }
 
 /// Counts the waiting messages of the known kinds. A count that fails makes no replica unfit, because all count the same rows.
-pub(crate) async fn count_backlogs(storage: Weak<Inner>) {
+pub(super) async fn count_backlogs(backend: Weak<Backend>) {
     let (mut pause, mut has_failed) = (COUNT_EVERY, false);
     loop {
         sleep(pause).await;
-        let Some(storage) = storage.upgrade().map(Storage) else { return };
-        let (destinations, began) = (&storage.0.destinations, Instant::now());
+        let Some(backend) = backend.upgrade() else { return };
+        let (destinations, began) = (&backend.destinations, Instant::now());
         let kinds: Vec<_> = lock(&destinations.known).keys().cloned().collect();
         let mut failure = None;
         if !kinds.is_empty()
-            && (destinations.has_table() || storage.find_messages().await.is_ok_and(|has| has))
+            && (destinations.has_table() || backend.find_messages().await.is_ok_and(|has| has))
         {
             for kind in kinds {
-                failure = storage.count(kind).await.err().or(failure);
+                failure = backend.count(kind).await.err().or(failure);
             }
         }
         if let Some(fault) = failure.as_ref().filter(|_| !has_failed) {

@@ -61,9 +61,13 @@ impl Health {
         lock(&self.checks).values().find_map(|check| Some(check.outage.as_ref()?.why.clone()))
     }
 
+    pub(crate) fn is_down(&self) -> bool {
+        *self.is_down.borrow()
+    }
+
     /// Waits while nothing can be committed. A call that has not begun can be told the cause, and that it has had no effect.
     pub(crate) async fn until_up(&self) {
-        if *self.is_down.borrow() {
+        if self.is_down() {
             // Boxed, because it is rare, and each active key has this future.
             Box::pin(async { drop(self.is_down.subscribe().wait_for(|is_down| !is_down).await) }).await;
         }

@@ -1,6 +1,7 @@
 //! How much one request to the database may carry.
 
-use crate::{database::Answer, health::Check};
+use super::health::Check;
+use crate::database::Answer;
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -1,13 +1,15 @@
-//! Decides which commits or reads go into the next batch. Those of one key keep their order.
+//! Decides which commits or reads go into the next batch. Those of one key and sort keep their order.
 //!
-//! Kinds get equal shares, and so do the shards of a kind. The keys of a batch that has failed are *suspects*. They go in batches
-//! of their own, which alternate with the others, and get smaller with each failure, until the cause stands alone.
+//! Kinds take turns, and so do the sorts of work of a kind, and the shards within a sort. The keys of a batch that has failed are
+//! *suspects*. They go in batches of their own, which alternate with the others, and get smaller with each failure, until the cause
+//! stands alone.
 
-use crate::{
-    TARGET,
+use super::{
+    Sort,
     health::Check,
     limit::{BUDGET, Limit},
 };
+use crate::TARGET;
 use hashlink::LinkedHashMap;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::{
@@ -30,6 +32,7 @@ pub(crate) trait Item {
     fn kind(&self) -> &Arc<str>;
     fn lease(&self) -> &str;
     fn key(&self) -> &Arc<str>;
+    fn sort(&self) -> Sort;
     /// Zero if it concerns only the owner row. Its success then says nothing about the rows of keys.
     fn size(&self) -> usize;
     fn is_blocked(&self) -> bool {
@@ -51,8 +54,8 @@ pub(crate) struct Queue<'a, T> {
     arrivals: &'a mut UnboundedReceiver<T>,
     pub(crate) check: Check,
     arrived: Vec<T>,
-    /// By kind and lease.
-    waiting: Lanes<Lanes<VecDeque<T>>>,
+    /// By kind, sort and lease.
+    waiting: Lanes<Lanes<Lanes<VecDeque<T>>>>,
     /// By kind and key.
     suspects: LinkedHashMap<(Arc<str>, Arc<str>), Suspect<T>>,
     /// The kind of the latest batch of suspects, and whether they are next.
@@ -114,7 +117,7 @@ impl<'a, T: Item> Queue<'a, T> {
 
     fn enter_lanes(&mut self) {
         for item in self.arrived.drain(..) {
-            self.waiting.lane(item.kind()).lane(item.lease()).push_back(item);
+            self.waiting.lane(item.kind()).lane(item.sort().name()).lane(item.lease()).push_back(item);
         }
     }
 
@@ -152,7 +155,7 @@ impl<'a, T: Item> Queue<'a, T> {
     fn next_waiting(&mut self) -> Vec<T> {
         let (mut batch, mut size) = (Vec::new(), 0);
         while size < self.limit.get()
-            && let Some(item) = self.waiting.pop(|kind| kind.pop(VecDeque::pop_front))
+            && let Some(item) = self.waiting.pop(|kind| kind.pop(|sort| sort.pop(VecDeque::pop_front)))
         {
             if item.is_blocked() || !self.suspects.is_empty() && self.suspects.contains_key(&name_of(&item)) {
                 self.suspect(name_of(&item)).items.push_back(item);
@@ -222,8 +225,7 @@ impl<'a, T: Item> Queue<'a, T> {
     pub(crate) fn extract(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Vec<T> {
         self.receive();
         self.enter_lanes();
-        let lanes =
-            self.waiting.0.values_mut().flat_map(|(_, kind)| kind.0.values_mut()).map(|(_, lane)| lane);
+        let lanes = self.waiting.all().flat_map(Lanes::all).flat_map(Lanes::all);
         let mut found = Vec::new();
         for items in self.suspects.values_mut().map(|key| &mut key.items).chain(lanes) {
             let mut all = Vec::from(std::mem::take(items));
@@ -325,6 +327,10 @@ impl<L: Default> Lanes<L> {
         &mut self.0[name].1
     }
 
+    fn all(&mut self) -> impl Iterator<Item = &mut L> {
+        self.0.values_mut().map(|(_, lane)| lane)
+    }
+
     fn pop<T: Item>(&mut self, pop: impl Fn(&mut L) -> Option<T>) -> Option<T> {
         loop {
             let (name, (debt, mut lane)) = self.0.pop_front()?;
@@ -341,7 +347,7 @@ impl<L: Default> Lanes<L> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::Health;
+    use crate::commit::health::Health;
     use tokio::{sync::mpsc::unbounded_channel, time::sleep};
 
     struct Write(Arc<str>, Arc<str>, usize);
@@ -357,6 +363,10 @@ mod tests {
 
         fn key(&self) -> &Arc<str> {
             &self.1
+        }
+
+        fn sort(&self) -> Sort {
+            Sort::Call
         }
 
         fn size(&self) -> usize {

@@ -13,6 +13,8 @@ use std::{
 /// A page has up to so many messages, timers and tasks, each. Those of each sort end with the first row beyond the bytes.
 pub(crate) const PAGE_ROWS: u32 = 256;
 pub(crate) const PAGE_BYTES: u32 = 64 << 10;
+/// What a row counts as beyond its body, in memory and in the database.
+pub(crate) const ROW_BYTES: usize = 256;
 /// A key is full with so many waiting messages, and never counts with more towards the limit of its kind.
 pub(crate) const MAX_WAITING_OF_KEY: u32 = 10_000;
 /// The count of a kind's messages stops here.
@@ -38,13 +40,13 @@ pub(crate) struct Mail {
 
 impl Mail {
     pub(crate) fn bytes(&self) -> usize {
-        // Each row costs the database about as much as a small state.
-        const ROW: usize = 256;
         let result = match &self.update {
             Some(Update::Result { body, .. }) => body.len(),
             _ => 0,
         };
-        result + self.cancelled.len() * ROW + self.sent.iter().map(|new| ROW + new.body.len()).sum::<usize>()
+        result
+            + self.cancelled.len() * ROW_BYTES
+            + self.sent.iter().map(|new| ROW_BYTES + new.body.len()).sum::<usize>()
     }
 
     pub(crate) fn cancels(&self, name: &str) -> bool {
@@ -126,10 +128,27 @@ impl Due {
     }
 }
 
-/// A row that is due.
+/// The due rows of a key, as far as the allowance goes.
+#[derive(Default)]
+pub(crate) struct Rows {
+    pub(crate) rows: Vec<Message>,
+    /// The largest row at which the allowance has ended a sort, if any: its bytes.
+    pub(crate) withheld: Option<usize>,
+    pub(crate) withholds_task: bool,
+}
+
+impl Rows {
+    pub(super) fn withhold(&mut self, bytes: usize, is_task: bool) {
+        self.withheld = self.withheld.max(Some(bytes));
+        self.withholds_task |= is_task;
+    }
+}
+
+/// A row that is due. The alarm is one too, with the id 0.
 #[derive(Default)]
 pub(crate) struct Message {
     pub(crate) id: i64,
+    /// An alarm has the empty name, which no user can give. So has its row in this table, if it has become a dead letter.
     pub(crate) name: Option<Arc<str>>,
     /// The kind of a task that has no result yet.
     pub(crate) task: Option<String>,
@@ -146,6 +165,30 @@ pub(crate) struct Message {
 }
 
 impl Message {
+    pub(crate) fn alarm(late: Duration, failures: i64) -> Self {
+        Self { name: Some("".into()), late, failures, ..Self::default() }
+    }
+
+    /// Whether it is in the table of alarms.
+    pub(crate) const fn is_set_alarm(&self) -> bool {
+        self.id == 0
+    }
+
+    pub(crate) fn is_alarm(&self) -> bool {
+        self.name.as_deref() == Some("")
+    }
+
+    /// What it is called in logs and metrics.
+    pub(crate) fn trigger(&self) -> &'static str {
+        match self {
+            Self { name: None, .. } => "message",
+            _ if self.is_alarm() => "alarm",
+            Self { task: Some(_), .. } => "task",
+            Self { task_id: None, .. } => "timer",
+            _ => "result",
+        }
+    }
+
     pub(crate) fn trace(&self) -> TraceContext {
         let text = self.trace.as_deref().unwrap_or_default();
         let (parent, state) = text.split_once(' ').unwrap_or((text, ""));
@@ -163,8 +206,8 @@ pub(crate) fn trace_text(trace: &TraceContext) -> Option<String> {
 #[derive(Clone)]
 pub(crate) struct PageRead {
     pub(crate) slot: u32,
-    /// How many tasks can start.
-    pub(crate) tasks: u32,
+    /// How many tasks of each type can start. The empty text stands for any type.
+    pub(crate) tasks: Vec<(Arc<str>, u32)>,
     pub(crate) running: Vec<i64>,
 }
 
@@ -177,20 +220,35 @@ pub(crate) struct MessageSearch {
     pub(crate) shards: Vec<i64>,
     /// The mailboxes behind this are visited, each once.
     pub(crate) after: Position,
-    /// The keys whose timers and tasks are of no interest.
+    /// The keys whose timers are of no interest.
     pub(crate) except: Vec<String>,
-    /// The running tasks, and the keys that can start no more. `None` if no task can start.
-    pub(crate) tasks: Option<(Vec<i64>, Vec<String>)>,
-    /// For the mailboxes, the timers and the tasks, each.
+    /// For the mailboxes and the timers, each.
     pub(crate) limit: u32,
+}
+
+pub(crate) struct TaskSearch {
+    pub(crate) kind: Arc<str>,
+    pub(crate) count: u32,
+    pub(crate) shards: Vec<i64>,
+    pub(crate) except: KnownTasks,
+    pub(crate) limit: u32,
+}
+
+/// The tasks that a search leaves out.
+#[derive(Default)]
+pub(crate) struct KnownTasks {
+    pub(crate) running: Vec<i64>,
+    pub(crate) types: Vec<String>,
+    /// Those of a type that belong to a key.
+    pub(crate) of_keys: Vec<(String, String)>,
 }
 
 #[derive(Default)]
 pub(crate) struct Found {
     /// In their order, and whether their first message is due.
     pub(crate) mailboxes: Vec<(Position, bool)>,
-    /// The key of each due timer and task.
-    pub(crate) named: Vec<String>,
+    /// The key of each due timer.
+    pub(crate) timers: Vec<String>,
 }
 
 /// The messages of a kind.

@@ -1,5 +1,5 @@
 //! Entities in PostgreSQL. Each request is one statement, so a paused process holds no lock, and a pooler can lend any session.
-//! All but the rare ones call a function of `postgres.sql`.
+//! All but the rare ones call a function of `postgres/sql`.
 //!
 //! A row that a function does not see counts as missing. So it is called only if the tables are whole: a restore
 //! makes their keys after it has loaded their rows, and no policy may hide a row from this role. That check is no part of the
@@ -9,30 +9,38 @@
 //! A session's time limit covers a whole request, even while its bytes still flow. So batches must be made to fit it.
 
 mod clock;
+mod functions;
 mod messages;
+mod reads;
+
+pub(crate) use functions::{install_sql, schema_of};
 
 use super::{
-    AlarmSearch, Answer, Database, Fault, FaultKind, Install, OwnerRow, PROCESS, Part, Read, Record, State,
-    Table, check_layout, leases,
-    messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, PAGE_BYTES, PAGE_ROWS},
+    AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, PROCESS, Part, Read, Record,
+    SLOTS, check_layout, is_current, leases,
+    messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, TaskSearch},
     millis, no_tables,
 };
 use crate::{StorageError, TARGET, lock};
 use bytes::Bytes;
 use clock::DatabaseClock;
+use functions::{Function, Functions};
 use futures_util::FutureExt;
 use leasehold::{
     shards::Layout,
     store::{StoreErrorKind, WallClock},
 };
 use leasehold_postgres::{
-    Config, Schema,
-    extension::{Failure, Query, Session, may_hide_rows},
+    Config,
+    extension::{Failure, Query, Session},
 };
 use md5::{Digest, Md5};
 use std::{
     borrow::Cow,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::time::Instant;
@@ -42,18 +50,9 @@ use tokio_postgres::{
     types::{FromSql, ToSql, Type},
 };
 
-/// Plans are kept, so none may depend on a table that is still small.
-const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off \
-    SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off";
 /// What `commit_batch` raises if the row of a key is locked.
 const ROW_LOCKED: &str = "LH001";
 
-/// Only a warning shows that a commit has stopped waiting for a standby.
-const FOR_WRITES: &str = "set_config('client_min_messages', 'warning', true)";
-/// A policy that is added while a read waits for the table then makes it fail. Writes cannot have this, because the user's
-/// triggers may rely on policies. The time limit is that of commits, for the reason that `postgres.sql` gives.
-const FOR_READS: &str =
-    "set_config('row_security', @has_policies@::text, true), set_config('lock_timeout', '500ms', true)";
 /// How often a statement is sent that fails to serialize. Behind a pooler, the role decides on the isolation level.
 const TRIES: usize = 10;
 
@@ -74,78 +73,9 @@ pub(crate) struct Postgres {
     background: Session,
     thorough_until: Mutex<Instant>,
     clock: Arc<DatabaseClock>,
-    assign: Function,
-    commit: Function,
-    read: Function,
-    due: Function,
-    sweep: Function,
-    commit_messages: Function,
-    read_messages: Function,
-    due_messages: Function,
-    count_messages: Function,
-}
-
-/// The call of a function, behind each of the two checks.
-struct Function {
-    cheap: Query,
-    thorough: Query,
-}
-
-impl Function {
-    /// `place` is below 5, and differs from that of the session's other functions.
-    fn new(schema: &str, name: &str, place: Option<usize>, setting: &str, types: &[Type]) -> Self {
-        let parameters: Vec<_> = (1..=types.len()).map(|number| format!("${number}")).collect();
-        let tables = ["state", "receipt", "alarm", "owner", "assignment"]
-            .into_iter()
-            .chain(name.ends_with("_messages").then_some("message"));
-        let tables: Vec<_> = tables.map(|table| format!("\"{schema}\".{table}")).collect();
-        let query = |check: String, has_policies, place| {
-            let (setting, parameters) =
-                (setting.replace("@has_policies@", has_policies), parameters.join(", "));
-            let sql = format!(
-                "SELECT /* {name}() */ f.*, g.unfinished, g.hidden, now() AS began FROM (SELECT {setting}, {check}) g LEFT JOIN LATERAL \
-                 (SELECT * FROM \"{schema}\".{name}({parameters}) WHERE g.unfinished IS NULL AND g.hidden IS NULL OFFSET 0) f ON true"
-            );
-            Query::new(sql, types, place)
-        };
-        let is_plain = |table| {
-            format!(
-                "to_regclass('{table}_pkey') IS NOT NULL AND NOT row_security_active('{table}'::regclass::oid)"
-            )
-        };
-        let are_plain = tables.iter().map(is_plain).collect::<Vec<_>>().join(" AND ");
-        let cheap =
-            format!("CASE WHEN NOT ({are_plain}) THEN '' END AS unfinished, NULL::text AS hidden OFFSET 0");
-        let thorough = format!(
-            "min(t::text) FILTER (WHERE to_regclass(t::text || '_pkey') IS NULL \
-               AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = t AND indisunique)) AS unfinished, \
-             min(t::text) FILTER (WHERE {}) AS hidden FROM unnest(ARRAY['{}']::regclass[]) t",
-            may_hide_rows("t::oid"),
-            tables.join("', '")
-        );
-        Self {
-            cheap: query(cheap, "false", place.map(|place| place + 5)),
-            thorough: query(thorough, "bool_or(row_security_active(t))", place),
-        }
-    }
-}
-
-/// The tables have a schema of their own, because a store of leases refuses one that has other tables.
-pub(crate) fn schema_of(leases: &Schema) -> String {
-    format!("{leases}_entity")
-}
-
-pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
-    let name = schema_of(&Schema::new(leases).map_err(invalid)?);
-    let mut sql = include_str!("postgres.sql").replace("@messages@", include_str!("postgres_messages.sql"));
-    for table in ["lease_store", "message"] {
-        sql = sql.replace(
-            &format!("@grants of {table}@"),
-            &include_str!("postgres_grants.sql").replace("@table@", table),
-        );
-    }
-    let sql = sql.replace("@settings@", SETTINGS);
-    Ok(sql.replace("@schema@", &format!("\"{name}\"")).replace("@name@", &name))
+    functions: Functions,
+    /// Whether the functions of this release were there when last looked for. An installation or a restore can change that.
+    is_upgraded: AtomicBool,
 }
 
 fn invalid(error: impl ToString) -> StorageError {
@@ -156,65 +86,14 @@ impl Postgres {
     pub(crate) async fn connect(url: &str, install: Install) -> Result<Self, StorageError> {
         let config = Config::parse(url).map_err(invalid)?;
         let (schema, session) = (schema_of(config.schema()), || Session::new(&config).map_err(invalid));
-        let function = |name, place, setting, types: &[&[Type]]| {
-            Function::new(&schema, name, place, setting, &types.concat())
-        };
-        let commit: [&[Type]; 4] = [
-            &[Type::TEXT, TEXTS, TEXTS, NUMBERS, NUMBERS, NUMBERS],
-            &[NUMBERS, TEXTS, NUMBERS, TEXTS],
-            &[NUMBERS, TEXTS, NUMBERS, NUMBERS, NUMBERS],
-            &[NUMBERS, TEXTS, TEXTS, TEXTS, NUMBERS],
-        ];
         let background = session()?;
         let mut database = Self {
             address: background.address(),
             commits: session()?,
             reads: session()?,
             background,
-            assign: function("assign", None, FOR_WRITES, &[&[Type::TEXT, Type::TEXT, TEXTS, Type::TEXT]]),
-            commit: function("commit_batch", Some(0), FOR_WRITES, &commit),
-            read: function("read_batch", Some(0), FOR_READS, &[&[TEXTS; 4]]),
-            due: function(
-                "due_alarms",
-                Some(0),
-                FOR_READS,
-                &[&[Type::TEXT, Type::INT8, NUMBERS, TEXTS, Type::INT8]],
-            ),
-            sweep: function("sweep_receipts", Some(1), FOR_WRITES, &[&[Type::INT8]]),
-            commit_messages: function(
-                "commit_messages",
-                Some(1),
-                FOR_WRITES,
-                &[commit, messages::COMMIT].concat(),
-            ),
-            read_messages: function(
-                "read_messages",
-                Some(1),
-                FOR_READS,
-                &[&[TEXTS; 4], &[NUMBERS; 4], &[Type::INT8; 2]],
-            ),
-            due_messages: function(
-                "due_messages",
-                Some(2),
-                FOR_READS,
-                &[&[
-                    Type::TEXT,
-                    Type::INT8,
-                    NUMBERS,
-                    Type::INT8,
-                    Type::TEXT,
-                    TEXTS,
-                    NUMBERS,
-                    TEXTS,
-                    Type::INT8,
-                ]],
-            ),
-            count_messages: function(
-                "count_messages",
-                Some(3),
-                FOR_READS,
-                &[&[Type::TEXT, Type::INT8, Type::INT8]],
-            ),
+            functions: Functions::new(&schema),
+            is_upgraded: false.into(),
             schema,
             may_identify_server: false,
             thorough_until: Mutex::new(Instant::now()),
@@ -238,6 +117,7 @@ impl Postgres {
                 if let Some(row) = rows.first() {
                     check_layout(&self.address, get(row, 0)?)?;
                 }
+                self.find_upgrade().await?;
                 self.read_rows(Vec::new()).await?;
                 if rows.is_empty() {
                     let why = "shows no row: it was emptied, or row security hides it";
@@ -249,9 +129,9 @@ impl Postgres {
                     let remedy = "call `Storage::install` or run `leasehold doctor --migrate --database URL` as their owner, or have \
                         the text of `Storage::postgres_sql` run again";
                     tracing::warn!(target: TARGET, remedy, "the tables of the entities cannot yet keep messages, or refuse a second store of leases");
-                } else if !self.query(super::LACKS_TRIGGER, &[]).await?.is_empty() {
+                } else if !is_current(self).await? {
                     let remedy = "run `leasehold doctor --migrate --database URL` as their owner";
-                    tracing::warn!(target: TARGET, remedy, "the tables of the entities would reorder messages after a move by logical replication");
+                    tracing::warn!(target: TARGET, remedy, "the tables of the entities are those of an earlier release, so work that ends its process is not set aside");
                 } else if !self.has_table("receipt_key").await? {
                     let remedy =
                         format!("CREATE INDEX CONCURRENTLY receipt_key ON {} (key)", self.table("receipt"));
@@ -339,6 +219,10 @@ impl Postgres {
             return Fault { kind, why: error.to_string() };
         };
         let code = refusal.code().code();
+        // A backup of an earlier release may have been restored.
+        if *refusal.code() == SqlState::UNDEFINED_FUNCTION {
+            self.is_upgraded.store(false, Relaxed);
+        }
         // Bad data, a constraint, a limit, or a trigger.
         let kind = match code.get(..2) {
             _ if code == ROW_LOCKED => FaultKind::Locked,
@@ -383,72 +267,33 @@ impl Postgres {
             Ok((index(row, parts.len())?, get::<Option<i64>>(row, 1)?.map(owner).transpose()?))
         };
         let (query, more) = match parts.iter().all(|part| part.mail.is_empty()) {
-            true => (&self.commit, Vec::new()),
-            false => (&self.commit_messages, messages::arguments(&parts)),
+            true => (&self.functions.commit, Vec::new()),
+            false => (&self.functions.commit_messages, messages::arguments(&parts)),
         };
         let values: Vec<_> = values.into_iter().chain(more.iter().map(|value| &**value as _)).collect();
         self.call(&self.commits, query, &values).await?.iter().map(unwritten).collect()
     }
 
-    async fn read_rows(&self, reads: Vec<Read>) -> Result<Vec<Option<Record>>, Fault> {
-        let (tables, ids): (Vec<_>, Vec<_>) = reads
-            .iter()
-            .map(|read| match &read.of {
-                Table::State => ("s", ""),
-                Table::Receipt(id) => ("r", &**id),
-                Table::Alarm => ("a", ""),
-                Table::Owner => ("o", ""),
-                Table::Page(_) => ("p", ""),
-            })
-            .unzip();
-        let (kinds, keys): (Vec<_>, Vec<_>) = reads.iter().map(|read| (&*read.kind, &*read.key)).unzip();
-        let mut found: Vec<_> = reads.iter().map(|_| None).collect();
-        let (mut positions, mut slots, mut tasks, mut running) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        for (position, read) in (1_i64..).zip(&reads) {
-            if let Table::Page(page) = &read.of {
-                positions.push(position);
-                slots.push(i64::from(page.slot));
-                tasks.push(i64::from(page.tasks));
-                running.extend_from_slice(&page.running);
-            }
-        }
-        let values: [&(dyn ToSql + Sync); 10] = [
-            &tables,
-            &kinds,
-            &keys,
-            &ids,
-            &positions,
-            &slots,
-            &tasks,
-            &running,
-            &i64::from(PAGE_ROWS),
-            &i64::from(PAGE_BYTES),
+    /// With the tasks that are `running`, the others count as timers.
+    async fn due_messages(&self, search: MessageSearch, running: Option<Vec<i64>>) -> Result<Found, Fault> {
+        let MessageSearch { kind, count, shards, after, except, limit } = search;
+        #[rustfmt::skip]
+        let values: [&(dyn ToSql + Sync); 9] = [
+            &&*kind, &i64::from(count), &shards, &i64::from(after.0), &after.1, &except, &running, &None::<Vec<&str>>, &i64::from(limit),
         ];
-        let (query, values) = if positions.is_empty() {
-            (&self.read, &values[..4])
-        } else {
-            (&self.read_messages, &values[..])
-        };
-        for row in self.call(&self.reads, query, values).await? {
-            let (at, first, second) = (index(&row, reads.len())?, get(&row, 1)?, get::<i64>(&row, 3)?);
-            let json = Bytes::copy_from_slice(get::<&str>(&row, 2)?.as_bytes());
-            found[at] = Some(match reads[at].of {
-                Table::State => Record::State(State { version: first, json }),
-                Table::Receipt(_) => Record::Reply(json),
-                Table::Alarm => {
-                    Record::Alarm { failures: first, late: Duration::from_millis(second.unsigned_abs()) }
-                }
-                Table::Owner => Record::Owner { fence: first, sequence: second },
-                Table::Page(_) => {
-                    let mut page =
-                        if let Some(Record::Page(page)) = found[at].take() { page } else { Vec::new() };
-                    page.push(messages::message(&row, first, json, second)?);
-                    Record::Page(page)
-                }
-            });
+        messages::found(&self.call(&self.background, &self.functions.due_messages, &values).await?)
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.is_upgraded.load(Relaxed)
+    }
+
+    async fn find_upgrade(&self) -> Result<(), Fault> {
+        if !self.is_upgraded() {
+            let found = self.query("SELECT '' WHERE to_regproc('@due_tasks') IS NOT NULL", &[]).await?;
+            self.is_upgraded.store(!found.is_empty(), Relaxed);
         }
-        Ok(found)
+        Ok(())
     }
 }
 
@@ -514,7 +359,7 @@ impl Database for Postgres {
     ) -> Answer<'a, (String, i64)> {
         Box::pin(async move {
             let values: [&(dyn ToSql + Sync); 4] = [&kind, &to.name().as_str(), &leases(to), &replacing];
-            let rows = self.call(&self.background, &self.assign, &values).await?;
+            let rows = self.call(&self.background, &self.functions.assign, &values).await?;
             let row = rows.first().ok_or_else(|| schema_fault("no row"))?;
             Ok((get(row, 1)?, get(row, 2)?))
         })
@@ -537,20 +382,50 @@ impl Database for Postgres {
             let AlarmSearch { kind, count, shards, except, limit } = search;
             let values: [&(dyn ToSql + Sync); 5] =
                 [&&*kind, &i64::from(count), &shards, &except, &i64::from(limit)];
-            let rows = self.call(&self.background, &self.due, &values).await?;
+            let rows = self.call(&self.background, &self.functions.due_alarms, &values).await?;
             rows.iter().map(|row| Ok((get(row, 0)?, get::<i64>(row, 1)? as u32))).collect()
         })
     }
 
     fn search(&self, search: MessageSearch) -> Answer<'_, Found> {
+        self.due_messages(search, None).boxed()
+    }
+
+    fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>> {
         Box::pin(async move {
-            let MessageSearch { kind, count, shards, after, except, tasks, limit } = search;
-            let (running, full_keys) = tasks.unzip();
-            #[rustfmt::skip]
-            let values: [&(dyn ToSql + Sync); 9] = [
-                &&*kind, &i64::from(count), &shards, &i64::from(after.0), &after.1, &except, &running, &full_keys, &i64::from(limit),
+            let TaskSearch { kind, count, shards, except, limit } = search;
+            let (types, keys): (Vec<_>, Vec<_>) = except.of_keys.into_iter().unzip();
+            if !self.is_upgraded() {
+                // No mailbox is behind the last slot. A timer that passes for a task only costs a read.
+                let search =
+                    MessageSearch { kind, count, shards, after: (SLOTS, String::new()), except: keys, limit };
+                let found = self.due_messages(search, Some(except.running)).await?;
+                return Ok(found.timers.into_iter().map(|key| (key, String::new())).collect());
+            }
+            let values: [&(dyn ToSql + Sync); 8] = [
+                &&*kind,
+                &i64::from(count),
+                &shards,
+                &except.running,
+                &except.types,
+                &types,
+                &keys,
+                &i64::from(limit),
             ];
-            messages::found(&self.call(&self.background, &self.due_messages, &values).await?)
+            let rows = self.call(&self.background, &self.functions.due_tasks, &values).await?;
+            rows.iter().map(|row| Ok((get(row, 0)?, get(row, 1)?))).collect()
+        })
+    }
+
+    fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()> {
+        Box::pin(async move {
+            let columns =
+                marks.iter().map(|mark| (&*mark.kind, &*mark.work, mark.crashes, mark.interruptions));
+            let (kinds, works, crashes, interruptions): (Vec<_>, Vec<_>, Vec<_>, Vec<_>) = columns.collect();
+            // A slow search must not prolong the time for which work is marked.
+            self.call(&self.reads, &self.functions.mark, &[&kinds, &works, &crashes, &interruptions])
+                .await
+                .map(drop)
         })
     }
 
@@ -558,14 +433,15 @@ impl Database for Postgres {
         Box::pin(async move {
             let values: [&(dyn ToSql + Sync); 3] =
                 [&&*kind, &i64::from(MAX_WAITING_OF_KEY), &i64::from(MAX_COUNTED)];
-            let rows = self.call(&self.background, &self.count_messages, &values).await?;
+            let rows = self.call(&self.background, &self.functions.count_messages, &values).await?;
             messages::backlog(rows.first().ok_or_else(|| schema_fault("no row"))?)
         })
     }
 
     fn sweep(&self, limit: u32) -> Answer<'_, u32> {
         Box::pin(async move {
-            let rows = self.call(&self.background, &self.sweep, &[&i64::from(limit)]).await?;
+            self.find_upgrade().await?;
+            let rows = self.call(&self.background, &self.functions.sweep, &[&i64::from(limit)]).await?;
             rows.first().map_or(Ok(0), |row| Ok(get::<i64>(row, 0)? as u32))
         })
     }

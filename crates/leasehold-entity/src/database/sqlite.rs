@@ -5,9 +5,9 @@
 mod messages;
 
 use super::{
-    AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, LAYOUT, OwnerRow, PROCESS, Part,
-    Read, Record, State, Table, check_layout, leases,
-    messages::{Backlog, Found, MessageSearch},
+    AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, LAYOUT, Mark, OwnerRow, PROCESS,
+    Part, Read, Record, State, Table, check_layout, leases,
+    messages::{Backlog, Found, MessageSearch, TaskSearch},
     millis, no_tables,
 };
 use crate::{StorageError, lock};
@@ -96,12 +96,13 @@ impl Sqlite {
     async fn install(self) -> Result<Self, StorageError> {
         let version = self.transaction(true, |db, _| {
             let find = "SELECT 1 FROM sqlite_schema WHERE name = 'leasehold_entity_layout'";
-            if first(db, find, (), |_| Ok(()))?.is_none() {
-                db.execute_batch(include_str!("sqlite.sql"))?;
-            }
-            let version = version(db)?;
-            if version == LAYOUT {
-                db.execute_batch(include_str!("sqlite_additions.sql"))?;
+            let is_new = first(db, find, (), |_| Ok(()))?.is_none();
+            let version = if is_new { LAYOUT } else { version(db)? };
+            // All releases make these. An empty table in place of a lost one would pass for entities without rows.
+            let count = "SELECT count(*) = 5 FROM sqlite_schema WHERE name LIKE 'leasehold_entity_%'
+                AND substr(name, 18) IN ('state', 'alarm', 'receipt', 'assignment', 'owner')";
+            if is_new || version == LAYOUT && db.query_row(count, (), |row| row.get(0))? {
+                db.execute_batch(include_str!("sqlite/tables.sql"))?;
             }
             Ok(version)
         });
@@ -298,6 +299,28 @@ impl Database for Sqlite {
         self.transaction(false, move |db, now| messages::search(db, search, now))
     }
 
+    fn due_tasks(&self, search: TaskSearch) -> Answer<'_, Vec<(String, String)>> {
+        self.transaction(false, move |db, now| messages::due_tasks(db, &search, now))
+    }
+
+    fn mark(&self, marks: Vec<Mark>) -> Answer<'_, ()> {
+        self.transaction(true, move |db, now| {
+            for Mark { kind, work, crashes, interruptions } in &marks {
+                if *interruptions == 0 {
+                    execute(
+                        db,
+                        "DELETE FROM leasehold_entity_suspect WHERE kind = ? AND work = ?",
+                        [&**kind, work],
+                    )?;
+                } else {
+                    let put = "INSERT OR REPLACE INTO leasehold_entity_suspect VALUES (?, ?, ?, ?, ?)";
+                    execute(db, put, params![&**kind, &**work, crashes, interruptions, now])?;
+                }
+            }
+            Ok(())
+        })
+    }
+
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog> {
         self.transaction(false, move |db, now| messages::count(db, &kind, now))
     }
@@ -363,20 +386,31 @@ fn write(db: &Connection, part: &Part, now: i64) -> rusqlite::Result<()> {
     part.mail.iter().try_for_each(|(key, mail)| messages::write(db, kind, key, mail, now))
 }
 
-fn read(db: &Connection, Read { kind, key, of }: &Read, now: i64) -> rusqlite::Result<Option<Record>> {
+fn read(
+    db: &Connection,
+    Read { kind, key, of, allowance }: &Read,
+    now: i64,
+) -> rusqlite::Result<Option<Record>> {
     // As bytes, so that a damaged text fails only its own key.
-    let json = |row: &Row<'_>| row.get::<_, Vec<u8>>(0).map(Bytes::from);
+    let within_allowance = |row: &Row<'_>, record: &dyn Fn(Bytes) -> Record| {
+        let json = row.get_ref(0)?.as_bytes()?;
+        Ok(if json.len() > *allowance {
+            Record::TooLarge(json.len())
+        } else {
+            record(Bytes::copy_from_slice(json))
+        })
+    };
     match of {
         Table::State => {
-            let sql =
-                "SELECT CAST(state AS BLOB), version FROM leasehold_entity_state WHERE kind = ? AND key = ?";
+            let sql = "SELECT state, version FROM leasehold_entity_state WHERE kind = ? AND key = ?";
             first(db, sql, [&**kind, key], |row| {
-                Ok(Record::State(State { version: row.get(1)?, json: json(row)? }))
+                let version = row.get(1)?;
+                within_allowance(row, &|json| Record::State(State { version, json }))
             })
         }
         Table::Receipt(id) => {
-            let sql = "SELECT CAST(reply AS BLOB) FROM leasehold_entity_receipt WHERE call_id = ? AND kind = ? AND key = ?";
-            first(db, sql, [&**id, kind, key], |row| json(row).map(Record::Reply))
+            let sql = "SELECT reply FROM leasehold_entity_receipt WHERE call_id = ? AND kind = ? AND key = ?";
+            first(db, sql, [&**id, kind, key], |row| within_allowance(row, &Record::Reply))
         }
         Table::Owner => {
             let sql = "SELECT fence, sequence FROM leasehold_entity_owner WHERE kind = ? AND lease = ?";
@@ -384,7 +418,9 @@ fn read(db: &Connection, Read { kind, key, of }: &Read, now: i64) -> rusqlite::R
                 Ok(Record::Owner { fence: row.get(0)?, sequence: row.get(1)? })
             })
         }
-        Table::Page(page) => messages::read(db, kind, key, page, now).map(|rows| Some(Record::Page(rows))),
+        Table::Page(page) => {
+            messages::read(db, kind, key, page, *allowance, now).map(|rows| Some(Record::Page(rows)))
+        }
         Table::Alarm => {
             let sql = "SELECT ?3 - due_at, failures FROM leasehold_entity_alarm WHERE kind = ?1 AND key = ?2 AND +due_at <= ?3";
             first(db, sql, params![&**kind, &**key, now], |row| {

@@ -1,16 +1,18 @@
 //! What `leasehold entity` and `leasehold doctor` do in a database. Each request is tried once, and nothing runs in the background.
 
 use crate::{
-    MAX_JSON_BYTES, StorageError, check_name,
-    checkpoint::{SEPARATOR, key_of},
+    MAX_JSON_BYTES, StorageError,
+    api::{
+        checkpoint::{SEPARATOR, key_of},
+        stored_checkpoint::write_as_next_term,
+    },
+    check_name,
     database::{
-        CHECKPOINT, Database, Fault, FaultKind, Install, LACKS_TRIGGER, Part, State,
+        self, CHECKPOINT, Database, Fault, FaultKind, Install, Part, State,
         messages::{Erasure, Mail},
         slot_of,
     },
-    receipt::KEEP_RECEIPT,
-    storage::open_database,
-    stored_checkpoint::write_as_next_term,
+    key::receipt::KEEP_RECEIPT,
 };
 use leasehold::{
     LeaseName,
@@ -184,7 +186,7 @@ impl Admin {
     /// Creates and upgrades nothing unless it `installs`, whatever the address says.
     pub async fn open(url: &str, installs: bool) -> Result<Self> {
         let install = if installs { Install::Always } else { Install::Never };
-        let database = Box::pin(open_database(url, install)).await?;
+        let database = Box::pin(database::open(url, install)).await?;
         if database.address() == "memory:" {
             return Err(Error::Usage("no other process can reach a database in memory".into()));
         }
@@ -250,7 +252,7 @@ impl Admin {
         const NAMED: &str = messages!(
             "SELECT",
             "FROM @message WHERE kind = $1 AND (task IS NULL) = ($3 = 'timer') AND key BETWEEN $2 AND $2 AND name IS NOT NULL
-            ORDER BY key, due_at LIMIT CAST($4 AS bigint)"
+            AND due_at IS NOT NULL ORDER BY key, due_at LIMIT CAST($4 AS bigint)"
         );
         const MAILBOX: &str = messages!(
             "SELECT",
@@ -393,24 +395,28 @@ impl Admin {
         self.need_messages()?;
         let why = "still has the tables of an earlier release: this role does not own them, or an open transaction has sent a \
             message. Run this again as their owner, when that transaction has ended";
-        if self.lacks_trigger().await? {
+        if self.is_outdated().await? {
             Err(Error::Unavailable(format!("{} {why}", self.address())))
         } else {
             Ok(())
         }
     }
 
-    async fn lacks_trigger(&self) -> Result<bool> {
+    async fn is_outdated(&self) -> Result<bool> {
         let can_have = self.has_messages && !self.address().starts_with("sqlite:");
-        Ok(can_have && !self.query(LACKS_TRIGGER, &[], |_| ()).await?.is_empty())
+        Ok(can_have && !database::is_current(&*self.database).await.map_err(unchanged)?)
     }
 
     /// What is wrong with the tables, beyond what keeps them from being opened.
     pub async fn diagnose(&self) -> Result<Vec<Finding>> {
         const DENIED: &str = "SELECT concat(string_agg(p, ', '), ' on ', t)
-            FROM unnest('{state,alarm,receipt,assignment,owner,lease_store,message}'::text[]) t,
+            FROM unnest('{state,alarm,receipt,assignment,owner,lease_store,message,suspect}'::text[]) t,
                 unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p
-            WHERE NOT has_table_privilege(to_regclass('@' || t), p) GROUP BY t ORDER BY t";
+            WHERE NOT has_table_privilege(to_regclass('@' || t), p) GROUP BY t
+            UNION SELECT concat('EXECUTE on ', proname) FROM pg_proc
+            WHERE pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout'))
+                AND proname ~ '^(assign|(commit|read|due|count|sweep|mark)_.*)$' AND NOT has_function_privilege(oid, 'EXECUTE')
+            ORDER BY 1";
         let mut findings = Vec::new();
         let mut add =
             |severity, code, text: &str| findings.push(Finding { severity, code, text: text.into() });
@@ -425,9 +431,9 @@ impl Admin {
             add(Warning, "no-receipt-index", &format!("{text} {} (key)", self.database.table("receipt")));
         }
         if !self.address().starts_with("sqlite:") {
-            if self.lacks_trigger().await? {
-                let text = "The tables are those of an earlier release, so a move by logical replication reorders messages, and the \
-                    sweep of receipts can fail an erasure. Run `leasehold doctor --migrate` as their owner.";
+            if self.is_outdated().await? {
+                let text = "The tables are those of an earlier release, so work that ends its process is not set aside, large values are \
+                    read without a limit, and a move by logical replication reorders messages. Run `leasehold doctor --migrate` as their owner.";
                 add(Warning, "old-tables", text);
             }
             let denied = self.query(DENIED, &[], Columns::get::<String>).await?.join("; ");

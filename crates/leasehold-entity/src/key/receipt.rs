@@ -13,12 +13,12 @@ use std::time::Duration;
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
 const DIGITS: &[u8; 4] = b" \t\n\r";
 
-pub(crate) fn encode(reply: &Bytes, variant: Option<&str>) -> Bytes {
+pub(super) fn encode(reply: &Bytes, variant: Option<&str>) -> Bytes {
     variant.map_or_else(|| reply.clone(), |variant| [&reply[..], &hash(variant)].concat().into())
 }
 
 /// The reply, unless it was erased, or is known to be that of another variant.
-pub(crate) fn reply_for(receipt: &Bytes, variant: Option<&str>) -> Result<Bytes, Reason> {
+pub(super) fn reply_for(receipt: &Bytes, variant: Option<&str>) -> Result<Bytes, Reason> {
     let (reply, stored) = receipt.split_at(receipt.trim_ascii_end().len());
     if reply.is_empty() {
         return Err(turn_error(

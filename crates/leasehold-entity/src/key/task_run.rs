@@ -1,48 +1,33 @@
-//! Runs the tasks of a kind, and commits their results. A result makes the row a due timer, so a handler that fails does not
-//! repeat the work, and the result of a cancelled task finds no row.
+//! Runs a task in its place, and commits its result. That makes the row a due timer, so a handler that fails does not repeat the
+//! work, and the result of a cancelled task finds no row.
 
-use super::{Shard, key_task::retry_pause};
-use crate::{
-    TARGET,
-    committer::{Lineage, Writes},
-    database::messages::{Mail, Message, Update, trace_text},
-    lock,
-    task::RunFacts,
+use super::{
+    Keys,
+    after_commit::{REJECTED_PAUSE, log_set_aside, log_suspect},
+    handler::{RunEvents, RunFacts, TaskCode},
+    row,
+    steps::Steps,
 };
+use crate::{
+    StorageError, TARGET,
+    commit::{Lineage, Sort, Writes},
+    database::messages::{Mail, Message, Update, trace_text},
+    shard::{Place, Shard, Suspect, Wanted},
+};
+use bytes::Bytes;
 use futures_util::future::{AbortHandle, Abortable};
 use leasehold_service::extension::Hold;
-use std::{
-    collections::HashMap,
-    pin::pin,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
-use tokio::time::{Instant, timeout};
-use tracing::{Instrument, Span, field::Empty};
+use std::{pin::pin, sync::Arc, task::Poll, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{Span, field::Empty};
 
 /// How long a result that is not committed delays a handoff.
 const COMMIT_WITHIN: Duration = Duration::from_secs(2);
 
-/// The tasks that run, or whose results are uncommitted.
-pub(super) struct Tasks {
-    most: usize,
-    running: Mutex<Running>,
-}
-
-/// The id of its row, and its name.
-type RunningTask = (i64, Arc<str>, AbortHandle);
-
-#[derive(Default)]
-struct Running {
-    by_key: HashMap<Arc<str>, Vec<RunningTask>>,
-    count: usize,
-}
-
-/// The place of a task.
-struct Place {
-    shard: Arc<Shard>,
+struct TaskRun {
+    keys: Arc<Keys>,
     key: Arc<str>,
-    id: i64,
+    row: Message,
 }
 
 /// Reports a run, also one that is dropped.
@@ -54,150 +39,156 @@ struct Report<'a> {
     began: Instant,
 }
 
-impl Tasks {
-    pub(super) fn new(most: usize) -> Self {
-        Self { most, running: Mutex::default() }
-    }
-
-    /// One key gets half of the places.
-    fn room(&self, running: &Running, key: &str) -> usize {
-        (self.most - running.count).min(self.most.div_ceil(2) - running.by_key.get(key).map_or(0, Vec::len))
-    }
-
-    /// How many more tasks of a key can start, and the rows of those that run.
-    pub(super) fn of_key(&self, key: &str) -> (usize, Vec<i64>) {
-        let running = lock(&self.running);
-        (
-            self.room(&running, key),
-            running.by_key.get(key).into_iter().flatten().map(|(id, ..)| *id).collect(),
-        )
-    }
-
-    /// The rows of all that run, and the keys that can start no more. `None` if no task can start.
-    pub(super) fn unwanted(&self) -> Option<(Vec<i64>, Vec<String>)> {
-        let running = lock(&self.running);
-        let full_keys =
-            running.by_key.keys().filter(|key| self.room(&running, key) == 0).map(ToString::to_string);
-        let ids = running.by_key.values().flatten().map(|(id, ..)| *id);
-        (running.count < self.most).then(|| (ids.collect(), full_keys.collect()))
-    }
-
-    /// Drops the runs that a committed turn has cancelled.
-    pub(super) fn cancel(&self, key: &str, mail: &Mail) {
-        if mail.cancels_all || !mail.cancelled.is_empty() {
-            let running = lock(&self.running);
-            let cancelled =
-                running.by_key.get(key).into_iter().flatten().filter(|(_, name, _)| mail.cancels(name));
-            cancelled.for_each(|(.., run)| run.abort());
+/// Unless the shard is being handed over. The row then stays due.
+pub(super) fn start(
+    keys: &Arc<Keys>,
+    key: &Arc<str>,
+    row: Message,
+    mut place: Place,
+    suspect: Option<Suspect>,
+) {
+    let shard = &keys.shard;
+    let Some(hold) = shard.outlet.hold().filter(|_| !shard.kind.places.running(key).contains(&row.id)) else {
+        return;
+    };
+    let ((abort, registration), events) = (AbortHandle::new_pair(), RunEvents::new(shard.outlet.clone()));
+    let closed = events.clone();
+    place.occupy(row.id, row.name.clone().unwrap_or_default(), move || {
+        closed.close();
+        abort.abort();
+    });
+    let (run, due, key) =
+        (TaskRun { keys: keys.clone(), key: key.clone(), row }, shard.kind.due.clone(), key.clone());
+    shard.owner.term.spawn(async move {
+        let has_result = Abortable::new(run.run(events, suspect, hold), registration).await;
+        // A page leaves out the rows that have a place.
+        drop(place);
+        if has_result == Ok(true) {
+            due.wake(Sort::Announced, key, Wanted::rows());
         }
-    }
+    });
 }
 
-impl Shard {
-    /// Unless there is no room, or the shard is being handed over. The row then stays due.
-    pub(super) fn start_task(self: &Arc<Self>, key: &Arc<str>, task: Message) {
-        let (tasks, (abort, registration)) = (&self.kind.tasks, AbortHandle::new_pair());
-        let Some(hold) = self.outlet.hold() else { return };
-        {
-            let mut running = lock(&tasks.running);
-            if tasks.room(&running, key) == 0 {
-                return;
+impl TaskRun {
+    /// Returns whether a result was committed.
+    async fn run(mut self, events: RunEvents, suspect: Option<Suspect>, hold: Hold) -> bool {
+        let (keys, body) = (self.keys.clone(), std::mem::take(&mut self.row.body));
+        let (Self { key, row, .. }, shard) = (&self, &*keys.shard);
+        if let Some(cause) = suspect.as_ref().and_then(Suspect::verdict) {
+            log_set_aside(shard, row, &cause);
+            let written = self.commit(|| row::dead_letter(key, row, &cause)).await;
+            suspect.filter(|_| written.is_ok()).into_iter().for_each(Suspect::clear);
+            return false;
+        }
+        if let Some(suspect) = &suspect {
+            log_suspect(shard, row, suspect);
+            if let Some(writes) = row::precaution(key, row, suspect.interruptions())
+                && self.commit_once(writes).await.is_err()
+            {
+                return false;
             }
-            running.count += 1;
-            running.by_key.entry(key.clone()).or_default().push((
-                task.id,
-                task.name.clone().unwrap_or_default(),
-                abort,
-            ));
         }
-        let place = Place { shard: self.clone(), key: key.clone(), id: task.id };
-        self.owner.term.spawn(async move { _ = Abortable::new(place.run(task, hold), registration).await });
-    }
-}
 
-impl Place {
-    async fn run(self, task: Message, hold: Hold) {
-        let Self { shard, key, id } = &self;
-        let (kind, lease) = (&shard.kind, shard.owner.term.name());
         let facts = RunFacts {
             key: key.clone(),
-            id: task.task_id.clone().unwrap_or_default(),
-            failures: task.failures,
-            outlet: shard.outlet.clone(),
+            id: row.task_id.clone().unwrap_or_default(),
+            failures: row.failures,
+            events,
         };
-        let (name, run) =
-            kind.runner.task(task.task.as_deref().unwrap_or_default(), task.body.clone(), facts);
-        let span = tracing::info_span!(
-            target: TARGET, parent: None, "entity.task",
-            kind = &*kind.name, %lease, task = name, outcome = Empty, otel.status_code = Empty, otel.status_description = Empty,
-        );
-        let span = kind.continue_trace(span, &task, task.failures == 0);
-        kind.instruments.entity_attempt(kind.layout.name(), "task", task.failures);
-        let mut report = Report { shard, span: &span, task: name, outcome: "dropped", began: Instant::now() };
-        let result = run.instrument(span.clone()).await;
+        let code = keys.common.runner.task(row.task.as_deref().unwrap_or_default(), body, facts);
+        let (task, span) = (code.kind, self.span(code.kind));
+        shard.kind.instruments.entity_attempt(shard.kind.layout.name(), "task", row.failures);
+        let mut report = Report { shard, span: &span, task, outcome: "dropped", began: Instant::now() };
+        let result = run_in_steps(code, suspect.as_ref(), &span).await;
         report.outcome = if result.is_ok() { "ok" } else { "failed" };
         drop(report);
+        suspect.into_iter().for_each(Suspect::clear);
 
-        let fail = |error: String| {
-            let failures = task.failures.saturating_add(1);
-            span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
-            tracing::warn!(target: TARGET, %lease, task = name, error, failures, "a task has failed, and will run again");
-            Update::failure(*id, failures, &error, Some(retry_pause(task.failures)))
-        };
-        let commit = async |update| {
-            let mail = Mail {
-                update: Some(update),
-                trace: trace_text(&kind.instruments.context_of(&span)),
-                ..Mail::default()
-            };
-            let writes = Writes { mail: Some(mail.into()), ..Writes::default() };
-            shard.owner.commit(&Lineage::new(key.clone()), writes).await
-        };
-        let mut committed = pin!(async {
-            let update =
-                result.map_or_else(fail, |(version, body)| Update::Result { id: *id, version, body });
-            match commit(update).await {
-                Err(crate::StorageError::Invalid(why)) => commit(fail(why)).await,
-                other => other,
-            }
-        });
-        let early = timeout(COMMIT_WITHIN, &mut committed).await;
+        let mut stored = pin!(self.store(result, task, &span));
+        let early = timeout(COMMIT_WITHIN, &mut stored).await;
         drop(hold);
-        let committed = match early {
-            Ok(committed) => committed,
-            Err(_) => committed.await,
-        };
-        match committed {
-            Ok(()) | Err(crate::StorageError::Invalid(_)) => {}
-            Err(error) => shard.end(error),
+        match early {
+            Ok(has_result) => has_result,
+            Err(_) => stored.await,
         }
+    }
+
+    /// Commits the result, or else the failure.
+    async fn store(&self, result: Result<(i64, Bytes), String>, task: &'static str, span: &Span) -> bool {
+        let (Self { key, row, .. }, Shard { kind, owner, .. }) = (self, &*self.keys.shard);
+        let error = match result {
+            Ok((version, body)) => {
+                let writes = || {
+                    let update = Some(Update::Result { id: row.id, version, body: body.clone() });
+                    let trace = trace_text(&kind.instruments.context_of(span));
+                    Writes {
+                        mail: Some(Mail { update, trace, ..Mail::default() }.into()),
+                        ..Writes::default()
+                    }
+                };
+                match self.commit(writes).await {
+                    Err(StorageError::Invalid(why)) => why,
+                    written => return written.is_ok(),
+                }
+            }
+            Err(error) => error,
+        };
+        let (lease, failures) = (owner.term.name(), row.failures.saturating_add(1));
+        span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
+        tracing::warn!(target: TARGET, %lease, task, error, failures, "a task has failed, and will run again");
+        if self.commit(|| row::failure(key, row, &error, kind.settings.max_failures)).await.is_err() {
+            sleep(REJECTED_PAUSE).await;
+        }
+        false
+    }
+
+    /// Tries again while the cause of a rejection is not in what is written, because the run must not be repeated for that.
+    async fn commit(&self, writes: impl Fn() -> Writes) -> Result<(), StorageError> {
+        loop {
+            let lineage = Lineage::new(self.key.clone(), Sort::Announced);
+            let written = self.keys.shard.owner.commit(&lineage, writes()).await;
+            if lineage.rejection.get().is_none_or(|rejection| rejection.is_of_content) {
+                return written;
+            }
+            sleep(REJECTED_PAUSE).await;
+        }
+    }
+
+    async fn commit_once(&self, writes: Writes) -> Result<(), StorageError> {
+        self.keys.shard.owner.commit(&Lineage::new(self.key.clone(), Sort::Announced), writes).await
+    }
+
+    fn span(&self, task: &'static str) -> Span {
+        let Shard { kind, owner, .. } = &*self.keys.shard;
+        let span = tracing::info_span!(
+            target: TARGET, parent: None, "entity.task",
+            kind = &*kind.name, lease = %owner.term.name(), task, outcome = Empty, otel.status_code = Empty, otel.status_description = Empty,
+        );
+        kind.continue_trace(span, &self.row, self.row.failures == 0)
     }
 }
 
-impl Drop for Place {
-    fn drop(&mut self) {
-        let kind = &self.shard.kind;
-        let mut running = lock(&kind.tasks.running);
-        if running.count == kind.tasks.most {
-            kind.mailboxes.search_soon();
+async fn run_in_steps(
+    code: TaskCode,
+    suspect: Option<&Suspect>,
+    span: &Span,
+) -> Result<(i64, Bytes), String> {
+    let mut steps = Steps::new(code.run, code.timeout);
+    loop {
+        let step = if let Some(suspect) = suspect { suspect.step().await } else { None };
+        if let Poll::Ready(result) = span.in_scope(|| steps.step()) {
+            return result;
         }
-        running.count -= 1;
-        if let Some(of_key) = running.by_key.get_mut(&self.key) {
-            of_key.retain(|(id, ..)| *id != self.id);
-            if of_key.is_empty() {
-                running.by_key.remove(&self.key);
-            }
-        }
-        drop(running);
-        // For its result, and for its tasks that wait.
-        kind.mailboxes.wake([self.key.clone()]);
+        drop(step);
+        steps.until_ready(|| false).await?;
     }
 }
 
 impl Drop for Report<'_> {
     fn drop(&mut self) {
         let kind = &self.shard.kind;
-        self.span.record("outcome", self.outcome);
+        // The exporter takes the last exit from a span as its end.
+        self.span.in_scope(|| self.span.record("outcome", self.outcome));
         kind.instruments.entity_task(kind.layout.name(), self.task, self.outcome, self.began.elapsed());
     }
 }

@@ -1,8 +1,11 @@
 //! Which group serves a kind. A group that has lost its kind keeps its leases, so that its callers are told why they fail.
 
-use super::{Kind, Shard};
+use super::{Kind, lease_store::Rows};
 use crate::{
-    Storage, StorageError, TARGET, database::Fault, error::truncate_error, health::Check, lease_store::Rows,
+    StorageError, TARGET,
+    commit::{Backend, health::Check},
+    database::{Fault, group_of},
+    error::truncate_error,
     lock,
 };
 use futures_util::future::join_all;
@@ -13,26 +16,20 @@ use tokio::time::sleep;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
-/// The name and the count of the group that has the kind.
-pub(crate) async fn group_of(storage: &Storage, kind: &str) -> Result<Option<[String; 2]>, Fault> {
-    const FIND: &str = "SELECT group_name, CAST(shards AS text) FROM @assignment WHERE kind = $1";
-    Ok(storage.0.database.query(FIND, &[kind]).await?.pop().and_then(|row| row.try_into().ok()))
-}
-
-/// The same, if that is not `own`.
+/// The name and the count of the group that has the kind, if that is not `own`.
 pub(crate) async fn other_group(
-    storage: &Storage,
+    backend: &Backend,
     kind: &str,
     own: &Layout,
 ) -> Result<Option<[String; 2]>, Fault> {
-    let group = group_of(storage, kind).await?;
+    let group = group_of(&*backend.database, kind).await?;
     Ok(group.filter(|group| *group != [own.name().as_str().to_owned(), own.count().to_string()]))
 }
 
 impl Kind {
     /// Asks the database whether the kind belongs to another group or store, and returns what callers are then told.
     pub(super) async fn check_assignment(&self) -> Result<Option<Reason>, StorageError> {
-        self.check_store(other_group(&self.storage, &self.name, &self.layout).await?).await
+        self.check_store(other_group(&self.backend, &self.name, &self.layout).await?).await
     }
 
     async fn check_store(&self, other_group: Option<[String; 2]>) -> Result<Option<Reason>, StorageError> {
@@ -61,7 +58,7 @@ pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
     loop {
         sleep(CHECK_EVERY).await;
         let Some(kind) = kind.upgrade() else { return };
-        let Ok(group) = check.run(other_group(&kind.storage, &kind.name, &kind.layout)).await else {
+        let Ok(group) = check.run(other_group(&kind.backend, &kind.name, &kind.layout)).await else {
             continue;
         };
         // The store reports its own failures, and the search for contests those of this table.
@@ -76,7 +73,9 @@ pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
                 None => {}
             }
         }
-        join_all(shards.iter().filter(|shard| shard.outlet.has_subscribers()).map(Shard::verify_commits))
-            .await;
+        join_all(
+            shards.iter().filter(|shard| shard.outlet.has_subscribers()).map(|shard| shard.verify_commits()),
+        )
+        .await;
     }
 }

@@ -1,243 +1,264 @@
-//! Decides which keys of a kind read a page of their due messages, timers and tasks.
+//! Decides which keys of a kind read a page of their due work.
 //!
-//! A key is *woken* by a commit of this process, by a hint of another, or by the search. It then waits for its place, and is
-//! *open* until its page is committed. Waking proves nothing, and may be lost: the page is what counts, and the search finds the rest.
+//! A key is *woken* by a commit of this process, by a hint of another, by a free place for a task, or by a search. It waits in the
+//! line of that sort for room, and is then *open* until its page is committed. After that it goes to the end of the line, if it has
+//! more. Waking proves nothing, and may be lost: the page is what counts, and the searches find the rest.
 
-use super::{Job, Kind};
+use super::{Kind, Place, search::Source};
 use crate::{
-    database::{
-        messages::{Found, MessageSearch, Position},
-        slot_of,
+    commit::{
+        Sort,
+        room::{LARGE, Party, Room},
     },
-    health::Check,
-    limit::Limit,
+    database::slot_of,
     lock,
 };
+use futures_util::future::join_all;
 use hashlink::LinkedHashSet;
 use std::{
-    collections::HashMap,
+    collections::{HashMap, hash_map::Entry},
     sync::{Arc, Mutex, Weak},
-    time::Duration,
 };
-use tokio::{
-    sync::Notify,
-    time::{Instant, sleep, timeout},
-};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce};
 
-/// Of each lane. A key whose handler hangs keeps its place until the timeout of its turn.
-const PLACES: usize = 512;
-const MAX_WAITING: usize = 8 << 10;
-/// How many keys of each sort one search finds. It pauses while so many of them wait.
-const SEARCH_KEYS: usize = 256;
-/// The pause of the search is a tenth of the time since it has last found something, within these bounds.
-pub(super) const SEARCH_PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
+/// The bytes that a read may bring while their size is unknown. For more, the key takes more room, and reads again.
+pub(crate) const FIRST_ALLOWANCE: usize = 16 << 10;
+/// How many keys of a line wait for the database at once. More would only lengthen its queues.
+const AT_DATABASE: usize = 512;
+/// Of each line.
+pub(super) const MAX_WAITING: usize = 8 << 10;
+const SORTS: [Sort; 4] = [Sort::Announced, Sort::Mailbox, Sort::Timer, Sort::Alarm];
+/// Each sort has one for small pages and states, and one for large ones.
+const LINES: usize = 2 * SORTS.len();
+
+/// The room of a key with work: for its task and its handler, and for its state as it is stored, as a value, and as it is written.
+pub(crate) const fn weight(state_bytes: usize) -> usize {
+    (8 << 10) + 3 * state_bytes
+}
+
+/// What a key is to read, and what its earlier page has shown.
+#[derive(Default)]
+pub(crate) struct Wanted {
+    /// Its messages, timers and tasks.
+    pub(crate) rows: bool,
+    pub(crate) alarm: bool,
+    pub(crate) places: Vec<Place>,
+    pub(crate) state_bytes: usize,
+    pub(crate) page_bytes: usize,
+    /// How many turns the pages just before this one have had.
+    pub(crate) turns: u32,
+}
+
+impl Wanted {
+    pub(crate) fn rows() -> Self {
+        Self { rows: true, ..Self::default() }
+    }
+
+    pub(super) fn alarm() -> Self {
+        Self { alarm: true, ..Self::default() }
+    }
+
+    /// How many tasks of each type can start.
+    pub(crate) fn tasks(&self) -> Vec<(Arc<str>, u32)> {
+        let mut tasks: Vec<(Arc<str>, u32)> = Vec::new();
+        for place in &self.places {
+            match tasks.iter_mut().find(|(task, _)| *task == place.task) {
+                Some((_, count)) => *count += 1,
+                None => tasks.push((place.task.clone(), 1)),
+            }
+        }
+        tasks
+    }
+
+    /// For its messages, its timers and each type of its tasks.
+    pub(crate) fn allowance(&self) -> usize {
+        self.page_bytes.max(FIRST_ALLOWANCE)
+    }
+
+    pub(crate) fn room_for_page(&self) -> usize {
+        if self.rows { self.allowance() * (2 + self.tasks().len()) } else { 0 }
+    }
+
+    fn room(&self) -> usize {
+        weight(self.state_bytes.max(FIRST_ALLOWANCE)) + self.room_for_page()
+    }
+
+    fn add(&mut self, other: Self) {
+        self.rows |= other.rows;
+        self.alarm |= other.alarm;
+        self.places.extend(other.places);
+        self.state_bytes = self.state_bytes.max(other.state_bytes);
+        self.page_bytes = self.page_bytes.max(other.page_bytes);
+        self.turns = self.turns.max(other.turns);
+    }
+}
 
 #[derive(Default)]
-pub(crate) struct Mailboxes {
-    keys: Mutex<Keys>,
-    has_changed: Notify,
-    has_room: Notify,
-    must_search: Notify,
-}
-
-/// Each has places of its own, so that none waits for a backlog in another.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Lane {
-    /// Mailboxes that the search has found, and further pages.
-    Backlog,
-    /// Timers and tasks that the search has found.
-    Named,
-    /// What a commit or a hint has announced.
-    New,
+pub(crate) struct Due {
+    /// No [`Place`] may be dropped under this lock, because the next one wakes a key.
+    lines: Mutex<Lines>,
+    has_joined: [Notify; LINES],
+    pub(super) has_advanced: Notify,
+    pub(super) search_soon: [Notify; Source::ALL.len()],
+    /// Set when the kind is gone.
+    pub(super) is_closed: SetOnce<()>,
 }
 
 #[derive(Default)]
-struct Keys {
-    /// And how they were woken again.
-    open: HashMap<Arc<str>, Option<Lane>>,
-    /// By lane.
-    waiting: [LinkedHashSet<Arc<str>>; 3],
-    places_taken: [usize; 3],
+struct Lines {
+    keys: HashMap<Arc<str>, Woken>,
+    lines: [LinkedHashSet<Arc<str>>; LINES],
 }
 
-/// The place of an open key.
-pub(super) struct OpenMailbox {
-    pub(super) key: Arc<str>,
-    lane: Lane,
-    all: Arc<Mailboxes>,
+#[derive(Default)]
+struct Woken {
+    wanted: Wanted,
+    /// The sorts in whose lines it waits, or will when it is no longer open.
+    sorts: [bool; SORTS.len()],
+    open: Option<Open>,
 }
 
-impl OpenMailbox {
+#[derive(Clone, Copy)]
+struct Open {
+    rows: bool,
+    alarm: bool,
+}
+
+fn number_of(sort: Sort) -> usize {
+    SORTS.iter().position(|known| *known == sort).unwrap_or_default()
+}
+
+fn line_of(sort: usize, wanted: &Wanted) -> usize {
+    2 * sort + usize::from(wanted.room() > LARGE)
+}
+
+/// A key is open while this lives.
+pub(crate) struct Ticket {
+    pub(crate) key: Arc<str>,
+    pub(crate) sort: Sort,
+    pub(crate) wanted: Wanted,
+    at_database: Mutex<Option<OwnedSemaphorePermit>>,
+    due: Arc<Due>,
+}
+
+impl Ticket {
+    /// The key waits for something other than the database, so that the next one may begin. It keeps its room.
+    pub(crate) fn step_aside(&self) {
+        lock(&self.at_database).take();
+    }
+
     /// Another page is to follow, behind those of the keys that wait.
-    pub(super) fn wake_again(&self) {
-        self.all.wake_in(Lane::Backlog, [self.key.clone()]);
+    pub(crate) fn again(&self, sort: Sort, wanted: Wanted) {
+        self.due.wake(sort, self.key.clone(), wanted);
     }
 }
 
-impl Drop for OpenMailbox {
+impl Drop for Ticket {
     fn drop(&mut self) {
-        let mut keys = lock(&self.all.keys);
-        keys.places_taken[self.lane as usize] -= 1;
-        if let Some(Some(again)) = keys.open.remove(&self.key) {
-            keys.waiting[again as usize].replace(self.key.clone());
+        let Lines { keys, lines } = &mut *lock(&self.due.lines);
+        let Entry::Occupied(mut woken) = keys.entry(self.key.clone()) else { return };
+        if !woken.get().sorts.contains(&true) {
+            return drop(woken.remove());
         }
-        if keys.waiting.iter().any(|lane| !lane.is_empty()) {
-            self.all.has_changed.notify_one();
+        let Woken { wanted, sorts, open } = woken.get_mut();
+        *open = None;
+        for line in (0..SORTS.len()).filter(|sort| sorts[*sort]).map(|sort| line_of(sort, wanted)) {
+            lines[line].insert(self.key.clone());
+            self.due.has_joined[line].notify_one();
         }
     }
 }
 
-impl Mailboxes {
-    pub(crate) fn wake(&self, woken: impl IntoIterator<Item = Arc<str>>) {
-        self.wake_in(Lane::New, woken);
+impl Due {
+    pub(crate) fn wake(&self, sort: Sort, key: Arc<str>, wanted: Wanted) {
+        self.enter(&mut lock(&self.lines), number_of(sort), key, wanted);
     }
 
-    fn wake_in(&self, lane: Lane, woken: impl IntoIterator<Item = Arc<str>>) {
-        let mut keys = lock(&self.keys);
-        for key in woken {
-            if let Some(again) = keys.open.get_mut(&key) {
-                *again = Some(lane).max(*again);
-            } else if keys.waiting[lane as usize].len() < MAX_WAITING {
-                // Unlike `insert`, this lets a key keep its place.
-                keys.waiting[lane as usize].replace(key);
-                self.has_changed.notify_one();
-            }
+    pub(super) fn wake_all(&self, sort: Sort, keys: Vec<impl Into<Arc<str>>>, wanted: fn() -> Wanted) {
+        let lines = &mut lock(&self.lines);
+        keys.into_iter().for_each(|key| self.enter(lines, number_of(sort), key.into(), wanted()));
+    }
+
+    fn enter(&self, Lines { keys, lines }: &mut Lines, sort: usize, key: Arc<str>, wanted: Wanted) {
+        // A search finds the key later. It would not find its places.
+        if lines[2 * sort].len() >= MAX_WAITING && wanted.places.is_empty() && !keys.contains_key(&key) {
+            return;
+        }
+        let woken = keys.entry(key.clone()).or_default();
+        woken.wanted.add(wanted);
+        if !std::mem::replace(&mut woken.sorts[sort], true) && woken.open.is_none() {
+            let line = line_of(sort, &woken.wanted);
+            lines[line].insert(key);
+            self.has_joined[line].notify_one();
         }
     }
 
-    pub(super) fn search_soon(&self) {
-        self.must_search.notify_one();
+    /// How many small ones of a sort wait. The large ones have been open before, and so are no news to a search.
+    pub(super) fn waiting(&self, sort: Sort) -> usize {
+        lock(&self.lines).lines[2 * number_of(sort)].len()
     }
 
-    /// Lets the tasks below notice that their kind is gone.
-    pub(super) fn close(&self) {
-        [&self.has_changed, &self.has_room, &self.must_search].into_iter().for_each(Notify::notify_one);
+    /// The keys that a search for this sort need not find.
+    pub(super) fn known(&self, sort: Sort) -> Vec<String> {
+        let is_read = |open: Open| if sort == Sort::Alarm { open.alarm } else { open.rows };
+        let is_known = |woken: &Woken| woken.sorts[number_of(sort)] || woken.open.is_some_and(is_read);
+        lock(&self.lines)
+            .keys
+            .iter()
+            .filter(|(_, woken)| is_known(woken))
+            .map(|(key, _)| key.to_string())
+            .collect()
     }
 
-    fn open_next(self: &Arc<Self>) -> Option<OpenMailbox> {
-        let mut keys = lock(&self.keys);
-        let Keys { open, waiting, places_taken } = &mut *keys;
-        let mut free = [Lane::New, Lane::Named, Lane::Backlog]
-            .into_iter()
-            .filter(|lane| places_taken[*lane as usize] < PLACES);
-        let (lane, key) = free.find_map(|lane| Some((lane, waiting[lane as usize].pop_front()?)))?;
-        waiting.iter_mut().for_each(|waiting| _ = waiting.remove(&key));
-        places_taken[lane as usize] += 1;
-        open.insert(key.clone(), None);
-        if waiting[lane as usize].len() < SEARCH_KEYS && lane != Lane::New {
-            self.has_room.notify_one();
+    /// Removes the keys whose rows are being handled. The search has probably seen those.
+    pub(super) fn remove_open(&self, found: &mut Vec<String>) {
+        let lines = lock(&self.lines);
+        found
+            .retain(|key| !lines.keys.get(&**key).and_then(|woken| woken.open).is_some_and(|open| open.rows));
+    }
+
+    fn room_for_first(&self, line: usize) -> Option<usize> {
+        let Lines { keys, lines } = &*lock(&self.lines);
+        Some(keys.get(lines[line].front()?)?.wanted.room())
+    }
+
+    fn open_first(self: &Arc<Self>, line: usize, permit: Option<OwnedSemaphorePermit>) -> Option<Ticket> {
+        let Lines { keys, lines } = &mut *lock(&self.lines);
+        let key = lines[line].pop_front()?;
+        let woken = keys.get_mut(&key)?;
+        let Woken { wanted, sorts, .. } = std::mem::take(woken);
+        woken.open = Some(Open { rows: wanted.rows, alarm: wanted.alarm });
+        for other in (0..LINES).filter(|other| sorts[other / 2] && *other != line) {
+            lines[other].remove(&key);
         }
-        Some(OpenMailbox { key, lane, all: self.clone() })
-    }
-
-    fn waiting(&self, lane: Lane) -> usize {
-        lock(&self.keys).waiting[lane as usize].len()
+        self.has_advanced.notify_waiters();
+        Some(Ticket { key, sort: SORTS[line / 2], wanted, at_database: permit.into(), due: self.clone() })
     }
 }
 
-/// Opens the keys that wait. It is a task, because places are given up under the locks that this needs.
-pub(super) async fn dispatch(kind: Weak<Kind>, all: Arc<Mailboxes>) {
-    while let Some(kind) = kind.upgrade() {
-        while let Some(open) = all.open_next() {
-            if let Some(shard) = kind.open_shard(slot_of(&open.key)) {
-                shard.queue(open.key.clone(), Job::Page(open));
-            }
-        }
-        drop(kind);
-        all.has_changed.notified().await;
+/// Opens the keys that wait. It is a task, because tickets end under the locks that this needs.
+pub(super) async fn dispatch(kind: Weak<Kind>, due: Arc<Due>, room: Arc<Room>) {
+    tokio::select! {
+        biased;
+        _ = due.is_closed.wait() => {}
+        _ = join_all((0..LINES).map(|line| serve_line(line, &kind, &due, &room))) => {}
     }
 }
 
-pub(super) async fn search(kind: Weak<Kind>, all: Arc<Mailboxes>, check: Check) {
-    let mut search =
-        Search { limit: Limit::new(SEARCH_KEYS), after: Position::default(), found_at: None, check };
-    // Of the searches since the last pause.
-    let mut took = Duration::ZERO;
+async fn serve_line(line: usize, kind: &Weak<Kind>, due: &Arc<Due>, room: &Arc<Room>) {
+    let at_database = Arc::new(Semaphore::new(AT_DATABASE));
     loop {
-        let (Some(kind), began) = (kind.upgrade(), Instant::now()) else { return };
-        let unfinished = search.next(&kind).await;
-        drop(kind);
-        took += began.elapsed();
-        if unfinished.is_empty() {
-            // Hints do most of the work, so searches get a tenth of the time unless they are asked for.
-            let (idle, took) =
-                (search.found_at.map_or(Duration::MAX, |at| at.elapsed()), std::mem::take(&mut took));
-            let least = took.clamp(SEARCH_PAUSE.0, SEARCH_PAUSE.1);
-            let pause = (idle / 10).max(took * 10).clamp(least, SEARCH_PAUSE.1);
-            let _ = tokio::join!(sleep(least), timeout(pause, all.must_search.notified()));
+        let Some(bytes) = due.room_for_first(line) else {
+            due.has_joined[line].notified().await;
             continue;
-        }
-        let room = async {
-            while unfinished.iter().all(|lane| all.waiting(*lane) >= SEARCH_KEYS) {
-                all.has_room.notified().await;
-            }
         };
-        // Not for ever, because the other lane may have work by then.
-        let _ = timeout(SEARCH_PAUSE.1, room).await;
-    }
-}
-
-struct Search {
-    limit: Limit,
-    /// The mailboxes are visited in a circle, so that neither a long nor a blocked one hides others.
-    after: Position,
-    found_at: Option<Instant>,
-    check: Check,
-}
-
-impl Search {
-    /// Returns the lanes for which more may be due.
-    async fn next(&mut self, kind: &Kind) -> Vec<Lane> {
-        let open: Vec<_> = kind.open_shards().collect();
-        // Its tasks cannot start, and would be found again and again.
-        let is_draining = open.iter().any(|shard| shard.outlet.is_draining());
-        let shards: Vec<_> = open.into_iter().map(|shard| i64::from(shard.index)).collect();
-        // A search that fails goes on without shards, so that the replica gets none back until it works.
-        if shards.is_empty() && !self.limit.has_failed() || !kind.storage.0.destinations.has_table() {
-            return Vec::new();
+        let permit = at_database.clone().acquire_owned().await.ok();
+        let share = room.take(Party::new(0, SORTS[line / 2], bytes), bytes).await;
+        if let Some(ticket) = due.open_first(line, permit)
+            && let Some(keys) =
+                kind.upgrade().and_then(|kind| kind.open_shard(slot_of(&ticket.key))?.keys.upgrade())
+        {
+            keys.open(ticket, share);
         }
-        let (keys, after) = (&kind.mailboxes.keys, &self.after);
-        let ask = |limit| {
-            let tasks = kind.tasks.unwanted().filter(|_| !is_draining);
-            let except = {
-                let keys = lock(keys);
-                keys.open.keys().chain(&keys.waiting[Lane::Named as usize]).map(ToString::to_string).collect()
-            };
-            let (name, count, shards, after) =
-                (kind.name.clone(), kind.layout.count(), shards.clone(), after.clone());
-            kind.storage.0.database.search(MessageSearch {
-                kind: name,
-                count,
-                shards,
-                after,
-                except,
-                tasks,
-                limit,
-            })
-        };
-        let (size, count) = (self.limit.get(), |found: &Found| found.mailboxes.len().max(found.named.len()));
-        let Some((Found { mailboxes, named }, _)) = self.limit.page(&self.check, ask, count).await else {
-            // A restore may have removed the table.
-            let _ = kind.storage.find_messages().await;
-            return Vec::new();
-        };
-        let is_round = mailboxes.len() < size.min(self.limit.get());
-        let unfinished = [(!is_round).then_some(Lane::Backlog), (named.len() >= size).then_some(Lane::Named)];
-        // No mailbox is passed over for lack of room.
-        if kind.mailboxes.waiting(Lane::Backlog) + mailboxes.len() <= MAX_WAITING {
-            self.after =
-                mailboxes.last().filter(|_| !is_round).map(|(last, _)| last.clone()).unwrap_or_default();
-        }
-        let due = mailboxes.into_iter().filter_map(|((_, key), is_due)| is_due.then_some(key)).collect();
-        for (lane, mut found) in [(Lane::Backlog, due), (Lane::Named, named)] {
-            let keys = lock(keys);
-            found.retain(|key| !keys.open.contains_key(&**key));
-            drop(keys);
-            if !found.is_empty() {
-                self.found_at = Some(Instant::now());
-            }
-            kind.mailboxes.wake_in(lane, found.into_iter().map(Into::into));
-        }
-        unfinished.into_iter().flatten().collect()
     }
 }

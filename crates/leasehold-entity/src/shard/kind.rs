@@ -1,18 +1,16 @@
 //! What the shards of one kind of entity share in a process.
 
 use super::{
-    Shard, alarms, assignment,
-    mailboxes::{self, Mailboxes},
-    tasks::Tasks,
+    Probation, Shard, Wanted, assignment,
+    due::{self, Due},
+    lease_store::LeaseStore,
+    places::Places,
+    search::{self, Source},
 };
 use crate::{
-    Storage,
-    cache::{Cache, CacheLimits},
+    commit::{Backend, Receiver, Sort, room::Room},
     database::messages::{Backlog, Message},
-    lease_store::LeaseStore,
     lock,
-    pacer::Pacer,
-    turn::Runner,
 };
 use leasehold::{Node, RosterEntry, extension::Instruments, shards::Layout};
 use leasehold_service::{
@@ -21,47 +19,50 @@ use leasehold_service::{
 };
 use std::{
     collections::HashMap,
-    sync::{
-        Arc, Mutex, Weak,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
-use tokio::{sync::SetOnce, time::sleep};
+use tokio::sync::SetOnce;
 use tracing::Span;
 
-const TRIM_CACHE_EVERY: Duration = Duration::from_secs(1);
+/// What the keys with work get beyond the limit of the cache, so that a small cache does not stop them.
+const SPARE_BYTES: usize = 16 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Settings {
-    pub(crate) cache: CacheLimits,
+    pub(crate) max_cached: usize,
+    pub(crate) max_cached_bytes: usize,
+    pub(crate) passivate_after: Duration,
     pub(crate) turn_timeout: Duration,
     pub(crate) keep_receipts: Duration,
     pub(crate) max_failures: u32,
     pub(crate) max_running_tasks: usize,
+    /// How many are registered.
+    pub(crate) task_types: usize,
     pub(crate) replacing: Option<String>,
+}
+
+impl Settings {
+    /// For all keys in memory, idle or not.
+    pub(crate) const fn memory(&self) -> usize {
+        self.max_cached_bytes.saturating_add(SPARE_BYTES)
+    }
 }
 
 /// One kind of entity. It lives as long as this replica is in the group.
 pub(crate) struct Kind {
     pub(crate) name: Arc<str>,
-    pub(super) storage: Storage,
-    pub(super) settings: Settings,
+    pub(crate) backend: Arc<Backend>,
+    pub(crate) settings: Settings,
     pub(crate) layout: Layout,
-    pub(crate) mailboxes: Arc<Mailboxes>,
-    pub(super) tasks: Tasks,
-    pub(crate) hints: Hints,
+    pub(crate) instruments: Instruments,
+    /// For the states and pages of the keys with work.
+    pub(crate) room: Arc<Room>,
+    pub(crate) due: Arc<Due>,
+    pub(crate) places: Arc<Places>,
+    hints: Hints,
     _listening: Listening,
-    pub(super) runner: Box<dyn Runner>,
-    pub(super) instruments: Instruments,
-    pub(super) cache: Mutex<Cache>,
-    /// For a turn until its handler first waits, and for the writing of its state after that.
-    pub(super) starts: Pacer,
-    pub(super) ends: Pacer,
-    /// Each key that is held up has a clone, so that they can be counted.
-    pub(super) held_up: Arc<()>,
-    /// Since the last report.
-    pub(super) loads: AtomicU64,
+    pub(super) probation: Probation,
     /// Those that have claimed their rows.
     pub(super) shards: Mutex<HashMap<u32, Weak<Shard>>>,
     pub(super) lease_store: Arc<LeaseStore>,
@@ -76,72 +77,63 @@ impl Kind {
     /// The `announced` entries end with the kind.
     pub(crate) fn new(
         name: &str,
-        storage: Storage,
+        (backend, probation, lease_store): (Arc<Backend>, Probation, Arc<LeaseStore>),
         settings: Settings,
         layout: Layout,
-        runner: Box<dyn Runner>,
         (node, hints): (&Node, Hints),
         announced: [RosterEntry; 2],
     ) -> Arc<Self> {
-        let mailboxes = Arc::<Mailboxes>::default();
-        let hinted = mailboxes.clone();
+        let due = Arc::<Due>::default();
+        let hinted = due.clone();
         let wake = move |keys, has_more| {
-            hinted.wake(keys);
+            hinted.wake_all(Sort::Announced, keys, Wanted::rows);
             if has_more {
-                hinted.search_soon();
+                hinted.search_soon[Source::Messages as usize].notify_one();
             }
         };
         Arc::new(Self {
             name: name.into(),
-            mailboxes,
-            tasks: Tasks::new(settings.max_running_tasks),
+            instruments: Instruments::of(node),
+            room: Room::new(settings.memory()),
+            places: Places::new(settings.max_running_tasks, settings.task_types, &due),
             _listening: hints.listen(layout.name(), wake),
-            hints,
-            cache: Mutex::new(Cache::new(settings.cache)),
-            starts: Pacer::new(),
-            ends: Pacer::new(),
-            held_up: Arc::default(),
-            loads: AtomicU64::new(0),
             shards: Mutex::default(),
-            lease_store: storage.lease_store(node.store()),
             is_assigned: SetOnce::new(),
             retirement: Mutex::default(),
-            instruments: Instruments::of(node),
             _announced: announced,
-            storage,
+            backend,
             settings,
             layout,
-            runner,
+            due,
+            hints,
+            probation,
+            lease_store,
         })
     }
 
     /// Lets terms claim their rows, and starts the tasks that end with the kind.
     pub(crate) fn start(self: &Arc<Self>) {
         let _ = self.is_assigned.set(());
-        let (health, weak) = (&self.storage.0.health, || Arc::downgrade(self));
-        let (kind, instruments, layout) = (weak(), self.instruments.clone(), self.layout.clone());
-        health.supervise("the cache", move |_| trim_cache(kind.clone(), instruments.clone(), layout.clone()));
-        let kind = weak();
+        let (health, kind) = (&self.backend.health, Arc::downgrade(self));
         health.supervise("the check of the group", move |check| assignment::follow(kind.clone(), check));
-        let kind = weak();
-        health.supervise("the search for alarms", move |check| alarms::poll(kind.clone(), check));
-        let (kind, all) = (weak(), self.mailboxes.clone());
-        health.supervise("the mailboxes", move |_| mailboxes::dispatch(kind.clone(), all.clone()));
-        let (kind, all) = (weak(), self.mailboxes.clone());
-        health.supervise("the search for messages", move |check| {
-            mailboxes::search(kind.clone(), all.clone(), check)
-        });
-        self.storage.0.destinations.serve(self);
+        let (kind, due, room) = (Arc::downgrade(self), self.due.clone(), self.room.clone());
+        health.supervise("the mailboxes", move |_| due::dispatch(kind.clone(), due.clone(), room.clone()));
+        for source in Source::ALL {
+            let (kind, due) = (Arc::downgrade(self), self.due.clone());
+            health
+                .supervise(source.name(), move |check| search::run(source, kind.clone(), due.clone(), check));
+        }
+        self.backend.destinations.serve(&(self.clone() as _), self.layout.clone());
     }
 
     /// The shard of a slot, if turns can begin in it here.
-    pub(crate) fn open_shard(&self, slot: u32) -> Option<Arc<Shard>> {
+    pub(super) fn open_shard(&self, slot: u32) -> Option<Arc<Shard>> {
         let shard = lock(&self.shards).get(&(slot % self.layout.count()))?.upgrade()?;
         shard.refusal().is_none().then_some(shard)
     }
 
     /// Makes `span` a child of the one that has sent the row, or else links it to that.
-    pub(super) fn continue_trace(&self, span: Span, row: &Message, is_child: bool) -> Span {
+    pub(crate) fn continue_trace(&self, span: Span, row: &Message, is_child: bool) -> Span {
         if is_child {
             return self.instruments.child(span, &row.trace());
         }
@@ -149,7 +141,25 @@ impl Kind {
         span
     }
 
-    pub(crate) fn report(&self, Backlog { waiting, dead, oldest, .. }: &Backlog) {
+    pub(super) fn led_shards(&self) -> Vec<Arc<Shard>> {
+        lock(&self.shards).values().filter_map(Weak::upgrade).collect()
+    }
+}
+
+impl Receiver for Kind {
+    fn kind(&self) -> &str {
+        &self.name
+    }
+
+    fn wake(&self, key: &Arc<str>, slot: u32) -> bool {
+        self.open_shard(slot).map(|_| self.due.wake(Sort::Announced, key.clone(), Wanted::rows())).is_some()
+    }
+
+    fn hint(&self, group: &Layout, keys: Vec<Arc<str>>) {
+        self.hints.send(group, keys);
+    }
+
+    fn report(&self, Backlog { waiting, dead, oldest, .. }: &Backlog) {
         self.instruments.entity_backlog(
             self.layout.name(),
             waiting.unsigned_abs(),
@@ -157,36 +167,11 @@ impl Kind {
             *oldest,
         );
     }
-
-    /// Those in which turns can begin.
-    pub(super) fn open_shards(&self) -> impl Iterator<Item = Arc<Shard>> {
-        self.led_shards().into_iter().filter(|shard| shard.refusal().is_none())
-    }
-
-    pub(super) fn led_shards(&self) -> Vec<Arc<Shard>> {
-        lock(&self.shards).values().filter_map(Weak::upgrade).collect()
-    }
 }
 
 impl Drop for Kind {
     fn drop(&mut self) {
-        self.mailboxes.close();
+        let _ = self.due.is_closed.set(());
         self.report(&Backlog::default());
-    }
-}
-
-/// Passivates idle entities, and reports the size of the cache.
-async fn trim_cache(kind: Weak<Kind>, instruments: Instruments, layout: Layout) {
-    let mut reported = (0, 0);
-    loop {
-        sleep(TRIM_CACHE_EVERY).await;
-        let trimmed = kind.upgrade().map(|kind| (lock(&kind.cache).expire(), kind.loads.swap(0, Relaxed)));
-        let ((entities, bytes), loads) = trimmed.unwrap_or_default();
-        let size = (entities as i64, bytes as i64);
-        instruments.entity_cache(layout.name(), size.0 - reported.0, size.1 - reported.1, loads);
-        reported = size;
-        if trimmed.is_none() {
-            return;
-        }
     }
 }

@@ -5,9 +5,9 @@
 //! replicas of the row's store object, and announce the id again. If there are none, the address decides.
 
 use crate::{
-    Storage, StorageError, TARGET,
+    StorageError, TARGET,
+    commit::{Backend, health::Check},
     database::{CHECKPOINT, Database, Fault},
-    health::Check,
     lock,
 };
 use leasehold::{
@@ -74,19 +74,23 @@ struct Binding {
     objections: String,
 }
 
-impl Storage {
-    pub(crate) fn lease_store(&self, store: &SharedStore) -> Arc<LeaseStore> {
-        let mut all = lock(&self.0.lease_stores);
+/// Those that use one database in this process.
+#[derive(Default)]
+pub(crate) struct LeaseStores(Mutex<Vec<Weak<LeaseStore>>>);
+
+impl LeaseStores {
+    pub(crate) fn get(&self, backend: &Backend, store: &SharedStore) -> Arc<LeaseStore> {
+        let mut all = lock(&self.0);
         all.retain(|known| known.strong_count() > 0);
         let known =
             all.iter().filter_map(Weak::upgrade).find(|known| Arc::ptr_eq(known.store.shared(), store));
         known.unwrap_or_else(|| {
-            let (database, store) = (self.0.database.clone(), StoreHandle::new(store.clone()));
+            let (database, store) = (backend.database.clone(), StoreHandle::new(store.clone()));
             let new =
                 Arc::new(LeaseStore { database, store, ids: Mutex::default(), lacks_table: false.into() });
             all.push(Arc::downgrade(&new));
             let weak = Arc::downgrade(&new);
-            self.0.health.supervise("the search for contests", move |check| defend(weak.clone(), check));
+            backend.health.supervise("the search for contests", move |check| defend(weak.clone(), check));
             new
         })
     }

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, SHARDS, group, network};
 use leasehold::{BoxError, Node, shards::Shards};
 use leasehold_entity::{Entities, Entity, Host, Run, Storage, Task, Turn};
 use leasehold_service::{CallError, Network, Reply, call, protocol};
-use leasehold_testkit::steps::eventually;
+use leasehold_testkit::steps::{blocking_eventually, eventually};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{Arc, Mutex},
@@ -38,7 +38,12 @@ pub(crate) enum Step {
     /// Notes the number of the present period since 1970, and comes again at the beginning of each of so many next ones.
     Tick(Duration, u32),
     Start(String, Job),
+    StartChatter(String),
     Cancel(String),
+    Publish(String),
+    /// Does the steps, and sets itself as a timer without a delay, until the log has "stop".
+    Repeat(Vec<Self>),
+    AwaitCommit,
     Delete,
     Erase,
     Fail,
@@ -112,6 +117,14 @@ impl<const IS_OTHER: bool> Entity for Agent<IS_OTHER> {
                     }
                 }
                 Step::Start(name, job) => turn.start(name, JobOf(job)),
+                Step::StartChatter(name) => turn.start(name, Chatter::<IS_OTHER>),
+                Step::Publish(event) => turn.publish(&event),
+                Step::Repeat(_) if self.log.iter().any(|note| note == "stop") => {}
+                Step::Repeat(steps) => {
+                    let again = [steps.clone(), vec![Step::Repeat(steps)]].concat();
+                    turn.timer("repeat", Duration::ZERO, Msg::Do(again));
+                }
+                Step::AwaitCommit => turn.committed().await?,
                 Step::Cancel(name) => turn.cancel(name),
                 Step::Delete => turn.delete(),
                 Step::Erase => turn.erase(),
@@ -138,6 +151,26 @@ impl<const IS_OTHER: bool> Task for JobOf<IS_OTHER> {
         assert!(run.failures() >= failures, "a panic is a failure too");
         run.shared().gate.acquire().await?.forget();
         Ok(Msg::Do(steps))
+    }
+}
+
+/// Publishes an event before it gets a permit of the gate, and one after. It keeps its thread meanwhile.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Chatter<const IS_OTHER: bool = false>;
+
+impl<const IS_OTHER: bool> Task for Chatter<IS_OTHER> {
+    const KIND: &str = "chatter";
+    type Entity = Agent<IS_OTHER>;
+
+    async fn run(self, run: &Run<Self::Entity>) -> Result<Msg, BoxError> {
+        let gate = &run.shared().gate;
+        run.publish(&"before".into());
+        tokio::task::block_in_place(|| {
+            blocking_eventually("the gate opens", || gate.available_permits() > 0)
+        });
+        run.publish(&"after".into());
+        gate.forget_permits(1);
+        Ok(Msg::Do(Vec::new()))
     }
 }
 

@@ -3,20 +3,28 @@
 use crate::cluster::{Cluster, SECOND, group, network};
 use futures_util::future::join_all;
 use leasehold::{BoxError, shards::Shards};
-use leasehold_entity::{Entities, Entity, Turn};
+use leasehold_entity::{
+    Entities, Entity, Storage, Turn,
+    extension::{Failure, Fate, Verb, intercept},
+};
 use leasehold_service::{CallError, Reason, Reply, call, protocol};
 use serde::{Deserialize, Serialize, Serializer};
-use std::{cell::Cell, future::poll_fn, task::Poll, time::Duration};
+use std::{cell::Cell, future::pending, time::Duration};
 use tokio::{
     sync::Barrier,
     task::{JoinHandle, yield_now},
     time::sleep,
 };
+use tracing::{Subscriber, span::Id};
+use tracing_subscriber::{
+    Layer,
+    layer::{Context, SubscriberExt},
+};
 
 const KEYS: usize = 60;
 
 thread_local! {
-    /// Counts the writes of costly states, and the polls of hanging turns.
+    /// Counts the writes of costly states, or how often the task of a turn is woken.
     static WORK: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -54,13 +62,7 @@ impl Entity for Costly {
                 turn.shared().wait().await;
                 reply.send(());
             }
-            Msg::Hang(_reply) => {
-                poll_fn(|_| {
-                    WORK.set(WORK.get() + 1);
-                    Poll::<()>::Pending
-                })
-                .await;
-            }
+            Msg::Hang(_reply) => pending().await,
         }
         self.0 = true;
         Ok(())
@@ -68,7 +70,11 @@ impl Entity for Costly {
 }
 
 async fn serve(cluster: &Cluster) -> (Entities<Msg>, Shards, leasehold::Node) {
-    let (node, storage) = (cluster.node("a").await, cluster.storage().await);
+    serve_from(cluster, cluster.storage().await).await
+}
+
+async fn serve_from(cluster: &Cluster, storage: Storage) -> (Entities<Msg>, Shards, leasehold::Node) {
+    let node = cluster.node("a").await;
     let network = network(&node).await;
     let host = storage.host::<Costly>(Barrier::new(KEYS));
     let shards = host.serve(&network, group(&node, "costly", 4)).await.unwrap();
@@ -105,8 +111,35 @@ async fn other_tasks_run_between_costly_turns_whose_handlers_wake_together() {
     assert_others_run_during(Msg::ChangeTogether).await;
 }
 
+#[tokio::test]
+async fn a_turn_that_has_waited_for_the_runtime_does_not_begin_in_an_outage() {
+    let cluster = Cluster::memory().await;
+    let storage = intercept(&cluster.storage().await, |request| {
+        let failure = (request.verb == Verb::Commit && WORK.get() >= 5).then_some(Failure::Unavailable);
+        Fate {
+            runs_after: failure.is_none().then_some(Duration::ZERO),
+            answers_after: Duration::ZERO,
+            failure,
+        }
+    });
+    let (all, _shards, _node) = serve_from(&cluster, storage).await;
+    let calls = (0..300).map(async |n| call!(all.key(n.to_string()).timeout(4 * SECOND), Msg::Change));
+    join_all(calls).await;
+    assert!((5..50).contains(&WORK.get()), "{} turns have begun", WORK.get());
+}
+
 #[tokio::test(start_paused = true)]
 async fn thousands_of_keys_that_wait_wake_rarely_and_still_refuse_in_time() {
+    /// The span of a turn is entered whenever its task is polled.
+    struct Polls;
+    impl<S: Subscriber> Layer<S> for Polls {
+        fn on_enter(&self, _: &Id, _: Context<'_, S>) {
+            WORK.set(WORK.get() + 1);
+        }
+    }
+    // If there were only one, other threads would turn the spans off.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let _polls = tracing::subscriber::set_default(tracing_subscriber::registry().with(Polls));
     let (all, _shards, node) = serve(&Cluster::memory().await).await;
     call!(all.key("first"), Msg::Change).unwrap();
     let _calls = burst(&all, 2000, Msg::Hang);

@@ -10,7 +10,7 @@ use leasehold_entity::{Entities, EntityRef, Host, Storage};
 use leasehold_service::{CallError, Network, Reason, Transport, call};
 use leasehold_testkit::{
     postgres::{Postgres, PostgresServer},
-    steps::{TTL, eventually},
+    steps::{TTL, eventually, eventually_beside},
 };
 use std::{fmt::Debug, sync::Arc, time::Duration};
 use tempfile::TempDir;
@@ -121,7 +121,7 @@ impl Cluster {
     }
 
     pub(crate) async fn until(&self, sql: &str, wanted: &str) {
-        eventually(&format!("{sql} answers {wanted}"), async || self.sql(sql) == wanted).await;
+        eventually_beside(&format!("{sql} answers {wanted}"), || self.sql(sql) == wanted).await;
     }
 
     /// The items of a cart, as its row has them.

@@ -223,10 +223,10 @@ async fn a_state_from_a_server_that_lacks_the_latest_commit_is_not_used() {
         .sql("SELECT pid FROM pg_stat_activity WHERE query LIKE '%read_batch(%' AND pid <> pg_backend_pid()");
     cluster.sql(&format!(
         "CREATE SCHEMA former; CREATE TABLE former.owner AS TABLE @owner; CREATE TABLE former.state AS TABLE @state;
-         ALTER FUNCTION @read_batch RENAME TO read_current;
-         CREATE FUNCTION @read_batch(tables text[], kinds text[], keys text[], ids text[])
+         ALTER FUNCTION @read_batch(text[], text[], text[], text[], bigint[]) RENAME TO read_current;
+         CREATE FUNCTION @read_batch(tables text[], kinds text[], keys text[], ids text[], allowances bigint[])
          RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint) LANGUAGE sql AS $$
-           SELECT * FROM @read_current(tables, kinds, keys, ids) WHERE pg_backend_pid() <> {reader}
+           SELECT * FROM @read_current(tables, kinds, keys, ids, allowances) WHERE pg_backend_pid() <> {reader}
            UNION ALL SELECT array_position(keys, lease), fence, '', sequence FROM former.owner
              WHERE lease = ANY (keys) AND pg_backend_pid() = {reader}
            UNION ALL SELECT array_position(keys, key), version, state::text, 0 FROM former.state

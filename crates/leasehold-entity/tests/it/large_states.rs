@@ -8,17 +8,15 @@ use leasehold_testkit::postgres::{Flavour, Postgres};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{cell::Cell, collections::HashSet};
 
-on_both!(a_turn_reads_and_writes_a_large_state_once_and_sees_only_what_is_stored);
+on_both!(a_turn_sees_only_what_is_stored_and_a_read_never_writes);
 
 /// The default server of the tests is built without it.
 #[tokio::test]
 async fn postgres_compresses_with_lz4_where_it_has_that() {
     let server = Postgres::new().flavour(Flavour::Postgres18).start().await.unwrap();
     assert_eq!(server.sql("SET default_toast_compression = lz4; SELECT 1").lines().last(), Some("1"));
-    a_turn_reads_and_writes_a_large_state_once_and_sees_only_what_is_stored(Cluster::new(
-        Database::Postgres(server.into()),
-    ))
-    .await;
+    a_turn_sees_only_what_is_stored_and_a_read_never_writes(Cluster::new(Database::Postgres(server.into())))
+        .await;
 }
 
 thread_local! {
@@ -81,11 +79,10 @@ impl Entity for Page {
     }
 }
 
-async fn a_turn_reads_and_writes_a_large_state_once_and_sees_only_what_is_stored(cluster: Cluster) {
+async fn a_turn_sees_only_what_is_stored_and_a_read_never_writes(cluster: Cluster) {
     let (node, storage) = (cluster.node("a").await, cluster.storage().await);
     let network = network(&node).await;
-    // The state fills a quarter of the cache.
-    let host = storage.host::<Page>(()).max_cached_bytes(42_000);
+    let host = storage.host::<Page>(());
     let _shards = host.serve(&network, group(&node, "pages", 1)).await.unwrap();
     let page = Entities::<Msg>::new(&network, "pages", 1).unwrap().key("p");
     let passes = async |by, tags| {
@@ -96,8 +93,14 @@ async fn a_turn_reads_and_writes_a_large_state_once_and_sees_only_what_is_stored
     for _ in 0..2 {
         passes(2.0, 0).await;
     }
-    assert_eq!([passes(2.0, 0).await, passes(2.0, 0).await], [(1, 1); 2]);
-    assert_eq!([passes(1.0, 0).await, passes(1.0, 0).await], [(0, 1), (1, 1)], "it only reads");
+    // The second begins with the value that the first has read back, unless the key has been idle between them.
+    PASSES.set((0, 0));
+    let both = tokio::join!(
+        page.ask(|reply| Msg::Change(2.0, 0, reply)),
+        page.ask(|reply| Msg::Change(2.0, 0, reply))
+    );
+    assert_eq!((both, PASSES.get()), ((Ok(false), Ok(false)), (3, 4)));
+    assert_eq!(passes(1.0, 0).await, (1, 2), "it only reads");
     assert_failed(call!(page, Msg::Change, 0.0, 0), "could not be read again");
     assert_eq!(cluster.sql("SELECT CAST(state->>'weight' AS text) FROM @state"), "0.0625");
     if matches!(cluster.database, Database::Postgres(_)) {
@@ -105,14 +108,15 @@ async fn a_turn_reads_and_writes_a_large_state_once_and_sees_only_what_is_stored
         assert_eq!(cluster.sql("SELECT pg_column_compression(state) FROM @state"), cluster.sql(best));
     }
 
-    // Each hash set has an order of its own. At most one read mistakes that for a change.
-    for tags in [0, 0, 100, 0] {
+    // Each hash set has an order of its own, which for two tags is often the stored one by chance.
+    for tags in [2, 100] {
         passes(1.0, tags).await;
-    }
-    let stored = cluster.sql("SELECT state FROM @state");
-    for _ in 0..3 {
-        passes(1.0, 0).await;
+        let written = "SELECT count(*), (SELECT CAST(state AS text) FROM @state) FROM @receipt";
+        let before = cluster.sql(written);
+        for _ in 0..30 {
+            passes(1.0, 0).await;
+        }
         page.watch(|reply| Msg::Change(1.0, 0, reply)).await.map(drop).unwrap();
+        assert!(cluster.sql(written) == before, "a read has written");
     }
-    assert_eq!(cluster.sql("SELECT state FROM @state"), stored);
 }

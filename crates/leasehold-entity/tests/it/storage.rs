@@ -17,6 +17,7 @@ use std::time::Duration;
 on_both!(
     several_processes_install_at_once_and_the_leases_can_share_the_database,
     the_tables_of_a_later_release_are_refused,
+    a_lost_table_of_states_is_not_replaced_by_an_empty_one,
     a_replica_with_a_copy_of_the_database_is_refused,
 );
 
@@ -43,6 +44,19 @@ async fn the_tables_of_a_later_release_are_refused(cluster: Cluster) {
     cluster.sql("UPDATE @layout SET version = 2");
     let error = Storage::install(&cluster.url()).await.unwrap_err().to_string();
     assert!(error.contains("layout 2") && error.contains("upgrade this program"), "{error}");
+}
+
+async fn a_lost_table_of_states_is_not_replaced_by_an_empty_one(cluster: Cluster) {
+    cluster.storage().await;
+    cluster.sql("DROP TABLE @suspect");
+    cluster.sql("ALTER TABLE @state RENAME TO gone");
+    let _refused_on_postgres = Storage::install(&cluster.url()).await;
+    let tables = if cluster.url().starts_with("sqlite") {
+        "sqlite_schema WHERE name"
+    } else {
+        "pg_tables WHERE tablename"
+    };
+    assert_eq!(cluster.sql(&format!("SELECT count(*) FROM {tables} LIKE '%state'")), "0");
 }
 
 async fn a_replica_with_a_copy_of_the_database_is_refused(cluster: Cluster) {

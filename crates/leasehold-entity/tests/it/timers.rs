@@ -1,7 +1,7 @@
 //! Timers and tasks, which share their names.
 
 use crate::{
-    agent::{Agents, Job, JobOf, Step, World, note, start, timer},
+    agent::{Agents, Chatter, Job, JobOf, Step, World, note, start, timer},
     cluster::{Cluster, MINUTE, SECOND, assert_failed, on_both},
 };
 use futures_util::future::try_join_all;
@@ -95,11 +95,11 @@ async fn a_timer_is_never_early_and_at_most_a_second_late() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_key_gets_half_of_the_places_and_the_other_tasks_wait() {
+async fn a_key_gets_half_of_the_places_that_are_left_and_the_other_tasks_wait() {
     let (cluster, world) = (Cluster::memory().await, World::new(0));
     let agents =
         Agents::with(&cluster, "a", &world, |host| host.task::<JobOf<false>>().max_running_tasks(4)).await;
-    for (key, running) in [("x", 2), ("y", 4), ("z", 4)] {
+    for (key, running) in [("x", 2), ("y", 3), ("z", 4)] {
         agents.tell(key, ["a", "b", "c"].map(|name| start(name, [note("")]))).await.unwrap();
         sleep(3 * SECOND).await;
         assert_eq!(world.runs.lock().unwrap().len(), running);
@@ -112,6 +112,23 @@ async fn one_key_gets_half_of_the_places_and_the_other_tasks_wait() {
 
     let other = Agents::with::<true>(&cluster, "b", &world, |host| host).await;
     assert_failed(other.tell("x", [start("j", [])]).await, "add it with `Host::task`");
+}
+
+/// The task is within one step while it is cancelled, so it cannot be dropped yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancelled_task_publishes_nothing_after_the_events_of_the_turn_that_cancels_it() {
+    let (cluster, world) = (Cluster::memory().await, World::new(0));
+    let agents = Agents::with::<false>(&cluster, "a", &world, |host| host.task::<Chatter>()).await;
+    let mut events = agents.all.key("x").subscribe().await.unwrap();
+    agents.tell("x", [Step::StartChatter("c".into())]).await.unwrap();
+    assert_eq!(within(events.recv()).await.unwrap().value, "before");
+    agents.tell("x", [Step::Cancel("c".into()), Step::Publish("cancelled".into())]).await.unwrap();
+    world.gate.add_permits(1);
+    eventually("the task has gone on", async || world.gate.available_permits() == 0).await;
+    agents.tell("x", [Step::Publish("last".into())]).await.unwrap();
+    for event in ["cancelled", "last"] {
+        assert_eq!(within(events.recv()).await.unwrap().value, event);
+    }
 }
 
 #[tokio::test(start_paused = true)]

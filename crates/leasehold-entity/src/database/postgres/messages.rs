@@ -1,4 +1,4 @@
-//! The arguments and results of the functions in `postgres_messages.sql`.
+//! The arguments and results of the functions for messages, timers and tasks.
 
 use super::{NUMBERS, TEXTS, get, text};
 use crate::database::{
@@ -129,7 +129,7 @@ pub(super) fn found(rows: &[Row]) -> Result<Found, Fault> {
     for row in rows {
         match get::<Option<i64>>(row, 1)? {
             Some(slot) => found.mailboxes.push(((slot as u32, get(row, 0)?), get(row, 2)?)),
-            None => found.named.push(get(row, 0)?),
+            None => found.timers.push(get(row, 0)?),
         }
     }
     Ok(found)

@@ -6,7 +6,7 @@ use super::{execute, first};
 use crate::database::{
     messages::{
         Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
-        PageRead, Update,
+        PageRead, ROW_BYTES, Rows, TaskSearch, Update,
     },
     millis,
 };
@@ -87,8 +87,9 @@ pub(super) fn read(
     kind: &str,
     key: &str,
     page: &PageRead,
+    allowance: usize,
     now: i64,
-) -> Result<Vec<Message>> {
+) -> Result<Rows> {
     let (mailbox, named) = (
         sql!(
             "SELECT *",
@@ -98,16 +99,17 @@ pub(super) fn read(
         sql!(
             "SELECT *",
             "due_of_key",
-            "kind = ? AND (task IS NULL) = ? AND key = ? AND name IS NOT NULL ORDER BY due_at"
+            "kind = ? AND (task IS NULL) = ? AND key = ? AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at"
         ),
     );
-    let mut found = Vec::new();
-    for (sql, second, most) in
-        [(mailbox, page.slot, PAGE_ROWS), (named, 1, PAGE_ROWS), (named, 0, page.tasks)]
+    let (mut found, tasks) =
+        (Rows::default(), page.tasks.iter().map(|(task, most)| (named, 0, &**task, *most)));
+    for (sql, second, task, most) in
+        [(mailbox, page.slot, "", PAGE_ROWS), (named, 1, "", PAGE_ROWS)].into_iter().chain(tasks)
     {
         let mut statement = db.prepare_cached(sql)?;
         let (mut rows, mut count, mut bytes) = (statement.query(params![kind, second, key])?, 0, 0);
-        while count < most
+        while count < most as usize
             && bytes < PAGE_BYTES as usize
             && let Some(row) = rows.next()?
         {
@@ -116,10 +118,16 @@ pub(super) fn read(
             if due_at >= now && (message.name.is_some() || message.failures != 0) {
                 break;
             }
-            if !page.running.contains(&message.id) {
-                (count, bytes) = (count + 1, bytes + message.body.len());
-                found.push(message);
+            if page.running.contains(&message.id) || !task.is_empty() && message.task.as_deref() != Some(task)
+            {
+                continue;
             }
+            (count, bytes) = (count + 1, bytes + message.body.len());
+            if bytes + count * ROW_BYTES > allowance {
+                found.withhold(message.body.len(), message.task.is_some());
+                break;
+            }
+            found.rows.push(message);
         }
     }
     Ok(found)
@@ -144,7 +152,7 @@ fn message(row: &Row<'_>, late: Duration) -> Result<Message> {
 }
 
 pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result<Found> {
-    let MessageSearch { kind, count, shards, mut after, except, tasks, limit } = search;
+    let MessageSearch { kind, count, shards, mut after, except, limit } = search;
     let (shards, mut found): (HashSet<_>, _) = (shards.into_iter().collect(), Found::default());
     let is_own = |slot: u32| shards.contains(&i64::from(slot % count));
     // No key has a NUL, so this is the first text behind `after`. SQLite would step through a mailbox to find a greater key.
@@ -161,27 +169,48 @@ pub(super) fn search(db: &Connection, search: MessageSearch, now: i64) -> Result
         after = if is_own(slot) { (slot, key) } else { (slot + 1, String::new()) };
         found.mailboxes.extend(is_own(slot).then(|| (after.clone(), is_due)));
     }
-    let due = sql!(
-        "SELECT key, slot, id",
+    let except: HashSet<_> = except.iter().collect();
+    let timers = due(db, &kind, true, now, limit, |row| is_own(row.slot) && !except.contains(&row.key))?;
+    found.timers = timers.into_iter().map(|row| row.key).collect();
+    Ok(found)
+}
+
+pub(super) fn due_tasks(db: &Connection, search: &TaskSearch, now: i64) -> Result<Vec<(String, String)>> {
+    let TaskSearch { kind, count, shards, except, limit } = search;
+    let (shards, running): (HashSet<_>, HashSet<_>) =
+        (shards.iter().collect(), except.running.iter().collect());
+    let of_keys: HashSet<_> = except.of_keys.iter().map(|(task, key)| (task, key)).collect();
+    let is_wanted = |DueRow { key, slot, id, task }: &DueRow| {
+        let is_known = running.contains(id) || except.types.contains(task) || of_keys.contains(&(task, key));
+        shards.contains(&i64::from(slot % count)) && !is_known
+    };
+    Ok(due(db, kind, false, now, *limit, is_wanted)?.into_iter().map(|row| (row.key, row.task)).collect())
+}
+
+struct DueRow {
+    key: String,
+    slot: u32,
+    id: i64,
+    task: String,
+}
+
+/// The oldest of the due timers, or of the due tasks.
+fn due(
+    db: &Connection,
+    kind: &str,
+    is_timer: bool,
+    now: i64,
+    limit: u32,
+    is_wanted: impl Fn(&DueRow) -> bool,
+) -> Result<Vec<DueRow>> {
+    let mut statement = db.prepare_cached(sql!(
+        "SELECT key, slot, id, coalesce(task, '')",
         "due",
         "kind = ? AND (task IS NULL) = ? AND name IS NOT NULL AND due_at < ? ORDER BY due_at"
-    );
-    let sorts = [(true, Some(Default::default())), (false, tasks)];
-    for (is_timer, (running, full_keys)) in
-        sorts.into_iter().filter_map(|(is_timer, of)| Some((is_timer, of?)))
-    {
-        let (running, except): (HashSet<_>, HashSet<_>) =
-            (running.iter().collect(), except.iter().chain(&full_keys).collect());
-        let is_wanted = |(key, slot, id): &(String, u32, i64)| {
-            is_own(*slot) && !except.contains(key) && !running.contains(id)
-        };
-        let mut statement = db.prepare_cached(due)?;
-        let rows = statement.query_map(params![&*kind, is_timer, now], |row| row.try_into())?;
-        for row in rows.filter(|row| row.as_ref().map_or(true, is_wanted)).take(limit as usize) {
-            found.named.push(row?.0);
-        }
-    }
-    Ok(found)
+    ))?;
+    let read = |row: &Row<'_>| row.try_into().map(|(key, slot, id, task)| DueRow { key, slot, id, task });
+    let rows = statement.query_map(params![kind, is_timer, now], read)?;
+    rows.filter(|row| row.as_ref().map_or(true, &is_wanted)).take(limit as usize).collect()
 }
 
 pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
@@ -206,7 +235,7 @@ pub(super) fn count(db: &Connection, kind: &str, now: i64) -> Result<Backlog> {
     let timer = sql!(
         "SELECT due_at",
         "due",
-        "kind = ? AND (task IS NULL) = 1 AND name IS NOT NULL ORDER BY due_at LIMIT 1"
+        "kind = ? AND (task IS NULL) = 1 AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at LIMIT 1"
     );
     let times = [
         number(db, "SELECT sent_at FROM leasehold_entity_message WHERE id = ?", [first_id])?,

@@ -1,11 +1,12 @@
 -- The tables of leasehold's entities and checkpoints, layout 1. Times are milliseconds since 1970.
+-- This may be repeated. Earlier releases make only some of the tables, and ignore the others.
 
 -- By the id, replicas notice that they were given different databases.
-CREATE TABLE leasehold_entity_layout (version INTEGER NOT NULL, id TEXT NOT NULL) STRICT;
-INSERT INTO leasehold_entity_layout VALUES (1, hex(randomblob(16)));
+CREATE TABLE IF NOT EXISTS leasehold_entity_layout (version INTEGER NOT NULL, id TEXT NOT NULL) STRICT;
+INSERT INTO leasehold_entity_layout SELECT 1, hex(randomblob(16)) WHERE NOT EXISTS (SELECT 1 FROM leasehold_entity_layout);
 
 -- The states, and the checkpoints under the kind 'checkpoint'. Query them, but do not change them: owners keep them in memory.
-CREATE TABLE leasehold_entity_state (
+CREATE TABLE IF NOT EXISTS leasehold_entity_state (
   kind    TEXT NOT NULL,
   key     TEXT NOT NULL,
   version INTEGER NOT NULL,
@@ -13,7 +14,7 @@ CREATE TABLE leasehold_entity_state (
   PRIMARY KEY (kind, key)
 ) STRICT;
 
-CREATE TABLE leasehold_entity_alarm (
+CREATE TABLE IF NOT EXISTS leasehold_entity_alarm (
   kind     TEXT,
   key      TEXT,
   slot     INTEGER NOT NULL, -- the key's shard in a group of 4,096
@@ -21,10 +22,10 @@ CREATE TABLE leasehold_entity_alarm (
   failures INTEGER NOT NULL,
   PRIMARY KEY (kind, key)
 ) STRICT, WITHOUT ROWID;
-CREATE INDEX leasehold_entity_alarm_due_at ON leasehold_entity_alarm (kind, due_at, slot);
+CREATE INDEX IF NOT EXISTS leasehold_entity_alarm_due_at ON leasehold_entity_alarm (kind, due_at, slot);
 
 -- The replies to calls, for their repetitions.
-CREATE TABLE leasehold_entity_receipt (
+CREATE TABLE IF NOT EXISTS leasehold_entity_receipt (
   call_id    TEXT NOT NULL,
   kind       TEXT NOT NULL,
   key        TEXT NOT NULL,
@@ -32,21 +33,74 @@ CREATE TABLE leasehold_entity_receipt (
   expires_at INTEGER NOT NULL,
   PRIMARY KEY (call_id, kind, key)
 ) STRICT;
-CREATE INDEX leasehold_entity_receipt_expires_at ON leasehold_entity_receipt (expires_at);
+CREATE INDEX IF NOT EXISTS leasehold_entity_receipt_expires_at ON leasehold_entity_receipt (expires_at);
+-- For erasures.
+CREATE INDEX IF NOT EXISTS leasehold_entity_receipt_key ON leasehold_entity_receipt (key);
 
 -- The group of shards that serves each kind.
-CREATE TABLE leasehold_entity_assignment (
+CREATE TABLE IF NOT EXISTS leasehold_entity_assignment (
   kind       TEXT PRIMARY KEY,
   group_name TEXT NOT NULL,
   shards     INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 
 -- The term that has claimed each shard or checkpoint, and the number of its last commit.
-CREATE TABLE leasehold_entity_owner (
+CREATE TABLE IF NOT EXISTS leasehold_entity_owner (
   kind     TEXT,
   lease    TEXT,
   fence    INTEGER NOT NULL DEFAULT 0,
   process  TEXT NOT NULL DEFAULT '',
   sequence INTEGER NOT NULL DEFAULT 0,
   PRIMARY KEY (kind, lease)
+) STRICT, WITHOUT ROWID;
+
+-- The store of leases whose replicas use each kind, with an empty `lease`, and each checkpoint.
+CREATE TABLE IF NOT EXISTS leasehold_entity_lease_store (
+  kind         TEXT,
+  lease        TEXT,
+  id           TEXT NOT NULL,
+  address      TEXT NOT NULL,
+  instance     TEXT NOT NULL, -- tells this file from a copy
+  is_contested INTEGER NOT NULL DEFAULT false,
+  objections   INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (kind, lease)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS leasehold_entity_lease_store_contested ON leasehold_entity_lease_store (id) WHERE is_contested;
+
+-- Messages, timers and tasks. The sender's commit inserts a row, and the receiver's commit deletes it. No id may return.
+CREATE TABLE IF NOT EXISTS leasehold_entity_message (
+  id          INTEGER PRIMARY KEY AUTOINCREMENT,
+  kind        TEXT NOT NULL,
+  key         TEXT NOT NULL,
+  slot        INTEGER NOT NULL,
+  name        TEXT,    -- of a timer or task
+  task        TEXT,    -- the kind of a task that has no result yet
+  task_id     TEXT,
+  sender_kind TEXT,
+  sender_key  TEXT,
+  version     INTEGER, -- of the protocol; NULL if it is not to be checked
+  body        TEXT NOT NULL,
+  trace       TEXT,
+  hops        INTEGER NOT NULL DEFAULT 0,
+  sent_at     INTEGER NOT NULL,
+  due_at      INTEGER, -- NULL for a dead letter
+  failures    INTEGER NOT NULL DEFAULT 0,
+  error       TEXT
+) STRICT;
+CREATE INDEX IF NOT EXISTS leasehold_entity_message_mailbox ON leasehold_entity_message (kind, slot, key)
+  WHERE name IS NULL AND due_at IS NOT NULL;
+CREATE INDEX IF NOT EXISTS leasehold_entity_message_dead ON leasehold_entity_message (kind, key) WHERE due_at IS NULL;
+CREATE UNIQUE INDEX IF NOT EXISTS leasehold_entity_message_name ON leasehold_entity_message (kind, key, name) WHERE name IS NOT NULL;
+CREATE INDEX IF NOT EXISTS leasehold_entity_message_due ON leasehold_entity_message (kind, task IS NULL, due_at) WHERE name IS NOT NULL;
+CREATE INDEX IF NOT EXISTS leasehold_entity_message_due_of_key ON leasehold_entity_message (kind, task IS NULL, key, due_at)
+  WHERE name IS NOT NULL;
+
+-- Work that has been under way at a crash. It is empty while no process crashes.
+CREATE TABLE IF NOT EXISTS leasehold_entity_suspect (
+  kind          TEXT,
+  work          TEXT,             -- the id of its row, or for an alarm a hash of its key
+  crashes       INTEGER NOT NULL, -- in a row, while its own code ran
+  interruptions INTEGER NOT NULL, -- all crashes during its runs
+  marked_at     INTEGER NOT NULL,
+  PRIMARY KEY (kind, work)
 ) STRICT, WITHOUT ROWID;

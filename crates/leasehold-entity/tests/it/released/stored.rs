@@ -107,6 +107,22 @@ async fn postgres_schemas_open_whole_as_they_are_and_after_an_installation() {
 }
 
 #[tokio::test]
+async fn a_role_may_call_the_new_functions_if_it_could_commit_before() {
+    let cluster = Cluster::postgres().await;
+    let server = cluster.server();
+    server.sql("CREATE ROLE app LOGIN; CREATE ROLE stranger; ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC");
+    server.sql(&fixture(WITHOUT_MESSAGES, "postgres.sql"));
+    server.sql("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA leasehold_entity TO app");
+    Storage::install(&cluster.url()).await.unwrap();
+    let allowed = |role| {
+        cluster.sql(&format!(
+            "SELECT DISTINCT has_function_privilege('{role}', oid, 'EXECUTE') FROM pg_proc WHERE pronamespace = 'leasehold_entity'::regnamespace"
+        ))
+    };
+    assert_eq!(["app", "stranger"].map(allowed), ["t", "f"]);
+}
+
+#[tokio::test]
 async fn postgres_schemas_with_messages_open_whole_as_they_are_and_after_an_installation() {
     with_each_installation(WITH_MESSAGES, async |cluster, url| {
         pass_for_the_original(cluster);

@@ -1,86 +1,106 @@
--- Messages, timers and tasks. Replicas of release 0.1.4 ignore them.
-<<messages>>
+-- Commits a batch: one part for each term. States, alarms and receipts name their part by its position.
+-- Returns the owner rows of the parts that it has not written. A restore in one transaction locks the tables in another order, so
+-- it gives up before that would be taken for a deadlock.
+CREATE OR REPLACE FUNCTION @schema@.commit_batch(
+  sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
+  s_part bigint[], s_key text[], s_version bigint[], s_state text[],
+  a_part bigint[], a_key text[], a_slot bigint[], a_millis bigint[], a_failures bigint[],
+  r_part bigint[], r_key text[], r_id text[], r_reply text[], r_millis bigint[])
+RETURNS TABLE (at_position bigint, its_fence bigint, its_process text, its_sequence bigint)
+LANGUAGE plpgsql @settings@ SET lock_timeout = '500ms' AS $$
 DECLARE
-  patience text := current_setting('lock_timeout');
+  written bigint[] := '{}';
+  moment timestamptz := clock_timestamp();
+  ignored text;
+  places tid[];
 BEGIN
--- The tables of release 0.1.5 lack the trigger, and get the functions anew.
-EXIT messages WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1)
-  OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('@schema@.message') AND tgname = 'advance_ids');
-
-IF to_regclass('@schema@.message') IS NULL THEN
--- The sender's commit inserts a row, and the receiver's commit deletes it.
-CREATE TABLE @schema@.message (
-  id          bigint GENERATED ALWAYS AS IDENTITY (CACHE 1) PRIMARY KEY,
-  kind        text COLLATE "C" NOT NULL,
-  key         text COLLATE "C" NOT NULL,
-  slot        bigint NOT NULL,
-  name        text COLLATE "C", -- of a timer or task
-  task        text,             -- the kind of a task that has no result yet
-  task_id     text,
-  sender_kind text,
-  sender_key  text,
-  version     bigint,           -- of the protocol; NULL if it is not to be checked
-  body        text NOT NULL,
-  trace       text,
-  hops        bigint NOT NULL DEFAULT 0,
-  sent_at     timestamptz NOT NULL,
-  due_at      timestamptz,      -- NULL for a dead letter
-  failures    bigint NOT NULL DEFAULT 0,
-  error       text
--- Vacuum would need an exclusive lock to shorten the table, which is often empty.
-) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = false);
--- Each statement below asks for an order that only the right index has, so its plan does not depend on statistics.
-CREATE INDEX message_mailbox ON @schema@.message (kind, slot, key, id) WHERE name IS NULL AND due_at IS NOT NULL;
-CREATE INDEX message_dead ON @schema@.message (kind, key) WHERE due_at IS NULL;
-CREATE UNIQUE INDEX message_name ON @schema@.message (kind, key, name) WHERE name IS NOT NULL;
-CREATE INDEX message_due ON @schema@.message (kind, (task IS NULL), due_at) WHERE name IS NOT NULL;
-CREATE INDEX message_due_of_key ON @schema@.message (kind, (task IS NULL), key, due_at) WHERE name IS NOT NULL;
-
--- Sends a message within the caller's transaction. That needs SELECT on `assignment`, and INSERT on `message`.
-CREATE OR REPLACE FUNCTION @schema@.send(kind text, key text, message json) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
-DECLARE
-  hash bytea := sha256(convert_to(key, 'UTF8'));
-BEGIN
-  IF NOT EXISTS (SELECT FROM @schema@.assignment a WHERE a.kind = send.kind) THEN
-    RAISE invalid_parameter_value USING MESSAGE = format('this database has never had entities of the kind %L', kind);
-  ELSIF coalesce(octet_length(key), 0) NOT BETWEEN 1 AND 200 THEN
-    RAISE invalid_parameter_value USING MESSAGE = 'the key of an entity must have 1 to 200 bytes';
-  ELSIF message IS NULL OR octet_length(message::text) > 262144 THEN
-    RAISE invalid_parameter_value USING MESSAGE = 'a message must be JSON of at most 262144 bytes';
+  IF pg_is_in_recovery() THEN
+    RAISE read_only_sql_transaction USING MESSAGE = 'this server is a standby, and may lag';
   END IF;
-  INSERT INTO @schema@.message (kind, key, slot, body, sent_at, due_at) VALUES (
-    send.kind, send.key, get_byte(hash, 6) % 16 * 256 + get_byte(hash, 7), send.message, clock_timestamp(), clock_timestamp());
-END $$;
--- A literal or a parameter without a type is taken for a text.
-CREATE OR REPLACE FUNCTION @schema@.send(kind text, key text, message text) RETURNS void LANGUAGE sql
-  AS $$ SELECT @schema@.send($1, $2, $3::pg_catalog.json) $$;
-CREATE OR REPLACE FUNCTION @schema@.send(kind text, key text, message jsonb) RETURNS void LANGUAGE sql
-  AS $$ SELECT @schema@.send($1, $2, $3::pg_catalog.json) $$;
-@grants of message@END IF;
-
--- A mailbox is in the order of its ids. Logical replication copies the rows without the sequence, which would then issue lower ids.
--- Senders need no right on the sequence, or on this function.
-CREATE OR REPLACE FUNCTION @schema@.advance_ids() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER @settings@ AS $$
-DECLARE
-  ids regclass := pg_get_serial_sequence(TG_RELID::regclass::text, 'id');
-  issued bigint;
-  highest bigint;
-BEGIN
-  -- The table may have got another owner than this function.
-  IF has_sequence_privilege(ids, 'UPDATE') THEN
-    issued := coalesce(pg_sequence_last_value(ids), 0);
-    highest := (SELECT id FROM @schema@.message WHERE id > issued ORDER BY id DESC LIMIT 1);
-    -- Mostly, another sender has taken that id meanwhile.
-    IF highest > coalesce(pg_sequence_last_value(ids), 0) THEN
-      PERFORM pg_advisory_xact_lock(hashtextextended('leasehold ids', TG_RELID::bigint));
-      IF highest > coalesce(pg_sequence_last_value(ids), 0) THEN
-        RAISE LOG 'the sequence % was behind its table, and goes on from %', ids, setval(ids, highest);
-      END IF;
+  IF previous_numbers <> numbers THEN
+    IF current_setting('synchronous_commit') = 'off' THEN
+      ignored := set_config('synchronous_commit', 'on', true);
     END IF;
+    IF 'checkpoint' = ANY (kinds) THEN
+      INSERT INTO @schema@.owner (kind, lease)
+        SELECT p.kind, p.lease FROM unnest(kinds, leases, previous_numbers) p(kind, lease, previous)
+        WHERE p.kind = 'checkpoint' AND p.previous IS NULL ON CONFLICT DO NOTHING;
+    END IF;
+    -- The row lock orders a claim and a commit of the former owner: that commit is either refused, or seen by all later reads.
+    WITH accepted AS (
+      UPDATE @schema@.owner o SET fence = p.fence, process = sender, sequence = p.sequence
+      FROM unnest(kinds, leases, fences, previous_numbers, numbers) WITH ORDINALITY p(kind, lease, fence, previous, sequence, n)
+      WHERE o.kind = ANY (ARRAY[p.kind]) AND o.lease = p.lease AND p.sequence IS DISTINCT FROM p.previous AND CASE
+        WHEN p.previous IS NULL THEN o.fence < p.fence OR o.fence = p.fence AND o.process = sender AND o.sequence < p.sequence
+        ELSE o.fence = p.fence AND o.process = sender AND o.sequence = p.previous END
+      RETURNING p.n)
+    SELECT ARRAY(SELECT n FROM accepted) INTO written;
+
+    LOCK @schema@.state, @schema@.alarm, @schema@.receipt IN ROW EXCLUSIVE MODE;
+    -- A row that somebody else has locked must not hold up all other keys.
+    ignored := set_config('lock_timeout', '50ms', true);
+    BEGIN
+      IF cardinality(s_part) > 0 THEN
+        IF pg_column_size(s_state) > 2000 THEN
+          BEGIN
+            ignored := set_config('default_toast_compression', 'lz4', true);
+          EXCEPTION WHEN invalid_parameter_value OR undefined_object THEN
+            -- This server has only its slower method.
+          END;
+        END IF;
+        INSERT INTO @schema@.state
+          SELECT kinds[s.part], s.key, s.version, s.state::json
+          FROM (SELECT unnest(s_part), unnest(s_key), unnest(s_version), unnest(s_state)) s(part, key, version, state)
+          WHERE s.part = ANY (written) AND s.state IS NOT NULL
+          ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, state = excluded.state;
+      END IF;
+      IF array_position(s_version, NULL) IS NOT NULL THEN
+        DELETE FROM @schema@.state t USING unnest(s_part, s_key, s_version) s(part, key, version)
+          WHERE s.part = ANY (written) AND s.version IS NULL AND t.kind = ANY (ARRAY[kinds[s.part]]) AND t.key = s.key;
+      END IF;
+      IF cardinality(a_part) > 0 THEN
+        INSERT INTO @schema@.alarm
+          SELECT kinds[a.part], a.key, a.slot, moment + a.millis * interval '1 ms', a.failures
+          FROM unnest(a_part, a_key, a_slot, a_millis, a_failures) a(part, key, slot, millis, failures)
+          WHERE a.part = ANY (written) AND a.millis IS NOT NULL
+          ON CONFLICT (kind, key) DO UPDATE SET due_at = excluded.due_at, failures = excluded.failures;
+        places := ARRAY(SELECT t.ctid FROM unnest(a_part, a_key, a_millis) a(part, key, millis), LATERAL (
+          SELECT ctid FROM @schema@.alarm WHERE kind = kinds[a.part] AND key BETWEEN a.key AND a.key
+            AND a.part = ANY (written) AND a.millis IS NULL ORDER BY key FOR UPDATE) t);
+        DELETE FROM @schema@.alarm WHERE ctid = ANY (places);
+      END IF;
+      IF cardinality(r_part) > 0 THEN
+        INSERT INTO @schema@.receipt
+          SELECT r.id, kinds[r.part], r.key, r.reply, moment + r.millis * interval '1 ms'
+          FROM (SELECT unnest(r_part), unnest(r_key), unnest(r_id), unnest(r_reply), unnest(r_millis)) r(part, key, id, reply, millis)
+          WHERE r.part = ANY (written);
+      END IF;
+    EXCEPTION WHEN lock_not_available THEN
+      -- It may also have been the lock for extending a table.
+      BEGIN
+        PERFORM FROM unnest(s_part, s_key) s(part, key), LATERAL (
+          SELECT FROM @schema@.state WHERE kind = kinds[s.part] AND key = s.key FOR UPDATE NOWAIT) t;
+        PERFORM FROM unnest(a_part, a_key) a(part, key), LATERAL (
+          SELECT FROM @schema@.alarm WHERE kind = kinds[a.part] AND key BETWEEN a.key AND a.key ORDER BY key FOR UPDATE NOWAIT) t;
+      EXCEPTION WHEN lock_not_available THEN
+        RAISE SQLSTATE 'LH001' USING MESSAGE = 'another transaction has locked its row';
+      END;
+      RAISE;
+    END;
+    IF cardinality(written) = cardinality(kinds) THEN
+      RETURN;
+    END IF;
+    ignored := set_config('lock_timeout', '5s', true);
+    -- An earlier attempt may not have reached the standbys. This commit waits for them, and they get that one first.
+    UPDATE @schema@.owner o SET sequence = o.sequence
+      FROM unnest(kinds, leases, previous_numbers, numbers) WITH ORDINALITY p(kind, lease, previous, sequence, n)
+      WHERE p.n <> ALL (written) AND p.sequence IS DISTINCT FROM p.previous
+        AND o.kind = ANY (ARRAY[p.kind]) AND o.lease = p.lease AND o.process = sender AND o.sequence = p.sequence;
   END IF;
-  RETURN NULL;
+  RETURN QUERY SELECT p.n, o.fence, o.process, o.sequence
+    FROM unnest(kinds, leases) WITH ORDINALITY p(kind, lease, n)
+    LEFT JOIN LATERAL (SELECT * FROM @schema@.owner WHERE kind = p.kind AND lease = p.lease OFFSET 0) o ON true
+    WHERE p.n <> ALL (written);
 END $$;
 
 -- `commit_batch`, and the messages of the parts that it has written: those that they have handled, the new ones, and as JSON the
@@ -181,104 +201,3 @@ BEGIN
       WHERE m.part <> ALL (unwritten) ORDER BY m.n;
   END IF;
 END $$;
-
--- `read_batch`, and the due messages, timers and tasks of the keys at some of its positions.
-CREATE OR REPLACE FUNCTION @schema@.read_messages(tables text[], kinds text[], keys text[], ids text[],
-  p_position bigint[], p_slot bigint[], p_tasks bigint[], running bigint[], most_rows bigint, most_bytes bigint)
-RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint, its_name text, its_task text,
-  its_task_id text, its_sender_kind text, its_sender_key text, its_version bigint, its_trace text, its_hops bigint, its_failures bigint)
-LANGUAGE plpgsql @settings@ AS $$
-BEGIN
-  RETURN QUERY SELECT *, NULL::text, NULL::text, NULL::text, NULL::text, NULL::text, NULL::bigint, NULL::text, NULL::bigint, NULL::bigint
-    FROM @schema@.read_batch(tables, kinds, keys, ids);
-  RETURN QUERY SELECT p.n, t.id, t.body, (date_part('epoch', now() - t.due_at) * 1000)::bigint, t.name, t.task, t.task_id,
-      t.sender_kind, t.sender_key, t.version, t.trace, t.hops, t.failures
-    FROM unnest(p_position, p_slot) p(n, slot), LATERAL (
-      SELECT *, sum(octet_length(body)) OVER earlier AS bytes, bool_and(failures = 0 OR due_at <= now()) OVER earlier AS is_due FROM (
-        SELECT * FROM @schema@.message WHERE kind = kinds[p.n] AND slot = p.slot AND key BETWEEN keys[p.n] AND keys[p.n]
-          AND name IS NULL AND due_at IS NOT NULL ORDER BY key, id LIMIT most_rows) page
-      WINDOW earlier AS (ROWS UNBOUNDED PRECEDING)) t
-    WHERE t.is_due AND t.bytes - octet_length(t.body) < most_bytes;
-  RETURN QUERY SELECT p.n, t.id, t.body, (date_part('epoch', now() - t.due_at) * 1000)::bigint, t.name, t.task, t.task_id,
-      t.sender_kind, t.sender_key, t.version, t.trace, t.hops, t.failures
-    FROM unnest(p_position, p_tasks) p(n, tasks), LATERAL (VALUES (true, most_rows), (false, p.tasks)) sort(is_timer, most), LATERAL (
-      SELECT *, sum(octet_length(body)) OVER (ROWS UNBOUNDED PRECEDING) AS bytes FROM (
-        SELECT * FROM @schema@.message WHERE kind = kinds[p.n] AND (task IS NULL) = sort.is_timer AND key BETWEEN keys[p.n] AND keys[p.n]
-          AND name IS NOT NULL AND id <> ALL (running) ORDER BY key, due_at LIMIT sort.most) page) t
-    WHERE t.due_at <= now() AND t.bytes - octet_length(t.body) < most_bytes;
-END $$;
-
--- Visits the first message of each mailbox behind a position, and then finds the keys with due timers and tasks, which have no slot
--- here. It costs one probe for each mailbox, and one for each slot of another replica.
-CREATE OR REPLACE FUNCTION @schema@.due_messages(of_kind text, shard_count bigint, shards bigint[], after_slot bigint, after_key text,
-  except_keys text[], running bigint[], full_keys text[], most bigint)
-RETURNS TABLE (its_key text, its_slot bigint, is_due boolean) LANGUAGE plpgsql @settings@ AS $$
-DECLARE
-  visited bigint := 0;
-  is_timer boolean;
-BEGIN
-  WHILE visited < most LOOP
-    SELECT key, slot, failures = 0 OR due_at <= now() INTO its_key, its_slot, is_due FROM @schema@.message
-      WHERE kind = of_kind AND (slot, key) > (after_slot, after_key) AND name IS NULL AND due_at IS NOT NULL ORDER BY slot, key, id LIMIT 1;
-    EXIT WHEN NOT FOUND;
-    IF its_slot % shard_count = ANY (shards) THEN
-      after_slot := its_slot;
-      after_key := its_key;
-      visited := visited + 1;
-      RETURN NEXT;
-    ELSE
-      after_slot := its_slot + 1;
-      after_key := '';
-    END IF;
-  END LOOP;
-  FOREACH is_timer IN ARRAY ARRAY[true, false] LOOP
-    RETURN QUERY SELECT key, NULL::bigint, true FROM @schema@.message
-      WHERE kind = of_kind AND (task IS NULL) = is_timer AND name IS NOT NULL AND due_at <= now() AND slot % shard_count = ANY (shards)
-        AND key NOT IN (SELECT unnest(except_keys)) AND id NOT IN (SELECT unnest(running))
-      ORDER BY due_at LIMIT most;
-    EXIT WHEN running IS NULL;
-    except_keys := except_keys || full_keys;
-  END LOOP;
-END $$;
-
-CREATE OR REPLACE FUNCTION @schema@.count_messages(of_kind text, most_of_key bigint, most bigint)
-RETURNS TABLE (waiting bigint, admitted bigint, dead bigint, oldest_millis bigint, full_keys text[])
-LANGUAGE plpgsql @settings@ SET enable_hashagg = off AS $$
-DECLARE
-  first_id bigint;
-  is_timer boolean := true;
-BEGIN
-  SELECT coalesce(sum(n), 0), coalesce(sum(least(n, most_of_key)), 0), min(id), coalesce(array_agg(key) FILTER (WHERE n >= most_of_key), '{}')
-    INTO waiting, admitted, first_id, full_keys FROM (
-      SELECT key, count(*) AS n, min(id) AS id FROM (
-        SELECT slot, key, id FROM @schema@.message WHERE kind = of_kind AND name IS NULL AND due_at IS NOT NULL
-        ORDER BY slot, key LIMIT most) counted
-      GROUP BY slot, key) mailboxes;
-  dead := (SELECT count(*) FROM (SELECT FROM @schema@.message WHERE kind = of_kind AND due_at IS NULL LIMIT most) counted);
-  oldest_millis := 1000 * date_part('epoch', now() - least(now(), (SELECT sent_at FROM @schema@.message WHERE id = first_id), (
-    SELECT due_at FROM @schema@.message WHERE kind = of_kind AND (task IS NULL) = is_timer AND name IS NOT NULL
-    ORDER BY due_at LIMIT 1)));
-  RETURN NEXT;
-END $$;
-
--- Commits queue up while this waits for a transaction that has sent a message.
-PERFORM set_config('lock_timeout', '2s', true);
-CREATE TRIGGER advance_ids BEFORE INSERT ON @schema@.message FOR EACH STATEMENT EXECUTE FUNCTION @schema@.advance_ids();
-PERFORM set_config('lock_timeout', patience, true);
-EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation OR insufficient_privilege OR read_only_sql_transaction
-  OR lock_not_available THEN
-  RAISE WARNING 'the table of messages was not made or upgraded: %', SQLERRM;
-END messages;
-
--- Without this index, an erasure reads all receipts. Commits wait while it is built, so that is left to you if there are many.
-IF to_regclass('@schema@.message') IS NOT NULL AND to_regclass('@schema@.receipt_key') IS NULL THEN
-  BEGIN
-    IF pg_relation_size('@schema@.receipt') > 64 * 1024 * 1024 THEN
-      RAISE WARNING 'there are many receipts, so run this yourself: CREATE INDEX CONCURRENTLY receipt_key ON @schema@.receipt (key)';
-    ELSE
-      CREATE INDEX receipt_key ON @schema@.receipt (key);
-    END IF;
-  EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction THEN
-    RAISE WARNING 'the receipts were not indexed by their keys: %', SQLERRM;
-  END;
-END IF;

@@ -1,0 +1,16 @@
+//! What users see. Only this layer knows their types: [`runner`] turns them into JSON for the others.
+
+pub(crate) mod checkpoint;
+pub(crate) mod entity;
+pub(crate) mod host;
+mod json;
+mod null_options;
+mod outbox;
+pub(crate) mod proxy;
+pub(crate) mod replica;
+mod runner;
+pub(crate) mod storage;
+pub(crate) mod stored_checkpoint;
+pub(crate) mod task;
+pub(crate) mod test_entity;
+pub(crate) mod watch;

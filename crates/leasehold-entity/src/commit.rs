@@ -1,0 +1,110 @@
+//! The database as one process uses it: all its terms share the commits, with one batch in flight and no timer, and the reads.
+//!
+//! This layer knows neither shards nor keys. An [`Owner`] submits changes, and is called back when they have ended.
+
+mod batcher;
+mod change;
+mod destinations;
+pub(crate) mod health;
+pub(crate) mod limit;
+mod owner;
+mod queue;
+mod reader;
+pub(crate) mod room;
+
+pub(crate) use change::{Lineage, Writes};
+pub(crate) use destinations::Receiver;
+pub(crate) use owner::{Owner, new_sequence};
+
+use crate::database::Database;
+use change::Change;
+use destinations::{Destinations, count_backlogs};
+use health::{Check, Health};
+use limit::Limit;
+use reader::Reading;
+use room::Room;
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+use tokio::{
+    sync::mpsc::UnboundedSender,
+    time::{Instant, sleep},
+};
+
+/// The room for all uncommitted changes: four batches.
+const UNCOMMITTED_BYTES: usize = 16 << 20;
+const SWEEP_EVERY: Duration = Duration::from_secs(2);
+const SWEEP_RECEIPTS: usize = 5000;
+
+/// Why a key has work. The sorts take turns wherever they meet, so that none waits for a backlog of another.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Sort {
+    /// Also what a term does for itself, and the save of a checkpoint.
+    Call,
+    /// A commit or a hint has announced a row.
+    Announced,
+    /// The search has found messages, or a page has left some.
+    Mailbox,
+    Timer,
+    Alarm,
+}
+
+impl Sort {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Call => "call",
+            Self::Announced => "announced",
+            Self::Mailbox => "mailbox",
+            Self::Timer => "timer",
+            Self::Alarm => "alarm",
+        }
+    }
+}
+
+/// A database, and the tasks that use it. They end when this is dropped.
+pub(crate) struct Backend {
+    pub(crate) database: Arc<dyn Database>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) destinations: Destinations,
+    uncommitted: Arc<Room>,
+    changes: UnboundedSender<Change>,
+    readings: UnboundedSender<Reading>,
+}
+
+impl Backend {
+    /// Starts the tasks on the current runtime.
+    pub(crate) fn start(database: Arc<dyn Database>) -> Arc<Self> {
+        let health = Health::start();
+        let backend = Arc::new(Self {
+            readings: reader::start(database.clone(), &health),
+            changes: batcher::start(database.clone(), &health),
+            uncommitted: Room::new(UNCOMMITTED_BYTES),
+            destinations: Destinations::default(),
+            database,
+            health,
+        });
+        let weak = Arc::downgrade(&backend);
+        backend.health.supervise("the sweep of receipts", move |check| sweep(weak.clone(), check));
+        let weak = Arc::downgrade(&backend);
+        backend.health.supervise("the count of messages", move |_| count_backlogs(weak.clone()));
+        backend
+    }
+}
+
+/// Deletes expired receipts. This also finds out whether the database works while nothing else is sent.
+async fn sweep(backend: Weak<Backend>, check: Check) {
+    let mut limit = Limit::new(SWEEP_RECEIPTS);
+    loop {
+        sleep(SWEEP_EVERY).await;
+        let Some(backend) = backend.upgrade() else { return };
+        loop {
+            let sent = Instant::now();
+            let swept =
+                limit.page(&check, |most| backend.database.sweep(most), |swept| *swept as usize).await;
+            let Some((_, true)) = swept else { break };
+            // Commits get at least half of the time.
+            sleep(sent.elapsed()).await;
+        }
+    }
+}

@@ -1,0 +1,74 @@
+CREATE OR REPLACE FUNCTION @schema@.due_alarms(of_kind text, shard_count bigint, shards bigint[], except_keys text[], most bigint)
+RETURNS TABLE (its_key text, its_slot bigint) LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  RETURN QUERY SELECT key, slot FROM @schema@.alarm
+    WHERE kind = of_kind AND due_at <= now() AND slot % shard_count = ANY (shards) AND key NOT IN (SELECT unnest(except_keys))
+    ORDER BY due_at LIMIT most;
+END $$;
+
+-- Visits the first message of each mailbox behind a position, and then finds the keys with due timers, which have no slot here. It
+-- costs one probe for each mailbox, and one for each slot of another replica. Release 0.1.5 passes `running`, and gets tasks too.
+CREATE OR REPLACE FUNCTION @schema@.due_messages(of_kind text, shard_count bigint, shards bigint[], after_slot bigint, after_key text,
+  except_keys text[], running bigint[], full_keys text[], most bigint)
+RETURNS TABLE (its_key text, its_slot bigint, is_due boolean) LANGUAGE plpgsql @settings@ AS $$
+DECLARE
+  visited bigint := 0;
+  is_timer boolean;
+BEGIN
+  WHILE visited < most LOOP
+    SELECT key, slot, failures = 0 OR due_at <= now() INTO its_key, its_slot, is_due FROM @schema@.message
+      WHERE kind = of_kind AND (slot, key) > (after_slot, after_key) AND name IS NULL AND due_at IS NOT NULL ORDER BY slot, key, id LIMIT 1;
+    EXIT WHEN NOT FOUND;
+    IF its_slot % shard_count = ANY (shards) THEN
+      after_slot := its_slot;
+      after_key := its_key;
+      visited := visited + 1;
+      RETURN NEXT;
+    ELSE
+      after_slot := its_slot + 1;
+      after_key := '';
+    END IF;
+  END LOOP;
+  FOREACH is_timer IN ARRAY ARRAY[true, false] LOOP
+    RETURN QUERY SELECT key, NULL::bigint, true FROM @schema@.message
+      WHERE kind = of_kind AND (task IS NULL) = is_timer AND name IS NOT NULL AND due_at <= now() AND slot % shard_count = ANY (shards)
+        AND key NOT IN (SELECT unnest(except_keys)) AND id NOT IN (SELECT unnest(running))
+      ORDER BY due_at LIMIT most;
+    EXIT WHEN running IS NULL;
+    except_keys := except_keys || full_keys;
+  END LOOP;
+END $$;
+
+-- The oldest due tasks, except those that run, those of some types, and those of a type that belong to a key.
+CREATE OR REPLACE FUNCTION @schema@.due_tasks(of_kind text, shard_count bigint, shards bigint[], running bigint[], except_tasks text[],
+  e_task text[], e_key text[], most bigint)
+RETURNS TABLE (its_key text, its_task text) LANGUAGE plpgsql @settings@ AS $$
+DECLARE
+  -- A constant would be simplified, and no longer match the index.
+  is_timer boolean := false;
+BEGIN
+  RETURN QUERY SELECT key, task FROM @schema@.message
+    WHERE kind = of_kind AND (task IS NULL) = is_timer AND name IS NOT NULL AND due_at <= now() AND slot % shard_count = ANY (shards)
+      AND task <> ALL (except_tasks) AND id NOT IN (SELECT unnest(running)) AND (task, key) NOT IN (SELECT * FROM unnest(e_task, e_key))
+    ORDER BY due_at LIMIT most;
+END $$;
+
+CREATE OR REPLACE FUNCTION @schema@.count_messages(of_kind text, most_of_key bigint, most bigint)
+RETURNS TABLE (waiting bigint, admitted bigint, dead bigint, oldest_millis bigint, full_keys text[])
+LANGUAGE plpgsql @settings@ SET enable_hashagg = off AS $$
+DECLARE
+  first_id bigint;
+  is_timer boolean := true;
+BEGIN
+  SELECT coalesce(sum(n), 0), coalesce(sum(least(n, most_of_key)), 0), min(id), coalesce(array_agg(key) FILTER (WHERE n >= most_of_key), '{}')
+    INTO waiting, admitted, first_id, full_keys FROM (
+      SELECT key, count(*) AS n, min(id) AS id FROM (
+        SELECT slot, key, id FROM @schema@.message WHERE kind = of_kind AND name IS NULL AND due_at IS NOT NULL
+        ORDER BY slot, key LIMIT most) counted
+      GROUP BY slot, key) mailboxes;
+  dead := (SELECT count(*) FROM (SELECT FROM @schema@.message WHERE kind = of_kind AND due_at IS NULL LIMIT most) counted);
+  oldest_millis := 1000 * date_part('epoch', now() - least(now(), (SELECT sent_at FROM @schema@.message WHERE id = first_id), (
+    SELECT due_at FROM @schema@.message WHERE kind = of_kind AND (task IS NULL) = is_timer AND name IS NOT NULL
+    ORDER BY due_at LIMIT 1)));
+  RETURN NEXT;
+END $$;

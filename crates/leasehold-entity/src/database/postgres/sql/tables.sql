@@ -1,0 +1,114 @@
+-- The states, and the checkpoints under the kind 'checkpoint'. Query them, but do not change them: owners keep them in memory.
+-- `jsonb` would refuse a NUL in a string.
+IF to_regclass('@schema@.state') IS NULL THEN
+  CREATE TABLE @schema@.state (
+    kind    text COLLATE "C",
+    key     text COLLATE "C",
+    version bigint NOT NULL,
+    state   json NOT NULL,
+    PRIMARY KEY (kind, key)
+  ) WITH (fillfactor = 80);
+END IF;
+
+IF to_regclass('@schema@.alarm') IS NULL THEN
+  CREATE TABLE @schema@.alarm (
+    kind     text COLLATE "C",
+    key      text COLLATE "C",
+    slot     bigint NOT NULL, -- the key's shard in a group of 4,096
+    due_at   timestamptz NOT NULL,
+    failures bigint NOT NULL,
+    PRIMARY KEY (kind, key)
+  );
+  CREATE INDEX ON @schema@.alarm (kind, due_at);
+END IF;
+
+-- The replies to calls, for their repetitions.
+IF to_regclass('@schema@.receipt') IS NULL THEN
+  CREATE TABLE @schema@.receipt (
+    call_id    text COLLATE "C",
+    kind       text COLLATE "C",
+    key        text COLLATE "C",
+    reply      text NOT NULL,
+    expires_at timestamptz NOT NULL,
+    PRIMARY KEY (call_id, kind, key)
+  );
+  CREATE INDEX ON @schema@.receipt (expires_at);
+END IF;
+
+-- The group of shards that serves each kind.
+IF to_regclass('@schema@.assignment') IS NULL THEN
+  CREATE TABLE @schema@.assignment (
+    kind       text COLLATE "C" PRIMARY KEY,
+    group_name text COLLATE "C" NOT NULL,
+    shards     bigint NOT NULL
+  );
+END IF;
+
+-- The term that has claimed each shard or checkpoint, and the number of its last commit.
+IF to_regclass('@schema@.owner') IS NULL THEN
+  CREATE TABLE @schema@.owner (
+    kind     text COLLATE "C",
+    lease    text COLLATE "C",
+    fence    bigint NOT NULL DEFAULT 0,
+    process  text COLLATE "C" NOT NULL DEFAULT '',
+    sequence bigint NOT NULL DEFAULT 0,
+    PRIMARY KEY (kind, lease)
+  ) WITH (fillfactor = 10);
+END IF;
+
+-- The store of leases whose replicas use each kind, with an empty `lease`, and each checkpoint.
+IF to_regclass('@schema@.lease_store') IS NULL THEN
+  CREATE TABLE @schema@.lease_store (
+    kind         text COLLATE "C",
+    lease        text COLLATE "C",
+    id           text NOT NULL,
+    address      text NOT NULL,
+    instance     text NOT NULL, -- tells this database from a copy
+    is_contested boolean NOT NULL DEFAULT false,
+    objections   bigint NOT NULL DEFAULT 0,
+    PRIMARY KEY (kind, lease)
+  );
+  CREATE INDEX ON @schema@.lease_store (id) WHERE is_contested;
+END IF;
+
+-- Messages, timers and tasks. The sender's commit inserts a row, and the receiver's commit deletes it.
+IF to_regclass('@schema@.message') IS NULL THEN
+  CREATE TABLE @schema@.message (
+    id          bigint GENERATED ALWAYS AS IDENTITY (CACHE 1) PRIMARY KEY,
+    kind        text COLLATE "C" NOT NULL,
+    key         text COLLATE "C" NOT NULL,
+    slot        bigint NOT NULL,
+    name        text COLLATE "C", -- of a timer or task
+    task        text,             -- the kind of a task that has no result yet
+    task_id     text,
+    sender_kind text,
+    sender_key  text,
+    version     bigint,           -- of the protocol; NULL if it is not to be checked
+    body        text NOT NULL,
+    trace       text,
+    hops        bigint NOT NULL DEFAULT 0,
+    sent_at     timestamptz NOT NULL,
+    due_at      timestamptz,      -- NULL for a dead letter
+    failures    bigint NOT NULL DEFAULT 0,
+    error       text
+  -- Vacuum would need an exclusive lock to shorten the table, which is often empty.
+  ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 10000, vacuum_truncate = false);
+  -- Each statement below asks for an order that only the right index has, so its plan does not depend on statistics.
+  CREATE INDEX message_mailbox ON @schema@.message (kind, slot, key, id) WHERE name IS NULL AND due_at IS NOT NULL;
+  CREATE INDEX message_dead ON @schema@.message (kind, key) WHERE due_at IS NULL;
+  CREATE UNIQUE INDEX message_name ON @schema@.message (kind, key, name) WHERE name IS NOT NULL;
+  CREATE INDEX message_due ON @schema@.message (kind, (task IS NULL), due_at) WHERE name IS NOT NULL;
+  CREATE INDEX message_due_of_key ON @schema@.message (kind, (task IS NULL), key, due_at) WHERE name IS NOT NULL;
+END IF;
+
+-- Work that has been under way at a crash. It is empty while no process crashes.
+IF to_regclass('@schema@.suspect') IS NULL THEN
+  CREATE TABLE @schema@.suspect (
+    kind          text COLLATE "C",
+    work          text COLLATE "C", -- the id of its row, or for an alarm a hash of its key
+    crashes       bigint NOT NULL,  -- in a row, while its own code ran
+    interruptions bigint NOT NULL,  -- all crashes during its runs
+    marked_at     timestamptz NOT NULL,
+    PRIMARY KEY (kind, work)
+  ) WITH (vacuum_truncate = false);
+END IF;

@@ -1,0 +1,37 @@
+CREATE OR REPLACE FUNCTION @schema@.assign(of_kind text, to_group text, leases text[], replacing text)
+RETURNS SETOF @schema@.assignment LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+  INSERT INTO @schema@.assignment AS a VALUES (of_kind, to_group, cardinality(leases))
+    ON CONFLICT (kind) DO UPDATE SET group_name = excluded.group_name, shards = excluded.shards
+    WHERE a.group_name = replacing;
+  IF FOUND THEN
+    -- This waits for running commits of the former group, and refuses all later ones. Commits lock in the same order.
+    PERFORM FROM @schema@.owner WHERE kind = of_kind ORDER BY lease FOR UPDATE;
+    DELETE FROM @schema@.owner WHERE kind = of_kind;
+    INSERT INTO @schema@.owner (kind, lease) SELECT of_kind, unnest(leases);
+  END IF;
+  RETURN QUERY SELECT * FROM @schema@.assignment WHERE kind = of_kind;
+END $$;
+
+CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+DECLARE
+  deleted bigint;
+BEGIN
+  DELETE FROM @schema@.receipt WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM @schema@.receipt WHERE expires_at < now() ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED));
+  GET DIAGNOSTICS deleted = ROW_COUNT;
+  RETURN deleted;
+END $$;
+
+-- A mark without an interruption is deleted. Marks must outlast a replica, not this server, so they do not wait for the disk.
+CREATE OR REPLACE FUNCTION @schema@.mark_suspects(m_kind text[], m_work text[], m_crashes bigint[], m_interruptions bigint[])
+RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  PERFORM set_config('synchronous_commit', 'off', true);
+  DELETE FROM @schema@.suspect t USING unnest(m_kind, m_work, m_interruptions) m(kind, work, interruptions)
+    WHERE m.interruptions = 0 AND t.kind = ANY (ARRAY[m.kind]) AND t.work = m.work;
+  INSERT INTO @schema@.suspect
+    SELECT *, now() FROM unnest(m_kind, m_work, m_crashes, m_interruptions) m(kind, work, crashes, interruptions) WHERE m.interruptions > 0
+    ON CONFLICT (kind, work) DO UPDATE SET crashes = excluded.crashes, interruptions = excluded.interruptions, marked_at = now();
+  RETURN cardinality(m_kind);
+END $$;

@@ -1,0 +1,233 @@
+//! The keys of one shard, and their turns.
+//!
+//! ```text
+//! call ─────────────────┐
+//!                       ├─► room ─► read ─► handler ─► submission ─► commit ─► reply, events and hints
+//! ticket ─► page ─► row ┘
+//! ```
+//!
+//! [`machine`] decides, and is the only code that changes what a key knows. A key with work has a [`driver`], which waits and acts
+//! for it. The next turn does not wait for the commit of the one before. A key is *active* until its last turn is committed. Then only
+//! its state is kept, in the cache.
+
+mod after_commit;
+mod cache;
+mod call;
+mod common;
+mod driver;
+pub(crate) mod handler;
+mod machine;
+mod pacer;
+mod page;
+pub(crate) mod receipt;
+mod row;
+mod steps;
+mod task_run;
+
+pub(crate) use common::Common;
+
+use crate::{
+    commit::{Lineage, Sort, room::Share},
+    lock,
+    shard::{self, Shard, Ticket},
+};
+use call::Call;
+use driver::Driver;
+use futures_util::future::BoxFuture;
+use hashlink::LinkedHashMap;
+use leasehold::{
+    BoxError, Term,
+    extension::{Handler, Input},
+    ractor::ActorRef,
+};
+use leasehold_service::{
+    Reason,
+    extension::{Attempt, Header, KeyedCall, KeyedHandler, Outlet},
+};
+use machine::Key;
+use receipt::KEEP_RECEIPT;
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, Weak},
+};
+use tokio::{
+    sync::{Notify, oneshot},
+    time::Instant,
+};
+
+pub(crate) struct Keys {
+    shard: Arc<Shard>,
+    common: Arc<Common>,
+    table: Mutex<Table>,
+    is_idle: Notify,
+}
+
+#[derive(Default)]
+struct Table {
+    active: HashMap<Arc<str>, Box<Active>>,
+    /// The ids of repeated calls, and their arrival. A first attempt that comes after its repetition must find the receipt too.
+    /// It can only come to this term: an earlier one could not commit it.
+    repeated: LinkedHashMap<Arc<str>, Instant>,
+}
+
+/// A key's machine, and what it holds in the world outside.
+struct Active {
+    key: Key<Box<Call>>,
+    lineage: Arc<Lineage>,
+    /// The room for its state and its page.
+    share: Option<Share>,
+    /// Whether a turn has used that share. After that, the key gives way to others that wait.
+    has_had_turn: bool,
+    /// For a page that is still to be read.
+    ticket: Option<Box<(Ticket, Share)>>,
+    has_driver: bool,
+    /// Whether the failure of a rejected turn is being stored. No later turn may come before that.
+    is_recovering: bool,
+    /// Dropping it ends a long sleep of the driver.
+    wake: Option<oneshot::Sender<()>>,
+}
+
+impl Keys {
+    pub(crate) fn new(common: Arc<Common>, index: u32, term: Term, outlet: Outlet) -> Arc<Self> {
+        Arc::new_cyclic(|keys: &Weak<Self>| {
+            let shard = Shard::new(common.kind.clone(), index, term, outlet, keys.clone());
+            Self { shard, common, table: Mutex::default(), is_idle: Notify::new() }
+        })
+    }
+
+    /// Gives a key work, and a driver if it has none.
+    fn activate(
+        self: &Arc<Self>,
+        key: Arc<str>,
+        sort: Sort,
+        add: impl FnOnce(&mut Active, &mut LinkedHashMap<Arc<str>, Instant>),
+    ) {
+        let mut table = lock(&self.table);
+        let Table { active, repeated } = &mut *table;
+        let active = active.entry(key).or_insert_with_key(|key| {
+            Box::new(Active {
+                key: Key::new(key.clone()),
+                lineage: Lineage::new(key.clone(), sort),
+                share: None,
+                has_had_turn: false,
+                ticket: None,
+                has_driver: false,
+                is_recovering: false,
+                wake: None,
+            })
+        });
+        add(active, repeated);
+        active.wake = None;
+        if !std::mem::replace(&mut active.has_driver, true) {
+            let lineage = active.lineage.clone();
+            drop(table);
+            self.shard.owner.term.spawn(Driver::new(self.clone(), lineage).run());
+        }
+    }
+
+    /// Changes an active key, and passivates it if that leaves it idle.
+    fn update<T>(&self, key: &Arc<str>, change: impl FnOnce(&mut Active) -> T) -> T {
+        let mut table = lock(&self.table);
+        let active = table.active.get_mut(key).expect("a key is active while it has a driver or a turn");
+        let result = change(active);
+        if !active.has_driver && !active.is_recovering && active.key.is_settled() {
+            let value = self.unload(active);
+            let idle = table.active.remove(key);
+            if table.active.is_empty() && self.shard.outlet.is_closed() {
+                self.is_idle.notify_one();
+            }
+            // A large value takes a while to drop.
+            drop(table);
+            drop((idle, value));
+        }
+        result
+    }
+
+    /// Gives the key its state, if the cache has it.
+    fn load(&self, active: &mut Active) {
+        if !active.key.knows_state()
+            && let Some(state) =
+                lock(&self.common.cache).take(&(self.shard.owner.number, active.lineage.key.clone()))
+        {
+            active.key.load(state);
+        }
+    }
+
+    /// Moves the state of a settled key to the cache, and gives its room back.
+    fn unload(&self, active: &mut Active) -> Option<handler::Value> {
+        let (state, value) = active.key.unload();
+        active.share = None;
+        // After a rejection, the state has changes that the row lacks. A missing row is not remembered, because a restore may be
+        // about to load it.
+        if let Some(state) = state.filter(|_| active.lineage.rejection.get().is_none()) {
+            lock(&self.common.cache).put((self.shard.owner.number, active.lineage.key.clone()), state);
+        }
+        value
+    }
+}
+
+fn note_repetition(repeated: &mut LinkedHashMap<Arc<str>, Instant>, header: &mut Header) {
+    match header.attempt {
+        Attempt::First if repeated.contains_key(&header.id) => header.attempt = Attempt::Repeated,
+        Attempt::Repeated => drop(repeated.insert(header.id.clone(), Instant::now())),
+        Attempt::First | Attempt::Once => {}
+    }
+    while repeated.front().is_some_and(|(_, arrived)| arrived.elapsed() > KEEP_RECEIPT) {
+        repeated.pop_front();
+    }
+}
+
+impl shard::Keys for Keys {
+    fn open(self: Arc<Self>, ticket: Ticket, share: Share) {
+        self.activate(ticket.key.clone(), ticket.sort, |active, _| {
+            if active.has_driver {
+                ticket.step_aside();
+            }
+            active.ticket = Some(Box::new((ticket, share)));
+        });
+    }
+}
+
+impl Handler for Keys {
+    fn start(self: Arc<Self>, actor: ActorRef<Input>) -> BoxFuture<'static, Result<(), BoxError>> {
+        Box::pin(async move { self.shard.start(actor).await })
+    }
+
+    /// The calls are answered by now, but the turns of pages may still be running.
+    fn stop(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            while !lock(&self.table).active.is_empty() {
+                self.is_idle.notified().await;
+            }
+            self.shard.stop().await;
+        })
+    }
+}
+
+impl KeyedHandler for Keys {
+    fn handle(self: Arc<Self>, mut header: Header, inner: KeyedCall) {
+        if let Some(reason) = self.shard.outlet.retirement() {
+            return inner.refuse(reason.clone());
+        }
+        // Two owners of one key would overwrite each other.
+        if self.shard.kind.layout.shard_of(&*header.key) != self.shard.index {
+            return inner.refuse(Reason::Layout("the key belongs to another shard".into()));
+        }
+        // A watch has no effect, and needs the present state, so it has no receipt.
+        if header.watch {
+            header.attempt = Attempt::First;
+        }
+        let mut call = Box::new(Call::new(self.common.runner.variant(&inner), header, inner));
+        self.activate(call.header.key.clone(), Sort::Call, |active, repeated| {
+            note_repetition(repeated, &mut call.header);
+            if active.has_driver {
+                call.inner.queue();
+            }
+            active.key.queue(call);
+        });
+    }
+
+    fn on_close(&self) {
+        lock(&self.table).active.values_mut().for_each(|active| active.wake = None);
+    }
+}

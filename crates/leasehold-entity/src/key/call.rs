@@ -1,0 +1,45 @@
+//! A call, from its arrival at its key until its answer.
+
+use super::machine::Queued;
+use leasehold_service::extension::{Header, KeyedCall};
+use std::time::Duration;
+use tokio::time::Instant;
+use tracing::Span;
+
+pub(super) struct Call {
+    pub(super) inner: KeyedCall,
+    pub(super) header: Header,
+    pub(super) timing: Timing,
+    pub(super) parent: Span,
+}
+
+/// What decides how long a call may wait.
+#[derive(Clone, Copy)]
+pub(super) struct Timing {
+    /// The name of the request's variant.
+    pub(super) variant: Option<&'static str>,
+    pub(super) arrived: Instant,
+    pub(super) timeout: Duration,
+}
+
+impl Call {
+    pub(super) fn new(variant: Option<&'static str>, header: Header, inner: KeyedCall) -> Self {
+        let arrived = Instant::now();
+        let timing = Timing { variant, arrived, timeout: inner.deadline() - arrived };
+        Self { inner, header, timing, parent: Span::current() }
+    }
+}
+
+impl Queued for Box<Call> {
+    fn header(&self) -> &Header {
+        &self.header
+    }
+
+    fn variant(&self) -> Option<&'static str> {
+        self.timing.variant
+    }
+
+    fn is_parked(&self) -> bool {
+        !self.inner.has_room_for_reply()
+    }
+}

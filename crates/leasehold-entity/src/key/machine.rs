@@ -1,0 +1,441 @@
+//! One key, as a pure state machine: it has no clock, no lock and no I/O. It owns the state, its value, the receipts and the page.
+//!
+//! **Only [`Key::submit`] lets a turn change anything.** Until then, a turn can be dropped at any point, and leaves no trace. The other
+//! methods choose the next work, take in what the database has, or forget what can be read again.
+
+use super::{
+    handler::{Outcome, Value},
+    page::{Page, Rest, is_cancelled},
+    receipt::{self, KEEP_RECEIPT},
+    row,
+};
+use crate::{
+    commit::Writes,
+    database::{
+        Alarm, Receipt, Record, State, Table,
+        messages::{Mail, Message, Rows},
+        slot_of,
+    },
+    error::turn_error,
+    shard::{FIRST_ALLOWANCE, Settings, weight},
+};
+use bytes::Bytes;
+use leasehold_service::{
+    Reason,
+    extension::{Attempt, Header},
+};
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+/// A receipt of up to this size needs no room of its own, so those of all queued calls are read together.
+const SMALL_RECEIPT: usize = 1 << 10;
+
+/// A call, as far as the machine needs to know it.
+pub(super) trait Queued {
+    fn header(&self) -> &Header;
+    fn variant(&self) -> Option<&'static str>;
+    /// Whether its caller has too many unread replies. It then lets others pass.
+    fn is_parked(&self) -> bool;
+}
+
+pub(super) struct Key<C> {
+    name: Arc<str>,
+    /// With the changes of all submitted turns. `None` while it is unknown; `Some(None)` without a row.
+    state: Option<Option<State>>,
+    /// Always that of `state`. A turn takes it away, so no handler's change can stay in it.
+    value: Option<Value>,
+    /// What a read of the state may bring.
+    state_allowance: usize,
+    /// By the id of a queued call: the text of its receipt, or that it has none.
+    receipts: HashMap<Arc<str>, Option<Bytes>>,
+    /// The size of the present call's receipt, if that is not small.
+    large_receipt: usize,
+    calls: VecDeque<C>,
+    page: Option<Page>,
+    /// Calls and pages take turns.
+    is_turn_of_page: bool,
+    uncommitted: VecDeque<Uncommitted>,
+}
+
+/// What later turns must know of an earlier one that the tables do not show yet.
+#[derive(Clone)]
+pub(super) struct Uncommitted {
+    sets_state: bool,
+    sets_alarm: bool,
+    receipt: Option<Receipt>,
+    mail: Option<Arc<Mail>>,
+}
+
+/// What a turn is for. A row is a message, a timer, the result of a task, or the alarm.
+pub(super) enum Work<C> {
+    Call(C),
+    Row(Box<Message>),
+}
+
+/// What the driver is to do.
+pub(super) enum Next<C> {
+    Turn(Work<C>),
+    ReadPage,
+    ClosePage(Rest),
+    /// Waits until all submitted turns have ended.
+    Settle,
+    /// Waits a little, because all calls are parked.
+    Pause,
+    Stop,
+}
+
+/// How a turn has ended.
+pub(super) enum Ending {
+    Done(Outcome),
+    Failed {
+        error: String,
+        is_unreadable: bool,
+    },
+    /// The handler has not run, because the call has a receipt: its reply.
+    Repeated(Result<Bytes, Reason>),
+    /// The handler has not run, because the row keeps ending its process: the cause.
+    SetAside(String),
+}
+
+/// What is to be committed for a turn, and what follows that commit.
+pub(super) struct Submission {
+    pub(super) writes: Writes,
+    pub(super) events: Vec<Bytes>,
+    /// For a call. An error may reveal uncommitted state, so it waits like a reply.
+    pub(super) answer: Result<Bytes, Reason>,
+}
+
+impl<C> Work<C> {
+    pub(super) const fn call(&self) -> Option<&C> {
+        if let Self::Call(call) = self { Some(call) } else { None }
+    }
+}
+
+/// Turns.
+impl<C: Queued> Key<C> {
+    /// Makes a turn a part of the key's history. What this returns must go to the committer at once, and [`end`](Self::end) must be
+    /// called when that is done with it. `took` is the time of its handler.
+    pub(super) fn submit(
+        &mut self,
+        work: &Work<C>,
+        ending: Ending,
+        took: Duration,
+        settings: &Settings,
+    ) -> Submission {
+        let is_unreadable = matches!(ending, Ending::Failed { is_unreadable: true, .. });
+        let (submission, value) = match work {
+            Work::Call(call) => of_call(&self.name, call, ending, settings.keep_receipts),
+            Work::Row(row) => {
+                let is_dead =
+                    matches!(ending, Ending::SetAside(_)) || row::is_last_try(row, settings.max_failures);
+                if let Some(page) = &mut self.page {
+                    page.spend(took);
+                    if row.name.is_none() && !matches!(ending, Ending::Done(_)) {
+                        page.hold_messages(is_dead);
+                    }
+                }
+                of_row(&self.name, row, ending, settings.max_failures)
+            }
+        };
+        let Writes { state, alarm, receipt, mail, .. } = &submission.writes;
+        if state.is_some() {
+            (self.state, self.value) = (state.clone(), value);
+        } else if is_unreadable && !self.uncommitted.iter().any(|turn| turn.sets_state) {
+            // So that a row which somebody has repaired is found at once.
+            self.state = None;
+        }
+        if let Some(receipt) = receipt
+            && let Some(known) = self.receipts.get_mut(&receipt.id)
+        {
+            *known = Some(receipt.reply.clone());
+        }
+        if mail.as_ref().is_some_and(|mail| mail.erasure.is_some()) {
+            self.receipts.clear();
+        }
+        if let Some(page) = &mut self.page {
+            page.forget(alarm.is_some(), mail.as_deref());
+        }
+        let (sets_state, sets_alarm) = (state.is_some(), alarm.is_some());
+        self.uncommitted.push_back(Uncommitted {
+            sets_state,
+            sets_alarm,
+            receipt: receipt.clone(),
+            mail: mail.clone(),
+        });
+        submission
+    }
+
+    /// The oldest submission is committed, or has failed. After a failure, the key is of no further use.
+    pub(super) fn end(&mut self) {
+        self.uncommitted.pop_front();
+    }
+
+    /// What a handler begins with.
+    pub(super) fn begin(&mut self) -> (Option<State>, Option<Value>) {
+        (self.state.clone().flatten(), self.value.take())
+    }
+
+    /// The answer to a call that has had its turn before.
+    pub(super) fn repetition(&self, call: &C) -> Option<Result<Bytes, Reason>> {
+        let receipt = self.receipts.get(&call.header().id).filter(|_| may_have_receipt(call))?.as_ref()?;
+        Some(receipt::reply_for(receipt, receipt_variant(call)))
+    }
+
+    /// A row has not got its turn, so no later one of its page may. They come again at once if it `lacks_room`, and otherwise when
+    /// the search finds them.
+    pub(super) fn skip(&mut self, row: &Message, lacks_room: bool) {
+        match &mut self.page {
+            Some(page) if lacks_room => page.put_off(row),
+            page => *page = Some(Page::new(Rows::default(), None).0),
+        }
+    }
+}
+
+/// The submission of a call, and the value of its new state.
+fn of_call(
+    key: &str,
+    call: &impl Queued,
+    ending: Ending,
+    keep_receipts: Duration,
+) -> (Submission, Option<Value>) {
+    let Header { id, attempt, watch, .. } = call.header();
+    let outcome = match ending {
+        Ending::Done(outcome) if *watch && outcome.has_effect() => {
+            return without_effect(
+                Writes::default(),
+                Err(turn_error("the request of a watch must have no effect")),
+            );
+        }
+        Ending::Done(outcome) => outcome,
+        Ending::Repeated(answer) => return without_effect(Writes::default(), answer),
+        Ending::Failed { error, .. } | Ending::SetAside(error) => {
+            return without_effect(Writes::default(), Err(turn_error(error)));
+        }
+    };
+    let is_kept =
+        *attempt == Attempt::Once && outcome.mail.as_ref().is_none_or(|mail| mail.erasure.is_none());
+    // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have one.
+    let receipt = (outcome.has_effect() || may_have_receipt(call)).then(|| Receipt {
+        id: id.clone(),
+        reply: receipt::encode(&outcome.reply, receipt_variant(call)),
+        keep: if is_kept { keep_receipts } else { KEEP_RECEIPT },
+    });
+    with_effects(key, outcome, receipt)
+}
+
+/// The same for a row, which goes with its turn.
+fn of_row(key: &str, row: &Message, ending: Ending, max_failures: u32) -> (Submission, Option<Value>) {
+    let writes = match ending {
+        Ending::Done(mut outcome) => {
+            if row.is_set_alarm() {
+                outcome.alarm.get_or_insert(None);
+            } else {
+                let mail = outcome.mail.get_or_insert_default();
+                mail.handled = Some(row.id);
+                mail.hops = if row::continues_trace(row) { row.hops.saturating_add(1) } else { 1 };
+            }
+            return with_effects(key, outcome, None);
+        }
+        Ending::Failed { error, .. } => row::failure(key, row, &error, max_failures),
+        Ending::SetAside(cause) => row::dead_letter(key, row, &cause),
+        Ending::Repeated(_) => Writes::default(),
+    };
+    without_effect(writes, Ok(Bytes::new()))
+}
+
+fn with_effects(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submission, Option<Value>) {
+    let Outcome { state, value, alarm, mail, events, reply } = outcome;
+    let alarm = alarm.map(|delay| delay.map(|delay| Alarm { slot: slot_of(key), delay, failures: 0 }));
+    let held_bytes = reply.len() + events.iter().map(Bytes::len).sum::<usize>();
+    let writes = Writes { state, alarm, receipt, mail: mail.map(Arc::from), held_bytes };
+    (Submission { writes, events, answer: Ok(reply) }, value)
+}
+
+fn without_effect(writes: Writes, answer: Result<Bytes, Reason>) -> (Submission, Option<Value>) {
+    let writes = Writes { held_bytes: answer.as_ref().map_or(0, Bytes::len), ..writes };
+    (Submission { writes, events: Vec::new(), answer }, None)
+}
+
+fn may_have_receipt(call: &impl Queued) -> bool {
+    call.header().attempt != Attempt::First
+}
+
+/// The proxy's own ids belong to one request, so their receipts need no variant.
+fn receipt_variant(call: &impl Queued) -> Option<&'static str> {
+    call.variant().filter(|_| call.header().attempt == Attempt::Once)
+}
+
+/// The order of the work.
+impl<C: Queued> Key<C> {
+    pub(super) fn new(name: Arc<str>) -> Self {
+        Self {
+            name,
+            state: None,
+            value: None,
+            state_allowance: FIRST_ALLOWANCE,
+            receipts: HashMap::new(),
+            large_receipt: 0,
+            calls: VecDeque::new(),
+            page: None,
+            is_turn_of_page: false,
+            uncommitted: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn queue(&mut self, call: C) {
+        self.calls.push_back(call);
+    }
+
+    /// Passes each queued call to `keep`, which returns it if it is to stay.
+    pub(super) fn shed(&mut self, keep: impl FnMut(C) -> Option<C>) {
+        self.calls = std::mem::take(&mut self.calls).into_iter().filter_map(keep).collect();
+    }
+
+    pub(super) fn has_ready_call(&self) -> bool {
+        self.calls.iter().any(|call| !call.is_parked())
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.uncommitted.is_empty()
+    }
+
+    /// `has_ticket` says whether a page may be read.
+    pub(super) fn next(&mut self, has_ticket: bool) -> Next<C> {
+        // Large receipts have had room only for their own call.
+        self.large_receipt = 0;
+        self.receipts.retain(|_, receipt| receipt.as_ref().is_none_or(|text| text.len() <= SMALL_RECEIPT));
+        if let Some(rest) = self.page.as_mut().and_then(Page::end) {
+            self.page = None;
+            return Next::ClosePage(rest);
+        }
+        let has_page = self.page.is_some() || has_ticket;
+        if !has_page && self.calls.is_empty() {
+            return Next::Stop;
+        }
+        // No later turn may find an erased reply or message, or have its own erased.
+        if self
+            .uncommitted
+            .back()
+            .and_then(|last| last.mail.as_ref())
+            .is_some_and(|mail| mail.erasure.is_some())
+        {
+            return Next::Settle;
+        }
+        let ready = self
+            .calls
+            .iter()
+            .position(|call| !call.is_parked())
+            .filter(|_| !(has_page && self.is_turn_of_page));
+        self.is_turn_of_page = ready.is_some();
+        if let Some(call) = ready.and_then(|at| self.calls.remove(at)) {
+            return Next::Turn(Work::Call(call));
+        }
+        match self.page.as_mut().and_then(Page::pop) {
+            Some(row) => Next::Turn(Work::Row(Box::new(row))),
+            None if has_ticket => Next::ReadPage,
+            None => Next::Pause,
+        }
+    }
+}
+
+/// What is known of the database. No turn runs between a question and its answer.
+impl<C: Queued> Key<C> {
+    pub(super) const fn knows_state(&self) -> bool {
+        self.state.is_some()
+    }
+
+    /// As far as it is known; otherwise what a read may bring.
+    pub(super) fn state_bytes(&self) -> usize {
+        self.state
+            .as_ref()
+            .map_or(self.state_allowance, |state| state.as_ref().map_or(0, |state| state.json.len()))
+    }
+
+    /// An earlier page has found the state to be so large.
+    pub(super) fn expect_state(&mut self, bytes: usize) {
+        self.state_allowance = self.state_allowance.max(bytes);
+    }
+
+    /// The room for all that it holds, and for what [`questions`](Self::questions) may bring.
+    pub(super) fn room(&self) -> usize {
+        weight(self.state_bytes()) + self.large_receipt + self.page.as_ref().map_or(0, |page| page.bytes)
+    }
+
+    /// Takes a committed state from the cache.
+    pub(super) fn load(&mut self, state: State) {
+        self.state = Some(Some(state));
+    }
+
+    /// Forgets the state and the page, so that they need no room. The key must be settled.
+    pub(super) fn unload(&mut self) -> (Option<State>, Option<Value>) {
+        self.expect_state(self.state_bytes());
+        self.page.iter_mut().for_each(Page::leave_for_next);
+        (self.state.take().flatten(), self.value.take())
+    }
+
+    /// What has to be read before a turn, each with its allowance. If that is the receipt of its call, those of all queued calls
+    /// are read with it.
+    pub(super) fn questions(&mut self, call: Option<&C>) -> Vec<(Table, usize)> {
+        let mut questions = Vec::new();
+        if let Some(call) =
+            call.filter(|call| may_have_receipt(*call) && !self.receipts.contains_key(&call.header().id))
+        {
+            let queued = self.calls.iter().filter(|call| may_have_receipt(*call)).chain([call]);
+            let mut unknown: HashMap<_, _> = queued.map(|call| (&call.header().id, SMALL_RECEIPT)).collect();
+            unknown.insert(&call.header().id, self.large_receipt.max(SMALL_RECEIPT));
+            self.receipts.retain(|id, _| unknown.remove(id).is_some());
+            for receipt in self.uncommitted.iter().filter_map(|turn| turn.receipt.as_ref()) {
+                if unknown.remove(&receipt.id).is_some() {
+                    self.receipts.insert(receipt.id.clone(), Some(receipt.reply.clone()));
+                }
+            }
+            // Any other receipt is in the table by now, or does not exist.
+            questions
+                .extend(unknown.into_iter().map(|(id, allowance)| (Table::Receipt(id.clone()), allowance)));
+            questions.retain(|_| !self.receipts.contains_key(&call.header().id));
+        }
+        questions.extend(self.state.is_none().then_some((Table::State, self.state_allowance)));
+        questions
+    }
+
+    pub(super) fn learn(&mut self, call: Option<&C>, answers: impl Iterator<Item = (Table, Option<Record>)>) {
+        for answer in answers {
+            match answer {
+                (Table::State, Some(Record::TooLarge(bytes))) => self.expect_state(bytes),
+                (Table::State, Some(Record::State(state))) => self.load(state),
+                (Table::State, _) => self.state = Some(None),
+                (Table::Receipt(id), Some(Record::TooLarge(bytes))) => {
+                    self.large_receipt =
+                        call.filter(|call| call.header().id == id).map_or(self.large_receipt, |_| bytes);
+                }
+                (Table::Receipt(id), Some(Record::Reply(text))) => drop(self.receipts.insert(id, Some(text))),
+                (Table::Receipt(id), _) => drop(self.receipts.insert(id, None)),
+                _ => {}
+            }
+        }
+    }
+
+    /// To be taken before a page is read, whose snapshot may be older than the commits of these turns.
+    pub(super) fn uncommitted(&self) -> Vec<Uncommitted> {
+        self.uncommitted.iter().cloned().collect()
+    }
+
+    /// Takes a page, without what the turns `before` its read have removed. Returns its tasks.
+    pub(super) fn open(
+        &mut self,
+        rows: Rows,
+        alarm: Option<Message>,
+        before: &[Uncommitted],
+    ) -> Vec<Message> {
+        let (mut page, mut tasks) = Page::new(rows, alarm);
+        for turn in before {
+            page.forget(turn.sets_alarm, turn.mail.as_deref());
+            tasks.retain(|task| turn.mail.as_ref().is_none_or(|mail| !is_cancelled(task, mail)));
+        }
+        self.page = Some(page);
+        tasks
+    }
+}

@@ -1,0 +1,65 @@
+//! What becomes of a message, timer, task or alarm that has had no turn with an effect. These functions are pure.
+
+use crate::{
+    commit::Writes,
+    database::{
+        Alarm,
+        messages::{Mail, Message, Update},
+        slot_of,
+    },
+};
+use std::time::Duration;
+
+const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
+/// Work whose runs have so often ended with their process pauses as after failures, although it may be innocent.
+const INTERRUPTIONS: i64 = 4;
+/// A longer chain of messages continues in a linked trace.
+const HOPS_OF_A_TRACE: i64 = 32;
+
+/// Whether its turn is a child of the one that has sent it.
+pub(super) fn continues_trace(row: &Message) -> bool {
+    row.failures == 0
+        && !matches!(row.trigger(), "timer" | "alarm")
+        && (row.hops == 0 || row.hops % HOPS_OF_A_TRACE != 0)
+}
+
+/// Only a message holds up others, so failures make nothing else a dead letter.
+pub(super) fn is_last_try(row: &Message, max_failures: u32) -> bool {
+    row.name.is_none() && row.failures.saturating_add(1) >= max_failures.into()
+}
+
+pub(super) fn failure(key: &str, row: &Message, error: &str, max_failures: u32) -> Writes {
+    let pause = (!is_last_try(row, max_failures)).then(|| retry_pause(row.failures));
+    move_row(key, row, row.failures.saturating_add(1), error, pause)
+}
+
+pub(super) fn dead_letter(key: &str, row: &Message, error: &str) -> Writes {
+    move_row(key, row, row.failures.saturating_add(1), error, None)
+}
+
+/// To be committed before the run, so that one more crash finds the row put off.
+pub(super) fn precaution(key: &str, row: &Message, interruptions: i64) -> Option<Writes> {
+    (interruptions >= INTERRUPTIONS).then(|| {
+        let error = format!("its process has ended during {interruptions} of its runs");
+        // Without a failure, a message counts as due, and an alarm shows no trouble.
+        let failures = row.failures.max((row.name.is_none() || row.is_set_alarm()).into());
+        move_row(key, row, failures, &error, Some(retry_pause(interruptions)))
+    })
+}
+
+/// Without a pause, the row becomes a dead letter, and an alarm goes.
+fn move_row(key: &str, row: &Message, failures: i64, error: &str, pause: Option<Duration>) -> Writes {
+    if row.is_set_alarm() {
+        return Writes {
+            alarm: Some(pause.map(|delay| Alarm { slot: slot_of(key), delay, failures })),
+            ..Writes::default()
+        };
+    }
+    let update = Some(Update::failure(row.id, failures, error, pause));
+    Writes { mail: Some(Mail { update, ..Mail::default() }.into()), ..Writes::default() }
+}
+
+/// 1 s, 2 s, 4 s, and so on.
+fn retry_pause(failures: i64) -> Duration {
+    Duration::from_secs(1 << failures.clamp(0, 16)).min(LONGEST_RETRY_PAUSE)
+}

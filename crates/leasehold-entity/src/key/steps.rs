@@ -1,0 +1,81 @@
+//! Runs the user's code in *steps*, each from one wait to the next, so that the engine can come between them.
+//!
+//! Only the code's own time counts towards its limit: not that in which the engine holds it back, nor a pause of the process.
+
+use futures_util::{future::BoxFuture, task::AtomicWaker};
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    task::{Context, Poll, Wake, Waker},
+    time::Duration,
+};
+use tokio::{
+    task::yield_now,
+    time::{Instant, timeout},
+};
+
+/// A wait is counted in such slices. A pause of the process counts as only one.
+const SLICE: Duration = Duration::from_secs(1);
+
+pub(super) struct Steps<'a, T> {
+    code: BoxFuture<'a, T>,
+    signal: Arc<Signal>,
+    limit: Duration,
+    pub(super) spent: Duration,
+}
+
+/// The code's own waker. The task is also woken for other things.
+#[derive(Default)]
+struct Signal {
+    is_set: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.is_set.store(true, SeqCst);
+        self.task.wake();
+    }
+}
+
+impl<'a, T> Steps<'a, T> {
+    pub(super) fn new(code: BoxFuture<'a, T>, limit: Duration) -> Self {
+        Self { code, signal: Arc::default(), limit, spent: Duration::ZERO }
+    }
+
+    pub(super) fn step(&mut self) -> Poll<T> {
+        let (began, waker) = (Instant::now(), Waker::from(self.signal.clone()));
+        self.signal.is_set.store(false, SeqCst);
+        let polled = self.code.as_mut().poll(&mut Context::from_waker(&waker));
+        self.spent += began.elapsed();
+        polled
+    }
+
+    /// Waits until the code can go on, and fails if its time is up before. Time does not count while it `waits_for_us`.
+    pub(super) async fn until_ready(&mut self, waits_for_us: impl Fn() -> bool) -> Result<(), String> {
+        let signal = &*self.signal;
+        // Code that wakes itself must not keep the thread.
+        if signal.is_set.load(SeqCst) {
+            yield_now().await;
+        }
+        while self.spent < self.limit {
+            let (began, slice, counts) =
+                (Instant::now(), SLICE.min(self.limit - self.spent), !waits_for_us());
+            let is_set = poll_fn(|cx| {
+                signal.task.register(cx.waker());
+                if signal.is_set.load(SeqCst) { Poll::Ready(()) } else { Poll::Pending }
+            });
+            let is_ready = timeout(slice, is_set).await.is_ok();
+            if counts {
+                self.spent += began.elapsed().min(slice);
+            }
+            if is_ready {
+                return Ok(());
+            }
+        }
+        Err(format!("it took longer than {:?}", self.limit))
+    }
+}

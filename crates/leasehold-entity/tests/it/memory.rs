@@ -1,0 +1,193 @@
+//! Room is taken in bytes before they are read. Each test has a process of its own, whose peak it gets from the kernel.
+
+use crate::cluster::{Cluster, MINUTE, SECOND, group};
+use futures_util::future::join_all;
+use leasehold::{
+    BoxError, Node,
+    shards::{Layout, Shards},
+};
+use leasehold_entity::{Entities, Entity, Turn};
+use leasehold_service::{CallError, Network, Reason, Reply, Transport, call, protocol};
+use leasehold_testkit::{
+    faults::{Direction, Proxy},
+    process::{Process, is_role},
+    server::free_port,
+    steps::eventually,
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+};
+use tokio::time::sleep;
+
+const ROLE: &str = "memory::role_of_loaded";
+const CASE: &str = "TEST_CASE";
+const VALUE: usize = 200_000;
+/// Their states alone are twice of what the replica may use.
+const KEYS: usize = 1000;
+const REPLY: usize = 100_000;
+const CACHE: usize = 4 << 20;
+
+#[derive(Serialize, Deserialize)]
+enum Msg {
+    /// Waits a little, and answers with the size of the state.
+    Size(Reply<usize>),
+    Take,
+    /// Waits a little if it is told to, and answers with a large value.
+    Get(bool, Reply<String>),
+}
+protocol!(Msg, name = "blob");
+
+/// Most of its JSON is white space, which even a debug build reads quickly.
+#[derive(Default, Serialize, Deserialize)]
+struct Blob {
+    #[serde(skip, default = "filling")]
+    filling: Vec<u8>,
+}
+
+fn filling() -> Vec<u8> {
+    vec![1; VALUE]
+}
+
+impl Entity for Blob {
+    const KIND: &str = "blob";
+    type Protocol = Msg;
+    /// Counts the turns that have ended.
+    type Shared = Arc<AtomicUsize>;
+
+    async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+        if !matches!(message, Msg::Get(false, _)) {
+            sleep(SECOND / 20).await;
+        }
+        match message {
+            Msg::Size(reply) => reply.send(self.filling.len()),
+            Msg::Take => {}
+            Msg::Get(_, reply) => reply.send("x".repeat(REPLY)),
+        }
+        turn.shared().fetch_add(1, SeqCst);
+        Ok(())
+    }
+}
+
+async fn serve(cluster: &Cluster, node: &Node, network: &Network) -> (Shards, Arc<AtomicUsize>) {
+    let turns = Arc::<AtomicUsize>::default();
+    let host =
+        cluster.storage().await.host::<Blob>(turns.clone()).max_cached_bytes(CACHE).turn_timeout(MINUTE);
+    (host.serve(network, group(node, "blobs", 4)).await.unwrap(), turns)
+}
+
+async fn in_own_process(case: &str) {
+    let mut loaded = Process::spawn(Process::role(ROLE).env(CASE, case)).unwrap();
+    assert!(loaded.exit(8 * MINUTE).await.success(), "{}", loaded.report());
+}
+
+#[tokio::test]
+#[ignore = "takes long"]
+#[cfg(target_os = "linux")]
+async fn cold_states_and_pages_stay_within_the_limits_on_sqlite() {
+    in_own_process("sqlite").await;
+}
+
+#[tokio::test]
+#[ignore = "takes long"]
+#[cfg(target_os = "linux")]
+async fn cold_states_and_pages_stay_within_the_limits_on_postgres() {
+    in_own_process("postgres").await;
+}
+
+fn peak() -> usize {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    line.trim_end_matches("kB").trim().parse::<usize>().unwrap() << 10
+}
+
+#[tokio::test]
+#[ignore = "a process that another test starts"]
+async fn role_of_loaded() {
+    if !is_role(ROLE) {
+        return;
+    }
+    let is_sqlite = std::env::var(CASE).unwrap() == "sqlite";
+    let cluster = if is_sqlite { Cluster::sqlite() } else { Cluster::postgres().await };
+    cluster.storage().await;
+    let text = if is_sqlite { format!("printf('%.{VALUE}c', ' ')") } else { format!("repeat(' ', {VALUE})") };
+    let (json, layout) = (if is_sqlite { "text" } else { "json" }, Layout::new("slots", 4096).unwrap());
+    let keys: Vec<_> =
+        (0..KEYS).map(|key| format!("('{key}', {})", layout.shard_of(key.to_string()))).collect();
+    let (keys, now) =
+        (format!("WITH k(key, slot) AS (VALUES {})", keys.join(", ")), if is_sqlite { "0" } else { "now()" });
+    cluster.sql(&format!(
+        r#"{keys} INSERT INTO @state SELECT 'blob', key, 1, CAST('{{}}' || {text} AS {json}) FROM k"#
+    ));
+    cluster.sql(&format!(
+        r#"{keys} INSERT INTO @message (kind, key, slot, body, sent_at, due_at)
+        SELECT 'blob', key, slot, '"Take"' || {text}, {now}, {now} FROM k WHERE CAST(key AS integer) % 2 = 0"#
+    ));
+
+    let (node, before) = (cluster.node("a").await, peak());
+    let network = crate::cluster::network(&node).await;
+    let (_shards, turns) = serve(&cluster, &node, &network).await;
+    let blobs = Entities::<Msg>::new(&network, "blobs", 4).unwrap();
+    let calls =
+        join_all((0..KEYS).map(async |key| call!(blobs.key(key.to_string()).timeout(2 * MINUTE), Msg::Size)));
+    let small = async {
+        eventually("the large ones are being served", async || turns.load(SeqCst) > 10).await;
+        assert_eq!(call!(blobs.key("small"), Msg::Size), Ok(0));
+        assert!(turns.load(SeqCst) < KEYS / 2, "a small state has waited behind the large ones");
+    };
+    let sizes = tokio::join!(calls, small).0;
+    // On a slow machine, the last ones do not fit their timeout.
+    let is_right =
+        |size: &Result<_, _>| matches!(size, Ok(VALUE) | Err(CallError::NotDelivered(Reason::Overloaded)));
+    assert!(sizes.iter().all(is_right) && sizes.iter().flatten().count() > KEYS / 10, "{sizes:?}");
+    let waiting = || cluster.sql("SELECT count(*) FROM @message").parse::<usize>().unwrap();
+    while let left @ 1.. = waiting() {
+        leasehold_testkit::steps::eventually_beside("messages are handled", || waiting() < left).await;
+    }
+    assert!(peak() - before < CACHE + (64 << 20), "it has grown by {} MiB", (peak() - before) >> 20);
+}
+
+#[tokio::test]
+async fn turns_wait_while_their_caller_reads_no_replies_and_other_callers_go_on() {
+    for waits in [false, true] {
+        let (cluster, listen) =
+            (Cluster::memory().await, SocketAddr::from((Ipv4Addr::LOCALHOST, free_port().unwrap())));
+        let (node, link) = (cluster.node("a").await, Proxy::start(listen).await.unwrap());
+        let network = Network::builder(&node, Transport::loopback()).listen(listen).advertise(link.addr());
+        let network = network.max_buffered_bytes(4 << 20).start().await.unwrap();
+        let (_shards, turns) = serve(&cluster, &node, &network).await;
+        let caller =
+            Network::builder(&cluster.node("caller").await, Transport::loopback()).start().await.unwrap();
+        let [near, far] =
+            [&network, &caller].map(|network| Entities::<Msg>::new(network, "blobs", 4).unwrap());
+        for key in 0..16 {
+            call!(far.key(key.to_string()), Msg::Size).unwrap();
+        }
+
+        link.hold(Direction::Down);
+        let calls = join_all(
+            (0..150)
+                .map(async |key| call!(far.key((key / 3).to_string()).timeout(2 * MINUTE), Msg::Get, waits)),
+        );
+        let meanwhile = async {
+            eventually("turns have run", async || turns.load(SeqCst) > 18).await;
+            for key in (0..50).step_by(5) {
+                assert_eq!(call!(near.key(key.to_string()), Msg::Size), Ok(0));
+            }
+            // The sockets take a few more than the budget.
+            assert!(turns.load(SeqCst) < 26 + 60, "{} turns", turns.load(SeqCst));
+            link.heal();
+        };
+        let replies = tokio::join!(calls, meanwhile).0;
+        let is_refused = |error: &CallError| *error == CallError::NotDelivered(Reason::Overloaded);
+        assert!(
+            replies.iter().all(|reply| reply.as_ref().map_or_else(is_refused, |text| text.len() == REPLY))
+        );
+        // Only a call that was in the way of another caller is refused.
+        assert!(replies.iter().flatten().count() >= 140);
+    }
+}
