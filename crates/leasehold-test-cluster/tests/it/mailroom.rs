@@ -4,11 +4,7 @@ use crate::{MS, SECOND};
 use futures_util::future::join_all;
 use leasehold::shards::{Layout, Shards};
 use leasehold_entity::prelude::*;
-use leasehold_test_cluster::{
-    Cluster, abort,
-    extension::{reach, search},
-    run,
-};
+use leasehold_test_cluster::{Cluster, abort, extension::reach, run};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde::{Deserialize, Serialize};
 use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
@@ -18,21 +14,13 @@ use tokio::time::{Instant, sleep};
 const PATIENCE: Duration = Duration::from_secs(75 + 300);
 const WORKS_FOR: Duration = Duration::from_secs(70);
 
-/// What the engine is known not to bear. A world has at most one of them.
-#[derive(Debug, Clone, Copy, PartialEq)]
-enum Hazard {
-    SlowRepeatingTimers,
-    HangingTasksOfTwoKeys,
-    WorkThatAborts,
-}
-
 #[derive(Debug, Clone, Copy)]
 struct Settings {
     shards: u32,
     keys: usize,
-    /// A state of 1 KiB is also kept as a value.
+    /// A state of more than 16 KiB takes a second read.
     padding: usize,
-    /// A page has 256 rows, or 64 KiB.
+    /// A first page has 16 KiB, and a later one 256 rows or 64 KiB.
     burst: u32,
     body: usize,
     /// A page ends after 250 ms.
@@ -47,25 +35,24 @@ struct Settings {
 }
 
 impl Settings {
-    fn choose(rng: &mut StdRng, hazard: Option<Hazard>) -> Self {
+    fn choose(rng: &mut StdRng) -> Self {
         fn one<T: Copy>(rng: &mut StdRng, values: &[T]) -> T {
             *values.choose(rng).unwrap()
         }
-        let has = |wanted| hazard == Some(wanted);
         let (keys, burst) = one(rng, &[(1, 300), (1, 300), (2, 150), (2, 40), (6, 8), (12, 1)]);
-        let steps = if has(Hazard::SlowRepeatingTimers) { [100, 300, 400] } else { [0, 0, 200] };
+        let places = one(rng, &[2, 4, 256]);
         Self {
             shards: one(rng, &[1, 2, 8, 8, 16, 16]),
             keys,
-            padding: one(rng, &[0, 900, 1100, 1100, 1100, 3000]),
+            padding: one(rng, if burst > 8 { &[0, 0, 1100] } else { &[1100, 20_000, 50_000] }),
             burst,
-            body: one(rng, &[0, 0, 300]),
+            body: one(rng, if burst > 8 { &[0, 0, 300] } else { &[0, 300, 20_000] }),
             handler: one(rng, if burst > 8 { &[0, 0, 2] } else { &[0, 100, 300] }) * MS,
-            step: Some(one(rng, &steps) * MS).filter(|step| !step.is_zero() && keys <= 2),
-            places: one(rng, &[2, 4, 256]),
-            hogs: if has(Hazard::HangingTasksOfTwoKeys) { 2 } else { rng.random_range(0..=1) },
+            step: Some(one(rng, &[0, 0, 100, 300, 400]) * MS).filter(|step| !step.is_zero() && keys <= 2),
+            places,
+            hogs: rng.random_range(0..places.min(3)),
             cached: one(rng, &[0, 1, 1000, 1000]),
-            aborts: has(Hazard::WorkThatAborts),
+            aborts: rng.random_bool(0.25),
         }
     }
 }
@@ -186,9 +173,9 @@ fn key(number: usize) -> String {
     format!("key {number}")
 }
 
-async fn simulate(cluster: &Cluster, hazard: Option<Hazard>) -> Result<(), BoxError> {
+async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     let rng = &mut StdRng::seed_from_u64(cluster.seed().reverse_bits() ^ 1);
-    let settings = Settings::choose(rng, hazard);
+    let settings = Settings::choose(rng);
     cluster.note(format_args!("{settings:?}"));
     let groups = Rc::new(RefCell::new(HashMap::<String, Shards>::new()));
     let of_replicas = groups.clone();
@@ -274,10 +261,8 @@ async fn simulate(cluster: &Cluster, hazard: Option<Hazard>) -> Result<(), BoxEr
     }
     cluster.heal().await;
     let healed = Instant::now();
-    // No row has failed often in a world with a hazard, which is slow to simulate.
-    let patience = if hazard.is_some() { 90 * SECOND } else { PATIENCE };
     while let Err(why) = Box::pin(check(&clerks, &settings)).await? {
-        if healed.elapsed() > patience {
+        if healed.elapsed() > PATIENCE {
             return Err(why.into());
         }
         sleep(5 * SECOND).await;
@@ -321,35 +306,5 @@ async fn check(clerks: &Entities<Msg>, settings: &Settings) -> Result<Result<(),
 #[test]
 #[ignore = "takes long"]
 fn each_message_counts_once_in_each_world() {
-    run(crate::seeds(16), async |cluster| simulate(cluster, None).await);
-}
-
-/// When the engine bears a hazard, its test fails. Then let all worlds have that hazard.
-mod known_failures {
-    use super::*;
-
-    fn is_found(hazard: Hazard, violation: &str) {
-        let report = search(0..20, async |cluster| simulate(cluster, Some(hazard)).await).failure;
-        let report = report.expect("no seed has found it");
-        assert!(report.contains(violation), "{report}");
-        println!("{}", report.lines().next().unwrap());
-    }
-
-    #[test]
-    #[ignore = "takes long"]
-    fn the_timers_of_a_key_shut_out_its_messages() {
-        is_found(Hazard::SlowRepeatingTimers, "I19: a key does not get its messages");
-    }
-
-    #[test]
-    #[ignore = "takes long"]
-    fn two_keys_keep_all_places_for_tasks() {
-        is_found(Hazard::HangingTasksOfTwoKeys, "I19: a task does not run");
-    }
-
-    #[test]
-    #[ignore = "takes long"]
-    fn work_that_aborts_its_process_does_so_without_end() {
-        is_found(Hazard::WorkThatAborts, " aborts\n");
-    }
+    run(crate::seeds(16), async |cluster| simulate(cluster).await);
 }

@@ -4,6 +4,7 @@
 
 mod bugs;
 mod clocks;
+mod crashes;
 mod findings;
 mod mailroom;
 mod scripts;
