@@ -9,6 +9,9 @@
 //! [`machine`] decides, and is the only code that changes what a key knows. A key with work has a [`driver`], which waits and acts
 //! for it. The next turn does not wait for the commit of the one before. A key is *active* until its last turn is committed. Then only
 //! its state is kept, in the cache.
+//!
+//! *Room* is memory that is taken before it is used. A *page* is the due rows of a key that one read brings, and a *ticket* lets
+//! the key read one. The *allowance* of a read is how many bytes it may bring.
 
 mod after_commit;
 mod cache;
@@ -44,7 +47,7 @@ use leasehold_service::{
     Reason,
     extension::{Attempt, Header, KeyedCall, KeyedHandler, Outlet},
 };
-use machine::Key;
+use machine::{Key, Next, Work};
 use receipt::KEEP_RECEIPT;
 use std::{
     collections::HashMap,
@@ -65,10 +68,12 @@ pub(crate) struct Keys {
 #[derive(Default)]
 struct Table {
     active: HashMap<Arc<str>, Box<Active>>,
-    /// The ids of repeated calls, and their arrival. A first attempt that comes after its repetition must find the receipt too.
-    /// It can only come to this term: an earlier one could not commit it.
-    repeated: LinkedHashMap<Arc<str>, Instant>,
+    repeated: Repeated,
 }
+
+/// The ids of repeated calls, and their arrival. A first attempt whose turn comes after that of its repetition must find the receipt
+/// too. It can only come to this term: an earlier one could not commit it.
+type Repeated = LinkedHashMap<Arc<str>, Instant>;
 
 /// A key's machine, and what it holds in the world outside.
 struct Active {
@@ -96,12 +101,7 @@ impl Keys {
     }
 
     /// Gives a key work, and a driver if it has none.
-    fn activate(
-        self: &Arc<Self>,
-        key: Arc<str>,
-        sort: Sort,
-        add: impl FnOnce(&mut Active, &mut LinkedHashMap<Arc<str>, Instant>),
-    ) {
+    fn activate(self: &Arc<Self>, key: Arc<str>, sort: Sort, add: impl FnOnce(&mut Active, &mut Repeated)) {
         let mut table = lock(&self.table);
         let Table { active, repeated } = &mut *table;
         let active = active.entry(key).or_insert_with_key(|key| {
@@ -127,50 +127,65 @@ impl Keys {
 
     /// Changes an active key, and passivates it if that leaves it idle.
     fn update<T>(&self, key: &Arc<str>, change: impl FnOnce(&mut Active) -> T) -> T {
-        let mut table = lock(&self.table);
-        let active = table.active.get_mut(key).expect("a key is active while it has a driver or a turn");
-        let result = change(active);
+        self.update_with(key, |active, _| change(active))
+    }
+
+    fn update_with<T>(&self, key: &Arc<str>, change: impl FnOnce(&mut Active, &Repeated) -> T) -> T {
+        let Table { active: all, repeated } = &mut *lock(&self.table);
+        let active = all.get_mut(key).expect("a key is active while it has a driver or a turn");
+        let result = change(active, repeated);
         if !active.has_driver && !active.is_recovering && active.key.is_settled() {
-            let value = self.unload(active);
-            let idle = table.active.remove(key);
-            if table.active.is_empty() && self.shard.outlet.is_closed() {
+            self.unload(active);
+            all.remove(key);
+            if all.is_empty() && self.shard.outlet.is_closed() {
                 self.is_idle.notify_one();
             }
-            // A large value takes a while to drop.
-            drop(table);
-            drop((idle, value));
         }
         result
+    }
+
+    /// What the driver of a key is to do.
+    fn next(&self, key: &Arc<str>) -> Next<Box<Call>> {
+        self.update_with(key, |active, repeated| {
+            let mut next = active.key.next(active.ticket.is_some());
+            match &mut next {
+                Next::Turn(Work::Call(call))
+                    if call.header.attempt == Attempt::First && repeated.contains_key(&call.header.id) =>
+                {
+                    call.header.attempt = Attempt::Repeated;
+                }
+                Next::Stop => active.has_driver = false,
+                _ => {}
+            }
+            next
+        })
     }
 
     /// Gives the key its state, if the cache has it.
     fn load(&self, active: &mut Active) {
         if !active.key.knows_state()
-            && let Some(state) =
+            && let Some((state, value)) =
                 lock(&self.common.cache).take(&(self.shard.owner.number, active.lineage.key.clone()))
         {
-            active.key.load(state);
+            active.key.load(state, value);
         }
     }
 
     /// Moves the state of a settled key to the cache, and gives its room back.
-    fn unload(&self, active: &mut Active) -> Option<handler::Value> {
+    fn unload(&self, active: &mut Active) {
         let (state, value) = active.key.unload();
         active.share = None;
         // After a rejection, the state has changes that the row lacks. A missing row is not remembered, because a restore may be
         // about to load it.
         if let Some(state) = state.filter(|_| active.lineage.rejection.get().is_none()) {
-            lock(&self.common.cache).put((self.shard.owner.number, active.lineage.key.clone()), state);
+            lock(&self.common.cache).put((self.shard.owner.number, active.lineage.key.clone()), state, value);
         }
-        value
     }
 }
 
-fn note_repetition(repeated: &mut LinkedHashMap<Arc<str>, Instant>, header: &mut Header) {
-    match header.attempt {
-        Attempt::First if repeated.contains_key(&header.id) => header.attempt = Attempt::Repeated,
-        Attempt::Repeated => drop(repeated.insert(header.id.clone(), Instant::now())),
-        Attempt::First | Attempt::Once => {}
+fn note_repetition(repeated: &mut Repeated, header: &Header) {
+    if header.attempt == Attempt::Repeated {
+        repeated.insert(header.id.clone(), Instant::now());
     }
     while repeated.front().is_some_and(|(_, arrived)| arrived.elapsed() > KEEP_RECEIPT) {
         repeated.pop_front();
@@ -219,7 +234,7 @@ impl KeyedHandler for Keys {
         }
         let mut call = Box::new(Call::new(self.common.runner.variant(&inner), header, inner));
         self.activate(call.header.key.clone(), Sort::Call, |active, repeated| {
-            note_repetition(repeated, &mut call.header);
+            note_repetition(repeated, &call.header);
             if active.has_driver {
                 call.inner.queue();
             }

@@ -14,10 +14,7 @@ use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
+    sync::{Arc, atomic::Ordering::SeqCst},
     time::{Duration, SystemTime},
 };
 
@@ -90,7 +87,6 @@ pub struct Turn<E: Entity> {
     pub(super) call_id: Option<Arc<str>>,
     pub(super) sender: Option<(Arc<str>, Arc<str>)>,
     pub(super) effects: Effects,
-    pub(super) has_awaited_commit: AtomicBool,
 }
 
 impl<E: Entity> Turn<E> {
@@ -219,14 +215,14 @@ impl<E: Entity> Turn<E> {
     }
 
     /// Waits until all earlier turns of this key are committed. Await it before an effect outside of the database that depends
-    /// on the state. This turn can still fail or run again, so that effect needs an idempotency key. The first such wait of a turn
-    /// does not count towards its [timeout](crate::Host::turn_timeout).
+    /// on the state. This turn can still fail or run again, so that effect needs an idempotency key. A slow database
+    /// does not use up the turn's [timeout](crate::Host::turn_timeout).
     ///
     /// # Errors
     /// If those turns may not have been committed. Return the error.
     pub async fn committed(&self) -> Result<(), BoxError> {
         let Some(owner) = &self.owner else { return Ok(()) };
-        let _awaited = (!self.has_awaited_commit.swap(true, SeqCst)).then(|| Awaited::new(&self.lineage));
+        let _awaited = Awaited::new(&self.lineage);
         Ok(owner.confirm(&self.lineage).await?)
     }
 }
@@ -236,14 +232,14 @@ struct Awaited<'a>(&'a Lineage);
 
 impl<'a> Awaited<'a> {
     fn new(lineage: &'a Lineage) -> Self {
-        lineage.is_awaited.store(true, SeqCst);
+        lineage.awaited_by.fetch_add(1, SeqCst);
         Self(lineage)
     }
 }
 
 impl Drop for Awaited<'_> {
     fn drop(&mut self) {
-        self.0.is_awaited.store(false, SeqCst);
+        self.0.awaited_by.fetch_sub(1, SeqCst);
     }
 }
 

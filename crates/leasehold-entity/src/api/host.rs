@@ -38,6 +38,7 @@ impl Storage {
     /// Sets up this replica to serve the entities of type `E`. Each turn can use `shared`.
     pub fn host<E: Entity>(&self, shared: E::Shared) -> Host<E> {
         let settings = Settings {
+            kind: E::KIND,
             max_cached: 100_000,
             max_cached_bytes: 256 << 20,
             passivate_after: Duration::from_mins(2),
@@ -60,7 +61,8 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// The same in bytes of keys and JSON. Each entity needs about 250 bytes more. Default: 256 MiB.
+    /// The same in bytes of keys and JSON. Each entity needs about 250 bytes more. Default: 256 MiB. What the states leave free
+    /// keeps those of 1 KiB or more also as values, each of which counts as twice its JSON.
     ///
     /// The entities that have work share this memory, and 16 MiB more. Idle ones give way to them. One with work counts as three
     /// times its JSON and 8 KiB, and with the messages that it has read. Calls, messages, timers and alarms can each take half of
@@ -134,7 +136,7 @@ impl<E: Entity> Host<E> {
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, shared, settings, tasks } = self;
         extension::check(network, shards.node())?;
-        let layout = check_settings(E::KIND, &settings, &shards)?;
+        let layout = check_settings(&settings, &shards)?;
         check_tasks(&tasks).map_err(StorageError::Config)?;
         layout.check(shards.node().store()).await?;
         storage.backend.find_messages().await.map_err(StorageError::from)?;
@@ -155,8 +157,7 @@ impl<E: Entity> Host<E> {
         })));
         let on = (shards.node(), extension::Hints::of(network));
         let of_process = (storage.backend.clone(), storage.probation.clone(), lease_store.clone());
-        let common =
-            Common::new(Kind::new(E::KIND, of_process, settings, layout.clone(), on, announced), runner);
+        let common = Common::new(Kind::new(of_process, settings, layout.clone(), on, announced), runner);
 
         let (unfit, database) = (storage.backend.health.unfit.subscribe(), storage.database().clone());
         let shards = shards.warm_up(move |_| {
@@ -181,7 +182,8 @@ impl<E: Entity> Host<E> {
     }
 }
 
-fn check_settings(kind: &str, settings: &Settings, shards: &ShardsBuilder) -> Result<Layout, ServeError> {
+fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout, ServeError> {
+    let kind = settings.kind;
     let refuse = |why: String| Err(StorageError::Config(why).into());
     let (count, replacing) = (shards.count().unwrap_or_default(), settings.replacing.as_deref());
     check_name("kind", kind).and_then(|()| check_count(count)).map_err(StorageError::Config)?;

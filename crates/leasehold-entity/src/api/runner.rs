@@ -139,8 +139,7 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
     let before = serde_json::to_writer(&mut before, &entity).ok().map(|()| before);
 
     let (setup, owner, lineage) = (setup.clone(), owner.cloned(), lineage.clone());
-    let (effects, has_awaited_commit) = Default::default();
-    let mut turn = Turn::<E> { setup, owner, lineage, call_id, sender, effects, has_awaited_commit };
+    let mut turn = Turn::<E> { setup, owner, lineage, call_id, sender, effects: Effects::default() };
     let handled = match request {
         Some(request) => entity.handle(request, &mut turn).await,
         None => entity.alarm(&mut turn).await,

@@ -7,7 +7,7 @@ use crate::{
 };
 use std::sync::{
     Arc, Mutex, OnceLock,
-    atomic::{AtomicBool, Ordering::SeqCst},
+    atomic::{AtomicBool, AtomicU32, Ordering::SeqCst},
 };
 use tokio::time::Instant;
 use tracing::Span;
@@ -25,8 +25,8 @@ pub(crate) struct Lineage {
     is_blamed: AtomicBool,
     /// Why the latest read of its rows has failed.
     pub(crate) read_error: Mutex<Option<String>>,
-    /// Set while a handler waits for these changes.
-    pub(crate) is_awaited: AtomicBool,
+    /// How many waits of a handler there are for these changes.
+    pub(crate) awaited_by: AtomicU32,
 }
 
 #[derive(Clone)]
@@ -38,8 +38,12 @@ pub(crate) struct Rejection {
 
 impl Lineage {
     pub(crate) fn new(key: Arc<str>, sort: Sort) -> Arc<Self> {
-        let (rejection, is_blamed, read_error, is_awaited) = Default::default();
-        Arc::new(Self { key, sort, rejection, is_blamed, read_error, is_awaited })
+        let (rejection, is_blamed, read_error, awaited_by) = Default::default();
+        Arc::new(Self { key, sort, rejection, is_blamed, read_error, awaited_by })
+    }
+
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.awaited_by.load(SeqCst) > 0
     }
 
     /// Each rejected change asks this when it ends. Only the first one, which is the cause, gets the rejection.
@@ -143,7 +147,7 @@ impl Drop for Change {
             && let Some((done, room)) = self.pending.take()
         {
             self.owner.end(StorageError::Database("the task that commits has panicked".into()));
-            self.owner.queue(&self.lineage, Writes::default(), Some(room), Span::none(), done);
+            self.owner.submit(&self.lineage, Writes::default(), Some(room), Span::none(), done);
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{
     Backend, Lineage, Sort, Writes,
-    change::{CHANGE_BYTES, Change, Done},
+    change::{CHANGE_BYTES, Change},
     health::RUNTIME_ENDED,
     queue::Item,
     room::{Party, Share},
@@ -114,22 +114,11 @@ impl Owner {
         span: Span,
         done: impl FnOnce(Result<(), StorageError>) + Send + Sync + 'static,
     ) {
-        self.queue(lineage, writes, room, span, Box::new(done));
-    }
-
-    pub(super) fn queue(
-        self: &Arc<Self>,
-        lineage: &Arc<Lineage>,
-        writes: Writes,
-        room: Option<Share>,
-        span: Span,
-        done: Done,
-    ) {
         let bytes = writes.bytes();
         let charge = || self.backend.uncommitted.charge(Party::new(self.number, lineage.sort, bytes), bytes);
         let mut room = room.unwrap_or_else(charge);
         room.resize(bytes);
-        let change = Change::new(self.clone(), lineage.clone(), writes, span, (done, room));
+        let change = Change::new(self.clone(), lineage.clone(), writes, span, (Box::new(done), room));
         if let Err(unsent) = self.backend.changes.send(change) {
             self.end(runtime_ended());
             unsent.0.give_up();

@@ -153,6 +153,14 @@ impl Share {
         self.bytes
     }
 
+    /// Whether the room has been overdrawn since this was granted, and its party has other shares to go on with.
+    pub(crate) fn is_overdrawn(&self) -> bool {
+        let has_others = || {
+            lock(&self.room.ledger).parties.get(&self.party).is_some_and(|account| account.held > self.bytes)
+        };
+        self.room.held() > self.room.size && has_others()
+    }
+
     /// Whether others of its party wait.
     pub(crate) fn is_wanted(&self) -> bool {
         lock(&self.room.ledger).parties.get(&self.party).is_some_and(|account| !account.line.is_empty())

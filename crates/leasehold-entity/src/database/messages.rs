@@ -107,15 +107,18 @@ pub(crate) enum Due {
     /// Counted from the commit.
     After(Duration),
     At(SystemTime),
+    /// It is a dead letter.
+    Never,
 }
 
 impl Due {
     /// Whether it is a time since 1970, and its milliseconds.
-    pub(super) fn millis(self) -> (bool, i64) {
+    pub(super) fn millis(self) -> (bool, Option<i64>) {
         match self {
-            Self::After(delay) => (false, super::millis(delay)),
+            Self::After(delay) => (false, Some(super::millis(delay))),
+            Self::Never => (false, None),
             Self::At(time) => {
-                (true, super::millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()))
+                (true, Some(super::millis(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())))
             }
         }
     }
@@ -123,6 +126,7 @@ impl Due {
     pub(crate) fn delay(self, now: SystemTime) -> Duration {
         match self {
             Self::After(delay) => delay,
+            Self::Never => Duration::MAX,
             Self::At(time) => time.duration_since(now).unwrap_or_default(),
         }
     }

@@ -38,7 +38,8 @@ macro_rules! messages {
         concat!(
             $before,
             " id, key, name, task, sender_kind, sender_key, CAST(@millis(sent_at) AS bigint) AS sent,
-            CAST(@millis(due_at) AS bigint) AS due, failures, error, body ",
+            CAST(@millis(due_at) AS bigint) AS due, failures,
+            coalesce(error, CASE WHEN name = '' THEN trim(body, '\"') END), body ",
             $after
         )
     };

@@ -3,6 +3,7 @@
 //! Each entry belongs to one term, so a shard that comes back reads its entities again. The entries of ended terms are never
 //! used, and so are the first to go.
 
+use super::handler::Value;
 use crate::{commit::room::Room, database::State, shard::Settings};
 use hashlink::LinkedHashMap;
 use std::{sync::Arc, time::Duration};
@@ -10,6 +11,11 @@ use tokio::time::Instant;
 
 /// The number of a term in this process, and a key.
 type CacheKey = (u64, Arc<str>);
+
+/// For a smaller state, a value would cost more memory than it saves time.
+const LEAST_WITH_VALUE: usize = 1 << 10;
+/// A value counts as so many times its JSON.
+const VALUE_FACTOR: usize = 2;
 
 pub(super) struct Cache {
     most_entities: usize,
@@ -21,6 +27,9 @@ pub(super) struct Cache {
     /// The least recently used first.
     entries: LinkedHashMap<CacheKey, (State, Instant)>,
     bytes: usize,
+    /// Of some of these states, with what each counts as. They use only memory that the states leave free.
+    values: LinkedHashMap<CacheKey, (Value, usize)>,
+    value_bytes: usize,
 }
 
 impl Cache {
@@ -33,18 +42,23 @@ impl Cache {
             most_idle: settings.passivate_after,
             entries: LinkedHashMap::new(),
             bytes: 0,
+            values: LinkedHashMap::new(),
+            value_bytes: 0,
         }
     }
 
-    pub(super) fn take(&mut self, key: &CacheKey) -> Option<State> {
-        let state = self.entries.remove(key).map(|(state, _)| state);
-        self.bytes -= state.as_ref().map_or(0, |state| size(key, state));
+    pub(super) fn take(&mut self, key: &CacheKey) -> Option<(State, Option<Value>)> {
+        let taken = self.remove(key);
         self.fit();
-        state
+        taken
     }
 
     /// The key must not be in the cache.
-    pub(super) fn put(&mut self, key: CacheKey, state: State) {
+    pub(super) fn put(&mut self, key: CacheKey, state: State, value: Option<Value>) {
+        if let Some(value) = value.filter(|_| state.json.len() >= LEAST_WITH_VALUE) {
+            self.value_bytes += VALUE_FACTOR * state.json.len();
+            self.values.insert(key.clone(), (value, VALUE_FACTOR * state.json.len()));
+        }
         self.bytes += size(&key, &state);
         self.entries.insert(key, (state, Instant::now()));
         self.fit();
@@ -61,15 +75,29 @@ impl Cache {
 
     fn fit(&mut self) {
         let most_bytes = self.most_bytes.min(self.memory.saturating_sub(self.room.held()));
+        while self.bytes + self.value_bytes > most_bytes
+            && let Some((_, (_, bytes))) = self.values.pop_front()
+        {
+            self.value_bytes -= bytes;
+        }
         while self.entries.len() > self.most_entities || self.bytes > most_bytes {
             self.evict();
         }
     }
 
     fn evict(&mut self) {
-        if let Some((key, (state, _))) = self.entries.pop_front() {
-            self.bytes -= size(&key, &state);
+        if let Some(key) = self.entries.front().map(|(key, _)| key.clone()) {
+            self.remove(&key);
         }
+    }
+
+    fn remove(&mut self, key: &CacheKey) -> Option<(State, Option<Value>)> {
+        let (state, _) = self.entries.remove(key)?;
+        let (value, value_bytes) =
+            (state.json.len() >= LEAST_WITH_VALUE).then(|| self.values.remove(key)).flatten().unzip();
+        self.bytes -= size(key, &state);
+        self.value_bytes -= value_bytes.unwrap_or(0);
+        Some((state, value))
     }
 }
 

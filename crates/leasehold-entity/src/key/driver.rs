@@ -28,7 +28,7 @@ use std::{
     pin::pin,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed, Ordering::SeqCst},
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
     task::Poll,
     time::Duration,
@@ -63,15 +63,10 @@ impl Driver {
     }
 
     pub(super) async fn run(mut self) {
-        let next = |active: &mut Active| {
-            let next = active.key.next(active.ticket.is_some());
-            active.has_driver = !matches!(next, Next::Stop);
-            next
-        };
         let mut pauses = None;
         loop {
             // Boxed, because each active key has this future, and an allocator is much slower above 1 KiB.
-            match self.update(next) {
+            match self.keys.next(&self.lineage.key) {
                 Next::Turn(work) => Box::pin(self.turn(work)).await,
                 Next::ReadPage => Box::pin(self.read_page()).await,
                 Next::ClosePage(rest) => self.close_page(rest),
@@ -86,32 +81,33 @@ impl Driver {
         }
     }
 
-    /// Each turn is either submitted or refused, and nothing is awaited between its end and that.
+    /// Each turn is submitted, refused or put off, and nothing is awaited between its end and that.
     async fn turn(&mut self, mut work: Work) {
         let (span, suspect) = (self.span(&work), self.suspect(&work));
         match self.attempt(&mut work, suspect.as_ref(), &span).await {
-            Ok(ended) => self.submit(work, ended, suspect, span),
-            Err(reason) => match work {
-                Work::Call(call) => call.inner.refuse(reason),
-                Work::Row(row) => self.update(|active| active.key.skip(&row, reason == Reason::Overloaded)),
+            Ok(Some(ended)) => self.submit(work, ended, suspect, span),
+            other => match (work, other.err()) {
+                (Work::Call(call), Some(reason)) => call.inner.refuse(reason),
+                (Work::Call(call), None) => self.update(|active| active.key.put_back(call)),
+                (Work::Row(row), reason) => self.update(|active| active.key.skip(&row, reason.is_none())),
             },
         }
     }
 
-    /// After an error, it is as if the turn had not begun.
+    /// After an error, it is as if the turn had not begun. `None` if it is to wait in line again, so that others can pass.
     async fn attempt(
         &mut self,
         work: &mut Work,
         suspect: Option<&Suspect>,
         span: &Span,
-    ) -> Result<Ended, Reason> {
+    ) -> Result<Option<Ended>, Reason> {
         self.preparing = work.call().map(|call| call.timing);
         let prepared = self
             .wait(pin!(self.prepare(work, suspect)), || self.refusal(work))
             .instrument(span.clone())
             .await;
         self.preparing = None;
-        let (known, pass) = prepared.flatten()?;
+        let Some((known, pass)) = prepared.flatten()? else { return Ok(None) };
         self.refusal(work).map_or(Ok(()), Err)?;
         match work {
             Work::Call(call) => call.inner.admit(),
@@ -120,14 +116,14 @@ impl Driver {
         if let Some(ending) = known {
             let outcome = if matches!(ending, Ending::Repeated(Ok(_))) { "repeated" } else { "failed" };
             self.report(work, span, outcome, Duration::ZERO);
-            return Ok(Ended { ending, took: Duration::ZERO, room: Some(pass.room) });
+            return Ok(Some(Ended { ending, took: Duration::ZERO, room: Some(pass.room) }));
         }
 
         let (began, is_held) = (Instant::now(), AtomicBool::new(false));
         let handled = pin!(self.handle(work, pass, suspect, &is_held, span));
         let ended = self.wait(handled, self.cut(work, &is_held)).instrument(span.clone()).await.flatten();
         self.report_end(work, &ended, span, began);
-        ended
+        ended.map(Some)
     }
 
     /// Runs the handler. Each step needs a pass, so that what it writes has room before it exists.
@@ -159,12 +155,12 @@ impl Driver {
             }
             drop(pass);
             self.page.iter().for_each(|page| page.ticket.step_aside());
-            if let Err(why) = Box::pin(steps.until_ready(|| self.lineage.is_awaited.load(SeqCst))).await {
+            if let Err(why) = Box::pin(steps.until_ready(|| self.lineage.is_awaited())).await {
                 break (Err(turn_error(why).into()), None);
             }
             lane = common.later_steps.lane(bytes);
             is_held.store(true, Relaxed);
-            pass = Box::pin(self.pass(work, bytes, lane, suspect)).await;
+            pass = Box::pin(self.later_pass(work, bytes, lane, suspect)).await;
             is_held.store(false, Relaxed);
         };
         is_held.store(true, Relaxed);
@@ -212,8 +208,11 @@ impl Driver {
         if let Work::Row(row) = &work {
             after_commit::log_ending(shard, row, &ending);
         }
-        let Submission { writes, events, answer } =
-            self.update(|active| active.key.submit(&work, ending, took, &shard.kind.settings));
+        let Submission { writes, events, answer } = self.update(|active| {
+            let submission = active.key.submit(&work, ending, took, &shard.kind.settings);
+            active.grow_share();
+            submission
+        });
         // A crash before the commit must find the verdict still there.
         let convict = suspect.and_then(|suspect| {
             if is_set_aside {

@@ -1,7 +1,8 @@
 //! One key, as a pure state machine: it has no clock, no lock and no I/O. It owns the state, its value, the receipts and the page.
 //!
-//! **Only [`Key::submit`] lets a turn change anything.** Until then, a turn can be dropped at any point, and leaves no trace. The other
-//! methods choose the next work, take in what the database has, or forget what can be read again.
+//! **Only [`Key::submit`] lets a turn change the state, or have any other effect.** Until then, a turn can be dropped at any point. The
+//! other methods choose the next work, take in what the database has, or forget what can be read again. The [parent module](super)
+//! explains room, pages and allowances.
 
 use super::{
     handler::{Outcome, Value},
@@ -137,7 +138,7 @@ impl<C: Queued> Key<C> {
                         page.hold_messages(is_dead);
                     }
                 }
-                of_row(&self.name, row, ending, settings.max_failures)
+                of_row(&self.name, row, ending, settings)
             }
         };
         let Writes { state, alarm, receipt, mail, .. } = &submission.writes;
@@ -227,7 +228,7 @@ fn of_call(
 }
 
 /// The same for a row, which goes with its turn.
-fn of_row(key: &str, row: &Message, ending: Ending, max_failures: u32) -> (Submission, Option<Value>) {
+fn of_row(key: &str, row: &Message, ending: Ending, settings: &Settings) -> (Submission, Option<Value>) {
     let writes = match ending {
         Ending::Done(mut outcome) => {
             if row.is_set_alarm() {
@@ -239,8 +240,8 @@ fn of_row(key: &str, row: &Message, ending: Ending, max_failures: u32) -> (Submi
             }
             return with_effects(key, outcome, None);
         }
-        Ending::Failed { error, .. } => row::failure(key, row, &error, max_failures),
-        Ending::SetAside(cause) => row::dead_letter(key, row, &cause),
+        Ending::Failed { error, .. } => row::failure(key, row, &error, settings.max_failures),
+        Ending::SetAside(cause) => row::dead_letter(settings.kind, key, row, &cause),
         Ending::Repeated(_) => Writes::default(),
     };
     without_effect(writes, Ok(Bytes::new()))
@@ -287,6 +288,11 @@ impl<C: Queued> Key<C> {
 
     pub(super) fn queue(&mut self, call: C) {
         self.calls.push_back(call);
+    }
+
+    /// Takes back a call that was parked before its turn could begin.
+    pub(super) fn put_back(&mut self, call: C) {
+        self.calls.push_front(call);
     }
 
     /// Passes each queued call to `keep`, which returns it if it is to stay.
@@ -365,8 +371,8 @@ impl<C: Queued> Key<C> {
     }
 
     /// Takes a committed state from the cache.
-    pub(super) fn load(&mut self, state: State) {
-        self.state = Some(Some(state));
+    pub(super) fn load(&mut self, state: State, value: Option<Value>) {
+        (self.state, self.value) = (Some(Some(state)), value);
     }
 
     /// Forgets the state and the page, so that they need no room. The key must be settled.
@@ -405,7 +411,7 @@ impl<C: Queued> Key<C> {
         for answer in answers {
             match answer {
                 (Table::State, Some(Record::TooLarge(bytes))) => self.expect_state(bytes),
-                (Table::State, Some(Record::State(state))) => self.load(state),
+                (Table::State, Some(Record::State(state))) => self.load(state, None),
                 (Table::State, _) => self.state = Some(None),
                 (Table::Receipt(id), Some(Record::TooLarge(bytes))) => {
                     self.large_receipt =

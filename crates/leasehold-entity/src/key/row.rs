@@ -4,11 +4,11 @@ use crate::{
     commit::Writes,
     database::{
         Alarm,
-        messages::{Mail, Message, Update},
+        messages::{Due, Mail, Message, NewMessage, Update},
         slot_of,
     },
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
 /// Work whose runs have so often ended with their process pauses as after failures, although it may be innocent.
@@ -33,8 +33,26 @@ pub(super) fn failure(key: &str, row: &Message, error: &str, max_failures: u32) 
     move_row(key, row, row.failures.saturating_add(1), error, pause)
 }
 
-pub(super) fn dead_letter(key: &str, row: &Message, error: &str) -> Writes {
-    move_row(key, row, row.failures.saturating_add(1), error, None)
+pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &str) -> Writes {
+    let mut writes = move_row(key, row, row.failures.saturating_add(1), error, None);
+    if row.is_set_alarm() {
+        // The table of alarms has no dead letters, so one among the messages stands for it. A new row has no error, but a body.
+        let (name, body) =
+            (Arc::<str>::from(""), serde_json::Value::from(format!("the alarm: {error}")).to_string().into());
+        let (cancelled, name, slot) = (vec![name.clone()], Some(name), slot_of(key));
+        let sent = vec![NewMessage {
+            kind,
+            key: key.into(),
+            slot,
+            name,
+            task: None,
+            version: 0,
+            body,
+            due: Due::Never,
+        }];
+        writes.mail = Some(Mail { cancelled, sent, ..Mail::default() }.into());
+    }
+    writes
 }
 
 /// To be committed before the run, so that one more crash finds the row put off.

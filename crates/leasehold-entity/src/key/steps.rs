@@ -19,6 +19,8 @@ use tokio::{
 
 /// A wait is counted in such slices. A pause of the process counts as only one.
 const SLICE: Duration = Duration::from_secs(1);
+/// What a slice counts as at most while the code waits for the database. With nothing, a loop of such waits would never end.
+const EXCUSED_SLICE: Duration = Duration::from_millis(2);
 
 pub(super) struct Steps<'a, T> {
     code: BoxFuture<'a, T>,
@@ -54,7 +56,7 @@ impl<'a, T> Steps<'a, T> {
         polled
     }
 
-    /// Waits until the code can go on, and fails if its time is up before. Time does not count while it `waits_for_us`.
+    /// Waits until the code can go on, and fails if its time is up before. Time hardly counts while it `waits_for_us`.
     pub(super) async fn until_ready(&mut self, waits_for_us: impl Fn() -> bool) -> Result<(), String> {
         let signal = &*self.signal;
         // Code that wakes itself must not keep the thread.
@@ -62,16 +64,14 @@ impl<'a, T> Steps<'a, T> {
             yield_now().await;
         }
         while self.spent < self.limit {
-            let (began, slice, counts) =
-                (Instant::now(), SLICE.min(self.limit - self.spent), !waits_for_us());
+            let (began, slice) = (Instant::now(), SLICE.min(self.limit - self.spent));
+            let most = if waits_for_us() { EXCUSED_SLICE } else { slice };
             let is_set = poll_fn(|cx| {
                 signal.task.register(cx.waker());
                 if signal.is_set.load(SeqCst) { Poll::Ready(()) } else { Poll::Pending }
             });
             let is_ready = timeout(slice, is_set).await.is_ok();
-            if counts {
-                self.spent += began.elapsed().min(slice);
-            }
+            self.spent += began.elapsed().min(most);
             if is_ready {
                 return Ok(());
             }

@@ -76,7 +76,7 @@ impl TaskRun {
         let (Self { key, row, .. }, shard) = (&self, &*keys.shard);
         if let Some(cause) = suspect.as_ref().and_then(Suspect::verdict) {
             log_set_aside(shard, row, &cause);
-            let written = self.commit(|| row::dead_letter(key, row, &cause)).await;
+            let written = self.commit(|| row::dead_letter(shard.kind.settings.kind, key, row, &cause)).await;
             suspect.filter(|_| written.is_ok()).into_iter().for_each(Suspect::clear);
             return false;
         }

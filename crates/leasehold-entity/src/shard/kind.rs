@@ -30,6 +30,7 @@ const SPARE_BYTES: usize = 16 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Settings {
+    pub(crate) kind: &'static str,
     pub(crate) max_cached: usize,
     pub(crate) max_cached_bytes: usize,
     pub(crate) passivate_after: Duration,
@@ -76,7 +77,6 @@ pub(crate) struct Kind {
 impl Kind {
     /// The `announced` entries end with the kind.
     pub(crate) fn new(
-        name: &str,
         (backend, probation, lease_store): (Arc<Backend>, Probation, Arc<LeaseStore>),
         settings: Settings,
         layout: Layout,
@@ -92,7 +92,7 @@ impl Kind {
             }
         };
         Arc::new(Self {
-            name: name.into(),
+            name: settings.kind.into(),
             instruments: Instruments::of(node),
             room: Room::new(settings.memory()),
             places: Places::new(settings.max_running_tasks, settings.task_types, &due),

@@ -149,7 +149,7 @@ impl Places {
         let mut tasks = mail.sent.iter().filter_map(|new| new.task.as_ref()).peekable();
         if tasks.peek().is_some() {
             self.change(|ledger| {
-                tasks.for_each(|(task, _)| _ = ledger.add(task, key.clone(), MAX_WAITING / 2))
+                tasks.for_each(|(task, _)| _ = ledger.add(task, key.clone(), MAX_WAITING / 2));
             });
         }
     }

@@ -32,6 +32,8 @@ const CRASHES: i64 = 4;
 const TOGETHER: usize = 16;
 /// The pause after a lone step, as a multiple of its time.
 const REST: u32 = 19;
+/// Otherwise one stall of the database would stop them for minutes.
+const LONGEST_REST: Duration = Duration::from_secs(3);
 /// The first lone step waits for up to this time. Whatever ends a process just after its start must not fall into it each time.
 const FIRST_STEP_WITHIN: Duration = Duration::from_secs(1);
 
@@ -64,7 +66,9 @@ struct Survey {
     probation: Probation,
     kind: Arc<str>,
     follows_crash: bool,
-    listed: Mutex<HashMap<Arc<str>, Mark>>,
+    /// With how old each was when the survey began.
+    listed: Mutex<HashMap<Arc<str>, (Mark, Duration)>>,
+    began: Instant,
 }
 
 /// One run of suspect work. If it is dropped before it is [cleared](Self::clear), its mark is as it was before.
@@ -88,10 +92,11 @@ impl Probation {
 
     /// Without the table, nothing is suspect. Work must not wait for this safeguard.
     pub(super) async fn survey(&self, backend: &Backend, kind: &Arc<str>, follows_crash: bool) -> Suspects {
+        let began = Instant::now();
         match listed(&*backend.database, kind).await {
             Ok(listed) => {
                 let (probation, kind, listed) = (self.clone(), kind.clone(), listed.into());
-                Suspects(Some(Arc::new(Survey { probation, kind, follows_crash, listed })))
+                Suspects(Some(Arc::new(Survey { probation, kind, follows_crash, listed, began })))
             }
             Err(fault) => {
                 // The start has warned of earlier tables.
@@ -104,8 +109,11 @@ impl Probation {
     }
 }
 
-async fn listed(database: &dyn Database, kind: &Arc<str>) -> Result<HashMap<Arc<str>, Mark>, Fault> {
-    const LIST: &str = "SELECT work, crashes, interruptions FROM @suspect WHERE kind = $1";
+async fn listed(
+    database: &dyn Database,
+    kind: &Arc<str>,
+) -> Result<HashMap<Arc<str>, (Mark, Duration)>, Fault> {
+    const LIST: &str = "SELECT work, crashes, interruptions, CAST(@millis(@now) - @millis(marked_at) AS bigint) FROM @suspect WHERE kind = $1";
     // Those of work that was cancelled or erased.
     const FORGET: &str =
         "DELETE FROM @suspect WHERE kind = $1 AND @millis(marked_at) < @millis(@now) - 86400000";
@@ -114,10 +122,10 @@ async fn listed(database: &dyn Database, kind: &Arc<str>) -> Result<HashMap<Arc<
         database.query(FORGET, &[kind]).await?;
     }
     let read = |row: Vec<String>| {
-        let [work, crashes, interruptions] = row.try_into().ok()?;
+        let [work, crashes, interruptions, age] = row.try_into().ok()?;
         let (crashes, interruptions) = (crashes.parse().ok()?, interruptions.parse().ok()?);
         let mark = Mark { kind: kind.clone(), work: work.into(), crashes, interruptions };
-        Some((mark.work.clone(), mark))
+        Some((mark.work.clone(), (mark, Duration::from_millis(age.parse().unwrap_or(0)))))
     };
     Ok(rows.into_iter().filter_map(read).collect())
 }
@@ -126,7 +134,7 @@ impl Suspects {
     /// `may_have_run` says whether the term before this one could have been running the row at its end.
     pub(crate) fn of(&self, key: &str, row: &Message, may_have_run: bool) -> Option<Suspect> {
         let survey = self.0.as_ref()?;
-        let (is_new, listed) = (survey.follows_crash && may_have_run, lock(&survey.listed));
+        let (is_new, mut listed) = (survey.follows_crash && may_have_run, lock(&survey.listed));
         if !is_new && listed.is_empty() {
             return None;
         }
@@ -141,7 +149,16 @@ impl Suspects {
                 interruptions: 0,
             })
         };
-        let before = listed.get(&*work).cloned().or_else(new)?;
+        // An alarm that a turn has set since the mark is another one. Rows have ids instead.
+        let is_another = |age: &Duration| {
+            row.is_set_alarm() && row.failures == 0 && row.late < *age + survey.began.elapsed()
+        };
+        if listed.get(&*work).is_some_and(|(_, age)| is_another(age))
+            && let Some((mark, _)) = listed.remove(&*work)
+        {
+            let _ = survey.probation.0.send(Request::End(Mark { interruptions: 0, ..mark }));
+        }
+        let before = listed.get(&*work).map(|(mark, _)| mark.clone()).or_else(new)?;
         Some(Suspect { survey: survey.clone(), before, has_begun: false.into(), is_cleared: false })
     }
 }
@@ -215,8 +232,8 @@ impl Rounds {
                 let began = Instant::now();
                 self.step(database, lone).await;
                 self.write(database).await;
-                self.rests_until =
-                    Some(Instant::now() + began.elapsed().max(Duration::from_millis(1)) * REST);
+                let rest = (began.elapsed().max(Duration::from_millis(1)) * REST).min(LONGEST_REST);
+                self.rests_until = Some(Instant::now() + rest);
                 continue;
             }
             let group = take_open(&mut self.together, TOGETHER);

@@ -1,7 +1,10 @@
 //! Work that ends its process is set aside, with real processes and databases. The test cluster has the other triggers, and the kills.
 
-use crate::cluster::{Cluster, MINUTE, SECOND, network, on_both};
-use leasehold::{BoxError, Node};
+use crate::{
+    cart,
+    cluster::{Cluster, MINUTE, SECOND, items, network, on_both},
+};
+use leasehold::{BoxError, Node, store::format::checksum};
 use leasehold_entity::{
     Entity, Run, Storage, Task, Turn,
     extension::admin::{Action, Admin, DeadLetters},
@@ -9,12 +12,15 @@ use leasehold_entity::{
 use leasehold_service::protocol;
 use leasehold_testkit::{
     process::{Process, is_role},
-    steps::eventually_beside,
+    steps::{eventually, eventually_beside},
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-on_both!(a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dead_letters);
+on_both!(
+    a_new_alarm_does_not_inherit_the_crashes_of_the_one_that_it_has_replaced,
+    a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dead_letters
+);
 
 const ROLE: &str = "crashes::role_of_replica";
 const DATABASE: &str = "TEST_DATABASE";
@@ -138,4 +144,20 @@ async fn a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dea
     let _mended = start(&[(IS_MENDED, "")]);
     admin.dead_letters(&all, Action::Revive, None, 9).await.unwrap();
     cluster.until(states, "alarm|3\nmessage|3\nother|4\ntask|3\ntimer|3").await;
+}
+
+async fn a_new_alarm_does_not_inherit_the_crashes_of_the_one_that_it_has_replaced(cluster: Cluster) {
+    cluster.storage().await;
+    let now = if cluster.url().starts_with("sqlite") {
+        "1000 * (unixepoch() - 1)"
+    } else {
+        "now() - interval '1 s'"
+    };
+    cluster
+        .sql(&format!("INSERT INTO @suspect VALUES ('cart', 'alarm {:08x}', 4, 4, {now})", checksum("ada")));
+    let a = cluster.replica("a").await;
+    let ada = a.carts.key("ada");
+    ada.tell(cart::Msg::SetAlarm(Duration::ZERO, Vec::new())).await.unwrap();
+    eventually("the alarm has run", async || items(&ada).await == ["alarm"]).await;
+    cluster.until("SELECT count(*) FROM @suspect", "0").await;
 }

@@ -6,7 +6,10 @@ use leasehold::{
     BoxError, Node,
     shards::{Layout, Shards},
 };
-use leasehold_entity::{Entities, Entity, Turn};
+use leasehold_entity::{
+    Entities, Entity, Turn,
+    extension::{Fate, intercept},
+};
 use leasehold_service::{CallError, Network, Reason, Reply, Transport, call, protocol};
 use leasehold_testkit::{
     faults::{Direction, Proxy},
@@ -16,11 +19,13 @@ use leasehold_testkit::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
+    future::pending,
     net::{Ipv4Addr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    time::Duration,
 };
 use tokio::time::sleep;
 
@@ -37,8 +42,11 @@ enum Msg {
     /// Waits a little, and answers with the size of the state.
     Size(Reply<usize>),
     Take,
+    /// Sends a large message, from a small state.
+    Send,
     /// Waits a little if it is told to, and answers with a large value.
     Get(bool, Reply<String>),
+    Drop(String),
 }
 protocol!(Msg, name = "blob");
 
@@ -60,12 +68,14 @@ impl Entity for Blob {
     type Shared = Arc<AtomicUsize>;
 
     async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
-        if !matches!(message, Msg::Get(false, _)) {
+        if !matches!(message, Msg::Get(false, _) | Msg::Send) {
             sleep(SECOND / 20).await;
         }
         match message {
             Msg::Size(reply) => reply.send(self.filling.len()),
             Msg::Take => {}
+            Msg::Send => turn.send::<Self>("nobody", Msg::Drop("x".repeat(VALUE))),
+            Msg::Drop(_) => pending().await,
             Msg::Get(_, reply) => reply.send("x".repeat(REPLY)),
         }
         turn.shared().fetch_add(1, SeqCst);
@@ -149,6 +159,28 @@ async fn role_of_loaded() {
         leasehold_testkit::steps::eventually_beside("messages are handled", || waiting() < left).await;
     }
     assert!(peak() - before < CACHE + (64 << 20), "it has grown by {} MiB", (peak() - before) >> 20);
+}
+
+/// The turns are costly, so they take their room, and then wait for the runtime.
+#[tokio::test]
+async fn turns_that_write_much_more_than_their_states_wait_for_a_database_that_stalls() {
+    let (cluster, turns) = (Cluster::memory().await, Arc::<AtomicUsize>::default());
+    let seen = turns.clone();
+    let storage = intercept(&cluster.storage().await, move |request| {
+        let takes = if request.carries.receipt && seen.load(SeqCst) > 1 { MINUTE } else { Duration::ZERO };
+        Fate { runs_after: Some(takes), answers_after: takes, failure: None }
+    });
+    let (node, host) = (cluster.node("a").await, storage.host::<Blob>(turns.clone()));
+    let network = crate::cluster::network(&node).await;
+    let _shards = host.serve(&network, group(&node, "blobs", 4)).await.unwrap();
+    let blobs = Entities::<Msg>::new(&network, "blobs", 4).unwrap();
+    blobs.key("first").tell(Msg::Send).await.unwrap();
+    let calls = join_all(
+        (0..400).map(async |key| blobs.key(key.to_string()).timeout(6 * SECOND).tell(Msg::Send).await),
+    )
+    .await;
+    assert!(calls.iter().all(Result::is_err));
+    assert!(turns.load(SeqCst) * VALUE < 18 << 20, "{} turns", turns.load(SeqCst));
 }
 
 #[tokio::test]

@@ -43,7 +43,10 @@ async fn the_wait_for_a_slow_database_is_not_the_time_of_a_handler() {
             .await;
     let _other = Agents::with::<true>(&cluster, "b", &world, |host| host).await;
     *trouble.lock().unwrap() = Some((Verb::Commit, 3 * SECOND, None));
-    agents.tell("x", [send("y", [note(1)]), send("y", [Step::AwaitCommit, note(2)])]).await.unwrap();
+    agents
+        .tell("x", [send("y", [note(1)]), send("y", [Step::AwaitCommit, Step::AwaitCommit, note(2)])])
+        .await
+        .unwrap();
     agents.until("y", &["1", "2"]).await;
 
     // The first message to a kind asks whether that exists.

@@ -69,8 +69,8 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS TEXT), ?, ?, ?, ?)";
         let due_at = match new.due.millis() {
             (true, time) => time,
-            (false, 0) => now - 1,
-            (false, delay) => now + delay,
+            (false, Some(0)) => Some(now - 1),
+            (false, delay) => delay.map(|delay| now + delay),
         };
         let (task, task_id) = new.task.as_ref().map(|(task, id)| (task, id)).unzip();
         let (to, name) = (&*new.key, new.name.as_deref());

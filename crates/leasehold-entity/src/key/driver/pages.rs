@@ -10,7 +10,7 @@ use crate::{
         messages::{Message, PAGE_ROWS, PageRead, Rows},
         slot_of,
     },
-    key::{page::Rest, task_run},
+    key::{after_commit::log_suspect, machine::Ending, page::Rest, row, task_run},
     shard::{Place, Suspect, Suspects, Ticket, Wanted},
 };
 use leasehold_service::Reason;
@@ -47,7 +47,7 @@ impl Driver {
         let has_room = self.update(|active| {
             active.take_share(share);
             active.key.expect_state(wanted.state_bytes);
-            self.has_room(active, ticket.sort, wanted.room_for_page())
+            self.take_room(active, ticket.sort, wanted.room_for_page())
         });
         if !has_room {
             wanted.state_bytes = self.update(|active| active.key.state_bytes());
@@ -121,6 +121,18 @@ impl Driver {
             let sort = if rows { Sort::Mailbox } else { Sort::Alarm };
             ticket.again(sort, Wanted { rows, alarm, places, state_bytes, page_bytes: allowance, turns });
         }
+    }
+
+    /// Returns the ending if a suspect must not run. One that has often been cut short is put off first, by a commit of its own.
+    pub(super) async fn judge(&self, row: &Message, suspect: &Suspect) -> Result<Option<Ending>, Reason> {
+        if let Some(cause) = suspect.verdict() {
+            return Ok(Some(Ending::SetAside(cause)));
+        }
+        log_suspect(self.shard(), row, suspect);
+        if let Some(writes) = row::precaution(&self.lineage.key, row, suspect.interruptions()) {
+            self.shard().owner.commit(&self.lineage, writes).await.map_err(|_| self.why_not())?;
+        }
+        Ok(None)
     }
 
     /// Counts the turn of a row, and finds out whether it may have ended a process.

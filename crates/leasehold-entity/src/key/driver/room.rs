@@ -1,18 +1,18 @@
 //! What a turn waits for before its handler may run: room for what it reads, that read, and a pass for each step.
+//!
+//! What was checked before a wait is checked after it.
 
 use super::{Driver, Work};
 use crate::{
-    TARGET,
     commit::{
         Sort,
         room::{Party, Share},
     },
-    database::{Record, Table, messages::Message, slot_of},
+    database::{Record, Table},
     key::{
         Active,
         machine::{Ending, Queued},
         pacer::Lane,
-        row,
     },
     shard::{Step, Suspect},
 };
@@ -39,18 +39,23 @@ pub(super) fn parked_pauses() -> Backoff {
     backoff(Duration::from_millis(5), Duration::from_millis(200))
 }
 
+pub(super) fn is_parked(work: &Work) -> bool {
+    work.call().is_some_and(Queued::is_parked)
+}
+
 impl Driver {
-    /// Returns the ending if the handler is not to run, and the pass for its first step.
+    /// Returns the ending if the handler is not to run, and the pass for its first step. `None` if the call is parked, or the row
+    /// lacks room.
     pub(super) async fn prepare(
         &self,
         work: &Work,
         suspect: Option<&Suspect>,
-    ) -> Result<(Option<Ending>, Pass), Reason> {
+    ) -> Result<Option<(Option<Ending>, Pass)>, Reason> {
         let (call, health) = (work.call(), &self.shard().kind.backend.health);
         let sort = self.page.as_ref().filter(|_| call.is_none()).map_or(Sort::Call, |page| page.ticket.sort);
         let (mut known, bytes) = loop {
             let asked = self.update(|active| {
-                let key = self.has_room(active, sort, 0).then_some(&mut active.key)?;
+                let key = self.take_room(active, sort, 0).then_some(&mut active.key)?;
                 Some((key.questions(call), call.and_then(|call| key.repetition(call)), key.state_bytes()))
             });
             match asked {
@@ -58,7 +63,9 @@ impl Driver {
                     break (answer.map(Ending::Repeated), bytes);
                 }
                 Some((questions, ..)) => Box::pin(self.ask(work, questions)).await?,
-                None => Box::pin(self.wait_for_room(work)).await?,
+                None if call.is_some() => Box::pin(self.wait_for_room()).await?,
+                // It waits in its line, so that calls go on.
+                None => return Box::pin(self.give_way()).await.map(|_| None),
             }
         };
         if let (Work::Row(row), Some(suspect)) = (work, suspect) {
@@ -68,30 +75,40 @@ impl Driver {
         loop {
             // A call that has not begun can be told the cause, and that it has had no effect.
             health.until_up().await;
-            let pass = self.pass(work, bytes, lane, suspect).await;
+            let pass = self.pass(bytes, lane, suspect).await;
             if !health.is_down() {
-                return Ok((known, pass));
+                return Ok((!is_parked(work)).then_some((known, pass)));
             }
         }
     }
 
-    /// What was checked before a wait is checked after it.
-    pub(super) async fn pass(
+    /// A turn that has begun cannot go back into its queue, so it waits while its call is parked.
+    pub(super) async fn later_pass(
         &self,
         work: &Work,
         state_bytes: usize,
         lane: &Lane,
         suspect: Option<&Suspect>,
     ) -> Pass {
-        let (is_parked, mut pauses) = (|| work.call().is_some_and(Queued::is_parked), None);
+        let mut pauses = None;
         loop {
-            while is_parked() {
-                Box::pin(sleep(pauses.get_or_insert_with(parked_pauses).next_delay())).await;
+            while is_parked(work) {
+                sleep(pauses.get_or_insert_with(parked_pauses).next_delay()).await;
             }
+            let pass = self.pass(state_bytes, lane, suspect).await;
+            if !is_parked(work) {
+                return pass;
+            }
+        }
+    }
+
+    async fn pass(&self, state_bytes: usize, lane: &Lane, suspect: Option<&Suspect>) -> Pass {
+        loop {
             let room = self.shard().owner.room(self.lineage.sort, state_bytes).await;
             lane.ready().await;
             let step = if let Some(suspect) = suspect { Box::pin(suspect.step()).await } else { None };
-            if !is_parked() {
+            // Other turns may have written much more than they had taken.
+            if !room.is_overdrawn() {
                 return Pass { room, _step: step };
             }
         }
@@ -99,7 +116,7 @@ impl Driver {
 
     /// Whether the key has room for all that it needs and `more`, or can get it at once. A key that has had its turn gives way
     /// to those who wait. One with a page does so at its end.
-    pub(super) fn has_room(&self, active: &mut Active, sort: Sort, more: usize) -> bool {
+    pub(super) fn take_room(&self, active: &mut Active, sort: Sort, more: usize) -> bool {
         self.keys.load(active);
         let (bytes, gives_way) = (active.key.room() + more, active.has_had_turn && self.page.is_none());
         if active
@@ -113,10 +130,9 @@ impl Driver {
         share.map(|share| active.take_share(share)).is_some()
     }
 
-    /// A key that waits holds no room, or the keys could block each other. A row waits in its line, so that calls go on.
-    async fn wait_for_room(&self, work: &Work) -> Result<(), Reason> {
+    /// A key that waits holds no room, or the keys could block each other.
+    async fn wait_for_room(&self) -> Result<(), Reason> {
         let bytes = self.give_way().await?;
-        work.call().ok_or(Reason::Overloaded)?;
         let share = self.shard().kind.room.take(Party::new(0, Sort::Call, bytes), bytes).await;
         self.update(|active| active.take_share(share));
         Ok(())
@@ -160,39 +176,22 @@ impl Driver {
         }
         Ok(answers)
     }
-
-    /// Decides whether a suspect may run. It is put off first if it has often been cut short.
-    async fn judge(&self, row: &Message, suspect: &Suspect) -> Result<Option<Ending>, Reason> {
-        let Some(cause) = suspect.verdict() else {
-            super::after_commit::log_suspect(self.shard(), row, suspect);
-            if let Some(writes) = row::precaution(&self.lineage.key, row, suspect.interruptions()) {
-                self.shard().owner.commit(&self.lineage, writes).await.map_err(|_| self.why_not())?;
-            }
-            return Ok(None);
-        };
-        if row.is_set_alarm() {
-            self.leave_dead_alarm(&cause).await?;
-        }
-        Ok(Some(Ending::SetAside(cause)))
-    }
-
-    /// The table of alarms has no dead letters, so one among the messages stands for the alarm. This may be repeated.
-    async fn leave_dead_alarm(&self, cause: &str) -> Result<(), Reason> {
-        const INSERT: &str = r#"INSERT INTO @message (kind, key, slot, name, body, sent_at, failures, error)
-            VALUES ($1, $2, CAST($3 AS bigint), '', '"alarm"', @now, 1, $4) ON CONFLICT DO NOTHING"#;
-        let (kind, key) = (&self.shard().kind, &self.lineage.key);
-        let inserted =
-            kind.backend.database.query(INSERT, &[&kind.name, key, &slot_of(key).to_string(), cause]).await;
-        inserted.map(drop).map_err(|fault| {
-            tracing::warn!(target: TARGET, error = fault.why, "an alarm that ends its process cannot be set aside yet");
-            Reason::NotReady
-        })
-    }
 }
 
 impl Active {
     pub(super) fn take_share(&mut self, share: Share) {
         (self.share, self.has_had_turn) = (Some(share), false);
+    }
+
+    pub(super) fn is_share_wanted(&self) -> bool {
+        self.share.as_ref().is_some_and(Share::is_wanted)
+    }
+
+    /// For a state that a turn has made larger.
+    pub(super) fn grow_share(&mut self) {
+        if let Some(share) = &mut self.share {
+            share.resize(share.bytes().max(self.key.room()));
+        }
     }
 
     /// Gives back what a read has not brought, or a page no longer needs.

@@ -1,12 +1,9 @@
 //! Ends the waits of a key: with its term, with a handoff, and for a call with its cancellation or its timeout.
 
-use super::{Driver, Work};
+use super::{Driver, Work, room::is_parked};
 use crate::{
     error::{truncate_error, turn_error},
-    key::{
-        call::{Call, Timing},
-        machine::Queued,
-    },
+    key::call::{Call, Timing},
     lock,
 };
 use futures_util::future::{Either, select};
@@ -51,8 +48,11 @@ impl Driver {
         }
     }
 
-    /// Waits for at most `time`, or until the key has other work.
+    /// Waits for at most `time`, or until the key has other work. Its room goes to those who wait for some.
     pub(super) async fn pause(&self, time: Duration) {
+        if self.update(|active| active.key.is_settled() && active.is_share_wanted()) {
+            self.update(|active| self.keys.unload(active));
+        }
         let (next, woken) = self.shed(time);
         if self.update(|active| active.ticket.is_none() && !active.key.has_ready_call()) {
             let _ = timeout_at(next, woken).await;
@@ -111,9 +111,7 @@ impl Driver {
     /// Why a turn that has not begun is not to begin.
     pub(super) fn refusal(&self, work: &Work) -> Option<Reason> {
         match work {
-            Work::Call(call) => {
-                self.call_refusal(call).or_else(|| self.is_in_the_way(work).then_some(Reason::Overloaded))
-            }
+            Work::Call(call) => self.call_refusal(call),
             Work::Row(_) => self.obstacle(),
         }
     }
@@ -132,16 +130,15 @@ impl Driver {
             if closed.is_some_and(|since| since.elapsed() >= FINISH_WITHIN) {
                 return Some(Reason::NotReady);
             }
-            let call =
-                work.call().filter(|_| is_held.load(SeqCst) || self.lineage.is_awaited.load(SeqCst))?;
+            let call = work.call().filter(|_| is_held.load(SeqCst) || self.lineage.is_awaited())?;
             let is_late = call.timing.arrived.elapsed() > call.timing.timeout * 9 / 10;
             (call.inner.is_cancelled() || is_late || self.is_in_the_way(work)).then(|| self.cause_of_delay())
         }
     }
 
-    /// A caller that does not read its replies must not hold up the other callers of the key.
+    /// A caller that does not read its replies must not hold up the other callers of the key, or keep its room.
     fn is_in_the_way(&self, work: &Work) -> bool {
-        work.call().is_some_and(Queued::is_parked) && self.update(|active| active.key.has_ready_call())
+        is_parked(work) && self.update(|active| active.key.has_ready_call() || active.is_share_wanted())
     }
 
     fn cause_of_delay(&self) -> Reason {

@@ -25,7 +25,7 @@ END $$;
 
 -- A mark without an interruption is deleted. Marks must outlast a replica, not this server, so they do not wait for the disk.
 CREATE OR REPLACE FUNCTION @schema@.mark_suspects(m_kind text[], m_work text[], m_crashes bigint[], m_interruptions bigint[])
-RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+RETURNS bigint LANGUAGE plpgsql @settings@ SET lock_timeout = '50ms' AS $$
 BEGIN
   PERFORM set_config('synchronous_commit', 'off', true);
   DELETE FROM @schema@.suspect t USING unnest(m_kind, m_work, m_interruptions) m(kind, work, interruptions)
