@@ -286,7 +286,7 @@ pub(crate) enum Record {
 pub(crate) struct Mark {
     pub(crate) kind: Arc<str>,
     pub(crate) work: Arc<str>,
-    /// How many crashes in a row have come while its own code ran.
+    /// How many crashes have come while its own code ran.
     pub(crate) crashes: i64,
     /// How many of its runs have ended with a crash, also while they waited.
     pub(crate) interruptions: i64,

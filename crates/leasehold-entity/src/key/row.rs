@@ -56,12 +56,14 @@ pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &
 }
 
 /// To be committed before the run, so that one more crash finds the row put off.
-pub(super) fn precaution(key: &str, row: &Message, interruptions: i64) -> Option<Writes> {
-    (interruptions >= INTERRUPTIONS).then(|| {
+pub(super) fn precaution(key: &str, row: &Message, crashes: i64, interruptions: i64) -> Option<Writes> {
+    // Work that has crashed itself is likely to be set aside soon, although other such work interrupts it.
+    let unexplained = interruptions - INTERRUPTIONS * crashes;
+    (unexplained >= INTERRUPTIONS).then(|| {
         let error = format!("its process has ended during {interruptions} of its runs");
         // Without a failure, a message counts as due, and an alarm shows no trouble.
         let failures = row.failures.max((row.name.is_none() || row.is_set_alarm()).into());
-        move_row(key, row, failures, &error, Some(retry_pause(interruptions)))
+        move_row(key, row, failures, &error, Some(retry_pause(unexplained)))
     })
 }
 

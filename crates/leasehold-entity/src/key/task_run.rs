@@ -82,7 +82,7 @@ impl TaskRun {
         }
         if let Some(suspect) = &suspect {
             log_suspect(shard, row, suspect);
-            if let Some(writes) = row::precaution(key, row, suspect.interruptions())
+            if let Some(writes) = row::precaution(key, row, suspect.crashes(), suspect.interruptions())
                 && self.commit_once(writes).await.is_err()
             {
                 return false;

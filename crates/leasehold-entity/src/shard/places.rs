@@ -1,7 +1,8 @@
 //! The places for the tasks of a kind, shared by the rule of I21.
 //!
-//! A key may take another while it holds fewer than are left for it. So may a type of tasks, if there are several. A free place goes
-//! to the type that holds the fewest, and there to the next key in line. That key is woken, and reads a task for the place.
+//! A key may take another while it holds fewer than are left for it. So may a type of tasks, if there are several. There can be any
+//! number of keys, so the last quarter is kept for those that have none. A free place goes to the type that holds the fewest, and
+//! there to the next key in line. That key is woken, and reads a task for the place.
 
 use super::{Wanted, due::Due};
 use crate::{
@@ -81,7 +82,9 @@ impl Ledger {
         let (free, is_shared) = (self.free, self.registered_types > 1);
         let candidates = self.types.iter_mut().filter_map(|(task, of)| {
             let left = if is_shared { free.saturating_sub(of.held).div_ceil(2) } else { free };
-            let may_take = |key: &&Arc<str>| of.holders.get(*key).map_or(0, |holder| holder.held) < left;
+            let may_take = |key: &&Arc<str>| {
+                of.holders.get(*key).is_none_or(|holder| holder.held < left && left > (of.held + left) / 4)
+            };
             let key = (left > 0).then(|| of.line.keys().find(may_take))??.clone();
             Some((task, of, key))
         });

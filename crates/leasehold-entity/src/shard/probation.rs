@@ -2,7 +2,7 @@
 //!
 //! After a crash, the work that was due before it is *suspect*. Its code runs in *steps*, each from one wait to the next. The table
 //! `suspect` counts a crash against it before each step, and takes that back after the step. So only a crash within its own code
-//! stays counted. Work with such a crash steps alone, in a twentieth of the time, so that a kill from outside seldom falls into a step.
+//! stays counted. Work with such a crash steps alone, and ever more rarely, so that a kill from outside seldom falls into a step.
 //! Decision 0043 has the reasons.
 
 use crate::{
@@ -26,7 +26,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-/// With so many crashes in a row within its steps, work is set aside.
+/// With so many crashes within its steps, work is set aside.
 const CRASHES: i64 = 4;
 /// How many suspects without a crash step together. All of them step alone after a crash.
 const TOGETHER: usize = 16;
@@ -34,6 +34,9 @@ const TOGETHER: usize = 16;
 const REST: u32 = 19;
 /// Otherwise one stall of the database would stop them for minutes.
 const LONGEST_REST: Duration = Duration::from_secs(3);
+/// The time between two steps of one suspect, by its crashes. Each further crash is less likely to be chance.
+const GAPS: [Duration; CRASHES as usize] =
+    [Duration::ZERO, Duration::ZERO, Duration::from_millis(200), Duration::from_secs(1)];
 /// The first lone step waits for up to this time. Whatever ends a process just after its start must not fall into it each time.
 const FIRST_STEP_WITHIN: Duration = Duration::from_secs(1);
 
@@ -168,8 +171,13 @@ impl Suspect {
     pub(crate) fn verdict(&self) -> Option<String> {
         let crashes = self.before.crashes;
         (crashes >= CRASHES).then(|| {
-            format!("its process has ended {crashes} times in a row while its code ran, as by an abort, a stack overflow or a lack of memory")
+            format!("its process has ended {crashes} times while its code ran, as by an abort, a stack overflow or a lack of memory")
         })
+    }
+
+    /// How many crashes within its steps it has had.
+    pub(crate) const fn crashes(&self) -> i64 {
+        self.before.crashes
     }
 
     /// How many of its runs have ended with their process, whoever was the cause.
@@ -180,14 +188,15 @@ impl Suspect {
     /// Waits until a crash would be counted against it.
     pub(crate) async fn step(&self) -> Option<Step> {
         let Mark { crashes, interruptions, .. } = self.before;
-        if !self.has_begun.swap(true, Relaxed) && crashes > 0 {
-            sleep(retry_pauses().jitter(FIRST_STEP_WITHIN)).await;
+        let has_begun = self.has_begun.swap(true, Relaxed);
+        if crashes > 0 {
+            let gap = GAPS[crashes.min(CRASHES - 1) as usize];
+            sleep(if has_begun { gap } else { retry_pauses().jitter(FIRST_STEP_WITHIN) }).await;
         }
         let mark =
             |crashes| Mark { crashes, interruptions: interruptions.saturating_add(1), ..self.before.clone() };
-        // A crash between its steps breaks the row of crashes, but it goes on stepping alone.
         let (during, after, (grant, granted)) =
-            (mark(crashes.saturating_add(1)), mark(crashes.min(1)), oneshot::channel());
+            (mark(crashes.saturating_add(1)), mark(crashes), oneshot::channel());
         self.survey.probation.0.send(Request::Step(Asked { during, after, grant })).ok()?;
         granted.await.ok()
     }

@@ -132,11 +132,11 @@ async fn a_key_whose_timers_keep_it_busy_gets_its_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_keys_whose_tasks_hang_leave_places_for_the_others() {
+async fn keys_whose_tasks_hang_leave_places_for_the_others() {
     let workers = Workers::start(&Cluster::memory().await, "a", 256, false).await;
-    for hog in ["x", "y"] {
-        workers.tell(hog, Msg::Start(true, 300, None)).await;
-        sleep(2 * SECOND).await;
+    for hog in 0..12 {
+        workers.tell(hog.to_string(), Msg::Start(true, 150, None)).await;
+        sleep(SECOND).await;
     }
     workers.tell("z", Msg::Start(true, 1, Some(Duration::ZERO))).await;
     sleep(SECOND / 10).await;

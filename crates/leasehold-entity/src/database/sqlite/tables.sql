@@ -99,7 +99,7 @@ CREATE INDEX IF NOT EXISTS leasehold_entity_message_due_of_key ON leasehold_enti
 CREATE TABLE IF NOT EXISTS leasehold_entity_suspect (
   kind          TEXT,
   work          TEXT,             -- the id of its row, or for an alarm a hash of its key
-  crashes       INTEGER NOT NULL, -- in a row, while its own code ran
+  crashes       INTEGER NOT NULL, -- those while its own code ran
   interruptions INTEGER NOT NULL, -- all crashes during its runs
   marked_at     INTEGER NOT NULL,
   PRIMARY KEY (kind, work)

@@ -129,7 +129,9 @@ impl Driver {
             return Ok(Some(Ending::SetAside(cause)));
         }
         log_suspect(self.shard(), row, suspect);
-        if let Some(writes) = row::precaution(&self.lineage.key, row, suspect.interruptions()) {
+        if let Some(writes) =
+            row::precaution(&self.lineage.key, row, suspect.crashes(), suspect.interruptions())
+        {
             self.shard().owner.commit(&self.lineage, writes).await.map_err(|_| self.why_not())?;
         }
         Ok(None)

@@ -106,7 +106,7 @@ IF to_regclass('@schema@.suspect') IS NULL THEN
   CREATE TABLE @schema@.suspect (
     kind          text COLLATE "C",
     work          text COLLATE "C", -- the id of its row, or for an alarm a hash of its key
-    crashes       bigint NOT NULL,  -- in a row, while its own code ran
+    crashes       bigint NOT NULL,  -- those while its own code ran
     interruptions bigint NOT NULL,  -- all crashes during its runs
     marked_at     timestamptz NOT NULL,
     PRIMARY KEY (kind, work)
