@@ -2,7 +2,7 @@
 
 use crate::{MS, SECOND};
 use leasehold_entity::prelude::*;
-use leasehold_test_cluster::{Cluster, abort, run};
+use leasehold_test_cluster::{Cluster, abort, extension::sql, run};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{Arc, Mutex},
@@ -171,6 +171,31 @@ fn work_that_aborts_is_set_aside_after_a_few_crashes_and_the_work_beside_it_is_d
             "{trigger:?}: {}",
             facts.lock().unwrap().aborts
         );
+        Ok(())
+    });
+}
+
+/// Each crash also interrupts the others.
+#[test]
+fn several_that_abort_after_a_wait_are_all_set_aside() {
+    run(0..2, async |cluster| {
+        let (all, facts) = start(cluster).await?;
+        let arrange = async |n: usize| {
+            while all
+                .key(n.to_string())
+                .once("1")
+                .tell(Msg::Arrange(TRIGGERS[n % 4], Deed::Aborts(6)))
+                .await
+                .is_err()
+            {}
+        };
+        futures_util::future::join_all((0..6).map(arrange)).await;
+        let began = Instant::now();
+        while sql(&["SELECT count(*) FROM @message WHERE due_at IS NULL"])? < Some(6) {
+            assert!(began.elapsed() < 150 * SECOND, "{} aborts", facts.lock().unwrap().aborts);
+            sleep(SECOND).await;
+        }
+        assert!(facts.lock().unwrap().aborts <= 6 * 5, "{} aborts", facts.lock().unwrap().aborts);
         Ok(())
     });
 }
