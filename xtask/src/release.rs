@@ -40,8 +40,14 @@ fn features() -> Result<Verdict> {
 
 fn faults() -> Result<Verdict> {
     let line = "test --locked --profile simulation --package leasehold-test-cluster --test it -- --ignored --nocapture";
+    // Other seeds in each release. A failure names its own.
+    let first_seed = std::time::UNIX_EPOCH.elapsed()?.as_secs() * 1000;
     let mut tests = step::cargo();
-    tests.args(gate::words(line)).args(["stack::", "mailroom::each"]).env_remove("LEASEHOLD_SEED");
+    tests
+        .env("LEASEHOLD_FIRST_SEED", first_seed.to_string())
+        .args(gate::words(line))
+        .args(["stack::", "mailroom::", "office::", "shards::the_last"])
+        .env_remove("LEASEHOLD_SEED");
     step::run(tests.env("LEASEHOLD_FAULTS", "100000").env("LEASEHOLD_SEEDS", "500"))?;
     Ok(OK)
 }

@@ -66,13 +66,16 @@ pub struct Fate {
     pub failure: Option<Failure>,
 }
 
-/// A database like `memory:` whose time begins at `start`, and its clock.
+/// Runs statements in one step, with `@` for what the names of the tables begin with. Returns the number that the last one selects.
+pub type Sql = Box<dyn Fn(&[&str]) -> Result<Option<i64>, crate::StorageError>>;
+
+/// A database like `memory:` whose time begins at `start`, its clock, and a way to its tables.
 #[cfg(feature = "sqlite")]
 pub async fn in_memory(
     start: std::time::SystemTime,
-) -> Result<(Storage, Arc<dyn WallClock>), crate::StorageError> {
+) -> Result<(Storage, Arc<dyn WallClock>, Sql), crate::StorageError> {
     let database = Arc::new(crate::database::sqlite::Sqlite::in_memory(start).await?);
-    Ok((Storage::new(database.clone()), database.clock()))
+    Ok((Storage::new(database.clone()), database.clock(), Box::new(move |sql| database.execute(sql))))
 }
 
 /// The database of `storage`, as another process would use it. `decide` sees each request.

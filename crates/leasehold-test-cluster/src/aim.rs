@@ -29,6 +29,8 @@ pub(crate) enum Moment {
     TaskEnd,
     /// A job has done its work, and its ledger does not show that.
     JobEnd,
+    /// The store has granted a lease, and its holder does not know that yet.
+    Grant,
     /// A holder has just been told that it can trust its lease.
     Renewal,
     HandoffProposed,
@@ -40,13 +42,14 @@ pub(crate) enum Moment {
 }
 
 impl Moment {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::BeforeCommit,
         Self::BeforeReply,
         Self::AfterSave,
         Self::BeforeDelivery,
         Self::TaskEnd,
         Self::JobEnd,
+        Self::Grant,
         Self::Renewal,
         Self::HandoffProposed,
         Self::HandoffReady,
@@ -64,6 +67,7 @@ impl Moment {
             Self::BeforeDelivery => "between the commit of a message and its delivery",
             Self::TaskEnd => "at the end of a task",
             Self::JobEnd => "at the end of a job",
+            Self::Grant => "between a grant and its answer",
             Self::Renewal => "after a renewal",
             Self::HandoffProposed => "as a handoff is proposed",
             Self::HandoffReady => "as a successor is ready",

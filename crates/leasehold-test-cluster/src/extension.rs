@@ -10,7 +10,7 @@ use crate::{
     aim::{CALLED_OFF, Moment},
     faults::Kind,
     log::LOG,
-    search,
+    search, world,
 };
 use leasehold::BoxError;
 use std::ops::Range;
@@ -33,6 +33,13 @@ pub fn search_and_shrink(
 /// Counts that a workload has reached a limit, or any other rare state.
 pub fn reach(what: &str) {
     LOG.with_borrow_mut(|log| log.reach(what));
+}
+
+/// Runs statements on the database of the run, in one step. `@` stands for what the names of the tables begin with. Returns the
+/// number that the last one selects.
+pub fn sql(statements: &[&str]) -> Result<Option<i64>, BoxError> {
+    let world = world::current().ok_or("only a test of a cluster has a database")?;
+    Ok(world.sql.get().ok_or("the database is not made yet")?(statements)?)
 }
 
 /// The names under which [`Findings::reached`] counts the faults, and the moments at which they are aimed.

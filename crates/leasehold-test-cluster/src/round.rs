@@ -126,7 +126,7 @@ fn strike(moment: Moment, rng: &mut StdRng) -> (Victim, Kind, Length) {
         Moment::BeforeDelivery if rng.random_bool(0.7) => {
             return (Victim::LinkToPeer, Kind::CutLinks, Length::Fixed(millis(rng, 2000..=5000)));
         }
-        Moment::Renewal => (Victim::Itself, Kind::Pause),
+        Moment::Grant | Moment::Renewal => (Victim::Itself, Kind::Pause),
         Moment::BeforeDelivery => (Victim::Peer, *own.choose(rng).expect("there are some")),
         Moment::BeforeCommit | Moment::BeforeReply | Moment::AfterSave | Moment::TaskEnd | Moment::JobEnd => {
             (Victim::Itself, *own.choose(rng).expect("there are some"))

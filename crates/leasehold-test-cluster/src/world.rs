@@ -17,7 +17,7 @@ use leasehold::{
     BoxError, MemoryStore, Node, TokioClock,
     store::{LeaseStore, ManualClock, StoreErrorKind, WallClock},
 };
-use leasehold_entity::extension::in_memory;
+use leasehold_entity::extension::{Sql, in_memory};
 use leasehold_service::{Network, extension};
 use leasehold_testkit::{Fault as StoreFault, Faults, FaultyStore, faults::Mix};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
@@ -89,6 +89,7 @@ pub(crate) struct World {
     store_faults: RefCell<Vec<(Host, Faults)>>,
     /// The database, and the time of day of all. They follow the clock of the test's runtime, and so are made on it.
     timed: OnceCell<(Database, Arc<dyn WallClock>)>,
+    pub(crate) sql: OnceCell<Sql>,
 }
 
 enum Exit {
@@ -139,6 +140,7 @@ impl World {
             store_clock,
             store_faults: RefCell::default(),
             timed: OnceCell::new(),
+            sql: OnceCell::new(),
         })
     }
 
@@ -219,7 +221,8 @@ impl World {
     ) -> Result<(), BoxError> {
         CURRENT.set(Rc::downgrade(self));
         let mut client = Process::new(async {
-            let (storage, clock) = in_memory(SystemTime::UNIX_EPOCH + BEGINNING).await?;
+            let (storage, clock, sql) = in_memory(SystemTime::UNIX_EPOCH + BEGINNING).await?;
+            let _ = self.sql.set(sql);
             let _ = self.timed.set((Database::new(storage, self.active().clone()), clock));
             test(&Cluster::new(self.clone(), self.connect(CLIENT, self.node(CLIENT).await?).await?)).await
         });
@@ -340,6 +343,7 @@ impl World {
         let mut capabilities = self.store.capabilities().clone();
         capabilities.wake_up += 2 * TICK;
         let (store, faults) = FaultyStore::with_capabilities(Arc::new(self.store.peer()), capabilities);
+        faults.on_grant(|| aim::reach(Moment::Grant));
         faults.on_job_end(|| aim::reach(Moment::JobEnd));
         self.store_faults.borrow_mut().retain(|(other, _)| *other != host);
         self.store_faults.borrow_mut().push((host, faults));

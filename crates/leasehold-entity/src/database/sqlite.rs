@@ -109,6 +109,13 @@ impl Sqlite {
         check_layout(&self.address, version.await?).map(|()| self)
     }
 
+    /// Runs statements at once, as another program would. Returns the number that the last one selects, if it selects one.
+    pub(crate) fn execute(&self, statements: &[&str]) -> Result<Option<i64>, StorageError> {
+        let db = lock(&self.writer);
+        let run = |_, sql: &&str| first(&db, &sql.replace('@', &self.table("")), (), |row| row.get(0));
+        Ok(statements.iter().try_fold(None, run).map_err(|error| fault(&self.address, &error))?)
+    }
+
     /// `work` is given the time.
     fn transaction<T: Send + 'static>(
         &self,

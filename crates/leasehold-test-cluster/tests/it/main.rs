@@ -7,6 +7,7 @@ mod clocks;
 mod crashes;
 mod findings;
 mod mailroom;
+mod office;
 mod scripts;
 mod shards;
 mod stack;

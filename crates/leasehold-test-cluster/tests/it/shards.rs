@@ -3,6 +3,7 @@
 use crate::{MS, SECOND};
 use leasehold::{BoxError, Term};
 use leasehold_test_cluster::Cluster;
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
@@ -21,6 +22,8 @@ struct Record {
     terms: BTreeMap<String, Term>,
     begun: usize,
     is_source_down: bool,
+    /// A term that has begun to work after a later one.
+    overlap: Option<String>,
 }
 
 struct Group {
@@ -55,6 +58,7 @@ impl Group {
     async fn until_led(&self, spread: usize, within: Duration) -> Result<(), BoxError> {
         let began = Instant::now();
         loop {
+            self.record.lock().unwrap().overlap.clone().map_or(Ok(()), Err)?;
             let mut loads = vec![0; self.replicas];
             for term in self.record.lock().unwrap().terms.values().filter(|term| term.check().is_ok()) {
                 loads[term.replica().as_str()[1..].parse::<usize>()? - 1] += 1;
@@ -71,7 +75,14 @@ impl Group {
 }
 
 async fn work(record: Arc<Mutex<Record>>, name: String, term: Term) -> Result<(), BoxError> {
-    record.lock().unwrap().terms.insert(name, term.clone());
+    if term.check().is_ok() {
+        let record = &mut *record.lock().unwrap();
+        let later = record.terms.insert(name, term.clone()).filter(|other| other.fence() > term.fence());
+        record.overlap = record
+            .overlap
+            .take()
+            .or_else(|| later.map(|later| format!("I4: {term:?} works after {later:?}")));
+    }
     record.lock().unwrap().begun += 1;
     while tokio::time::timeout(SECOND, term.quiescing()).await.is_err() {
         if record.lock().unwrap().is_source_down {
@@ -95,6 +106,44 @@ async fn comes_to_rest(cluster: &Cluster, replicas: usize, partitions: usize) ->
     sleep(6 * SETTLE).await;
     assert_eq!(group.record.lock().unwrap().begun, begun, "G11: shards still move");
     group.until_led(1, Duration::ZERO).await
+}
+
+/// No other replica can stand in for one that has gone wrong, and partitions come and go while their requests are on the way.
+#[test]
+#[ignore = "takes long"]
+fn the_last_replica_leads_all_shards_whatever_it_has_been_through() {
+    leasehold_test_cluster::run(crate::seeds(12), async |cluster| {
+        let rng = &mut StdRng::seed_from_u64(cluster.seed().reverse_bits() ^ 3);
+        let (replicas, crashes) = (rng.random_range(1..=3), rng.random_range(0..6));
+        let group = Group::start(cluster, replicas, 6).await;
+        let resize = async {
+            loop {
+                group.resize(rng.random_range(0..8));
+                sleep(rng.random_range(0..3000) * MS).await;
+            }
+        };
+        let rounds = async {
+            for _ in 0..3 {
+                cluster.disturb().await;
+            }
+        };
+        tokio::select! {
+            () = resize => {}
+            () = rounds => {}
+        }
+        group.resize(6);
+        cluster.heal().await;
+        for other in 2..=replicas {
+            cluster.stop(format!("r{other}")).await;
+        }
+        for _ in 0..crashes {
+            group.until_led(6, 75 * SECOND).await?;
+            cluster.crash("r1").await;
+            group.record.lock().unwrap().terms.clear();
+            cluster.restart("r1").await;
+        }
+        group.until_led(6, 75 * SECOND).await
+    });
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Decides which request gets which fault, and counts the requests.
 
 use super::Fault;
-use leasehold_core::{Verb, sync::lock};
+use leasehold_core::{Acquire, Verb, sync::lock};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::{HashMap, VecDeque},
@@ -36,6 +36,7 @@ struct Plan {
     counts: HashMap<Verb, u64>,
     met: u64,
     on_job_end: Option<fn() -> bool>,
+    on_grant: Option<fn() -> bool>,
 }
 
 impl Faults {
@@ -66,6 +67,19 @@ impl Faults {
     #[doc(hidden)]
     pub fn on_job_end(&self, is_lost: fn() -> bool) {
         lock(&self.plan).on_job_end = Some(is_lost);
+    }
+
+    /// Only for our own crates. `is_late` is asked before each grant is answered, which then takes a moment.
+    #[doc(hidden)]
+    pub fn on_grant(&self, is_late: fn() -> bool) {
+        lock(&self.plan).on_grant = Some(is_late);
+    }
+
+    pub(super) async fn before_answer(&self, answer: Option<&Acquire>) {
+        let is_late = lock(&self.plan).on_grant;
+        if matches!(answer, Some(Acquire::Granted(_))) && is_late.is_some_and(|is_late| is_late()) {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
     }
 
     pub(super) fn loses_job_end(&self) -> bool {

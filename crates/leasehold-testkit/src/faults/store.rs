@@ -184,7 +184,11 @@ impl LeaseStore for FaultyStore {
     }
 
     fn acquire<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Acquire> {
-        Box::pin(async move { self.ask(request, false).await.expect("only a new lease is deferred") })
+        Box::pin(async move {
+            let answer = self.ask(request, false).await;
+            self.faults.before_answer(answer.as_ref()).await;
+            answer.expect("only a new lease is deferred")
+        })
     }
 
     fn acquire_new<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
