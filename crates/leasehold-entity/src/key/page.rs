@@ -3,7 +3,8 @@
 use crate::database::messages::{Mail, Message, PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Rows};
 use std::{cmp::Reverse, collections::VecDeque, time::Duration};
 
-/// When its handlers have taken this long, a page ends with its round. The key then gives way, and sees what has become due since.
+/// A sort whose handlers have taken this long leaves its other rows to the next page. So the key soon gives way to others, and sees
+/// what has become due since.
 const PAGE_TIME: Duration = Duration::from_millis(250);
 /// The allowance for a sort that has as many rows and bytes as a page can.
 const FULL_ALLOWANCE: usize = PAGE_BYTES as usize + PAGE_ROWS as usize * ROW_BYTES;
@@ -12,13 +13,14 @@ const ALARM: usize = 0;
 const TIMERS: usize = 1;
 const MESSAGES: usize = 2;
 
-/// In each *round*, one row of each sort has its turn.
+/// Its sorts take turns.
 pub(super) struct Page {
     /// Results count as timers.
     sorts: [VecDeque<Message>; 3],
-    /// The first sort that has not had its turn in this round.
-    next: usize,
-    spent: Duration,
+    /// The sort of the latest turn.
+    last: usize,
+    /// By sort.
+    spent: [Duration; 3],
     pub(super) bytes: usize,
     rest: Rest,
 }
@@ -46,36 +48,30 @@ impl Page {
         let tasks = rows.extract_if(.., |row| row.task.is_some()).collect();
         let messages = rows.split_off(rows.partition_point(|row| row.name.is_some()));
         let sorts = [alarm.into_iter().collect(), rows.into(), messages.into()];
-        (Self { sorts, next: 0, spent: Duration::ZERO, bytes, rest }, tasks)
+        (Self { sorts, last: MESSAGES, spent: Default::default(), bytes, rest }, tasks)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.sorts.iter().all(VecDeque::is_empty)
-    }
-
-    fn next_in_round(&self) -> Option<usize> {
-        (self.next..self.sorts.len()).find(|sort| !self.sorts[*sort].is_empty())
+    fn next_sort(&self) -> Option<usize> {
+        let mut in_turn = (1..=self.sorts.len()).map(|step| (self.last + step) % self.sorts.len());
+        in_turn.find(|sort| !self.sorts[*sort].is_empty() && self.spent[*sort] < PAGE_TIME)
     }
 
     /// `Some` if no further row is to have its turn.
     pub(super) fn end(&mut self) -> Option<Rest> {
-        if self.next_in_round().is_none() {
-            self.next = 0;
-            if self.spent >= PAGE_TIME {
-                self.leave_for_next();
-            }
-        }
-        self.is_empty().then_some(self.rest)
+        self.next_sort().is_none().then(|| {
+            self.leave_for_next();
+            self.rest
+        })
     }
 
     pub(super) fn pop(&mut self) -> Option<Message> {
-        let sort = self.next_in_round()?;
-        self.next = sort + 1;
-        self.sorts[sort].pop_front()
+        self.last = self.next_sort()?;
+        self.sorts[self.last].pop_front()
     }
 
+    /// For the row that was popped last.
     pub(super) fn spend(&mut self, time: Duration) {
-        self.spent += time;
+        self.spent[self.last] += time;
     }
 
     /// The row that was popped last is to come in the next page, and so are all others.

@@ -126,8 +126,12 @@ async fn a_key_whose_timers_keep_it_busy_gets_its_messages() {
     let agents = Agents::start(&Cluster::memory().await, "a", &World::new(0)).await;
     agents.tell("busy", [Step::Repeat(vec![Step::Sleep(SECOND * 3 / 10)])]).await.unwrap();
     sleep(SECOND).await;
-    agents.tell("x", [send("busy", [note("stop")])]).await.unwrap();
-    sleep(SECOND).await;
+    // Quick messages get as much time as the slow timer, not only as many turns.
+    agents
+        .tell("x", [vec![send("busy", []); 200], vec![send("busy", [note("stop")])]].concat())
+        .await
+        .unwrap();
+    sleep(2 * SECOND).await;
     assert_eq!(agents.log("busy").await, ["stop"]);
 }
 
