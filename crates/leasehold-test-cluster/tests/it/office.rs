@@ -68,6 +68,15 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         () = callers.subscribe() => {}
     }
     cluster.heal().await;
+    tokio::select! {
+        settled = until_settled(&callers, &shared) => settled,
+        () = callers.flood(), if rng.random_bool(0.3) => Ok(()),
+    }
+}
+
+async fn until_settled(callers: &callers::Callers<'_>, shared: &Shared) -> Result<(), BoxError> {
+    // So that a flood has begun, and has work to shut out.
+    sleep(5 * SECOND).await;
     let healed = Instant::now();
     while let Err(why) = callers.check().await? {
         // A row that has failed waits out its pause first.

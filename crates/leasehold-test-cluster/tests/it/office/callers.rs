@@ -72,6 +72,18 @@ impl<'a> Callers<'a> {
         }
     }
 
+    /// Sets a timer, and keeps calls waiting at its key. It never ends.
+    pub(super) async fn flood(&self) {
+        let office = self.offices.key("office 0");
+        let _ = office.tell(Msg::Do(0, Deed::Timer(0, 2 * SECOND))).await;
+        let keep_busy = async |_| {
+            loop {
+                let _ = tokio::join!(office.tell(Msg::Do(0, Deed::Sleep(300 * MS))), sleep(100 * MS));
+            }
+        };
+        join_all((0..4).map(keep_busy)).await;
+    }
+
     /// One watch after the other. It never ends.
     pub(super) async fn watch(&self, rng: &mut StdRng) {
         loop {
