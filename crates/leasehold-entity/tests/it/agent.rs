@@ -166,7 +166,7 @@ impl<const IS_OTHER: bool> Task for Chatter<IS_OTHER> {
         let gate = &run.shared().gate;
         run.publish(&"before".into());
         tokio::task::block_in_place(|| {
-            blocking_eventually("the gate opens", || gate.available_permits() > 0)
+            blocking_eventually("the gate opens", || gate.available_permits() > 0);
         });
         run.publish(&"after".into());
         gate.forget_permits(1);

@@ -22,7 +22,7 @@ fn roots(code: &str) -> Vec<&str> {
             match (depth, c) {
                 (0, _) => break,
                 (1, '{' | ',') => {
-                    roots.extend(Some(path[at + 1..].trim_start()).map(|next| &next[..name(next)]))
+                    roots.extend(Some(path[at + 1..].trim_start()).map(|next| &next[..name(next)]));
                 }
                 _ => {}
             }

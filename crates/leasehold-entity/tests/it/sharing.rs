@@ -49,10 +49,10 @@ impl Entity for Worker {
     async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
         match message {
             Msg::Start(true, count, takes) => {
-                (0..count).for_each(|n| turn.start(format!("a{n}"), Errand::<true>(takes)))
+                (0..count).for_each(|n| turn.start(format!("a{n}"), Errand::<true>(takes)));
             }
             Msg::Start(false, count, takes) => {
-                (0..count).for_each(|n| turn.start(format!("b{n}"), Errand::<false>(takes)))
+                (0..count).for_each(|n| turn.start(format!("b{n}"), Errand::<false>(takes)));
             }
             Msg::Alarm(delay, hangs) => {
                 self.hangs = hangs;

@@ -116,7 +116,7 @@ impl<'a> Callers<'a> {
             }
             sleep(SECOND).await;
         };
-        let mut last = None;
+        let mut last: Option<u64> = None;
         loop {
             let tick = events.recv().await.ok().map(|event| event.value);
             let skip = last.zip(tick).filter(|(last, tick)| last + 1 != *tick);
