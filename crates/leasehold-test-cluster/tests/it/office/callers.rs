@@ -148,7 +148,7 @@ impl<'a> Callers<'a> {
                     return Err(format!("I15: the call {id} has had an effect, although it has failed"));
                 }
                 (true, false) if !self.shared.settings.restores => {
-                    late = Some(format!("I14, I22: the message of the call {id} is missing"))
+                    late = Some(format!("I14, I22: the message of the call {id} is missing"));
                 }
                 _ => {}
             }

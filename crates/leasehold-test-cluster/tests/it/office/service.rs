@@ -144,7 +144,7 @@ impl Office {
                 turn.cancel(name.to_string());
             }
             Deed::Notes(to, fails) => {
-                [0, fails, 0].into_iter().for_each(|fails| self.note(turn, &to, id, fails))
+                [0, fails, 0].into_iter().for_each(|fails| self.note(turn, &to, id, fails));
             }
             Deed::Relay(to) => turn.send::<Self>(to, Msg::Relayed(id)),
         }
