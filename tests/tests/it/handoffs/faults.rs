@@ -23,7 +23,8 @@ impl Fault {
 
     fn prepare(&self, site: &Site, casting: Casting) -> Casting {
         match self {
-            Self::Cut(proxy) => casting.at(site.address_via(proxy)),
+            // The notice of an expiry may end in the black hole. Only a renewal is sure to find the loss.
+            Self::Cut(proxy) => casting.at(site.address_via(proxy)).flags("--renew-every=2s"),
             Self::Kill | Self::Pause => casting,
         }
     }
@@ -44,6 +45,8 @@ impl Fault {
     /// Resumes the replica, and waits until it is a candidate again.
     fn end(&self, scene: &mut Scene<'_>, replica: &Replica) {
         if let Self::Cut(proxy) = self {
+            // A connection that began before the healing would lose its first bytes, and hang.
+            proxy.refuse();
             proxy.reset();
             proxy.heal();
         } else {
