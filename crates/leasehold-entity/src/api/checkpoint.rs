@@ -224,8 +224,8 @@ impl Checkpoint {
     }
 
     /// Saves a value, with the version of its type, and waits for the commit. This waits while the database fails, and while a
-    /// receiver of its [messages](Self::send) is full. If you drop the future, the value may be saved, but never after a later one,
-    /// and no later one is saved without its messages.
+    /// receiver of its [messages](Self::send) is full. If you drop the future, the value may still be saved. It cannot
+    /// overwrite a later value, and no later value is saved unless the messages of this one are sent.
     ///
     /// # Errors
     /// [`StorageError::Invalid`] for a value that has more than 256 KiB as JSON, or cannot be read again, and for messages

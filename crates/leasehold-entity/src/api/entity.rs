@@ -29,6 +29,48 @@ const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 /// A turn that returns `Err`, panics, takes [too long](crate::Host::turn_timeout) or exceeds a limit changes nothing, and
 /// concerns no other key. Its caller gets [`Failed`](leasehold_service::CallError::Failed), with the first 500 bytes of the
 /// error. A state and a reply may each have 256 KiB as JSON.
+///
+/// # Example
+/// ```
+/// use leasehold_entity::prelude::*;
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Serialize, Deserialize)]
+/// enum Msg { Deposit(u64), Withdraw(u64, Reply<Option<u64>>) }
+/// protocol!(Msg, name = "account");
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// struct Account { balance: u64 }
+///
+/// impl Entity for Account {
+///     const KIND: &str = "account";
+///     type Protocol = Msg;
+///     type Shared = ();
+///
+///     async fn handle(&mut self, message: Msg, _: &mut Turn<Self>) -> Result<(), BoxError> {
+///         match message {
+///             Msg::Deposit(amount) => self.balance += amount,
+///             Msg::Withdraw(amount, reply) => {
+///                 let rest = self.balance.checked_sub(amount);
+///                 self.balance = rest.unwrap_or(self.balance);
+///                 reply.send(rest); // An expected refusal is a reply, not an error.
+///             }
+///         }
+///         Ok(())
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), BoxError> {
+/// let replica = Replica::in_memory().await?;
+/// let group = replica.node.shards("accounts", 16);
+/// let ada = replica.serve_entities(group, replica.storage.host::<Account>(())).await?.key("ada");
+/// ada.tell(Msg::Deposit(10)).await?;
+/// assert_eq!(call!(ada, Msg::Withdraw, 7)?, Some(3));
+/// assert_eq!(call!(ada, Msg::Withdraw, 7)?, None);
+/// # Ok(())
+/// # }
+/// ```
 pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     /// Names the rows of this type in the database, so never change it. 1 to 200 bytes, and not `checkpoint`.
     const KIND: &'static str;
@@ -37,9 +79,10 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     /// not know the field would drop it. Older rows pass through [`upgrade`](Self::upgrade). The calls of a newer row fail.
     const VERSION: u32 = 1;
 
-    /// The newest version whose rows are read as they are, and keep their version. For a rollout in which no call fails, first
-    /// deploy the new type with this raised, and then raise [`VERSION`](Self::VERSION). Such a row does not pass through
-    /// [`upgrade`](Self::upgrade) again, so the later program must read whatever this one writes into it.
+    /// The newest version that this program can read. It reads a row of a newer version than its own directly, and the row keeps
+    /// that version. For a rollout in which no call fails, first deploy the new type with this raised, and then raise
+    /// [`VERSION`](Self::VERSION). The second program does not [`upgrade`](Self::upgrade) a row that already has its version, so
+    /// it must be able to read whatever the first one writes there.
     const READS_UP_TO: u32 = Self::VERSION;
 
     /// The enum of the requests, which is declared with [`protocol!`](leasehold_service::protocol).
@@ -49,8 +92,10 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     type Shared: Send + Sync + 'static;
 
     /// Handles one call, [message](Turn::send), [timer](Turn::timer) or result of a [`Task`]. If a call has a
-    /// [`Reply`](leasehold_service::Reply), send it before you return `Ok`. It goes to the caller after the commit. A call that has no
-    /// effect writes nothing.
+    /// [`Reply`](leasehold_service::Reply), send it before you return `Ok`. It goes to the caller after the commit.
+    ///
+    /// A call that has no effect writes no state. If it has a [`once`](crate::EntityRef::once) id, its reply is stored all the
+    /// same, and later calls with that id get the stored reply.
     ///
     /// The handler may run again for the same request, and may see changes of earlier turns that are never committed. See
     /// [`Turn::committed`].
@@ -79,6 +124,45 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
 
 /// What a handler knows of its turn, and what it can do beside changing its state. All of that is committed together, or
 /// not at all.
+///
+/// # Example
+/// ```
+/// # use leasehold_entity::{TestEntity, prelude::*};
+/// # use serde::{Deserialize, Serialize};
+/// # use std::time::Duration;
+/// # #[derive(Serialize, Deserialize)]
+/// # enum Msg { Invite(String), Invited(String), Expire }
+/// # protocol!(Msg, name = "user", event = String);
+/// # #[derive(Default, Serialize, Deserialize)]
+/// # struct User { invited_by: Option<String> }
+/// # impl Entity for User {
+/// #     const KIND: &str = "user";
+/// #     type Protocol = Msg;
+/// #     type Shared = ();
+/// async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+///     match message {
+///         Msg::Invite(guest) => turn.send::<User>(guest, Msg::Invited(turn.key().into())),
+///         Msg::Invited(host) => {
+///             turn.publish(&host);
+///             turn.timer("expiry", Duration::from_hours(24), Msg::Expire);
+///             self.invited_by = Some(host);
+///         }
+///         Msg::Expire => turn.delete(),
+///     }
+///     Ok(())
+/// }
+/// # }
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), BoxError> {
+/// # let (mut ada, mut bob) = (TestEntity::<User>::new("ada", ()), TestEntity::<User>::new("bob", ()));
+/// # ada.tell(Msg::Invite("bob".into())).await?;
+/// # bob.tell(ada.take_messages::<User>().remove(0).1).await?;
+/// # assert_eq!(bob.take_events(), ["ada"]);
+/// # bob.run_timer("expiry").await?;
+/// # assert!(bob.state().is_none());
+/// # Ok(())
+/// # }
+/// ```
 pub struct Turn<E: Entity> {
     pub(super) setup: Arc<Setup<E>>,
     /// `None` in a [`TestEntity`](crate::TestEntity).
@@ -128,7 +212,8 @@ impl<E: Entity> Turn<E> {
 
     /// Sends a message to an entity of any kind in this database. It exists only if this turn commits, and takes effect in exactly
     /// one committed turn of the receiver, or [remains](crate::Host::max_failures) as a dead letter. The messages from one entity to
-    /// another are handled in their order. Give it [`Reply::none`](leasehold_service::Reply::none) if it needs a reply.
+    /// another are handled in their order. If the variant has a `Reply`, pass
+    /// [`Reply::none`](leasehold_service::Reply::none).
     ///
     /// This turn fails if the key is invalid, if the database has never had that kind, or if the message has over 256 KiB as JSON.
     /// A turn may have 1,024 new messages, timers and tasks, with 1 MiB in all. If the receiver has 10,000 waiting messages, or its
@@ -180,7 +265,7 @@ impl<E: Entity> Turn<E> {
     }
 
     /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of this key, after the commit. Events are not stored.
-    /// Those of one turn may have 1 MiB as JSON, in which each counts as 256 bytes more; beyond that, the turn fails.
+    /// The turn fails if its events have more than 1 MiB in all. Each event counts as its JSON plus 256 bytes.
     pub fn publish(&mut self, event: &<E::Protocol as Protocol>::Event) {
         self.effects.publish(serde_json::to_vec(event));
     }

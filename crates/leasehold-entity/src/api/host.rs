@@ -61,12 +61,13 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// The same in bytes of keys and JSON. Each entity needs about 250 bytes more. Default: 256 MiB. What the states leave free
-    /// keeps those of 1 KiB or more also as values, each of which counts as twice its JSON.
+    /// How much memory the entities of this kind may use in this process. Default: 256 MiB. Idle entities leave the memory when
+    /// others need it for their work. If it is still full, further work waits.
     ///
-    /// The entities that have work share this memory, and 16 MiB more. Idle ones give way to them. One with work counts as three
-    /// times its JSON and 8 KiB, and with the messages that it has read. Calls, messages, timers and alarms can each take half of
-    /// what the others leave, and wait beyond that.
+    /// The use is estimated from the size of the JSON. An idle entity counts as its key and its JSON, and needs about 250 bytes
+    /// beyond that. An entity with work counts as several times its JSON. While there is room, large states are also cached in their
+    /// parsed form, whose real size can be above the estimate. What a handler or a task allocates is not counted. Work may exceed the
+    /// limit by 16 MiB, so that a small limit does not stop it.
     pub const fn max_cached_bytes(mut self, bytes: usize) -> Self {
         self.settings.max_cached_bytes = bytes;
         self
@@ -102,8 +103,11 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// How many tasks of these entities run in this process at once. A key gets half of what the others leave, and so does each type of
-    /// tasks if there are several. The other tasks wait in the database, and the keys take turns. Default: 256. It must not be zero.
+    /// How many tasks of these entities run in this process at once. Default: 256. It must not be zero. Further tasks wait in the
+    /// database, and their keys take turns.
+    ///
+    /// One key can use at most half of this number. If the kind has several types of tasks, one type can use at most half of it, and
+    /// one key half of that.
     pub const fn max_running_tasks(mut self, tasks: usize) -> Self {
         self.settings.max_running_tasks = tasks;
         self
@@ -117,7 +121,7 @@ impl<E: Entity> Host<E> {
     }
 
     /// Takes this kind over from the group `former`, to change the number of shards. No row is moved. The former group can
-    /// commit nothing from then on, and its callers fail until they use the new name and count. While the new group has the kind,
+    /// commit nothing from then on, and its callers fail until they use the new name and count. Once the new group has the kind,
     /// this setting does nothing. Subscribers of the former group get a gap.
     pub fn replacing(mut self, former: impl Into<String>) -> Self {
         self.settings.replacing = Some(former.into());

@@ -14,6 +14,57 @@ use std::{fmt, sync::Arc, time::Duration};
 /// The value is stored as JSON with the turn. It runs after that commit, on the replica that has the entity, and at least once
 /// unless it is cancelled. It runs again after a failure or a change of the owner, and runs can overlap if a process was paused.
 /// Exactly one result takes effect.
+///
+/// # Example
+/// ```
+/// # use leasehold_entity::prelude::*;
+/// # use serde::{Deserialize, Serialize};
+/// # async fn send_mail(_to: &str, _idempotency_key: &str) -> Result<(), BoxError> { Ok(()) }
+/// # #[derive(Serialize, Deserialize)]
+/// # enum Msg { SignUp(String), Greeted(bool) }
+/// # protocol!(Msg, name = "user", event = bool);
+/// # #[derive(Default, Serialize, Deserialize)]
+/// # struct User;
+/// #[derive(Serialize, Deserialize)]
+/// struct Greet { address: String }
+///
+/// impl Task for Greet {
+///     const KIND: &str = "greet";
+///     type Entity = User;
+///
+///     async fn run(self, run: &Run<User>) -> Result<Msg, BoxError> {
+///         if run.failures() >= 5 {
+///             return Ok(Msg::Greeted(false)); // gives up
+///         }
+///         send_mail(&self.address, run.id()).await?; // The id is the idempotency key.
+///         Ok(Msg::Greeted(true))
+///     }
+/// }
+///
+/// impl Entity for User {
+/// #   const KIND: &str = "user";
+/// #   type Protocol = Msg;
+/// #   type Shared = ();
+///     async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+///         match message {
+///             Msg::SignUp(address) => turn.start("greeting", Greet { address }),
+///             Msg::Greeted(is_sent) => turn.publish(&is_sent),
+///         }
+///         Ok(())
+///     }
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), BoxError> {
+/// # let replica = Replica::in_memory().await?;
+/// let host = replica.storage.host::<User>(()).task::<Greet>();
+/// let users = replica.serve_entities(replica.node.shards("users", 16), host).await?;
+/// # let mut events = users.key("ada").subscribe().await?;
+/// # users.key("ada").tell(Msg::SignUp("ada@example.com".into())).await?;
+/// # assert!(events.recv().await?.value);
+/// # Ok(())
+/// # }
+/// ```
 pub trait Task: Serialize + DeserializeOwned + Send + 'static {
     /// Names this type in the database, so keep it while rows have it. 1 to 200 bytes.
     const KIND: &'static str;
@@ -63,9 +114,9 @@ impl<E: Entity> Run<E> {
         self.facts.failures.try_into().unwrap_or(u32::MAX)
     }
 
-    /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of the entity at once, without a commit. Another run
-    /// sends its events anew. Once a turn has cancelled or replaced the task, they are dropped. An event that has over 256 KiB as
-    /// JSON, or cannot be written, is logged and becomes a gap.
+    /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of the entity at once, without a commit. If the task
+    /// runs again, subscribers get the events of both runs. Once a turn has cancelled or replaced the task, its events are dropped.
+    /// An event that has over 256 KiB as JSON, or cannot be written, is logged and becomes a gap.
     pub fn publish(&self, event: &<E::Protocol as Protocol>::Event) {
         match serde_json::to_vec(event) {
             Ok(json) if json.len() <= crate::MAX_JSON_BYTES => {

@@ -25,7 +25,8 @@ use std::{fmt, sync::Arc, time::Duration};
 /// One entity without a node, network or storage, to test its handlers. [`call!`](leasehold_service::call) works with it.
 ///
 /// A turn runs as it does at an owner: all values pass through JSON, the limits of size apply, and a turn that fails changes
-/// nothing. But it has no time limit, and [`Turn::committed`](crate::Turn::committed) returns at once.
+/// nothing. But it has no time limit, and [`Turn::committed`](crate::Turn::committed) returns at once. To deliver a message
+/// from another entity, pass it to [`tell`](Self::tell). That is a call, so [`Turn::sender`](crate::Turn::sender) is `None`.
 ///
 /// ```
 /// # use leasehold::BoxError;

@@ -18,6 +18,48 @@ pub enum Update<T, E> {
 type Asking<T, E> = BoxFuture<'static, Result<(Subscription<E>, (T, Position)), CallError>>;
 
 /// Follows one entity. Created by [`EntityRef::watch`](crate::EntityRef::watch). Drop it to unsubscribe.
+///
+/// # Example
+/// ```
+/// # use leasehold_entity::prelude::*;
+/// # #[derive(serde::Serialize, serde::Deserialize)]
+/// # enum Msg { Add(u64), Get(Reply<u64>) }
+/// # protocol!(Msg, name = "counter", event = u64);
+/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
+/// # struct Counter(u64);
+/// # impl Entity for Counter {
+/// #     const KIND: &str = "counter";
+/// #     type Protocol = Msg;
+/// #     type Shared = ();
+/// #     async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+/// #         match message {
+/// #             Msg::Add(amount) => { self.0 += amount; turn.publish(&amount) }
+/// #             Msg::Get(reply) => reply.send(self.0),
+/// #         }
+/// #         Ok(())
+/// #     }
+/// # }
+/// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+/// # async fn main() -> Result<(), BoxError> {
+/// # let replica = Replica::in_memory().await?;
+/// # let counters = replica.serve_entities(replica.node.shards("counters", 16), replica.storage.host::<Counter>(())).await?;
+/// // This counter answers `Get` with its total, and publishes each amount that is added.
+/// let counter = counters.key("visits");
+/// counter.tell(Msg::Add(2)).await?;
+/// let mut watch = counter.watch(Msg::Get).await?;
+/// counter.tell(Msg::Add(3)).await?;
+///
+/// let mut total = 0;
+/// while total < 5 {
+///     match watch.recv().await? {
+///         Update::Reply(fresh) => total = fresh,
+///         Update::Event(amount) => total += amount,
+///     }
+/// }
+/// assert_eq!(total, 5);
+/// # Ok(())
+/// # }
+/// ```
 #[must_use = "dropping it unsubscribes"]
 pub struct Watch<T, E> {
     ask: Box<dyn Fn() -> Asking<T, E> + Send>,
