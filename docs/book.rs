@@ -10,6 +10,7 @@ pages! {
     readme = "../README.md";
     entities = "guide/entities.md";
     messages = "guide/messages.md";
+    patterns = "guide/patterns.md";
     for_users_of_ractor = "guide/ractor.md";
     leases = "guide/leases.md";
     elections = "guide/elections.md";
