@@ -11,6 +11,7 @@ pages! {
     entities = "guide/entities.md";
     messages = "guide/messages.md";
     patterns = "guide/patterns.md";
+    sizing = "guide/sizing.md";
     for_users_of_ractor = "guide/ractor.md";
     leases = "guide/leases.md";
     elections = "guide/elections.md";
