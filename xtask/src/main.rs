@@ -12,12 +12,14 @@
 //! | `features` | one set of features for all builds of tests |
 //! | `chaos` | a test of every trouble at once, for as long as wanted |
 //! | `bench` | the measurements, kept in the book |
+//! | `book` | mdBook's preprocessor, for links that leave the book |
 //! | `servers` | the servers that the tests run against: found, or installed |
 //! | `tools` | the other programs these need: found, or installed at a pinned version |
 //! | `setup` | installs servers and tools below `target/`, from conda-forge and Debian |
 //! | `step` | one command: announced, run, timed, and judged |
 
 mod bench;
+mod book;
 mod chaos;
 mod check;
 mod compat;
@@ -79,6 +81,9 @@ fn main() -> ExitCode {
         ("chaos", options) => chaos::run(options),
         ("servers", []) => servers::ready().map(|missing| missing.is_empty()),
         ("bench", []) => bench::run(),
+        // mdBook runs these two, as `docs/book.toml` tells it.
+        ("book-preprocessor", [question, _renderer]) if question == "supports" => Ok(true),
+        ("book-preprocessor", []) => book::preprocess().map(|()| true),
         ("help" | "--help" | "-h", []) => {
             print!("{HELP}");
             Ok(true)
