@@ -12,7 +12,7 @@ use crate::{
     lock,
 };
 use futures_util::future::join_all;
-use leasehold::store::format::checksum;
+use sha2::{Digest, Sha256};
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     sync::{
@@ -141,9 +141,7 @@ impl Suspects {
         if !is_new && listed.is_empty() {
             return None;
         }
-        // The key may be personal data, which an erasure would have to find.
-        let work =
-            if row.is_set_alarm() { format!("alarm {:08x}", checksum(key)) } else { row.id.to_string() };
+        let work = if row.is_set_alarm() { name_of_alarm(key) } else { row.id.to_string() };
         let new = || {
             is_new.then(|| Mark {
                 kind: survey.kind.clone(),
@@ -308,4 +306,10 @@ impl Rounds {
 
 fn take_open(line: &mut VecDeque<Asked>, most: usize) -> Vec<Asked> {
     std::iter::from_fn(|| line.pop_front()).filter(|asked| !asked.grant.is_closed()).take(most).collect()
+}
+
+/// The key may be personal data, which an erasure would have to find. No two keys may share a name, or they would share crashes.
+fn name_of_alarm(key: &str) -> String {
+    let hash = Sha256::digest(key).iter().take(16).fold(0, |hash, byte| hash << 8 | u128::from(*byte));
+    format!("alarm {hash:032x}")
 }

@@ -4,7 +4,7 @@ use crate::{
     cart,
     cluster::{Cluster, MINUTE, SECOND, items, network, on_both},
 };
-use leasehold::{BoxError, Node, store::format::checksum};
+use leasehold::{BoxError, Node};
 use leasehold_entity::{
     Entity, Run, Storage, Task, Turn,
     extension::admin::{Action, Admin, DeadLetters},
@@ -147,14 +147,15 @@ async fn a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dea
 }
 
 async fn a_new_alarm_does_not_inherit_the_crashes_of_the_one_that_it_has_replaced(cluster: Cluster) {
+    // The first half of the SHA-256 of `ada`.
+    const ADA: &str = "fdee430d40bd57deeac186cd9790033d";
     cluster.storage().await;
     let now = if cluster.url().starts_with("sqlite") {
         "1000 * (unixepoch() - 1)"
     } else {
         "now() - interval '1 s'"
     };
-    cluster
-        .sql(&format!("INSERT INTO @suspect VALUES ('cart', 'alarm {:08x}', 4, 4, {now})", checksum("ada")));
+    cluster.sql(&format!("INSERT INTO @suspect VALUES ('cart', 'alarm {ADA}', 4, 4, {now})"));
     let a = cluster.replica("a").await;
     let ada = a.carts.key("ada");
     ada.tell(cart::Msg::SetAlarm(Duration::ZERO, Vec::new())).await.unwrap();
