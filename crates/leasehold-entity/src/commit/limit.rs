@@ -8,6 +8,10 @@ use tokio::time::Instant;
 /// What a batch may take beyond the time of a single item. If that time is longer, it may take it once more.
 pub(crate) const BUDGET: Duration = Duration::from_millis(500);
 
+/// Smaller batches would spend most of their time on being sent.
+const SHORTEST: usize = 32;
+const EXPECT_CALLS_FOR: Duration = Duration::from_secs(1);
+
 /// Shrinks when batches fail or take too long, and grows while they are quick.
 pub(crate) struct Limit {
     size: usize,
@@ -81,6 +85,37 @@ impl Limit {
                 }
             }
         }
+    }
+}
+
+/// How large a batch may get by work that nobody waits for. A call waits for the batch under way and for its own, so while there
+/// are calls, a backlog gets batches that take about twice as long as the quickest.
+pub(super) struct ShortLimit {
+    size: usize,
+    called_at: Option<Instant>,
+}
+
+impl ShortLimit {
+    pub(super) const fn new() -> Self {
+        Self { size: SHORTEST, called_at: None }
+    }
+
+    pub(super) fn note_call(&mut self) {
+        self.called_at = Some(Instant::now());
+    }
+
+    pub(super) fn get(&self) -> usize {
+        if self.called_at.is_some_and(|at| at.elapsed() < EXPECT_CALLS_FOR) { self.size } else { usize::MAX }
+    }
+
+    pub(super) fn adapt(&mut self, size: usize, took: Duration, limit: &Limit) {
+        if size < self.size {
+            return;
+        }
+        self.size = match took <= 2 * limit.latency {
+            true => (self.size + self.size / 4).min(limit.most),
+            false => (self.size - self.size / 4).max(SHORTEST),
+        };
     }
 }
 

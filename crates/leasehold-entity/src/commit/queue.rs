@@ -7,7 +7,7 @@
 use super::{
     Sort,
     health::Check,
-    limit::{BUDGET, Limit},
+    limit::{BUDGET, Limit, ShortLimit},
 };
 use crate::TARGET;
 use hashlink::LinkedHashMap;
@@ -61,6 +61,7 @@ pub(crate) struct Queue<'a, T> {
     /// The kind of the latest batch of suspects, and whether they are next.
     turn: (Option<Arc<str>>, bool),
     limit: Limit,
+    short_limit: ShortLimit,
     successes: u64,
     failures: u64,
     /// How many items of the latest failure may go together.
@@ -83,8 +84,20 @@ pub(crate) struct Suspect<T> {
 impl<'a, T: Item> Queue<'a, T> {
     pub(crate) fn new(arrivals: &'a mut UnboundedReceiver<T>, check: Check, most: usize) -> Self {
         let (arrived, waiting, suspects, turn) = Default::default();
-        let limit = Limit::new(most);
-        Self { arrivals, check, arrived, waiting, suspects, turn, limit, successes: 0, failures: 0, piece: 0 }
+        let (limit, short_limit) = (Limit::new(most), ShortLimit::new());
+        Self {
+            arrivals,
+            check,
+            arrived,
+            waiting,
+            suspects,
+            turn,
+            limit,
+            short_limit,
+            successes: 0,
+            failures: 0,
+            piece: 0,
+        }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -133,9 +146,14 @@ impl<'a, T: Item> Queue<'a, T> {
         let is_remembered =
             |key: &Suspect<T>| key.failed_alone > 0 && key.pauses_until.elapsed() < REMEMBER_FOR;
         self.suspects.retain(|_, key| !key.items.is_empty() || is_remembered(key));
+        let calls = self.arrived.iter().filter(|item| item.sort() == Sort::Call).count();
+        if calls > 0 {
+            self.short_limit.note_call();
+        }
         if self.suspects.is_empty()
             && self.waiting.0.is_empty()
             && total_size(&self.arrived) <= self.limit.get()
+            && self.arrived.len() - calls <= self.short_limit.get().max(calls)
         {
             let count = self.arrived.len();
             let half = count.saturating_add(answered).div_ceil(2).max(LEAST_HALF);
@@ -153,10 +171,14 @@ impl<'a, T: Item> Queue<'a, T> {
     }
 
     fn next_waiting(&mut self) -> Vec<T> {
-        let (mut batch, mut size) = (Vec::new(), 0);
+        let (mut batch, mut size, short) = (Vec::new(), 0, self.short_limit.get());
+        let lanes = self.waiting.all().filter_map(|kind| kind.0.get_mut(Sort::Call.name()));
+        let mut calls: usize = lanes.flat_map(|(_, leases)| leases.all()).map(|items| items.len()).sum();
         while size < self.limit.get()
+            && (size < short || calls > 0)
             && let Some(item) = self.waiting.pop(|kind| kind.pop(|sort| sort.pop(VecDeque::pop_front)))
         {
+            calls -= usize::from(item.sort() == Sort::Call);
             if item.is_blocked() || !self.suspects.is_empty() && self.suspects.contains_key(&name_of(&item)) {
                 self.suspect(name_of(&item)).items.push_back(item);
             } else {
@@ -241,6 +263,7 @@ impl<'a, T: Item> Queue<'a, T> {
             self.successes += 1;
             self.check.record(None);
             self.limit.adapt(total_size(batch), sized.nth(1).is_none(), took);
+            self.short_limit.adapt(total_size(batch), took, &self.limit);
         }
         for item in if self.suspects.is_empty() { &[] } else { batch } {
             let Some(key) = self.suspects.to_back(&name_of(item)) else { continue };

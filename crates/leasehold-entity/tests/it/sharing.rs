@@ -2,11 +2,15 @@
 
 use crate::{
     agent::{Agents, Step, World, note, send},
-    cluster::{Cluster, MINUTE, SECOND, group, network, on_both},
+    cart,
+    cluster::{Cluster, MINUTE, SECOND, add, group, items, network, on_both},
 };
 use futures_util::future::join_all;
 use leasehold::{BoxError, Node, shards::Shards};
-use leasehold_entity::{Entities, Entity, Run, Task, Turn};
+use leasehold_entity::{
+    Entities, Entity, Run, Task, Turn,
+    extension::{Fate, Verb, intercept},
+};
 use leasehold_service::protocol;
 use leasehold_testkit::steps::eventually;
 use serde::{Deserialize, Serialize};
@@ -15,7 +19,7 @@ use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 on_both!(a_successor_finds_the_task_behind_all_those_of_another_type);
 
@@ -213,4 +217,33 @@ async fn thousands_of_messages_that_hang_delay_no_other() {
     workers.tell("z", Msg::Send("healthy".into())).await;
     sleep(SECOND).await;
     assert_eq!(workers.done(), ["healthy"]);
+}
+
+/// The clock is simulated, and a commit takes 10 ms, and a millisecond more for every five states.
+#[tokio::test(start_paused = true)]
+async fn a_call_beside_a_backlog_waits_only_for_short_batches() {
+    let cluster = Cluster::memory().await;
+    let storage = intercept(&cluster.storage().await, |request| {
+        let states = if request.verb == Verb::Commit { request.keys.len() as u64 } else { 0 };
+        let takes = Duration::from_millis(10 + states / 5);
+        Fate { runs_after: Some(takes), answers_after: takes, failure: None }
+    });
+    let a = cluster.serve(cluster.node("a").await, &storage, |host| host).await;
+    let ada = a.carts.key("ada");
+    add(&ada, "tea").await.unwrap();
+    let due = Instant::now() + 5 * SECOND;
+    for keys in (0..3000).collect::<Vec<_>>().chunks(500) {
+        let alarm = || cart::Msg::SetAlarm(due - Instant::now(), Vec::new());
+        join_all(keys.iter().map(async |key| a.carts.key(key.to_string()).tell(alarm()).await.unwrap()))
+            .await;
+    }
+    let mut longest = Duration::ZERO;
+    while Instant::now() < due + 4 * SECOND {
+        sleep(SECOND / 20).await;
+        let sent = Instant::now();
+        add(&ada, "tea").await.unwrap();
+        longest = longest.max(sent.elapsed());
+    }
+    assert!(longest <= Duration::from_millis(60), "{longest:?}");
+    assert_eq!(items(&a.carts.key("2999")).await, ["alarm"]);
 }
