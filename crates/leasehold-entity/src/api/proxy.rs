@@ -1,6 +1,6 @@
 //! The caller's side.
 
-use crate::{Watch, check_name, database::SLOTS};
+use crate::{Watch, check_name, database::SLOTS, key::receipt::ID_PREFIX};
 use futures_util::FutureExt;
 use leasehold::store::AttemptId;
 use leasehold_service::{
@@ -173,7 +173,7 @@ impl<P: Protocol> EntityRef<P> {
 fn new_call_id() -> Arc<str> {
     static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    format!("{:.16}-{:012x}", *PROCESS, NEXT.fetch_add(1, Relaxed)).into()
+    format!("{ID_PREFIX}{:.16}-{:012x}", *PROCESS, NEXT.fetch_add(1, Relaxed)).into()
 }
 
 impl<P> Clone for Entities<P> {

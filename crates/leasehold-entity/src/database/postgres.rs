@@ -9,17 +9,19 @@
 //! A session's time limit covers a whole request, even while its bytes still flow. So batches must be made to fit it.
 
 mod clock;
+mod commits;
 mod functions;
 mod messages;
+mod packs;
 mod reads;
 
 pub(crate) use functions::{install_sql, schema_of};
 
 use super::{
-    AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, PROCESS, Part, Read, Record,
-    SLOTS, check_layout, is_current, leases,
+    AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part, Read, Record, SLOTS,
+    check_layout, is_current, leases,
     messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, TaskSearch},
-    millis, no_tables,
+    no_tables,
 };
 use crate::{StorageError, TARGET, lock};
 use bytes::Bytes;
@@ -76,6 +78,25 @@ pub(crate) struct Postgres {
     functions: Functions,
     /// Whether the functions of this release were there when last looked for. An installation or a restore can change that.
     is_upgraded: AtomicBool,
+    /// The same for the functions that commit, which came after the others.
+    is_current: AtomicBool,
+}
+
+/// A fault, and the code of the server if that has refused the statement.
+struct CallFailure {
+    fault: Fault,
+    code: Option<SqlState>,
+}
+
+impl From<Fault> for CallFailure {
+    fn from(fault: Fault) -> Self {
+        Self { fault, code: None }
+    }
+}
+
+/// A backup of an earlier release may have been restored.
+fn is_of_earlier_tables(code: &SqlState) -> bool {
+    [SqlState::UNDEFINED_FUNCTION, SqlState::UNDEFINED_COLUMN].contains(code)
 }
 
 fn invalid(error: impl ToString) -> StorageError {
@@ -94,6 +115,7 @@ impl Postgres {
             background,
             functions: Functions::new(&schema),
             is_upgraded: false.into(),
+            is_current: false.into(),
             schema,
             may_identify_server: false,
             thorough_until: Mutex::new(Instant::now()),
@@ -101,7 +123,7 @@ impl Postgres {
         };
         if install == Install::Always || install == Install::ByAddress && database.background.migrates() {
             let install = Query::new(install_sql(config.schema().as_str())?, &[], None);
-            database.send(&database.background, &install, &[]).await?;
+            database.send(&database.background, &install, &[]).await.map_err(|failure| failure.fault)?;
         }
         database.check(install).await?;
         let may = "SELECT '' WHERE has_function_privilege('pg_control_system()', 'EXECUTE')";
@@ -129,9 +151,9 @@ impl Postgres {
                     let remedy = "call `Storage::install` or run `leasehold doctor --migrate --database URL` as their owner, or have \
                         the text of `Storage::postgres_sql` run again";
                     tracing::warn!(target: TARGET, remedy, "the tables of the entities cannot yet keep messages, or refuse a second store of leases");
-                } else if !is_current(self).await? {
+                } else if !self.is_current.load(Relaxed) {
                     let remedy = "run `leasehold doctor --migrate --database URL` as their owner";
-                    tracing::warn!(target: TARGET, remedy, "the tables of the entities are those of an earlier release, so work that ends its process is not set aside");
+                    tracing::warn!(target: TARGET, remedy, "the tables of the entities are those of an earlier release, so a backup slows calls down, and work that ends its process may not be set aside");
                 } else if !self.has_table("receipt_key").await? {
                     let remedy =
                         format!("CREATE INDEX CONCURRENTLY receipt_key ON {} (key)", self.table("receipt"));
@@ -161,7 +183,7 @@ impl Postgres {
         on: &Session,
         query: &Query,
         values: &[&(dyn ToSql + Sync)],
-    ) -> Result<Vec<Row>, Fault> {
+    ) -> Result<Vec<Row>, CallFailure> {
         let mut tries = 1;
         loop {
             match on.query(query, values).await {
@@ -170,7 +192,14 @@ impl Postgres {
                 {
                     tries += 1;
                 }
-                answer => return answer.map_err(|failure| self.fault(failure)),
+                Err(failure) => {
+                    let refusal = failure.refusal.as_ref().filter(|_| !failure.is_unknown);
+                    return Err(CallFailure {
+                        code: refusal.map(|refusal| refusal.code().clone()),
+                        fault: self.fault(failure),
+                    });
+                }
+                Ok(rows) => return Ok(rows),
             }
         }
     }
@@ -182,6 +211,15 @@ impl Postgres {
         function: &Function,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, Fault> {
+        self.try_call(on, function, values).await.map_err(|failure| failure.fault)
+    }
+
+    async fn try_call(
+        &self,
+        on: &Session,
+        function: &Function,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, CallFailure> {
         let sent = Instant::now();
         let is_thorough = sent < *lock(&self.thorough_until);
         let mut rows =
@@ -193,12 +231,12 @@ impl Postgres {
         let first = rows.first().ok_or_else(|| schema_fault("no row"))?;
         self.clock.observe(first.try_get("began").map_err(schema_fault)?, sent);
         if let Some(table) = first.try_get::<_, Option<&str>>("unfinished").map_err(schema_fault)? {
-            return Err(self.obstacle(table, "has no primary key; a restore may be running"));
+            return Err(self.obstacle(table, "has no primary key; a restore may be running").into());
         }
         if let Some(table) = first.try_get::<_, Option<&str>>("hidden").map_err(schema_fault)? {
             let why = "has row security that may hide rows from this role: give the role a policy with \
                 `USING (true)`, and no restrictive one";
-            return Err(self.obstacle(table, why));
+            return Err(self.obstacle(table, why).into());
         }
         // The outer join has one row even if the function returns none.
         if matches!(first.try_get::<_, Option<i64>>(0), Ok(None))
@@ -219,9 +257,9 @@ impl Postgres {
             return Fault { kind, why: error.to_string() };
         };
         let code = refusal.code().code();
-        // A backup of an earlier release may have been restored.
-        if *refusal.code() == SqlState::UNDEFINED_FUNCTION {
+        if is_of_earlier_tables(refusal.code()) {
             self.is_upgraded.store(false, Relaxed);
+            self.is_current.store(false, Relaxed);
         }
         // Bad data, a constraint, a limit, or a trigger.
         let kind = match code.get(..2) {
@@ -231,47 +269,6 @@ impl Postgres {
         };
         // Without the detail, which quotes rows.
         Fault { kind, why: format!("{} says: {} ({code})", self.address, refusal.message()) }
-    }
-
-    async fn commit_parts(&self, parts: Arc<[Part]>) -> Result<Vec<(usize, Option<OwnerRow>)>, Fault> {
-        let kinds: Vec<_> = parts.iter().map(|part| &*part.kind).collect();
-        let leases: Vec<_> = parts.iter().map(|part| &*part.lease).collect();
-        let fences: Vec<_> = parts.iter().map(|part| part.fence).collect();
-        let previous: Vec<_> = parts.iter().map(|part| part.previous).collect();
-        let numbers: Vec<_> = parts.iter().map(|part| part.sequence).collect();
-
-        let (state_parts, state_keys, states) = flatten(&parts, |part| &part.states);
-        let versions: Vec<_> = states.iter().map(|state| state.as_ref().map(|state| state.version)).collect();
-        let states: Vec<_> =
-            states.iter().map(|state| state.as_ref().map(|state| text(&state.json))).collect();
-
-        let (alarm_parts, alarm_keys, alarms) = flatten(&parts, |part| &part.alarms);
-        let slots: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| i64::from(alarm.slot))).collect();
-        let delays: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| millis(alarm.delay))).collect();
-        let failures: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| alarm.failures)).collect();
-
-        let (receipt_parts, receipt_keys, receipts) = flatten(&parts, |part| &part.receipts);
-        let ids: Vec<_> = receipts.iter().map(|receipt| &*receipt.id).collect();
-        let replies: Vec<_> = receipts.iter().map(|receipt| text(&receipt.reply)).collect();
-        let kept: Vec<_> = receipts.iter().map(|receipt| millis(receipt.keep)).collect();
-
-        #[rustfmt::skip]
-        let values: [&(dyn ToSql + Sync); 20] = [
-            &*PROCESS, &kinds, &leases, &fences, &previous, &numbers,
-            &state_parts, &state_keys, &versions, &states,
-            &alarm_parts, &alarm_keys, &slots, &delays, &failures,
-            &receipt_parts, &receipt_keys, &ids, &replies, &kept,
-        ];
-        let unwritten = |row: &Row| {
-            let owner = |fence| Ok(OwnerRow { fence, process: get(row, 2)?, sequence: get(row, 3)? });
-            Ok((index(row, parts.len())?, get::<Option<i64>>(row, 1)?.map(owner).transpose()?))
-        };
-        let (query, more) = match parts.iter().all(|part| part.mail.is_empty()) {
-            true => (&self.functions.commit, Vec::new()),
-            false => (&self.functions.commit_messages, messages::arguments(&parts)),
-        };
-        let values: Vec<_> = values.into_iter().chain(more.iter().map(|value| &**value as _)).collect();
-        self.call(&self.commits, query, &values).await?.iter().map(unwritten).collect()
     }
 
     /// With the tasks that are `running`, the others count as timers.
@@ -292,6 +289,9 @@ impl Postgres {
         if !self.is_upgraded() {
             let found = self.query("SELECT '' WHERE to_regproc('@due_tasks') IS NOT NULL", &[]).await?;
             self.is_upgraded.store(!found.is_empty(), Relaxed);
+        }
+        if !self.is_current.load(Relaxed) {
+            self.is_current.store(is_current(self).await?, Relaxed);
         }
         Ok(())
     }
@@ -342,7 +342,7 @@ impl Database for Postgres {
         let values: Vec<_> = values.iter().copied().map(str::to_owned).collect();
         Box::pin(async move {
             let values: Vec<_> = values.iter().map(|value| value as &(dyn ToSql + Sync)).collect();
-            let rows = self.send(&self.background, &query, &values).await?;
+            let rows = self.send(&self.background, &query, &values).await.map_err(|failure| failure.fault)?;
             let column = |row: &Row, at| match row.try_get::<_, Option<i64>>(at) {
                 Ok(number) => Ok(number.map(|number| number.to_string()).unwrap_or_default()),
                 Err(_) => get::<Option<String>>(row, at).map(Option::unwrap_or_default),
@@ -445,15 +445,6 @@ impl Database for Postgres {
             rows.first().map_or(Ok(0), |row| Ok(get::<i64>(row, 0)? as u32))
         })
     }
-}
-
-/// One list of all parts, as three columns: the position of the part, the key, and the value.
-fn flatten<'a, T>(
-    parts: &'a [Part],
-    list: impl Fn(&'a Part) -> &'a [(Arc<str>, T)],
-) -> (Vec<i64>, Vec<&'a str>, Vec<&'a T>) {
-    let rows = |(position, part)| list(part).iter().map(move |(key, value)| (position, &**key, value));
-    (1..).zip(parts).flat_map(rows).collect()
 }
 
 /// JSON is always UTF-8.

@@ -394,8 +394,8 @@ impl Admin {
     /// Fails unless an installation has had its effect. PostgreSQL only warns if it leaves an upgrade out.
     pub async fn need_upgraded_tables(&self) -> Result<()> {
         self.need_messages()?;
-        let why = "still has the tables of an earlier release: this role does not own them, or an open transaction has sent a \
-            message. Run this again as their owner, when that transaction has ended";
+        let why = "still has the tables of an earlier release: this role does not own them, or a backup or an open transaction \
+            is using them. Run this again as their owner, when that has ended";
         if self.is_outdated().await? {
             Err(Error::Unavailable(format!("{} {why}", self.address())))
         } else {
@@ -433,8 +433,8 @@ impl Admin {
         }
         if !self.address().starts_with("sqlite:") {
             if self.is_outdated().await? {
-                let text = "The tables are those of an earlier release, so work that ends its process is not set aside, large values are \
-                    read without a limit, and a move by logical replication reorders messages. Run `leasehold doctor --migrate` as their owner.";
+                let text = "The tables are those of an earlier release, so a backup slows calls down. With those of 0.1.5, work that ends its \
+                    process is not set aside, large values are read without a limit, and a move by logical replication reorders messages. Run `leasehold doctor --migrate` as their owner.";
                 add(Warning, "old-tables", text);
             }
             let denied = self.query(DENIED, &[], Columns::get::<String>).await?.join("; ");

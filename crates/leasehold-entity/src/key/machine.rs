@@ -223,6 +223,7 @@ fn of_call(
         id: id.clone(),
         reply: receipt::encode(&outcome.reply, receipt_variant(call)),
         keep: if is_kept { keep_receipts } else { KEEP_RECEIPT },
+        is_anonymous: receipt::is_anonymous(call.header(), &outcome.reply),
     });
     with_effects(key, outcome, receipt)
 }

@@ -6,15 +6,30 @@
 use crate::error::turn_error;
 use bytes::Bytes;
 use leasehold::store::format::checksum;
-use leasehold_service::Reason;
+use leasehold_service::{
+    Reason,
+    extension::{Attempt, Header},
+};
 use std::time::Duration;
 
 /// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
+/// The ids of our proxies begin with this. Release 0.1.5 could send a first attempt twice, so its receipts need a unique key.
+pub(crate) const ID_PREFIX: char = '\x7f';
+const LONGEST_ANONYMOUS_REPLY: usize = 32;
 const DIGITS: &[u8; 4] = b" \t\n\r";
 
 pub(super) fn encode(reply: &Bytes, variant: Option<&str>) -> Bytes {
     variant.map_or_else(|| reply.clone(), |variant| [&reply[..], &hash(variant)].concat().into())
+}
+
+/// An erasure cannot find a receipt without a key, so its reply must tell nothing about the entity, like a number or a truth value.
+pub(super) fn is_anonymous(header: &Header, reply: &[u8]) -> bool {
+    let value = reply.strip_prefix(br#"{"Ok":"#).unwrap_or(reply);
+    header.attempt != Attempt::Once
+        && header.id.starts_with(ID_PREFIX)
+        && reply.len() <= LONGEST_ANONYMOUS_REPLY
+        && !value.contains(&b'"')
 }
 
 /// The reply, unless it was erased, or is known to be that of another variant.

@@ -31,7 +31,8 @@ async fn a_burst_that_exceeds_the_time_limit_of_statements_is_only_slow() {
          CREATE TRIGGER slow AFTER INSERT ON @state REFERENCING NEW TABLE AS rows EXECUTE FUNCTION public.cancel();
          CREATE TRIGGER slow AFTER DELETE ON @receipt REFERENCING OLD TABLE AS rows EXECUTE FUNCTION public.cancel()",
     );
-    let results = join_all((0..100).map(async |n| add(&a.carts.key(n.to_string()), "tea").await)).await;
+    let results =
+        join_all((0..100).map(async |n| add(&a.carts.key(n.to_string()).once("order"), "tea").await)).await;
     assert!(results.iter().all(|result| *result == Ok(1)), "{results:?}");
     cluster.sql("UPDATE @receipt SET expires_at = now() WHERE key::int < 6");
     cluster.until("SELECT count(*) FROM @receipt", "94").await;

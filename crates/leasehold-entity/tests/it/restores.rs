@@ -87,7 +87,7 @@ async fn replicas_give_way_to_a_transaction_that_locks_their_tables_in_another_o
     let restoring = async {
         // Two commits, or one that has waited for longer than the server does before it looks for a deadlock.
         let waits = "SELECT query_start, now() - query_start > interval '1.5 s' FROM pg_stat_activity
-            WHERE wait_event_type = 'Lock' AND query LIKE '%commit_batch%'";
+            WHERE wait_event_type = 'Lock' AND query LIKE '%commit\\_%'";
         let first =
             poll("a commit waits", async || Some(cluster.sql(waits)).filter(|row| !row.is_empty())).await;
         eventually("it goes on waiting", async || ![&first[..], ""].contains(&&cluster.sql(waits)[..])).await;

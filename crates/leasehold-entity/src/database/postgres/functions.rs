@@ -41,10 +41,13 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
 }
 
 pub(super) struct Functions {
-    // On the session for commits.
+    // On the session for commits. The earlier ones are those of release 0.1.5.
     pub(super) commit: Function,
     pub(super) commit_messages: Function,
-    // On the session for reads. The earlier ones are those of release 0.1.5.
+    pub(super) commit_call: Function,
+    pub(super) earlier_commit: Function,
+    pub(super) earlier_commit_messages: Function,
+    // On the session for reads.
     pub(super) read: Function,
     pub(super) read_messages: Function,
     pub(super) earlier_read: Function,
@@ -74,10 +77,22 @@ impl Functions {
             &[NUMBERS, TEXTS, NUMBERS, NUMBERS, NUMBERS],
             &[NUMBERS, TEXTS, TEXTS, TEXTS, NUMBERS],
         ];
+        let packs: &[&[Type]] = &[&[TEXTS, TEXTS]];
         let shards: &[Type] = &[TEXT, NUMBER, NUMBERS];
         Self {
-            commit: writes("commit_batch", Some(0), &commit),
-            commit_messages: writes("commit_messages", Some(1), &[commit, messages::COMMIT].concat()),
+            commit: writes("commit_batch", Some(0), &[&commit[..], packs].concat()),
+            commit_messages: writes(
+                "commit_messages",
+                Some(1),
+                &[&commit[..], &messages::COMMIT, packs].concat(),
+            ),
+            earlier_commit: writes("commit_batch", Some(3), &commit),
+            earlier_commit_messages: writes("commit_messages", Some(4), &[commit, messages::COMMIT].concat()),
+            commit_call: writes(
+                "commit_call",
+                Some(2),
+                &[&[TEXT; 3], &[NUMBER; 3], &[TEXT, NUMBER, TEXT], &[TEXT, TEXT, NUMBER]],
+            ),
             read: reads("read_batch", 0, &[&[TEXTS; 4], &[NUMBERS]]),
             read_messages: reads(
                 "read_messages",

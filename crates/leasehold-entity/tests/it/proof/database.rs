@@ -52,7 +52,15 @@ impl Database {
                     Postgres::new().config("synchronous_commit", "off").config("wal_writer_delay", "10s");
                 let server = server.start().await.unwrap();
                 let mut sql = Storage::postgres_sql("leasehold").unwrap();
-                for (text, replacement) in without.map_or(&[][..], substitutions) {
+                // The shortcuts have protections of their own, so a mutant does without them.
+                let no_lone_calls = ("AND o.sequence = previous;", "AND false;");
+                let no_packs = (
+                    "  IF previous_numbers <> numbers THEN",
+                    "IF cardinality(p_id) > 0 THEN RAISE SQLSTATE 'LH002'; END IF; IF previous_numbers <> numbers THEN",
+                );
+                let mutations =
+                    without.map(|without| [&[no_lone_calls, no_packs], substitutions(without)].concat());
+                for (text, replacement) in mutations.unwrap_or_default() {
                     assert_eq!(
                         sql.matches(text).count(),
                         1,

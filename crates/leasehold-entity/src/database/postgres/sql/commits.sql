@@ -1,11 +1,17 @@
--- Commits a batch: one part for each term. States, alarms and receipts name their part by its position.
+-- Beside an open snapshot, a row keeps all its old versions, and a plain lookup visits each. So owners and states are looked up backwards,
+-- which meets the newest version first, and are then changed by its `ctid`. If another transaction has changed the row meanwhile, that
+-- finds nothing, but keeps the lock, and the next statement sees the change.
+
+-- Commits a batch: one part for each term. States, alarms and receipts name their part by its position. A pack of receipts can
+-- have those of any part.
 -- Returns the owner rows of the parts that it has not written. A restore in one transaction locks the tables in another order, so
 -- it gives up before that would be taken for a deadlock.
 CREATE OR REPLACE FUNCTION @schema@.commit_batch(
   sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
   s_part bigint[], s_key text[], s_version bigint[], s_state text[],
   a_part bigint[], a_key text[], a_slot bigint[], a_millis bigint[], a_failures bigint[],
-  r_part bigint[], r_key text[], r_id text[], r_reply text[], r_millis bigint[])
+  r_part bigint[], r_key text[], r_id text[], r_reply text[], r_millis bigint[],
+  p_id text[], p_replies text[])
 RETURNS TABLE (at_position bigint, its_fence bigint, its_process text, its_sequence bigint)
 LANGUAGE plpgsql @settings@ SET lock_timeout = '500ms' AS $$
 DECLARE
@@ -13,6 +19,7 @@ DECLARE
   moment timestamptz := clock_timestamp();
   ignored text;
   places tid[];
+  replaced int[];
 BEGIN
   IF pg_is_in_recovery() THEN
     RAISE read_only_sql_transaction USING MESSAGE = 'this server is a standby, and may lag';
@@ -27,14 +34,25 @@ BEGIN
         WHERE p.kind = 'checkpoint' AND p.previous IS NULL ON CONFLICT DO NOTHING;
     END IF;
     -- The row lock orders a claim and a commit of the former owner: that commit is either refused, or seen by all later reads.
-    WITH accepted AS (
-      UPDATE @schema@.owner o SET fence = p.fence, process = sender, sequence = p.sequence
-      FROM unnest(kinds, leases, fences, previous_numbers, numbers) WITH ORDINALITY p(kind, lease, fence, previous, sequence, n)
-      WHERE o.kind = ANY (ARRAY[p.kind]) AND o.lease = p.lease AND p.sequence IS DISTINCT FROM p.previous AND CASE
-        WHEN p.previous IS NULL THEN o.fence < p.fence OR o.fence = p.fence AND o.process = sender AND o.sequence < p.sequence
-        ELSE o.fence = p.fence AND o.process = sender AND o.sequence = p.previous END
-      RETURNING p.n)
-    SELECT ARRAY(SELECT n FROM accepted) INTO written;
+    FOR pass IN 1..2 LOOP
+      WITH accepted AS (
+        UPDATE @schema@.owner o SET fence = p.fence, process = sender, sequence = p.sequence,
+          era = o.era + (p.kind <> 'checkpoint' AND random() < 0.03)::int
+        FROM (SELECT unnest(kinds), unnest(leases), unnest(fences), unnest(previous_numbers), unnest(numbers), generate_subscripts(kinds, 1))
+          p(kind, lease, fence, previous, sequence, n)
+        WHERE o.ctid = (SELECT ctid FROM @schema@.owner WHERE kind = p.kind AND lease BETWEEN p.lease AND p.lease ORDER BY lease DESC LIMIT 1)
+          AND p.n <> ALL (written) AND p.sequence IS DISTINCT FROM p.previous AND CASE
+          WHEN p.previous IS NULL THEN o.fence < p.fence OR o.fence = p.fence AND o.process = sender AND o.sequence < p.sequence
+          ELSE o.fence = p.fence AND o.process = sender AND o.sequence = p.previous END
+        RETURNING p.n::bigint)
+      SELECT written || ARRAY(SELECT n FROM accepted) INTO written;
+      EXIT WHEN cardinality(written) = cardinality(kinds);
+      EXIT WHEN cardinality(written) = (SELECT count(*) FROM unnest(previous_numbers, numbers) p(previous, sequence)
+        WHERE p.sequence IS DISTINCT FROM p.previous);
+      IF pass = 2 AND cardinality(p_id) > 0 THEN
+        RAISE SQLSTATE 'LH002' USING MESSAGE = 'a shard has changed its owner, so the batch is to be sent again without packs';
+      END IF;
+    END LOOP;
 
     LOCK @schema@.state, @schema@.alarm, @schema@.receipt IN ROW EXCLUSIVE MODE;
     -- A row that somebody else has locked must not hold up all other keys.
@@ -48,11 +66,24 @@ BEGIN
             -- This server has only its slower method.
           END;
         END IF;
-        INSERT INTO @schema@.state
-          SELECT kinds[s.part], s.key, s.version, s.state::json
-          FROM (SELECT unnest(s_part), unnest(s_key), unnest(s_version), unnest(s_state)) s(part, key, version, state)
-          WHERE s.part = ANY (written) AND s.state IS NOT NULL
-          ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, state = excluded.state;
+        -- An upsert would visit all versions, and log a lock. A `ctid` is unique only within a partition.
+        WITH updated AS (
+          UPDATE @schema@.state t SET version = s.version, state = s.state::json
+          FROM (SELECT unnest(s_part), unnest(s_key), unnest(s_version), unnest(s_state), generate_subscripts(s_part, 1))
+            s(part, key, version, state, n)
+          WHERE t.ctid = (SELECT ctid FROM @schema@.state WHERE kind = kinds[s.part] AND key BETWEEN s.key AND s.key ORDER BY key DESC LIMIT 1)
+            AND t.kind IS NOT DISTINCT FROM kinds[s.part] AND t.key IS NOT DISTINCT FROM s.key
+            AND s.part = ANY (written) AND s.state IS NOT NULL
+          RETURNING s.n)
+        SELECT ARRAY(SELECT n FROM updated) INTO replaced;
+        IF cardinality(replaced) < cardinality(s_part) THEN
+          INSERT INTO @schema@.state
+            SELECT kinds[s.part], s.key, s.version, s.state::json
+            FROM (SELECT unnest(s_part), unnest(s_key), unnest(s_version), unnest(s_state), generate_subscripts(s_part, 1))
+              s(part, key, version, state, n)
+            WHERE s.part = ANY (written) AND s.state IS NOT NULL AND s.n <> ALL (replaced)
+            ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, state = excluded.state;
+        END IF;
       END IF;
       IF array_position(s_version, NULL) IS NOT NULL THEN
         DELETE FROM @schema@.state t USING unnest(s_part, s_key, s_version) s(part, key, version)
@@ -75,6 +106,9 @@ BEGIN
           FROM (SELECT unnest(r_part), unnest(r_key), unnest(r_id), unnest(r_reply), unnest(r_millis)) r(part, key, id, reply, millis)
           WHERE r.part = ANY (written);
       END IF;
+      FOR n IN 1..cardinality(p_id) LOOP
+        INSERT INTO @schema@.receipt VALUES (p_id[n], '', left(sender, 8) || numbers[written[1]], p_replies[n], moment + interval '5 min');
+      END LOOP;
     EXCEPTION WHEN lock_not_available THEN
       -- It may also have been the lock for extending a table.
       BEGIN
@@ -94,13 +128,39 @@ BEGIN
     -- An earlier attempt may not have reached the standbys. This commit waits for them, and they get that one first.
     UPDATE @schema@.owner o SET sequence = o.sequence
       FROM unnest(kinds, leases, previous_numbers, numbers) WITH ORDINALITY p(kind, lease, previous, sequence, n)
-      WHERE p.n <> ALL (written) AND p.sequence IS DISTINCT FROM p.previous
-        AND o.kind = ANY (ARRAY[p.kind]) AND o.lease = p.lease AND o.process = sender AND o.sequence = p.sequence;
+      WHERE o.ctid = (SELECT ctid FROM @schema@.owner WHERE kind = p.kind AND lease BETWEEN p.lease AND p.lease ORDER BY lease DESC LIMIT 1)
+        AND p.n <> ALL (written) AND p.sequence IS DISTINCT FROM p.previous AND o.process = sender AND o.sequence = p.sequence;
   END IF;
   RETURN QUERY SELECT p.n, o.fence, o.process, o.sequence
     FROM unnest(kinds, leases) WITH ORDINALITY p(kind, lease, n)
-    LEFT JOIN LATERAL (SELECT * FROM @schema@.owner WHERE kind = p.kind AND lease = p.lease OFFSET 0) o ON true
+    LEFT JOIN LATERAL (
+      SELECT * FROM @schema@.owner WHERE kind = p.kind AND lease BETWEEN p.lease AND p.lease ORDER BY lease DESC LIMIT 1) o ON true
     WHERE p.n <> ALL (written);
+END $$;
+
+-- `commit_batch` for one call that changes a small state, since most of the time of such a batch is the setting up of its statements.
+-- Returns NULL if it has written nothing. That, and a lock that is not had at once, are left to `commit_batch`.
+CREATE OR REPLACE FUNCTION @schema@.commit_call(sender text, of_kind text, of_lease text, its_fence bigint, previous bigint, number bigint,
+  of_key text, new_version bigint, new_state text, its_id text, its_reply text, millis bigint)
+RETURNS bigint LANGUAGE plpgsql @settings@ SET lock_timeout = '50ms' AS $$
+BEGIN
+  UPDATE @schema@.owner o SET sequence = number, era = o.era + (random() < 0.03)::int
+    WHERE o.ctid = (SELECT ctid FROM @schema@.owner WHERE kind = of_kind AND lease BETWEEN of_lease AND of_lease ORDER BY lease DESC LIMIT 1)
+      AND o.fence = its_fence AND o.process = sender AND o.sequence = previous;
+  IF NOT FOUND THEN
+    RETURN NULL;
+  ELSIF current_setting('synchronous_commit') = 'off' THEN
+    PERFORM set_config('synchronous_commit', 'on', true);
+  END IF;
+  UPDATE @schema@.state SET version = new_version, state = new_state::json
+    WHERE ctid = (SELECT ctid FROM @schema@.state WHERE kind = of_kind AND key BETWEEN of_key AND of_key ORDER BY key DESC LIMIT 1)
+      AND kind IS NOT DISTINCT FROM of_kind AND key IS NOT DISTINCT FROM of_key;
+  IF NOT FOUND THEN
+    INSERT INTO @schema@.state VALUES (of_kind, of_key, new_version, new_state::json)
+      ON CONFLICT (kind, key) DO UPDATE SET version = excluded.version, state = excluded.state;
+  END IF;
+  INSERT INTO @schema@.receipt VALUES (its_id, of_kind, of_key, its_reply, clock_timestamp() + millis * interval '1 ms');
+  RETURN number;
 END $$;
 
 -- `commit_batch`, and the messages of the parts that it has written: those that they have handled, the new ones, and as JSON the
@@ -113,7 +173,7 @@ CREATE OR REPLACE FUNCTION @schema@.commit_messages(
   h_part bigint[], h_key text[], h_id bigint[],
   m_part bigint[], m_sender text[], m_trace text[], m_hops bigint[], m_kind text[], m_key text[], m_slot bigint[], m_name text[],
   m_task text[], m_task_id text[], m_version bigint[], m_body text[], m_is_time boolean[], m_millis bigint[],
-  updates text, erasures text, cancellations text)
+  updates text, erasures text, cancellations text, p_id text[], p_replies text[])
 RETURNS TABLE (at_position bigint, its_fence bigint, its_process text, its_sequence bigint)
 LANGUAGE plpgsql @settings@ SET lock_timeout = '500ms' AS $$
 DECLARE
@@ -126,7 +186,7 @@ DECLARE
 BEGIN
   FOR at_position, its_fence, its_process, its_sequence IN SELECT * FROM @schema@.commit_batch(
     sender, kinds, leases, fences, previous_numbers, numbers, s_part, s_key, s_version, s_state,
-    a_part, a_key, a_slot, a_millis, a_failures, r_part, r_key, r_id, r_reply, r_millis)
+    a_part, a_key, a_slot, a_millis, a_failures, r_part, r_key, r_id, r_reply, r_millis, p_id, p_replies)
   LOOP
     unwritten := unwritten || at_position;
     RETURN NEXT;

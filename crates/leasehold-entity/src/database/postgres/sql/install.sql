@@ -44,7 +44,7 @@ EXIT layout_1 WHEN NOT is_new AND EXISTS (
   SELECT FROM unnest('{state,alarm,receipt,assignment,owner}'::text[]) name WHERE to_regclass('@schema@.' || name) IS NULL);
 earlier := ARRAY(SELECT oid FROM pg_class WHERE relnamespace = '@schema@'::regnamespace
   UNION ALL SELECT oid FROM pg_proc WHERE pronamespace = '@schema@'::regnamespace);
--- Commits queue up while this waits for a transaction that has sent a message.
+-- Commits queue up while this waits for a backup, or for a transaction that has sent a message.
 PERFORM set_config('lock_timeout', '2s', true);
 
 @parts@

@@ -2,7 +2,8 @@
 -- A text beyond its allowance is NULL, and the second number is its size.
 --
 -- A plain join would scan the whole index of a table that was analysed while it was empty. `LATERAL` rules that out, and so does
--- `= ANY` on the first column. An alarm is looked up in the order of the keys, which only its primary key has.
+-- `= ANY` on the first column. An alarm is looked up in the order of the keys, which only its primary key has. `commits.sql` says why
+-- owners and states are looked up backwards.
 CREATE OR REPLACE FUNCTION @schema@.read_batch(tables text[], kinds text[], keys text[], ids text[], allowances bigint[])
 RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint)
 LANGUAGE plpgsql @settings@ AS $$
@@ -12,16 +13,24 @@ BEGIN
   END IF;
   RETURN QUERY SELECT w.n, t.fence, ''::text, t.sequence
     FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n),
-    LATERAL (SELECT * FROM @schema@.owner WHERE kind = w.kind AND lease = w.key OFFSET 0) t WHERE w.source = 'o';
+    LATERAL (SELECT * FROM @schema@.owner WHERE kind = w.kind AND lease BETWEEN w.key AND w.key ORDER BY lease DESC LIMIT 1) t
+    WHERE w.source = 'o';
   IF 's' = ANY (tables) THEN
     RETURN QUERY SELECT w.n, t.version, CASE WHEN octet_length(t.state) > w.allowance THEN NULL ELSE t.state END, octet_length(t.state)::bigint
       FROM unnest(tables, kinds, keys, allowances) WITH ORDINALITY w(source, kind, key, allowance, n),
-      LATERAL (SELECT version, state::text FROM @schema@.state WHERE kind = w.kind AND key = w.key OFFSET 0) t WHERE w.source = 's';
+      LATERAL (SELECT version, state::text FROM @schema@.state WHERE kind = w.kind AND key BETWEEN w.key AND w.key ORDER BY key DESC LIMIT 1) t
+      WHERE w.source = 's';
   END IF;
   IF 'r' = ANY (tables) THEN
     RETURN QUERY SELECT w.n, 0::bigint, CASE WHEN octet_length(t.reply) > w.allowance THEN NULL ELSE t.reply END, octet_length(t.reply)::bigint
       FROM unnest(tables, kinds, keys, ids, allowances) WITH ORDINALITY w(source, kind, key, id, allowance, n),
-      LATERAL (SELECT * FROM @schema@.receipt WHERE call_id = w.id AND kind = w.kind AND key = w.key OFFSET 0) t WHERE w.source = 'r';
+      LATERAL (
+        SELECT reply FROM @schema@.receipt WHERE call_id = w.id AND kind = w.kind AND key = w.key
+        UNION ALL
+        SELECT split_part(split_part(reply, ';' || right(w.id, 2), 2), ';', 1) FROM @schema@.receipt
+          WHERE starts_with(w.id, chr(127)) AND call_id = left(w.id, -2) AND kind = '' AND strpos(reply, ';' || right(w.id, 2)) > 0
+        LIMIT 1) t
+      WHERE w.source = 'r';
   END IF;
   IF 'a' = ANY (tables) THEN
     RETURN QUERY SELECT w.n, t.failures, ''::text, (extract(epoch FROM now() - t.due_at) * 1000)::bigint

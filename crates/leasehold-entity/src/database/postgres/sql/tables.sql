@@ -10,6 +10,11 @@ IF to_regclass('@schema@.state') IS NULL THEN
   ) WITH (fillfactor = 80);
 END IF;
 
+-- A backward scan meets the newest version of a row first, unless the index has merged their entries.
+IF EXISTS (SELECT FROM pg_class WHERE oid = to_regclass('@schema@.state_pkey') AND relkind = 'i') THEN
+  ALTER INDEX @schema@.state_pkey SET (deduplicate_items = off);
+END IF;
+
 IF to_regclass('@schema@.alarm') IS NULL THEN
   CREATE TABLE @schema@.alarm (
     kind     text COLLATE "C",
@@ -23,6 +28,9 @@ IF to_regclass('@schema@.alarm') IS NULL THEN
 END IF;
 
 -- The replies to calls, for their repetitions.
+--
+-- A row with the empty kind is a pack: the short replies without text that one commit has for the ids of one proxy. It names no entity, so an
+-- erasure has nothing to remove. Its `call_id` lacks the last two digits, and its reply has for each call a semicolon, those digits and the JSON.
 IF to_regclass('@schema@.receipt') IS NULL THEN
   CREATE TABLE @schema@.receipt (
     call_id    text COLLATE "C",
@@ -54,6 +62,12 @@ IF to_regclass('@schema@.owner') IS NULL THEN
     sequence bigint NOT NULL DEFAULT 0,
     PRIMARY KEY (kind, lease)
   ) WITH (fillfactor = 10);
+END IF;
+
+-- Beside an open snapshot, the old versions of a row stay in the index, and the check of its unique key visits them all. So the key of a
+-- shard's row ends with a number that rises every few dozen commits. Only `assign` inserts these rows, so each shard still has one.
+IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = '@schema@.owner'::regclass AND attname = 'era') THEN
+  ALTER TABLE @schema@.owner ADD era bigint NOT NULL DEFAULT 0, DROP CONSTRAINT owner_pkey, ADD PRIMARY KEY (kind, lease, era);
 END IF;
 
 -- The store of leases whose replicas use each kind, with an empty `lease`, and each checkpoint.

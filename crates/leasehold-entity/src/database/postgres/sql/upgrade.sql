@@ -1,4 +1,34 @@
--- The reads of releases 0.1.4 and 0.1.5, whose replicas may run beside this one or after it.
+-- The commits and reads of releases 0.1.4 and 0.1.5, whose replicas may run beside this one or after it. Without its settings,
+-- `commit_batch` would be replaced by an installation of 0.1.5.
+CREATE OR REPLACE FUNCTION @schema@.commit_batch(
+  sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
+  s_part bigint[], s_key text[], s_version bigint[], s_state text[],
+  a_part bigint[], a_key text[], a_slot bigint[], a_millis bigint[], a_failures bigint[],
+  r_part bigint[], r_key text[], r_id text[], r_reply text[], r_millis bigint[])
+RETURNS TABLE (at_position bigint, its_fence bigint, its_process text, its_sequence bigint)
+LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  RETURN QUERY SELECT * FROM @schema@.commit_batch(
+    $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, '{}', '{}');
+END $$;
+
+CREATE OR REPLACE FUNCTION @schema@.commit_messages(
+  sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
+  s_part bigint[], s_key text[], s_version bigint[], s_state text[],
+  a_part bigint[], a_key text[], a_slot bigint[], a_millis bigint[], a_failures bigint[],
+  r_part bigint[], r_key text[], r_id text[], r_reply text[], r_millis bigint[],
+  h_part bigint[], h_key text[], h_id bigint[],
+  m_part bigint[], m_sender text[], m_trace text[], m_hops bigint[], m_kind text[], m_key text[], m_slot bigint[], m_name text[],
+  m_task text[], m_task_id text[], m_version bigint[], m_body text[], m_is_time boolean[], m_millis bigint[],
+  updates text, erasures text, cancellations text)
+RETURNS TABLE (at_position bigint, its_fence bigint, its_process text, its_sequence bigint)
+LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  RETURN QUERY SELECT * FROM @schema@.commit_messages(
+    $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18, $19, $20, $21, $22, $23, $24, $25, $26, $27,
+    $28, $29, $30, $31, $32, $33, $34, $35, $36, $37, $38, $39, $40, '{}', '{}');
+END $$;
+
 CREATE OR REPLACE FUNCTION @schema@.read_batch(tables text[], kinds text[], keys text[], ids text[])
 RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint)
 LANGUAGE plpgsql @settings@ AS $$
@@ -24,7 +54,8 @@ FOR grant_statement IN
       WHERE c.relnamespace = model.relnamespace AND c.relkind = 'r' AND c.oid <> ALL (earlier) AND model.oid = '@schema@.owner'::regclass
     UNION ALL
     SELECT 'FUNCTION ' || p.oid::regprocedure, coalesce(model.proacl, acldefault('f', model.proowner)) FROM pg_proc p, pg_proc model
-      WHERE p.pronamespace = model.pronamespace AND p.oid <> ALL (earlier) AND model.oid = '@schema@.commit_batch'::regproc
+      WHERE p.pronamespace = model.pronamespace AND p.oid <> ALL (earlier)
+        AND model.pronamespace = '@schema@'::regnamespace AND model.proname = 'commit_batch' AND model.pronargs = 20
   ) added(object, rights), aclexplode(added.rights) a
   WHERE NOT is_new
 LOOP

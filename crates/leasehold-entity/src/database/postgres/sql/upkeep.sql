@@ -13,13 +13,29 @@ BEGIN
   RETURN QUERY SELECT * FROM @schema@.assignment WHERE kind = of_kind;
 END $$;
 
+-- Beside an open snapshot, deleted receipts stay in the index. So a session goes on from where it has swept. Receipts that were locked
+-- or restored can be behind that, so it begins again from the start as often as that takes a hundredth of the time.
 CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
 DECLARE
+  -- In seconds since 1970: the expiry from which to go on, and when to begin again.
+  progress numeric[] := nullif(current_setting('leasehold.sweep_' || '@schema@.receipt'::regclass::oid, true), '');
+  began numeric := extract(epoch FROM clock_timestamp());
+  starts_again boolean := (began < progress[2]) IS NOT TRUE;
   deleted bigint;
+  latest timestamptz;
 BEGIN
-  DELETE FROM @schema@.receipt WHERE ctid = ANY (ARRAY(
-    SELECT ctid FROM @schema@.receipt WHERE expires_at < now() ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED));
-  GET DIAGNOSTICS deleted = ROW_COUNT;
+  WITH gone AS (
+    DELETE FROM @schema@.receipt WHERE ctid = ANY (ARRAY(
+      SELECT ctid FROM @schema@.receipt
+      WHERE expires_at < now() AND expires_at >= CASE WHEN starts_again THEN '-infinity' ELSE to_timestamp(progress[1] - 0.001) END
+      ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED))
+    RETURNING expires_at)
+  SELECT count(*), max(expires_at) INTO deleted, latest FROM gone;
+  progress[1] := extract(epoch FROM CASE WHEN deleted < most THEN now() ELSE latest END);
+  IF starts_again THEN
+    progress[2] := began + 100 * (extract(epoch FROM clock_timestamp()) - began);
+  END IF;
+  PERFORM set_config('leasehold.sweep_' || '@schema@.receipt'::regclass::oid, progress::text, false);
   RETURN deleted;
 END $$;
 

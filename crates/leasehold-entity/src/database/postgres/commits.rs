@@ -1,0 +1,133 @@
+//! The arguments and results of the functions that commit.
+
+use super::{CallFailure, Postgres, get, index, is_of_earlier_tables, messages, packs::Packs, text};
+use crate::database::{Alarm, Fault, OwnerRow, PROCESS, Part, millis};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+use tokio_postgres::{Row, error::SqlState, types::ToSql};
+
+/// PostgreSQL compresses larger rows, and only `commit_batch` chooses the method.
+const LARGEST_LONE_STATE: usize = 1500;
+
+/// What `commit_batch` raises if it has packs, and cannot write all parts.
+const PACKS_REFUSED: &str = "LH002";
+
+type Unwritten = Vec<(usize, Option<OwnerRow>)>;
+
+impl Postgres {
+    pub(super) async fn commit_parts(&self, parts: Arc<[Part]>) -> Result<Unwritten, Fault> {
+        if self.is_current.load(Relaxed)
+            && let Some(unwritten) = self.try_shortcut(&parts).await?
+        {
+            return Ok(unwritten);
+        }
+        self.commit_batch(&parts, &Packs::default()).await.map_err(|failure| failure.fault)
+    }
+
+    /// Commits a lone call by its own function, or a batch with packs. `None` if nothing was written, and a plain batch must decide.
+    async fn try_shortcut(&self, parts: &[Part]) -> Result<Option<Unwritten>, Fault> {
+        let packs = Packs::of(parts);
+        let answer = match parts {
+            _ if !packs.ids.is_empty() => self.commit_batch(parts, &packs).await.map(Some),
+            [part] => {
+                self.commit_call(part).await.map(|is_written| is_written.then(Vec::new)).or_else(|failure| {
+                    if failure.code == Some(SqlState::LOCK_NOT_AVAILABLE) { Ok(None) } else { Err(failure) }
+                })
+            }
+            _ => Ok(None),
+        };
+        match answer {
+            Err(CallFailure { code: Some(code), .. })
+                if code.code() == PACKS_REFUSED || is_of_earlier_tables(&code) =>
+            {
+                Ok(None)
+            }
+            answer => answer.map_err(|failure| failure.fault),
+        }
+    }
+
+    async fn commit_batch(&self, parts: &[Part], packs: &Packs<'_>) -> Result<Unwritten, CallFailure> {
+        let kinds: Vec<_> = parts.iter().map(|part| &*part.kind).collect();
+        let leases: Vec<_> = parts.iter().map(|part| &*part.lease).collect();
+        let fences: Vec<_> = parts.iter().map(|part| part.fence).collect();
+        let previous: Vec<_> = parts.iter().map(|part| part.previous).collect();
+        let numbers: Vec<_> = parts.iter().map(|part| part.sequence).collect();
+
+        let (state_parts, state_keys, states): (Vec<_>, Vec<_>, Vec<_>) =
+            rows(parts, |part| &part.states).collect();
+        let versions: Vec<_> = states.iter().map(|state| state.as_ref().map(|state| state.version)).collect();
+        let states: Vec<_> =
+            states.iter().map(|state| state.as_ref().map(|state| text(&state.json))).collect();
+
+        let (alarm_parts, alarm_keys, alarms): (Vec<_>, Vec<_>, Vec<&Option<Alarm>>) =
+            rows(parts, |part| &part.alarms).collect();
+        let slots: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| i64::from(alarm.slot))).collect();
+        let delays: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| millis(alarm.delay))).collect();
+        let failures: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| alarm.failures)).collect();
+
+        let (receipt_parts, receipt_keys, receipts): (Vec<_>, Vec<_>, Vec<_>) =
+            rows(parts, |part| &part.receipts).filter(|(.., receipt)| !packs.has(receipt)).collect();
+        let ids: Vec<_> = receipts.iter().map(|receipt| &*receipt.id).collect();
+        let replies: Vec<_> = receipts.iter().map(|receipt| text(&receipt.reply)).collect();
+        let kept: Vec<_> = receipts.iter().map(|receipt| millis(receipt.keep)).collect();
+
+        #[rustfmt::skip]
+        let values: [&(dyn ToSql + Sync); 20] = [
+            &*PROCESS, &kinds, &leases, &fences, &previous, &numbers,
+            &state_parts, &state_keys, &versions, &states,
+            &alarm_parts, &alarm_keys, &slots, &delays, &failures,
+            &receipt_parts, &receipt_keys, &ids, &replies, &kept,
+        ];
+        let unwritten = |row: &Row| {
+            let owner = |fence| Ok(OwnerRow { fence, process: get(row, 2)?, sequence: get(row, 3)? });
+            Ok((index(row, parts.len())?, get::<Option<i64>>(row, 1)?.map(owner).transpose()?))
+        };
+        let (is_current, has_mail) = (
+            self.is_current.load(Relaxed) || !packs.ids.is_empty(),
+            parts.iter().any(|part| !part.mail.is_empty()),
+        );
+        let function = match (is_current, has_mail) {
+            (true, false) => &self.functions.commit,
+            (true, true) => &self.functions.commit_messages,
+            (false, false) => &self.functions.earlier_commit,
+            (false, true) => &self.functions.earlier_commit_messages,
+        };
+        let mail = if has_mail { messages::arguments(parts) } else { Vec::new() };
+        let packs: &[&(dyn ToSql + Sync)] = if is_current { &[&packs.ids, &packs.replies] } else { &[] };
+        let values: Vec<_> = values
+            .into_iter()
+            .chain(mail.iter().map(|value| &**value as _))
+            .chain(packs.iter().copied())
+            .collect();
+        let rows = self.try_call(&self.commits, function, &values).await?;
+        Ok(rows.iter().map(unwritten).collect::<Result<_, Fault>>()?)
+    }
+
+    /// Returns false if the part has more than one small call, or has not been written.
+    async fn commit_call(&self, part: &Part) -> Result<bool, CallFailure> {
+        let ([(key, Some(state))], [(caller_key, receipt)], [], []) =
+            (&*part.states, &*part.receipts, &*part.alarms, &*part.mail)
+        else {
+            return Ok(false);
+        };
+        if key != caller_key || state.json.len() > LARGEST_LONE_STATE {
+            return Ok(false);
+        }
+        #[rustfmt::skip]
+        let values: [&(dyn ToSql + Sync); 12] = [
+            &*PROCESS, &&*part.kind, &&*part.lease, &part.fence, &part.previous, &part.sequence,
+            &&**key, &state.version, &text(&state.json),
+            &&*receipt.id, &text(&receipt.reply), &millis(receipt.keep),
+        ];
+        Ok(!self.try_call(&self.commits, &self.functions.commit_call, &values).await?.is_empty())
+    }
+}
+
+/// One list of all parts: the position of the part, the key, and the value.
+fn rows<'a, T: 'a>(
+    parts: &'a [Part],
+    list: fn(&'a Part) -> &'a [(Arc<str>, T)],
+) -> impl Iterator<Item = (i64, &'a str, &'a T)> {
+    (1..).zip(parts).flat_map(move |(position, part)| {
+        list(part).iter().map(move |(key, value)| (position, &**key, value))
+    })
+}
