@@ -2,10 +2,12 @@
 //! its own. The leases are in the same database.
 
 mod account;
+pub(crate) mod bytes;
 mod load;
 pub(crate) mod messages;
 mod rates;
 mod row_locks;
+pub(crate) mod snapshot;
 mod statement;
 
 pub(crate) use account::replica;

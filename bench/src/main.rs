@@ -14,7 +14,9 @@
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `entities` | durable calls on PostgreSQL, beside row locks and one statement; their takeover and their memory |
-//! | `entities/messages` | transfers and deliveries, beside SQL; their latency beside a backlog, and their rate beside a snapshot |
+//! | `entities/messages` | transfers and deliveries, beside SQL; their latency beside a backlog |
+//! | `entities/snapshot` | calls and transfers beside an open snapshot, and what a call then costs the server |
+//! | `entities/bytes` | the WAL of calls, and the size of their receipts |
 //! | `idle` | what a waiting candidate writes |
 //! | `scale` | what it costs one process to hold a hundred thousand leases |
 //! | `pairs` | acquire and release on Redis, beside bare commands |
@@ -63,12 +65,14 @@ use std::{fs, num::NonZero, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has. The other parts run only with `--only`.
-const TOPICS: [(&str, &[&str]); 13] = [
+const TOPICS: [(&str, &[&str]); 15] = [
     ("Stores compared", &["stores"]),
     ("Takeover", &["takeover"]),
     ("Entities", &["entities"]),
     ("Sustained calls", &["entities-sustained"]),
     ("Messages", &["messages"]),
+    ("Beside a backup", &["snapshot", "snapshot-long"]),
+    ("Bytes written and stored", &["bytes"]),
     ("Services", &["services"]),
     ("Round trips", &["round-trips"]),
     ("Shards", &["shards", "shards-idle"]),
@@ -96,11 +100,9 @@ fn main() -> anyhow::Result<()> {
             scale::run(&mut table, store, leases.parse()?)?;
             print!("{}", table.markdown());
         }
-        ["--only", part, divisor]
-            if part.starts_with("messages") && divisor.starts_with(char::is_numeric) =>
-        {
+        ["--only", part, divisor] if is_divisible(part) && divisor.starts_with(char::is_numeric) => {
             let mut table = Table::default();
-            entities::messages::run(&mut table, part, divisor.parse()?)?;
+            measure_divided(&mut table, part, divisor.parse()?)?;
             print!("{}", table.markdown());
         }
         ["--only", "pairs", url] if url.contains(':') => {
@@ -131,7 +133,7 @@ fn main() -> anyhow::Result<()> {
         ["shards", url, count] => shards::member(url, count)?,
         ["telemetry", what] => telemetry::child(what)?,
         _ => bail!(
-            "usage: leasehold-bench [--keep FILE [PART…] | --draw FILE | --only PART… | stores [KIND] | --only messages DIVISOR | --only pairs REDIS_URL | --only status PROGRAM | --only scale STORE LEASES]"
+            "usage: leasehold-bench [--keep FILE [PART…] | --draw FILE | --only PART… | stores [KIND] | --only messages DIVISOR | --only snapshot DIVISOR | --only pairs REDIS_URL | --only status PROGRAM | --only scale STORE LEASES]"
         ),
     }
     Ok(())
@@ -142,6 +144,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
     for part in parts {
         match *part {
             "builds" => builds::run(&mut table)?,
+            "bytes" => entities::bytes::run(&mut table)?,
             "check" => check::run(&mut table),
             "fenced" => fenced::run(&mut table)?,
             "fences" => fences::run(&mut table)?,
@@ -163,13 +166,24 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "waiters" => waiters::run(&mut table)?,
             "postgres" => postgres::run(&mut table)?,
             _ if part.starts_with("entities") => entities::run(&mut table, part)?,
-            _ if part.starts_with("messages") => {
-                entities::messages::run(&mut table, part, NonZero::<u32>::MIN)?;
-            }
+            _ if is_divisible(part) => measure_divided(&mut table, part, NonZero::<u32>::MIN)?,
             _ => bail!("there is no part {part}"),
         }
     }
     Ok(table)
+}
+
+fn is_divisible(part: &str) -> bool {
+    part.starts_with("messages") || matches!(part, "snapshot" | "snapshot-long")
+}
+
+/// With shorter backlogs and durations.
+fn measure_divided(table: &mut Table, part: &str, divisor: NonZero<u32>) -> anyhow::Result<()> {
+    match part {
+        "snapshot" => entities::snapshot::rates(table, divisor),
+        "snapshot-long" => entities::snapshot::cost(table, divisor),
+        _ => entities::messages::run(table, part, divisor),
+    }
 }
 
 /// Measures the topics that have one of the `named` parts, or all, and writes each to the page as soon as it is done.

@@ -98,8 +98,15 @@ pub(crate) async fn child(what: &str, store: &str, leases: &str) -> anyhow::Resu
 
 /// Seconds of the processor that this process has had.
 pub(crate) fn cpu() -> anyhow::Result<f64> {
-    let stat = std::fs::read_to_string("/proc/self/stat").context("processor time is read from /proc")?;
-    let ticks = stat[stat.rfind(')').unwrap_or(0)..].split(' ').skip(12).take(2);
+    cpu_of("self", false)
+}
+
+/// The same for any process, and if wanted for its children that have ended.
+pub(crate) fn cpu_of(process: &str, with_children: bool) -> anyhow::Result<f64> {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))
+        .context("processor time is read from /proc")?;
+    let ticks =
+        stat[stat.rfind(')').unwrap_or(0)..].split(' ').skip(12).take(if with_children { 4 } else { 2 });
     let ticks: f64 = ticks.filter_map(|ticks| ticks.parse::<f64>().ok()).sum();
     Ok(ticks / rustix::param::clock_ticks_per_second() as f64)
 }

@@ -58,6 +58,8 @@ pub(super) enum Msg {
     Pong,
     /// The id of the replica's process.
     Process(Reply<u32>),
+    /// A deposit whose reply is a text.
+    Confirm(i64, Reply<String>),
 }
 
 protocol!(Msg, name = "account", event = i64);
@@ -72,6 +74,10 @@ impl Entity for Account {
             Msg::Deposit(amount, reply) => {
                 self.balance += amount;
                 reply.send(self.balance);
+            }
+            Msg::Confirm(amount, reply) => {
+                self.balance += amount;
+                reply.send(format!("your balance is {}", self.balance));
             }
             Msg::Balance(reply) => reply.send(self.balance),
             Msg::Transfer(to, amount, reply) => {

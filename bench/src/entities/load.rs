@@ -17,6 +17,8 @@ use tokio::{task::JoinSet, time::Instant};
 #[derive(Clone)]
 pub(super) enum Side {
     Entities(Entities<Msg>),
+    Texts(Entities<Msg>),
+    Once(Entities<Msg>),
     RowLocks(Arc<RowLocks>),
     Update(Arc<Statements>),
     Reads(Entities<Msg>),
@@ -61,6 +63,11 @@ pub(super) async fn calls_during(
                 let (key, sent) = (key(number), Instant::now());
                 match &side {
                     Side::Entities(accounts) => call!(accounts.key(key), Msg::Deposit, 1)?,
+                    Side::Texts(accounts) => call!(accounts.key(key), Msg::Confirm, 1).map(|_| 0)?,
+                    // As long and as random as a UUID.
+                    Side::Once(accounts) => {
+                        call!(accounts.key(key).once(format!("{hash:016x}{hash:020}")), Msg::Deposit, 1)?
+                    }
                     Side::RowLocks(rows) => rows.deposit(&key, 1).await?,
                     Side::Update(rows) => rows.deposit(caller, &key, 1).await?,
                     Side::Reads(accounts) => call!(accounts.key(key), Msg::Balance)?,

@@ -24,8 +24,7 @@ use std::{num::NonZero, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 
-const CASES: [&str; 8] =
-    ["transfers", "delivery", "plain", "idle", "blocked", "spread", "timers", "snapshot"];
+const CASES: [&str; 7] = ["transfers", "delivery", "plain", "idle", "blocked", "spread", "timers"];
 const CALLERS: usize = 64;
 const DEPOSIT: &str = r#"{"Deposit":[1,null]}"#;
 const POLL: Duration = Duration::from_millis(5);
@@ -39,27 +38,30 @@ pub(crate) async fn run(table: &mut Table, part: &str, divisor: NonZero<u32>) ->
     ensure!(CASES.iter().any(is_named), "there is no part {part}; messages has {}", CASES.join(", "));
     let divisor = divisor.get();
     for case in CASES.into_iter().filter(is_named) {
-        let bench = Bench::start("", KEYS / divisor).await?;
-        let sql = connect(&bench.server.url()).await?;
-        let run = Run { bench, sql, divisor };
+        let run = Run::start(divisor).await?;
         match case {
             "transfers" => run.transfers(table).await?,
             "delivery" => run.delivery(table).await?,
             "plain" => run.plain(table).await?,
-            "snapshot" => run.snapshot(table).await?,
             _ => run.latency(table, case).await?,
         }
     }
     Ok(())
 }
 
-struct Run {
-    bench: Bench,
+pub(super) struct Run {
+    pub(super) bench: Bench,
     sql: Client,
     divisor: u32,
 }
 
 impl Run {
+    pub(super) async fn start(divisor: u32) -> Result<Self> {
+        let bench = Bench::start("", KEYS / divisor).await?;
+        let sql = connect(&bench.server.url()).await?;
+        Ok(Self { bench, sql, divisor })
+    }
+
     async fn transfers(&self, table: &mut Table) -> Result<()> {
         let sides =
             [Side::Transfers(self.bench.accounts.clone()), Side::SqlTransfers(self.row_locks().await?)];
@@ -121,33 +123,6 @@ impl Run {
         ensure!(found.is_empty(), "the table of messages was installed again");
         let [ours, theirs] = rates.map(median_rate);
         table.compare("calls that send nothing", ours, "no table of messages", theirs);
-        Ok(())
-    }
-
-    async fn snapshot(&self, table: &mut Table) -> Result<()> {
-        let accounts = &self.bench.accounts;
-        let sides = [Side::Transfers(accounts.clone()), Side::Entities(accounts.clone())];
-        let rates = async || {
-            let mut rates: [Vec<_>; 2] = Default::default();
-            for side in [0, 1].repeat(ROUNDS) {
-                rates[side].push(self.rate(&sides[side], KEYS, ROUND * 2).await?);
-            }
-            anyhow::Ok(rates.map(median_rate))
-        };
-        let (backup, age) = (connect(&self.bench.server.url()).await?, Duration::from_mins(1));
-        backup
-            .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM leasehold_entity.layout")
-            .await?;
-        self.rate(&sides[0], KEYS, age).await?;
-        self.bench.check_sum(STATES, 0)?;
-        let beside = rates().await?;
-        backup.batch_execute("COMMIT").await?;
-        // Measured afterwards, the yardstick has as many receipts.
-        self.bench.server.sql("VACUUM");
-        for ((what, ours), theirs) in ["transfers", "calls"].into_iter().zip(beside).zip(rates().await?) {
-            let what = format!("{what} beside a snapshot of {} s", (age / self.divisor).as_secs());
-            table.compare(what, ours, "no snapshot", theirs);
-        }
         Ok(())
     }
 
@@ -233,7 +208,7 @@ impl Run {
     }
 
     /// Calls a second. The time ends when the last of their messages is handled.
-    async fn rate(&self, side: &Side, keys: u32, time: Duration) -> Result<f64> {
+    pub(super) async fn rate(&self, side: &Side, keys: u32, time: Duration) -> Result<f64> {
         let next_id = "SELECT nextval(pg_get_serial_sequence('leasehold_entity.message', 'id'))";
         let (first, began) = (self.sql.query_one(next_id, &[]).await?.get(0), Instant::now());
         let calls = calls_during(side, CALLERS, keys, pause(time / self.divisor)).await?;
@@ -242,7 +217,7 @@ impl Run {
     }
 
     /// Waits until no message has this id or a higher one. It follows the lowest id, so that it passes each dead row only once.
-    async fn drain(&self, mut lowest: i64) -> Result<()> {
+    pub(super) async fn drain(&self, mut lowest: i64) -> Result<()> {
         let (next, began) =
             ("SELECT id FROM leasehold_entity.message WHERE id >= $1 ORDER BY id LIMIT 1", Instant::now());
         let next = self.sql.prepare(next).await?;
@@ -272,7 +247,7 @@ impl Run {
         Ok(row.get::<_, i64>(0).try_into()?)
     }
 
-    async fn row_locks(&self) -> Result<Arc<RowLocks>> {
+    pub(super) async fn row_locks(&self) -> Result<Arc<RowLocks>> {
         self.bench.server.sql(row_locks::CREATE);
         Ok(Arc::new(RowLocks::connect(&self.bench.server.url()).await?))
     }
