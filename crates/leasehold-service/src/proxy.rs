@@ -17,7 +17,6 @@ mod sharded;
 mod stream;
 mod subscription;
 mod target;
-mod uploads;
 
 pub(crate) use client::Client;
 pub use hints::{Hints, Listening};

@@ -81,7 +81,7 @@ impl<T> Reply<T> {
         self.deadline().is_some_and(|deadline| self.is_closed() || Instant::now() >= deadline)
     }
 
-    /// When the caller stops waiting, counted from the arrival of the request's first byte. `None` for a cast.
+    /// About when the answer must leave, to arrive before the caller stops waiting. `None` for a cast.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.call()?.deadline

@@ -19,7 +19,7 @@ use crate::{
     limits::Limits,
     lock,
     method::Descriptor,
-    wire::{BATCH_BYTES, Batch, Hint, Recipient, TermInfo},
+    wire::{BATCH_BYTES, Batch, Envelope, Hint, Recipient, TermInfo, outbox::Outbox},
 };
 use admission::Admission;
 use bytes::Bytes;
@@ -39,7 +39,7 @@ use std::{
 };
 use tokio::{
     sync::{Notify, watch},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 /// How long a probe waits for admission to open.
@@ -62,11 +62,14 @@ pub(crate) struct Server {
     pub(crate) recovered: Notify,
     pub(crate) witnesses: Witnesses,
     pub(crate) replica: ReplicaId,
+    started: Instant,
     max_connections: usize,
     instruments: Instruments,
     requests: Arc<Budget>,
     /// For replies that are not yet written to their connection.
     replies: Arc<Budget>,
+    /// For the replies to each caller that sends receipts, while it has a stream.
+    outboxes: Mutex<HashMap<AttemptId, Weak<Outbox>>>,
     /// The latest first.
     terms: Mutex<HashMap<LeaseName, VecDeque<Arc<Admission>>>>,
     /// Who takes the hints for a group.
@@ -126,12 +129,14 @@ impl Server {
         let server = Arc::new(Self {
             process: AttemptId::random(),
             replica: node.replica().clone(),
+            started: Instant::now(),
             max_connections: limits.connections,
             witnesses: Witnesses::default(),
             recovered: Notify::new(),
             instruments: Instruments::of(node),
             requests: Budget::new(limits.buffered_bytes),
             replies: Budget::new(limits.buffered_bytes),
+            outboxes: Mutex::default(),
             terms: Mutex::default(),
             wakes: Mutex::default(),
             opened: Arc::default(),
@@ -204,6 +209,37 @@ impl Server {
         let _ = self.closing.subscribe().wait_for(|closing| *closing).await;
     }
 
+    /// Waits for the rest of a request, and takes that time from the caller's.
+    async fn receive(
+        &self,
+        request: impl Future<Output = Result<Bytes, Reason>>,
+        envelope: &mut Envelope,
+    ) -> Result<Bytes, Reason> {
+        let began = Instant::now();
+        let request = tokio::select! {
+            biased;
+            request = request => request,
+            () = self.wait_for_close() => Err(Reason::NotReady),
+            // Early enough for the caller to learn that it has not run.
+            () = sleep(envelope.timeout() * 9 / 10) => Err(Reason::Overloaded),
+        };
+        envelope.spend(began);
+        request
+    }
+
+    /// A caller without an `id` sends no receipts.
+    fn outbox(&self, id: Option<AttemptId>) -> Arc<Outbox> {
+        let Some(id) = id else { return Outbox::new(self.started) };
+        let mut outboxes = lock(&self.outboxes);
+        outboxes.get(&id).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let outbox = Outbox::new(self.started);
+            outbox.bound(Duration::ZERO);
+            outboxes.retain(|_, other| other.strong_count() > 0);
+            outboxes.insert(id, Arc::downgrade(&outbox));
+            outbox
+        })
+    }
+
     fn check_process(&self, to: &Recipient) -> Result<(), Reason> {
         if to.process == self.process { Ok(()) } else { Err(Reason::WrongProcess(self.replica.clone())) }
     }
@@ -236,11 +272,14 @@ impl Server {
 
     /// Describes a term. Callers wait here for an actor that is starting, while their requests stay with them.
     pub(crate) async fn probe(&self, to: &Recipient, until_open: bool) -> Result<TermInfo, Reason> {
+        let began = Instant::now();
         let found = async {
             loop {
                 let opened = self.opened.notified();
                 match self.find(to) {
-                    Ok(admission) if !until_open || admission.is_open() => return admission.info(),
+                    Ok(admission) if !until_open || admission.is_open() => {
+                        return admission.info(began.elapsed());
+                    }
                     Ok(_) | Err(Reason::NotReady) if until_open && !self.is_closing() => opened.await,
                     other => return other.and(Err(Reason::NotReady)),
                 }

@@ -25,12 +25,9 @@ struct Unary<F> {
     lacks_status: bool,
 }
 
-/// If `take` returns nothing, the request has no message, and is refused. `guard` lasts until the message is written.
-pub(crate) fn request(
-    take: impl FnOnce() -> Option<Bytes> + Send + Unpin + 'static,
-    guard: impl Send + Unpin + 'static,
-) -> tonic::body::Body {
-    let message = Some(move || take().map(|json| Bytes::from_owner(Charged(frame(&json), guard))));
+/// If `take` returns nothing, the request has no message, and is refused.
+pub(crate) fn request(take: impl FnOnce() -> Option<Bytes> + Send + Unpin + 'static) -> tonic::body::Body {
+    let message = Some(move || take().map(|json| frame(&json).into()));
     tonic::body::Body::new(Unary { message, lacks_status: false })
 }
 

@@ -12,7 +12,10 @@
 //!
 //! Messages are JSON, except for the framing of a batch and of a stream of calls.
 
+pub(crate) mod liveness;
+pub(crate) mod outbox;
 pub(crate) mod stream;
+mod window;
 
 use crate::{CallError, Reason, unary};
 use bytes::{Buf, BufMut, Bytes};
@@ -49,6 +52,9 @@ pub(crate) const OWN_KNOCK: &str = "leasehold/own-knock";
 pub(crate) const RECIPIENT: &str = "leasehold-recipient-bin";
 /// Metadata: the size of the message, so that it can be refused unread.
 pub(crate) const SIZE: &str = "leasehold-size";
+/// Metadata of a stream of calls: a random id of its caller's [outbox](outbox::Outbox). It promises receipts. A connection could
+/// not stand for it, because a proxy may mix the streams of several callers.
+pub(crate) const OUTBOX: &str = "leasehold-outbox-bin";
 /// Metadata: see [`Envelope::wait`].
 pub(crate) const WAIT: &str = "leasehold-wait-ms";
 pub(crate) const TRACE: &str = "traceparent";
@@ -68,7 +74,7 @@ pub(crate) const HINT_BYTES: usize = 16 << 10;
 pub(crate) const STREAMS: u32 = 8192;
 /// The bytes of one stream that may be under way, in each direction.
 pub(crate) const STREAM_WINDOW: u32 = 256 << 10;
-/// A silent peer is pinged after this time, and has as long again to answer.
+/// A silent peer is pinged after this time, and has as long again to send anything.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// The process and the term that a request is for. Any other refuses it.
@@ -101,7 +107,15 @@ pub(crate) struct Envelope {
 
 impl Envelope {
     pub(crate) fn set_timeout(&mut self, timeout: Duration) {
-        self.wait = timeout * 3 / 4;
+        self.wait = Self::wait_for(timeout);
+    }
+
+    pub(crate) fn wait_for(timeout: Duration) -> Duration {
+        timeout * 3 / 4
+    }
+
+    pub(crate) fn timeout_for(wait: Duration) -> Duration {
+        wait * 4 / 3
     }
 
     /// Takes the time since `began` from the caller's.
@@ -111,7 +125,7 @@ impl Envelope {
 
     /// How long the caller waits.
     pub(crate) fn timeout(&self) -> Duration {
-        self.wait * 4 / 3
+        Self::timeout_for(self.wait)
     }
 }
 
@@ -158,6 +172,12 @@ pub(crate) struct TermInfo {
     /// Whether its process has the method `Calls`. Release 0.1.4 has not.
     #[serde(default)]
     pub(crate) takes_streams: bool,
+    /// Whether those streams take requests in parts, and have receipts. Release 0.1.5 has neither.
+    #[serde(default)]
+    pub(crate) takes_parts: bool,
+    /// How long the probe has waited for open admission, in milliseconds. The rest of its time was the round trip.
+    #[serde(default)]
+    pub(crate) waited_ms: u64,
 }
 
 /// Keys that have work. They may be secrets, so there is no `Debug`.

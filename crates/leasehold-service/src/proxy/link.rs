@@ -90,13 +90,15 @@ pub(super) struct Link {
     connection: Connection,
     pub(super) to: Recipient,
     encoded_to: Bytes,
-    /// Set after the probe.
+    /// These two are set after the probe.
     pub(super) takes_streams: bool,
+    pub(super) takes_parts: bool,
 }
 
 impl Link {
     pub(super) fn new(connection: Connection, to: Recipient) -> Result<Self, Reason> {
-        Ok(Self { connection, encoded_to: wire::encode(&to, usize::MAX)?, to, takes_streams: false })
+        let encoded_to = wire::encode(&to, usize::MAX)?;
+        Ok(Self { connection, encoded_to, to, takes_streams: false, takes_parts: false })
     }
 
     /// `None` within this process.
@@ -111,9 +113,14 @@ impl Link {
         match &self.connection {
             Connection::Local(server, _) => server.probe(&self.to, until_open).await,
             Connection::Remote(pool) => {
-                let request = self.request(body(Payload::new(until_open.to_string().into()), ()));
-                let info = exchange(&pool.origin, &pool.slot(false).await?, wire::PROBE, request).await;
-                wire::decode(&info.map_err(|status| reason(&pool.origin, &status))?)
+                let request = self.request(body(Payload::new(until_open.to_string().into())));
+                let (slot, began) = (pool.slot(false).await?, Instant::now());
+                let info = exchange(&pool.origin, &slot, wire::PROBE, request).await;
+                let info: TermInfo = wire::decode(&info.map_err(|status| reason(&pool.origin, &status))?)?;
+                if info.takes_parts {
+                    pool.outbox.bound(began.elapsed().saturating_sub(Duration::from_millis(info.waited_ms)));
+                }
+                Ok(info)
             }
         }
     }
@@ -122,7 +129,7 @@ impl Link {
         match &self.connection {
             Connection::Local(server, _) => server.hint(&self.to, hint),
             Connection::Remote(pool) => {
-                let request = self.request(body(Payload::new(wire::encode(hint, usize::MAX)?), ()));
+                let request = self.request(body(Payload::new(wire::encode(hint, usize::MAX)?)));
                 let answer = exchange(&pool.origin, &pool.slot(false).await?, wire::HINT, request).await;
                 answer.map(drop).map_err(|status| reason(&pool.origin, &status))
             }
@@ -141,9 +148,8 @@ impl Link {
             }
             Connection::Remote(pool) => pool,
         };
-        let is_large = payload.size > stream::PART_BYTES;
-        if is_large || !self.takes_streams {
-            return Box::pin(self.call_alone(pool, is_large, envelope, own, payload)).await;
+        if !(self.takes_parts || self.takes_streams && payload.size <= stream::PART_BYTES) {
+            return Box::pin(self.call_alone(pool, envelope, own, payload)).await;
         }
         let (&Envelope { is_cast, wait, .. }, trace) = (envelope, envelope.trace.clone());
         let head =
@@ -161,34 +167,32 @@ impl Link {
         let slot = Arc::new(pool.slot(false).await?);
         let mut current = lock(&pool.calls);
         join(current.as_ref(), head, payload).or_else(|head| {
-            let calls = Arc::new(Stream::default());
+            let calls = Arc::new(Stream::new(pool.outbox.lane()));
             let call = calls.call(head, payload).map_err(|_| Reason::NotReady)?;
             *current = Some((calls.clone(), Arc::downgrade(&slot)));
             let writer = calls.clone();
-            let request = self.request(stream::body(move |cx| writer.poll_write(cx)));
+            let mut request = self.request(stream::body(move |cx| writer.poll_write(cx)));
+            request.metadata_mut().insert_bin(wire::OUTBOX, BinaryMetadataValue::from_bytes(&pool.outbox_id));
             pool.runtime.spawn(Reader { calls, origin: pool.origin.clone() }.run(slot, request));
             Ok(call)
         })
     }
 
+    /// For a leader of release 0.1.4, or a request that one of 0.1.5 does not take in a stream.
     async fn call_alone(
         &self,
         pool: &Pool,
-        is_large: bool,
         envelope: &Envelope,
         own: Option<Bytes>,
         payload: &Payload,
     ) -> Result<Bytes, CallError> {
         let (began, mut envelope) = (Instant::now(), envelope.clone());
-        let (slot, writing) = if is_large {
-            let (slot, writing) =
-                pool.upload(payload.size, envelope.timeout()).await.map_err(NotDelivered)?;
-            (slot, Some(writing))
-        } else {
-            (pool.slot(false).await.map_err(NotDelivered)?, None)
-        };
+        let slot = pool.slot(false).await.map_err(NotDelivered)?;
+        if self.takes_streams {
+            pool.listen_to_heartbeat(&slot);
+        }
         envelope.spend(began);
-        let mut request = self.request(body(payload.clone(), writing));
+        let mut request = self.request(body(payload.clone()));
         let metadata = request.metadata_mut();
         metadata.insert(wire::SIZE, payload.size.into());
         metadata.insert(wire::WAIT, (envelope.wait.as_millis() as u64).into());
@@ -219,7 +223,7 @@ impl Link {
                 .boxed()),
             Connection::Remote(pool) => {
                 let (slot, request) =
-                    (pool.slot(true).await?, self.request(body(Payload::new(from.to_string().into()), ())));
+                    (pool.slot(true).await?, self.request(body(Payload::new(from.to_string().into()))));
                 let body = send(&pool.origin, &slot, wire::SUBSCRIBE, request)
                     .await
                     .map_err(|status| reason(&pool.origin, &status))?;
@@ -276,9 +280,9 @@ impl Drop for Reader {
     }
 }
 
-/// The body of a request of one message. `guard` lasts until that is written.
-fn body(payload: Payload, guard: impl Send + Unpin + 'static) -> Body {
-    unary::request(move || payload.take(), guard)
+/// The body of a request of one message.
+fn body(payload: Payload) -> Body {
+    unary::request(move || payload.take())
 }
 
 async fn exchange(

@@ -5,7 +5,10 @@ use crate::{
     Reason, lock,
 };
 use bytes::Bytes;
-use std::sync::{Arc, Mutex};
+use std::{
+    ops::Range,
+    sync::{Arc, Mutex},
+};
 
 /// A message that either the connection or the caller takes. If the caller gets it back, it was not sent, and never will be.
 #[derive(Clone)]
@@ -21,6 +24,12 @@ impl Payload {
 
     pub(super) fn take(&self) -> Option<Bytes> {
         lock(&self.message).take()
+    }
+
+    /// Only the last part takes the message, because a leader does nothing with the others alone.
+    pub(super) fn part(&self, part: Range<usize>) -> Option<Bytes> {
+        let message = if part.end == self.size { self.take() } else { lock(&self.message).clone() };
+        message.map(|message| if part.len() == self.size { message } else { message.slice(part) })
     }
 
     pub(super) fn abandon(&self, reason: Reason) -> CallError {

@@ -1,34 +1,38 @@
 //! The HTTP/2 connections to one process.
 //!
 //! There is usually one. But beyond its limit of streams, a connection holds back all requests, also those to other actors. So
-//! streams are counted here, and another connection is opened when all are full. Large requests have a connection of their own,
-//! because nothing can overtake what is in a socket's buffer.
+//! streams are counted here, and another connection is opened when all are full.
 
-use super::{stream::Stream, uploads::Uploads};
+use super::stream::Stream;
 use crate::{
     Reason, Transport, lock,
-    transport::Io,
-    wire::{self, KEEP_ALIVE, STREAM_WINDOW},
+    wire::{
+        self, KEEP_ALIVE, STREAM_WINDOW,
+        liveness::{PING_TIMEOUT, Watched},
+        outbox::Outbox,
+    },
 };
+use bytes::Bytes;
 use http::{Request, Uri, header::CONTENT_TYPE};
 use hyper::{
     body::{Body as _, Incoming},
     client::conn::http2::{self, SendRequest},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use leasehold::store::AttemptId;
 use std::{
     future::poll_fn,
     pin::Pin,
     sync::{
         Arc, Mutex, Weak,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     task::Poll,
     time::Duration,
 };
 use tokio::{
     runtime::Handle,
-    sync::oneshot,
+    sync::mpsc,
     time::{Instant, timeout},
 };
 use tonic::body::Body;
@@ -49,17 +53,16 @@ pub(super) struct Pool {
     first: Arc<Channel>,
     further: Mutex<Vec<Arc<Channel>>>,
     opening: tokio::sync::Mutex<()>,
-    /// The connection for large requests, and when it was last dialled.
-    large: tokio::sync::Mutex<(Option<Arc<Channel>>, Option<Instant>)>,
-    uploads: Uploads,
+    pub(super) outbox: Arc<Outbox>,
+    /// As JSON.
+    pub(super) outbox_id: Bytes,
     /// The stream that takes new calls, and its place.
     pub(super) calls: Mutex<Option<(Arc<Stream>, Weak<Slot>)>>,
     /// That of the connections. A caller's own may end before them.
     pub(super) runtime: Handle,
 }
 
-type Writing = oneshot::Sender<()>;
-type Driver = http2::Connection<TokioIo<Box<dyn Io>>, Body, TokioExecutor>;
+type Driver = http2::Connection<TokioIo<Watched>, Body, TokioExecutor>;
 
 struct Channel {
     sender: SendRequest<Body>,
@@ -68,6 +71,7 @@ struct Channel {
     most_streams: AtomicUsize,
     streams: AtomicUsize,
     subscriptions: AtomicUsize,
+    has_heartbeat: AtomicBool,
 }
 
 /// The right to one stream of a connection.
@@ -85,8 +89,8 @@ impl Pool {
             url: url.into(),
             further: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
-            large: tokio::sync::Mutex::default(),
-            uploads: Uploads::new(),
+            outbox: Outbox::new(Instant::now()),
+            outbox_id: wire::encode(&AttemptId::random(), usize::MAX)?,
             calls: Mutex::default(),
             runtime: Handle::current(),
         })
@@ -102,40 +106,6 @@ impl Pool {
         }
         let opened = timeout(OPEN_WITHIN, Box::pin(self.open(is_subscription))).await;
         opened.unwrap_or_else(|_| Err(unreachable(&self.url, "a further connection is not answered")))
-    }
-
-    /// A slot for a large request, and a guard to drop when that is written.
-    pub(super) async fn upload(
-        &self,
-        bytes: usize,
-        call_timeout: Duration,
-    ) -> Result<(Slot, Writing), Reason> {
-        let upload = self.uploads.begin(bytes, call_timeout).await?;
-        let (slot, (writing, written)) = (self.slot_for_large().await?, oneshot::channel());
-        let (channel, url) = (slot.channel.clone(), self.url.clone());
-        // In a task, because the bytes of a cancelled call are still on the link.
-        self.runtime.spawn(async move {
-            let _ = written.await;
-            let _counted = channel.slot(false);
-            // Its answer shows that all bytes before it have arrived.
-            let _ = channel.knock(&url, wire::PROBE).await;
-            drop(upload);
-        });
-        Ok((slot, writing))
-    }
-
-    /// If their connection cannot be opened, large requests share the others for a while.
-    async fn slot_for_large(&self) -> Result<Slot, Reason> {
-        let mut large = self.large.lock().await;
-        let (channel, dialled) = &mut *large;
-        channel.take_if(|channel| channel.sender.is_closed());
-        if channel.is_none() && dialled.is_none_or(|at| at.elapsed() > 2 * OPEN_WITHIN) {
-            *dialled = Some(Instant::now());
-            *channel = timeout(OPEN_WITHIN, Box::pin(self.dial_for_large())).await.ok().and_then(Result::ok);
-        }
-        let slot = channel.as_ref().and_then(|channel| channel.slot(false));
-        drop(large);
-        if let Some(slot) = slot { Ok(slot) } else { self.slot(false).await }
     }
 
     fn free_slot(&self, is_subscription: bool) -> Option<Slot> {
@@ -162,16 +132,17 @@ impl Pool {
         Ok(slot)
     }
 
-    /// A ping could wait behind large requests for too long. None is sent while the peer's heartbeat arrives.
-    async fn dial_for_large(&self) -> Result<Arc<Channel>, Reason> {
-        let channel = Channel::dial(&self.transport, &self.url).await?;
-        let (slot, mut beats) = (channel.slot(false), channel.knock(&self.url, wire::HEARTBEAT).await?);
+    /// Without it, a leader of release 0.1.5 is silent while a large request arrives, and a ping would wait behind that request.
+    pub(super) fn listen_to_heartbeat(&self, Slot { channel, .. }: &Slot) {
+        let is_first = !channel.has_heartbeat.swap(true, Relaxed);
+        let Some(slot) = is_first.then(|| channel.slot(false)).flatten() else { return };
+        let url = self.url.clone();
         self.runtime.spawn(async move {
-            while slot.as_ref().is_some_and(|slot| Arc::strong_count(&slot.channel) > 1)
+            let Ok(mut beats) = slot.channel.knock(&url, wire::HEARTBEAT).await else { return };
+            while Arc::strong_count(&slot.channel) > 1
                 && let Some(Ok(_)) = poll_fn(|cx| Pin::new(&mut beats).poll_frame(cx)).await
             {}
         });
-        Ok(channel)
     }
 }
 
@@ -183,11 +154,12 @@ impl Drop for Pool {
 
 impl Channel {
     async fn dial(transport: &Transport, url: &str) -> Result<Arc<Self>, Reason> {
-        let stream = transport.dial(url).await?;
+        let mut stream = Watched::new(transport.dial(url).await?);
+        let knocks = stream.knocks();
         let handshake = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_timeout(PING_TIMEOUT)
             .keep_alive_while_idle(true)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .initial_stream_window_size(STREAM_WINDOW)
@@ -208,7 +180,20 @@ impl Channel {
             driver.take_if(|driver| Pin::new(driver).poll(cx).is_ready());
             if driver.is_some() { Poll::Pending } else { Poll::Ready(()) }
         }));
-        Ok(Arc::new(Self { sender, driver, most_streams, streams: 0.into(), subscriptions: 0.into() }))
+        let (streams, subscriptions, has_heartbeat) = Default::default();
+        let channel = Arc::new(Self { sender, driver, most_streams, streams, subscriptions, has_heartbeat });
+        tokio::spawn(Self::keep_alive(Arc::downgrade(&channel), url.into(), knocks));
+        Ok(channel)
+    }
+
+    /// Lets the leader hear from this end while a slow link brings its replies or events.
+    async fn keep_alive(channel: Weak<Self>, url: String, mut knocks: mpsc::Receiver<()>) {
+        while knocks.recv().await.is_some() {
+            let Some(slot) = channel.upgrade().and_then(|channel| channel.slot(false)) else { continue };
+            let url = url.clone();
+            // The answer waits behind those, and must not delay the next knock.
+            tokio::spawn(async move { drop(slot.channel.knock(&url, wire::PROBE).await) });
+        }
     }
 
     /// Sends an empty request. Any answer shows that the listener has kept a new connection: if a call found out, its outcome

@@ -5,7 +5,8 @@ use crate::{
     CallError::{self, NotDelivered, Unknown},
     Reason, lock,
     wire::{
-        self,
+        self, Envelope,
+        outbox::{Contents, Lane, Trip},
         stream::{self, Head, Message, UNASKED_BYTES, tag},
     },
 };
@@ -13,21 +14,24 @@ use bytes::Bytes;
 use hyper::body::{Frame, Incoming};
 use std::{
     collections::BTreeMap,
-    mem::replace,
+    mem::{replace, take},
+    ops::Range,
     sync::{Arc, Mutex},
     task::{Context, Poll, Waker},
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
-#[derive(Default)]
-pub(super) struct Stream(Mutex<State>);
+pub(super) struct Stream {
+    state: Mutex<State>,
+    lane: Lane,
+}
 
 #[derive(Default)]
 struct State {
     calls: BTreeMap<u64, Pending>,
     next: u64,
-    /// The calls from this number on are not yet in a message.
-    first_unsent: u64,
+    /// The calls from this number on are not yet offered to the outbox.
+    first_new: u64,
     /// The tags and calls of items without a body.
     notices: Vec<(u8, u64)>,
     writer: Option<Waker>,
@@ -39,6 +43,7 @@ struct State {
 struct Pending {
     head: Head,
     payload: Payload,
+    deadline: Instant,
     /// The parts of the reply so far.
     parts: Vec<u8>,
     waiter: oneshot::Sender<Progress>,
@@ -79,7 +84,10 @@ impl Drop for Call {
     fn drop(&mut self) {
         let Some(number) = self.number else { return };
         self.stream.change(|state| {
-            if state.calls.remove(&number).is_some() && number < state.first_unsent {
+            if state.calls.remove(&number).is_some()
+                && number < state.first_new
+                && !self.stream.lane.remove(number)
+            {
                 state.notices.push((tag::CANCEL, number));
             }
         });
@@ -87,16 +95,24 @@ impl Drop for Call {
 }
 
 impl Stream {
+    pub(super) fn new(lane: Lane) -> Self {
+        Self { state: Mutex::default(), lane }
+    }
+
     /// Gives the head back if the stream is retired.
     pub(super) fn call(self: &Arc<Self>, head: Head, payload: &Payload) -> Result<Call, Head> {
         let (waiter, progress) = oneshot::channel();
+        let deadline = Instant::now() + Envelope::timeout_for(head.wait);
         self.change(|state| {
             if state.is_retired {
                 return Err(head);
             }
             let number = state.next;
             state.next += 1;
-            state.calls.insert(number, Pending { head, payload: payload.clone(), parts: Vec::new(), waiter });
+            state.calls.insert(
+                number,
+                Pending { head, payload: payload.clone(), deadline, parts: Vec::new(), waiter },
+            );
             Ok(Call { stream: self.clone(), number: Some(number), progress })
         })
     }
@@ -113,7 +129,8 @@ impl Stream {
     fn end(&self, error: impl Fn(&Payload) -> CallError) {
         let calls = self.change(|state| {
             state.is_retired = true;
-            std::mem::take(&mut state.calls)
+            self.lane.close();
+            take(&mut state.calls)
         });
         for Pending { payload, waiter, .. } in calls.into_values() {
             let _ = waiter.send(Progress::Answered(Err(error(&payload))));
@@ -122,7 +139,7 @@ impl Stream {
 
     /// Changes the state, and wakes the writer.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         let (result, writer) = (change(&mut state), state.writer.take());
         drop(state);
         writer.into_iter().for_each(Waker::wake);
@@ -131,33 +148,33 @@ impl Stream {
 
     /// The next message to the leader.
     pub(super) fn poll_write(&self, cx: &Context<'_>) -> Poll<Option<Frame<Bytes>>> {
-        let state = &mut *lock(&self.0);
+        let state = &mut *lock(&self.state);
         // Where there are other callers, those that are ready to run add their calls first.
-        if state.first_unsent < state.next && state.calls.len() > 1 && !replace(&mut state.has_yielded, true)
-        {
+        if state.first_new < state.next && state.calls.len() > 1 && !replace(&mut state.has_yielded, true) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
         state.has_yielded = false;
-        let mut message = Message::default();
-        while !message.is_full()
+        let mut writer = self.lane.writer(cx);
+        while !writer.message.is_full()
             && let Some((tag, number)) = state.notices.pop()
         {
-            message.push(tag, number, &[]);
+            writer.message.push(tag, number, &[]);
         }
-        let mut unsent = state.calls.range(state.first_unsent..);
-        while !message.is_full() && state.first_unsent < state.next {
-            let next = unsent.next();
-            state.first_unsent = next.map_or(state.next, |(number, _)| number + 1);
-            if let Some((number, call)) = next
-                && let Some(request) = call.payload.take()
-            {
-                message.push_request(*number, &call.head, &request);
+        if state.first_new < state.next {
+            let trip = writer.trip();
+            for (&number, call) in state.calls.range_mut(replace(&mut state.first_new, state.next)..) {
+                if writer.offer(number, call.payload.size, call.deadline) {
+                    call.write(&mut writer.message, number, 0..call.payload.size, trip);
+                }
             }
         }
-        match message.finish() {
+        match writer.finish(state).finish() {
             Some(message) => Poll::Ready(Some(Frame::data(message.into()))),
-            None if state.is_retired && state.calls.is_empty() => Poll::Ready(None),
+            None if state.is_retired && state.calls.is_empty() => {
+                self.lane.close();
+                Poll::Ready(None)
+            }
             None => {
                 state.writer = Some(cx.waker().clone());
                 Poll::Pending
@@ -169,9 +186,16 @@ impl Stream {
     pub(super) async fn read(&self, body: Incoming) -> Result<(), tonic::Status> {
         let (mut messages, mut answers) = (stream::messages(body), Vec::new());
         while let Some(mut message) = messages.message().await? {
-            let (mut state, mut has_ended) = (lock(&self.0), false);
+            let (mut state, mut has_ended) = (lock(&self.state), false);
             while let Some((tag, number, body)) = stream::item(&mut message) {
-                has_ended |= tag == tag::END;
+                match tag {
+                    tag::END => has_ended = true,
+                    tag::MARK => self.lane.on_mark(number),
+                    tag::RECEIPT => self.lane.on_receipt(number, &body),
+                    // The rest of a refused request is not sent.
+                    tag::FAILURE => _ = self.lane.remove(number),
+                    _ => {}
+                }
                 answers.extend(state.receive(tag, number, body));
             }
             let is_done = state.is_retired && state.calls.is_empty();
@@ -185,6 +209,39 @@ impl Stream {
             }
         }
         Ok(())
+    }
+}
+
+impl Pending {
+    fn write(&mut self, message: &mut Message, number: u64, part: Range<usize>, trip: Trip) {
+        let Some(bytes) = self.payload.part(part.clone()) else { return };
+        if part.start > 0 {
+            return message.push(tag::PART, number, &bytes);
+        }
+        if part.end < self.payload.size {
+            message.push(tag::SIZE, number, &(self.payload.size as u32).to_be_bytes());
+        }
+        // The leader's answer or refusal must leave early enough to arrive. The round trip is a guess, so it takes at most half.
+        let left = self.deadline - trip.begins;
+        self.head.wait = Envelope::wait_for(left - trip.takes.min(left / 2));
+        message.push_request(number, &self.head, &bytes);
+    }
+}
+
+impl Contents for State {
+    const PAUSE_AT: Option<usize> = None;
+
+    fn write_part(&mut self, message: &mut Message, call: u64, part: Range<usize>, trip: Trip) {
+        if let Some(pending) = self.calls.get_mut(&call) {
+            pending.write(message, call, part, trip);
+        }
+    }
+
+    fn refuse(&mut self, call: u64) -> bool {
+        if let Some(Pending { waiter, .. }) = self.calls.remove(&call) {
+            let _ = waiter.send(Progress::Answered(Err(NotDelivered(Reason::Overloaded))));
+        }
+        true
     }
 }
 

@@ -89,7 +89,7 @@ impl Admission {
         if self.line.offer.adapter.has_actor { self.line.is_open() } else { self.grant().check().is_ok() }
     }
 
-    pub(super) fn info(&self) -> Result<TermInfo, Reason> {
+    pub(super) fn info(&self, waited: Duration) -> Result<TermInfo, Reason> {
         if let Some(reason) = self.retirement.get() {
             return Err(reason.clone());
         }
@@ -100,6 +100,8 @@ impl Admission {
             trace: self.trace.traceparent().map(|parent| parent.to_string()),
             event_wait_ms: Some(self.event_wait_ms.load(Relaxed)).filter(|wait| *wait > 0),
             takes_streams: true,
+            takes_parts: true,
+            waited_ms: waited.as_millis() as u64,
         })
     }
 

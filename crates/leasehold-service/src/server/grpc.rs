@@ -16,7 +16,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tonic::{Status, body::Body, metadata::MetadataMap};
 
 /// The largest request that is not for the actor, without the keys of a hint.
@@ -41,6 +41,10 @@ pub(super) async fn answer(
     dispatch(&server, &caller, request).await.unwrap_or_else(|error| wire::to_status(&error).into_http())
 }
 
+fn recipient(headers: &MetadataMap) -> Option<Recipient> {
+    wire::decode(&headers.get_bin(wire::RECIPIENT)?.to_bytes().ok()?).ok()
+}
+
 async fn dispatch(
     server: &Arc<Server>,
     caller: &Arc<Caller>,
@@ -52,16 +56,15 @@ async fn dispatch(
     let text = |key: &'static str| headers.get(key).and_then(|value| value.to_str().ok());
     let number = |key| text(key).and_then(|text| text.parse::<u32>().ok()).ok_or_else(|| lacks(key));
     let binary = |key: &'static str| headers.get_bin(key).map(|value| value.to_bytes().unwrap_or_default());
-    let to: Recipient = binary(wire::RECIPIENT)
-        .and_then(|json| wire::decode(&json).ok())
-        .ok_or_else(|| lacks(wire::RECIPIENT))?;
+    let to = recipient(&headers).ok_or_else(|| lacks(wire::RECIPIENT))?;
     // An open connection may outlast the fault that keeps new ones out, so each counts once.
     if to.process == server.process && !caller.is_used.load(Relaxed) && to.lease.as_str() != wire::OWN_KNOCK {
         caller.is_used.store(true, Relaxed);
         server.witnesses.on_connection();
     }
     if method == wire::CALLS {
-        return Ok(response(stream::serve(server.clone(), caller.clone(), body)));
+        let outbox = server.outbox(binary(wire::OUTBOX).and_then(|json| wire::decode(&json).ok()));
+        return Ok(response(stream::serve(server.clone(), caller.clone(), outbox.lane(), body)));
     }
     if !matches!(method, wire::CALL | wire::CAST) {
         return Box::pin(control(server, &to, method, body)).await.map_err(NotDelivered);
@@ -77,21 +80,12 @@ async fn dispatch(
     };
     let (size, admission) = (number(wire::SIZE)? as usize, server.find(&to).map_err(NotDelivered)?);
     let charge = admission.reserve(size, &envelope)?;
-    let began = Instant::now();
-    let request = tokio::select! {
-        biased;
-        request = read(body, size) => request,
-        () = server.wait_for_close() => Err(Reason::NotReady),
-        // Early enough for the caller to learn that it has not run.
-        () = sleep(envelope.timeout() * 9 / 10) => Err(Reason::Overloaded),
-    };
-    let request = request.map_err(NotDelivered)?;
-    envelope.spend(began);
+    let request = server.receive(read(body, size), &mut envelope).await.map_err(NotDelivered)?;
     let answer = admission.call(caller, &envelope, request, charge).await?;
     Ok(response(unary::response(&answer.json, answer.charge)))
 }
 
-/// A caller that hears this sends no pings, which would wait behind its large requests.
+/// A caller of release 0.1.5 that hears this sends no pings, which would wait behind its large requests.
 fn heartbeat(server: Arc<Server>) -> Body {
     let beats = repeat(Bytes::from(unary::prefix(0))).then(|beat| sleep(KEEP_ALIVE / 2).map(|()| beat));
     let mut beats = beats.take_until(async move { server.wait_for_close().await }).boxed();

@@ -4,7 +4,10 @@ use super::{Caller, Server, grpc};
 use crate::{
     TARGET, Transport,
     transport::{Io, Listener},
-    wire::{KEEP_ALIVE, STREAM_WINDOW, STREAMS},
+    wire::{
+        KEEP_ALIVE, STREAM_WINDOW, STREAMS,
+        liveness::{PING_TIMEOUT, Watched},
+    },
 };
 use futures_util::FutureExt;
 use hyper::{server::conn::http2, service::service_fn};
@@ -75,7 +78,7 @@ async fn serve(stream: Box<dyn Io>, transport: Transport, server: Arc<Server>) -
     let connection = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
+        .keep_alive_timeout(PING_TIMEOUT)
         .auto_date_header(false)
         .max_concurrent_streams(STREAMS)
         .initial_connection_window_size(CONNECTION_WINDOW)
@@ -83,7 +86,7 @@ async fn serve(stream: Box<dyn Io>, transport: Transport, server: Arc<Server>) -
         // Cancelled calls and unread refusals are normal, and must not cost the other calls their connection.
         .max_pending_accept_reset_streams(STREAMS as usize)
         .max_local_error_reset_streams(None)
-        .serve_connection(TokioIo::new(stream), service);
+        .serve_connection(TokioIo::new(Watched::new(stream)), service);
     let mut connection = pin!(connection);
     tokio::select! {
         biased;

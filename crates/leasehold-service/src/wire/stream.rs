@@ -20,9 +20,9 @@ use std::{
 };
 use tonic::Streaming;
 
-/// The largest request in a stream, and the largest part of a reply. A larger request is a unary call, and so can be refused unread.
+/// The largest part of a request or a reply.
 pub(crate) const PART_BYTES: usize = 16 << 10;
-/// A message ends with the item that reaches this size.
+/// A message ends with the item that reaches this size, or earlier.
 pub(crate) const MESSAGE_BYTES: usize = 64 << 10;
 /// How much of a reply is sent before its caller has asked for [more](tag::MORE).
 pub(crate) const UNASKED_BYTES: usize = 256 << 10;
@@ -38,12 +38,19 @@ pub(crate) mod tag {
     pub(crate) const MORE: u8 = 4;
     /// From the leader: a reply, or its last part.
     pub(crate) const REPLY: u8 = 5;
-    /// From the leader: a part of a reply that is not its last.
+    /// From the leader: a part of a reply that is not its last. From the caller: a further part of a request.
     pub(crate) const PART: u8 = 6;
     /// From the leader: the details of a status, as in a unary call.
     pub(crate) const FAILURE: u8 = 7;
     /// From the leader: it shuts down, and has not delivered the calls that it has not answered.
     pub(crate) const END: u8 = 8;
+    /// From the caller: the next item has only the first part of a request of this size, in 4 bytes. So it can be refused unread.
+    pub(crate) const SIZE: u8 = 9;
+    /// From either: it asks for a receipt. It has a number of its own in place of a call's.
+    pub(crate) const MARK: u8 = 10;
+    /// From either: all up to the mark of this number has arrived. The body says when, in 8 bytes of microseconds from any
+    /// fixed moment.
+    pub(crate) const RECEIPT: u8 = 11;
 }
 
 /// One gRPC message that is being written.
@@ -82,6 +89,10 @@ impl Message {
         self.0.put_u8(tag);
         self.0.put_u64(call);
         self.0.put_u32(length as u32);
+    }
+
+    pub(crate) const fn len(&self) -> usize {
+        self.0.len()
     }
 
     pub(crate) const fn is_full(&self) -> bool {

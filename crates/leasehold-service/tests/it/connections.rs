@@ -73,8 +73,8 @@ impl Body for Chopped {
     }
 }
 
-/// The methods of the calls so far, and where each came from.
-type Methods = Arc<Mutex<Vec<(String, SocketAddr)>>>;
+/// The methods of the calls so far.
+type Methods = Arc<Mutex<Vec<String>>>;
 
 async fn behind_sidecar(cluster: &Cluster, streams: u32) -> (Node, Network, Methods) {
     let (node, listener) = (cluster.node("a").await, TcpListener::bind(ANY_PORT).await.unwrap());
@@ -88,7 +88,7 @@ async fn behind_sidecar(cluster: &Cluster, streams: u32) -> (Node, Network, Meth
 /// An HTTP/2 proxy that allows few streams on a connection, as those of service meshes do, and passes answers on byte by byte.
 async fn sidecar(listener: TcpListener, upstream: SocketAddr, streams: u32, methods: Methods) {
     loop {
-        let (socket, from) = listener.accept().await.unwrap();
+        let (socket, _) = listener.accept().await.unwrap();
         let onward = TcpStream::connect(upstream).await.unwrap();
         socket.set_nodelay(true).unwrap();
         onward.set_nodelay(true).unwrap();
@@ -100,7 +100,7 @@ async fn sidecar(listener: TcpListener, upstream: SocketAddr, streams: u32, meth
         let methods = methods.clone();
         let forward = service_fn(move |request: http::Request<Incoming>| {
             let method = request.uri().path().rsplit('/').next().filter(|method| method.starts_with("Call"));
-            methods.lock().unwrap().extend(method.map(|method| (method.into(), from)));
+            methods.lock().unwrap().extend(method.map(Into::into));
             sender
                 .clone()
                 .send_request(request)
@@ -186,15 +186,10 @@ async fn the_calls_of_all_actors_share_a_stream_whose_successor_cuts_off_none() 
     counts.sort_by_key(|count| count.clone().unwrap());
     assert_eq!(counts, (1..=200).map(Ok).collect::<Vec<_>>());
     assert_eq!(call!(jobs, Jobs::Upload, "x".repeat(20_000)), Ok(20_000));
-    let count = |wanted| methods.lock().unwrap().iter().filter(|(method, _)| method == wanted).count() as u64;
+    let count = |wanted| methods.lock().unwrap().iter().filter(|method| *method == wanted).count() as u64;
     let streams = count("Calls");
     assert!((1..=1 + began.elapsed().as_secs() / 5).contains(&streams), "{streams}");
-    let (large, small): (Vec<_>, Vec<_>) =
-        methods.lock().unwrap().iter().cloned().partition(|(method, _)| method == "Call");
-    assert!(
-        large.len() == 1 && small.iter().all(|(_, from)| *from != large[0].1),
-        "a large request has its own connection"
-    );
+    assert_eq!(count("Call"), 0, "a large request is in the stream, too");
 
     skip(6).await;
     assert_eq!(call!(jobs, Jobs::Work, 0, 0), Ok(201));
@@ -284,7 +279,7 @@ async fn a_cancelled_request_keeps_its_room_until_its_bytes_have_left_the_link()
     skip(1).await;
     cancelled.iter().for_each(JoinHandle::abort);
     let jobs = jobs.timeout(2 * SECOND);
-    for wanted in [Err(CallError::NotDelivered(Reason::Overloaded)), Ok(20_000)] {
+    for wanted in [Err(CallError::NotDelivered(Reason::Timeout)), Ok(20_000)] {
         let next = upload(&jobs, 20_000);
         skip(30).await;
         assert_eq!(within(next).await.unwrap(), wanted);
@@ -306,7 +301,7 @@ async fn a_link_that_stays_saturated_goes_on_carrying_requests() {
 }
 
 #[tokio::test]
-async fn a_silent_connection_of_large_requests_is_replaced_like_any_other() {
+async fn a_connection_that_is_silent_during_a_large_request_is_replaced() {
     let cluster = Cluster::new();
     let (_node, _desk, port, jobs) = uplink(&cluster, Duration::ZERO).await;
     port.proxy.forget();

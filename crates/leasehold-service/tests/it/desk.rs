@@ -32,6 +32,8 @@ pub(crate) enum Jobs {
     /// Is answered with so many bytes.
     Download(usize, Reply<String>),
     Upload(String, Reply<usize>),
+    Echo(String, Reply<String>),
+    Publish(std::ops::Range<u64>),
     /// Writes `recorded` into the journal, whatever the text.
     Record(String, Reply<()>),
     DescribeUpload(String, Reply<Description>),
@@ -147,6 +149,8 @@ impl Actor for Desk {
                 reply.send("x".repeat(bytes));
             }
             Jobs::Upload(text, reply) => reply.send(text.len()),
+            Jobs::Echo(text, reply) => reply.send(text),
+            Jobs::Publish(mut values) => values.try_for_each(|value| self.events.publish(&value))?,
             Jobs::Record(_, reply) => {
                 (self.journal)("recorded");
                 reply.send(());

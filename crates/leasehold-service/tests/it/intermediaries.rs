@@ -21,8 +21,8 @@ async fn a_handled_request_is_unknown_and_is_not_sent_again(bytes: usize) {
     let caller =
         Network::builder(&cluster.node("caller").await, Transport::loopback()).start().await.unwrap();
     let jobs = caller.proxy::<Jobs>("jobs").unwrap().timeout(MINUTE);
-    // This opens both connections, and no stream of calls.
-    assert_eq!(call!(jobs, Jobs::Upload, "x".repeat(20_000)), Ok(20_000));
+    // This opens the connection, and no stream of calls.
+    drop(jobs.subscribe().await.unwrap());
 
     port.proxy.blackhole(Direction::Down);
     let cut = async {

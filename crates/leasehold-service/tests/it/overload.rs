@@ -18,10 +18,10 @@ use std::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-const OVERLOADED: CallError = NotDelivered(Reason::Overloaded);
+pub(crate) const OVERLOADED: CallError = NotDelivered(Reason::Overloaded);
 
 /// The result of each call of a steady stream, and how long it took.
-async fn load<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+pub(crate) async fn load<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     calls: u64,
     every_ms: u64,
     call: impl Fn(u64) -> F,

@@ -1,0 +1,131 @@
+//! Ends a connection on which nothing arrives.
+//!
+//! The timeout of a ping cannot do that: on a slow link, the ping or its answer waits behind data. So any byte counts here, and each
+//! end has to be heard now and then. hyper pings while a connection is idle, and a caller [knocks](Watched::knocks) while it only reads.
+
+use super::KEEP_ALIVE;
+use crate::transport::Io;
+use std::{
+    io::{self, IoSlice},
+    mem::replace,
+    pin::Pin,
+    task::{Context, Poll},
+    time::Duration,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    sync::mpsc,
+    time::{Instant, Sleep, sleep},
+};
+
+/// The timeout to give hyper for its pings, which cannot have none.
+pub(crate) const PING_TIMEOUT: Duration = Duration::from_hours(24);
+/// Time is counted in ticks, so a pause of this process counts as one, and a read needs no clock.
+const TICK: Duration = Duration::from_secs(2);
+/// A ping is sent after half of these.
+const SILENT_TICKS: u64 = 2 * KEEP_ALIVE.as_secs() / TICK.as_secs();
+/// So early that a leader of release 0.1.5 does not ping, because it would not wait for a slow answer.
+const KNOCK_TICKS: u64 = 3;
+
+pub(crate) struct Watched {
+    io: Box<dyn Io>,
+    tick: Pin<Box<Sleep>>,
+    ticks_since_heard: u64,
+    ticks_since_written: u64,
+    is_write_blocked: bool,
+    knock: Option<mpsc::Sender<()>>,
+}
+
+impl Watched {
+    pub(crate) fn new(io: Box<dyn Io>) -> Self {
+        let tick = Box::pin(sleep(TICK));
+        Self { io, tick, ticks_since_heard: 0, ticks_since_written: 0, is_write_blocked: false, knock: None }
+    }
+
+    /// Says when something should be sent, because the other end is sending and has not heard from this one for a while.
+    pub(crate) fn knocks(&mut self) -> mpsc::Receiver<()> {
+        let (knock, knocks) = mpsc::channel(1);
+        self.knock = Some(knock);
+        knocks
+    }
+
+    /// Takes the place of a read or write that has to wait.
+    fn poll_silence<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
+        while self.tick.as_mut().poll(cx).is_ready() {
+            self.tick.as_mut().reset(Instant::now() + TICK);
+            self.ticks_since_heard += 1;
+            self.ticks_since_written += 1;
+        }
+        if self.ticks_since_heard < SILENT_TICKS {
+            return Poll::Pending;
+        }
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the connection has fallen silent")))
+    }
+
+    fn on_read(&mut self) {
+        self.ticks_since_heard = 0;
+        if let Some(knock) = self.knock.as_ref().filter(|_| self.ticks_since_written >= KNOCK_TICKS) {
+            let _ = knock.try_send(());
+            self.ticks_since_written = 0;
+        }
+    }
+
+    /// h2 may not read while it cannot write. Room in a buffer that was full shows just as well that the other end is there.
+    fn on_write<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        let was_blocked = replace(&mut self.is_write_blocked, written.is_pending());
+        if written.is_pending() {
+            return self.poll_silence(cx);
+        }
+        if was_blocked {
+            self.ticks_since_heard = 0;
+        }
+        written
+    }
+}
+
+impl AsyncRead for Watched {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = Pin::new(&mut self.io).poll_read(cx, buffer);
+        if read.is_pending() {
+            return self.poll_silence(cx);
+        }
+        self.on_read();
+        read
+    }
+}
+
+impl AsyncWrite for Watched {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.ticks_since_written = 0;
+        let written = Pin::new(&mut self.io).poll_write(cx, bytes);
+        self.on_write(cx, written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.ticks_since_written = 0;
+        let written = Pin::new(&mut self.io).poll_write_vectored(cx, slices);
+        self.on_write(cx, written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.io.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.io).poll_flush(cx);
+        self.on_write(cx, flushed)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let closed = Pin::new(&mut self.io).poll_shutdown(cx);
+        self.on_write(cx, closed)
+    }
+}

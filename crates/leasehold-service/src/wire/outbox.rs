@@ -1,0 +1,348 @@
+//! Decides which request or reply goes to one process next. Callers and leaders use the same rule.
+//!
+//! They go in parts, one after the other, as the [window](super::window) allows. Once more than a window is waiting, the line is
+//! *crowded* until it is empty again. The oldest and the smallest then share the link evenly, so neither size starves the other. And one
+//! that has waited half of its spare time is *late*, and goes last. Otherwise all would begin at their last moment, and none arrive.
+//! A late request that cannot arrive in time any more is refused.
+
+use super::{
+    stream::{Message, PART_BYTES, tag},
+    window::{self, Window},
+};
+use crate::lock;
+use bytes::Buf;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::{Arc, Mutex, MutexGuard},
+    task::{Context, Waker},
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// About what an item needs beside its request or reply.
+const OVERHEAD: usize = 128;
+
+/// What the streams of calls to one process share.
+pub(crate) struct Outbox {
+    state: Mutex<State>,
+    /// The times in receipts count from here.
+    epoch: Instant,
+}
+
+/// One stream's use of an [`Outbox`].
+pub(crate) struct Lane {
+    outbox: Arc<Outbox>,
+    id: u64,
+}
+
+/// Writes one message of a lane.
+pub(crate) struct Writer<'a> {
+    state: MutexGuard<'a, State>,
+    lane: u64,
+    pub(crate) message: Message,
+    now: Instant,
+    /// Up to this size of the message, new ones need not get in line. Zero if any is waiting.
+    free_until: usize,
+}
+
+/// The requests or replies that a lane has in line, by their calls. The outbox knows only their sizes.
+pub(crate) trait Contents {
+    /// A leader [pauses](Lane::resume) a reply after so many bytes.
+    const PAUSE_AT: Option<usize>;
+
+    fn write_part(&mut self, message: &mut Message, call: u64, part: Range<usize>, trip: Trip);
+
+    /// Returns whether it could be refused.
+    fn refuse(&mut self, call: u64) -> bool;
+}
+
+/// When a message leaves, and its round trip, which is zero if it is unknown.
+#[derive(Clone, Copy)]
+pub(crate) struct Trip {
+    pub(crate) begins: Instant,
+    pub(crate) takes: Duration,
+}
+
+/// A lane and a call. Both are numbered in order, so the lowest key is the oldest.
+type Key = (u64, u64);
+
+#[derive(Default)]
+struct State {
+    /// `None` if the other process sends no receipts, as releases up to 0.1.5. Only HTTP/2 then bounds what is in flight.
+    window: Option<Window>,
+    lanes: BTreeMap<u64, LaneState>,
+    last_lane: u64,
+    line: BTreeMap<Key, Transfer>,
+    /// The bytes that the line has left to send.
+    backlog: usize,
+    /// The line by the bytes that each has left, while it is crowded.
+    by_size: Option<BTreeSet<(usize, Key)>>,
+    /// How many more bytes the smallest have had than the oldest.
+    lead_of_smallest: isize,
+    late: BTreeMap<Key, Transfer>,
+    paused: BTreeMap<Key, Transfer>,
+}
+
+#[derive(Default)]
+struct LaneState {
+    writer: Option<Waker>,
+    /// The latest mark of the other process and its arrival, until its receipt is written.
+    receipt: Option<(u64, Instant)>,
+}
+
+struct Transfer {
+    /// The bytes that are left to send.
+    rest: Range<usize>,
+    added: Instant,
+    deadline: Instant,
+    is_late: bool,
+}
+
+impl Outbox {
+    /// All outboxes that answer the same one must have the same `epoch`.
+    pub(crate) fn new(epoch: Instant) -> Arc<Self> {
+        Arc::new(Self { state: Mutex::default(), epoch })
+    }
+
+    /// Begins to bound the bytes in flight, with a first guess of the round trip. The other process must send receipts.
+    pub(crate) fn bound(&self, round_trip: Duration) {
+        lock(&self.state).window.get_or_insert_with(|| Window::new(round_trip));
+    }
+
+    pub(crate) fn lane(self: &Arc<Self>) -> Lane {
+        let state = &mut *lock(&self.state);
+        state.last_lane += 1;
+        state.lanes.insert(state.last_lane, LaneState::default());
+        Lane { outbox: self.clone(), id: state.last_lane }
+    }
+}
+
+impl Lane {
+    /// Returns whether it was waiting, with no part sent.
+    pub(crate) fn remove(&self, call: u64) -> bool {
+        self.change(|state| state.take((self.id, call)).is_some_and(|transfer| transfer.rest.start == 0))
+    }
+
+    pub(crate) fn resume(&self, call: u64) {
+        let key = (self.id, call);
+        self.change(|state| state.paused.remove(&key).map(|transfer| state.put(key, transfer)));
+    }
+
+    pub(crate) fn on_mark(&self, number: u64) {
+        if let Some(lane) = lock(&self.outbox.state).lanes.get_mut(&self.id) {
+            lane.receipt = Some((number, Instant::now()));
+            lane.writer.take().into_iter().for_each(Waker::wake);
+        }
+    }
+
+    pub(crate) fn on_receipt(&self, number: u64, mut body: &[u8]) {
+        let (arrived, now) = (Duration::from_micros(body.try_get_u64().unwrap_or(0)), Instant::now());
+        self.change(|state| state.window.as_mut().map(|it| it.on_receipt(self.id, number, arrived, now)));
+    }
+
+    /// Frees the room that waits for this lane's receipts.
+    pub(crate) fn forget_marks(&self) {
+        self.change(|state| state.window.as_mut().map(|window| window.forget(self.id)));
+    }
+
+    /// Drops what is left, so that it holds up no other lane.
+    pub(crate) fn close(&self) {
+        self.change(|state| {
+            state.lanes.remove(&self.id);
+            let own = |all: &BTreeMap<Key, _>| {
+                Vec::from_iter(all.range((self.id, 0)..=(self.id, u64::MAX)).map(|(key, _)| *key))
+            };
+            for key in [&state.line, &state.late, &state.paused].map(own).concat() {
+                state.take(key);
+            }
+        });
+        self.forget_marks();
+    }
+
+    /// Begins a message. The task is woken when more may be sent.
+    pub(crate) fn writer(&self, cx: &Context<'_>) -> Writer<'_> {
+        let (mut state, mut message, now) = (lock(&self.outbox.state), Message::default(), Instant::now());
+        if let Some(lane) = state.lanes.get_mut(&self.id) {
+            lane.writer.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
+            if let Some((number, arrived)) = lane.receipt.take() {
+                message.push(
+                    tag::RECEIPT,
+                    number,
+                    &((arrived - self.outbox.epoch).as_micros() as u64).to_be_bytes(),
+                );
+            }
+        }
+        let is_free =
+            state.is_empty() && state.window.as_ref().is_none_or(|it| it.has_room() && !it.is_due(now));
+        let free_until = if is_free { state.message_bytes() } else { 0 };
+        Writer { state, lane: self.id, message, now, free_until }
+    }
+
+    /// Changes the state, and wakes the lane whose turn it is then.
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let state = &mut *lock(&self.outbox.state);
+        let result = change(state);
+        if let Some(next) = state.next_lane() {
+            state.wake(next);
+        }
+        result
+    }
+}
+
+impl Writer<'_> {
+    pub(crate) fn trip(&self) -> Trip {
+        Trip {
+            begins: self.now,
+            takes: self.state.window.as_ref().map_or(Duration::ZERO, Window::usual_round_trip),
+        }
+    }
+
+    /// Takes a new request or reply. Returns whether it is to be written at once, and whole. Otherwise it is in line.
+    pub(crate) fn offer(&mut self, call: u64, bytes: usize, deadline: Instant) -> bool {
+        if bytes <= PART_BYTES && self.message.len() < self.free_until {
+            return true;
+        }
+        self.free_until = 0;
+        let key = (self.lane, call);
+        // A faulty caller may use a number twice.
+        self.state.take(key);
+        self.state.put(key, Transfer { rest: 0..bytes, added: self.now, deadline, is_late: false });
+        false
+    }
+
+    /// Adds what may be sent of the line.
+    pub(crate) fn finish(mut self, contents: &mut impl Contents) -> Message {
+        let (trip, mut mark) = (self.trip(), None);
+        let Self { state, lane, message, now, .. } = &mut self;
+        if !state.is_empty() {
+            if state.next_lane() == Some(*lane) {
+                mark = state.window.as_mut().and_then(|window| window.measure(*lane, *now));
+                if mark.is_none() {
+                    state.fill(*lane, message, contents, trip);
+                }
+            }
+            if let Some(next) = state.next_lane().filter(|next| next != lane) {
+                state.wake(next);
+            }
+        }
+        if let Some(number) = mark.or_else(|| state.window.as_mut()?.on_message(*lane, message.len(), *now)) {
+            message.push(tag::MARK, number, &[]);
+        }
+        self.message
+    }
+}
+
+impl Drop for Lane {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl State {
+    fn window_size(&self) -> usize {
+        self.window.as_ref().map_or(window::MOST, Window::size)
+    }
+
+    /// A message ends with the item that reaches this size, so that a window holds several.
+    fn message_bytes(&self) -> usize {
+        self.window_size() / 4
+    }
+
+    fn is_empty(&self) -> bool {
+        self.line.is_empty() && self.late.is_empty()
+    }
+
+    fn put(&mut self, key: Key, transfer: Transfer) {
+        if transfer.is_late {
+            self.late.insert(key, transfer);
+            return;
+        }
+        let bytes = transfer.rest.len();
+        self.backlog += bytes + OVERHEAD;
+        self.line.insert(key, transfer);
+        if let Some(by_size) = &mut self.by_size {
+            by_size.insert((bytes, key));
+        } else if self.backlog > self.window_size() {
+            self.by_size =
+                Some(self.line.iter().map(|(key, transfer)| (transfer.rest.len(), *key)).collect());
+        }
+    }
+
+    fn take(&mut self, key: Key) -> Option<Transfer> {
+        let Some(transfer) = self.line.remove(&key) else {
+            return self.late.remove(&key).or_else(|| self.paused.remove(&key));
+        };
+        self.backlog -= transfer.rest.len() + OVERHEAD;
+        self.by_size.take_if(|by_size| by_size.remove(&(transfer.rest.len(), key)) && by_size.is_empty());
+        Some(transfer)
+    }
+
+    fn next(&self) -> Option<Key> {
+        let smallest = self.by_size.as_ref().filter(|_| self.lead_of_smallest <= 0).and_then(BTreeSet::first);
+        let in_line = smallest.map(|(_, key)| key).or_else(|| self.line.keys().next());
+        // Of the late ones, the newest has the most time.
+        in_line.or_else(|| self.late.keys().next_back()).copied()
+    }
+
+    /// The lane that may send now.
+    fn next_lane(&self) -> Option<u64> {
+        self.next().filter(|_| self.window.as_ref().is_none_or(Window::has_room)).map(|(lane, _)| lane)
+    }
+
+    fn wake(&mut self, lane: u64) {
+        self.lanes.get_mut(&lane).and_then(|lane| lane.writer.take()).into_iter().for_each(Waker::wake);
+    }
+
+    /// Writes parts while it is this lane's turn.
+    fn fill<C: Contents>(&mut self, lane: u64, message: &mut Message, contents: &mut C, trip: Trip) {
+        let (limit, now) = (self.message_bytes(), trip.begins);
+        while message.len() < limit
+            && let is_crowded = self.by_size.is_some()
+            && let Some(key @ (_, call)) = self.next().filter(|key| key.0 == lane)
+            && let Some(mut transfer) = self.take(key)
+        {
+            // One that has begun is finished, or its bytes would be wasted.
+            if transfer.rest.start == 0 && (transfer.is_late || is_crowded && self.is_late(&transfer, now)) {
+                if self.is_hopeless(&transfer, now) && contents.refuse(call) {
+                    continue;
+                }
+                if !transfer.is_late {
+                    self.put(key, Transfer { is_late: true, ..transfer });
+                    continue;
+                }
+            }
+            let part = transfer.rest.start..transfer.rest.end.min(transfer.rest.start + PART_BYTES);
+            if is_crowded {
+                let bytes = (part.len() + OVERHEAD).cast_signed();
+                self.lead_of_smallest += if self.lead_of_smallest <= 0 { bytes } else { -bytes };
+            }
+            transfer.rest.start = part.end;
+            contents.write_part(message, call, part, trip);
+            if transfer.rest.is_empty() {
+                continue;
+            }
+            if C::PAUSE_AT == Some(transfer.rest.start) {
+                self.paused.insert(key, transfer);
+            } else {
+                self.put(key, transfer);
+            }
+        }
+    }
+
+    fn is_late(&self, Transfer { rest, added, deadline, .. }: &Transfer, now: Instant) -> bool {
+        let time = *deadline - *added;
+        // After a stall, the link seems much slower than it is.
+        let spare = time - self.time_for(rest.len()).min(time / 2);
+        now - *added > spare / 2
+    }
+
+    /// Whether it would leave less than a tenth of its time for the answer, if it went after the whole line.
+    fn is_hopeless(&self, Transfer { rest, added, deadline, .. }: &Transfer, now: Instant) -> bool {
+        self.time_for(self.backlog + rest.len()) + (*deadline - *added) / 10 > *deadline - now
+    }
+
+    fn time_for(&self, bytes: usize) -> Duration {
+        self.window.as_ref().map(|window| window.time_for(bytes)).unwrap_or_default()
+    }
+}

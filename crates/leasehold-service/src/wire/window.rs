@@ -1,0 +1,136 @@
+//! Bounds the bytes in flight to one process, because nothing can overtake what is in the buffers on the way.
+//!
+//! The sender puts [marks](super::stream::tag::MARK) among its messages, and their receipts show the rate of the link. The window is
+//! what that rate carries in a round trip and [`QUEUE`], plus [`LEAST`]. So it grows until the link is full, and several senders
+//! share a link. FAST TCP has the same rule.
+//!
+//! A receipt says when its mark has arrived. That tells a queue on the way there, which the sender must keep short, from one on the way
+//! back, which it must bridge. Only differences of those times are used, so the two clocks need not agree.
+
+use super::STREAM_WINDOW;
+use std::{collections::VecDeque, time::Duration};
+use tokio::time::Instant;
+
+/// The window before anything is known. Two parts keep the slowest link busy.
+const LEAST: usize = 2 * super::stream::PART_BYTES;
+/// HTTP/2 lets no more through.
+pub(super) const MOST: usize = STREAM_WINDOW as usize;
+/// How long bytes may wait on the way. With much less, a busy process would pass for a full link.
+const QUEUE: Duration = Duration::from_millis(200);
+/// How often the idle link is measured, at most.
+const MEASURE_EVERY: Duration = Duration::from_secs(1);
+/// A paused clock can show a round trip of zero.
+const SHORTEST_TRIP: Duration = Duration::from_micros(10);
+
+#[derive(Default)]
+pub(super) struct Window {
+    /// Without the wait behind this sender's own bytes.
+    round_trip: Duration,
+    /// What it was before the latest receipt.
+    earlier_round_trip: Duration,
+    bytes_per_second: f64,
+    /// When a mark that met no queue was sent, and when it arrived by the receiver's clock.
+    baseline: Option<(Instant, Duration)>,
+    measured_at: Option<Instant>,
+    /// Those without a receipt, the oldest first.
+    marks: VecDeque<Mark>,
+    last_mark: u64,
+    /// The bytes since the last mark.
+    unmarked: usize,
+}
+
+struct Mark {
+    lane: u64,
+    number: u64,
+    sent: Instant,
+    /// The bytes since the mark before it.
+    covers: usize,
+    /// Those of its own message. The others may have arrived long ago, and so say nothing about the rate.
+    own: usize,
+    /// What the link has to carry before the receipt. Zero for a mark that measures the idle link.
+    load: usize,
+}
+
+impl Window {
+    pub(super) fn new(round_trip: Duration) -> Self {
+        Self { round_trip, earlier_round_trip: round_trip, ..Self::default() }
+    }
+
+    /// One receipt that has met a stall does not raise it.
+    pub(super) fn usual_round_trip(&self) -> Duration {
+        self.round_trip.min(self.earlier_round_trip)
+    }
+
+    pub(super) fn size(&self) -> usize {
+        let carried = self.bytes_per_second * (self.round_trip + QUEUE).as_secs_f64();
+        LEAST.saturating_add(carried as usize).min(MOST)
+    }
+
+    /// If it has none, a receipt is to come.
+    pub(super) fn has_room(&self) -> bool {
+        self.marks.is_empty() || self.in_flight() < self.size()
+    }
+
+    fn in_flight(&self) -> usize {
+        self.marks.iter().fold(self.unmarked, |sum, mark| sum + mark.covers)
+    }
+
+    /// How long so many further bytes take to arrive. Zero while the rate is unknown.
+    pub(super) fn time_for(&self, bytes: usize) -> Duration {
+        Duration::try_from_secs_f64((self.in_flight() + bytes) as f64 / self.bytes_per_second)
+            .unwrap_or_default()
+    }
+
+    /// Whether the link is idle, and was not measured lately.
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        self.marks.is_empty() && self.measured_at.is_none_or(|at| now - at >= MEASURE_EVERY)
+    }
+
+    /// A mark to send ahead of the next message, if one is due.
+    pub(super) fn measure(&mut self, lane: u64, now: Instant) -> Option<u64> {
+        self.is_due(now).then(|| {
+            self.measured_at = Some(now);
+            self.mark(lane, 0, 0, now)
+        })
+    }
+
+    /// Counts a message. Returns the mark that it is to end with. Few have one, so small calls hardly pay for receipts.
+    pub(super) fn on_message(&mut self, lane: u64, bytes: usize, now: Instant) -> Option<u64> {
+        self.unmarked += bytes;
+        (bytes > 0 && self.unmarked >= self.size() / 4).then(|| {
+            let load = self.marks.iter().fold(bytes, |sum, mark| sum + mark.own);
+            self.mark(lane, bytes, load, now)
+        })
+    }
+
+    fn mark(&mut self, lane: u64, own: usize, load: usize, sent: Instant) -> u64 {
+        self.last_mark += 1;
+        let (number, covers) = (self.last_mark, std::mem::take(&mut self.unmarked));
+        self.marks.push_back(Mark { lane, number, sent, covers, own, load });
+        number
+    }
+
+    /// A receipt stands for the earlier marks of its lane, too.
+    pub(super) fn on_receipt(&mut self, lane: u64, number: u64, arrived: Duration, now: Instant) {
+        while let Some(at) = self.marks.iter().position(|mark| mark.lane == lane && mark.number <= number)
+            && let Some(Mark { sent, load, .. }) = self.marks.remove(at)
+        {
+            let without_queue =
+                self.baseline.filter(|_| load > 0).map(|(then, arrived)| arrived + (sent - then));
+            let queued = without_queue.map_or(Duration::ZERO, |expected| arrived.saturating_sub(expected));
+            if queued.is_zero() {
+                self.baseline = Some((sent, arrived));
+            }
+            self.earlier_round_trip = self.round_trip;
+            self.round_trip = (now - sent).saturating_sub(queued);
+            let rate = load as f64 / (now - sent).max(SHORTEST_TRIP).as_secs_f64();
+            // Without a queue, the link may be able to carry more.
+            self.bytes_per_second = if queued > QUEUE { rate } else { rate.max(self.bytes_per_second) };
+        }
+    }
+
+    /// Expects no receipts for what a lane has sent so far.
+    pub(super) fn forget(&mut self, lane: u64) {
+        self.marks.retain(|mark| mark.lane != lane);
+    }
+}
