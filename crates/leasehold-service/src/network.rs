@@ -298,8 +298,9 @@ impl NetworkBuilder {
         self
     }
 
-    /// The connections that the listener accepts: one for each calling process, and another if it sends requests above 16 KiB.
-    /// Keep it below the limit of open files, so that the store stays reachable. Default: 512. At most 65,536.
+    /// The connections that the listener accepts: one for each calling process, and another for one of release 0.1.5 that sends
+    /// large requests. The checks of whether this replica can be called have 64 more. Keep the sum below the limit of open files, so
+    /// that the store stays reachable. Default: 512. At most 65,536.
     pub const fn max_connections(mut self, connections: usize) -> Self {
         self.limits.connections = connections;
         self

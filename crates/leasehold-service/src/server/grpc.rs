@@ -41,6 +41,13 @@ pub(super) async fn answer(
     dispatch(&server, &caller, request).await.unwrap_or_else(|error| wire::to_status(&error).into_http())
 }
 
+/// Whether the request only asks if this process answers.
+pub(super) fn is_knock(request: &Request<Incoming>) -> bool {
+    let headers = MetadataMap::from_headers(request.headers().clone());
+    let is_for_knock = |to: Recipient| matches!(to.lease.as_str(), wire::KNOCK | wire::OWN_KNOCK);
+    request.uri().path() == wire::PROBE && recipient(&headers).is_some_and(is_for_knock)
+}
+
 fn recipient(headers: &MetadataMap) -> Option<Recipient> {
     wire::decode(&headers.get_bin(wire::RECIPIENT)?.to_bytes().ok()?).ok()
 }

@@ -1,4 +1,7 @@
 //! Accepts connections, and closes them in order.
+//!
+//! A connection beyond `max_connections` is a *spare* one. It may only ask whether this process answers, because a full listener
+//! would otherwise count as unreachable, and its replica would hand over. Any other request closes it.
 
 use super::{Caller, Server, grpc};
 use crate::{
@@ -12,25 +15,28 @@ use crate::{
 use futures_util::FutureExt;
 use hyper::{server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use std::{convert::Infallible, io, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, future::pending, io, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::Notify,
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
 
-/// The time for the TLS handshake, and again for the first request.
+/// The time for the TLS handshake, and again for the first request. A spare connection has no more.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 /// The time for the last replies and events. Only a peer that does not read needs it all.
 const FLUSH: Duration = Duration::from_secs(10);
 /// h2 charges an unread frame up to 256 bytes, and closes the connection if that exceeds half of its window. This allows four
 /// such frames for each stream.
 const CONNECTION_WINDOW: u32 = STREAMS * 4 * 256 * 2;
+/// The spare connections at a time. Most end with their first request.
+const SPARE: usize = 64;
+const IS_FULL: &str = "`max_connections` is reached";
 /// Strangers must not be able to fill the log.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<Server>) {
-    let mut connections = JoinSet::new();
+    let (mut connections, mut spare) = (JoinSet::new(), JoinSet::new());
     let mut warned: Option<Instant> = None;
     loop {
         let why = tokio::select! {
@@ -40,16 +46,23 @@ pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<
                 Ok(Some(why)) => why,
                 _ => continue,
             },
+            Some(ended) = spare.join_next() => match ended {
+                Ok(Some(why)) => why,
+                _ => continue,
+            },
             accepted = socket.accept() => match accepted {
-                Ok((_, peer)) if connections.len() >= server.max_connections => {
-                    format!("{peer}: `max_connections` is reached")
-                }
                 Ok((stream, peer)) => {
-                    let served = serve(stream, transport.clone(), server.clone());
-                    // Health checks connect and leave. Only what TLS has refused is worth a warning.
-                    let is_refusal = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
-                    connections.spawn(served.map(move |end| Some(format!("{peer}: {}", end.err().filter(is_refusal)?))));
-                    continue;
+                    let is_spare = connections.len() >= server.max_connections;
+                    if is_spare && spare.len() >= SPARE {
+                        format!("{peer}: {IS_FULL}")
+                    } else {
+                        let served = serve(stream, transport.clone(), server.clone(), is_spare);
+                        // Health checks connect and leave. Only what was refused is worth a warning.
+                        let is_refusal = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
+                        let why = served.map(move |end| Some(format!("{peer}: {}", end.err().filter(is_refusal)?)));
+                        if is_spare { &mut spare } else { &mut connections }.spawn(why);
+                        continue;
+                    }
                 }
                 Err(error) => {
                     // Probably out of file descriptors.
@@ -67,12 +80,23 @@ pub(crate) async fn run(mut socket: Listener, transport: Transport, server: Arc<
     let _ = timeout(FLUSH, async { while connections.join_next().await.is_some() {} }).await;
 }
 
-async fn serve(stream: Box<dyn Io>, transport: Transport, server: Arc<Server>) -> io::Result<()> {
+async fn serve(
+    stream: Box<dyn Io>,
+    transport: Transport,
+    server: Arc<Server>,
+    is_spare: bool,
+) -> io::Result<()> {
     let (stream, certificate) = timeout(HANDSHAKE, transport.accept(stream)).await??;
     let caller = Arc::new(Caller::new(certificate, Some(server.replies.share())));
-    let used = Notify::new();
+    let (used, refused) = (Notify::new(), Notify::new());
     let service = service_fn(|request| {
-        used.notify_one();
+        if !is_spare {
+            used.notify_one();
+        } else if !grpc::is_knock(&request) {
+            // Any answer would tell the caller that the connection is kept.
+            refused.notify_one();
+            return pending().boxed();
+        }
         grpc::answer(server.clone(), caller.clone(), request).map(Ok::<_, Infallible>).boxed()
     });
     let connection = http2::Builder::new(TokioExecutor::new())
@@ -91,6 +115,7 @@ async fn serve(stream: Box<dyn Io>, transport: Transport, server: Arc<Server>) -
     tokio::select! {
         biased;
         ended = &mut connection => return ended.map_err(io::Error::other),
+        () = refused.notified() => return Err(io::Error::new(io::ErrorKind::InvalidData, IS_FULL)),
         Err(unused) = timeout(HANDSHAKE, used.notified()) => return Err(unused.into()),
         () = server.wait_for_close() => connection.as_mut().graceful_shutdown(),
     }

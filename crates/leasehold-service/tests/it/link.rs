@@ -4,14 +4,15 @@
 
 use crate::{
     cluster::Cluster,
-    desk::{Jobs, Office},
+    desk::{Desk, Jobs, Office},
 };
 use futures_util::future::BoxFuture;
-use leasehold::Node;
+use leasehold::{Election, Node};
 use leasehold_service::{
     Network, NetworkBuilder, Proxy,
     extension::{self, Io, Sockets},
 };
+use leasehold_testkit::steps::TTL;
 use std::{
     collections::HashMap,
     io,
@@ -90,6 +91,14 @@ impl Link {
         let node = cluster.node("a").await;
         let network = set(self.network(&node, LEADER).listen(LEADER)).start().await.unwrap();
         cluster.serve_desk(&node, &network, "jobs").await
+    }
+
+    /// Campaigns for that lease, on the side of the callers.
+    pub(crate) async fn standby(self: &Arc<Self>, cluster: &Cluster) -> Election {
+        let (node, journal) = (cluster.node("b").await, cluster.journal());
+        let network = self.network(&node, OTHERS).listen(OTHERS).start().await.unwrap();
+        let make = move |term, events| (Desk { term, events, journal: journal.clone() }, ());
+        network.serve_actor(node.election("jobs").ttl(TTL), make).await.unwrap()
     }
 
     pub(crate) async fn caller(self: &Arc<Self>, cluster: &Cluster) -> Proxy<Jobs> {

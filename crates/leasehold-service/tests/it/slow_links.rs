@@ -248,3 +248,24 @@ async fn a_refusal_arrives_before_the_deadline_on_a_long_link() {
         assert_eq!(call!(jobs, Jobs::Work, 1, 0), Err(OVERLOADED));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_full_listener_refuses_only_the_excess_and_stays_fit() {
+    let (cluster, link) = (Cluster::new(), Link::new(None, ROUND_TRIP));
+    let leader = link.leader(&cluster, |network| network.max_connections(4)).await;
+    let mut callers = Vec::new();
+    for _ in 0..4 {
+        let jobs = link.caller(&cluster).await;
+        callers.push((jobs.subscribe().await.unwrap(), jobs));
+    }
+    let (fence, excess) = (leader.election.leading(), link.caller(&cluster).await);
+    let _standby = link.standby(&cluster).await;
+    for _ in 0..4 {
+        let refused = call!(excess, Jobs::Describe);
+        assert_eq!(leader.election.leading(), fence);
+        assert!(matches!(refused, Err(CallError::NotDelivered(Reason::Unreachable(_)))), "{refused:?}");
+    }
+    for (_, jobs) in &callers {
+        call!(jobs, Jobs::Describe).unwrap();
+    }
+}
