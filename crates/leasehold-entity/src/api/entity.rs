@@ -293,7 +293,8 @@ impl<E: Entity> Turn<E> {
     /// receipts. The messages that it has sent still arrive.
     ///
     /// The empty receipts, with the key and the ids of the calls, stay for up to 5 minutes, so that a call that is under way takes
-    /// effect only once; its repetition fails. The receipt of this call stays for 5 minutes too, with its reply.
+    /// effect only once; its repetition fails. The receipt of this call stays for 5 minutes too, with its reply. So may an earlier
+    /// reply without text, such as a number, which PostgreSQL keeps without its key.
     pub const fn erase(&mut self) {
         self.effects.erases = true;
         self.delete();

@@ -52,15 +52,7 @@ impl Database {
                     Postgres::new().config("synchronous_commit", "off").config("wal_writer_delay", "10s");
                 let server = server.start().await.unwrap();
                 let mut sql = Storage::postgres_sql("leasehold").unwrap();
-                // The shortcuts have protections of their own, so a mutant does without them.
-                let no_lone_calls = ("AND o.sequence = previous;", "AND false;");
-                let no_packs = (
-                    "  IF previous_numbers <> numbers THEN",
-                    "IF cardinality(p_id) > 0 THEN RAISE SQLSTATE 'LH002'; END IF; IF previous_numbers <> numbers THEN",
-                );
-                let mutations =
-                    without.map(|without| [&[no_lone_calls, no_packs], substitutions(without)].concat());
-                for (text, replacement) in mutations.unwrap_or_default() {
+                for (text, replacement) in without.map(mutations).unwrap_or_default() {
                     assert_eq!(
                         sql.matches(text).count(),
                         1,
@@ -142,6 +134,16 @@ impl Database {
     pub(super) fn messages(&self) -> usize {
         self.select("SELECT key FROM @message").len()
     }
+}
+
+/// Packs and lone calls have protections of their own. So a mutant does without packs, and takes lone calls only if it changes them too.
+fn mutations(without: Protection) -> Vec<(&'static str, &'static str)> {
+    let lone_calls = if matches!(without, Protection::Sequence) { ";" } else { "AND false;" };
+    let no_packs =
+        "IF cardinality(p_id) > 0 THEN RAISE SQLSTATE 'LH002'; END IF; IF previous_numbers <> numbers THEN";
+    let shortcuts =
+        [("AND o.sequence = previous;", lone_calls), ("  IF previous_numbers <> numbers THEN", no_packs)];
+    [&shortcuts, substitutions(without)].concat()
 }
 
 /// Texts of the schema for PostgreSQL, and what replaces them.
