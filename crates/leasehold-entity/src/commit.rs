@@ -90,6 +90,11 @@ impl Backend {
         backend.health.supervise("the count of messages", move |_| count_backlogs(weak.clone()));
         backend
     }
+
+    /// For the test cluster. Each party can then have only one small change uncommitted.
+    pub(crate) fn fill_room(&self) -> room::Share {
+        self.uncommitted.charge(room::Party::new(0, Sort::Call, 0), UNCOMMITTED_BYTES)
+    }
 }
 
 /// Deletes expired receipts. This also finds out whether the database works while nothing else is sent.

@@ -83,6 +83,12 @@ pub fn intercept(storage: &Storage, decide: impl Fn(&Request) -> Fate + Send + S
     Storage::new(Arc::new(Intercepted { storage: storage.clone(), decide: Box::new(decide) }))
 }
 
+/// Takes all room for uncommitted changes until the result is dropped, as many busy shards would.
+#[must_use]
+pub fn fill_room(storage: &Storage) -> Box<dyn Send> {
+    Box::new(storage.backend.fill_room())
+}
+
 struct Intercepted {
     storage: Storage,
     decide: Box<dyn Fn(&Request) -> Fate + Send + Sync>,

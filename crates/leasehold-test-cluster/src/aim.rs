@@ -15,10 +15,13 @@ use std::{
 };
 use tokio::sync::oneshot;
 
+#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Moment {
+pub enum Moment {
     /// Turns are on their way to the database.
     BeforeCommit,
+    /// The same, while the next turns have no room.
+    BackPressure,
     /// The database has committed a call, and its owner does not know that yet.
     BeforeReply,
     /// The same for a checkpoint.
@@ -42,8 +45,9 @@ pub(crate) enum Moment {
 }
 
 impl Moment {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::BeforeCommit,
+        Self::BackPressure,
         Self::BeforeReply,
         Self::AfterSave,
         Self::BeforeDelivery,
@@ -62,6 +66,7 @@ impl Moment {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::BeforeCommit => "before a commit",
+            Self::BackPressure => "during back-pressure",
             Self::BeforeReply => "between a commit and its reply",
             Self::AfterSave => "after the save of a checkpoint",
             Self::BeforeDelivery => "between the commit of a message and its delivery",
@@ -96,8 +101,10 @@ pub(crate) struct Trap {
     pub(crate) moment: Moment,
     pub(crate) victim: Victim,
     pub(crate) kind: Kind,
+    /// Whether the listener begins the fault, some time after the moment.
+    pub(crate) is_delayed: bool,
     /// Is told when it has sprung. It is void once nobody listens.
-    pub(crate) sprung: oneshot::Sender<()>,
+    pub(crate) sprung: oneshot::Sender<Fault>,
 }
 
 /// The traps of a run, and what it has learnt to aim them.
@@ -129,14 +136,14 @@ fn spring(world: &World, moment: Moment, peer: Option<Host>) -> bool {
     let is_met = |trap: &mut Trap| trap.moment == moment && own != CLIENT && !is_dying;
     let traps: Vec<_> = world.aim.borrow_mut().traps.extract_if(.., is_met).collect();
     let (peer, mut has_struck) = (peer.unwrap_or(own), false);
-    for Trap { origin, victim, kind, sprung, .. } in traps {
+    for Trap { origin, victim, kind, is_delayed, sprung, .. } in traps {
         let fault = match victim {
             Victim::Itself => Fault { host: Some(own), kind },
             Victim::Peer => Fault { host: Some(peer), kind },
             Victim::LinkToPeer => Fault { host: Some(own), kind: Kind::CutLinkTo(peer) },
             Victim::All => Fault { host: None, kind },
         };
-        has_struck |= sprung.send(()).is_ok() && world.begin(origin, fault, Some(moment));
+        has_struck |= sprung.send(fault).is_ok() && !is_delayed && world.begin(origin, fault, Some(moment));
     }
     has_struck
 }

@@ -1,9 +1,10 @@
 //! What a test is given.
 
 use crate::{
+    aim::Moment,
     faults::{Fault, Host, Kind, Origin, name},
     log::LOG,
-    round::Repertoire,
+    round::{self, Repertoire},
     world::{Machine, Main, Status, World},
 };
 use leasehold::BoxError;
@@ -202,6 +203,10 @@ impl Cluster {
         for replica in replicas {
             self.restart_with(replica.as_ref(), Some(main.clone())).await;
         }
+    }
+
+    pub(crate) async fn disturb_at(&self, moment: Moment) {
+        round::play_at(moment, &self.world, &mut self.begin_round()).await;
     }
 
     async fn restart_with(&self, replica: &str, main: Option<Rc<Main>>) {

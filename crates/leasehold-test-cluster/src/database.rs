@@ -16,6 +16,7 @@ use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
+use tokio::sync::watch;
 
 /// How long a process waits for an answer, as on PostgreSQL.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,8 +37,21 @@ impl Database {
         Self { storage, faults, last_key: Arc::default(), owners: Arc::default() }
     }
 
-    /// Its tasks run on the current runtime.
-    pub(crate) fn connect(&self, host: Host, seed: u64) -> Storage {
+    /// Its tasks run on the current runtime. `changes` tells of each fault that begins or ends.
+    pub(crate) fn connect(&self, host: Host, seed: u64, mut changes: watch::Receiver<()>) -> Storage {
+        let (storage, faults) = (self.intercept(host, seed), self.faults.clone());
+        let own = storage.clone();
+        changes.mark_changed();
+        tokio::spawn(async move {
+            let mut _taken = None;
+            while changes.changed().await.is_ok() {
+                _taken = has_back_pressure(&faults, host).then(|| extension::fill_room(&own));
+            }
+        });
+        storage
+    }
+
+    fn intercept(&self, host: Host, seed: u64) -> Storage {
         let (faults, last_key, rng) =
             (self.faults.clone(), self.last_key.clone(), Mutex::new(StdRng::seed_from_u64(seed)));
         let owners = self.owners.clone();
@@ -48,6 +62,9 @@ impl Database {
             } else if request.verb == Verb::Commit && (!request.keys.is_empty() || request.carries.checkpoint)
             {
                 aim::reach(Moment::BeforeCommit);
+                if has_back_pressure(&faults, host) {
+                    aim::reach(Moment::BackPressure);
+                }
             }
             lock(&owners).extend(request.keys.iter().map(|key| (key.clone(), host)));
             let receiver = request.carries.receiver.as_ref().and_then(|key| lock(&owners).get(key).copied());
@@ -67,6 +84,10 @@ impl Database {
             }
         })
     }
+}
+
+fn has_back_pressure(faults: &Active, host: Host) -> bool {
+    faults.has(host, |kind| matches!(kind, Kind::BackPressure { .. }))
 }
 
 /// `receiver` is the other replica to which it sends a message.
@@ -112,13 +133,22 @@ fn fate(faults: &Active, host: Host, request: &Request, rng: &mut StdRng) -> Fat
         ))
     });
     let slow_commit = faults.find(host, |kind| match kind {
-        Kind::SlowCommits { latency } if request.verb == Verb::Commit => Some((latency, None)),
+        Kind::SlowCommits { latency } | Kind::BackPressure { latency } if request.verb == Verb::Commit => {
+            Some((latency, None))
+        }
         _ => None,
     });
     let (takes, statement_timeout) = slow_commit.or(slow).unwrap_or((LATENCY, None));
     match statement_timeout {
         Some(limit) if takes > limit => refusal(limit, Failure::Cancelled),
-        _ if takes > RESPONSE_TIMEOUT => unanswered(Some(takes)),
+        _ if takes > RESPONSE_TIMEOUT
+            || faults.has(host, |kind| kind == Kind::MuteDatabase { hangs: true }) =>
+        {
+            unanswered(Some(takes))
+        }
+        _ if faults.has(host, |kind| kind == Kind::MuteDatabase { hangs: false }) => {
+            Fate { answers_after: takes, ..unanswered(Some(takes / 2)) }
+        }
         _ if faults.has(host, |kind| kind == Kind::LossyDatabase) && rng.random_bool(0.25) => {
             let runs_after =
                 [None, Some(takes), Some(takes + millis(rng, 1..=10_000))][rng.random_range(0..3)];

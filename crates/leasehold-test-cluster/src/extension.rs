@@ -3,16 +3,13 @@
 
 #[cfg(target_os = "linux")]
 pub use crate::replay::{clock_gettime, getrandom};
-pub use crate::search::Findings;
+pub use crate::{aim::Moment, search::Findings};
 
-use crate::{
-    Cluster,
-    aim::{CALLED_OFF, Moment},
-    faults::Kind,
-    log::LOG,
-    search, world,
+use crate::{Cluster, aim::CALLED_OFF, faults::Kind, log::LOG, search, world};
+use leasehold::{
+    BoxError,
+    store::driver::{Collection, Condition, Driver, Selection, Swap},
 };
-use leasehold::BoxError;
 use std::ops::Range;
 
 /// Like [`run`](crate::run), but returns the first failure as it is.
@@ -28,6 +25,25 @@ pub fn search_and_shrink(
     test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync,
 ) -> Findings {
     search::search(seeds, search::Goal::SmallFailure, test)
+}
+
+/// Like [`Cluster::disturb`], but only with the faults that wait for this moment. The workload has 12 s to reach it.
+pub async fn disturb_at(cluster: &Cluster, moment: Moment) {
+    cluster.disturb_at(moment).await;
+}
+
+/// Empties the store. No seed does this, because it breaks an assumption of most invariants.
+pub async fn lose_store_data() -> Result<(), BoxError> {
+    let driver = world::current().ok_or("only a test of a cluster has a store")?.store.driver().clone();
+    LOG.with_borrow_mut(|log| log.note("the store loses its data"));
+    for collection in Collection::ALL {
+        for (key, _) in
+            driver.list(collection, Selection::Prefix("")).await.map_err(|error| format!("{error:?}"))?
+        {
+            driver.compare_and_swap(&[Swap::delete(key, Condition::Always)]).await;
+        }
+    }
+    Ok(())
 }
 
 /// Counts that a workload has reached a limit, or any other rare state.

@@ -35,6 +35,10 @@ pub(crate) enum Kind {
     SlowLinks {
         latency: Duration,
     },
+    /// Its connections are reset, and a new one takes so long, as when a name is resolved slowly.
+    SlowConnections {
+        takes: Duration,
+    },
     /// No other host gets a new connection.
     Firewall {
         is_silent: bool,
@@ -63,7 +67,15 @@ pub(crate) enum Kind {
     SlowCommits {
         latency: Duration,
     },
+    /// The same, and the room for uncommitted changes is full, so turns wait for it.
+    BackPressure {
+        latency: Duration,
+    },
     DatabaseDown {
+        hangs: bool,
+    },
+    /// It carries out each request, and no answer arrives. Unless it hangs, the connection breaks at once.
+    MuteDatabase {
         hangs: bool,
     },
     DatabaseRefuses(Verb),
@@ -80,11 +92,12 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const NAMES: [&str; 18] = [
+    pub(crate) const NAMES: [&str; 21] = [
         "Crash",
         "Pause",
         "Shutdown",
         "SlowLinks",
+        "SlowConnections",
         "Firewall",
         "NarrowLinks",
         "CutLinks",
@@ -94,7 +107,9 @@ impl Kind {
         "LossyStore",
         "SlowDatabase",
         "SlowCommits",
+        "BackPressure",
         "DatabaseDown",
+        "MuteDatabase",
         "DatabaseRefuses",
         "LossyDatabase",
         "BadRow",
@@ -156,7 +171,7 @@ impl Fault {
 
     pub(crate) fn any(rng: &mut StdRng, replicas: Host) -> Self {
         let (host, flag) = (rng.random_range(1..=replicas), rng.random());
-        let (kind, may_hit_all) = match rng.random_range(0..24) {
+        let (kind, may_hit_all) = match rng.random_range(0..27) {
             0..3 => return Self::slow(rng, replicas, if flag { 300 } else { 1000 }),
             3 | 4 => (Kind::Crash { with_host: flag }, false),
             5 | 6 => (Kind::Pause, false),
@@ -183,6 +198,10 @@ impl Fault {
             20 => (Kind::SlowCommits { latency: millis(rng, 200..=4000) }, true),
             21 => (Kind::ClockOffset { millis: rng.random_range(-5000..=5000) }, false),
             22 => (Kind::Pause, false),
+            23 => (Kind::BackPressure { latency: millis(rng, 200..=4000) }, true),
+            24 => (Kind::MuteDatabase { hangs: flag }, true),
+            // I19 allows 10 s, and slow links add to this.
+            25 => (Kind::SlowConnections { takes: millis(rng, 4000..=8000) }, true),
             _ => return Self { host: None, kind: Kind::BadRow { is_rejected: flag } },
         };
         Self { host: Some(host).filter(|_| !may_hit_all || rng.random_bool(0.7)), kind }
@@ -192,12 +211,13 @@ impl Fault {
     pub(crate) fn may_last(self, spared: &[Host], has_witness: bool) -> bool {
         match self.kind {
             Kind::SlowLinks { .. }
+            | Kind::SlowConnections { .. }
             | Kind::SlowStore { .. }
             | Kind::SlowDatabase { .. }
             | Kind::BadRow { .. }
             | Kind::ClockOffset { .. } => true,
             // Calls would not fit their timeouts.
-            Kind::NarrowLinks { .. } | Kind::SlowCommits { .. } => false,
+            Kind::NarrowLinks { .. } | Kind::SlowCommits { .. } | Kind::BackPressure { .. } => false,
             // A leader that some can reach stays.
             Kind::CutLinkTo(_) => false,
             // Two replicas that cannot reach each other need a third to tell which is cut off.

@@ -54,6 +54,16 @@ impl Wires {
         of(from).max(of(to)).filter(|_| from != to).unwrap_or_default()
     }
 
+    /// How long a new connection takes, if a fault makes that slow.
+    fn slow_dial(&self, (from, to): (Host, Host)) -> Option<Duration> {
+        let of = |host| {
+            self.faults.find(host, |kind| {
+                if let Kind::SlowConnections { takes } = kind { Some(takes) } else { None }
+            })
+        };
+        of(from).max(of(to)).filter(|_| from != to)
+    }
+
     /// How long so many bytes keep a link busy.
     fn transmission(&self, from: Host, to: Host, bytes: usize) -> Duration {
         let of = |host| {
@@ -98,7 +108,8 @@ impl Sockets for HostSockets {
             {
                 sleep(RETRANSMIT_EVERY).await;
             }
-            sleep(2 * wires.latency(from, to)).await;
+            let slow = wires.slow_dial((from, to));
+            sleep(slow.unwrap_or_else(|| 2 * wires.latency(from, to))).await;
             let ((up, from_dialler), (down, from_listener)) = (unbounded_channel(), unbounded_channel());
             let end = |own, peer, sent, received| -> Box<dyn Io> {
                 let (wires, dialled) = (wires.clone(), (from, to));
@@ -107,6 +118,7 @@ impl Sockets for HostSockets {
                     own,
                     peer,
                     dialled,
+                    was_dialled_slowly: slow.is_some(),
                     sent,
                     received,
                     unread: None,
@@ -135,6 +147,7 @@ struct End {
     peer: Host,
     /// From which host, and to which.
     dialled: (Host, Host),
+    was_dialled_slowly: bool,
     sent: Option<UnboundedSender<Segment>>,
     received: UnboundedReceiver<Segment>,
     unread: Option<Segment>,
@@ -156,6 +169,9 @@ impl AsyncRead for End {
         }
         let (arrival, bytes) = end.unread.get_or_insert_with(|| (Instant::now(), VecDeque::new()));
         loop {
+            if !end.was_dialled_slowly && end.wires.slow_dial(end.dialled).is_some() {
+                return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+            }
             match end.wires.firewall(end.dialled.0, end.dialled.1, true) {
                 Some(false) => return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
                 None if !end.wires.is_cut(end.peer, end.own) && *arrival <= Instant::now() => break,

@@ -48,7 +48,14 @@ enum Length {
 enum Planned {
     /// Without a length, it lasts until the next round.
     Blind(Fault, Option<Length>),
-    Aimed(Moment, Victim, Kind, Length),
+    /// It begins so long after its moment.
+    Aimed {
+        moment: Moment,
+        delay: Duration,
+        victim: Victim,
+        kind: Kind,
+        length: Length,
+    },
     RollingRestart,
 }
 
@@ -78,20 +85,9 @@ impl Repertoire {
             plan.push((at, Planned::Blind(fault, (!lasts).then(|| Length::of(fault.kind, rng)))));
         }
         for &moment in &self.moments {
-            let (at, (victim, kind, length)) = (millis(rng, 0..=6000), strike(moment, rng));
+            let (at, aimed) = (millis(rng, 0..=6000), aim_at(moment, rng));
             if rng.random_bool(0.5) {
-                plan.push((at, Planned::Aimed(moment, victim, kind, length)));
-                // A message is late only if its receiver neither gets the hint nor finds it by a search.
-                if victim == Victim::LinkToPeer {
-                    let refusal = Kind::DatabaseRefuses(Verb::SearchAlarms);
-                    plan.push((at, Planned::Aimed(moment, Victim::Peer, refusal, length)));
-                }
-                // Back-pressure keeps a leader quiescing for long enough that its successor can leave meanwhile.
-                if moment == Moment::HandoffQuiescing && rng.random_bool(0.6) {
-                    let slow =
-                        Fault { host: None, kind: Kind::SlowCommits { latency: millis(rng, 1000..=4000) } };
-                    plan.push((at, Planned::Blind(slow, Some(Length::Fixed(ARMED_FOR)))));
-                }
+                plan.extend(aimed.into_iter().map(|planned| (at, planned)));
             }
         }
         plan.extend(rng.random_bool(0.1).then_some((Duration::ZERO, Planned::RollingRestart)));
@@ -99,19 +95,70 @@ impl Repertoire {
     }
 
     pub(crate) async fn play(&self, world: &World, rng: &mut StdRng) {
-        let plan: Vec<_> =
-            self.plan(world, rng).into_iter().map(|planned| (world.next_origin(), planned)).collect();
-        let rest = millis(rng, 0..=8000);
-        join_all(plan.into_iter().map(async |(origin, (at, planned))| {
-            sleep(at).await;
-            planned.play(world, origin).await;
-        }))
-        .await;
+        let (plan, rest) = (self.plan(world, rng), millis(rng, 0..=8000));
+        play_all(world, plan).await;
         sleep(rest).await;
     }
 }
 
-/// The fault for a moment.
+/// Plays only the faults for one moment.
+pub(crate) async fn play_at(moment: Moment, world: &World, rng: &mut StdRng) {
+    play_all(world, aim_at(moment, rng).into_iter().map(|planned| (Duration::ZERO, planned)).collect()).await;
+}
+
+async fn play_all(world: &World, plan: Vec<(Duration, Planned)>) {
+    let plan: Vec<_> = plan.into_iter().map(|planned| (world.next_origin(), planned)).collect();
+    join_all(plan.into_iter().map(async |(origin, (at, planned))| {
+        sleep(at).await;
+        planned.play(world, origin).await;
+    }))
+    .await;
+}
+
+/// The fault for a moment, and those without which it would do no harm.
+fn aim_at(moment: Moment, rng: &mut StdRng) -> Vec<Planned> {
+    let now = |victim, kind, length| Planned::Aimed { moment, delay: Duration::ZERO, victim, kind, length };
+    match moment {
+        // The answer is late but still counts, and no renewal corrects what the holder makes of it.
+        Moment::Grant | Moment::Renewal
+            if rng.random_bool(if moment == Moment::Grant { 0.5 } else { 0.2 }) =>
+        {
+            let (which, outage) = (rng.random::<u16>().into(), Kind::StoreDown { hangs: rng.random() });
+            let pause = Length::Ttls { which, times: rng.random_range(0.1..0.8) };
+            vec![
+                now(Victim::Itself, Kind::Pause, pause),
+                now(Victim::Itself, outage, Length::Ttls { which, times: 2.0 }),
+            ]
+        }
+        // The term ends while the commit is in doubt, and its callers can still be told so.
+        Moment::BeforeCommit if rng.random_bool(0.25) => {
+            let length =
+                Length::Ttls { which: rng.random::<u16>().into(), times: rng.random_range(1.0..2.0) };
+            let outage = Kind::StoreDown { hangs: rng.random() };
+            [Kind::MuteDatabase { hangs: false }, outage].map(|kind| now(Victim::Itself, kind, length)).into()
+        }
+        // Back-pressure keeps a leader quiescing for so long that the fault can come at any step of that.
+        Moment::BackPressure | Moment::HandoffQuiescing
+            if moment == Moment::BackPressure || rng.random_bool(0.7) =>
+        {
+            let (latency, (victim, kind, length)) = (millis(rng, 1000..=4000), strike(moment, rng));
+            let pressure = Fault { host: None, kind: Kind::BackPressure { latency } };
+            vec![
+                Planned::Blind(pressure, Some(Length::Fixed(ARMED_FOR))),
+                Planned::Aimed { moment, delay: millis(rng, 0..=2000), victim, kind, length },
+            ]
+        }
+        _ => {
+            let (victim, kind, length) = strike(moment, rng);
+            // A message is late only if its receiver neither gets the hint nor finds it by a search.
+            let refusal = (victim == Victim::LinkToPeer)
+                .then(|| now(Victim::Peer, Kind::DatabaseRefuses(Verb::SearchAlarms), length));
+            [now(victim, kind, length)].into_iter().chain(refusal).collect()
+        }
+    }
+}
+
+/// A single fault for a moment.
 fn strike(moment: Moment, rng: &mut StdRng) -> (Victim, Kind, Length) {
     let (crash, stop) =
         (Kind::Crash { with_host: rng.random() }, Kind::Shutdown { within: millis(rng, 1000..=20_000) });
@@ -127,6 +174,7 @@ fn strike(moment: Moment, rng: &mut StdRng) -> (Victim, Kind, Length) {
             return (Victim::LinkToPeer, Kind::CutLinks, Length::Fixed(millis(rng, 2000..=5000)));
         }
         Moment::Grant | Moment::Renewal => (Victim::Itself, Kind::Pause),
+        Moment::BackPressure => (Victim::Itself, stop),
         Moment::BeforeDelivery => (Victim::Peer, *own.choose(rng).expect("there are some")),
         Moment::BeforeCommit | Moment::BeforeReply | Moment::AfterSave | Moment::TaskEnd | Moment::JobEnd => {
             (Victim::Itself, *own.choose(rng).expect("there are some"))
@@ -172,11 +220,15 @@ impl Planned {
                 world.begin(origin, fault, None);
                 length
             }
-            Self::Aimed(moment, victim, kind, length) => {
-                let (sprung, mut has_sprung) = oneshot::channel();
-                world.aim.borrow_mut().traps.push(Trap { origin, moment, victim, kind, sprung });
-                let is_in_time = timeout(ARMED_FOR, &mut has_sprung).await.is_ok();
-                is_in_time.then_some(length)
+            Self::Aimed { moment, delay, victim, kind, length } => {
+                let ((sprung, has_sprung), is_delayed) = (oneshot::channel(), !delay.is_zero());
+                world.aim.borrow_mut().traps.push(Trap { origin, moment, victim, kind, is_delayed, sprung });
+                let Ok(Ok(fault)) = timeout(ARMED_FOR, has_sprung).await else { return };
+                if is_delayed {
+                    sleep(delay).await;
+                    world.begin(origin, fault, Some(moment));
+                }
+                Some(length)
             }
             Self::RollingRestart => return restart_each(world, origin).await,
         };

@@ -31,7 +31,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 use tokio::{
-    sync::{Notify, oneshot},
+    sync::{Notify, oneshot, watch},
     time::{Instant, sleep},
 };
 
@@ -81,10 +81,12 @@ pub(crate) struct World {
     planned: Cell<u32>,
     /// Ends the turn of the running process, so that a fault strikes at once.
     interrupt: Notify,
+    /// Tells of each fault that begins or ends.
+    changes: watch::Sender<()>,
     has_aborted: Cell<bool>,
     /// For all that is not a fault, so that the faults of a seed do not depend on it.
     rng: RefCell<StdRng>,
-    store: MemoryStore,
+    pub(crate) store: MemoryStore,
     store_clock: ManualClock,
     store_faults: RefCell<Vec<(Host, Faults)>>,
     /// The database, and the time of day of all. They follow the clock of the test's runtime, and so are made on it.
@@ -134,6 +136,7 @@ impl World {
             aim: RefCell::default(),
             planned: Cell::new(0),
             interrupt: Notify::new(),
+            changes: watch::Sender::default(),
             has_aborted: Cell::new(false),
             rng: RefCell::new(StdRng::seed_from_u64(!seed)),
             store: MemoryStore::new(Arc::new(store_clock.clone())),
@@ -180,7 +183,7 @@ impl World {
             ));
         });
         lock(&self.active().0).push((origin, fault));
-        self.update_store_faults();
+        self.on_change();
         if moment.is_some() {
             self.interrupt.notify_waiters();
         }
@@ -194,8 +197,13 @@ impl World {
             LOG.with_borrow_mut(|log| log.note(&format!("- {fault}")));
         }
         if !ended.is_empty() {
-            self.update_store_faults();
+            self.on_change();
         }
+    }
+
+    fn on_change(&self) {
+        self.changes.send_replace(());
+        self.update_store_faults();
     }
 
     pub(crate) fn is_scripted(&self, host: Host) -> bool {
@@ -359,7 +367,8 @@ impl World {
             Network::builder(&node, extension::transport(Arc::new(HostSockets(self.wires.clone(), host))));
         let network = if host == CLIENT { network } else { network.listen(address(host)) }.start().await?;
         let (database, _) = self.timed.get().expect("the client is made first");
-        Ok(Replica::new(node, network, database.connect(host, self.rng.borrow_mut().random())))
+        let storage = database.connect(host, self.rng.borrow_mut().random(), self.changes.subscribe());
+        Ok(Replica::new(node, network, storage))
     }
 
     /// Links and the database look the faults up, but a store is told.
