@@ -156,13 +156,13 @@ async fn until_done(all: &Entities<Msg>, key: &str, within: Duration) -> Result<
 
 #[test]
 fn work_that_aborts_is_set_aside_after_a_few_crashes_and_the_work_beside_it_is_done() {
-    run(0..8, async |cluster| {
+    run(crate::seeds(8), async |cluster| {
         let (all, facts) = start(cluster).await?;
         let bystanders: Vec<_> = (0..12).map(|n| (format!("bystander {n}"), TRIGGERS[n % 4])).collect();
         for (key, trigger) in &bystanders {
             all.key(key).tell(Msg::Arrange(*trigger, Deed::Waits(2, 2 * SECOND))).await?;
         }
-        let (trigger, waits) = (TRIGGERS[cluster.seed() as usize % 4], cluster.seed() as u32 / 4 * 3);
+        let (trigger, waits) = (TRIGGERS[cluster.seed() as usize % 4], cluster.seed() as u32 / 4 % 2 * 3);
         for (id, trigger, deed) in
             [("1", trigger, Deed::Aborts(waits)), ("2", Trigger::Message, Deed::Nothing)]
         {
@@ -182,7 +182,7 @@ fn work_that_aborts_is_set_aside_after_a_few_crashes_and_the_work_beside_it_is_d
 #[test]
 #[ignore = "takes long"]
 fn several_that_abort_after_a_wait_are_all_set_aside() {
-    run(0..2, async |cluster| {
+    run(crate::seeds(2), async |cluster| {
         let (all, facts) = start(cluster).await?;
         let arrange = async |n: usize| {
             while all
@@ -208,10 +208,10 @@ fn several_that_abort_after_a_wait_are_all_set_aside() {
 #[test]
 #[ignore = "takes long"]
 fn work_that_is_killed_again_and_again_is_never_set_aside() {
-    run(0..8, async |cluster| {
+    run(crate::seeds(8), async |cluster| {
         let (all, facts) = start(cluster).await?;
         // The second is ready at almost any time.
-        let deed = [Deed::Waits(1, 5 * SECOND), Deed::Waits(300, 10 * MS)][cluster.seed() as usize / 4];
+        let deed = [Deed::Waits(1, 5 * SECOND), Deed::Waits(300, 10 * MS)][cluster.seed() as usize / 4 % 2];
         all.key("innocent").tell(Msg::Arrange(TRIGGERS[cluster.seed() as usize % 4], deed)).await?;
         for kill in 0..7 {
             let runner = loop {
@@ -232,10 +232,10 @@ fn work_that_is_killed_again_and_again_is_never_set_aside() {
 #[test]
 #[ignore = "takes long"]
 fn work_whose_process_always_ends_while_it_waits_runs_ever_more_rarely() {
-    run(0..4, async |cluster| {
+    run(crate::seeds(4), async |cluster| {
         let (all, facts) = start(cluster).await?;
         all.key("guilty")
-            .tell(Msg::Arrange(TRIGGERS[cluster.seed() as usize], Deed::AbortsElsewhere))
+            .tell(Msg::Arrange(TRIGGERS[cluster.seed() as usize % 4], Deed::AbortsElsewhere))
             .await?;
         sleep(200 * SECOND).await;
         assert!((6..=10).contains(&facts.lock().unwrap().aborts), "{}", facts.lock().unwrap().aborts);
@@ -245,7 +245,7 @@ fn work_whose_process_always_ends_while_it_waits_runs_ever_more_rarely() {
 
 #[test]
 fn a_call_that_aborts_ends_with_its_repetitions() {
-    run(0..1, async |cluster| {
+    run(crate::seeds(1), async |cluster| {
         let (all, facts) = start(cluster).await?;
         let error = all.key("guilty").timeout(120 * SECOND).tell(Msg::Do(Deed::Aborts(0))).await.unwrap_err();
         sleep(30 * SECOND).await;

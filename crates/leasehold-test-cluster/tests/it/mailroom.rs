@@ -1,5 +1,7 @@
 //! Bursts of messages and timers, tasks and moves of shards. The seed chooses all sizes, on both sides of the engine's thresholds.
 
+mod handoffs;
+
 use crate::{MS, SECOND};
 use futures_util::future::join_all;
 use leasehold::shards::{Layout, Shards};
@@ -173,11 +175,12 @@ fn key(number: usize) -> String {
     format!("key {number}")
 }
 
-async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
-    let rng = &mut StdRng::seed_from_u64(cluster.seed().reverse_bits() ^ 1);
-    let settings = Settings::choose(rng);
+/// By replica: the group of its latest process.
+type Groups = Rc<RefCell<HashMap<String, Shards>>>;
+
+async fn start(cluster: &Cluster, settings: Settings) -> Groups {
     cluster.note(format_args!("{settings:?}"));
-    let groups = Rc::new(RefCell::new(HashMap::<String, Shards>::new()));
+    let groups = Groups::default();
     let of_replicas = groups.clone();
     let main = async move |replica: Replica| {
         let host = replica.storage.host::<Clerk>(settings).task::<Errand>();
@@ -188,6 +191,13 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         Ok(())
     };
     cluster.start(2, main).await;
+    groups
+}
+
+async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
+    let rng = &mut StdRng::seed_from_u64(cluster.seed().reverse_bits() ^ 1);
+    let settings = Settings::choose(rng);
+    let groups = start(cluster, settings).await;
     let clerks = cluster.network.entities::<Msg>("clerks", settings.shards)?;
     // The tallies tell what has become of a call.
     let tell = async |key: &str, message| _ = clerks.key(key).timeout(8 * SECOND).tell(message).await;
@@ -260,8 +270,12 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         () = rounds => {}
     }
     cluster.heal().await;
+    until_all_is_done(&clerks, &settings).await
+}
+
+async fn until_all_is_done(clerks: &Entities<Msg>, settings: &Settings) -> Result<(), BoxError> {
     let healed = Instant::now();
-    while let Err(why) = Box::pin(check(&clerks, &settings)).await? {
+    while let Err(why) = Box::pin(check(clerks, settings)).await? {
         if healed.elapsed() > PATIENCE {
             return Err(why.into());
         }

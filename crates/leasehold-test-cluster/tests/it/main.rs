@@ -5,6 +5,7 @@
 mod bugs;
 mod clocks;
 mod crashes;
+mod elections;
 mod findings;
 mod mailroom;
 mod office;
@@ -19,9 +20,9 @@ leasehold_test_cluster::exact_replay!();
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// So many seeds, or as many as `LEASEHOLD_SEEDS` says. `LEASEHOLD_FIRST_SEED` chooses others.
+/// So many seeds, times `LEASEHOLD_SEED_FACTOR`. `LEASEHOLD_FIRST_SEED` chooses others.
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let setting = |name| std::env::var(name).ok().map(|number| number.parse().unwrap());
     let first = setting("LEASEHOLD_FIRST_SEED").unwrap_or(0);
-    first..first + setting("LEASEHOLD_SEEDS").unwrap_or(count)
+    first..first + count * setting("LEASEHOLD_SEED_FACTOR").unwrap_or(1)
 }

@@ -131,6 +131,14 @@ fn the_last_replica_leads_all_shards_whatever_it_has_been_through() {
             () = resize => {}
             () = rounds => {}
         }
+        // More partitions than a replica may ask for at once, and for less time than an answer takes.
+        for _ in 0..3 {
+            cluster.slow_down();
+            for _ in 0..8 {
+                group.resize(rng.random_range(0..24));
+                sleep(rng.random_range(0..400) * MS).await;
+            }
+        }
         group.resize(6);
         cluster.heal().await;
         for other in 2..=replicas {
@@ -149,13 +157,13 @@ fn the_last_replica_leads_all_shards_whatever_it_has_been_through() {
 #[test]
 #[ignore = "takes long"]
 fn every_shard_is_led_again_and_moves_stop_when_faults_do() {
-    leasehold_test_cluster::run(0..4, async |cluster| comes_to_rest(cluster, 5, 12).await);
+    leasehold_test_cluster::run(crate::seeds(4), async |cluster| comes_to_rest(cluster, 5, 12).await);
 }
 
 #[test]
 #[ignore = "takes long"]
 fn so_it_is_where_replicas_watch_only_some_shards() {
-    leasehold_test_cluster::run(0..1, async |cluster| comes_to_rest(cluster, 8, 66).await);
+    leasehold_test_cluster::run(crate::seeds(1), async |cluster| comes_to_rest(cluster, 8, 66).await);
 }
 
 /// `LEASEHOLD_SHARDS_SIMULATION=100,4096,1` sets the numbers of replicas, shards and seeds.
@@ -172,11 +180,11 @@ fn extended_every_shard_is_led_again_and_moves_stop_when_faults_do() {
 #[test]
 #[ignore = "takes long"]
 fn a_failure_that_all_replicas_share_keeps_new_work_from_none() {
-    leasehold_test_cluster::run(0..4, async |cluster| {
+    leasehold_test_cluster::run(crate::seeds(4), async |cluster| {
         let group = Group::start(cluster, 3, 18).await;
         group.until_led(1, 30 * SECOND).await?;
         group.record.lock().unwrap().is_source_down = true;
-        sleep(30 * SECOND + 7300 * MS * cluster.seed() as u32).await;
+        sleep(30 * SECOND + 7300 * MS * (cluster.seed() % 4) as u32).await;
         group.record.lock().unwrap().is_source_down = false;
         group.until_led(18, 75 * SECOND).await?;
         sleep(10 * SECOND).await;

@@ -1,0 +1,163 @@
+//! One election, whose leaders keep handing it over. After each round, each replica must be able to lead alone.
+
+use crate::{MS, SECOND};
+use futures_util::future::join_all;
+use leasehold::{BoxError, Election, Term, handoff::To};
+use leasehold_test_cluster::{
+    Cluster, Replica,
+    extension::{Moment, disturb_at, lose_store_data},
+    run,
+};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::time::{sleep, timeout};
+
+const ROUNDS: usize = 5;
+/// The bound of I19, beyond one ttl.
+const BOUND: Duration = Duration::from_secs(60);
+const MOMENTS: [Moment; 8] = [
+    Moment::Grant,
+    Moment::Renewal,
+    Moment::HandoffProposed,
+    Moment::HandoffReady,
+    Moment::HandoffQuiescing,
+    Moment::HandoffJoined,
+    Moment::HandoffReleased,
+    Moment::HandoffAssumed,
+];
+
+#[derive(Debug, Clone, Copy)]
+struct Settings {
+    replicas: usize,
+    ttl: Duration,
+    crash_witness: bool,
+    /// Two replicas may then work at once, and only a process that has seen a token can keep it from being issued again.
+    loses_data: bool,
+}
+
+#[derive(Default)]
+struct Record {
+    hands_over: bool,
+    /// The highest token with which a term has worked.
+    fence: u64,
+    /// The replicas that have worked since this was cleared.
+    workers: BTreeSet<String>,
+}
+
+#[test]
+#[ignore = "takes long"]
+fn terms_follow_each_other_and_each_replica_can_lead_alone() {
+    run(crate::seeds(24), simulate);
+}
+
+async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
+    let rng = &mut StdRng::seed_from_u64(cluster.seed().reverse_bits() ^ 5);
+    let loses_data = rng.random_bool(0.3);
+    let settings = Settings {
+        replicas: rng.random_range(if loses_data { 1..=2 } else { 2..=3 }),
+        ttl: *[3, 6, 10].choose(rng).unwrap() * SECOND,
+        crash_witness: rng.random(),
+        loses_data,
+    };
+    cluster.note(format_args!("{settings:?}"));
+    let record = Arc::<Mutex<Record>>::default();
+    let shared = record.clone();
+    cluster
+        .start(settings.replicas, async move |replica| start(&replica, settings, shared.clone()).await)
+        .await;
+    for _ in 0..ROUNDS {
+        record.lock().unwrap().hands_over = true;
+        let moments = MOMENTS.sample(rng, 3).copied().collect::<Vec<_>>();
+        let (is_mixed, loss_at) = (rng.random_bool(0.25), rng.random_range(0..10_000) * MS);
+        let faults = async {
+            if is_mixed {
+                return cluster.disturb().await;
+            }
+            for moment in moments {
+                disturb_at(cluster, moment).await;
+            }
+        };
+        let loss = async {
+            sleep(loss_at).await;
+            if loses_data { lose_store_data().await } else { Ok(()) }
+        };
+        tokio::join!(faults, loss).1?;
+        record.lock().unwrap().hands_over = false;
+        for replica in 1..=settings.replicas {
+            cluster.heal().await;
+            leads_alone(cluster, replica, settings, &record).await?;
+        }
+        cluster.heal().await;
+    }
+    Ok(())
+}
+
+/// The others are paused, because a restart would repair them.
+async fn leads_alone(
+    cluster: &Cluster,
+    replica: usize,
+    settings: Settings,
+    record: &Mutex<Record>,
+) -> Result<(), String> {
+    record.lock().unwrap().workers.clear();
+    let (name, bound) = (format!("r{replica}"), settings.ttl + BOUND);
+    let others = (1..=settings.replicas).filter(|other| *other != replica);
+    let pauses = join_all(others.map(|other| cluster.pause(format!("r{other}"), bound)));
+    let works = async {
+        while !record.lock().unwrap().workers.contains(&name) {
+            sleep(200 * MS).await;
+        }
+    };
+    tokio::select! {
+        () = works => Ok(()),
+        _ = async { tokio::join!(pauses, sleep(bound)) } => Err(format!("I10, I19: {name} does not take the vacant lease")),
+    }
+}
+
+async fn start(replica: &Replica, settings: Settings, record: Arc<Mutex<Record>>) -> Result<(), BoxError> {
+    let election = replica.node.election("duty").ttl(settings.ttl).crash_witness(settings.crash_witness);
+    let (shared, own_fence) = (record.clone(), Arc::new(AtomicU64::new(0)));
+    let election = election.lead(move |term| work(term, settings, shared.clone(), own_fence.clone())).await?;
+    tokio::spawn(hand_over(election, record));
+    Ok(())
+}
+
+async fn hand_over(election: Election, record: Arc<Mutex<Record>>) {
+    loop {
+        sleep(rand::random_range(1000..6000) * MS).await;
+        if record.lock().unwrap().hands_over {
+            // It may not lead, and the handoff may fail in any way.
+            let _ = election.hand_off(To::Anyone, 5 * SECOND, "a test").await;
+        }
+    }
+}
+
+/// `own_fence` is the token of the last term of this process.
+async fn work(term: Term, settings: Settings, record: Arc<Mutex<Record>>, own_fence: Arc<AtomicU64>) {
+    let fence = term.fence().get();
+    let before = own_fence.swap(fence, Relaxed);
+    assert!(fence > before, "I2: a process gets the token {fence} after {before}");
+    loop {
+        if term.check().is_ok() {
+            let record = &mut *record.lock().unwrap();
+            let highest = record.fence;
+            assert!(
+                settings.loses_data || fence >= highest,
+                "I2, I4: the token {fence} works after {highest}"
+            );
+            record.fence = fence;
+            record.workers.insert(term.replica().to_string());
+        }
+        if timeout(200 * MS, term.quiescing()).await.is_ok() {
+            // Time for a successor to withdraw.
+            return sleep(rand::random_range(0..500) * MS).await;
+        }
+    }
+}
