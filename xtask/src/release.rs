@@ -39,16 +39,21 @@ fn features() -> Result<Verdict> {
 }
 
 fn faults() -> Result<Verdict> {
-    let line = "test --locked --profile simulation --package leasehold-test-cluster --test it -- --ignored --nocapture";
+    let line = "test --locked --profile simulation --package leasehold-test-cluster --test it -- --include-ignored --nocapture";
     // Other seeds in each release. A failure names its own.
     let first_seed = std::time::UNIX_EPOCH.elapsed()?.as_secs() * 1000;
     let mut tests = step::cargo();
     tests
         .env("LEASEHOLD_FIRST_SEED", first_seed.to_string())
         .args(gate::words(line))
-        .args(["stack::", "mailroom::", "office::", "shards::the_last"])
+        // All others are workloads, so a new one cannot be forgotten here.
+        .args(
+            ["bugs::", "clocks::", "findings::", "scripts::", "extended"]
+                .map(|part| ["--skip", part])
+                .concat(),
+        )
         .env_remove("LEASEHOLD_SEED");
-    step::run(tests.env("LEASEHOLD_FAULTS", "100000").env("LEASEHOLD_SEEDS", "500"))?;
+    step::run(tests.env("LEASEHOLD_FAULTS", "100000").env("LEASEHOLD_SEED_FACTOR", "25"))?;
     Ok(OK)
 }
 
