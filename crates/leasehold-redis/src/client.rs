@@ -41,7 +41,7 @@ use redis::{ErrorKind, FromRedisValue, RedisError, Value, aio::PubSub};
 use replicas::Replicas;
 use sentinels::{Sentinels, failover_error};
 use servers::{Primaries, Servers};
-use shards::Shards;
+use shards::{Probe, Shards};
 use std::{
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard},
@@ -78,6 +78,8 @@ struct State {
     /// Counts the connections, so that the failure of an old one does not close a new one.
     number: u64,
     attempt: Option<Attempt>,
+    /// The latest probe for shards, and the number of its connection.
+    probe: Option<(u64, Probe)>,
     retry: Retry,
     /// The tokio runtime for the connections: the one on which the store was opened.
     runtime: Handle,
@@ -118,6 +120,7 @@ impl State {
             secrets: Vec::new(),
             number: 0,
             attempt: None,
+            probe: None,
             retry: Retry::new(),
             runtime,
             home,
@@ -324,7 +327,15 @@ impl Client {
     /// succeeded.
     async fn verify_connection(&self, mut connection: Connection) -> Result<Connection, DriverError> {
         let asked = BootClock.now();
-        let told = connection.ask(&(&mut redis::cmd("TIME")).into()).await;
+        let mut named = connection.clone();
+        // For operators who read `CLIENT LIST`. A server may refuse it.
+        let naming = async {
+            if !self.is_to_a_cluster() {
+                named.ask(&redis::cmd("CLIENT").arg("SETNAME").arg("leasehold").into()).await.ok();
+            }
+        };
+        let time = (&mut redis::cmd("TIME")).into();
+        let (told, ()) = join(connection.ask(&time), naming).await;
         match told.and_then(|time| Ok(<(u64, u64)>::from_redis_value(time)?)) {
             Ok((seconds, micros)) => self
                 .clock()
@@ -333,11 +344,6 @@ impl Client {
             // nothing about the others.
             Err(error) if error.code() == Some("NOPERM") || self.is_to_a_cluster() => {}
             Err(error) => return Err(not_connected(&error, self.config().tls.is_some())),
-        }
-        if !self.is_to_a_cluster() {
-            // For operators who read `CLIENT LIST`. Ignore a server that does not allow it.
-            let name = redis::cmd("CLIENT").arg("SETNAME").arg("leasehold").into();
-            join(self.probe_shards(connection.clone()), connection.ask(&name)).await.1.ok();
         }
         Ok(connection)
     }

@@ -25,7 +25,7 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, Finding, Moment, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Driver, DriverError, Found, Key, Listed, Liveness, Pages, Selection, Swap,
-        Swapped, Write, link::Limits, pages_by_keys,
+        Swapped, Write, link::Limits, pages_by_keys, renewal_patience,
     },
     format,
 };
@@ -149,6 +149,18 @@ impl RedisDriver {
         if self.client.is_one_server() { MAX_ENTRIES_PER_SCRIPT } else { 1 }
     }
 
+    /// Whether a probe must first show that these entries can share a request. Those of one lease are too few to pay for one, and
+    /// go one by one, unless an earlier connection was probed.
+    fn needs_probe<'a>(&self, keys: impl IntoIterator<Item = &'a Key>) -> bool {
+        let mut keys = keys.into_iter();
+        keys.next()
+            .is_some_and(|first| keys.any(|key| key.group != first.group || self.client.is_one_server()))
+    }
+
+    async fn probe_for(&self, keys: &[Key]) -> Result<(), DriverError> {
+        if self.needs_probe(keys) { self.client.probe_shards(None).await } else { Ok(()) }
+    }
+
     async fn get_all(&self, keys: &[Key]) -> Vec<Found> {
         let (strings, fields): (Vec<_>, Vec<_>) =
             keys.iter().cloned().partition(|key| key.collection.is_permanent());
@@ -252,6 +264,7 @@ impl RedisDriver {
     }
 
     async fn hashes(&self, groups: &[Key]) -> Result<Listed, DriverError> {
+        self.probe_for(groups).await?;
         loop {
             let portion = self.entries_per_request();
             let read = join_all(groups.chunks(portion).map(|groups| self.fields(groups))).await;
@@ -298,6 +311,7 @@ impl RedisDriver {
     }
 
     async fn all_keys(&self, collection: Collection) -> Result<Vec<Key>, DriverError> {
+        self.client.probe_shards(None).await?;
         let names = self.client.names();
         if let Some(index) = names.index(collection).filter(|_| !self.client.is_sharded()) {
             match self.keys_from_index(collection, &index).await {
@@ -426,12 +440,16 @@ impl Driver for RedisDriver {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
+        if let Err(error) = self.probe_for(keys).await {
+            return vec![Err(error); keys.len()];
+        }
         let had_slots = self.client.has_slots();
         let found = self.get_all(keys).await;
         if had_slots == self.client.has_slots() { found } else { self.get_all(keys).await }
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
+        self.probe_for(keys).await?;
         let found =
             join_all(keys.chunks(self.entries_per_request()).map(|keys| self.get_strings(keys))).await;
         found.into_iter().flatten().map(|found| Ok(found?.map(|stored| stored.until))).collect()
@@ -456,6 +474,13 @@ impl Driver for RedisDriver {
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        let renewals = || swaps.iter().filter(|swap| Kind::of(swap) == Kind::Extension);
+        let patience = renewals().filter_map(|swap| swap.ttl).min().map(renewal_patience);
+        if self.needs_probe(renewals().map(|swap| &swap.key))
+            && let Err(error) = self.client.probe_shards(patience).await
+        {
+            return vec![Err(error); swaps.len()];
+        }
         let had_slots = self.client.has_slots();
         let answers = self.swap_all(swaps).await;
         if had_slots == self.client.has_slots() {
@@ -485,6 +510,7 @@ impl Driver for RedisDriver {
         groups: &[&str],
     ) -> Result<Option<Listed>, DriverError> {
         let keys: Vec<_> = groups.iter().map(|group| Key::new(collection, group, "")).collect();
+        self.probe_for(&keys).await?;
         if self.are_missing(&keys).await { Ok(Some(Vec::new())) } else { self.hashes(&keys).await.map(Some) }
     }
 

@@ -13,7 +13,7 @@
 //! leasehold:leases                   set      the names of all leases, except in a Cluster
 //! leasehold:schedules                set      the names of all schedules, likewise
 //! leasehold:leases:more              hash     the names that users without rights on sets have added; likewise of schedules
-//! leasehold:{RANDOM}:probe           string   exists while a new connection is tested for shards
+//! leasehold:{RANDOM}:probe           string   exists while a connection is probed for shards
 //! leasehold:layout                   string   the layout version
 //! leasehold:session:ID               channel  subscribed as long as a process lives
 //! leasehold:{ID}:ended               channel  subscribed by those who watch a session, and told its end

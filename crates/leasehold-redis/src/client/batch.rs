@@ -16,7 +16,7 @@ impl Client {
     /// Sends a request, with those of other callers if it can. See [`ask_alone`](Self::ask_alone) for repetitions.
     pub(crate) async fn ask(&self, request: impl Into<Request>) -> Result<Answer, DriverError> {
         let request = Arc::new(request.into());
-        let caller = (request.fits_a_batch() && self.is_one_server()).then(|| self.0.batcher.enter());
+        let caller = (request.fits_a_batch() && !self.is_sharded()).then(|| self.0.batcher.enter());
         if let Some(caller) = caller.as_ref().filter(|caller| caller.has_company()) {
             let spawn = |batch| drop(self.spawn(self.clone().send_batch(batch)));
             if let Some(answer) = caller.join(request.clone(), spawn).await? {
@@ -37,7 +37,11 @@ impl Client {
         let send = async |requests: Vec<Arc<Request>>| match (connected, &requests[..]) {
             (Err(error), _) => vec![Some(Err(error.with_unknown(false))); requests.len()],
             (Ok(()), [request]) => vec![Some(self.ask_alone(request.clone()).await)],
-            (Ok(()), _) => self.ask_together(&requests).await,
+            (Ok(()), _) => match self.probe_shards(None).await {
+                Ok(()) if self.is_one_server() => self.ask_together(&requests).await,
+                Ok(()) => vec![None; requests.len()],
+                Err(error) => vec![Some(Err(error)); requests.len()],
+            },
         };
         batch.send(send).await;
     }

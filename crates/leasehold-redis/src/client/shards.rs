@@ -2,17 +2,34 @@
 //!
 //! A Cluster refuses a script with keys of several slots. But a proxy such as Envoy sends a script to the server of its
 //! first key, where the other keys look absent. So a script has the keys of several leases only if there is known to be one server.
+//!
+//! The probe has more commands than a short job, and some services bill by the command. So a connection is probed only when a request
+//! first depends on the result.
 
-use super::{Client, Connection};
-use crate::{error::is_cross_slot, script::READ_SECOND};
-use leasehold_core::AttemptId;
+use super::{Client, Connection, is_dropped};
+use crate::{
+    error::{failure, is_cross_slot, is_lost},
+    script::READ_SECOND,
+};
+use futures_util::future::{FutureExt, Shared};
+use leasehold_core::{
+    AttemptId, StoreErrorKind,
+    driver::{DriverError, or_doubt},
+};
 use redis::{Pipeline, RedisError, Value, aio::MultiplexedConnection};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::sync::oneshot;
 
 /// How many random keys are tried. With two equal servers, all of them are on one with a probability of 2^-64.
 const PROBES: usize = 64;
 /// The expiry of a probe whose connection ends before it is deleted.
 const PROBE_TTL_MS: u32 = 60_000;
+
+/// The end of a probe. It has an error only if its connection was lost.
+pub(super) type Probe = Shared<oneshot::Receiver<Result<(), RedisError>>>;
 
 /// What is known about the servers behind an address. At first, that is nothing.
 #[derive(Default)]
@@ -43,9 +60,45 @@ impl Client {
         self.0.shards.has_slots.fetch_or(is_cross_slot(error), Relaxed);
     }
 
-    /// Tests a new connection. Without a result, what an earlier one has shown stays.
-    pub(super) async fn probe_shards(&self, connection: Connection) {
-        let Connection::Server(mut connection, None) = connection else { return };
+    /// Probes the present connection, unless that was done. After `patience`, later requests use another connection.
+    pub(crate) async fn probe_shards(&self, patience: Option<Duration>) -> Result<(), DriverError> {
+        if self.has_slots() || self.has_sentinels() {
+            return Ok(());
+        }
+        let mut is_repeated = false;
+        loop {
+            let (connection, number) = self.connection().await.map_err(|error| error.with_unknown(false))?;
+            let probe = self.probe_of(connection, number);
+            match or_doubt(patience, probe, || self.abandon_connection(number, true)).await {
+                // Servers close idle connections, which shows only at the next request.
+                Ok(Err(error)) if is_dropped(&error) && !is_repeated => is_repeated = true,
+                Ok(probed) => return probed.map_err(|error| failure(&error).with_unknown(false)),
+                Err(_) => return Err(DriverError::refused(StoreErrorKind::Unreachable)),
+            }
+        }
+    }
+
+    /// All callers share one probe, which continues if they stop waiting.
+    fn probe_of(&self, mut connection: Connection, number: u64) -> Probe {
+        let mut state = self.lock();
+        if let Some((_, probe)) = state.probe.as_ref().filter(|(probed, _)| *probed >= number) {
+            return probe.clone();
+        }
+        let (client, (tell, told)) = (self.clone(), oneshot::channel());
+        connection.apply_limits(&self.config().limits);
+        state.spawn(async move {
+            let probed = client.run_probe(connection).await;
+            if probed.is_err() {
+                client.abandon_connection(number, true);
+            }
+            tell.send(probed).ok();
+        });
+        state.probe.insert((number, told.shared())).1.clone()
+    }
+
+    /// Without a result, what an earlier connection has shown stays.
+    async fn run_probe(&self, connection: Connection) -> Result<(), RedisError> {
+        let Connection::Server(mut connection, None) = connection else { return Ok(()) };
         let mut is_one = self.do_scripts_see(&mut connection, &self.random_key(), true).await;
         if matches!(is_one, Ok(None)) {
             // For a client that cannot write. This key is the second choice, because a server that once had it keeps its copy.
@@ -57,8 +110,10 @@ impl Client {
                 self.0.shards.are_several.store(!is_one, Relaxed);
             }
             Ok(None) => {}
+            Err(error) if is_lost(&error) => return Err(error),
             Err(error) => self.note_slots(&error),
         }
+        Ok(())
     }
 
     /// Whether scripts find `key` whatever their first key is; `None` if it does not exist. This takes one round trip.

@@ -103,6 +103,7 @@ impl RedisDriver {
 
     async fn migrate(&self) -> Result<(), DriverError> {
         self.layout().await?;
+        self.client.probe_shards(None).await?;
         self.check_all_slots_served().await?;
         let keys = self.keys_to_migrate().await?;
         for keys in keys.chunks(MAX_ENTRIES_PER_SCRIPT) {

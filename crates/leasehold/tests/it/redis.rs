@@ -3,9 +3,11 @@
 use leasehold::{
     Fence, Node,
     shards::{Shards, ShardsError},
-    store::{Acquire, EndReason, Note, Release, ReleaseOptions, Stale},
+    store::{Acquire, Admit, EndReason, Note, Release, ReleaseOptions, Stale},
 };
+use leasehold_core::ResourceName;
 use leasehold_testkit::{
+    conformance::lease,
     redis::{Redis, RedisServer},
     steps::{PATIENCE, eventually, request, within},
 };
@@ -95,4 +97,28 @@ async fn callers_that_pass_a_lease_on_never_overlap_and_have_rising_tokens() {
     for call in calls {
         assert_eq!(within(call).await.unwrap().unwrap().lost, None);
     }
+}
+
+/// Some services bill by the command, and count those within scripts too.
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_short_job_sends_few_commands() {
+    let server = server().await;
+    // The first job also loads the scripts, and records the layout.
+    for _ in 0..2 {
+        server.cli(&["CONFIG", "RESETSTAT"]);
+        let node =
+            Node::connect(&format!("{}?timeout=60s&response_timeout=60s", server.url())).await.unwrap();
+        let fence = node.lease("l").ttl(TTL).hold(|_| async {}).await.unwrap().fence;
+        // As `fence check` does, this reads the lease together with the mark.
+        let disk = ResourceName::new("disk").unwrap();
+        assert_eq!(node.store().admit(&disk, &lease("l"), fence).await, Admit::Accepted);
+        assert_eq!(node.shutdown(PATIENCE).await, leasehold::Stopped::Clean);
+    }
+    let statistics = server.cli(&["INFO", "commandstats"]).text();
+    let calls = |line: &str| line.split_once(":calls=")?.1.split(',').next()?.parse::<u32>().ok();
+    let commands: u32 = statistics.lines().filter_map(calls).sum();
+    println!("{commands} commands: {statistics}");
+    // A job that stalls also opens a watch and an inbox. The probe for shards alone has 131.
+    assert!((1..100).contains(&commands));
 }
