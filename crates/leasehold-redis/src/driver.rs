@@ -161,6 +161,15 @@ impl RedisDriver {
         if self.needs_probe(keys) { self.client.probe_shards(None).await } else { Ok(()) }
     }
 
+    /// Whether the answer for one of so many entries is a refusal that may concern only other keys of its script. The server has
+    /// just shown that it has slots, or the user lacks the right to one of the keys.
+    fn may_succeed_alone<T>(&self, answer: &Result<T, DriverError>, entries: usize, had_slots: bool) -> bool {
+        answer.as_ref().is_err_and(|error| {
+            let may_be_shared = entries > 1 && *error.kind() == StoreErrorKind::Denied;
+            !error.is_unknown() && (may_be_shared || had_slots != self.client.has_slots())
+        })
+    }
+
     async fn get_all(&self, keys: &[Key]) -> Vec<Found> {
         let (strings, fields): (Vec<_>, Vec<_>) =
             keys.iter().cloned().partition(|key| key.collection.is_permanent());
@@ -445,7 +454,17 @@ impl Driver for RedisDriver {
         }
         let had_slots = self.client.has_slots();
         let found = self.get_all(keys).await;
-        if had_slots == self.client.has_slots() { found } else { self.get_all(keys).await }
+        if !found.iter().any(|found| self.may_succeed_alone(found, keys.len(), had_slots)) {
+            return found;
+        }
+        let again = keys.chunks(1).zip(found).map(async |(key, found)| {
+            if self.may_succeed_alone(&found, keys.len(), had_slots) {
+                self.get_all(key).await
+            } else {
+                vec![found]
+            }
+        });
+        join_all(again).await.into_iter().flatten().collect()
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
@@ -483,13 +502,15 @@ impl Driver for RedisDriver {
         }
         let had_slots = self.client.has_slots();
         let answers = self.swap_all(swaps).await;
-        if had_slots == self.client.has_slots() {
+        if !answers.iter().any(|answer| self.may_succeed_alone(answer, swaps.len(), had_slots)) {
             return answers;
         }
-        // The server has just shown that it has slots. What it refused is sent again, slot by slot.
-        let again = swaps.chunks(1).zip(answers).map(async |(swap, answer)| match answer {
-            Err(error) if !error.is_unknown() => self.swap_all(swap).await,
-            answer => vec![answer],
+        let again = swaps.chunks(1).zip(answers).map(async |(swap, answer)| {
+            if self.may_succeed_alone(&answer, swaps.len(), had_slots) {
+                self.swap_all(swap).await
+            } else {
+                vec![answer]
+            }
         });
         join_all(again).await.into_iter().flatten().collect()
     }

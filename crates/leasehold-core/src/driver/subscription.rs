@@ -51,7 +51,8 @@ pub trait Subscription: Send + 'static {
     /// Adding a topic twice does no harm.
     ///
     /// # Errors
-    /// If the store refuses a topic. The earlier topics stay; the new ones may or may not have been added.
+    /// If the store refuses a topic. The earlier topics stay; the new ones may or may not have been added. After
+    /// [`Denied`](crate::StoreErrorKind::Denied), they are added in parts, and those that the store refuses are polled.
     fn update(
         &mut self,
         add: &[Topic],

@@ -4,14 +4,16 @@
 //! ```text
 //! watch, inbox ── requests ──► Subscriber   one task
 //!                              ├─ subscription   the driver's stream of events
+//!                              ├─ topics         what it is subscribed to, and what the store refuses
 //!                              ├─ watches        the watched leases, and the state that was last reported of each
 //!                              └─ inboxes        the replicas that receive messages
 //! ```
 //!
-//! Subscribing and reading fail independently, and each is retried by itself. An unreadable lease does not affect the
-//! watches of other leases.
+//! Subscribing and reading fail independently, and each is retried by itself. A lease that is unreadable or refused does not
+//! affect the watches of other leases. A refused topic is polled.
 
 mod inboxes;
+mod refusals;
 mod requests;
 mod topics;
 mod watches;
@@ -20,9 +22,9 @@ pub(super) use requests::Subscribers;
 
 use super::{Shared, cache::Snapshot, messages};
 use crate::{
-    LeaseName, LeaseState, ReplicaId, StoreErrorKind, Verb,
+    LeaseName, LeaseState, ReplicaId, Scope, Verb,
     backoff::{Retry, now, until},
-    driver::{Collection, Driver, DriverError, Entry, Event, Key, Liveness, SessionId, Subscription},
+    driver::{Collection, Driver, DriverError, Entry, Event, Key, Liveness, SessionId, Subscription, Topic},
 };
 use inboxes::Inboxes;
 use requests::{Request, Requests};
@@ -87,9 +89,7 @@ impl<D: Driver> Subscriber<D> {
             let (retry, expiry) = (self.retry.due(), self.expiring.keys().next().copied());
             let is_subscribed = self.subscription.is_some();
             tokio::select! {
-                () = requests.receive(&mut batch, BATCH) => for request in self.serve(batch.drain(..)).await {
-                    self.serve([request].into_iter()).await;
-                },
+                () = requests.receive(&mut batch, BATCH) => self.serve(batch.drain(..)).await,
                 () = watcher_left.notified() => if self.sweep_to_empty() && requests.end() { return },
                 () = reader_left.notified() => if self.sweep_to_empty() && requests.end() { return },
                 event = next(&mut self.subscription) => self.on_events(event).await,
@@ -112,52 +112,58 @@ impl<D: Driver> Subscriber<D> {
         self.watches.is_empty() && self.inboxes.is_empty()
     }
 
-    /// Returns the requests that must be served one by one, because the store does not say whose topic it has refused.
-    async fn serve(&mut self, requests: impl Iterator<Item = Request>) -> Vec<Request> {
-        // The topic of a watch that was refused would fail these requests too.
+    async fn serve(&mut self, requests: impl Iterator<Item = Request>) {
         self.sweep_to_empty();
-        let (mut watchers, mut readers) = (Vec::new(), Vec::new());
+        let (mut watchers, mut readers, mut needed) = (Vec::new(), Vec::new(), Vec::new());
         for request in requests {
             match request {
                 Request::Watch(scope, answer) => {
+                    needed.extend(self.refusals_of(&scope).map(|(topic, _)| topic));
                     watchers.push((answer, scope.clone(), self.watches.add(scope)));
                 }
                 Request::Inbox(me, leases, answer) => {
-                    readers.push((answer, me.clone(), leases.clone(), self.inboxes.open(me, leases)));
+                    let topic = Topic::Messages(me.clone());
+                    needed.extend(self.topics.refusals.get(&topic).is_some().then_some(topic));
+                    readers.push((answer, me.clone(), self.inboxes.open(me, leases)));
                 }
             }
         }
-        self.topics.invalidate();
-        let subscribed = self.subscribe().await;
-        let is_refused = self.subscription.is_some()
-            && subscribed.as_ref().is_err_and(|error| *error.kind() == StoreErrorKind::Denied);
-        if is_refused && watchers.len() + readers.len() > 1 {
-            let watchers = watchers.into_iter().map(|(answer, scope, _)| Request::Watch(scope, answer));
-            let readers =
-                readers.into_iter().map(|(answer, me, leases, _)| Request::Inbox(me, leases, answer));
-            return watchers.chain(readers).collect();
+        if let Some(subscription) = &mut self.subscription {
+            // The rights may have changed since these were refused. After a failure, the refusals stay.
+            self.topics.refusals.update(subscription, &needed, &[]).await.ok();
         }
-        // A refusal is no trouble of the other watches.
-        let watched = if is_refused { Ok(()) } else { self.catch_up(subscribed.clone()).await.watched };
+        self.topics.invalidate();
+        let SyncResult { subscribed, watched, .. } = self.sync().await;
         // If a caller has stopped waiting, its watch or inbox is dropped here, and swept later.
         for (answer, scope, watch) in watchers {
+            let accepted = self.refusals_of(&scope).next().map_or(Ok(()), |(_, error)| Err(error.clone()));
             let read = if self.watches.is_unread(&scope) { watched.clone() } else { Ok(()) };
-            answer.send(subscribed.clone().and(read).map(|()| watch)).ok();
+            answer.send(subscribed.clone().and(accepted).and(read).map(|()| watch)).ok();
         }
-        for (answer, me, _, inbox) in readers {
-            let fetched = self.unreadable.get(&me).map_or(Ok(()), |error| Err(error.clone()));
+        for (answer, me, inbox) in readers {
+            let failure =
+                self.topics.refusals.get(&Topic::Messages(me.clone())).or_else(|| self.unreadable.get(&me));
+            let fetched = failure.map_or(Ok(()), |error| Err(error.clone()));
             answer.send(subscribed.clone().and(fetched).map(|()| inbox)).ok();
         }
-        Vec::new()
+    }
+
+    /// The refusals that keep a watch from opening. A live scope has none, because its other names must be watched.
+    fn refusals_of(&self, scope: &Scope) -> impl Iterator<Item = (Topic, &DriverError)> {
+        let topics = match scope {
+            Scope::All => vec![Topic::Leases],
+            Scope::Names(names) => names.iter().cloned().map(Topic::Lease).collect(),
+            Scope::Live(_) => Vec::new(),
+        };
+        topics.into_iter().filter_map(|topic| self.topics.refusals.get(&topic).map(|error| (topic, error)))
     }
 
     /// Brings the subscription up to date, and reads what may have changed. Failures are retried later.
     async fn sync(&mut self) -> SyncResult {
         let subscribed = self.subscribe().await;
-        self.catch_up(subscribed).await
-    }
-
-    async fn catch_up(&mut self, subscribed: Result<(), DriverError>) -> SyncResult {
+        for (topic, error) in self.topics.refusals.take_news() {
+            self.watches.report_refusal(&topic, &self.shared.error(error, Verb::Watch, None));
+        }
         let (watched, fetched) = match &subscribed {
             Ok(()) => self.read().await,
             Err(error) => {
@@ -190,7 +196,6 @@ impl<D: Driver> Subscriber<D> {
         }
         let Some(subscription) = &mut self.subscription else { return Ok(()) };
         if self.topics.update(subscription, &mut self.watches, &self.inboxes).await? {
-            // The last update was refused, so changes may have been missed.
             self.read_all();
         }
         Ok(())
@@ -205,7 +210,7 @@ impl<D: Driver> Subscriber<D> {
         let watched = self.read_leases().await;
         let fetched = self.read_messages().await;
         if let Err(error) = &watched {
-            self.report_failure(error.clone());
+            self.watches.report_unread(&self.shared.error(error.clone(), Verb::Watch, None));
         }
         // The leases may end with sessions that were not known before.
         if let Some(subscription) = &mut self.subscription
@@ -224,11 +229,27 @@ impl<D: Driver> Subscriber<D> {
             was_connected = false;
             self.on_disconnect(error);
         }
+        self.poll_refused().await;
         self.watches.reread_damaged();
         std::mem::take(&mut self.orphaned).into_iter().for_each(|name| self.watches.reread(name));
         if self.sync().await.is_ok() && was_connected {
             self.retry.lasted();
         }
+    }
+
+    /// Has the entries of refused topics read, which also covers the time before a topic is accepted again.
+    async fn poll_refused(&mut self) {
+        let Some(subscription) = &mut self.subscription else { return };
+        for topic in self.topics.refusals.topics() {
+            match topic {
+                Topic::Leases => self.watches.reread_all(),
+                Topic::Lease(name) => self.watches.reread(name.clone()),
+                Topic::Messages(me) => self.inboxes.reread(me.clone()),
+                Topic::Session(session) => self.watches.reread_held_by(session),
+            }
+        }
+        // The next check finds a subscription that has failed.
+        self.topics.refusals.retry(subscription).await.ok();
     }
 
     fn on_disconnect(&mut self, error: DriverError) {

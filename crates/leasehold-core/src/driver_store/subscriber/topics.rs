@@ -1,6 +1,6 @@
 //! The topics of a subscription: those that it has, and those that it needs.
 
-use super::{inboxes::Inboxes, watches::Watches};
+use super::{inboxes::Inboxes, refusals::Refusals, watches::Watches};
 use crate::{
     LeaseName,
     driver::{DriverError, SessionId, Subscription, Topic},
@@ -15,8 +15,11 @@ pub(super) struct Topics {
     sessions: BTreeSet<Topic>,
     /// The leases whose topics may have to be added or removed; `None` if that may be all.
     changed: Option<BTreeSet<LeaseName>>,
+    /// Refused topics count as present, so that they are not asked for with each change of the others.
+    pub(super) refusals: Refusals,
     is_settled: bool,
-    is_refused: bool,
+    /// Whether a watched lease has been without a topic.
+    has_gap: bool,
 }
 
 /// The topics to add to a subscription, and to remove from it.
@@ -32,13 +35,6 @@ impl Difference {
         Self { add, remove: present.difference(wanted).cloned().collect() }
     }
 
-    async fn update(&self, subscription: &mut impl Subscription) -> Result<(), DriverError> {
-        if self.add.is_empty() && self.remove.is_empty() {
-            return Ok(());
-        }
-        subscription.update(&self.add, &self.remove).await
-    }
-
     fn apply(self, present: &mut BTreeSet<Topic>) {
         present.extend(self.add);
         self.remove.iter().for_each(|topic| _ = present.remove(topic));
@@ -51,7 +47,7 @@ impl Topics {
         self.is_settled = false;
     }
 
-    /// Sets the topics to exactly what is watched and read. Returns whether this succeeded after a refusal.
+    /// Sets the topics to exactly what is watched and read. Returns whether changes may have been missed before.
     pub(super) async fn update(
         &mut self,
         subscription: &mut impl Subscription,
@@ -61,16 +57,20 @@ impl Topics {
         if self.is_settled {
             return Ok(false);
         }
-        let polled = subscription.polls_leases();
+        let polled = self.polls_leases(subscription);
         let mut updated = self.try_to_update(subscription, watches, inboxes).await;
-        if updated.is_ok() && subscription.polls_leases() && !polled {
+        if updated.is_ok() && self.polls_leases(subscription) && !polled {
             // The topics of single leases were given up for one that the store has refused.
-            self.is_refused = true;
+            self.has_gap = true;
             updated = self.try_to_update(subscription, watches, inboxes).await;
         }
         self.is_settled = updated.is_ok();
-        let was_refused = std::mem::replace(&mut self.is_refused, updated.is_err());
-        updated.map(|()| was_refused)
+        let had_gap = std::mem::replace(&mut self.has_gap, updated.is_err());
+        updated.map(|()| had_gap)
+    }
+
+    fn polls_leases(&self, subscription: &impl Subscription) -> bool {
+        subscription.polls_leases() || self.refusals.get(&Topic::Leases).is_some()
     }
 
     async fn try_to_update(
@@ -84,13 +84,13 @@ impl Topics {
             wanted.insert(Topic::Leases);
         }
         let others = Difference::between(&self.others, &wanted);
-        let is_covered = watches.watches_all() && !subscription.polls_leases();
+        let is_covered = watches.watches_all() && !self.polls_leases(subscription);
         let leases = self.leases(watches, is_covered);
         let both = Difference {
             add: others.add.iter().chain(&leases.add).cloned().collect(),
             remove: others.remove.iter().chain(&leases.remove).cloned().collect(),
         };
-        both.update(subscription).await?;
+        self.refusals.update(subscription, &both.add, &both.remove).await?;
         others.apply(&mut self.others);
         leases.apply(&mut self.leases);
         // While every lease is covered, single leases are not tracked.
@@ -135,7 +135,7 @@ impl Topics {
         }
         let wanted = wanted.into_iter().cloned().map(Topic::Session).collect();
         let difference = Difference::between(&self.sessions, &wanted);
-        difference.update(subscription).await?;
+        self.refusals.update(subscription, &difference.add, &difference.remove).await?;
         difference.apply(&mut self.sessions);
         Ok(())
     }

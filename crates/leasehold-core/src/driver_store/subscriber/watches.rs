@@ -5,7 +5,8 @@ mod audience;
 mod tests;
 
 use crate::{
-    Fence, LeaseName, LeaseRecord, LeaseState, Scope, StoreError, StoreErrorKind, Watch, driver::SessionId,
+    Fence, LeaseName, LeaseRecord, LeaseState, Scope, StoreError, StoreErrorKind, Watch,
+    driver::{SessionId, Topic},
 };
 use audience::{Audience, Changes};
 use std::{
@@ -237,6 +238,23 @@ impl Watches {
         if self.damaged.insert(name.clone(), error.kind().clone()).as_ref() != Some(error.kind()) {
             self.audience.feeds_of(name).for_each(|feed| feed.trouble(error.clone()));
         }
+    }
+
+    /// Reports a refused topic to the watches that need it.
+    pub(super) fn report_refusal(&self, topic: &Topic, error: &StoreError) {
+        match topic {
+            Topic::Leases => self.audience.feeds_of_all().for_each(|feed| feed.trouble(error.clone())),
+            Topic::Lease(name) => {
+                self.audience.feeds_by_name(name).for_each(|feed| feed.trouble(error.clone().on(name)));
+            }
+            Topic::Messages(_) | Topic::Session(_) => {}
+        }
+    }
+
+    /// Reports a failed read to the watches whose leases are still unread.
+    pub(super) fn report_unread(&self, error: &StoreError) {
+        let named = self.unread.iter().flat_map(|name| self.audience.feeds_by_name(name));
+        named.chain(self.audience.feeds_of_all()).for_each(|feed| feed.trouble(error.clone()));
     }
 
     /// Reports to all watches that the subscription failed.

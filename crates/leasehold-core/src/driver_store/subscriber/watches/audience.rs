@@ -161,7 +161,15 @@ impl Audience {
     }
 
     pub(super) fn feeds_of<'a>(&'a self, name: &LeaseName) -> impl Iterator<Item = &'a WatchFeed> {
-        let named = self.by_name.get(name).into_iter().flatten();
-        named.chain(&self.all).filter_map(|id| self.feeds.get(id)).map(|(_, feed)| feed)
+        self.feeds_by_name(name).chain(self.feeds_of_all())
+    }
+
+    pub(super) fn feeds_by_name<'a>(&'a self, name: &LeaseName) -> impl Iterator<Item = &'a WatchFeed> {
+        self.by_name.get(name).into_iter().flatten().filter_map(|id| self.feeds.get(id)).map(|(_, feed)| feed)
+    }
+
+    /// Those that watch every lease.
+    pub(super) fn feeds_of_all(&self) -> impl Iterator<Item = &WatchFeed> {
+        self.all.iter().filter_map(|id| self.feeds.get(id)).map(|(_, feed)| feed)
     }
 }

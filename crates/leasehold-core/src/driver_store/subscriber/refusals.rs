@@ -1,0 +1,113 @@
+//! The topics that the store refuses.
+//!
+//! A store refuses an update as a whole, and does not say for which topic. So the update is split until that is known.
+
+use crate::{
+    StoreErrorKind,
+    driver::{DriverError, Subscription, Topic},
+};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Bound::{Excluded, Unbounded},
+};
+
+/// After so many refused requests, the rest of an update counts as refused, because events wait meanwhile. One topic among a
+/// hundred thousand takes 18.
+const MAX_REFUSALS: usize = 64;
+
+#[derive(Debug, Default)]
+pub(super) struct Refusals {
+    refused: BTreeMap<Topic, DriverError>,
+    /// The refusals that were not reported yet.
+    news: Vec<(Topic, DriverError)>,
+    last_retried: Option<Topic>,
+}
+
+impl Refusals {
+    pub(super) fn get(&self, topic: &Topic) -> Option<&DriverError> {
+        self.refused.get(topic)
+    }
+
+    pub(super) fn topics(&self) -> impl Iterator<Item = &Topic> {
+        self.refused.keys()
+    }
+
+    pub(super) fn take_news(&mut self) -> Vec<(Topic, DriverError)> {
+        std::mem::take(&mut self.news)
+    }
+
+    /// Adds the topics that the store accepts, and records the others. Then removes topics.
+    pub(super) async fn update(
+        &mut self,
+        subscription: &mut impl Subscription,
+        add: &[Topic],
+        remove: &[Topic],
+    ) -> Result<(), DriverError> {
+        if add.is_empty() && remove.is_empty() {
+            return Ok(());
+        }
+        let mut refused = BTreeMap::new();
+        match subscription.update(add, remove).await {
+            Err(error) if is_refusal(&error) && !add.is_empty() => {
+                refused = add_in_parts(subscription, add, error).await?;
+                if !remove.is_empty() {
+                    subscription.update(&[], remove).await?;
+                }
+            }
+            updated => updated?,
+        }
+        for topic in add.iter().chain(remove).filter(|topic| !refused.contains_key(topic)) {
+            self.refused.remove(topic);
+        }
+        for (topic, error) in refused {
+            if self.refused.insert(topic.clone(), error.clone()).is_none() {
+                self.news.push((topic, error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks for the next refused topic again. Only if the store accepts that one is it worth asking for all others.
+    pub(super) async fn retry(&mut self, subscription: &mut impl Subscription) -> Result<(), DriverError> {
+        let after = self.last_retried.take().map_or(Unbounded, Excluded);
+        let next = self.refused.range((after, Unbounded)).chain(&self.refused).next();
+        let Some(topic) = next.map(|(topic, _)| topic.clone()) else { return Ok(()) };
+        self.last_retried = Some(topic.clone());
+        self.update(subscription, std::slice::from_ref(&topic), &[]).await?;
+        if self.refused.contains_key(&topic) {
+            return Ok(());
+        }
+        let others: Vec<_> = self.topics().cloned().collect();
+        self.update(subscription, &others, &[]).await
+    }
+}
+
+/// Adds what it can of topics that were refused together with `error`. Returns the others.
+async fn add_in_parts(
+    subscription: &mut impl Subscription,
+    topics: &[Topic],
+    error: DriverError,
+) -> Result<BTreeMap<Topic, DriverError>, DriverError> {
+    // The largest parts come first, so that few accepted topics are left if the search is given up.
+    let (mut parts, mut refused, mut refusals) = (VecDeque::from([(topics, error)]), BTreeMap::new(), 1);
+    while let Some((part, error)) = parts.pop_front() {
+        if part.len() == 1 || refusals >= MAX_REFUSALS {
+            refused.extend(part.iter().map(|topic| (topic.clone(), error.clone())));
+            continue;
+        }
+        for half in part.chunks(part.len().div_ceil(2)) {
+            match subscription.update(half, &[]).await {
+                Err(error) if is_refusal(&error) => {
+                    refusals += 1;
+                    parts.push_back((half, error));
+                }
+                added => added?,
+            }
+        }
+    }
+    Ok(refused)
+}
+
+fn is_refusal(error: &DriverError) -> bool {
+    *error.kind() == StoreErrorKind::Denied
+}
