@@ -17,8 +17,8 @@ mod succession;
 
 pub use builder::{ElectError, ElectionBuilder};
 pub(crate) use candidate::{CampaignMsg, CampaignOptions, Candidate, Verdict, Win};
-pub(crate) use handle::stop_for_shutdown;
 pub use handle::{Election, Position};
+pub(crate) use handle::{end_search, stop_for_shutdown};
 pub use leader::Leader;
 pub(crate) use pacer::Pacer;
 pub(crate) use succession::WarmUp;
@@ -75,6 +75,8 @@ pub(crate) enum ElectionMsg {
     Roster(Option<Vec<Candidacy>>),
     /// End the present term, and then the election.
     Stop(Box<Stop>),
+    /// A stop that is under way looks for no successor any longer.
+    EndSearch(Box<Stop>),
 }
 
 #[derive(Debug)]
@@ -251,6 +253,12 @@ impl Actor for ElectionActor {
                 }
             }
             ElectionMsg::Stop(stop) => s.stop(&me, *stop),
+            ElectionMsg::EndSearch(stop) => {
+                if let Phase::Leading(holder) = &s.phase {
+                    let Stop { within, by, reason, trace } = *stop;
+                    let _ = holder.cast(HolderMsg::Leave { within, by, reason, trace });
+                }
+            }
         }
         Ok(())
     }

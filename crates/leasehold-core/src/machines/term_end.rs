@@ -288,6 +288,7 @@ impl Transition<'_> {
                 until,
                 retry_at: None,
                 is_unknown: false,
+                is_declined: false,
                 taken: None,
             };
             self.commit(committing)

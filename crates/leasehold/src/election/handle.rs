@@ -254,6 +254,13 @@ pub(crate) fn stop_for_shutdown(actor: &ActorRef<ElectionMsg>, within: Duration)
     stop(actor, within, "its node", "the node is shutting down", TraceContext::NONE);
 }
 
+/// Lets an election that is stopping go on without a successor, unless one is ready already.
+pub(crate) fn end_search(actor: &ActorRef<ElectionMsg>, within: Duration) {
+    let (by, reason) = ("its group".into(), "the successor is leaving too".into());
+    let _ =
+        actor.cast(ElectionMsg::EndSearch(Box::new(Stop { within, by, reason, trace: TraceContext::NONE })));
+}
+
 pub(crate) fn stop(
     actor: &ActorRef<ElectionMsg>,
     within: Duration,

@@ -2,7 +2,7 @@
 
 use super::message::{GroupMsg, News};
 use crate::{
-    election::{ElectError, Election, Position, stop_for_shutdown},
+    election::{ElectError, Election, Position, end_search, stop_for_shutdown},
     handoff::{Ending, To},
     observe::event::WorkerOutcome,
     stopped::Stopped,
@@ -23,6 +23,7 @@ pub(super) type Starting = BoxFuture<'static, Result<Election, ElectError>>;
 enum Order {
     Move(ReplicaId, Duration),
     Stop(Option<ReplicaId>, Duration),
+    EndSearch(Duration),
 }
 
 pub(super) struct Candidate {
@@ -31,6 +32,8 @@ pub(super) struct Candidate {
     pub(super) leads: bool,
     pub(super) is_moving: bool,
     pub(super) is_stopping: bool,
+    /// The replica that it hands over to while it stops.
+    successor: Option<ReplicaId>,
     has_failed: bool,
     /// Whether its last term ended by a move. The end of that term may be reported after the move's.
     has_moved: bool,
@@ -62,6 +65,7 @@ impl Candidate {
             leads: false,
             is_moving: false,
             is_stopping: false,
+            successor: None,
             has_failed: false,
             has_moved: false,
             kept_until: now,
@@ -110,7 +114,15 @@ impl Candidate {
 
     pub(super) fn stop(&mut self, successor: Option<ReplicaId>, within: Duration) {
         if !std::mem::replace(&mut self.is_stopping, true) {
+            self.successor.clone_from(&successor);
             let _ = self.orders.send(Order::Stop(successor, within));
+        }
+    }
+
+    /// A stop waits for its successor to become a candidate, which one that leaves too will not.
+    pub(super) fn check_successor(&mut self, is_leaving: impl Fn(&ReplicaId) -> bool, within: Duration) {
+        if self.successor.take_if(|successor| is_leaving(successor)).is_some() {
+            let _ = self.orders.send(Order::EndSearch(within));
         }
     }
 }
@@ -132,6 +144,7 @@ async fn run(election: Election, mut orders: mpsc::UnboundedReceiver<Order>, tel
                 order = orders.recv() => match order {
                     Some(Order::Move(to, within)) => moving.set(hand_off(&election, to, within).fuse()),
                     Some(Order::Stop(successor, within)) => break (successor, within),
+                    Some(Order::EndSearch(_)) => {}
                     None => break (None, Duration::ZERO),
                 },
             }
@@ -144,7 +157,11 @@ async fn run(election: Election, mut orders: mpsc::UnboundedReceiver<Order>, tel
         tokio::select! {
             biased;
             stopped = &mut stopping => return stopped,
-            Some(Order::Stop(_, within)) = orders.recv() => stop_for_shutdown(&actor, within),
+            Some(order) = orders.recv() => match order {
+                Order::Stop(_, within) => stop_for_shutdown(&actor, within),
+                Order::EndSearch(within) => end_search(&actor, within),
+                Order::Move(..) => {}
+            },
         }
     }
 }

@@ -541,6 +541,11 @@ impl Group {
             self.share = None;
             return;
         }
+        let is_leaving =
+            |replica: &_| self.view.members.get(replica).is_none_or(|share| *share == Share::Draining);
+        for candidate in self.candidates.values_mut() {
+            candidate.check_successor(is_leaving, leaving.until - now);
+        }
         let (ramp, elapsed) = ((leaving.until - leaving.since) / 4, now - leaving.since);
         let led = self.candidates.values().filter(|candidate| candidate.leads);
         let under_way = led.clone().filter(|candidate| candidate.is_stopping).count();

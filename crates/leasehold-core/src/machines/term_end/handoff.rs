@@ -207,6 +207,7 @@ impl Transition<'_> {
             | State::Reporting { handoff: Some(handoff), .. }
             | State::Joining { handoff: Some(handoff), .. }
             | State::StoppingRenewer { handoff: Some(handoff) } => handoff.successor = None,
+            State::Committing(committing) => committing.is_declined = true,
             _ => {}
         }
         match state {
@@ -229,8 +230,12 @@ impl Transition<'_> {
                 self.end_handoff(&assuming.handoff, Ending::Released(Vacated::Withdrawn));
                 self.end_term()
             }
-            // Either the release in its favour is in flight, and its reservation will run out; or it declined before it
-            // acquired the lease.
+            // It declined before it acquired the lease, so it will not report a start.
+            State::Assuming(assuming)
+                if assuming.taken.is_some_and(|taken| taken.start == Start::Unknown) =>
+            {
+                self.on_takeover_deadline(assuming)
+            }
             state => state,
         }
     }
@@ -328,7 +333,7 @@ impl Transition<'_> {
             Release::NotHolder(over) => over.holder.clone(),
             Release::Released => None,
         };
-        let Committing { handoff, successor, taken, .. } = *committing;
+        let Committing { handoff, successor, taken, is_declined, .. } = *committing;
         self.report(Step::Released(Some(successor.clone())));
         let until = self.now.after(self.term.plan.window);
         let assuming = Assuming { handoff, successor, until, is_read: false, taken: None };
@@ -336,11 +341,12 @@ impl Transition<'_> {
             return self.on_takeover(State::Assuming(Box::new(assuming)), fence, start);
         }
         let seen = holder.or_else(|| taken.map(|taken| (assuming.successor.clone(), taken.fence)));
-        if seen.is_none() {
+        if seen.is_none() && !is_declined {
             let remaining = until.since(self.now);
             self.send(&assuming.handoff, &assuming.successor, remaining, MessageKind::Yours);
         }
-        self.on_observed(State::Assuming(Box::new(assuming)), seen)
+        let state = self.on_observed(State::Assuming(Box::new(assuming)), seen);
+        if is_declined { self.on_declined(state) } else { state }
     }
 
     /// The record is more reliable than any message, but it does not show whether the successor's worker has started. So

@@ -97,6 +97,8 @@ pub(super) struct Committing {
     pub(super) retry_at: Option<Moment>,
     /// Whether an earlier request may have succeeded.
     pub(super) is_unknown: bool,
+    /// Whether the successor has withdrawn since the release was sent.
+    pub(super) is_declined: bool,
     /// Set if the successor's takeover was noticed before the store answered.
     pub(super) taken: Option<Takeover>,
 }

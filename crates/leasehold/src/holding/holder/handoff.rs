@@ -21,11 +21,16 @@ use leasehold_core::{
     term_end::{Event, Phase},
 };
 use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, sleep};
 
 /// A renewal that takes less may only have met a busy host.
 const SLOW: Duration = Duration::from_secs(1);
 /// At least: the roster is read, and two messages are written and removed.
 const REQUESTS_OF_A_SEARCH: u32 = 5;
+/// Most candidates answer within this time, and cost no further reading of the roster.
+const FIRST_CHECK: Duration = Duration::from_millis(250);
+/// The longest pause between two checks of a candidate, which may warm up for long.
+const LONGEST_CHECK_PAUSE: Duration = Duration::from_secs(2);
 
 impl HeldTerm {
     pub(super) fn hand_off(&mut self, mut ask: Ask, asker: Asker) {
@@ -79,11 +84,37 @@ impl HeldTerm {
         self.step(Event::Message { from, message });
     }
 
+    pub(super) fn is_choosing(&self) -> bool {
+        self.end.phase() == Phase::Working && self.end.handoff().is_some()
+    }
+
+    /// A candidate that has left cannot decline, and the last one would be asked until the time is over. So the roster is read
+    /// while the answer is late.
+    fn check_candidate(&mut self, to: ReplicaId, proposal: HandoffMessage) {
+        let (me, store) = (self.me.clone(), self.ctx.store.clone());
+        // From the beginning of the handoff, so that many candidates that have left together cost this time once.
+        let age = self.observers.handoff.as_ref().map(|handoff| self.ctx.now().since(handoff.begun));
+        let first = FIRST_CHECK.max(self.settings.noticed_within);
+        let task = self.ctx.own.spawn(async move {
+            let asked = Instant::now();
+            sleep(first.saturating_sub(age.unwrap_or_default())).await;
+            let may_be_in = |line: Vec<Candidacy>| line.iter().any(|candidacy| candidacy.replica == to);
+            while store.candidates(&proposal.lease).await.ok().is_none_or(may_be_in) {
+                sleep(asked.elapsed().min(LONGEST_CHECK_PAUSE).max(first)).await;
+            }
+            let result = Err("it is no longer a candidate".into());
+            me.call(HolderMsg::Reached { to, proposal: Box::new(proposal), result });
+        });
+        self.candidate_check = Some(task.into());
+    }
+
     /// A candidate for a service is asked only after it has answered at its address.
-    pub(super) fn send_if_reachable(&self, to: ReplicaId, message: HandoffMessage) {
-        let (Some(probes), MessageKind::Propose { .. }) = (self.probes.clone(), &message.kind) else {
+    pub(super) fn send_if_reachable(&mut self, to: ReplicaId, message: HandoffMessage) {
+        if !matches!(message.kind, MessageKind::Propose { .. }) {
             return self.send(to, &message);
-        };
+        }
+        self.check_candidate(to.clone(), message.clone());
+        let Some(probes) = self.probes.clone() else { return self.send(to, &message) };
         let me = self.me.clone();
         self.ctx.app.spawn(async move {
             let result = probes.check(&to).await;

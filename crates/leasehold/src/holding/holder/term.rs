@@ -19,6 +19,7 @@ use crate::{
 };
 use leasehold_core::{
     Claim, LeaseRecord, LostCause, Moment, Note, Release, ReleaseOptions, ReplicaId, Standing, TraceContext,
+    sync::AbortOnDrop,
     term_end::{Action, Event, Phase, TermEnd},
 };
 use ractor::{Actor, ActorCell, RpcReplyPort, SpawnErr};
@@ -45,6 +46,8 @@ pub(crate) struct HeldTerm {
     pub(super) skips_search: bool,
     /// Set by each handoff of a service, whose successor must be reachable.
     pub(super) probes: Option<Arc<Probes>>,
+    /// Set while a candidate is asked to take over. It finds out whether that one has left.
+    pub(super) candidate_check: Option<AbortOnDrop>,
     /// Set for a hold that has waited in a queue, whose next caller may take the lease with the release.
     pub(crate) ticket: Option<Box<Ticket>>,
     /// Set while the renewer runs.
@@ -107,6 +110,7 @@ impl HeldTerm {
             is_watched: false,
             skips_search: false,
             probes: None,
+            candidate_check: None,
             ticket: None,
             renewer: None,
             worker: HeldWorker::default(),
@@ -224,6 +228,9 @@ impl HeldTerm {
             for action in self.end.step(self.ctx.now(), event) {
                 next = self.perform(action).or(next);
             }
+        }
+        if !self.is_choosing() {
+            self.candidate_check = None;
         }
     }
 

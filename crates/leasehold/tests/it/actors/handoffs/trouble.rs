@@ -5,7 +5,9 @@ use super::super::{
     stage::{MS, SECOND, Stage, leads},
 };
 use super::player::{player, to, two};
+use futures_util::future::join_all;
 use leasehold::{
+    Stopped,
     handoff::{Ending, Kept, To, Vacated},
     observe::{Happening, WorkerOutcome},
 };
@@ -137,5 +139,32 @@ async fn on_a_slow_store_a_leader_that_must_leave_uses_its_time_for_the_release(
         a.faults.always(verb, Fault::Slow(3 * SECOND / 2));
     }
     sleep(10 * SECOND).await;
-    assert_eq!(a.node.shutdown(2 * SECOND).await, leasehold::Stopped::Clean);
+    assert_eq!(a.node.shutdown(2 * SECOND).await, Stopped::Clean);
+}
+
+/// The candidates stop at each step of the leader's handoff in turn.
+#[tokio::test(start_paused = true)]
+async fn replicas_that_stop_together_do_not_wait_for_each_other() {
+    let mut slow = Vec::new();
+    for later in (0..30).map(|ms| ms * MS) {
+        let stage = Stage::new();
+        let (mut players, mut elections) = (Vec::new(), Vec::new());
+        for id in ["a", "b", "c", "d", "e"] {
+            let player = player(&stage, id).await;
+            elections.push(player.works().await);
+            sleep(10 * MS).await;
+            player.faults.everything(&Fault::Late(2 * MS));
+            player.faults.always(Verb::Release, Fault::Slow(8 * MS));
+            player.faults.always(Verb::Withdraw, Fault::Slow(3 * MS));
+            players.push(player);
+        }
+        let begun = Instant::now();
+        let stops = players.iter().enumerate().map(async |(at, player)| {
+            sleep(later * u32::from(at > 0)).await;
+            assert_eq!(player.node.shutdown(19 * SECOND).await, Stopped::Clean);
+        });
+        join_all(stops).await;
+        slow.extend(Some((later, begun.elapsed())).filter(|(_, took)| *took > 500 * MS));
+    }
+    assert_eq!(slow, [], "by how much later the candidates stopped, and how long all took");
 }

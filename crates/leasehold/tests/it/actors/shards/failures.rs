@@ -2,8 +2,13 @@
 
 use super::fleet::{DOWN, Fleet, SETTLED};
 use crate::actors::stage::{MS, SECOND, TTL, name_of, until};
-use leasehold::store::Roster;
-use tokio::time::sleep;
+use futures_util::future::join_all;
+use leasehold::{
+    Stopped,
+    store::{Roster, Verb},
+};
+use leasehold_testkit::Fault;
+use tokio::time::{Instant, sleep};
 
 #[tokio::test(start_paused = true)]
 async fn standbys_take_over_in_balance() {
@@ -207,4 +212,23 @@ async fn a_replica_in_quarantine_takes_the_shards_that_no_other_can_run() {
     }
     sleep(30 * SECOND).await;
     assert_eq!(fleet.loads(), [8, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_stop_together_do_not_wait_for_each_other() {
+    let mut slow = Vec::new();
+    for apart in [0, 2, 5, 10, 15, 20, 25, 30, 40].map(|ms| ms * MS) {
+        let fleet = Fleet::of(3, 6).await;
+        let begun = Instant::now();
+        let stops = fleet.replicas.values().zip(0..).map(async |(replica, at)| {
+            replica.faults.everything(&Fault::Late(2 * MS));
+            replica.faults.always(Verb::Withdraw, Fault::Slow(5 * MS));
+            sleep(apart * at).await;
+            assert_eq!(replica.node.shutdown(19 * SECOND).await, Stopped::Clean);
+        });
+        join_all(stops).await;
+        assert_eq!(fleet.loads(), [0; 3]);
+        slow.extend(Some((apart, begun.elapsed())).filter(|(_, took)| *took > 500 * MS));
+    }
+    assert_eq!(slow, [], "how far apart they stopped, and how long all took");
 }
