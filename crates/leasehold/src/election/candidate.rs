@@ -195,7 +195,13 @@ impl Candidate {
                 Event::Observed(record)
             }
             CampaignMsg::Inspected(Err(error)) => Event::ReadFailed(error),
-            CampaignMsg::Ranked(rank) => {
+            CampaignMsg::Ranked(mut rank) => {
+                // A holder that was cut off just after its grant has not withdrawn its entry.
+                if let Some(Obstacle::Held(held)) = self.obstacle()
+                    && !held.reserved
+                {
+                    rank.pass(&held.by);
+                }
                 self.rank = rank;
                 Event::Ranked(self.rank.get())
             }

@@ -23,8 +23,7 @@ impl Fault {
 
     fn prepare(&self, site: &Site, casting: Casting) -> Casting {
         match self {
-            // The notice of an expiry may end in the black hole. Only a renewal is sure to find the loss.
-            Self::Cut(proxy) => casting.at(site.address_via(proxy)).flags("--renew-every=2s"),
+            Self::Cut(proxy) => casting.at(site.address_via(proxy)),
             Self::Kill | Self::Pause => casting,
         }
     }

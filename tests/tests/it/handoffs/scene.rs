@@ -3,7 +3,7 @@
 use leasehold::store::handoff::request::Outcome;
 use leasehold_testkit::{
     history::{What as Happened, safety},
-    steps::blocking_poll_within,
+    steps::blocking_eventually,
 };
 use leasehold_tests::{Casting, FencedLog, History, Replica, Site, TTL, Verdict, What};
 use std::{cell::Cell, time::Duration};
@@ -103,14 +103,12 @@ impl<'a> Scene<'a> {
     /// Waits until one that was paused or cut off campaigns again. The roster may still have its old entry, while it has yet to end a term
     /// that it lost; a shutdown would then report that term's killed worker.
     pub(crate) fn rejoins(&self, replica: &Replica) {
-        // A call that was lost in the cut may take its whole timeout, which is as long as the usual wait.
-        blocking_poll_within(WITHIN, || {
+        blocking_eventually("it campaigns again", || {
             let said = replica.said();
             let last =
                 said.iter().rfind(|said| matches!(said.what, What::Campaigning | What::Acquired { .. }));
-            last.is_some_and(|last| last.what == What::Campaigning).then_some(())
-        })
-        .expect("it campaigns again");
+            last.is_some_and(|last| last.what == What::Campaigning)
+        });
         self.site.wait_until_in_line(replica);
     }
 

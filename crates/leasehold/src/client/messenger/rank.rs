@@ -27,10 +27,15 @@ impl Rank {
         let ended = record.predecessor.ended().map(|ended| (ended.fence, &ended.replica));
         let held = record.claim().map(|claim| (claim.fence, &claim.replica));
         for (_, replica) in ended.into_iter().chain(held).filter(|(fence, _)| Some(*fence) > known) {
-            let at = (0..self.position)
-                .find(|at| self.roster.get(*at) == Some(replica) && !self.served.contains(at));
-            self.served.extend(at);
+            self.pass(replica);
         }
         self.get() < before
+    }
+
+    /// Moves up if a replica that has got the lease is before it.
+    pub(crate) fn pass(&mut self, replica: &ReplicaId) {
+        let at =
+            (0..self.position).find(|at| self.roster.get(*at) == Some(replica) && !self.served.contains(at));
+        self.served.extend(at);
     }
 }

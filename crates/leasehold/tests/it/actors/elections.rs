@@ -2,8 +2,11 @@
 
 use super::stage::{MS, SECOND, Stage, TTL, leader_on, leads, obeys, until};
 use leasehold::{Election, Fence, Leader, Node, Position, ReplicaId, Stopped, store::StoreErrorKind};
-use leasehold_core::Verb;
-use leasehold_testkit::{Fault, steps::within};
+use leasehold_core::{Acquire, LeaseStore, Roster, Verb};
+use leasehold_testkit::{
+    Fault,
+    steps::{candidacy, request, within},
+};
 use std::future::Ready;
 use std::{
     collections::BTreeMap,
@@ -287,4 +290,18 @@ async fn every_candidate_knows_who_leads() {
     let next = sees(&second, "b").await;
     assert!(next.fence > here.fence);
     assert_eq!(sees(&first, "b").await, next, "whoever led looks on");
+}
+
+/// A holder that is cut off just after its grant cannot withdraw its entry.
+#[tokio::test(start_paused = true)]
+async fn a_candidate_does_not_wait_behind_the_entry_of_the_holder() {
+    let stage = Stage::new();
+    stage.memory.announce(&candidacy("l", "a"), 60 * SECOND).await.unwrap();
+    assert!(matches!(stage.memory.acquire(&request("l", "a")).await, Acquire::Granted(_)));
+    let next = stage.node("b").await.election("l").lead(obeys).await.unwrap();
+    sleep(SECOND).await;
+    let vacant = Instant::now();
+    stage.force("l").await;
+    leads(&next).await;
+    assert_eq!(vacant.elapsed(), std::time::Duration::ZERO);
 }
