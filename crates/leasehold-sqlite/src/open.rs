@@ -2,7 +2,7 @@
 
 use crate::{busy_wait::BusyWait, entries, error::Fault, files::Files};
 use leasehold_core::{StoreErrorKind, format::not_migrated};
-use rusqlite::{Connection, OpenFlags, TransactionBehavior};
+use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 use std::fs::{File, TryLockError};
 
 pub(crate) const SCHEMA: &str = include_str!("schema.sql");
@@ -39,12 +39,12 @@ fn prepare(files: &Files, busy_wait: &BusyWait, is_locked: bool) -> Result<Conne
             let _lock = lock_creation(files, busy_wait)?;
             return prepare(files, busy_wait, true);
         }
-        use_log(&conn)?;
+        use_log(&conn, busy_wait)?;
         let tx = conn.transaction_with_behavior(TransactionBehavior::Immediate)?;
         tx.execute_batch(SCHEMA)?;
         tx.commit()?;
     }
-    use_log(&conn)?;
+    use_log(&conn, busy_wait)?;
     // fullfsync: on macOS, an ordinary fsync does not reach the disk. trusted_schema, cell_size_check: a damaged or hostile file
     // must cause an error, and must not run code. The cache is small, because a store has few rows, and a process may open many
     // stores.
@@ -132,8 +132,14 @@ fn is_laid_out(conn: &mut Connection) -> Result<bool, Fault> {
 }
 
 /// With a write-ahead log, readers never wait for writers, and a commit is one sequential write.
-fn use_log(conn: &Connection) -> Result<(), Fault> {
-    let mode: String = conn.query_row("PRAGMA journal_mode = WAL", (), |row| row.get(0))?;
+fn use_log(conn: &Connection, busy_wait: &BusyWait) -> Result<(), Fault> {
+    let mode: String = loop {
+        match conn.query_row("PRAGMA journal_mode = WAL", (), |row| row.get(0)) {
+            // The switch reads before it writes, so SQLite does not call the busy handler for another writer.
+            Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) && busy_wait.wait() => {}
+            mode => break mode?,
+        }
+    };
     if mode == "wal" {
         return Ok(());
     }

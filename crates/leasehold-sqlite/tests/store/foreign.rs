@@ -152,3 +152,18 @@ async fn a_removed_or_replaced_file_is_noticed_and_floors_repair_the_counter() {
     assert_eq!(record.claim(), Some(&next.claim), "nothing of the new file was lost with the old one");
     assert_eq!(record.predecessor.end_reason(), EndReason::None);
 }
+
+/// A restored backup may have no log. SQLite does not call the busy handler when it switches to one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_without_a_log_is_opened_when_its_writer_is_done() {
+    let (dir, path) = home();
+    drop(open(&path).await);
+    let copy = dir.path().join("copy.db");
+    raw(&path).execute("VACUUM INTO ?1", [copy.to_str().unwrap()]).unwrap();
+    let writer = raw(&copy);
+    writer.execute_batch("PRAGMA journal_mode = DELETE; BEGIN IMMEDIATE").unwrap();
+    let mut opening = std::pin::pin!(open(&copy));
+    tokio::time::timeout(Duration::from_millis(300), &mut opening).await.map(drop).expect_err("it waits");
+    writer.execute_batch("COMMIT").unwrap();
+    won(opening.await.acquire(&request("feed", "a")).await);
+}
