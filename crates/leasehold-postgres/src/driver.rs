@@ -281,9 +281,14 @@ impl Connect for PostgresDriver {
         capabilities.crash_witness = true;
         // A promoted standby may lack the latest changes, unless replication is synchronous.
         capabilities.failover_may_lose = true;
-        // Measured on one host: a notification takes about a millisecond. This value leaves room for a network.
-        capabilities.wake_up = Duration::from_millis(5);
+        // This also finds a pooler.
         diagnose::warn(&pool).await;
+        capabilities.wake_up = match pool.server.has_notifications() {
+            // Measured on one host: a notification takes about a millisecond. This value leaves room for a network.
+            true => Duration::from_millis(5),
+            // The subscription reads everything at each of its checks.
+            false => Duration::from_secs(1),
+        };
         let session = Session::new(pool.clone());
         Ok(Self { pool, session, address: config.address(), capabilities, swept: AtomicU64::new(0) })
     }

@@ -173,6 +173,11 @@ impl Server {
         }
     }
 
+    /// False if no connection is left for notifications, or a pooler is known to lose them.
+    pub(crate) fn has_notifications(&self) -> bool {
+        self.config.connections > 1 && !self.lends_sessions.load(Ordering::Relaxed)
+    }
+
     /// Opens a connection for notifications.
     pub(crate) async fn listen(self: &Arc<Self>) -> Result<Listening, Fault> {
         let (tell, notifications) = mpsc::channel(BACKLOG);

@@ -26,7 +26,7 @@ use arbiter::{Action, Arbiter, Key};
 use leasehold_core::{
     AttemptId, Candidacy, Fence, Held, LeaseName, LeaseRecord, Moment, campaign::Obstacle, sync::lock,
 };
-use roster::{LAST, QUEUE_BYTES, WAITER_BYTES, id_under};
+use roster::{LAST, WAITER_BYTES, id_under};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{
@@ -123,7 +123,7 @@ impl Ticket {
         let queue = lock(&queues.0).get(ctx, wanted);
         let handle = Handle { ctx: ctx.clone(), queue };
         let (key, id) = handle.change(|queue, now| {
-            let id = id_under(queue.arbiter.roster.id, QUEUE_BYTES);
+            let id = queue.arbiter.roster.waiter_id();
             let key = queue.arbiter.join(now, id, priority, wait);
             queue.callers.insert(key, (id, offer));
             queue.unlisted.insert(key, ttl);

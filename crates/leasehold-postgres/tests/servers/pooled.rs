@@ -21,6 +21,7 @@ async fn every_case_holds() {
         there_is_no_session_and_both_the_request_and_the_doctor_say_why(fresh(&server).await),
         statements_are_prepared_in_sessions_of_our_own_only(fresh(&server).await),
         nobody_waits_for_long_behind_a_pooler_either(fresh(&server).await),
+        a_store_that_polls_says_how_late_it_learns_of_a_release(fresh(&server).await),
     );
 }
 
@@ -103,4 +104,14 @@ async fn nobody_waits_for_long_behind_a_pooler_either(server: &PostgresServer) {
     }
     forgotten.batch_execute("ROLLBACK").await.unwrap();
     assert_eq!(store.release(&granted.claim, &ReleaseOptions::default()).await, Release::Released);
+}
+
+/// The turn of a waiter follows from this.
+async fn a_store_that_polls_says_how_late_it_learns_of_a_release(server: &PostgresServer) {
+    let pooler = PgBouncer::new(PoolMode::Transaction).in_front_of(server).await.unwrap();
+    let single =
+        format!("{}{}connections=1", server.url(), if server.url().contains('?') { '&' } else { '?' });
+    for (url, millis) in [(server.url(), 5), (single, 1_000), (pooler.url(), 1_000)] {
+        assert_eq!(open(&url).await.capabilities().wake_up.as_millis(), millis, "{url}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     place::{Place, State},
-    roster::Roster,
+    roster::{Roster, TURN},
 };
 use leasehold_core::{
     AttemptId, Candidacy, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, campaign::Obstacle,
@@ -14,8 +14,6 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 const FRESH: Duration = Duration::from_millis(50);
 /// An older reading is renewed beside a turn, so that the next turn need not wait for it.
 const AGING: Duration = Duration::from_millis(25);
-/// The least time that a node has to take its turn before it is passed.
-const TURN: Duration = Duration::from_millis(100);
 /// The requests that a turn may need: to learn of the release, to read the roster twice, and three for the lease.
 const REQUESTS_OF_A_TURN: u32 = 6;
 /// A turn that is missed doubles up to this. Only slow requests make it longer.
@@ -93,7 +91,7 @@ impl Arbiter {
             places: vec![Place::unknown(now); places],
             waiters: BTreeMap::new(),
             arrivals: 0,
-            roster: Roster::new(),
+            roster: Roster::new(stride.max(TURN)),
             read: None,
             reading: None,
             latency: Duration::ZERO,

@@ -5,6 +5,9 @@
 //!
 //! A queue whose waiters miss their turns adds an *extension*: an entry whose id says how long a turn it needs. So only the living get
 //! more time, and all nodes know of it. It has the lowest priority, so versions that do not know it do not wait for it.
+//!
+//! A queue that learns of releases late knows beforehand that it needs a long turn. Its waiters say so in their own ids, which
+//! counts as an extension.
 
 use leasehold_core::{AttemptId, Candidacy, Moment, ReplicaId};
 use std::{
@@ -12,6 +15,8 @@ use std::{
     time::Duration,
 };
 
+/// The least time that a node has to take its turn before it is passed.
+pub(super) const TURN: Duration = Duration::from_millis(100);
 /// More nodes than this before a waiter do not make it wait longer for a free lease.
 const MAX_NODES: usize = 32;
 
@@ -22,7 +27,7 @@ pub(super) fn id_under(parent: AttemptId, bytes: usize) -> AttemptId {
     AttemptId::from_bytes(id)
 }
 
-pub(super) const QUEUE_BYTES: usize = 4;
+const QUEUE_BYTES: usize = 4;
 pub(super) const WAITER_BYTES: usize = 8;
 
 fn queue_of(id: AttemptId) -> [u8; QUEUE_BYTES] {
@@ -44,12 +49,28 @@ fn extension_of(entry: &Candidacy) -> Option<Duration> {
     (entry.priority == LAST).then(|| Duration::from_millis(u16::from_be_bytes(*millis).into()))
 }
 
+/// In the id of a waiter that needs a long turn, this follows its own bytes. Then come the milliseconds.
+const LONG_TURN: [u8; 3] = *b"trn";
+
+fn long_turn_of(waiter: AttemptId) -> Option<Duration> {
+    let millis = waiter.as_bytes()[WAITER_BYTES..].strip_prefix(&LONG_TURN)?.first_chunk()?;
+    Some(Duration::from_millis(u16::from_be_bytes(*millis).into()))
+}
+
+/// The id with a mark and the milliseconds of a turn, from the byte `at` on.
+fn with_turn(id: AttemptId, at: usize, mark: &[u8], turn: Duration) -> AttemptId {
+    let millis = u16::try_from(turn.as_millis()).unwrap_or(u16::MAX).to_be_bytes();
+    let mut id = *id.as_bytes();
+    id[at..].iter_mut().zip(mark.iter().chain(&millis)).for_each(|(to, byte)| *to = *byte);
+    AttemptId::from_bytes(id)
+}
+
 /// The waiters of other nodes that come first.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ahead {
     pub(super) waiters: usize,
     pub(super) nodes: u32,
-    /// The longest turn that one of these nodes has asked for.
+    /// The longest turn that one of these nodes has asked for, if that is more than all get.
     pub(super) extension: Duration,
 }
 
@@ -69,7 +90,9 @@ struct Entry {
 #[derive(Debug)]
 pub(super) struct Roster {
     /// The ids of this queue's waiters begin like this one.
-    pub(super) id: AttemptId,
+    id: AttemptId,
+    /// The turn that this queue needs, and gives to every other.
+    turn: Duration,
     entries: VecDeque<Entry>,
     listed: HashSet<AttemptId>,
     /// Waiters that were served, and until when a reading may still show them.
@@ -84,10 +107,11 @@ pub(super) struct Roster {
 }
 
 impl Roster {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(turn: Duration) -> Self {
         let (entries, listed, served) = Default::default();
         Self {
             id: AttemptId::random(),
+            turn,
             entries,
             listed,
             served,
@@ -98,15 +122,15 @@ impl Roster {
         }
     }
 
+    /// A new id for a waiter of this queue.
+    pub(super) fn waiter_id(&self) -> AttemptId {
+        let id = id_under(self.id, QUEUE_BYTES);
+        if self.turn > TURN { with_turn(id, WAITER_BYTES, &LONG_TURN, self.turn) } else { id }
+    }
+
     /// A new id for an extension of this queue.
     pub(super) fn extension_id(&self, turn: Duration) -> AttemptId {
-        let millis = u16::try_from(turn.as_millis()).unwrap_or(u16::MAX).to_be_bytes();
-        let mut id = *id_under(self.id, QUEUE_BYTES).as_bytes();
-        id[QUEUE_BYTES..]
-            .iter_mut()
-            .zip(EXTENSION.into_iter().chain(millis))
-            .for_each(|(to, byte)| *to = byte);
-        AttemptId::from_bytes(id)
+        with_turn(id_under(self.id, QUEUE_BYTES), QUEUE_BYTES, &EXTENSION, turn)
     }
 
     fn is_ours(&self, id: AttemptId) -> bool {
@@ -124,7 +148,9 @@ impl Roster {
         // The latest of a queue counts.
         let extension = |entry: &Candidacy| Some((queue_of(entry.id), (extension_of(entry)?, entry.id)));
         let extensions: HashMap<_, _> = entries.iter().filter_map(extension).collect();
-        self.extension = extensions.values().map(|(turn, _)| *turn).max().unwrap_or_default();
+        let long_turns = entries.iter().filter_map(|entry| long_turn_of(entry.id));
+        self.extension =
+            extensions.values().map(|(turn, _)| *turn).chain(long_turns).max().unwrap_or_default();
         entries.retain(|entry| match self.is_ours(entry.id) {
             true => waits.contains(&entry.id),
             false => !self.served.contains_key(&waiter_of(entry.id)) && extension_of(entry).is_none(),
@@ -135,6 +161,7 @@ impl Roster {
         self.readings += 1;
         for candidacy in entries {
             let extension = extensions.get(&queue_of(candidacy.id)).copied();
+            let extension = extension.or_else(|| Some((long_turn_of(candidacy.id)?, candidacy.id)));
             // A new extension shows that the waiter lives, so it is no longer ignored.
             let known = known.remove(&candidacy.id).filter(|entry| entry.extension == extension);
             self.entries.push_back(match known {
@@ -166,7 +193,8 @@ impl Roster {
             if nodes.len() < MAX_NODES && !nodes.contains(&queue_of(id)) {
                 nodes.push(queue_of(id));
             }
-            extension = entry.extension.map_or(extension, |(turn, _)| turn.max(extension));
+            let longer = entry.extension.filter(|(turn, _)| *turn > self.turn);
+            extension = longer.map_or(extension, |(turn, _)| turn.max(extension));
             if entry.ignored.is_none() {
                 ahead = Ahead { waiters: ahead.waiters + 1, nodes: nodes.len() as u32, extension };
                 if nodes.len() == MAX_NODES && ahead.waiters >= enough {

@@ -29,6 +29,8 @@ pub(super) struct Metered {
     /// Set if all requests cost the same.
     slow: Option<(Duration, Limits)>,
     has_digests: bool,
+    /// Set if its subscriptions get no events.
+    polling: Option<Capabilities>,
 }
 
 /// The number of entries, by verb and collection, such as `get lease`; and of the topics under `subscribe`.
@@ -62,6 +64,7 @@ impl Metered {
             busy_until: None,
             slow: None,
             has_digests: true,
+            polling: None,
         }
     }
 
@@ -80,6 +83,13 @@ impl Metered {
     /// Neither stores nor finds digests. So its replica publishes none and watches all shards, as releases up to 0.1.3 do.
     pub(super) fn without_digests(self) -> Self {
         Self { has_digests: false, ..self }
+    }
+
+    /// Finds changes only by reading once a second, as PostgreSQL does behind a pooler.
+    pub(super) fn polling(self) -> Self {
+        let mut capabilities = self.driver.capabilities().clone();
+        capabilities.wake_up = 1_000 * MS;
+        Self { polling: Some(capabilities), ..self }
     }
 
     fn hides(&self, group: &str) -> bool {
@@ -119,7 +129,7 @@ impl Driver for Metered {
     }
 
     fn capabilities(&self) -> &Capabilities {
-        self.driver.capabilities()
+        self.polling.as_ref().unwrap_or_else(|| self.driver.capabilities())
     }
 
     fn time(&self) -> Option<u64> {
@@ -157,7 +167,8 @@ impl Driver for Metered {
     }
 
     async fn subscribe(&self) -> Result<MeteredSubscription, DriverError> {
-        Ok(MeteredSubscription(self.driver.subscribe().await?, self.counts.clone()))
+        let events = if self.polling.is_some() { None } else { Some(self.driver.subscribe().await?) };
+        Ok(MeteredSubscription { events, counts: self.counts.clone(), is_checked: false })
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
@@ -165,19 +176,33 @@ impl Driver for Metered {
     }
 }
 
-pub(super) struct MeteredSubscription(MemorySubscription, Counter);
+pub(super) struct MeteredSubscription {
+    events: Option<MemorySubscription>,
+    counts: Counter,
+    is_checked: bool,
+}
 
 impl Subscription for MeteredSubscription {
     async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
-        add.iter().for_each(|_| self.1.add("subscribe".into()));
-        self.0.update(add, remove).await
+        add.iter().for_each(|_| self.counts.add("subscribe".into()));
+        let Some(events) = &mut self.events else { return Ok(()) };
+        events.update(add, remove).await
     }
 
     async fn next(&mut self) -> Result<Event, DriverError> {
-        let event = self.0.next().await?;
+        let event = match &mut self.events {
+            Some(events) => events.next().await?,
+            None if std::mem::take(&mut self.is_checked) => Event::Missed,
+            None => std::future::pending().await,
+        };
         if let Event::Changed(key, _) = &event {
-            self.1.entry("hear", key.collection);
+            self.counts.entry("hear", key.collection);
         }
         Ok(event)
+    }
+
+    async fn check(&mut self) -> Result<(), DriverError> {
+        self.is_checked = true;
+        Ok(())
     }
 }

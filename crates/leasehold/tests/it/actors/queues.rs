@@ -1,6 +1,9 @@
 //! Callers that wait for a lease or a semaphore: their order, idle time and requests.
 
-use super::stage::{MS, SECOND, Stage, TTL, leads, name_of, until};
+use super::{
+    metered::Metered,
+    stage::{MS, SECOND, Stage, TTL, leads, name_of, until},
+};
 use leasehold::{
     ConfigError, HoldError, Node,
     store::{
@@ -192,7 +195,11 @@ async fn nodes_that_wait_for_dead_waiters_at_different_times_do_not_pass_each_ot
 
 /// Keeps the lease, or each place, busy with two callers of a node that no fault touches.
 async fn keep_busy(stage: &Stage, journal: &Journal, places: u32, takes: Duration) -> JoinSet<()> {
-    let (near, mut callers) = (stage.sound("near").await, JoinSet::new());
+    keep_busy_on(&stage.sound("near").await, journal, places, takes).await
+}
+
+async fn keep_busy_on(near: &Node, journal: &Journal, places: u32, takes: Duration) -> JoinSet<()> {
+    let mut callers = JoinSet::new();
     for _ in 0..2 * places {
         let (journal, near) = (journal.clone(), near.clone());
         callers.spawn(async move { while journal.call(&near, places, 0, takes).await.is_ok() {} });
@@ -219,6 +226,31 @@ async fn a_distant_waiter_gets_its_turn_beside_a_busy_node() {
             let left = stage.memory.candidates(&roster).await.unwrap();
             assert!(left.iter().all(|entry| entry.replica.as_str() == "near"), "I11");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_that_polls_is_not_passed_by_later_callers() {
+    for (others_poll, places) in [(false, 1), (true, 1), (false, 3), (true, 3)] {
+        let (stage, journal) = (Stage::new(), Journal::default());
+        let polling = async |id: &str| {
+            let node = Node::builder(Metered::new(&stage).polling().store());
+            node.replica(id).clock(stage.clock.clone()).start().await.unwrap()
+        };
+        let busy = if others_poll { polling("busy").await } else { stage.sound("busy").await };
+        let _callers = keep_busy_on(&busy, &journal, places, 45 * MS).await;
+        sleep(SECOND).await;
+        let (waiter, before, begun) = (polling("waiter").await, journal.order().len(), Instant::now());
+        journal.call(&waiter, places, 1, MS).await.unwrap();
+        let ahead = journal.order()[before..].iter().position(|who| *who == 1).unwrap();
+        let case = format!(
+            "{ahead} came first in {:?}; {places} places, others poll: {others_poll}",
+            begun.elapsed()
+        );
+        assert!(begun.elapsed() <= 1_100 * MS, "not at its first poll: {case}");
+        // One caller waited before it, and one may come while the busy node relies on its last reading. A semaphore keeps only
+        // one place free for it.
+        assert!(ahead <= 2 || places > 1, "{case}");
     }
 }
 
