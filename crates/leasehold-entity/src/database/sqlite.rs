@@ -14,7 +14,7 @@ use crate::{StorageError, lock};
 use bytes::Bytes;
 use leasehold::{
     shards::Layout,
-    store::{SystemWallClock, TestWallClock, WallClock},
+    store::{BootClock, Clock, SystemWallClock, TestWallClock, WallClock},
 };
 use leasehold_sqlite::{Config, SqliteStore};
 use rusqlite::{
@@ -161,17 +161,28 @@ fn open_file(path: &Path) -> rusqlite::Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     #[allow(unused_mut, reason = "it depends on the version of rusqlite")]
     let mut connection = Connection::open_with_flags(path, flags)?;
-    connection.busy_handler(Some(|tries| {
-        std::thread::sleep(Duration::from_millis(1));
-        tries < TRIES
-    }))?;
+    connection.busy_handler(Some(wait_for_lock))?;
     Ok(connection)
+}
+
+/// Pauses, and returns whether to try again.
+fn wait_for_lock(tries: i32) -> bool {
+    std::thread::sleep(Duration::from_millis(1));
+    tries < TRIES
 }
 
 fn connect(path: &Path, pragmas: &str) -> rusqlite::Result<Shared> {
     let connection = open_file(path)?;
     // fullfsync: on macOS, an ordinary fsync does not reach the disk.
-    connection.execute_batch(&format!("{pragmas} PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;"))?;
+    let pragmas = format!("{pragmas} PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;");
+    let since = BootClock.now();
+    // A switch of the journal mode reads before it writes, so SQLite does not call the busy handler for another writer.
+    while let Err(error) = connection.execute_batch(&pragmas) {
+        let waited = i32::try_from(BootClock.now().since(since).as_millis()).unwrap_or(TRIES);
+        if error.sqlite_error_code() != Some(ErrorCode::DatabaseBusy) || !wait_for_lock(waited) {
+            return Err(error);
+        }
+    }
     Ok(Arc::new(Mutex::new(connection)))
 }
 

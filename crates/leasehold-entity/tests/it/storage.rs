@@ -199,3 +199,18 @@ async fn a_group_serves_only_one_kind() {
     let error = host.serve(&network(&node).await, group(&node, "carts", 2)).await.unwrap_err().to_string();
     assert!(error.contains("serve the kind `cart`"), "{error}");
 }
+
+/// SQLite does not call the busy handler when it switches a file to a write-ahead log.
+#[tokio::test]
+async fn a_file_of_the_application_is_opened_when_its_writer_is_done() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("app.db");
+    let writer = rusqlite::Connection::open(&path).unwrap();
+    writer.execute_batch("CREATE TABLE own (x); BEGIN IMMEDIATE").unwrap();
+    let url = format!("sqlite:{}", path.display());
+    let mut connecting = std::pin::pin!(Storage::connect(&url));
+    tokio::time::timeout(Duration::from_millis(300), &mut connecting).await.expect_err("it waits");
+    writer.busy_timeout(MINUTE).unwrap();
+    writer.execute_batch("COMMIT").unwrap();
+    connecting.await.unwrap();
+}
