@@ -25,7 +25,7 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, Finding, Moment, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Driver, DriverError, Found, Key, Listed, Liveness, Pages, Selection, Swap,
-        Swapped, Write, link::Limits, pages_by_keys,
+        Swapped, Write, link::Limits, pages_by_keys, renewal_patience,
     },
     format,
 };
@@ -149,6 +149,27 @@ impl RedisDriver {
         if self.client.is_one_server() { MAX_ENTRIES_PER_SCRIPT } else { 1 }
     }
 
+    /// Whether a probe must first show that these entries can share a request. Those of one lease are too few to pay for one, and
+    /// go one by one, unless an earlier connection was probed.
+    fn needs_probe<'a>(&self, keys: impl IntoIterator<Item = &'a Key>) -> bool {
+        let mut keys = keys.into_iter();
+        keys.next()
+            .is_some_and(|first| keys.any(|key| key.group != first.group || self.client.is_one_server()))
+    }
+
+    async fn probe_for(&self, keys: &[Key]) -> Result<(), DriverError> {
+        if self.needs_probe(keys) { self.client.probe_shards(None).await } else { Ok(()) }
+    }
+
+    /// Whether the answer for one of so many entries is a refusal that may concern only other keys of its script. The server has
+    /// just shown that it has slots, or the user lacks the right to one of the keys.
+    fn may_succeed_alone<T>(&self, answer: &Result<T, DriverError>, entries: usize, had_slots: bool) -> bool {
+        answer.as_ref().is_err_and(|error| {
+            let may_be_shared = entries > 1 && *error.kind() == StoreErrorKind::Denied;
+            !error.is_unknown() && (may_be_shared || had_slots != self.client.has_slots())
+        })
+    }
+
     async fn get_all(&self, keys: &[Key]) -> Vec<Found> {
         let (strings, fields): (Vec<_>, Vec<_>) =
             keys.iter().cloned().partition(|key| key.collection.is_permanent());
@@ -252,6 +273,7 @@ impl RedisDriver {
     }
 
     async fn hashes(&self, groups: &[Key]) -> Result<Listed, DriverError> {
+        self.probe_for(groups).await?;
         loop {
             let portion = self.entries_per_request();
             let read = join_all(groups.chunks(portion).map(|groups| self.fields(groups))).await;
@@ -298,6 +320,7 @@ impl RedisDriver {
     }
 
     async fn all_keys(&self, collection: Collection) -> Result<Vec<Key>, DriverError> {
+        self.client.probe_shards(None).await?;
         let names = self.client.names();
         if let Some(index) = names.index(collection).filter(|_| !self.client.is_sharded()) {
             match self.keys_from_index(collection, &index).await {
@@ -426,12 +449,26 @@ impl Driver for RedisDriver {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
+        if let Err(error) = self.probe_for(keys).await {
+            return vec![Err(error); keys.len()];
+        }
         let had_slots = self.client.has_slots();
         let found = self.get_all(keys).await;
-        if had_slots == self.client.has_slots() { found } else { self.get_all(keys).await }
+        if !found.iter().any(|found| self.may_succeed_alone(found, keys.len(), had_slots)) {
+            return found;
+        }
+        let again = keys.chunks(1).zip(found).map(async |(key, found)| {
+            if self.may_succeed_alone(&found, keys.len(), had_slots) {
+                self.get_all(key).await
+            } else {
+                vec![found]
+            }
+        });
+        join_all(again).await.into_iter().flatten().collect()
     }
 
     async fn used_until(&self, keys: &[Key]) -> Result<Vec<Option<u64>>, DriverError> {
+        self.probe_for(keys).await?;
         let found =
             join_all(keys.chunks(self.entries_per_request()).map(|keys| self.get_strings(keys))).await;
         found.into_iter().flatten().map(|found| Ok(found?.map(|stored| stored.until))).collect()
@@ -456,15 +493,24 @@ impl Driver for RedisDriver {
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        let renewals = || swaps.iter().filter(|swap| Kind::of(swap) == Kind::Extension);
+        let patience = renewals().filter_map(|swap| swap.ttl).min().map(renewal_patience);
+        if self.needs_probe(renewals().map(|swap| &swap.key))
+            && let Err(error) = self.client.probe_shards(patience).await
+        {
+            return vec![Err(error); swaps.len()];
+        }
         let had_slots = self.client.has_slots();
         let answers = self.swap_all(swaps).await;
-        if had_slots == self.client.has_slots() {
+        if !answers.iter().any(|answer| self.may_succeed_alone(answer, swaps.len(), had_slots)) {
             return answers;
         }
-        // The server has just shown that it has slots. What it refused is sent again, slot by slot.
-        let again = swaps.chunks(1).zip(answers).map(async |(swap, answer)| match answer {
-            Err(error) if !error.is_unknown() => self.swap_all(swap).await,
-            answer => vec![answer],
+        let again = swaps.chunks(1).zip(answers).map(async |(swap, answer)| {
+            if self.may_succeed_alone(&answer, swaps.len(), had_slots) {
+                self.swap_all(swap).await
+            } else {
+                vec![answer]
+            }
         });
         join_all(again).await.into_iter().flatten().collect()
     }
@@ -485,6 +531,7 @@ impl Driver for RedisDriver {
         groups: &[&str],
     ) -> Result<Option<Listed>, DriverError> {
         let keys: Vec<_> = groups.iter().map(|group| Key::new(collection, group, "")).collect();
+        self.probe_for(&keys).await?;
         if self.are_missing(&keys).await { Ok(Some(Vec::new())) } else { self.hashes(&keys).await.map(Some) }
     }
 
