@@ -2,7 +2,7 @@
 
 use crate::{
     aim::Moment,
-    faults::{Fault, Host, Kind, Origin, name},
+    faults::{Fault, Host, Kind, name},
     log::LOG,
     round::{self, Repertoire},
     world::{Machine, Main, Status, World},
@@ -170,18 +170,19 @@ impl Cluster {
     }
 
     /// Stops all tasks of a replica, as SIGSTOP does, and returns when they go on. To act meanwhile, use `tokio::join!`. If you drop the
-    /// future, the pause lasts until you [restart](Self::restart) the replica, or [heal](Self::heal) the cluster.
+    /// future, the pause lasts until you [restart](Self::restart) the replica, or [heal](Self::heal) the cluster. Of pauses that overlap,
+    /// the last to end counts. A replica that is down has nothing to pause.
     ///
     /// # Panics
     /// If there is no such replica.
     pub async fn pause(&self, replica: impl AsRef<str>, length: Duration) {
-        let pause = Fault { host: Some(self.host(replica.as_ref())), kind: Kind::Pause };
-        self.world.begin(Origin::Script, pause, None);
+        let pause = self.world.begin_scripted(self.host(replica.as_ref()), Kind::Pause);
         sleep(length).await;
-        self.world.end(|origin, fault| origin == Origin::Script && fault == pause);
+        self.world.end(|origin, _| origin == pause);
     }
 
-    /// [Stops](Self::stop) a replica if it runs, starts it again, and waits until its `main` has returned.
+    /// [Stops](Self::stop) a replica if it runs, starts it again, and waits until its `main` has returned. If you drop the
+    /// future during the stop, the replica stays down.
     ///
     /// # Panics
     /// If there is no such replica, or if its `main` has not succeeded after two simulated minutes without a fault.
@@ -215,12 +216,12 @@ impl Cluster {
         if let Some(main) = main {
             self.world.machines.borrow_mut()[usize::from(host) - 1].main = main;
         }
-        self.world.end(|origin, fault| origin == Origin::Script && fault.host == Some(host));
+        self.world.end(|origin, fault| origin.is_script() && fault.host == Some(host));
         self.until_up(host).await;
     }
 
     async fn take_down(&self, host: Host, kind: Kind) {
-        self.world.begin(Origin::Script, Fault { host: Some(host), kind }, None);
+        self.world.begin_scripted(host, kind);
         self.world.until(host, Status::Down).await;
     }
 
@@ -236,7 +237,7 @@ impl Cluster {
 
     /// A round has random numbers of its own, so it is the same however the one before it went.
     fn begin_round(&self) -> StdRng {
-        self.world.end(|origin, _| origin != Origin::Script);
+        self.world.end(|origin, _| !origin.is_script());
         assert!(self.world.replicas() > 0, "faults need a replica: call `Cluster::start` first");
         StdRng::seed_from_u64(self.rng.borrow_mut().random())
     }

@@ -126,8 +126,14 @@ impl Kind {
 pub(crate) enum Origin {
     /// With its number in the plan of the run.
     Seed(u32),
-    /// A new round does not end it.
-    Script,
+    /// With a number that tells it from an equal one. A new round does not end it.
+    Script(u32),
+}
+
+impl Origin {
+    pub(crate) const fn is_script(self) -> bool {
+        matches!(self, Self::Script(_))
+    }
 }
 
 /// The faults that are in force.

@@ -62,6 +62,9 @@ pub(crate) fn search(
                 // Unless a run repeats, it proves nothing that it passes without a fault.
                 let shrinks = goal == Goal::SmallFailure && launcher.is_some() && chosen.is_none();
                 let struck = outcome.struck.len();
+                if shrinks {
+                    announce(&trial, &outcome);
+                }
                 let (trial, outcome) = if shrinks { shrink(trial, outcome, run) } else { (trial, outcome) };
                 findings.failure = Some(report(&trial, &outcome, struck));
                 break;
@@ -103,6 +106,17 @@ fn run_until_failure(
     let mut outcomes = std::mem::take(&mut *lock(&outcomes));
     outcomes.sort_by_key(|(trial, _)| trial.seed);
     outcomes
+}
+
+/// Shrinking can outlast a time limit of CI. This is not printed with `eprintln!`, which the test harness would hold back.
+fn announce(trial: &Trial, outcome: &Outcome) {
+    let (test, failure) = (thread::current(), outcome.failure.as_deref().unwrap_or_default());
+    let notice = format!(
+        "{}: seed {} has failed, and is now run with fewer faults. {SEED_VARIABLE}={trial} runs it as it is.\n{failure}\n",
+        test.name().unwrap_or("a test"),
+        trial.seed
+    );
+    let _ = std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes());
 }
 
 /// Leaves out all faults, then halves, quarters and so on, and keeps each change after which it fails in the same way.

@@ -79,6 +79,7 @@ pub(crate) struct World {
     pub(crate) struck: RefCell<BTreeSet<u32>>,
     pub(crate) aim: RefCell<Aim>,
     planned: Cell<u32>,
+    scripted: Cell<u32>,
     /// Ends the turn of the running process, so that a fault strikes at once.
     interrupt: Notify,
     /// Tells of each fault that begins or ends.
@@ -135,6 +136,7 @@ impl World {
             struck: RefCell::default(),
             aim: RefCell::default(),
             planned: Cell::new(0),
+            scripted: Cell::new(0),
             interrupt: Notify::new(),
             changes: watch::Sender::default(),
             has_aborted: Cell::new(false),
@@ -165,6 +167,12 @@ impl World {
         Origin::Seed(self.planned.replace(self.planned.get() + 1))
     }
 
+    pub(crate) fn begin_scripted(&self, host: Host, kind: Kind) -> Origin {
+        let origin = Origin::Script(self.scripted.replace(self.scripted.get() + 1));
+        self.begin(origin, Fault { host: Some(host), kind }, None);
+        origin
+    }
+
     /// Returns false if the trial leaves this fault out.
     pub(crate) fn begin(&self, origin: Origin, fault: Fault, moment: Option<Moment>) -> bool {
         if let Origin::Seed(number) = origin {
@@ -177,8 +185,10 @@ impl World {
         LOG.with_borrow_mut(|log| {
             log.reach(&fault.kind.name());
             moment.into_iter().for_each(|moment| log.reach(moment.name()));
+            let number =
+                if let Origin::Seed(number) = origin { format!(" (fault {number})") } else { String::new() };
             log.note(&format!(
-                "+ {fault}{}",
+                "+ {fault}{}{number}",
                 moment.map(|moment| format!(", {}", moment.name())).unwrap_or_default()
             ));
         });
@@ -207,9 +217,7 @@ impl World {
     }
 
     pub(crate) fn is_scripted(&self, host: Host) -> bool {
-        lock(&self.active().0)
-            .iter()
-            .any(|(origin, fault)| *origin == Origin::Script && fault.host == Some(host))
+        lock(&self.active().0).iter().any(|(origin, fault)| origin.is_script() && fault.host == Some(host))
     }
 
     /// Ends the running process. Returns false if that is the client.

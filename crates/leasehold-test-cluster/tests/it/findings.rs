@@ -51,6 +51,7 @@ fn a_failure_is_shrunk_to_the_fault_that_it_needs_and_has_the_log_of_the_user() 
     let mut alone = Command::new(std::env::current_exe().unwrap());
     alone.args(["--ignored", "--exact", "findings::role_of_forgetful_test"]).env("LEASEHOLD_SEED", trial);
     let again = String::from_utf8(alone.output().unwrap().stdout).unwrap();
+    assert!(again.contains(&format!("(fault {})", trial.split_once(':').unwrap().1)), "{again}");
     assert!(again.contains("something was forgotten") && faults(&again) == faults(&report), "{again}");
 }
 

@@ -147,3 +147,18 @@ fn a_mistake_in_a_script_is_named() {
         assert!(report.contains(cause), "{cause}: {report}");
     }
 }
+
+#[test]
+fn a_short_pause_does_not_end_a_longer_one() {
+    run(0..1, async |cluster| {
+        cluster.start(1, version(1)).await;
+        call!(counter(cluster), Msg::Add)?;
+        let meanwhile = async {
+            cluster.pause("r1", SECOND).await;
+            call!(counter(cluster).timeout(3 * SECOND), Msg::Add)
+        };
+        let ((), answer) = tokio::join!(cluster.pause("r1", 20 * SECOND), meanwhile);
+        assert!(answer.is_err(), "{answer:?}");
+        Ok(())
+    });
+}
