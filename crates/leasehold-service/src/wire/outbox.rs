@@ -280,9 +280,14 @@ impl State {
 
     fn next(&self) -> Option<Key> {
         let smallest = self.by_size.as_ref().filter(|_| self.lead_of_smallest <= 0).and_then(BTreeSet::first);
+        // Of the late ones, the newest has the most time. It gives way to newer ones, but not to the rest of an older, larger one.
+        let late = self.late.last_key_value();
+        let passes = |(key, late): &(&Key, &Transfer)| {
+            smallest.is_some_and(|(bytes, _)| late.rest.len() < *bytes)
+                && self.line.keys().next_back() < Some(*key)
+        };
         let in_line = smallest.map(|(_, key)| key).or_else(|| self.line.keys().next());
-        // Of the late ones, the newest has the most time.
-        in_line.or_else(|| self.late.keys().next_back()).copied()
+        late.filter(passes).map(|(key, _)| key).or(in_line).or(late.map(|(key, _)| key)).copied()
     }
 
     /// The lane that may send now.

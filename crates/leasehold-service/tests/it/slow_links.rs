@@ -194,6 +194,19 @@ async fn a_message_that_takes_most_of_a_long_timeout_arrives() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_small_reply_that_is_late_does_not_wait_for_an_older_large_one() {
+    let (cluster, link) = (Cluster::new(), Link::new(Some(20_000), ROUND_TRIP));
+    let _leader = link.leader(&cluster, |network| network).await;
+    let jobs = link.caller(&cluster).await;
+    let (large, small) = tokio::join!(
+        Work::Replies.run(jobs.timeout(2 * MINUTE), 900_000),
+        load(100, 370, |_| Work::Replies.run(jobs.timeout(5 * SECOND), 1))
+    );
+    assert_eq!(large, Ok(()));
+    assert!(small.iter().all(|(end, _)| end.is_ok()), "{small:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn events_that_take_minutes_do_not_break_the_connection() {
     let (cluster, link) = (Cluster::new(), Link::new(Some(2000), ROUND_TRIP));
     let leader = link.leader(&cluster, |network| network).await;
