@@ -43,6 +43,9 @@ impl Storage {
     /// Like [`connect`](Self::connect), but first creates the tables that are missing. Any number of processes may do so at
     /// once, also beside running replicas. On PostgreSQL, the role must own the schema, or have the right to create it.
     ///
+    /// It also upgrades the tables of an earlier release. If this role may not, or a backup is using them, it logs a warning and
+    /// succeeds, because replicas work without the upgrade. `leasehold doctor --migrate` fails in that case.
+    ///
     /// # Errors
     /// Like [`connect`](Self::connect).
     pub async fn install(url: &str) -> Result<Self, StorageError> {

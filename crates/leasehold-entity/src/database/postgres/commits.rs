@@ -125,7 +125,7 @@ impl Postgres {
 /// One list of all parts: the position of the part, the key, and the value.
 fn rows<'a, T: 'a>(
     parts: &'a [Part],
-    list: fn(&'a Part) -> &'a [(Arc<str>, T)],
+    list: impl Fn(&'a Part) -> &'a [(Arc<str>, T)],
 ) -> impl Iterator<Item = (i64, &'a str, &'a T)> {
     (1..).zip(parts).flat_map(move |(position, part)| {
         list(part).iter().map(move |(key, value)| (position, &**key, value))
