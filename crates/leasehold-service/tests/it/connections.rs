@@ -13,7 +13,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use leasehold::{Node, Stopped};
-use leasehold_service::{CallError, Network, Proxy, Reason, Transport, call};
+use leasehold_service::{CallError, Network, Proxy, Transport, call};
 use leasehold_testkit::{
     faults::Direction,
     steps::{TTL, eventually, within},
@@ -256,48 +256,6 @@ async fn a_request_that_takes_a_minute_arrives_with_a_minute_less_to_its_deadlin
     skip(80).await;
     let left = within(upload).await.unwrap().unwrap().time_left.unwrap();
     assert!((8 * MINUTE..9 * MINUTE + 5 * SECOND).contains(&left), "{left:?}");
-}
-
-#[tokio::test]
-async fn a_saturated_link_carries_the_requests_that_it_can_and_refuses_the_others() {
-    let cluster = Cluster::new();
-    let (_node, _desk, _port, jobs) = uplink(&cluster, SECOND / 4).await;
-    let jobs = jobs.timeout(30 * SECOND);
-    let uploads = [(); 12].map(|()| upload(&jobs, 270_000));
-    skip(30).await;
-    let results: Vec<_> = within(join_all(uploads)).await.into_iter().map(Result::unwrap).collect();
-    let count = |wanted| results.iter().filter(|result| **result == wanted).count();
-    let (done, refused) = (count(Ok(270_000)), count(Err(CallError::NotDelivered(Reason::Overloaded))));
-    assert!(done >= 4 && done + refused == 12, "{results:?}");
-}
-
-#[tokio::test]
-async fn a_cancelled_request_keeps_its_room_until_its_bytes_have_left_the_link() {
-    let cluster = Cluster::new();
-    let (_node, _desk, _port, jobs) = uplink(&cluster, SECOND / 4).await;
-    let cancelled = [(); 4].map(|()| upload(&jobs, 270_000));
-    skip(1).await;
-    cancelled.iter().for_each(JoinHandle::abort);
-    let jobs = jobs.timeout(2 * SECOND);
-    for wanted in [Err(CallError::NotDelivered(Reason::Timeout)), Ok(20_000)] {
-        let next = upload(&jobs, 20_000);
-        skip(30).await;
-        assert_eq!(within(next).await.unwrap(), wanted);
-    }
-}
-
-#[tokio::test]
-async fn a_link_that_stays_saturated_goes_on_carrying_requests() {
-    let cluster = Cluster::new();
-    let (_node, _desk, _port, jobs) = uplink(&cluster, SECOND / 4).await;
-    let (jobs, mut uploads) = (jobs.timeout(16 * SECOND), Vec::new());
-    for _ in 0..80 {
-        uploads.extend([(); 2].map(|()| upload(&jobs, 100_000)));
-        skip(1).await;
-    }
-    skip(16).await;
-    let results: Vec<_> = within(join_all(uploads)).await.into_iter().map(Result::unwrap).collect();
-    assert!(results[100..].iter().filter(|result| result.is_ok()).count() >= 3, "{results:?}");
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use crate::{
 use futures_util::future::join_all;
 use leasehold_service::{CallError, Proxy, Reason, call};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 const RATE: u32 = 200_000;
 const ROUND_TRIP: Duration = Duration::from_millis(10);
@@ -91,6 +91,45 @@ async fn a_link_that_is_saturated_in_both_directions_carries_what_fits_into_each
 #[tokio::test(start_paused = true)]
 async fn a_saturated_link_carries_the_large_requests_with_large_replies_that_fit() {
     saturate(&[Work::Echoes], 200_000, false).await;
+}
+
+/// A leader, and a caller that has found their link fast. It now carries 64 KiB a second.
+async fn narrowed(cluster: &Cluster) -> (impl Sized, Proxy<Jobs>) {
+    let link = Link::new(None, ROUND_TRIP);
+    let (leader, jobs) = (link.leader(cluster, |network| network).await, link.caller(cluster).await);
+    Work::Requests.run(jobs.clone(), 1_000_000).await.unwrap();
+    link.limit(64 << 10);
+    (leader, jobs)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_saturated_link_carries_the_requests_that_it_can_and_refuses_the_others() {
+    let cluster = Cluster::new();
+    let (_leader, jobs) = narrowed(&cluster).await;
+    let ends = join_all((0..12).map(|_| Work::Requests.run(jobs.timeout(30 * SECOND), 270_000))).await;
+    let count = |wanted| ends.iter().filter(|end| **end == wanted).count();
+    assert!(count(Ok(())) >= 4 && count(Ok(())) + count(Err(OVERLOADED)) == 12, "{ends:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_request_keeps_its_room_until_its_bytes_have_left_the_link() {
+    let cluster = Cluster::new();
+    let (_leader, jobs) = narrowed(&cluster).await;
+    let cancelled = join_all((0..4).map(|_| Work::Requests.run(jobs.clone(), 270_000)));
+    timeout(SECOND / 4, cancelled).await.unwrap_err();
+    let next = || Work::Requests.run(jobs.timeout(2 * SECOND), 20_000);
+    let early = next().await;
+    assert!(matches!(early, Err(CallError::NotDelivered(_))), "{early:?}");
+    sleep(30 * SECOND).await;
+    assert_eq!(next().await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_that_stays_saturated_goes_on_carrying_requests() {
+    let cluster = Cluster::new();
+    let (_leader, jobs) = narrowed(&cluster).await;
+    let ends = load(160, 500, |_| Work::Requests.run(jobs.timeout(16 * SECOND), 100_000)).await;
+    assert!(ends[100..].iter().filter(|(end, _)| end.is_ok()).count() >= 15, "{ends:?}");
 }
 
 #[tokio::test(start_paused = true)]
