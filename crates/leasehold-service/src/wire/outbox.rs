@@ -287,7 +287,7 @@ impl State {
                 && self.line.keys().next_back() < Some(*key)
         };
         let in_line = smallest.map(|(_, key)| key).or_else(|| self.line.keys().next());
-        late.filter(passes).map(|(key, _)| key).or(in_line).or(late.map(|(key, _)| key)).copied()
+        late.filter(passes).map(|(key, _)| key).or(in_line).or_else(|| late.map(|(key, _)| key)).copied()
     }
 
     /// The lane that may send now.
