@@ -394,8 +394,8 @@ impl Admin {
     /// Fails unless an installation has had its effect. PostgreSQL only warns if it leaves an upgrade out.
     pub async fn need_upgraded_tables(&self) -> Result<()> {
         self.need_messages()?;
-        let why = "still has the tables of an earlier release: this role does not own them, or a backup or an open transaction \
-            is using them. Run this again as their owner, when that has ended";
+        let why = "still has the tables of an earlier release: this role does not own them, a backup is running, or an open \
+            transaction has sent a message. Run this again as their owner, when that has ended";
         if self.is_outdated().await? {
             Err(Error::Unavailable(format!("{} {why}", self.address())))
         } else {
