@@ -37,7 +37,7 @@ pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random
 
 /// Whether the tables on PostgreSQL have all that this release installs. The replicas also work on those of earlier releases.
 const IS_CURRENT: &str = "to_regclass('@suspect') IS NOT NULL AND to_regclass('@lease_store') IS NOT NULL
-  AND to_regproc('@commit_call') IS NOT NULL
+  AND to_regproc('@due_tasks') IS NOT NULL AND to_regproc('@commit_call') IS NOT NULL
   AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('@owner') AND attname = 'era')
   AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('@message') AND tgname = 'advance_ids')";
 
