@@ -3,6 +3,7 @@
 //! | roster | `replica` | `priority` |
 //! |---|---|---|
 //! | `GROUP/members` | a member | its weight, negated in quarantine; or `i32::MIN` while the group has just started |
+//! | `quarantine~ID` | why the member whose entry has that id is in quarantine | 0 |
 //! | `GROUP/database` | the id of the database in which a member keeps its entities | 0 |
 //! | `GROUP/kind` | the kind of a member's entities | 0 |
 //! | `holdings~HASH` | a member of a large group, under the id of its entry in `GROUP/members` | the digest of its shards |
@@ -19,7 +20,7 @@ use crate::{client::handle::StoreHandle, context::Context, node::Node, observe::
 use leasehold_core::{
     AttemptId, Candidacy, LeaseName, NameError, ReplicaId, StoreError, name::MAX_NAME_BYTES,
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 
 /// The longest pause after an announcement that failed.
@@ -137,6 +138,44 @@ impl Complaint {
     pub(crate) async fn read(store: &StoreHandle, about: AttemptId) -> Result<Vec<Self>, StoreError> {
         let entries = store.candidates(&Self::roster(about)).await?.into_iter();
         Ok(entries.map(|entry| Self { by: entry.replica, reaches_others: entry.priority > 0 }).collect())
+    }
+}
+
+/// Tells operators why a member is in quarantine, until it is dropped.
+#[derive(Debug)]
+pub struct QuarantineCause {
+    pub(crate) text: Arc<str>,
+    _entry: Option<RosterEntry>,
+}
+
+impl QuarantineCause {
+    const TTL: Duration = Duration::from_mins(1);
+
+    fn roster(member: AttemptId) -> LeaseName {
+        LeaseName::new(format!("quarantine~{}", String::from(member))).expect("a short name")
+    }
+
+    pub(crate) fn announce(ctx: &Context, member: AttemptId, text: Arc<str>) -> Self {
+        let line = text.replace(char::is_control, " ");
+        let entry = ReplicaId::from_stored(line[..line.floor_char_boundary(MAX_NAME_BYTES)].trim()).ok().map(
+            |replica| {
+                let entry =
+                    Candidacy { name: Self::roster(member), replica, id: AttemptId::random(), priority: 0 };
+                let ttl = Self::TTL.max(ctx.store.capabilities().min_ttl);
+                RosterEntry::keep(
+                    ctx,
+                    entry,
+                    Duration::ZERO,
+                    Refresh { ttl, longest: ttl, times: 3, marker: None },
+                )
+            },
+        );
+        Self { text, _entry: entry }
+    }
+
+    /// The first 200 bytes of the cause. A member that has only just started has none, and nor has one of release 0.1.5.
+    pub async fn read(store: &StoreHandle, member: AttemptId) -> Result<Option<String>, StoreError> {
+        Ok(store.candidates(&Self::roster(member)).await?.pop().map(|entry| entry.replica.to_string()))
     }
 }
 

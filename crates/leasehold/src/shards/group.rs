@@ -18,13 +18,13 @@ use crate::{
     health::{Health, Ring, Witnesses},
     node::Node,
     observe::measurement::Measurement,
-    presence::Share,
+    presence::{QuarantineCause, Share},
     stopped::Stopped,
     support::{alarm::Alarm, supervision::ended_child},
 };
 use leasehold_core::{
-    LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind, Verb,
-    campaign::Defeat, timing::MAX_TTL,
+    AttemptId, LeaseName, LeaseRecord, NameSet, Predecessor, ReplicaId, Scope, StoreError, StoreErrorKind,
+    Verb, campaign::Defeat, timing::MAX_TTL,
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
@@ -106,6 +106,9 @@ pub(super) struct Group {
     due: BTreeMap<ReplicaId, VecDeque<LeaseName>>,
     moving: BTreeMap<LeaseName, ReplicaId>,
     quarantine: Quarantine,
+    /// The id of this replica's entry in the roster.
+    member: AttemptId,
+    cause: Option<QuarantineCause>,
     /// Set until this replica leaves.
     start: Option<Start>,
     /// Notified when the store may have lost the layout.
@@ -160,7 +163,7 @@ impl Actor for GroupActor {
         let GroupArgs { settings, view, reconciler, presence, marker, start, quarantine, watch, partitions } =
             *args;
         let (share, announced) = watch::channel(presence.share());
-        let mut sources = JoinSet::new();
+        let (member, mut sources) = (presence.id(), JoinSet::new());
         sources.spawn(presence.run(announced, me.clone()));
         sources.spawn(sources::follow_leases(watch, Scope::Live(settings.watched.clone()), me.clone()));
         let layout_doubt = Arc::new(Notify::new());
@@ -182,6 +185,8 @@ impl Actor for GroupActor {
             due: BTreeMap::new(),
             moving: BTreeMap::new(),
             quarantine,
+            member,
+            cause: None,
             start: Some(start),
             layout_doubt,
             share: Some(share),
@@ -421,6 +426,12 @@ impl Group {
         self.quarantine.on_members(is_shared, now);
         let is_new = has_better && now < *new_until && health.is_unproven();
         let share = Share::new(weight, !health.is_fit() || is_new || self.quarantine.is_on(now));
+        let cause =
+            health.refusal().or_else(|| self.quarantine.cause(now).map(Arc::from)).filter(|_| weight > 0);
+        if cause.as_ref() != self.cause.as_ref().map(|announced| &announced.text) {
+            self.cause =
+                cause.map(|text| QuarantineCause::announce(self.settings.node.context(), self.member, text));
+        }
         if let Some(announced) = &self.share {
             announced.send_if_modified(|announced| std::mem::replace(announced, share) != share);
         }

@@ -37,6 +37,14 @@ impl Quarantine {
         self.until.is_some_and(|until| now < until)
     }
 
+    pub(super) fn cause(&self, now: Instant) -> Option<&'static str> {
+        self.is_on(now).then_some(if self.strikes >= STRIKES {
+            "shards fail here that work on other replicas"
+        } else {
+            "it has crashed several times in a row"
+        })
+    }
+
     /// `is_shared` says that the other members are in quarantine too. They may be unfit, and this one is then the best.
     pub(super) fn on_members(&mut self, is_shared: bool, now: Instant) {
         self.shared_since = (is_shared && self.is_on(now)).then(|| self.shared_since.unwrap_or(now));
