@@ -1,10 +1,10 @@
-//! The last counts of the messages of entities.
+//! The last counts of the messages and tasks of entities.
 
 use leasehold::{
     LeaseName,
     store::{Clock, Moment, sync::lock},
 };
-use opentelemetry::KeyValue;
+use opentelemetry::{KeyValue, metrics::Meter};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
@@ -15,34 +15,57 @@ use std::{
 /// otherwise hide those of the others.
 const VALID: Duration = Duration::from_mins(5);
 
-/// The gauges of one group.
-#[derive(Debug)]
-pub(crate) struct Backlog {
-    pub(crate) labels: [KeyValue; 1],
-    pub(crate) waiting: u64,
-    pub(crate) dead: u64,
-    pub(crate) oldest: Duration,
-}
+/// The name, the unit and the description of a gauge.
+type Gauge = (&'static str, &'static str, &'static str);
 
+type Counts<const N: usize> = HashMap<LeaseName, (Moment, KeyValue, [f64; N])>;
+
+/// Gauges that are counted together, for each group.
 #[derive(Debug)]
-pub(crate) struct Backlogs {
+pub(crate) struct Backlogs<const N: usize> {
     clock: Arc<dyn Clock>,
-    counts: Mutex<HashMap<LeaseName, (Moment, Backlog)>>,
+    counts: Mutex<Counts<N>>,
 }
 
-impl Backlogs {
-    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, counts: Mutex::default() }
+impl<const N: usize> Backlogs<N> {
+    pub(crate) fn observe(meter: &Meter, clock: Arc<dyn Clock>, gauges: [Gauge; N]) -> Arc<Self> {
+        let backlogs = Arc::new(Self { clock, counts: Mutex::default() });
+        for (at, (name, unit, what)) in gauges.into_iter().enumerate() {
+            let backlogs = backlogs.clone();
+            let gauge = meter.f64_observable_gauge(name).with_unit(unit).with_description(what);
+            gauge
+                .with_callback(move |gauge| {
+                    let (now, counts) = (backlogs.clock.now(), lock(&backlogs.counts));
+                    for (_, label, values) in counts.values().filter(|(until, ..)| *until > now) {
+                        gauge.observe(values[at], std::slice::from_ref(label));
+                    }
+                })
+                .build();
+        }
+        backlogs
     }
 
-    pub(crate) fn set(&self, group: &LeaseName, backlog: Backlog) {
+    pub(crate) fn set(&self, group: &LeaseName, label: KeyValue, values: [f64; N]) {
         let until = self.clock.now().after(VALID);
-        lock(&self.counts).insert(group.clone(), (until, backlog));
-    }
-
-    /// Visits the counts that are still valid.
-    pub(crate) fn for_each(&self, visit: impl Fn(&Backlog)) {
-        let (now, counts) = (self.clock.now(), lock(&self.counts));
-        counts.values().filter(|(until, _)| *until > now).for_each(|(_, backlog)| visit(backlog));
+        lock(&self.counts).insert(group.clone(), (until, label, values));
     }
 }
+
+pub(crate) const MESSAGES: [Gauge; 3] = [
+    ("leasehold.entity.backlog", "", "The waiting messages of all shards."),
+    ("leasehold.entity.dead_letters", "", "The dead letters of all shards."),
+    ("leasehold.entity.backlog.age", "s", "The wait of the oldest message, due timer or result."),
+];
+
+pub(crate) const TASKS: [Gauge; 4] = [
+    ("leasehold.entity.tasks.running", "", "The tasks that run on this replica."),
+    ("leasehold.entity.tasks.slow", "", "The running tasks that have used more than half of their timeout."),
+    ("leasehold.entity.tasks.waiting", "", "The due tasks of this replica's shards that do not run."),
+    ("leasehold.entity.tasks.waiting.age", "s", "The wait of the oldest of these."),
+];
+
+pub(crate) const UNSERVED: [Gauge; 1] = [(
+    "leasehold.entity.unserved.age",
+    "s",
+    "The wait of due work of a kind that this replica does not serve.",
+)];

@@ -7,7 +7,7 @@ mod listeners;
 pub(crate) use listeners::Listener;
 
 use crate::{
-    backlogs::{Backlog, Backlogs},
+    backlogs::{self, Backlogs},
     groups::{Counts, Groups},
     positions::Positions,
     schedules::{ScheduleGauges, Schedules},
@@ -63,7 +63,10 @@ pub(crate) struct Catalogue {
     pub(crate) entity_delivery_delay: Histogram<f64>,
     pub(crate) entity_task_duration: Histogram<f64>,
     pub(crate) entity_retries: Counter<u64>,
-    pub(crate) backlogs: Arc<Backlogs>,
+    pub(crate) entity_disk_full: Counter<u64>,
+    pub(crate) backlogs: Arc<Backlogs<3>>,
+    pub(crate) tasks: Arc<Backlogs<4>>,
+    pub(crate) unserved: Arc<Backlogs<1>>,
     pub(crate) slot_runs: Counter<u64>,
     pub(crate) schedules: Schedules,
     pub(crate) groups: Groups,
@@ -171,7 +174,14 @@ impl Catalogue {
                 "{retry}",
                 "Further attempts of alarms, messages, timers, tasks and results.",
             ),
-            backlogs: observe_backlogs(meter, clock),
+            entity_disk_full: count(
+                "leasehold.entity.disk_full",
+                "{commit}",
+                "Commits that the database has refused, because its disk is full.",
+            ),
+            backlogs: Backlogs::observe(meter, clock.clone(), backlogs::MESSAGES),
+            tasks: Backlogs::observe(meter, clock.clone(), backlogs::TASKS),
+            unserved: Backlogs::observe(meter, clock, backlogs::UNSERVED),
             schedules: observe_schedules(meter),
             groups,
             listeners,
@@ -350,24 +360,4 @@ fn observe_faults(meter: &Meter, positions: &Arc<Positions>, groups: &Groups, li
             }
         })
         .build();
-}
-
-fn observe_backlogs(meter: &Meter, clock: Arc<dyn Clock>) -> Arc<Backlogs> {
-    let backlogs = Arc::new(Backlogs::new(clock));
-    let register = |name, unit, what, value: fn(&Backlog) -> f64| {
-        let backlogs = backlogs.clone();
-        let gauge = meter.f64_observable_gauge(name).with_unit(unit).with_description(what);
-        gauge
-            .with_callback(move |gauge| backlogs.for_each(|of| gauge.observe(value(of), &of.labels)))
-            .build();
-    };
-    register("leasehold.entity.backlog", "", "The waiting messages of all shards.", |of| of.waiting as f64);
-    register("leasehold.entity.dead_letters", "", "The dead letters of all shards.", |of| of.dead as f64);
-    register(
-        "leasehold.entity.backlog.age",
-        "s",
-        "The wait of the oldest message, due timer or result.",
-        |of| of.oldest.as_secs_f64(),
-    );
-    backlogs
 }

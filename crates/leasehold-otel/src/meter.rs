@@ -2,7 +2,6 @@
 //! never waits.
 
 use crate::{
-    backlogs::Backlog,
     catalogue::{Catalogue, Listener, ReloadFailed},
     groups::Counts,
     labels::Labels,
@@ -200,8 +199,21 @@ impl Meter {
             }
             &Measurement::EntityBacklog { group, waiting, dead, oldest, .. } => {
                 let Some(label) = self.leases.own(group.as_str()) else { return };
-                to.backlogs.set(group, Backlog { labels: [label], waiting, dead, oldest });
+                to.backlogs.set(group, label, [waiting as f64, dead as f64, oldest.as_secs_f64()]);
             }
+            &Measurement::EntityTasks { group, running, slow, waiting, oldest, .. } => {
+                let Some(label) = self.leases.own(group.as_str()) else { return };
+                to.tasks.set(
+                    group,
+                    label,
+                    [running as f64, slow as f64, waiting as f64, oldest.as_secs_f64()],
+                );
+            }
+            &Measurement::EntityUnserved { group, waited, .. } => {
+                let Some(label) = self.leases.own(group.as_str()) else { return };
+                to.unserved.set(group, label, [waited.as_secs_f64()]);
+            }
+            Measurement::EntityDiskFull { .. } => to.entity_disk_full.add(1, &[]),
             Measurement::Gap { lease, cause } => {
                 to.subscription_gaps.add(1, &[self.label(lease), KeyValue::new("cause", *cause)]);
             }

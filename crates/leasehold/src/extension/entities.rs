@@ -104,4 +104,16 @@ impl Instruments {
     pub fn entity_backlog(&self, group: &LeaseName, waiting: u64, dead: u64, oldest: Duration) {
         self.record(&Measurement::EntityBacklog { group, waiting, dead, oldest });
     }
+
+    pub fn entity_tasks(&self, group: &LeaseName, [running, slow, waiting]: [u64; 3], oldest: Duration) {
+        self.record(&Measurement::EntityTasks { group, running, slow, waiting, oldest });
+    }
+
+    pub fn entity_unserved(&self, group: &LeaseName, waited: Duration) {
+        self.record(&Measurement::EntityUnserved { group, waited });
+    }
+
+    pub fn entity_disk_full(&self) {
+        self.record(&Measurement::EntityDiskFull {});
+    }
 }

@@ -281,6 +281,31 @@ pub enum Measurement<'a> {
         /// For how long the oldest message, or the oldest due timer or result, has waited.
         oldest: Duration,
     },
+    /// The tasks of the shards that this replica leads were counted.
+    #[non_exhaustive]
+    EntityTasks {
+        /// The group of shards.
+        group: &'a LeaseName,
+        /// The tasks that run.
+        running: u64,
+        /// Those of them that have used more than half of their timeout.
+        slow: u64,
+        /// The tasks that are due, and do not run. The count stops at 10,000.
+        waiting: u64,
+        /// For how long the oldest of those has been due.
+        oldest: Duration,
+    },
+    /// The database has a kind that this replica does not serve.
+    #[non_exhaustive]
+    EntityUnserved {
+        /// The group of shards that has the kind.
+        group: &'a LeaseName,
+        /// For how long one of its messages, timers, tasks or alarms has been due. Others may be older.
+        waited: Duration,
+    },
+    /// The database has refused a commit, because its disk is full.
+    #[non_exhaustive]
+    EntityDiskFull {},
 }
 
 // Released with these traits. The cause of a store's error lacks them, but can only be read.
