@@ -10,8 +10,8 @@ pub use crate::{
 };
 
 use crate::{
-    CallError, Network, NetworkError, Protocol, Proxy, Reason, Subscription, Transport, keyed::key_prefix,
-    proxy::Form, server::Adapter,
+    CallError, Event, Gap, Network, NetworkError, Protocol, Proxy, Reason, Subscription, Transport,
+    keyed::key_prefix, method::Descriptor, proxy::Form, server::Adapter,
 };
 use leasehold::{
     Node, Term,
@@ -51,6 +51,19 @@ pub async fn call_with_position<P: Protocol, T: DeserializeOwned>(
     header: &Header,
 ) -> Result<(T, Position), CallError> {
     proxy.send(request, Form::Keyed(header), Position::split).await
+}
+
+/// Like [`Subscription::recv`], but also yields the text of each [mark](Outlet::mark) of the key, as an `Err`.
+pub async fn recv_with_marks<T: DeserializeOwned + Send + 'static>(
+    subscription: &mut Subscription<T>,
+) -> Result<Event<Result<T, String>>, Gap> {
+    std::future::poll_fn(|cx| subscription.poll_with_marks(cx)).await
+}
+
+/// The name of the variant that `json` has, if the protocol is an enum.
+#[must_use]
+pub fn variant<P: Protocol>(json: &[u8]) -> Option<&'static str> {
+    Descriptor::of::<P>().method(json).name
 }
 
 /// Subscribes to the events of one key.

@@ -1,7 +1,7 @@
 //! Calls and events that have a key, as entities use them.
 //!
 //! A *keyed* call is the JSON of the request, a line feed, and a header. A keyed event is the key as a JSON string, and then the
-//! JSON of the event. The reply to a watch is followed by a line feed and a [`Position`]. Replicas of different releases exchange
+//! JSON of the event. A *mark* is an event whose key ends with a NUL, which no entity's does. The reply to a watch is followed by a line feed and a [`Position`]. Replicas of different releases exchange
 //! all of them, so only add to them.
 
 use crate::{
@@ -96,6 +96,11 @@ pub trait KeyedHandler: Handler {
 
 pub(crate) fn key_prefix(key: &str) -> Vec<u8> {
     serde_json::to_vec(key).unwrap_or_default()
+}
+
+/// The JSON of a mark of the key that has this prefix.
+pub(crate) fn strip_mark<'a>(event: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
+    event.strip_prefix(prefix.split_last()?.1)?.strip_prefix(br#"\u0000""#)
 }
 
 /// The place of a reply among the events of its lease.

@@ -41,7 +41,14 @@ impl Descriptor {
 
     /// The JSON of a variant begins with `"Name"` or `{"Name"`.
     pub(crate) fn method(&self, json: &[u8]) -> Method {
-        let rest = json.strip_prefix(b"{").unwrap_or(json).strip_prefix(b"\"").unwrap_or_default();
+        // A message from SQL may have white space.
+        let json = json.trim_ascii_start();
+        let rest = json
+            .strip_prefix(b"{")
+            .unwrap_or(json)
+            .trim_ascii_start()
+            .strip_prefix(b"\"")
+            .unwrap_or_default();
         let begins =
             |name: &&str| rest.strip_prefix(name.as_bytes()).is_some_and(|end| end.starts_with(b"\""));
         let index = self.variants.iter().position(begins).unwrap_or(self.variants.len());

@@ -3,6 +3,7 @@
 use super::relay::{Item, Relay};
 use crate::{
     Gap, TARGET,
+    keyed::strip_mark,
     ring::Cursor,
     wire::{self, Batch},
 };
@@ -63,6 +64,14 @@ pub struct Subscription<T> {
     value: PhantomData<fn() -> T>,
 }
 
+/// The next event or mark.
+struct Found {
+    sequence: u64,
+    /// Within the current item.
+    json: Range<usize>,
+    is_mark: bool,
+}
+
 impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
     pub(super) fn new((relay, next, cursor): (Arc<Relay>, u64, Cursor)) -> Self {
         Self {
@@ -111,14 +120,27 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
     }
 
     fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Result<Event<T>, Gap>> {
-        let event = ready!(self.poll_item(cx)).and_then(|(sequence, json)| match wire::decode(&self.current.1.events[json]) {
-            Ok(value) => Ok(Event { fence: self.current.0, sequence, value }),
-            Err(reason) => {
+        loop {
+            if let Event { fence, sequence, value: Ok(value) } = ready!(self.poll_with_marks(cx))? {
+                return Poll::Ready(Ok(Event { fence, sequence, value }));
+            }
+        }
+    }
+
+    /// The text of a mark is an `Err`.
+    pub(crate) fn poll_with_marks(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Event<Result<T, String>>, Gap>> {
+        let event = ready!(self.poll_item(cx)).and_then(|Found { sequence, json, is_mark }| {
+            let json = &self.current.1.events[json];
+            let value = if is_mark { wire::decode(json).map(Err) } else { wire::decode(json).map(Ok) };
+            value.map(|value| Event { fence: self.current.0, sequence, value }).map_err(|reason| {
                 if !std::mem::replace(&mut self.has_warned, true) {
                     tracing::warn!(target: TARGET, lease = %self.relay.target.name, %reason, "an event cannot be read");
                 }
-                Err(Gap::Unreadable)
-            }
+                Gap::Unreadable
+            })
         });
         if let Err(gap) = event {
             let cause = match gap {
@@ -132,8 +154,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
         Poll::Ready(event)
     }
 
-    /// The sequence number of the next event, and where the current item has its JSON.
-    fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Result<(u64, Range<usize>), Gap>> {
+    fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Result<Found, Gap>> {
         loop {
             let (_, batch, offset) = &mut self.current;
             while let Some(event) = Batch::next_event(&mut &batch.events[*offset..]) {
@@ -143,8 +164,10 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
                     Some(key) => event.strip_prefix(&key[..]),
                     None => Some(event),
                 };
-                if let Some(json) = json {
-                    return Poll::Ready(Ok((batch.first - 1, *offset - json.len()..*offset)));
+                let is_mark = json.is_none();
+                if let Some(json) = json.or_else(|| strip_mark(event, self.key.as_ref()?)) {
+                    let (sequence, json) = (batch.first - 1, *offset - json.len()..*offset);
+                    return Poll::Ready(Ok(Found { sequence, json, is_mark }));
                 }
             }
             *batch = Batch::default();

@@ -128,6 +128,11 @@ impl Outlet {
         }
     }
 
+    /// Publishes a text among the events of a key. Only those get it who [ask for it](crate::extension::recv_with_marks).
+    pub fn mark(&self, key: &str, text: &str) {
+        self.publish(&format!("{key}\0"), &serde_json::to_vec(text).unwrap_or_default().into());
+    }
+
     /// Whether a subscriber has read all events, and waits for more.
     #[must_use]
     pub fn has_subscribers(&self) -> bool {
