@@ -2,6 +2,7 @@
 
 pub(crate) mod checkpoint;
 pub(crate) mod entity;
+pub(crate) mod history;
 pub(crate) mod host;
 mod json;
 mod null_options;

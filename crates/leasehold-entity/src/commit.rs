@@ -12,7 +12,7 @@ mod queue;
 mod reader;
 pub(crate) mod room;
 
-pub(crate) use change::{Lineage, Writes};
+pub(crate) use change::{Lineage, Rejection, Writes};
 pub(crate) use destinations::Receiver;
 pub(crate) use owner::{Owner, new_sequence};
 
@@ -97,7 +97,7 @@ impl Backend {
     }
 }
 
-/// Deletes expired receipts. This also finds out whether the database works while nothing else is sent.
+/// Deletes expired receipts and entries of histories. This also finds out whether the database works while nothing else is sent.
 async fn sweep(backend: Weak<Backend>, check: Check) {
     let mut limit = Limit::new(SWEEP_RECEIPTS);
     loop {

@@ -3,15 +3,19 @@
 //! Each shard and each checkpoint has an *owner row*: the fence token and the process of the term that has claimed it, and the
 //! sequence number of that term's last commit. A [`Part`] is written only if the row is as its term has left it.
 
+pub(crate) mod columns;
+pub(crate) mod history;
 pub(crate) mod messages;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
 #[cfg(feature = "sqlite")]
 pub(crate) mod sqlite;
+pub(crate) mod waits;
 
 use crate::StorageError;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use history::NewEntry;
 use leasehold::{
     shards::Layout,
     store::{
@@ -37,7 +41,9 @@ pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random
 
 /// Whether the tables on PostgreSQL have all that this release installs. The replicas also work on those of earlier releases.
 const IS_CURRENT: &str = "to_regclass('@suspect') IS NOT NULL AND to_regclass('@lease_store') IS NOT NULL
-  AND to_regproc('@due_tasks') IS NOT NULL AND to_regproc('@commit_call') IS NOT NULL
+  AND to_regclass('@history') IS NOT NULL AND to_regclass('@history_floor') IS NOT NULL AND to_regclass('@task_run') IS NOT NULL
+  AND to_regproc('@due_tasks') IS NOT NULL AND to_regproc('@commit_call') IS NOT NULL AND to_regproc('@append_history') IS NOT NULL
+  AND to_regproc('@read_due_messages') IS NOT NULL
   AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('@owner') AND attname = 'era')
   AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('@message') AND tgname = 'advance_ids')";
 
@@ -120,6 +126,7 @@ pub(crate) trait Database: Send + Sync {
     /// Runs a rare statement that both databases understand. Its values are texts, and its columns texts or `bigint`s; NULL is
     /// returned as the empty text. `@` stands for what the names of the tables begin with, `@instance` for a text that differs in
     /// a copy of the database, `@now` for the time, and `@millis(column)` for a time in milliseconds since 1970.
+    /// `@numbers($1)` selects the numbers of a value that is a JSON array, as the column `value`.
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>>;
 
     /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of the kind's group.
@@ -152,7 +159,7 @@ pub(crate) trait Database: Send + Sync {
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog>;
 
-    /// Deletes up to `limit` expired receipts, and returns their number.
+    /// Deletes up to `limit` expired receipts, and as many entries of histories. Returns the larger number.
     fn sweep(&self, limit: u32) -> Answer<'_, u32>;
 }
 
@@ -172,6 +179,8 @@ pub(crate) enum FaultKind {
     /// Nothing was changed, because another transaction has locked the row of a key.
     #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite locks no rows"))]
     Locked,
+    /// Nothing was changed, because the disk is full.
+    Full,
 }
 
 impl From<Fault> for StorageError {
@@ -198,6 +207,8 @@ pub(crate) struct Part {
     pub(crate) receipts: Vec<(Arc<str>, Receipt)>,
     /// Those of one key are together, and in their order.
     pub(crate) mail: Vec<(Arc<str>, Arc<Mail>)>,
+    /// Likewise. They are appended last, so none may be of a turn before an erasure.
+    pub(crate) entries: Vec<(Arc<str>, Arc<NewEntry>)>,
 }
 
 impl Part {
@@ -303,6 +314,15 @@ pub(crate) struct AlarmSearch {
     /// The keys whose alarms are being handled.
     pub(crate) except: Vec<String>,
     pub(crate) limit: u32,
+}
+
+/// Replaces each `@numbers($n)` by what `select` makes of the parameter.
+fn expand_numbers(sql: &str, select: impl Fn(&str) -> String) -> String {
+    let mut pieces = sql.split("@numbers(");
+    let first = pieces.next().unwrap_or_default().to_owned();
+    pieces
+        .filter_map(|piece| piece.split_once(')'))
+        .fold(first, |sql, (value, rest)| sql + &select(value) + rest)
 }
 
 fn leases(layout: &Layout) -> Vec<String> {

@@ -42,6 +42,7 @@
 //! * [`Task`] and [`Run`]: slow work that does not hold up its entity.
 //! * [`Storage`]: the database. [`Host`] serves one kind of entity from it.
 //! * [`Entities`], [`EntityRef`] and [`Watch`]: the side of the callers.
+//! * [`History`]: what has happened to a key.
 //! * [`TestEntity`]: runs the handlers of one entity in your tests.
 //! * [`Checkpoint`]: a stored value for any elected worker or shard. [`StoredCheckpoint`] reaches it from outside.
 //!
@@ -65,6 +66,7 @@ mod shard;
 pub use api::{
     checkpoint::Checkpoint,
     entity::{Entity, Turn},
+    history::{History, HistoryEntry},
     host::Host,
     proxy::{Entities, EntityRef, NetworkExt},
     replica::Replica,
@@ -72,7 +74,7 @@ pub use api::{
     stored_checkpoint::StoredCheckpoint,
     task::{Run, Task},
     test_entity::TestEntity,
-    watch::{Update, Watch},
+    watch::{Progress, Update, Watch},
 };
 pub use error::{ServeError, StorageError};
 

@@ -10,11 +10,12 @@ pub(crate) mod lease_store;
 mod places;
 mod probation;
 mod search;
+mod task_runs;
 
 pub(crate) use assignment::other_group;
 pub(crate) use due::{FIRST_ALLOWANCE, Ticket, Wanted, weight};
 pub(crate) use kind::{Kind, Settings};
-pub(crate) use places::Place;
+pub(crate) use places::{Place, Running};
 pub(crate) use probation::{Probation, Step, Suspect, Suspects};
 pub(crate) use search::LONGEST_PAUSE;
 

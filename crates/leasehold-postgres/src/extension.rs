@@ -35,7 +35,7 @@ pub struct Failure {
 }
 
 impl Query {
-    /// `place` is below 10, and differs from that of the session's other queries. Without one, the query is not prepared.
+    /// `place` is below 16, and differs from that of the session's other queries. Without one, the query is not prepared.
     #[must_use]
     pub fn new(sql: String, types: &[Type], place: Option<usize>) -> Self {
         Self(Statement { sql, types: types.to_vec(), place, effect: Effect::Once })

@@ -6,7 +6,7 @@ use leasehold_core::driver::PAGE;
 use tokio_postgres::types::Type;
 
 /// The number of statements that are prepared where possible: the frequent ones.
-pub(crate) const COUNT: usize = 12;
+pub(crate) const COUNT: usize = 16;
 
 /// How long a batch waits for a transaction that is inserting one of its keys, which it cannot skip. It is then taken apart.
 const BATCH_LOCK_TIMEOUT: &str = "20ms";

@@ -1,6 +1,7 @@
 //! What a user implements.
 
 use super::{
+    json::encode,
     outbox::Named,
     runner::{Effects, Setup},
 };
@@ -18,7 +19,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
+pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// The state of one key, and its handlers. A key gets its row with its first change, and until then begins each turn as `Default`.
 ///
@@ -170,6 +171,7 @@ pub struct Turn<E: Entity> {
     pub(super) lineage: Arc<Lineage>,
     pub(super) call_id: Option<Arc<str>>,
     pub(super) sender: Option<(Arc<str>, Arc<str>)>,
+    pub(super) sent_at: Option<SystemTime>,
     pub(super) effects: Effects,
 }
 
@@ -208,6 +210,19 @@ impl<E: Entity> Turn<E> {
     #[must_use]
     pub fn sender(&self) -> Option<(&str, &str)> {
         self.sender.as_ref().map(|(kind, key)| (&**kind, &**key))
+    }
+
+    /// When this message was sent, by the database's clock. For a timer, that is when it was set, and for a result, when its task
+    /// was started. `None` for a call and an alarm, and on PostgreSQL while the tables are those of an earlier release.
+    #[must_use]
+    pub const fn sent_at(&self) -> Option<SystemTime> {
+        self.sent_at
+    }
+
+    /// How many more messages, timers or tasks of the size of `message` this turn can have within the [limits](Self::send).
+    #[must_use]
+    pub fn room_for(&self, message: &impl Serialize) -> usize {
+        serde_json::to_vec(message).map_or(0, |json| self.effects.outbox.room_for(json.len()))
     }
 
     /// Sends a message to an entity of any kind in this database. It exists only if this turn commits, and takes effect in exactly
@@ -270,6 +285,18 @@ impl<E: Entity> Turn<E> {
         self.effects.publish(serde_json::to_vec(event));
     }
 
+    /// Adds a value to this turn's entry in the [history](crate::History) of its key. That is an effect, also if the state stays
+    /// as it is.
+    ///
+    /// The turn fails if its kind [keeps](crate::Host::keep_history) no history, if the value cannot be read again from its JSON, or
+    /// if its values have more than 256 KiB in all.
+    pub fn record<V: Serialize + DeserializeOwned>(&mut self, value: &V) {
+        self.effects.record(match self.setup.keep_history {
+            Some(_) => encode("recorded value", value, None).map(Option::unwrap_or_default),
+            None => Err("this kind keeps no history: turn it on with `Host::keep_history`".into()),
+        });
+    }
+
     /// Sets the one alarm of this entity, and replaces an earlier one. The delay is counted from the commit, by the database's
     /// clock. More than 100 years count as 100 years. Each process looks for due alarms once a second.
     pub fn alarm_in(&mut self, delay: Duration) {
@@ -282,15 +309,15 @@ impl<E: Entity> Turn<E> {
     }
 
     /// Removes the row, whatever this turn does to the state, and the alarm, timers and tasks that were set so far. The next turn
-    /// begins with the default. Waiting messages still come, and receipts still answer repetitions.
+    /// begins with the default. Waiting messages still come, receipts still answer repetitions, and the history stays.
     pub const fn delete(&mut self) {
         self.effects.deletes = true;
         self.effects.outbox.cancel_all();
         self.cancel_alarm();
     }
 
-    /// Like [`delete`](Self::delete), and also removes the waiting messages and dead letters of this key, and the replies in its
-    /// receipts. The messages that it has sent still arrive.
+    /// Like [`delete`](Self::delete), and also removes the waiting messages, the dead letters and the history of this key, and the
+    /// replies in its receipts. This turn leaves no entry. The messages that it has sent still arrive.
     ///
     /// The empty receipts, with the key and the ids of the calls, stay for up to 5 minutes, so that a call that is under way takes
     /// effect only once; its repetition fails. The receipt of this call stays for 5 minutes too, with its reply. So may an earlier

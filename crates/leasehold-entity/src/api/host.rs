@@ -1,6 +1,7 @@
 //! Serving one kind of entity.
 
 use super::{
+    entity::LONGEST_DELAY,
     proxy::check_count,
     runner::{RunnerOf, Setup, TaskEntry},
 };
@@ -32,6 +33,7 @@ pub struct Host<E: Entity> {
     shared: E::Shared,
     settings: Settings,
     tasks: Vec<TaskEntry<E>>,
+    keep_history: Option<Duration>,
 }
 
 impl Storage {
@@ -48,8 +50,9 @@ impl Storage {
             max_running_tasks: 256,
             task_types: 0,
             replacing: None,
+            has_keys_in_spans: false,
         };
-        Host { storage: self.clone(), shared, settings, tasks: Vec::new() }
+        Host { storage: self.clone(), shared, settings, tasks: Vec::new(), keep_history: None }
     }
 }
 
@@ -91,6 +94,19 @@ impl<E: Entity> Host<E> {
     /// runs again. Default: 24 hours. From 5 minutes to 10 years.
     pub const fn keep_receipts(mut self, time: Duration) -> Self {
         self.settings.keep_receipts = time;
+        self
+    }
+
+    /// Keeps a [history](crate::History) of each key, whose entries expire after this time. Default: none. From 1 s to 100 years.
+    /// Set it on all replicas. An entry keeps the time with which it was written, and never expires before an earlier one of its key.
+    pub const fn keep_history(mut self, time: Duration) -> Self {
+        self.keep_history = Some(time);
+        self
+    }
+
+    /// Whether the spans of turns and tasks have the attribute `key`. Default: they do not, because a key may be personal or secret.
+    pub const fn keys_in_spans(mut self, has_keys: bool) -> Self {
+        self.settings.has_keys_in_spans = has_keys;
         self
     }
 
@@ -138,12 +154,15 @@ impl<E: Entity> Host<E> {
     /// to another store of leases, a database or kind other than that of the group's running replicas, or a database or store that does
     /// not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
-        let Self { storage, shared, settings, tasks } = self;
+        let Self { storage, shared, settings, tasks, keep_history } = self;
         extension::check(network, shards.node())?;
         let layout = check_settings(&settings, &shards)?;
         check_tasks(&tasks).map_err(StorageError::Config)?;
         layout.check(shards.node().store()).await?;
         storage.backend.find_messages().await.map_err(StorageError::from)?;
+        if let Some(time) = keep_history {
+            check_history(&storage, time).await?;
+        }
         let (replacing, lease_store) =
             (settings.replacing.clone(), storage.lease_store(shards.node().store()));
         lease_store.check(Rows::Kind(E::KIND)).await?;
@@ -158,6 +177,7 @@ impl<E: Entity> Host<E> {
             shared,
             clock: storage.database().clock(),
             tasks: Some(tasks),
+            keep_history,
         })));
         let on = (shards.node(), extension::Hints::of(network));
         let of_process = (storage.backend.clone(), storage.probation.clone(), lease_store.clone());
@@ -210,6 +230,20 @@ fn check_settings(settings: &Settings, shards: &ShardsBuilder) -> Result<Layout,
         ));
     }
     Ok(layout)
+}
+
+async fn check_history(storage: &Storage, time: Duration) -> Result<(), StorageError> {
+    let why = if !(Duration::from_secs(1)..=LONGEST_DELAY).contains(&time) {
+        format!("`keep_history` is {time:?}, but must be from 1 s to 100 years")
+    } else if !storage.database().has_table("history").await? {
+        format!(
+            "{} has no table for histories: run `leasehold doctor --migrate --database URL` as the owner of its tables",
+            storage.database().address()
+        )
+    } else {
+        return Ok(());
+    };
+    Err(StorageError::Config(why))
 }
 
 fn check_tasks<E: Entity>(tasks: &[TaskEntry<E>]) -> Result<(), String> {

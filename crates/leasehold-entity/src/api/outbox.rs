@@ -2,7 +2,7 @@
 
 use super::json::encode;
 use crate::{
-    Entity, check_name,
+    Entity, MAX_JSON_BYTES, check_name,
     database::{
         messages::{Due, Mail, NewMessage},
         slot_of,
@@ -67,6 +67,14 @@ impl Outbox {
                 due,
             });
         }
+    }
+
+    /// How many more rows with a body of so many bytes fit.
+    pub(crate) fn room_for(&self, bytes: usize) -> usize {
+        if bytes > MAX_JSON_BYTES {
+            return 0;
+        }
+        (MAX_ROWS - self.mail.sent.len()).min(MAX_BYTES.saturating_sub(self.bytes) / bytes.max(1))
     }
 
     pub(crate) fn cancel(&mut self, name: &str) {

@@ -8,6 +8,7 @@ use crate::{
     Entity, Run, Task, Turn,
     database::{
         State,
+        history::NewEntry,
         messages::{Erasure, Message},
         slot_of,
     },
@@ -23,7 +24,10 @@ use leasehold::{
     extension::panic_text,
     store::{WallClock, causes},
 };
-use leasehold_service::{Protocol, Reason, extension::KeyedCall};
+use leasehold_service::{
+    Protocol, Reason,
+    extension::{KeyedCall, variant},
+};
 use std::{any::TypeId, error::Error, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 const MAX_EVENT_BYTES: usize = 1 << 20;
@@ -38,12 +42,27 @@ pub(crate) struct Effects {
     pub(crate) deletes: bool,
     pub(crate) erases: bool,
     pub(crate) outbox: Outbox,
+    /// A JSON array without its end.
+    recorded: Vec<u8>,
     events: Vec<Bytes>,
     event_bytes: usize,
     failure: Option<String>,
 }
 
 impl Effects {
+    pub(crate) fn record(&mut self, json: Result<Bytes, String>) {
+        let fitting = json.and_then(|json| {
+            check_size("list of recorded values", self.recorded.len() + json.len() + 2).map(|()| json)
+        });
+        match fitting {
+            Ok(json) => {
+                self.recorded.push(if self.recorded.is_empty() { b'[' } else { b',' });
+                self.recorded.extend_from_slice(&json);
+            }
+            Err(why) => self.failure = Some(why),
+        }
+    }
+
     pub(crate) fn publish(&mut self, json: serde_json::Result<Vec<u8>>) {
         self.event_bytes += EVENT_OVERHEAD + json.as_ref().map_or(0, Vec::len);
         match json {
@@ -62,11 +81,19 @@ pub(crate) struct Setup<E: Entity> {
     pub(crate) clock: Arc<dyn WallClock>,
     /// `None` in a test of the handler alone, which can start any.
     pub(crate) tasks: Option<Vec<TaskEntry<E>>>,
+    pub(crate) keep_history: Option<Duration>,
+}
+
+impl<E: Entity> Setup<E> {
+    fn task(&self, kind: &str) -> Option<&TaskEntry<E>> {
+        self.tasks.iter().flatten().find(|task| task.kind == kind)
+    }
 }
 
 pub(crate) struct TaskEntry<E: Entity> {
     pub(crate) kind: &'static str,
     pub(crate) type_id: TypeId,
+    timeout: Duration,
     code: fn(Bytes, Run<E>) -> TaskCode,
 }
 
@@ -82,9 +109,9 @@ impl<E: Entity> TaskEntry<E> {
                 ran.unwrap_or_else(|panic| Err(panic_text("the task", &*panic).to_string()))
                     .map_err(truncate_error)
             });
-            TaskCode { kind: T::KIND, timeout: T::TIMEOUT, run: caught.boxed() }
+            TaskCode { kind: T::KIND, run: caught.boxed() }
         };
-        Self { kind: T::KIND, type_id: TypeId::of::<T>(), code }
+        Self { kind: T::KIND, type_id: TypeId::of::<T>(), timeout: T::TIMEOUT, code }
     }
 }
 
@@ -102,14 +129,14 @@ impl<E: Entity> Runner for RunnerOf<E> {
             .boxed()
     }
 
+    fn task_timeout(&self, kind: &str) -> Duration {
+        self.0.task(kind).map_or(Duration::MAX, |task| task.timeout)
+    }
+
     fn task(&self, kind: &str, json: Bytes, facts: RunFacts) -> TaskCode {
-        let Some(task) = self.0.tasks.iter().flatten().find(|task| task.kind == kind) else {
+        let Some(task) = self.0.task(kind) else {
             let why = format!("this program has not registered the task `{kind}` with `Host::task`");
-            return TaskCode {
-                kind: "unknown",
-                timeout: Duration::MAX,
-                run: std::future::ready(Err(why)).boxed(),
-            };
+            return TaskCode { kind: "unknown", run: std::future::ready(Err(why)).boxed() };
         };
         (task.code)(json, Run { setup: self.0.clone(), facts })
     }
@@ -117,14 +144,12 @@ impl<E: Entity> Runner for RunnerOf<E> {
 
 async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outcome, Failure> {
     let Input { owner, lineage, stored, value, trigger } = input;
-    let (request, reply, call_id, sender) = match trigger {
+    let (request, reply, call_id, row) = match trigger {
         Trigger::Call(call, id) => {
             call.request().map(|(request, reply)| (Some(request), reply, Some(id.clone()), None))?
         }
         Trigger::Row(row) if row.is_alarm() => (None, None, None, None),
-        Trigger::Row(row) => {
-            (Some(read_message::<E>(row).map_err(turn_error)?), None, None, row.sender.clone())
-        }
+        Trigger::Row(row) => (Some(read_message::<E>(row).map_err(turn_error)?), None, None, Some(row)),
     };
     let mut entity: E = match (value.and_then(|value| value.downcast().ok()), &stored) {
         (Some(value), _) => *value,
@@ -139,13 +164,14 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
     let before = serde_json::to_writer(&mut before, &entity).ok().map(|()| before);
 
     let (setup, owner, lineage) = (setup.clone(), owner.cloned(), lineage.clone());
-    let mut turn = Turn::<E> { setup, owner, lineage, call_id, sender, effects: Effects::default() };
+    let (sender, sent_at) = (row.and_then(|row| row.sender.clone()), row.and_then(|row| row.sent_at));
+    let mut turn = Turn::<E> { setup, owner, lineage, call_id, sender, sent_at, effects: Effects::default() };
     let handled = match request {
         Some(request) => entity.handle(request, &mut turn).await,
         None => entity.alarm(&mut turn).await,
     };
     handled.map_err(|error| turn_error(with_causes(&*error)))?;
-    let Effects { alarm, deletes, erases, outbox, events, failure, .. } = turn.effects;
+    let Effects { alarm, deletes, erases, outbox, recorded, events, failure, .. } = turn.effects;
     let mut mail = failure.map_or_else(|| outbox.finish(), Err).map_err(turn_error)?;
     if let Some(mail) = mail.as_mut().filter(|_| erases) {
         mail.erasure =
@@ -159,14 +185,32 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
         Some(Err(Reason::LeaderLost)) => Err(Reason::NotReady),
         Some(Err(reason)) => Err(turn_error(format_args!("its reply cannot be sent: {reason}"))),
     }?;
-    if deletes {
-        return Ok(Outcome { state: Some(None), value: None, alarm, mail, events, reply });
+    let (state, value) = if deletes {
+        (Some(None), None)
+    } else {
+        let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
+        let (json, again) = encode_and_read("state", &entity, before.as_deref()).map_err(turn_error)?.unzip();
+        (json.map(|json| Some(State { version, json })), again.map(|again| Box::new(again) as _))
+    };
+    let mut outcome = Outcome { state, value, alarm, mail, events, entry: None, reply };
+    let has_effect = outcome.has_effect() || !recorded.is_empty() || matches!(trigger, Trigger::Row(_));
+    if let Some(keep) = turn.setup.keep_history.filter(|_| has_effect && !erases) {
+        outcome.entry = Some(Box::new(entry::<E>(trigger, recorded, keep)));
     }
-    let version = stored.map_or(0, |stored| stored.version).max(E::VERSION.into());
-    let (json, again) = encode_and_read("state", &entity, before.as_deref()).map_err(turn_error)?.unzip();
-    let (state, value) =
-        (json.map(|json| Some(State { version, json })), again.map(|again| Box::new(again) as _));
-    Ok(Outcome { state, value, alarm, mail, events, reply })
+    Ok(outcome)
+}
+
+fn entry<E: Entity>(trigger: Trigger<'_>, mut recorded: Vec<u8>, keep: Duration) -> NewEntry {
+    let (trigger, variant, sender) = match trigger {
+        Trigger::Call(call, _) => ("call", call.variant::<E::Protocol>(), None),
+        Trigger::Row(row) if row.is_alarm() => ("alarm", None, None),
+        Trigger::Row(row) => (row.trigger(), variant::<E::Protocol>(&row.body), row.sender.clone()),
+    };
+    let recorded = (!recorded.is_empty()).then(|| {
+        recorded.push(b']');
+        recorded.into()
+    });
+    NewEntry { trigger, variant, sender, trace_id: None, recorded, keep }
 }
 
 fn read_message<E: Entity>(row: &Message) -> Result<E::Protocol, String> {

@@ -1,7 +1,7 @@
 //! Slow work outside of the turns of a key.
 
-use super::runner::Setup;
-use crate::{Entity, TARGET, key::handler::RunFacts};
+use super::{entity::LONGEST_DELAY, runner::Setup};
+use crate::{Entity, TARGET, key::handler::RunFacts, lock};
 use leasehold::BoxError;
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
@@ -76,7 +76,7 @@ pub trait Task: Serialize + DeserializeOwned + Send + 'static {
     type Entity: Entity;
 
     /// Does the work. After an error or a panic, it runs again, with a pause that grows from 1 s to 5 minutes, and without end.
-    /// To give up, return a message that says so. Only a task that keeps ending its process becomes a dead letter.
+    /// It can [choose](Run::retry_in) another pause. To give up, return a message that says so. Only a task that keeps ending its process becomes a dead letter.
     fn run(
         self,
         run: &Run<Self::Entity>,
@@ -114,17 +114,24 @@ impl<E: Entity> Run<E> {
         self.facts.failures.try_into().unwrap_or(u32::MAX)
     }
 
+    /// Chooses the pause before the next run, if this one fails, as a server asks for with `Retry-After`. The task keeps its
+    /// [id](Self::id), and needs no place while it pauses. The next run can be a second late. More than 100 years count as 100 years.
+    pub fn retry_in(&self, pause: Duration) {
+        *lock(&self.facts.pause) = Some(pause.min(LONGEST_DELAY));
+    }
+
     /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of the entity at once, without a commit. If the task
-    /// runs again, subscribers get the events of both runs. Once a turn has cancelled or replaced the task, its events are dropped.
+    /// runs again, subscribers get the events of both runs, and a [watch](crate::Watch::recv_progress) tells them apart. Once a
+    /// turn has cancelled or replaced the task, its events are dropped.
     /// An event that has over 256 KiB as JSON, or cannot be written, is logged and becomes a gap.
     pub fn publish(&self, event: &<E::Protocol as Protocol>::Event) {
         match serde_json::to_vec(event) {
             Ok(json) if json.len() <= crate::MAX_JSON_BYTES => {
-                self.facts.events.publish(|outlet| outlet.publish(self.key(), &json.into()));
+                self.facts.events.publish(Some(&json.into()));
             }
             _ => {
                 tracing::warn!(target: TARGET, kind = E::KIND, "the event of a task is too large, or cannot be written as JSON");
-                self.facts.events.publish(|outlet| outlet.publish_gap());
+                self.facts.events.publish(None);
             }
         }
     }

@@ -1,14 +1,16 @@
 //! Runs the turns of one entity alone, and keeps what a commit would store.
 
 use super::{
+    history,
     json::encode,
     runner::{self, RunnerOf, Setup},
 };
 use crate::{
-    Entity, Task,
+    Entity, HistoryEntry, Task,
     commit::{Lineage, Sort},
     database::{
         State,
+        history::{HistoryRow, NewEntry},
         messages::{Due, Message, NewMessage},
     },
     key::handler::{Failure, Input, Outcome, Runner, Trigger},
@@ -20,13 +22,18 @@ use leasehold_service::{
     extension::{KeyedCall, decode},
 };
 use serde::de::{DeserializeOwned, IgnoredAny};
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    fmt,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 /// One entity without a node, network or storage, to test its handlers. [`call!`](leasehold_service::call) works with it.
 ///
 /// A turn runs as it does at an owner: all values pass through JSON, the limits of size apply, and a turn that fails changes
 /// nothing. But it has no time limit, and [`Turn::committed`](crate::Turn::committed) returns at once. To deliver a message
-/// from another entity, pass it to [`tell`](Self::tell). That is a call, so [`Turn::sender`](crate::Turn::sender) is `None`.
+/// from another entity, pass it to [`receive`](Self::receive).
 ///
 /// ```
 /// # use leasehold::BoxError;
@@ -73,6 +80,9 @@ pub struct TestEntity<E: Entity> {
     events: Vec<Bytes>,
     /// The messages that were not taken, and the timers and tasks.
     rows: Vec<NewMessage>,
+    /// By name: when each timer and task was set.
+    set_at: HashMap<Arc<str>, SystemTime>,
+    history: Vec<HistoryRow>,
 }
 
 impl<E: Entity> TestEntity<E> {
@@ -80,10 +90,11 @@ impl<E: Entity> TestEntity<E> {
     pub fn new(key: impl AsRef<str>, shared: E::Shared) -> Self {
         let clock = Arc::new(TestWallClock::starting_at(SystemWallClock.time()));
         let (runner, lineage) = (
-            RunnerOf(Arc::new(Setup { shared, clock, tasks: None })),
+            RunnerOf(Arc::new(Setup { shared, clock, tasks: None, keep_history: Some(Duration::MAX) })),
             Lineage::new(key.as_ref().into(), Sort::Call),
         );
-        Self { runner, lineage, stored: None, alarm: None, events: Vec::new(), rows: Vec::new() }
+        let (events, rows, set_at, history) = Default::default();
+        Self { runner, lineage, stored: None, alarm: None, events, rows, set_at, history }
     }
 
     /// Gives it a row with this state.
@@ -115,6 +126,24 @@ impl<E: Entity> TestEntity<E> {
     /// Like [`ask`](Self::ask).
     pub async fn tell(&mut self, request: E::Protocol) -> Result<(), CallError> {
         self.ask::<IgnoredAny>(|_| request).await.map(drop)
+    }
+
+    /// Runs the turn of a message from the entity of type `From` with the key `sender`, which was sent at this time.
+    ///
+    /// # Errors
+    /// [`CallError::Failed`] if the turn fails; [`CallError::NotDelivered`] if the message does not get through JSON.
+    pub async fn receive<From: Entity>(
+        &mut self,
+        sender: &str,
+        sent_at: SystemTime,
+        message: E::Protocol,
+    ) -> Result<(), CallError> {
+        let json = encode("message", &{ message }, None)
+            .map_err(|why| CallError::NotDelivered(Reason::Malformed(why)))?;
+        let (sender, body) = (Some((From::KIND.into(), sender.into())), json.unwrap_or_default());
+        self.turn(Trigger::Row(&Message { sender, body, sent_at: Some(sent_at), ..Message::default() }))
+            .await
+            .map(drop)
     }
 
     /// Runs [`Entity::alarm`] now, whether or not an alarm is set. It never runs by itself.
@@ -151,9 +180,11 @@ impl<E: Entity> TestEntity<E> {
             self.named(name).filter(|row| row.task.is_some() == result.is_some()).ok_or_else(missing)?;
         let (body, sender) =
             (result.unwrap_or_else(|| row.body.clone()), Some((E::KIND.into(), row.key.clone())));
-        self.turn(Trigger::Row(&Message { name: row.name.clone(), sender, body, ..Message::default() }))
-            .await
-            .map(drop)
+        let (task_id, sent_at) =
+            (row.task.as_ref().map(|(_, id)| id.clone()), self.set_at.get(name).copied());
+        let message =
+            Message { name: row.name.clone(), task_id, sender, body, sent_at, ..Message::default() };
+        self.turn(Trigger::Row(&message)).await.map(drop)
     }
 
     fn named(&self, name: &str) -> Option<&NewMessage> {
@@ -204,10 +235,37 @@ impl<E: Entity> TestEntity<E> {
         self.events.drain(..).map(|json| decode(&json).expect("an event that subscribers can read")).collect()
     }
 
+    /// All entries of its [history](crate::History), the oldest first. Here it always keeps one.
+    ///
+    /// # Panics
+    /// If a recorded value is no `V`.
+    #[must_use]
+    pub fn history<V: DeserializeOwned>(&self) -> Vec<HistoryEntry<V>> {
+        self.history.iter().map(|row| history::typed(row.clone()).expect("values of this type")).collect()
+    }
+
+    fn append(
+        &mut self,
+        NewEntry { trigger, variant, sender, trace_id, recorded, .. }: NewEntry,
+        now: SystemTime,
+    ) {
+        let (sender_kind, sender_key) = sender.map(|(kind, key)| (kind.to_string(), key.to_string())).unzip();
+        self.history.push(HistoryRow {
+            sequence: self.history.last().map_or(1, |last| last.sequence + 1),
+            at_ms: now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as i64,
+            trigger: trigger.into(),
+            variant: variant.map(Into::into),
+            sender_kind,
+            sender_key,
+            trace_id,
+            values: recorded.map(|json| String::from_utf8_lossy(&json).into_owned()),
+        });
+    }
+
     async fn turn(&mut self, trigger: Trigger<'_>) -> Result<Bytes, CallError> {
         let stored = self.stored.clone();
         let input = Input { owner: None, lineage: &self.lineage, stored, value: None, trigger };
-        let Outcome { state, alarm, mail, events, reply, .. } =
+        let Outcome { state, alarm, mail, events, entry, reply, .. } =
             self.runner.run(input).await.map_err(|Failure { reason, .. }| match reason {
                 Reason::Turn(_) => CallError::Failed(reason),
                 _ => CallError::NotDelivered(reason),
@@ -220,6 +278,10 @@ impl<E: Entity> TestEntity<E> {
         let mail = mail.unwrap_or_default();
         let is_handled = |name| matches!(trigger, Trigger::Row(row) if row.name.as_ref() == Some(&name));
         self.rows.retain(|row| row.name.clone().is_none_or(|name| !mail.cancels(&name) && !is_handled(name)));
+        let now = self.runner.0.clock.time();
+        self.set_at.extend(mail.sent.iter().filter_map(|row| Some((row.name.clone()?, now))));
+        self.history.retain(|_| mail.erasure.is_none());
+        entry.into_iter().for_each(|entry| self.append(*entry, now));
         self.rows.extend(mail.sent);
         self.events.extend(events);
         Ok(reply)

@@ -1,7 +1,10 @@
 //! A reply, and then exactly the later events.
 
 use futures_util::future::BoxFuture;
-use leasehold_service::{CallError, Subscription, extension::Position};
+use leasehold_service::{
+    CallError, Subscription,
+    extension::{self, Position},
+};
 use serde::de::DeserializeOwned;
 use std::fmt;
 
@@ -12,6 +15,18 @@ pub enum Update<T, E> {
     Reply(T),
     /// The next event since that answer.
     Event(E),
+}
+
+/// What [`Watch::recv_progress`] yields.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Progress<T, E> {
+    /// Like [`Update::Reply`].
+    Reply(T),
+    /// Like [`Update::Event`].
+    Event(E),
+    /// The task of this name has begun a run, whose first [event](crate::Run::publish) follows. Forget those of its earlier runs.
+    TaskStarted(String),
 }
 
 /// A subscription, and then a reply with its place among the events.
@@ -85,8 +100,23 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
     /// once, so pause before it.
     pub async fn recv(&mut self) -> Result<Update<T, E>, CallError> {
         loop {
+            match self.recv_progress().await? {
+                Progress::Reply(reply) => return Ok(Update::Reply(reply)),
+                Progress::Event(event) => return Ok(Update::Event(event)),
+                Progress::TaskStarted(_) => {}
+            }
+        }
+    }
+
+    /// Like [`recv`](Self::recv), but also tells when a task starts, or starts over after a failure, a handoff or a crash. If a task's
+    /// events follow a reply without that, their beginning is missing. An owner of release 0.1.5 does not tell.
+    ///
+    /// # Errors
+    /// Like [`recv`](Self::recv).
+    pub async fn recv_progress(&mut self) -> Result<Progress<T, E>, CallError> {
+        loop {
             if let Some(reply) = self.reply.take() {
-                return Ok(Update::Reply(reply));
+                return Ok(Progress::Reply(reply));
             }
             let Some(position) = self.position else {
                 let asked = self.asking.get_or_insert_with(&self.ask).await;
@@ -96,8 +126,10 @@ impl<T, E: DeserializeOwned + Send + 'static> Watch<T, E> {
                 (self.events, self.reply, self.position) = (events, Some(reply), Some(position));
                 continue;
             };
-            match self.events.recv().await {
-                Ok(event) if position.precedes(&event) => return Ok(Update::Event(event.value)),
+            match extension::recv_with_marks(&mut self.events).await {
+                Ok(event) if position.precedes(&event) => {
+                    return Ok(event.value.map_or_else(Progress::TaskStarted, Progress::Event));
+                }
                 Ok(_) => {}
                 Err(_) => self.position = None,
             }

@@ -178,14 +178,21 @@ impl<'a> Batcher<'a> {
         if let Err(fault) = &answer {
             span.record("otel.status_code", "ERROR").record("otel.status_description", &fault.why);
         }
-        if let Some(instruments) = instruments {
+        // An empty request can succeed while all real ones fail.
+        if let Some(instruments) = instruments.filter(|_| answer.is_err() || !changes.is_empty()) {
             instruments.entity_commit(turns, if answer.is_err() { "error" } else { "ok" }, sent.elapsed());
+            if answer.as_ref().is_err_and(|fault| fault.kind == FaultKind::Full) {
+                instruments.entity_disk_full();
+            }
         }
         answer
     }
 
     async fn recover(&mut self, mut changes: Vec<Change>, parts: &[Part], sent: Instant, fault: FaultKind) {
         let (took, why, mut doubts) = (sent.elapsed(), self.failure.0.clone(), Vec::new());
+        if fault == FaultKind::Full {
+            return self.reject_writes(changes, took, &why);
+        }
         for (of_owner, part) in changes.chunk_by_mut(Change::has_same_owner).zip(parts) {
             for change in &mut *of_owner {
                 change.sent_as = part.sequence;
@@ -224,7 +231,7 @@ impl<'a> Batcher<'a> {
                 || is_repeated && change.fails_since.is_some_and(|since| since.elapsed() >= patience)
             {
                 tracing::warn!(target: TARGET, lease = change.lease(), error = why, "the database has rejected a change");
-                change.rejection = Some(Rejection { why, is_of_content: fault == FaultKind::Rejected });
+                change.rejection = Some(Rejection { why, fault });
             }
         }
         if cause == Cause::Outage {
@@ -232,6 +239,17 @@ impl<'a> Batcher<'a> {
         } else if cause == Cause::Unknown && was_widespread {
             sleep(WIDESPREAD_PAUSE).await;
         }
+    }
+
+    /// No probe can show when a full disk has room again. So the callers are told at once, and the reads go on.
+    fn reject_writes(&mut self, mut changes: Vec<Change>, took: Duration, why: &str) {
+        for of_key in changes.chunk_by_mut(|a, b| a.has_same_owner(b) && a.key() == b.key()) {
+            if of_key.iter().any(|change| change.size() > 0) {
+                let rejection = Rejection { why: why.into(), fault: FaultKind::Full };
+                of_key.iter_mut().for_each(|change| change.rejection = Some(rejection.clone()));
+            }
+        }
+        self.queue.failed(changes, took, Cause::Outage, why);
     }
 
     /// Sends the empty parts of some doubts. Returns whether the database has answered.

@@ -3,8 +3,10 @@
 use super::{Owner, Sort, queue::Item, room::Share};
 use crate::{
     StorageError,
-    database::{Alarm, Receipt, State, messages::Mail},
+    database::{Alarm, FaultKind, Receipt, State, history::NewEntry, messages::Mail},
+    error::{truncate_error, turn_error},
 };
+use leasehold_service::Reason;
 use std::sync::{
     Arc, Mutex, OnceLock,
     atomic::{AtomicBool, AtomicU32, Ordering::SeqCst},
@@ -32,8 +34,23 @@ pub(crate) struct Lineage {
 #[derive(Clone)]
 pub(crate) struct Rejection {
     pub(crate) why: String,
+    pub(crate) fault: FaultKind,
+}
+
+impl Rejection {
     /// Whether the database has refused what was written. A lock of a stranger or a full disk is not the handler's failure.
-    pub(crate) is_of_content: bool,
+    pub(crate) fn is_of_content(&self) -> bool {
+        self.fault == FaultKind::Rejected
+    }
+
+    /// What callers are told.
+    pub(crate) fn reason(&self) -> Reason {
+        if self.fault == FaultKind::Full {
+            Reason::Database(truncate_error(self.why.clone()))
+        } else {
+            turn_error(&self.why)
+        }
+    }
 }
 
 impl Lineage {
@@ -60,6 +77,7 @@ pub(crate) struct Writes {
     pub(crate) alarm: Option<Option<Alarm>>,
     pub(crate) receipt: Option<Receipt>,
     pub(crate) mail: Option<Arc<Mail>>,
+    pub(crate) entry: Option<Arc<NewEntry>>,
     /// The size of what else waits for the commit.
     pub(crate) held_bytes: usize,
 }
@@ -67,7 +85,9 @@ pub(crate) struct Writes {
 impl Writes {
     pub(super) fn bytes(&self) -> usize {
         let state = self.state.iter().flatten().map(|state| state.json.len()).sum::<usize>();
-        (state + self.mail.as_deref().map_or(0, Mail::bytes) + self.held_bytes).max(CHANGE_BYTES)
+        let rows =
+            self.mail.as_deref().map_or(0, Mail::bytes) + self.entry.as_deref().map_or(0, NewEntry::bytes);
+        (state + rows + self.held_bytes).max(CHANGE_BYTES)
     }
 }
 
@@ -171,7 +191,7 @@ impl Item for Change {
 
     fn size(&self) -> usize {
         match self.writes {
-            Writes { state: None, alarm: None, receipt: None, mail: None, .. } => 0,
+            Writes { state: None, alarm: None, receipt: None, mail: None, entry: None, .. } => 0,
             _ => self.writes.bytes().div_ceil(CHANGE_BYTES),
         }
     }

@@ -6,11 +6,11 @@ use crate::{
     database::{
         Fault, group_of,
         messages::{Backlog, NewMessage},
-        retry_pauses,
+        retry_pauses, waits,
     },
     lock,
 };
-use leasehold::shards::Layout;
+use leasehold::{LeaseName, shards::Layout};
 use std::{
     collections::{HashMap, HashSet},
     sync::{
@@ -26,6 +26,8 @@ const MAX_WAITING: i64 = 1_000_000;
 const COUNT_EVERY: Duration = Duration::from_secs(2);
 /// The pause after a count is so many times as long as the count, but from 2 to 20 s.
 const COUNT_PAUSE: u32 = 20;
+/// How often the kinds are looked at that this process does not serve.
+const UNSERVED_EVERY: Duration = Duration::from_secs(30);
 
 /// A kind that this process serves.
 pub(crate) trait Receiver: Send + Sync {
@@ -38,6 +40,9 @@ pub(crate) trait Receiver: Send + Sync {
     fn hint(&self, group: &Layout, keys: Vec<Arc<str>>);
 
     fn report(&self, backlog: &Backlog);
+
+    /// For another kind, which has this group.
+    fn report_unserved(&self, group: &LeaseName, waited: Duration);
 }
 
 #[derive(Default)]
@@ -164,6 +169,20 @@ impl Backend {
         }
         Ok(())
     }
+
+    /// No other process would report on a kind that nobody serves.
+    async fn report_unserved(&self) -> Result<(), Fault> {
+        if self.destinations.served().is_empty() {
+            return Ok(());
+        }
+        let (waits, served) = (waits::of_all_kinds(&*self.database).await?, self.destinations.served());
+        for wait in waits.iter().filter(|wait| served.iter().all(|own| own.kind() != wait.kind)) {
+            if let Some((any, group)) = served.last().zip(LeaseName::from_stored(&*wait.group).ok()) {
+                any.report_unserved(&group, wait.of_turn.max(wait.of_task));
+            }
+        }
+        Ok(())
+    }
 }
 
 async fn until_answered<F: Future<Output = Result<bool, Fault>>>(ask: impl Fn() -> F) -> bool {
@@ -178,7 +197,7 @@ async fn until_answered<F: Future<Output = Result<bool, Fault>>>(ask: impl Fn() 
 
 /// Counts the waiting messages of the known kinds. A count that fails makes no replica unfit, because all count the same rows.
 pub(super) async fn count_backlogs(backend: Weak<Backend>) {
-    let (mut pause, mut has_failed) = (COUNT_EVERY, false);
+    let (mut pause, mut has_failed, mut unserved_at) = (COUNT_EVERY, false, Instant::now());
     loop {
         sleep(pause).await;
         let Some(backend) = backend.upgrade() else { return };
@@ -190,6 +209,10 @@ pub(super) async fn count_backlogs(backend: Weak<Backend>) {
         {
             for kind in kinds {
                 failure = backend.count(kind).await.err().or(failure);
+            }
+            if unserved_at <= began {
+                failure = backend.report_unserved().await.err().or(failure);
+                unserved_at = began + UNSERVED_EVERY;
             }
         }
         if let Some(fault) = failure.as_ref().filter(|_| !has_failed) {

@@ -20,6 +20,8 @@ use tokio::{
 /// A shorter outage moves no shard.
 const UNFIT_AFTER: Duration = Duration::from_secs(5);
 const FORGET_AFTER: Duration = Duration::from_secs(15);
+/// How often the log repeats that an outage lasts.
+const REMIND_EVERY: Duration = Duration::from_secs(30);
 const TICK: Duration = Duration::from_secs(1);
 /// After how many ticks a request counts as failing, and one that follows a failure. A pause of the process is only one tick.
 const PATIENCE: (u32, u32) = (6, 2);
@@ -46,6 +48,7 @@ struct Outage {
     why: String,
     began: Instant,
     failed_last: Instant,
+    logged: Instant,
 }
 
 impl Health {
@@ -116,8 +119,16 @@ impl Evidence {
             tracing::warn!(target: TARGET, request = self.what, error = why, "the database of the entities has failed; calls wait for it");
         }
         let now = Instant::now();
-        let began = self.outage.as_ref().map_or(now, |outage| outage.began);
-        self.outage = Some(Outage { why, began, failed_last: now });
+        let (began, logged) = self.outage.as_ref().map_or((now, now), |outage| (outage.began, outage.logged));
+        self.outage = Some(Outage { why, began, failed_last: now, logged });
+    }
+
+    fn remind(&mut self) {
+        if let Some(outage) = self.outage.as_mut().filter(|outage| outage.logged.elapsed() >= REMIND_EVERY) {
+            let (request, error, seconds) = (self.what, &outage.why, outage.began.elapsed().as_secs());
+            tracing::warn!(target: TARGET, request, error, seconds, "the database of the entities is still failing");
+            outage.logged = Instant::now();
+        }
     }
 }
 
@@ -192,6 +203,7 @@ impl Watchdog {
                     None if check.waited >= Some(PATIENCE.0) => check.fail("it does not answer".into()),
                     _ => {}
                 }
+                check.remind();
             }
             health.judge(&checks);
         }

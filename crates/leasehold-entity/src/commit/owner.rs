@@ -167,19 +167,29 @@ impl Owner {
     pub(super) fn part(&self, changes: &[Change]) -> Part {
         let (mut states, mut alarms, mut receipts, mut mail) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut entries = Vec::new();
         for of_key in changes.chunk_by(|a, b| a.key() == b.key()) {
             let (key, writes) = (&of_key[0].lineage.key, of_key.iter().map(|change| &change.writes));
             states.extend(writes.clone().rev().find_map(|last| Some((key.clone(), last.state.clone()?))));
             alarms.extend(writes.clone().rev().find_map(|last| Some((key.clone(), last.alarm?))));
             mail.extend(writes.clone().filter_map(|each| Some((key.clone(), each.mail.clone()?))));
+            let erases = |each: &Writes| each.mail.as_ref().is_some_and(|mail| mail.erasure.is_some());
+            let erased = writes.clone().rposition(erases).unwrap_or(0);
+            entries.extend(
+                writes.clone().skip(erased).filter_map(|each| Some((key.clone(), each.entry.clone()?))),
+            );
             receipts.extend(writes.filter_map(|each| Some((key.clone(), each.receipt.clone()?))));
         }
         let previous = Some(self.last.load(SeqCst)).filter(|last| *last > 0);
-        let only_reads = states.is_empty() && alarms.is_empty() && receipts.is_empty() && mail.is_empty();
+        let only_reads = states.is_empty()
+            && alarms.is_empty()
+            && receipts.is_empty()
+            && mail.is_empty()
+            && entries.is_empty();
         let sequence = previous.filter(|_| only_reads).unwrap_or_else(new_sequence);
         let (kind, lease, fence) =
             (self.kind.clone(), self.row.clone(), self.term.fence().get().cast_signed());
-        Part { kind, lease, fence, previous, sequence, states, alarms, receipts, mail }
+        Part { kind, lease, fence, previous, sequence, states, alarms, receipts, mail, entries }
     }
 
     /// Decides on a part that the latest attempt has not written.

@@ -24,7 +24,7 @@ pub(crate) const MAX_COUNTED: u32 = 2_000_000;
 #[derive(Default)]
 pub(crate) struct Mail {
     pub(crate) update: Option<Update>,
-    /// The row that its turn has handled. If that is gone, the change is rejected.
+    /// The row that its turn has handled. If that is gone or set aside, the change is rejected.
     pub(crate) handled: Option<i64>,
     pub(crate) erasure: Option<Erasure>,
     /// Whether all timers and tasks of the key go.
@@ -81,7 +81,7 @@ impl Update {
     }
 }
 
-/// Removes the mailbox and the dead letters of a key, and empties its receipts.
+/// Removes the mailbox, the dead letters and the history of a key, and empties its receipts.
 pub(crate) struct Erasure {
     pub(crate) slot: u32,
     /// The call that erases, whose receipt stays.
@@ -166,6 +166,8 @@ pub(crate) struct Message {
     pub(crate) hops: i64,
     pub(crate) failures: i64,
     pub(crate) late: Duration,
+    /// The functions of release 0.1.5 do not read it.
+    pub(crate) sent_at: Option<SystemTime>,
 }
 
 impl Message {

@@ -11,6 +11,7 @@
 mod clock;
 mod commits;
 mod functions;
+mod history;
 mod messages;
 mod packs;
 mod reads;
@@ -19,7 +20,7 @@ pub(crate) use functions::{install_sql, schema_of};
 
 use super::{
     AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part, Read, Record, SLOTS,
-    check_layout, is_current, leases,
+    check_layout, expand_numbers, is_current, leases,
     messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, TaskSearch},
     no_tables,
 };
@@ -48,7 +49,7 @@ use std::{
 use tokio::time::Instant;
 use tokio_postgres::{
     Row,
-    error::SqlState,
+    error::{Severity, SqlState},
     types::{FromSql, ToSql, Type},
 };
 
@@ -77,8 +78,6 @@ pub(crate) struct Postgres {
     clock: Arc<DatabaseClock>,
     functions: Functions,
     /// Whether the functions of this release were there when last looked for. An installation or a restore can change that.
-    is_upgraded: AtomicBool,
-    /// The same for the functions that commit, which came after the others.
     is_current: AtomicBool,
 }
 
@@ -114,7 +113,6 @@ impl Postgres {
             reads: session()?,
             background,
             functions: Functions::new(&schema),
-            is_upgraded: false.into(),
             is_current: false.into(),
             schema,
             may_identify_server: false,
@@ -151,7 +149,7 @@ impl Postgres {
                     let remedy = "call `Storage::install` or run `leasehold doctor --migrate --database URL` as their owner, or have \
                         the text of `Storage::postgres_sql` run again";
                     tracing::warn!(target: TARGET, remedy, "the tables of the entities cannot yet keep messages, or refuse a second store of leases");
-                } else if !self.is_current.load(Relaxed) {
+                } else if !self.is_current() {
                     let remedy = "run `leasehold doctor --migrate --database URL` as their owner";
                     tracing::warn!(target: TARGET, remedy, "the tables of the entities are those of an earlier release, so a backup slows calls down, and work that ends its process may not be set aside");
                 } else if !self.has_table("receipt_key").await? {
@@ -258,12 +256,15 @@ impl Postgres {
         };
         let code = refusal.code().code();
         if is_of_earlier_tables(refusal.code()) {
-            self.is_upgraded.store(false, Relaxed);
             self.is_current.store(false, Relaxed);
         }
         // Bad data, a constraint, a limit, or a trigger.
         let kind = match code.get(..2) {
             _ if code == ROW_LOCKED => FaultKind::Locked,
+            // After a panic, the server may still find the commit in its log.
+            _ if code == SqlState::DISK_FULL.code() && refusal.parsed_severity() == Some(Severity::Error) => {
+                FaultKind::Full
+            }
             Some("22" | "23" | "54" | "P0") => FaultKind::Rejected,
             _ => FaultKind::Unavailable,
         };
@@ -281,16 +282,12 @@ impl Postgres {
         messages::found(&self.call(&self.background, &self.functions.due_messages, &values).await?)
     }
 
-    fn is_upgraded(&self) -> bool {
-        self.is_upgraded.load(Relaxed)
+    fn is_current(&self) -> bool {
+        self.is_current.load(Relaxed)
     }
 
     async fn find_upgrade(&self) -> Result<(), Fault> {
-        if !self.is_upgraded() {
-            let found = self.query("SELECT '' WHERE to_regproc('@due_tasks') IS NOT NULL", &[]).await?;
-            self.is_upgraded.store(!found.is_empty(), Relaxed);
-        }
-        if !self.is_current.load(Relaxed) {
+        if !self.is_current() {
             self.is_current.store(is_current(self).await?, Relaxed);
         }
         Ok(())
@@ -332,6 +329,9 @@ impl Database for Postgres {
             true => "concat(current_database(), '/', (SELECT system_identifier FROM pg_control_system()))",
             false => "current_database()::text",
         };
+        let sql = expand_numbers(sql, |array| {
+            format!("SELECT value::bigint FROM json_array_elements_text({array}::json)")
+        });
         let sql = sql.replace("@instance", instance).replace("@now", "clock_timestamp()");
         let sql = sql.replace("@millis(", "1000 * extract(epoch FROM ");
         let query = Query::new(
@@ -395,7 +395,7 @@ impl Database for Postgres {
         Box::pin(async move {
             let TaskSearch { kind, count, shards, except, limit } = search;
             let (types, keys): (Vec<_>, Vec<_>) = except.of_keys.into_iter().unzip();
-            if !self.is_upgraded() {
+            if !self.is_current() {
                 // No mailbox is behind the last slot. A timer that passes for a task only costs a read.
                 let search =
                     MessageSearch { kind, count, shards, after: (SLOTS, String::new()), except: keys, limit };

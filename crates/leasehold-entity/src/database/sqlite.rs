@@ -2,11 +2,12 @@
 //!
 //! Requests to a file run on tokio's blocking threads, for which a paused clock waits.
 
+mod history;
 mod messages;
 
 use super::{
     AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, LAYOUT, Mark, OwnerRow, PROCESS,
-    Part, Read, Record, State, Table, check_layout, leases,
+    Part, Read, Record, State, Table, check_layout, expand_numbers, leases,
     messages::{Backlog, Found, MessageSearch, TaskSearch},
     millis, no_tables,
 };
@@ -96,7 +97,7 @@ impl Sqlite {
     async fn install(self) -> Result<Self, StorageError> {
         let version = self.transaction(true, |db, _| {
             let find = "SELECT 1 FROM sqlite_schema WHERE name = 'leasehold_entity_layout'";
-            let is_new = first(db, find, (), |_| Ok(()))?.is_none();
+            let is_new = !exists(db, find, ())?;
             let version = if is_new { LAYOUT } else { version(db)? };
             // All releases make these. An empty table in place of a lost one would pass for entities without rows.
             let count = "SELECT count(*) = 5 FROM sqlite_schema WHERE name LIKE 'leasehold_entity_%'
@@ -173,8 +174,9 @@ fn wait_for_lock(tries: i32) -> bool {
 
 fn connect(path: &Path, pragmas: &str) -> rusqlite::Result<Shared> {
     let connection = open_file(path)?;
-    // fullfsync: on macOS, an ordinary fsync does not reach the disk.
-    let pragmas = format!("{pragmas} PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;");
+    // On macOS, an ordinary fsync does not reach the disk. Without `secure_delete`, erased states could be read in the file.
+    let pragmas =
+        format!("{pragmas} PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA secure_delete = ON;");
     let since = BootClock.now();
     // A switch of the journal mode reads before it writes, so SQLite does not call the busy handler for another writer.
     while let Err(error) = connection.execute_batch(&pragmas) {
@@ -205,6 +207,7 @@ fn fault(address: &str, error: &rusqlite::Error) -> Fault {
     let kind = match error.sqlite_error_code() {
         Some(ErrorCode::ConstraintViolation | ErrorCode::TooBig) => FaultKind::Rejected,
         Some(ErrorCode::DatabaseBusy | ErrorCode::ReadOnly | ErrorCode::CannotOpen) => FaultKind::Unavailable,
+        Some(ErrorCode::DiskFull) => FaultKind::Full,
         _ => FaultKind::Unknown,
     };
     Fault { kind, why: format!("{address} says: {error}") }
@@ -232,13 +235,14 @@ impl Database for Sqlite {
 
     fn has_table<'a>(&'a self, name: &'a str) -> Answer<'a, bool> {
         let (find, name) = ("SELECT 1 FROM sqlite_schema WHERE name = ?", self.table(name));
-        self.transaction(false, move |db, _| Ok(first(db, find, [name], |_| Ok(()))?.is_some()))
+        self.transaction(false, move |db, _| exists(db, find, [name]))
     }
 
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>> {
         let (values, prefix): (Vec<_>, _) =
             (values.iter().copied().map(str::to_owned).collect(), self.table(""));
         self.transaction(!sql.starts_with("SELECT"), move |db, now| {
+            let sql = expand_numbers(sql, |array| format!("SELECT value FROM json_each({array})"));
             let sql = sql.replace("@instance", &format!("'{}'", inode(db))).replace("@now", &now.to_string());
             let sql = sql.replace("@millis", "").replace('@', &prefix).replace('$', "?");
             let mut statement = db.prepare_cached(&sql)?;
@@ -349,13 +353,15 @@ impl Database for Sqlite {
         let any = "SELECT 1 FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT 1";
         Box::pin(async move {
             // A process that is paused while it writes holds up all others, so an idle one must not write.
-            match self.transaction(false, |db, now| first(db, any, [now], |_| Ok(()))).await? {
-                Some(()) => {
-                    self.transaction(true, move |db, now| Ok(execute(db, sweep, params![now, limit])? as u32))
-                        .await
-                }
-                None => Ok(0),
+            let has_expired =
+                |db: &Connection, now| Ok(exists(db, any, [now])? || history::has_expired(db, now)?);
+            if !self.transaction(false, has_expired).await? {
+                return Ok(0);
             }
+            self.transaction(true, move |db, now| {
+                Ok(execute(db, sweep, params![now, limit])?.max(history::sweep(db, limit, now)?) as u32)
+            })
+            .await
         })
     }
 }
@@ -401,7 +407,8 @@ fn write(db: &Connection, part: &Part, now: i64) -> rusqlite::Result<()> {
         let put = "INSERT INTO leasehold_entity_receipt VALUES (?, ?, ?, CAST(? AS TEXT), ?)";
         execute(db, put, params![&*receipt.id, kind, &**key, &*receipt.reply, now + millis(receipt.keep)])?;
     }
-    part.mail.iter().try_for_each(|(key, mail)| messages::write(db, kind, key, mail, now))
+    part.mail.iter().try_for_each(|(key, mail)| messages::write(db, kind, key, mail, now))?;
+    part.entries.iter().try_for_each(|(key, entry)| history::append(db, kind, key, entry, now))
 }
 
 fn read(
@@ -451,6 +458,10 @@ fn read(
 
 fn execute(db: &Connection, sql: &str, values: impl Params) -> rusqlite::Result<usize> {
     db.prepare_cached(sql)?.execute(values)
+}
+
+fn exists(db: &Connection, sql: &str, values: impl Params) -> rusqlite::Result<bool> {
+    db.prepare_cached(sql)?.exists(values)
 }
 
 fn first<T>(

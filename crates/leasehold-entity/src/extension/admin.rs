@@ -1,5 +1,13 @@
 //! What `leasehold entity` and `leasehold doctor` do in a database. Each request is tried once, and nothing runs in the background.
 
+mod diagnosis;
+mod rows;
+mod stuck;
+
+pub use crate::database::history::{Cursor, HistoryRow};
+pub use rows::{Action, DeadLetters, Message, Repair, TaskRun};
+pub use stuck::{Backlog, Order, Stuck, StuckKeys};
+
 use crate::{
     MAX_JSON_BYTES, StorageError,
     api::{
@@ -9,41 +17,22 @@ use crate::{
     check_name,
     database::{
         self, CHECKPOINT, Database, Fault, FaultKind, Install, Part, State,
+        columns::Columns,
+        history,
         messages::{Erasure, Mail},
         slot_of,
     },
-    key::receipt::KEEP_RECEIPT,
+    key::receipt::{ALARM_ERROR, KEEP_RECEIPT},
 };
-use leasehold::{
-    LeaseName,
-    shards::Layout,
-    store::{
-        Finding,
-        Severity::{Danger, Warning},
-    },
-};
+use leasehold::{LeaseName, shards::Layout};
 use serde::{Serialize, de::IgnoredAny};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    str::FromStr,
     sync::Arc,
 };
 
 /// The kind under which [`Admin::keys`] lists checkpoints.
 pub const CHECKPOINTS: &str = CHECKPOINT;
-
-/// A statement that returns the columns of a [`Message`].
-macro_rules! messages {
-    ($before:expr, $after:expr) => {
-        concat!(
-            $before,
-            " id, key, name, task, sender_kind, sender_key, CAST(@millis(sent_at) AS bigint) AS sent,
-            CAST(@millis(due_at) AS bigint) AS due, failures,
-            coalesce(error, CASE WHEN name = '' THEN trim(body, '\"') END), body ",
-            $after
-        )
-    };
-}
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -94,23 +83,8 @@ pub struct Stored {
 pub struct Alarm {
     pub due_at_ms: Option<i64>,
     pub failures: i64,
-}
-
-/// A message, a timer, a task or a dead letter. Times are counted from 1970.
-#[derive(Debug, Serialize)]
-pub struct Message {
-    pub id: i64,
-    pub key: String,
-    pub name: Option<String>,
-    pub task: Option<String>,
-    pub sender_kind: Option<String>,
-    pub sender_key: Option<String>,
-    pub sent_at_ms: Option<i64>,
-    pub due_at_ms: Option<i64>,
-    pub failures: i64,
+    /// Of its latest failure, for an hour.
     pub error: Option<String>,
-    #[serde(skip)]
-    pub body: String,
 }
 
 /// All that is stored for a key. Its parts are read one after the other.
@@ -126,53 +100,6 @@ pub struct Entity {
     pub alarm: Option<Alarm>,
     /// Its timers, tasks, waiting messages and dead letters, each in their order.
     pub rows: [Vec<Message>; 4],
-}
-
-/// The dead letters of a kind, or those with this key or id.
-#[derive(Debug)]
-pub struct DeadLetters<'a> {
-    pub kind: &'a str,
-    pub key: Option<&'a str>,
-    pub id: Option<i64>,
-}
-
-/// What is done with dead letters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Action {
-    List,
-    Revive,
-    Drop,
-}
-
-/// The columns of a row, from left to right.
-struct Columns(std::vec::IntoIter<String>);
-
-impl Columns {
-    fn optional<T: FromStr>(&mut self) -> Option<T> {
-        self.0.next().filter(|text| !text.is_empty())?.parse().ok()
-    }
-
-    fn get<T: FromStr + Default>(&mut self) -> T {
-        self.optional().unwrap_or_default()
-    }
-}
-
-impl Message {
-    fn from_row(row: &mut Columns) -> Self {
-        Self {
-            id: row.get(),
-            key: row.get(),
-            name: row.optional(),
-            task: row.optional(),
-            sender_kind: row.optional(),
-            sender_key: row.optional(),
-            sent_at_ms: row.optional(),
-            due_at_ms: row.optional(),
-            failures: row.get(),
-            error: row.optional(),
-            body: row.get(),
-        }
-    }
 }
 
 /// A database of entities, from outside of their replicas.
@@ -209,7 +136,7 @@ impl Admin {
     ) -> Result<Vec<T>> {
         let failed = |fault: Fault| if sql.starts_with("SELECT") { unchanged(fault) } else { fault.into() };
         let rows = self.database.query(sql, values).await.map_err(failed)?;
-        Ok(rows.into_iter().map(|row| read(&mut Columns(row.into_iter()))).collect())
+        Ok(Columns::read_all(rows, read))
     }
 
     pub async fn kinds(&self) -> Result<Vec<Kind>> {
@@ -247,39 +174,49 @@ impl Admin {
     /// With at most `limit` rows of each sort.
     pub async fn entity(&self, kind: &str, key: &str, limit: usize) -> Result<Entity> {
         const FENCE: &str = "SELECT fence FROM @owner WHERE kind = $1 AND lease = $2 AND fence > 0";
-        const ALARM: &str =
-            "SELECT CAST(@millis(due_at) AS bigint), failures FROM @alarm WHERE kind = $1 AND key = $2";
-        // Only the right indexes have these orders.
-        const NAMED: &str = messages!(
-            "SELECT",
-            "FROM @message WHERE kind = $1 AND (task IS NULL) = ($3 = 'timer') AND key BETWEEN $2 AND $2 AND name IS NOT NULL
-            AND due_at IS NOT NULL ORDER BY key, due_at LIMIT CAST($4 AS bigint)"
-        );
-        const MAILBOX: &str = messages!(
-            "SELECT",
-            "FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key BETWEEN $2 AND $2 AND name IS NULL
-            AND due_at IS NOT NULL ORDER BY key, id LIMIT CAST($4 AS bigint)"
-        );
         check_key(key)?;
         let layout = self.layout(kind).await?;
         let shard = layout.shard_of(key);
         let (lease, state) = (layout.lease(shard), self.stored(kind, key).await?);
         let fence = self.query(FENCE, &[kind, lease.as_str()], Columns::get).await?.pop();
-        let alarm = |row: &mut Columns| Alarm { due_at_ms: row.optional(), failures: row.get() };
-        let alarm = self.query(ALARM, &[kind, key], alarm).await?.pop();
-        let (mut rows, slot) = (<[_; 4]>::default(), slot_of(key).to_string());
-        for (rows, (sql, which)) in rows.iter_mut().zip([(NAMED, "timer"), (NAMED, "task"), (MAILBOX, &slot)])
-        {
-            *rows = self.messages(sql, &[kind, key, which, &limit.to_string()]).await?;
-        }
-        rows[3] = self
-            .dead_letters(&DeadLetters { kind, key: Some(key), id: None }, Action::List, None, limit)
-            .await?;
+        let (alarm, rows) = (self.alarm(kind, key).await?, self.rows_of(kind, key, limit).await?);
         Ok(Entity { kind: kind.into(), key: key.into(), shard, lease, fence, state, alarm, rows })
     }
 
-    async fn messages(&self, sql: &'static str, values: &[&str]) -> Result<Vec<Message>> {
-        if self.has_messages { self.query(sql, values, Message::from_row).await } else { Ok(Vec::new()) }
+    async fn alarm(&self, kind: &str, key: &str) -> Result<Option<Alarm>> {
+        const ALARM: &str = "SELECT CAST(@millis(due_at) AS bigint), failures, CASE WHEN failures > 0 THEN (
+                SELECT reply FROM @receipt WHERE key = $2 AND kind || '' = $1 AND substr(call_id, 1, length($3)) = $3
+                ORDER BY @millis(expires_at) + 0 DESC LIMIT 1) END
+            FROM @alarm WHERE kind = $1 AND key = $2";
+        let read = |row: &mut Columns| Alarm {
+            due_at_ms: row.optional(),
+            failures: row.get(),
+            error: serde_json::from_str(&row.get::<String>()).ok(),
+        };
+        Ok(self.query(ALARM, &[kind, key, ALARM_ERROR], read).await?.pop())
+    }
+
+    /// The entries before this number, or the latest ones. The newest comes first.
+    pub async fn history(
+        &self,
+        kind: &str,
+        key: &str,
+        before: Option<i64>,
+        limit: usize,
+    ) -> Result<Vec<HistoryRow>> {
+        self.history_page(kind, key, Cursor::Before(before.unwrap_or(i64::MAX)), limit).await
+    }
+
+    /// It can be shorter than `limit` although more entries follow.
+    pub async fn history_page(
+        &self,
+        kind: &str,
+        key: &str,
+        cursor: Cursor,
+        limit: usize,
+    ) -> Result<Vec<HistoryRow>> {
+        check_key(key)?;
+        history::read(&*self.database, kind, key, cursor, limit).await.map_err(unchanged)
     }
 
     /// Returns the id of the message.
@@ -291,51 +228,6 @@ impl Admin {
         self.need_messages()?;
         let values = [kind, key, &slot_of(key).to_string(), json];
         Ok(self.query(SEND, &values, Columns::get).await?.pop().unwrap_or_default())
-    }
-
-    /// Acts on the first dead letters behind `after`, by key and id, and returns them as they are then. Owners keep none in memory.
-    pub async fn dead_letters(
-        &self,
-        &DeadLetters { kind, key, id }: &DeadLetters<'_>,
-        action: Action,
-        after: Option<&Message>,
-        limit: usize,
-    ) -> Result<Vec<Message>> {
-        macro_rules! page {
-            ($before:literal, $after:literal) => {
-                concat!(
-                    $before,
-                    " FROM @message WHERE kind = $1 AND due_at IS NULL AND (key, id) > ($2, CAST($3 AS bigint)) AND key <= $4
-                    AND id BETWEEN CAST($5 AS bigint) AND CAST($6 AS bigint) ORDER BY key, id LIMIT CAST($7 AS bigint)",
-                    $after
-                )
-            };
-        }
-        let sql = match action {
-            Action::List => messages!("SELECT", page!("", "")),
-            Action::Revive => messages!(
-                page!(
-                    "UPDATE @message SET due_at = @now, failures = 0 WHERE due_at IS NULL AND id IN (SELECT id",
-                    ") RETURNING"
-                ),
-                ""
-            ),
-            Action::Drop => messages!(
-                page!("DELETE FROM @message WHERE due_at IS NULL AND id IN (SELECT id", ") RETURNING"),
-                ""
-            ),
-        };
-        let first_key = key.unwrap_or_default();
-        let (after_key, after_id) = after.map_or((first_key, 0), |last| (&last.key, last.id));
-        let [after_id, lowest, highest] =
-            [after_id, id.unwrap_or(0), id.unwrap_or(i64::MAX)].map(|id| id.to_string());
-        // This is beyond all keys, which have at most 200 bytes.
-        let last_key = key.map_or_else(|| char::MAX.to_string().repeat(51), str::to_owned);
-        let values = [kind, after_key, &after_id, &last_key, &lowest, &highest, &limit.to_string()];
-        let mut page = self.messages(sql, &values).await?;
-        // `RETURNING` promises no order.
-        page.sort_by(|a, b| (&a.key, a.id).cmp(&(&b.key, b.id)));
-        Ok(page)
     }
 
     /// The keys by the leases of their shards, for [`erase`](Self::erase).
@@ -352,9 +244,14 @@ impl Admin {
     /// Returns for each whether it had a state just before.
     pub async fn erase(&self, kind: &str, lease: &LeaseName, keys: &[String]) -> Result<Vec<bool>> {
         const EXISTS: &str = "SELECT version FROM @state WHERE kind = $1 AND key = $2";
+        const OLDEST_ENTRIES: &str = "DELETE FROM @history WHERE kind = $1 AND key = $2 AND sequence < (
+            SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence LIMIT 1 OFFSET 5000) RETURNING sequence";
         self.need_messages()?;
-        let mut had_state = Vec::new();
+        let (mut had_state, has_history) =
+            (Vec::new(), self.database.has_table("history").await.map_err(unchanged)?);
         for key in keys {
+            // A long history would hold up the owners, or exceed the time limit.
+            while has_history && !self.query(OLDEST_ENTRIES, &[kind, key], |_| ()).await?.is_empty() {}
             had_state.push(!self.query(EXISTS, &[kind, key], |_| ()).await?.is_empty());
         }
         let mail = |key: &str| {
@@ -383,74 +280,6 @@ impl Admin {
         let writes = || Part { states: vec![(key.clone(), Some(state.clone()))], ..Part::default() };
         write_as_next_term(&*self.database, CHECKPOINT, &key, writes).await?;
         Ok(())
-    }
-
-    /// Fails for the tables of release 0.1.4.
-    pub fn need_messages(&self) -> Result<()> {
-        let why = "has no table for messages, timers and tasks: run `leasehold doctor --migrate --database URL` as the owner of its tables";
-        if self.has_messages { Ok(()) } else { Err(Error::Unavailable(format!("{} {why}", self.address()))) }
-    }
-
-    /// Fails unless an installation has had its effect. PostgreSQL only warns if it leaves an upgrade out.
-    pub async fn need_upgraded_tables(&self) -> Result<()> {
-        self.need_messages()?;
-        let why = "still has the tables of an earlier release: this role does not own them, a backup is running, or an open \
-            transaction has sent a message. Run this again as their owner, when that has ended";
-        if self.is_outdated().await? {
-            Err(Error::Unavailable(format!("{} {why}", self.address())))
-        } else {
-            Ok(())
-        }
-    }
-
-    async fn is_outdated(&self) -> Result<bool> {
-        let can_have = self.has_messages && !self.address().starts_with("sqlite:");
-        Ok(can_have && !database::is_current(&*self.database).await.map_err(unchanged)?)
-    }
-
-    /// What is wrong with the tables, beyond what keeps them from being opened.
-    pub async fn diagnose(&self) -> Result<Vec<Finding>> {
-        const DENIED: &str = "SELECT concat(string_agg(p, ', '), ' on ', t)
-            FROM unnest('{state,alarm,receipt,assignment,owner,lease_store,message,suspect}'::text[]) t,
-                unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p
-            WHERE NOT has_table_privilege(to_regclass('@' || t), p) GROUP BY t
-            UNION SELECT concat('EXECUTE on ', proname) FROM pg_proc
-            WHERE pronamespace = (SELECT relnamespace FROM pg_class WHERE oid = to_regclass('@layout'))
-                AND proname ~ '^(assign|(commit|read|due|count|sweep|mark)_.*)$' AND NOT has_function_privilege(oid, 'EXECUTE')
-            ORDER BY 1";
-        let mut findings = Vec::new();
-        let mut add =
-            |severity, code, text: &str| findings.push(Finding { severity, code, text: text.into() });
-        let has_table = async |name| self.database.has_table(name).await.map_err(unchanged);
-        if !self.has_messages || !has_table("lease_store").await? {
-            let text = "The tables are those of an earlier release, so messages, timers and tasks fail, and a second store of leases \
-                is not refused. Run `leasehold doctor --migrate` as their owner.";
-            add(Warning, "old-tables", text);
-        } else if !has_table("receipt_key").await? {
-            let text = "The receipts have no index of their keys, so each erasure reads all of them. Run `leasehold doctor \
-                --migrate` as their owner, or with many receipts: CREATE INDEX CONCURRENTLY receipt_key ON";
-            add(Warning, "no-receipt-index", &format!("{text} {} (key)", self.database.table("receipt")));
-        }
-        if !self.address().starts_with("sqlite:") {
-            if self.is_outdated().await? {
-                let text = "The tables are those of an earlier release, so a backup slows calls down. With those of 0.1.5, work that ends its \
-                    process is not set aside, large values are read without a limit, and a move by logical replication reorders messages. Run `leasehold doctor --migrate` as their owner.";
-                add(Warning, "old-tables", text);
-            }
-            let denied = self.query(DENIED, &[], Columns::get::<String>).await?.join("; ");
-            if !denied.is_empty() {
-                let remedy = "`leasehold doctor --print-sql --role ROLE` prints the grants.";
-                add(
-                    Danger,
-                    "rights-missing",
-                    &format!("To serve entities, this role lacks {denied}. {remedy}"),
-                );
-            }
-            if self.query("SELECT current_setting('fsync')", &[], Columns::get::<String>).await? == ["off"] {
-                add(Danger, "fsync-off", "A crash of the machine may lose confirmed turns. Turn fsync on.");
-            }
-        }
-        Ok(findings)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{Keys, call::Call, machine::Ending, row};
 use crate::{
     StorageError, TARGET,
-    commit::{Lineage, Sort},
+    commit::{Lineage, Rejection, Sort},
     database::messages::{Mail, Message},
     error::turn_error,
     shard::{LONGEST_PAUSE, Shard, Suspect, Ticket, Wanted},
@@ -63,10 +63,12 @@ impl AfterCommit {
             }
             (Concern::Call(call, Ok(reply)), Ok(())) => call.inner.answer(reply),
             (Concern::Call(call, Err(reason)), Ok(())) => call.inner.refuse(reason),
-            (Concern::Call(call, _), Err(StorageError::Invalid(why))) => call.inner.refuse(turn_error(why)),
+            (Concern::Call(call, _), Err(StorageError::Invalid(why))) => {
+                call.inner.refuse(lineage.rejection.get().map_or_else(|| turn_error(why), Rejection::reason));
+            }
             (Concern::Row { convict: Some(convict), .. }, Ok(())) => convict.clear(),
             (Concern::Row { row, ticket, .. }, Err(_)) if let Some(blame) = blame => {
-                let error = blame.is_of_content.then(|| blame.why.clone());
+                let error = blame.is_of_content().then(|| blame.why.clone());
                 shard.owner.term.spawn(recover(keys.clone(), lineage.clone(), row, error, ticket));
             }
             _ => {}

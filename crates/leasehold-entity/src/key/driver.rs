@@ -169,6 +169,11 @@ impl Driver {
         {
             result = Err(reason.into());
         }
+        if let Ok(Outcome { entry: Some(entry), .. }) = &mut result {
+            let context = kind.instruments.context_of(span);
+            entry.trace_id =
+                context.traceparent().and_then(|parent| parent.split('-').nth(1)).map(str::to_owned);
+        }
         let ending = match result {
             Ok(outcome) => Ending::Done(outcome),
             Err(Failure { reason: Reason::Turn(error), is_unreadable }) => {
@@ -248,13 +253,13 @@ impl Driver {
         shard.owner.submit(&self.lineage, writes, room, span, move |result| after.run(result));
     }
 
-    /// It lasts until the commit, and is linked to it. It has no key, which may be a secret.
+    /// It lasts until the commit, and is linked to it.
     fn span(&self, work: &Work) -> Span {
         let Shard { kind, owner, .. } = self.shard();
         let span = tracing::info_span!(
             target: TARGET, parent: work.call().and_then(|call| call.parent.id()), "entity.turn",
             kind = &*kind.name, lease = %owner.term.name(), trigger = trigger_of(work), outcome = Empty,
-            otel.status_code = Empty, otel.status_description = Empty,
+            key = kind.key_for_span(&self.lineage.key), otel.status_code = Empty, otel.status_description = Empty,
         );
         match work {
             Work::Row(row) if !row.is_alarm() => kind.continue_trace(span, row, row::continues_trace(row)),

@@ -4,6 +4,7 @@ use crate::{
     commit::{Lineage, Owner},
     database::{
         State,
+        history::NewEntry,
         messages::{Mail, Message},
     },
     lock,
@@ -27,6 +28,8 @@ pub(crate) trait Runner: Send + Sync {
     fn variant(&self, call: &KeyedCall) -> Option<&'static str>;
 
     fn run<'a>(&'a self, input: Input<'a>) -> BoxFuture<'a, Result<Outcome, Failure>>;
+
+    fn task_timeout(&self, kind: &str) -> Duration;
 
     fn task(&self, kind: &str, json: Bytes, facts: RunFacts) -> TaskCode;
 }
@@ -59,12 +62,19 @@ pub(crate) struct Outcome {
     pub(crate) alarm: Option<Option<Duration>>,
     pub(crate) mail: Option<Box<Mail>>,
     pub(crate) events: Vec<Bytes>,
+    /// For the history, which gets it with any effect, and with each row that is handled.
+    pub(crate) entry: Option<Box<NewEntry>>,
     pub(crate) reply: Bytes,
 }
 
 impl Outcome {
-    pub(super) const fn has_effect(&self) -> bool {
-        self.state.is_some() || self.alarm.is_some() || self.mail.is_some() || !self.events.is_empty()
+    pub(crate) const fn has_effect(&self) -> bool {
+        let has_recorded = matches!(&self.entry, Some(entry) if entry.recorded.is_some());
+        self.state.is_some()
+            || self.alarm.is_some()
+            || self.mail.is_some()
+            || !self.events.is_empty()
+            || has_recorded
     }
 }
 
@@ -84,7 +94,6 @@ impl From<Reason> for Failure {
 pub(crate) struct TaskCode {
     /// For telemetry.
     pub(crate) kind: &'static str,
-    pub(crate) timeout: Duration,
     /// Yields the version and the JSON of the result, or an error.
     pub(crate) run: BoxFuture<'static, Result<(i64, Bytes), String>>,
 }
@@ -94,20 +103,33 @@ pub(crate) struct RunFacts {
     pub(crate) id: String,
     pub(crate) failures: i64,
     pub(crate) events: RunEvents,
+    /// What the task has chosen, if this run fails.
+    pub(crate) pause: Arc<Mutex<Option<Duration>>>,
 }
 
 /// The way of a task's events, until it is cancelled.
 #[derive(Clone)]
-pub(crate) struct RunEvents(Arc<Mutex<Option<Outlet>>>);
+pub(crate) struct RunEvents(Arc<Mutex<Option<Way>>>);
+
+struct Way {
+    outlet: Outlet,
+    key: Arc<str>,
+    /// Of the task, until watchers have been told that this run has begun.
+    name: Option<Arc<str>>,
+}
 
 impl RunEvents {
-    pub(super) fn new(outlet: Outlet) -> Self {
-        Self(Arc::new(Some(outlet).into()))
+    pub(super) fn new(outlet: Outlet, key: Arc<str>, name: Arc<str>) -> Self {
+        Self(Arc::new(Some(Way { outlet, key, name: Some(name) }).into()))
     }
 
-    /// Under the lock, so that no event comes after those of the turn that cancels.
-    pub(crate) fn publish(&self, publish: impl FnOnce(&Outlet)) {
-        lock(&self.0).as_ref().map(publish);
+    /// Without an event, subscribers get a gap. Under the lock, so that nothing comes after the events of the turn that cancels.
+    pub(crate) fn publish(&self, event: Option<&Bytes>) {
+        let Some(Way { outlet, key, name }) = &mut *lock(&self.0) else { return };
+        if let Some(name) = name.take() {
+            outlet.mark(key, &name);
+        }
+        event.map_or_else(|| outlet.publish_gap(), |event| outlet.publish(key, event));
     }
 
     pub(super) fn close(&self) {

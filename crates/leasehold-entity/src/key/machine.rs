@@ -249,10 +249,11 @@ fn of_row(key: &str, row: &Message, ending: Ending, settings: &Settings) -> (Sub
 }
 
 fn with_effects(key: &str, outcome: Outcome, receipt: Option<Receipt>) -> (Submission, Option<Value>) {
-    let Outcome { state, value, alarm, mail, events, reply } = outcome;
+    let Outcome { state, value, alarm, mail, events, entry, reply } = outcome;
     let alarm = alarm.map(|delay| delay.map(|delay| Alarm { slot: slot_of(key), delay, failures: 0 }));
     let held_bytes = reply.len() + events.iter().map(Bytes::len).sum::<usize>();
-    let writes = Writes { state, alarm, receipt, mail: mail.map(Arc::from), held_bytes };
+    let writes =
+        Writes { state, alarm, receipt, mail: mail.map(Arc::from), entry: entry.map(Arc::from), held_bytes };
     (Submission { writes, events, answer: Ok(reply) }, value)
 }
 

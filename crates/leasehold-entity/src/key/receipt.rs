@@ -16,6 +16,8 @@ use std::time::Duration;
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
 /// The ids of our proxies begin with this. Release 0.1.5 could send a first attempt twice, so its receipts need a unique key.
 pub(crate) const ID_PREFIX: char = '\x7f';
+/// The ids of the receipts that keep the errors of alarms begin with this.
+pub(crate) const ALARM_ERROR: &str = "\x7falarm-";
 const LONGEST_ANONYMOUS_REPLY: usize = 32;
 const DIGITS: &[u8; 4] = b" \t\n\r";
 

@@ -1,16 +1,19 @@
-//! What becomes of a message, timer, task or alarm that has had no turn with an effect. These functions are pure.
+//! What becomes of a message, timer, task or alarm that has had no turn with an effect.
 
+use super::receipt::ALARM_ERROR;
 use crate::{
     commit::Writes,
     database::{
-        Alarm,
+        Alarm, Receipt,
         messages::{Due, Mail, Message, NewMessage, Update},
         slot_of,
     },
 };
+use leasehold::store::AttemptId;
 use std::{sync::Arc, time::Duration};
 
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
+const KEEP_ALARM_ERROR: Duration = Duration::from_hours(1);
 /// Work whose runs have so often ended with their process pauses as after failures, although it may be innocent.
 const INTERRUPTIONS: i64 = 4;
 /// A longer chain of messages continues in a linked trace.
@@ -31,6 +34,11 @@ pub(super) fn is_last_try(row: &Message, max_failures: u32) -> bool {
 pub(super) fn failure(key: &str, row: &Message, error: &str, max_failures: u32) -> Writes {
     let pause = (!is_last_try(row, max_failures)).then(|| retry_pause(row.failures));
     move_row(key, row, row.failures.saturating_add(1), error, pause)
+}
+
+/// For a task that has chosen its pause.
+pub(super) fn failure_with_pause(key: &str, row: &Message, error: &str, pause: Duration) -> Writes {
+    move_row(key, row, row.failures.saturating_add(1), error, Some(pause))
 }
 
 pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &str) -> Writes {
@@ -70,8 +78,16 @@ pub(super) fn precaution(key: &str, row: &Message, crashes: i64, interruptions: 
 /// Without a pause, the row becomes a dead letter, and an alarm goes.
 fn move_row(key: &str, row: &Message, failures: i64, error: &str, pause: Option<Duration>) -> Writes {
     if row.is_set_alarm() {
+        // Release 0.1.5 could not write to a table of alarms with a further column. A receipt also expires, and is erased with its key.
+        let receipt = pause.map(|_| Receipt {
+            id: format!("{ALARM_ERROR}{}", AttemptId::random().to_hex()).into(),
+            reply: serde_json::Value::from(error).to_string().into(),
+            keep: KEEP_ALARM_ERROR,
+            is_anonymous: false,
+        });
         return Writes {
             alarm: Some(pause.map(|delay| Alarm { slot: slot_of(key), delay, failures })),
+            receipt,
             ..Writes::default()
         };
     }

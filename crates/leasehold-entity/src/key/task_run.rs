@@ -10,9 +10,10 @@ use super::{
 };
 use crate::{
     StorageError, TARGET,
-    commit::{Lineage, Sort, Writes},
+    commit::{Lineage, Rejection, Sort, Writes},
     database::messages::{Mail, Message, Update, trace_text},
-    shard::{Place, Shard, Suspect, Wanted},
+    lock,
+    shard::{Place, Running, Shard, Suspect, Wanted},
 };
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, Abortable};
@@ -28,6 +29,7 @@ struct TaskRun {
     keys: Arc<Keys>,
     key: Arc<str>,
     row: Message,
+    timeout: Duration,
 }
 
 /// Reports a run, also one that is dropped.
@@ -51,14 +53,24 @@ pub(super) fn start(
     let Some(hold) = shard.outlet.hold().filter(|_| !shard.kind.places.running(key).contains(&row.id)) else {
         return;
     };
-    let ((abort, registration), events) = (AbortHandle::new_pair(), RunEvents::new(shard.outlet.clone()));
+    let ((abort, registration), name) = (AbortHandle::new_pair(), row.name.clone().unwrap_or_default());
+    let events = RunEvents::new(shard.outlet.clone(), key.clone(), name.clone());
     let closed = events.clone();
-    place.occupy(row.id, row.name.clone().unwrap_or_default(), move || {
+    let cancel = Box::new(move || {
         closed.close();
         abort.abort();
     });
+    let timeout = keys.common.runner.task_timeout(row.task.as_deref().unwrap_or_default());
+    place.occupy(Running {
+        row: row.id,
+        name,
+        failures: row.failures,
+        began: Instant::now(),
+        timeout,
+        cancel,
+    });
     let (run, due, key) =
-        (TaskRun { keys: keys.clone(), key: key.clone(), row }, shard.kind.due.clone(), key.clone());
+        (TaskRun { keys: keys.clone(), key: key.clone(), row, timeout }, shard.kind.due.clone(), key.clone());
     shard.owner.term.spawn(async move {
         let has_result = Abortable::new(run.run(events, suspect, hold), registration).await;
         // A page leaves out the rows that have a place.
@@ -89,22 +101,25 @@ impl TaskRun {
             }
         }
 
+        let pause = Arc::default();
         let facts = RunFacts {
             key: key.clone(),
             id: row.task_id.clone().unwrap_or_default(),
             failures: row.failures,
             events,
+            pause: Arc::clone(&pause),
         };
         let code = keys.common.runner.task(row.task.as_deref().unwrap_or_default(), body, facts);
         let (task, span) = (code.kind, self.span(code.kind));
         shard.kind.instruments.entity_attempt(shard.kind.layout.name(), "task", row.failures);
         let mut report = Report { shard, span: &span, task, outcome: "dropped", began: Instant::now() };
-        let result = run_in_steps(code, suspect.as_ref(), &span).await;
+        let result = run_in_steps(code, self.timeout, suspect.as_ref(), &span).await;
         report.outcome = if result.is_ok() { "ok" } else { "failed" };
         drop(report);
         suspect.into_iter().for_each(Suspect::clear);
 
-        let mut stored = pin!(self.store(result, task, &span));
+        let pause = *lock(&pause);
+        let mut stored = pin!(self.store(result, pause, task, &span));
         let early = timeout(COMMIT_WITHIN, &mut stored).await;
         drop(hold);
         match early {
@@ -114,7 +129,13 @@ impl TaskRun {
     }
 
     /// Commits the result, or else the failure.
-    async fn store(&self, result: Result<(i64, Bytes), String>, task: &'static str, span: &Span) -> bool {
+    async fn store(
+        &self,
+        result: Result<(i64, Bytes), String>,
+        pause: Option<Duration>,
+        task: &'static str,
+        span: &Span,
+    ) -> bool {
         let (Self { key, row, .. }, Shard { kind, owner, .. }) = (self, &*self.keys.shard);
         let error = match result {
             Ok((version, body)) => {
@@ -136,7 +157,11 @@ impl TaskRun {
         let (lease, failures) = (owner.term.name(), row.failures.saturating_add(1));
         span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
         tracing::warn!(target: TARGET, %lease, task, error, failures, "a task has failed, and will run again");
-        if self.commit(|| row::failure(key, row, &error, kind.settings.max_failures)).await.is_err() {
+        let failure = || match pause {
+            Some(pause) => row::failure_with_pause(key, row, &error, pause),
+            None => row::failure(key, row, &error, kind.settings.max_failures),
+        };
+        if self.commit(failure).await.is_err() {
             sleep(REJECTED_PAUSE).await;
         }
         false
@@ -147,7 +172,7 @@ impl TaskRun {
         loop {
             let lineage = Lineage::new(self.key.clone(), Sort::Announced);
             let written = self.keys.shard.owner.commit(&lineage, writes()).await;
-            if lineage.rejection.get().is_none_or(|rejection| rejection.is_of_content) {
+            if lineage.rejection.get().is_none_or(Rejection::is_of_content) {
                 return written;
             }
             sleep(REJECTED_PAUSE).await;
@@ -162,7 +187,8 @@ impl TaskRun {
         let Shard { kind, owner, .. } = &*self.keys.shard;
         let span = tracing::info_span!(
             target: TARGET, parent: None, "entity.task",
-            kind = &*kind.name, lease = %owner.term.name(), task, outcome = Empty, otel.status_code = Empty, otel.status_description = Empty,
+            kind = &*kind.name, lease = %owner.term.name(), task, key = kind.key_for_span(&self.key), outcome = Empty,
+            otel.status_code = Empty, otel.status_description = Empty,
         );
         kind.continue_trace(span, &self.row, self.row.failures == 0)
     }
@@ -170,10 +196,11 @@ impl TaskRun {
 
 async fn run_in_steps(
     code: TaskCode,
+    timeout: Duration,
     suspect: Option<&Suspect>,
     span: &Span,
 ) -> Result<(i64, Bytes), String> {
-    let mut steps = Steps::new(code.run, code.timeout);
+    let mut steps = Steps::new(code.run, timeout);
     loop {
         let step = if let Some(suspect) = suspect { suspect.step().await } else { None };
         if let Poll::Ready(result) = span.in_scope(|| steps.step()) {

@@ -6,13 +6,14 @@ use super::{
     lease_store::LeaseStore,
     places::Places,
     search::{self, Source},
+    task_runs,
 };
 use crate::{
     commit::{Backend, Receiver, Sort, room::Room},
     database::messages::{Backlog, Message},
     lock,
 };
-use leasehold::{Node, RosterEntry, extension::Instruments, shards::Layout};
+use leasehold::{LeaseName, Node, ReplicaId, RosterEntry, extension::Instruments, shards::Layout};
 use leasehold_service::{
     Reason,
     extension::{Hints, Listening},
@@ -41,6 +42,7 @@ pub(crate) struct Settings {
     /// How many are registered.
     pub(crate) task_types: usize,
     pub(crate) replacing: Option<String>,
+    pub(crate) has_keys_in_spans: bool,
 }
 
 impl Settings {
@@ -61,6 +63,7 @@ pub(crate) struct Kind {
     pub(crate) room: Arc<Room>,
     pub(crate) due: Arc<Due>,
     pub(crate) places: Arc<Places>,
+    pub(super) replica: ReplicaId,
     hints: Hints,
     _listening: Listening,
     pub(super) probation: Probation,
@@ -94,6 +97,7 @@ impl Kind {
         Arc::new(Self {
             name: settings.kind.into(),
             instruments: Instruments::of(node),
+            replica: node.replica().clone(),
             room: Room::new(settings.memory()),
             places: Places::new(settings.max_running_tasks, settings.task_types, &due),
             _listening: hints.listen(layout.name(), wake),
@@ -123,6 +127,10 @@ impl Kind {
             health
                 .supervise(source.name(), move |check| search::run(source, kind.clone(), due.clone(), check));
         }
+        if self.settings.task_types > 0 {
+            let kind = Arc::downgrade(self);
+            health.supervise("the list of running tasks", move |_| task_runs::follow(kind.clone()));
+        }
         self.backend.destinations.serve(&(self.clone() as _), self.layout.clone());
     }
 
@@ -130,6 +138,11 @@ impl Kind {
     pub(super) fn open_shard(&self, slot: u32) -> Option<Arc<Shard>> {
         let shard = lock(&self.shards).get(&(slot % self.layout.count()))?.upgrade()?;
         shard.refusal().is_none().then_some(shard)
+    }
+
+    /// A key may be a secret, so spans have it only by choice.
+    pub(crate) fn key_for_span<'a>(&self, key: &'a str) -> Option<&'a str> {
+        self.settings.has_keys_in_spans.then_some(key)
     }
 
     /// Makes `span` a child of the one that has sent the row, or else links it to that.
@@ -167,11 +180,18 @@ impl Receiver for Kind {
             *oldest,
         );
     }
+
+    fn report_unserved(&self, group: &LeaseName, waited: Duration) {
+        self.instruments.entity_unserved(group, waited);
+    }
 }
 
 impl Drop for Kind {
     fn drop(&mut self) {
         let _ = self.due.is_closed.set(());
         self.report(&Backlog::default());
+        if self.settings.task_types > 0 {
+            self.instruments.entity_tasks(self.layout.name(), [0; 3], Duration::ZERO);
+        }
     }
 }

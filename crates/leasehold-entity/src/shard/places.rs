@@ -14,7 +14,9 @@ use hashlink::LinkedHashMap;
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, Weak},
+    time::Duration,
 };
+use tokio::time::Instant;
 
 /// The keys in the line of a type. Further tasks wait in the database. New ones fill only half of it, so that the search can always
 /// bring in the oldest.
@@ -58,10 +60,14 @@ struct Holder {
 }
 
 /// A task that runs, or whose result is uncommitted.
-struct Running {
-    row: i64,
-    name: Arc<str>,
-    cancel: Box<dyn Fn() + Send>,
+pub(crate) struct Running {
+    pub(crate) row: i64,
+    pub(crate) name: Arc<str>,
+    pub(crate) failures: i64,
+    pub(crate) began: Instant,
+    pub(crate) timeout: Duration,
+    /// Called if a committed turn cancels the name, or the row is gone.
+    pub(crate) cancel: Box<dyn Fn() + Send>,
 }
 
 impl Ledger {
@@ -192,6 +198,18 @@ impl Places {
         known
     }
 
+    /// Looks at each running task.
+    pub(super) fn visit<T>(&self, visit: impl FnMut(&Running) -> T) -> Vec<T> {
+        let ledger = lock(&self.ledger);
+        ledger
+            .types
+            .values()
+            .flat_map(|of| of.holders.values())
+            .flat_map(|holder| &holder.running)
+            .map(visit)
+            .collect()
+    }
+
     /// The rows of the running tasks of a key.
     pub(crate) fn running(&self, key: &str) -> Vec<i64> {
         lock(&self.ledger).running(key).map(|running| running.row).collect()
@@ -199,12 +217,11 @@ impl Places {
 }
 
 impl Place {
-    /// `cancel` is called if a committed turn cancels the name.
-    pub(crate) fn occupy(&mut self, row: i64, name: Arc<str>, cancel: impl Fn() + Send + 'static) {
-        self.row = Some(row);
+    pub(crate) fn occupy(&mut self, running: Running) {
+        self.row = Some(running.row);
         let mut ledger = lock(&self.places.ledger);
         if let Some(holder) = ledger.types.get_mut(&self.task).and_then(|of| of.holders.get_mut(&self.key)) {
-            holder.running.push(Running { row, name, cancel: Box::new(cancel) });
+            holder.running.push(running);
         }
     }
 }

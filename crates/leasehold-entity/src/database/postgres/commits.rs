@@ -1,8 +1,11 @@
 //! The arguments and results of the functions that commit.
 
-use super::{CallFailure, Postgres, get, index, is_of_earlier_tables, messages, packs::Packs, text};
+use super::{
+    CallFailure, Postgres, functions::Commit, get, history, index, is_of_earlier_tables, messages,
+    packs::Packs, text,
+};
 use crate::database::{Alarm, Fault, OwnerRow, PROCESS, Part, millis};
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::sync::Arc;
 use tokio_postgres::{Row, error::SqlState, types::ToSql};
 
 /// PostgreSQL compresses larger rows, and only `commit_batch` chooses the method.
@@ -15,7 +18,7 @@ type Unwritten = Vec<(usize, Option<OwnerRow>)>;
 
 impl Postgres {
     pub(super) async fn commit_parts(&self, parts: Arc<[Part]>) -> Result<Unwritten, Fault> {
-        if self.is_current.load(Relaxed)
+        if self.is_current()
             && let Some(unwritten) = self.try_shortcut(&parts).await?
         {
             return Ok(unwritten);
@@ -82,7 +85,7 @@ impl Postgres {
             Ok((index(row, parts.len())?, get::<Option<i64>>(row, 1)?.map(owner).transpose()?))
         };
         let (is_current, has_mail) = (
-            self.is_current.load(Relaxed) || !packs.ids.is_empty(),
+            self.is_current() || !packs.ids.is_empty() || parts.iter().any(|part| !part.entries.is_empty()),
             parts.iter().any(|part| !part.mail.is_empty()),
         );
         let function = match (is_current, has_mail) {
@@ -98,7 +101,7 @@ impl Postgres {
             .chain(mail.iter().map(|value| &**value as _))
             .chain(packs.iter().copied())
             .collect();
-        let rows = self.try_call(&self.commits, function, &values).await?;
+        let rows = self.call_with_entries(function, &values, parts).await?;
         Ok(rows.iter().map(unwritten).collect::<Result<_, Fault>>()?)
     }
 
@@ -118,7 +121,25 @@ impl Postgres {
             &&**key, &state.version, &text(&state.json),
             &&*receipt.id, &text(&receipt.reply), &millis(receipt.keep),
         ];
-        Ok(!self.try_call(&self.commits, &self.functions.commit_call, &values).await?.is_empty())
+        Ok(!self
+            .call_with_entries(&self.functions.commit_call, &values, std::slice::from_ref(part))
+            .await?
+            .is_empty())
+    }
+
+    async fn call_with_entries(
+        &self,
+        commit: &Commit,
+        values: &[&(dyn ToSql + Sync)],
+        parts: &[Part],
+    ) -> Result<Vec<Row>, CallFailure> {
+        let entries = history::arguments(parts);
+        let Some(function) = commit.with_history.as_ref().filter(|_| !entries.is_empty()) else {
+            return self.try_call(&self.commits, &commit.plain, values).await;
+        };
+        let values: Vec<_> =
+            values.iter().copied().chain(entries.iter().map(|value| &**value as _)).collect();
+        self.try_call(&self.commits, function, &values).await
     }
 }
 

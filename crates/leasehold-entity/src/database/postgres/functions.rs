@@ -1,11 +1,12 @@
 //! The functions in `sql`: their installation, and the statements that call them.
 
-use super::{NUMBERS, TEXTS, invalid, messages};
+use super::{NUMBERS, TEXTS, history, invalid, messages};
 use crate::{StorageError, database::IS_CURRENT};
 use leasehold_postgres::{
     Schema,
     extension::{Query, may_hide_rows},
 };
+use std::ops::RangeInclusive;
 use tokio_postgres::types::Type;
 
 /// Plans are kept, so none may depend on a table that is still small.
@@ -42,11 +43,11 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
 
 pub(super) struct Functions {
     // On the session for commits. The earlier ones are those of release 0.1.5.
-    pub(super) commit: Function,
-    pub(super) commit_messages: Function,
-    pub(super) commit_call: Function,
-    pub(super) earlier_commit: Function,
-    pub(super) earlier_commit_messages: Function,
+    pub(super) commit: Commit,
+    pub(super) commit_messages: Commit,
+    pub(super) commit_call: Commit,
+    pub(super) earlier_commit: Commit,
+    pub(super) earlier_commit_messages: Commit,
     // On the session for reads.
     pub(super) read: Function,
     pub(super) read_messages: Function,
@@ -71,6 +72,12 @@ impl Functions {
         let reads = |name, place, types: &[&[Type]]| {
             Function::new(schema, name, Some(place), FOR_READS, &types.concat())
         };
+        let commits = |name, place, unwritten: Option<&str>, types: &[&[Type]]| Commit {
+            plain: writes(name, Some(place), types),
+            with_history: unwritten
+                .map(|unwritten| Function::with_history(schema, name, place + 5, unwritten, &types.concat())),
+        };
+        let of_batch = Some("SELECT at_position FROM committed");
         let commit: [&[Type]; 4] = [
             &[TEXT, TEXTS, TEXTS, NUMBERS, NUMBERS, NUMBERS],
             &[NUMBERS, TEXTS, NUMBERS, TEXTS],
@@ -80,22 +87,29 @@ impl Functions {
         let packs: &[&[Type]] = &[&[TEXTS, TEXTS]];
         let shards: &[Type] = &[TEXT, NUMBER, NUMBERS];
         Self {
-            commit: writes("commit_batch", Some(0), &[&commit[..], packs].concat()),
-            commit_messages: writes(
+            commit: commits("commit_batch", 0, of_batch, &[&commit[..], packs].concat()),
+            commit_messages: commits(
                 "commit_messages",
-                Some(1),
+                1,
+                of_batch,
                 &[&commit[..], &messages::COMMIT, packs].concat(),
             ),
-            earlier_commit: writes("commit_batch", Some(3), &commit),
-            earlier_commit_messages: writes("commit_messages", Some(4), &[commit, messages::COMMIT].concat()),
-            commit_call: writes(
+            earlier_commit: commits("commit_batch", 3, None, &commit),
+            earlier_commit_messages: commits(
+                "commit_messages",
+                4,
+                None,
+                &[commit, messages::COMMIT].concat(),
+            ),
+            commit_call: commits(
                 "commit_call",
-                Some(2),
+                2,
+                Some("SELECT 1::bigint FROM committed WHERE commit_call IS NULL"),
                 &[&[TEXT; 3], &[NUMBER; 3], &[TEXT, NUMBER, TEXT], &[TEXT, TEXT, NUMBER]],
             ),
             read: reads("read_batch", 0, &[&[TEXTS; 4], &[NUMBERS]]),
             read_messages: reads(
-                "read_messages",
+                "read_due_messages",
                 1,
                 &[&[TEXTS; 4], &[NUMBERS; 4], &[TEXTS, NUMBERS, NUMBERS, NUMBER, NUMBER]],
             ),
@@ -112,26 +126,61 @@ impl Functions {
     }
 }
 
+pub(super) struct Commit {
+    pub(super) plain: Function,
+    /// The functions of release 0.1.5 have none.
+    pub(super) with_history: Option<Function>,
+}
+
 /// The call of a function, behind each of the two checks.
 pub(super) struct Function {
     pub(super) cheap: Query,
     pub(super) thorough: Query,
 }
 
+/// A function's place is below this, and differs from that of the session's other functions.
+const PLACES: usize = 8;
+
+fn parameters(numbers: RangeInclusive<usize>) -> String {
+    numbers.map(|number| format!("${number}")).collect::<Vec<_>>().join(", ")
+}
+
 impl Function {
-    /// `place` is below 5, and differs from that of the session's other functions.
     fn new(schema: &str, name: &str, place: Option<usize>, setting: &str, types: &[Type]) -> Self {
-        let parameters: Vec<_> = (1..=types.len()).map(|number| format!("${number}")).collect();
+        let call = format!("SELECT * FROM \"{schema}\".{name}({})", parameters(1..=types.len()));
+        Self::checked(schema, name, &call, place, setting, types)
+    }
+
+    /// Calls a function that commits, and then `append_history`. `unwritten` selects the positions of the parts that are left out.
+    fn with_history(schema: &str, name: &str, place: usize, unwritten: &str, types: &[Type]) -> Self {
+        let (own, types) = (types.len(), [types, &history::APPEND].concat());
+        let call = format!(
+            "WITH committed AS MATERIALIZED (SELECT * FROM \"{schema}\".{name}({})) \
+             SELECT committed.* FROM \"{schema}\".append_history(ARRAY({unwritten}), {}) LEFT JOIN committed ON true",
+            parameters(1..=own),
+            parameters(own + 1..=types.len())
+        );
+        Self::checked(schema, name, &call, Some(place), FOR_WRITES, &types)
+    }
+
+    fn checked(
+        schema: &str,
+        name: &str,
+        call: &str,
+        place: Option<usize>,
+        setting: &str,
+        types: &[Type],
+    ) -> Self {
         let tables = ["state", "receipt", "alarm", "owner", "assignment"]
             .into_iter()
-            .chain((name.ends_with("_messages") || name.ends_with("_tasks")).then_some("message"));
+            .chain((name.ends_with("_messages") || name.ends_with("_tasks")).then_some("message"))
+            .chain(call.contains(".append_history(").then_some("history"));
         let tables: Vec<_> = tables.map(|table| format!("\"{schema}\".{table}")).collect();
         let query = |check: String, has_policies, place| {
-            let (setting, parameters) =
-                (setting.replace("@has_policies@", has_policies), parameters.join(", "));
+            let setting = setting.replace("@has_policies@", has_policies);
             let sql = format!(
                 "SELECT /* {name}() */ f.*, g.unfinished, g.hidden, now() AS began FROM (SELECT {setting}, {check}) g LEFT JOIN LATERAL \
-                 (SELECT * FROM \"{schema}\".{name}({parameters}) WHERE g.unfinished IS NULL AND g.hidden IS NULL OFFSET 0) f ON true"
+                 ({call} WHERE g.unfinished IS NULL AND g.hidden IS NULL OFFSET 0) f ON true"
             );
             Query::new(sql, types, place)
         };
@@ -151,7 +200,7 @@ impl Function {
             tables.join("', '")
         );
         Self {
-            cheap: query(cheap, "false", place.map(|place| place + 5)),
+            cheap: query(cheap, "false", place.map(|place| place + PLACES)),
             thorough: query(thorough, "bool_or(row_security_active(t))", place),
         }
     }

@@ -22,7 +22,7 @@ pub(super) const COMMIT: [&[Type]; 4] = [
     &[Type::TEXT, Type::TEXT, Type::TEXT],
 ];
 
-type Argument<'a> = Box<dyn ToSql + Send + Sync + 'a>;
+pub(super) type Argument<'a> = Box<dyn ToSql + Send + Sync + 'a>;
 /// A new row, with the position of its part, its sender and its change.
 type Sent<'a> = (i64, &'a str, &'a Mail, &'a NewMessage);
 
@@ -97,8 +97,11 @@ fn lasting(position: i64, part: &Part) -> Vec<Sent<'_>> {
     sent
 }
 
-fn column<'a, T: ToSql + Send + Sync + 'a>(sent: &[Sent<'a>], value: impl Fn(Sent<'a>) -> T) -> Argument<'a> {
-    Box::new(sent.iter().copied().map(value).collect::<Vec<_>>())
+pub(super) fn column<'a, R: Copy, T: ToSql + Send + Sync + 'a>(
+    rows: &[R],
+    value: impl Fn(R) -> T,
+) -> Argument<'a> {
+    Box::new(rows.iter().copied().map(value).collect::<Vec<_>>())
 }
 
 /// NULL if there are none.
@@ -121,6 +124,7 @@ pub(super) fn message(row: &Row, id: i64, body: Bytes, late: i64) -> Result<Mess
         hops: get(row, 11)?,
         failures: get(row, 12)?,
         late: Duration::from_millis(late.try_into().unwrap_or(0)),
+        sent_at: row.try_get("its_sent_at").ok(),
     })
 }
 

@@ -1,4 +1,4 @@
-//! The arguments and results of `read_batch` and `read_messages`.
+//! The arguments and results of `read_batch` and `read_due_messages`.
 
 use super::{Postgres, get, index, messages};
 use crate::database::{
@@ -54,7 +54,7 @@ impl Postgres {
         let (most_rows, most_bytes, functions) =
             (i64::from(PAGE_ROWS), i64::from(PAGE_BYTES), &self.functions);
         #[rustfmt::skip]
-        let (function, more): (_, &[&(dyn ToSql + Sync)]) = match (self.is_upgraded(), positions.is_empty()) {
+        let (function, more): (_, &[&(dyn ToSql + Sync)]) = match (self.is_current(), positions.is_empty()) {
             (true, true) => (&functions.read, &[&allowances]),
             (true, false) => (
                 &functions.read_messages,

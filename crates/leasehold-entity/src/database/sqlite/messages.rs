@@ -2,7 +2,7 @@
 //!
 //! The time `now` is rounded up. So a row is due when its time is below that, and one that is due at once gets an earlier time.
 
-use super::{execute, first};
+use super::{execute, first, history};
 use crate::database::{
     messages::{
         Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
@@ -11,7 +11,11 @@ use crate::database::{
     millis,
 };
 use rusqlite::{Connection, Error, Params, Result, Row, ffi, params};
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::HashSet,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 /// The table with one of its indexes, whatever the statistics say.
 macro_rules! sql {
@@ -27,22 +31,24 @@ macro_rules! sql {
 }
 
 pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i64) -> Result<()> {
+    // An operator may have set a row aside since it was read.
     match &mail.update {
         Some(Update::Failure { id, failures, error, pause }) => {
-            let sql = "UPDATE leasehold_entity_message SET due_at = ?, failures = ?, error = ? WHERE id = ?";
+            let sql = "UPDATE leasehold_entity_message SET due_at = ?, failures = ?, error = ? WHERE id = ? AND due_at IS NOT NULL";
             execute(db, sql, params![pause.map(|pause| now + millis(pause)), failures, error, id])?;
         }
         Some(Update::Result { id, version, body }) => {
             let sql = "UPDATE leasehold_entity_message
-                SET due_at = ?, failures = 0, error = NULL, task = NULL, body = CAST(? AS TEXT), version = ?, trace = ? WHERE id = ?";
+                SET due_at = ?, failures = 0, error = NULL, task = NULL, body = CAST(? AS TEXT), version = ?, trace = ?
+                WHERE id = ? AND due_at IS NOT NULL";
             execute(db, sql, params![now - 1, &**body, version, mail.trace, id])?;
         }
         None => {}
     }
     if let Some(id) = mail.handled
-        && execute(db, "DELETE FROM leasehold_entity_message WHERE id = ?", [id])? == 0
+        && execute(db, "DELETE FROM leasehold_entity_message WHERE id = ? AND due_at IS NOT NULL", [id])? == 0
     {
-        let why = "a message was removed from the table during its turn";
+        let why = "a message was removed or set aside during its turn";
         return Err(Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_CONSTRAINT), Some(why.into())));
     }
     if let Some(erasure) = &mail.erasure {
@@ -56,6 +62,7 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
         let sql = "UPDATE leasehold_entity_receipt SET reply = '', expires_at = min(expires_at, ?)
             WHERE key = ? AND +kind = ? AND call_id IS NOT ?";
         execute(db, sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
+        history::erase(db, kind, key)?;
     }
     if mail.cancels_all {
         execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name IS NOT NULL"), [kind, key])?;
@@ -148,6 +155,8 @@ fn message(row: &Row<'_>, late: Duration) -> Result<Message> {
         hops: row.get("hops")?,
         failures: row.get("failures")?,
         late,
+        sent_at: UNIX_EPOCH
+            .checked_add(Duration::from_millis(row.get::<_, i64>("sent_at")?.try_into().unwrap_or(0))),
     })
 }
 

@@ -104,3 +104,38 @@ CREATE TABLE IF NOT EXISTS leasehold_entity_suspect (
   marked_at     INTEGER NOT NULL,
   PRIMARY KEY (kind, work)
 ) STRICT, WITHOUT ROWID;
+
+-- The turns of the kinds that keep a history. An entry that has expired may stay for a few seconds.
+CREATE TABLE IF NOT EXISTS leasehold_entity_history (
+  sequence     INTEGER NOT NULL,
+  committed_at INTEGER NOT NULL,
+  expires_at   INTEGER NOT NULL,
+  bytes        INTEGER NOT NULL, -- of `recorded`
+  kind         TEXT NOT NULL,
+  key          TEXT NOT NULL,
+  trigger      TEXT NOT NULL,
+  variant      TEXT,
+  sender_kind  TEXT,
+  sender_key   TEXT,
+  trace_id     TEXT,
+  recorded     TEXT,             -- a JSON array of the handler's values
+  PRIMARY KEY (kind, key, sequence)
+) STRICT;
+CREATE INDEX IF NOT EXISTS leasehold_entity_history_expires_at ON leasehold_entity_history (expires_at);
+
+-- One row: the highest number of any entry that has been swept. An empty history goes on above it, so that no number returns.
+CREATE TABLE IF NOT EXISTS leasehold_entity_history_floor (id INTEGER PRIMARY KEY, sequence INTEGER NOT NULL) STRICT;
+
+-- The tasks that run on each replica, for operators. It has rows only while tasks run, and after a crash.
+CREATE TABLE IF NOT EXISTS leasehold_entity_task_run (
+  kind    TEXT,
+  replica TEXT,
+  runs    TEXT NOT NULL, -- as JSON, for each its id, its failures, and for how many milliseconds it has run
+  seen_at INTEGER NOT NULL,
+  PRIMARY KEY (kind, replica)
+) STRICT, WITHOUT ROWID;
+
+-- By these, operators find what fails. They are empty while nothing does.
+CREATE INDEX IF NOT EXISTS leasehold_entity_message_failing ON leasehold_entity_message (kind, key)
+  WHERE failures > 0 AND due_at IS NOT NULL;
+CREATE INDEX IF NOT EXISTS leasehold_entity_alarm_failing ON leasehold_entity_alarm (kind, key) WHERE failures > 0;

@@ -2,7 +2,8 @@
 
 use super::{Driver, Work, room::is_parked};
 use crate::{
-    error::{truncate_error, turn_error},
+    commit::Rejection,
+    error::truncate_error,
     key::call::{Call, Timing},
     lock,
 };
@@ -98,9 +99,7 @@ impl Driver {
 
     /// Why no turn of this key may begin.
     pub(super) fn obstacle(&self) -> Option<Reason> {
-        self.shard()
-            .refusal()
-            .or_else(|| self.lineage.rejection.get().map(|rejection| turn_error(&rejection.why)))
+        self.shard().refusal().or_else(|| self.lineage.rejection.get().map(Rejection::reason))
     }
 
     /// What to say after an error of a read or a commit. The owner or the lineage has ended with it.

@@ -195,7 +195,7 @@ BEGIN
   -- Rows that somebody else has locked must not hold up all other keys.
   ignored := set_config('lock_timeout', '10ms', true);
   BEGIN
-    -- The keys are compared because ids can return after a restore.
+    -- The keys are compared because ids can return after a restore. An operator may have set a row aside since it was read.
     IF updates IS NOT NULL THEN
       PERFORM FROM json_to_recordset(updates::json) u(part bigint, id bigint), LATERAL (
         SELECT FROM @schema@.message WHERE id = ANY (ARRAY[u.id]) AND u.part <> ALL (unwritten) FOR NO KEY UPDATE) t;
@@ -206,16 +206,16 @@ BEGIN
           task = CASE WHEN u.body IS NULL THEN t.task END
         FROM json_to_recordset(updates::json)
           u(part bigint, key text, id bigint, millis bigint, failures bigint, error text, body text, version bigint, trace text)
-        WHERE u.part <> ALL (unwritten) AND t.id = ANY (ARRAY[u.id]) AND t.key IS NOT DISTINCT FROM u.key;
+        WHERE u.part <> ALL (unwritten) AND t.id = ANY (ARRAY[u.id]) AND t.key IS NOT DISTINCT FROM u.key AND num_nulls(t.due_at) = 0;
       ignored := set_config('lock_timeout', '10ms', true);
     END IF;
     IF cardinality(h_part) > 0 THEN
       DELETE FROM @schema@.message t USING unnest(h_part, h_key, h_id) h(part, key, id)
-        WHERE h.part <> ALL (unwritten) AND t.id = ANY (ARRAY[h.id]) AND t.key IS NOT DISTINCT FROM h.key;
+        WHERE h.part <> ALL (unwritten) AND t.id = ANY (ARRAY[h.id]) AND t.key IS NOT DISTINCT FROM h.key AND num_nulls(t.due_at) = 0;
       GET DIAGNOSTICS deleted = ROW_COUNT;
       IF deleted < cardinality(h_part) THEN
         IF deleted < (SELECT count(*) FROM unnest(h_part) part WHERE part <> ALL (unwritten)) THEN
-          RAISE 'a message was removed from the table during its turn';
+          RAISE 'a message was removed or set aside during its turn';
         END IF;
       END IF;
     END IF;
@@ -237,6 +237,10 @@ BEGIN
         UPDATE @schema@.receipt SET reply = '', expires_at = least(expires_at, moment + e.millis * interval '1 ms')
           WHERE ctid = ANY (places);
         ignored := set_config('lock_timeout', '10ms', true);
+        DELETE FROM @schema@.history WHERE ctid = ANY (ARRAY(
+          SELECT ctid FROM @schema@.history WHERE kind = kinds[e.part] AND key = e.key ORDER BY sequence FOR UPDATE SKIP LOCKED))
+          AND kind IS NOT DISTINCT FROM kinds[e.part] AND key IS NOT DISTINCT FROM e.key;
+        DELETE FROM @schema@.history WHERE kind = kinds[e.part] AND key = e.key AND (expires_at > clock_timestamp()) IS TRUE;
       END LOOP;
     END IF;
     -- Without a name, all timers and tasks of the key go.
@@ -248,7 +252,7 @@ BEGIN
         WHERE c.part <> ALL (unwritten) AND t.name = coalesce(c.name, t.name)));
     END IF;
   EXCEPTION WHEN lock_not_available THEN
-    RAISE SQLSTATE 'LH001' USING MESSAGE = 'another transaction has locked one of its messages, timers, tasks or receipts';
+    RAISE SQLSTATE 'LH001' USING MESSAGE = 'another transaction has locked one of its messages, timers, tasks, receipts or entries';
   END;
   ignored := set_config('lock_timeout', '500ms', true);
   -- The owner row puts the commits of a sender in order, so the ids of its messages ascend.
@@ -260,4 +264,26 @@ BEGIN
         WITH ORDINALITY m(part, sender, trace, hops, kind, key, slot, name, task, task_id, version, body, is_time, millis, n)
       WHERE m.part <> ALL (unwritten) ORDER BY m.n;
   END IF;
+END $$;
+
+-- Follows one of the functions above in the same statement, and appends the entries of the parts that it has written. The owner row
+-- keeps other writers from these keys. `y_place` counts the entries of each key from 1. No entry expires before an earlier one.
+CREATE OR REPLACE FUNCTION @schema@.append_history(unwritten bigint[], y_part bigint[], y_kind text[], y_key text[], y_place bigint[],
+  y_trigger text[], y_variant text[], y_sender_kind text[], y_sender_key text[], y_trace_id text[], y_recorded text[], y_millis bigint[])
+RETURNS void LANGUAGE plpgsql @settings@ SET lock_timeout = '500ms' AS $$
+DECLARE
+  moment timestamptz := clock_timestamp();
+BEGIN
+  -- The time is taken after the snapshot, so no sweep that this sees can have removed a later entry than one that has not expired.
+  INSERT INTO @schema@.history
+    SELECT y.place + CASE WHEN latest.expires_at > (SELECT clock_timestamp()) THEN latest.sequence
+        ELSE greatest(latest.sequence, (SELECT sequence FROM @schema@.history_floor WHERE id = 1), 0) END,
+      moment, greatest(latest.expires_at, moment + y.millis * interval '1 ms'), coalesce(octet_length(y.recorded), 0),
+      y.kind, y.key, y.trigger, y.variant, y.sender_kind, y.sender_key, y.trace_id, y.recorded::json
+    FROM (SELECT unnest(y_part), unnest(y_kind), unnest(y_key), unnest(y_place), unnest(y_trigger), unnest(y_variant),
+      unnest(y_sender_kind), unnest(y_sender_key), unnest(y_trace_id), unnest(y_recorded), unnest(y_millis))
+      y(part, kind, key, place, trigger, variant, sender_kind, sender_key, trace_id, recorded, millis)
+    LEFT JOIN LATERAL (
+      SELECT sequence, expires_at FROM @schema@.history WHERE kind = y.kind AND key = y.key ORDER BY sequence DESC LIMIT 1) latest ON true
+    WHERE y.part <> ALL (unwritten);
 END $$;

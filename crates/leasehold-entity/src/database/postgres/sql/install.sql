@@ -58,14 +58,21 @@ EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation OR insuff
 END layout_1;
 
 -- Without this index, an erasure reads all receipts. Commits wait while it is built, so that is left to you if there are many.
-IF to_regclass('@schema@.message') IS NOT NULL AND to_regclass('@schema@.receipt_key') IS NULL THEN
+-- A concurrent build that has failed leaves an index that is of no use.
+IF to_regclass('@schema@.message') IS NOT NULL
+  AND NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = to_regclass('@schema@.receipt_key') AND indisvalid) THEN
   BEGIN
     IF pg_relation_size('@schema@.receipt') > 64 * 1024 * 1024 THEN
-      RAISE WARNING 'there are many receipts, so run this yourself: CREATE INDEX CONCURRENTLY receipt_key ON @schema@.receipt (key)';
-    ELSE
+      RAISE WARNING 'there are many receipts, so run this yourself: %', CASE WHEN to_regclass('@schema@.receipt_key') IS NULL
+        THEN 'CREATE INDEX CONCURRENTLY receipt_key ON @schema@.receipt (key)' ELSE 'REINDEX INDEX CONCURRENTLY @schema@.receipt_key' END;
+    ELSIF to_regclass('@schema@.receipt_key') IS NULL THEN
       CREATE INDEX receipt_key ON @schema@.receipt (key);
+    ELSE
+      PERFORM set_config('lock_timeout', '2s', true);
+      REINDEX INDEX @schema@.receipt_key;
+      PERFORM set_config('lock_timeout', patience, true);
     END IF;
-  EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction THEN
+  EXCEPTION WHEN duplicate_table OR unique_violation OR insufficient_privilege OR read_only_sql_transaction OR lock_not_available THEN
     RAISE WARNING 'the receipts were not indexed by their keys: %', SQLERRM;
   END;
 END IF;

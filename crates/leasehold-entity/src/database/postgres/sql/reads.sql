@@ -43,17 +43,19 @@ END $$;
 -- `read_batch`, and the due messages, timers and tasks of the keys at some of its positions. Each sort, and each type of tasks, ends
 -- with its first row beyond `most_bytes` or beyond the allowance, in which a row counts as 256 bytes more than its body. The latter
 -- has no body, and its size as the second number.
-CREATE OR REPLACE FUNCTION @schema@.read_messages(tables text[], kinds text[], keys text[], ids text[], allowances bigint[],
+CREATE OR REPLACE FUNCTION @schema@.read_due_messages(tables text[], kinds text[], keys text[], ids text[], allowances bigint[],
   p_position bigint[], p_slot bigint[], t_position bigint[], t_task text[], t_most bigint[], running bigint[], most_rows bigint, most_bytes bigint)
 RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint, its_name text, its_task text,
-  its_task_id text, its_sender_kind text, its_sender_key text, its_version bigint, its_trace text, its_hops bigint, its_failures bigint)
+  its_task_id text, its_sender_kind text, its_sender_key text, its_version bigint, its_trace text, its_hops bigint, its_failures bigint,
+  its_sent_at timestamptz)
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
-  RETURN QUERY SELECT *, NULL::text, NULL::text, NULL::text, NULL::text, NULL::text, NULL::bigint, NULL::text, NULL::bigint, NULL::bigint
+  RETURN QUERY SELECT *, NULL::text, NULL::text, NULL::text, NULL::text, NULL::text, NULL::bigint, NULL::text, NULL::bigint, NULL::bigint,
+      NULL::timestamptz
     FROM @schema@.read_batch(tables, kinds, keys, ids, allowances);
   RETURN QUERY SELECT p.n, t.id, CASE WHEN t.bytes + 256 * t.place > allowances[p.n] THEN NULL ELSE t.body END,
       CASE WHEN t.bytes + 256 * t.place > allowances[p.n] THEN t.size ELSE (date_part('epoch', now() - t.due_at) * 1000)::bigint END,
-      t.name, t.task, t.task_id, t.sender_kind, t.sender_key, t.version, t.trace, t.hops, t.failures
+      t.name, t.task, t.task_id, t.sender_kind, t.sender_key, t.version, t.trace, t.hops, t.failures, t.sent_at
     FROM unnest(p_position, p_slot) p(n, slot), LATERAL (
       SELECT *, sum(size) OVER earlier AS bytes, row_number() OVER earlier AS place,
         bool_and(failures = 0 OR due_at <= now()) OVER earlier AS is_due FROM (
@@ -63,7 +65,7 @@ BEGIN
     WHERE t.is_due AND t.bytes - t.size < most_bytes AND (t.bytes - t.size + 256 * (t.place - 1) > allowances[p.n]) IS NOT TRUE;
   RETURN QUERY SELECT p.n, t.id, CASE WHEN t.bytes + 256 * t.place > allowances[p.n] THEN NULL ELSE t.body END,
       CASE WHEN t.bytes + 256 * t.place > allowances[p.n] THEN t.size ELSE (date_part('epoch', now() - t.due_at) * 1000)::bigint END,
-      t.name, t.task, t.task_id, t.sender_kind, t.sender_key, t.version, t.trace, t.hops, t.failures
+      t.name, t.task, t.task_id, t.sender_kind, t.sender_key, t.version, t.trace, t.hops, t.failures, t.sent_at
     FROM (SELECT unnest(p_position), true, '', most_rows UNION ALL SELECT unnest(t_position), false, unnest(t_task), unnest(t_most) OFFSET 0)
       p(n, is_timer, of_task, most), LATERAL (
       SELECT *, sum(size) OVER earlier AS bytes, row_number() OVER earlier AS place FROM (

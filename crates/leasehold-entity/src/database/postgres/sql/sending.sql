@@ -1,14 +1,15 @@
--- Sends a message within the caller's transaction. That needs SELECT on `assignment`, and INSERT on `message`.
+-- Sends a message within the caller's transaction. That needs SELECT on `assignment`, and INSERT on the six columns below.
 CREATE OR REPLACE FUNCTION @schema@.send(kind text, key text, message json) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
+  -- The conversions refuse bytes that a database in SQL_ASCII would store, and no replica could read.
   hash bytea := sha256(convert_to(key, 'UTF8'));
 BEGIN
   IF NOT EXISTS (SELECT FROM @schema@.assignment a WHERE a.kind = send.kind) THEN
     RAISE invalid_parameter_value USING MESSAGE = format('this database has never had entities of the kind %L', kind);
   ELSIF coalesce(octet_length(key), 0) NOT BETWEEN 1 AND 200 THEN
     RAISE invalid_parameter_value USING MESSAGE = 'the key of an entity must have 1 to 200 bytes';
-  ELSIF message IS NULL OR octet_length(message::text) > 262144 THEN
+  ELSIF message IS NULL OR octet_length(convert_to(message::text, 'UTF8')) > 262144 THEN
     RAISE invalid_parameter_value USING MESSAGE = 'a message must be JSON of at most 262144 bytes';
   END IF;
   INSERT INTO @schema@.message (kind, key, slot, body, sent_at, due_at) VALUES (

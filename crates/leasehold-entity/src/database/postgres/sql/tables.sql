@@ -126,3 +126,47 @@ IF to_regclass('@schema@.suspect') IS NULL THEN
     PRIMARY KEY (kind, work)
   ) WITH (vacuum_truncate = false);
 END IF;
+
+-- The turns of the kinds that keep a history. An entry that has expired may stay for a few seconds.
+IF to_regclass('@schema@.history') IS NULL THEN
+  CREATE TABLE @schema@.history (
+    sequence     bigint,
+    committed_at timestamptz NOT NULL,
+    expires_at   timestamptz NOT NULL,
+    bytes        integer NOT NULL, -- of `recorded`, which would have to be unpacked for that
+    kind         text COLLATE "C",
+    key          text COLLATE "C",
+    trigger      text NOT NULL,
+    variant      text,
+    sender_kind  text,
+    sender_key   text,
+    trace_id     text,
+    recorded     json,             -- an array of the handler's values
+    PRIMARY KEY (kind, key, sequence)
+  ) WITH (vacuum_truncate = false);
+  CREATE INDEX ON @schema@.history (expires_at);
+END IF;
+
+-- One row: the highest number of any entry that has been swept. An empty history goes on above it, so that no number returns.
+IF to_regclass('@schema@.history_floor') IS NULL THEN
+  CREATE TABLE @schema@.history_floor (id bigint PRIMARY KEY, sequence bigint NOT NULL);
+END IF;
+
+-- The tasks that run on each replica, for operators. It has rows only while tasks run, and after a crash.
+IF to_regclass('@schema@.task_run') IS NULL THEN
+  CREATE TABLE @schema@.task_run (
+    kind    text COLLATE "C",
+    replica text COLLATE "C",
+    runs    text NOT NULL, -- as JSON, for each its id, its failures, and for how many milliseconds it has run
+    seen_at timestamptz NOT NULL,
+    PRIMARY KEY (kind, replica)
+  ) WITH (vacuum_truncate = false);
+END IF;
+
+-- By these, operators find what fails. They are empty while nothing does.
+IF to_regclass('@schema@.message_failing') IS NULL THEN
+  CREATE INDEX message_failing ON @schema@.message (kind, key) WHERE failures > 0 AND due_at IS NOT NULL;
+END IF;
+IF to_regclass('@schema@.alarm_failing') IS NULL THEN
+  CREATE INDEX alarm_failing ON @schema@.alarm (kind, key) WHERE failures > 0;
+END IF;

@@ -1,4 +1,4 @@
--- The commits and reads of releases 0.1.4 and 0.1.5, whose replicas may run beside this one or after it. Without its settings,
+-- The commits and reads of earlier releases, whose replicas may run beside this one or after it. Without its settings,
 -- `commit_batch` would be replaced by an installation of 0.1.5.
 CREATE OR REPLACE FUNCTION @schema@.commit_batch(
   sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
@@ -34,6 +34,16 @@ RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_nu
 LANGUAGE plpgsql @settings@ AS $$
 BEGIN
   RETURN QUERY SELECT * FROM @schema@.read_batch(tables, kinds, keys, ids, NULL);
+END $$;
+
+CREATE OR REPLACE FUNCTION @schema@.read_messages(tables text[], kinds text[], keys text[], ids text[], allowances bigint[],
+  p_position bigint[], p_slot bigint[], t_position bigint[], t_task text[], t_most bigint[], running bigint[], most_rows bigint, most_bytes bigint)
+RETURNS TABLE (at_position bigint, first_number bigint, its_json text, second_number bigint, its_name text, its_task text,
+  its_task_id text, its_sender_kind text, its_sender_key text, its_version bigint, its_trace text, its_hops bigint, its_failures bigint)
+LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  RETURN QUERY SELECT a, b, c, d, e, f, g, h, i, j, k, l, m
+    FROM @schema@.read_due_messages($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) r(a, b, c, d, e, f, g, h, i, j, k, l, m);
 END $$;
 
 CREATE OR REPLACE FUNCTION @schema@.read_messages(tables text[], kinds text[], keys text[], ids text[],

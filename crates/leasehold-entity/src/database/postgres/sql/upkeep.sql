@@ -13,30 +13,50 @@ BEGIN
   RETURN QUERY SELECT * FROM @schema@.assignment WHERE kind = of_kind;
 END $$;
 
--- Beside an open snapshot, deleted receipts stay in the index. So a session goes on from where it has swept. Receipts that were locked
+-- Beside an open snapshot, deleted rows stay in the index. So a session goes on from where it has swept. Rows that were locked
 -- or restored can be behind that, so it begins again from the start as often as that takes a hundredth of the time.
-CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+CREATE OR REPLACE FUNCTION @schema@.sweep_expired(of_table regclass, most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
 DECLARE
   -- In seconds since 1970: the expiry from which to go on, and when to begin again.
-  progress numeric[] := nullif(current_setting('leasehold.sweep_' || '@schema@.receipt'::regclass::oid, true), '');
+  progress numeric[] := nullif(current_setting('leasehold.sweep_' || of_table::oid, true), '');
   began numeric := extract(epoch FROM clock_timestamp());
   starts_again boolean := (began < progress[2]) IS NOT TRUE;
+  earliest timestamptz := CASE WHEN starts_again THEN '-infinity' ELSE to_timestamp(progress[1] - 0.001) END;
   deleted bigint;
   latest timestamptz;
+  highest bigint;
 BEGIN
-  WITH gone AS (
-    DELETE FROM @schema@.receipt WHERE ctid = ANY (ARRAY(
-      SELECT ctid FROM @schema@.receipt
-      WHERE expires_at < now() AND expires_at >= CASE WHEN starts_again THEN '-infinity' ELSE to_timestamp(progress[1] - 0.001) END
-      ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED))
-    RETURNING expires_at)
-  SELECT count(*), max(expires_at) INTO deleted, latest FROM gone;
+  IF of_table = '@schema@.receipt'::regclass THEN
+    WITH gone AS (
+      DELETE FROM @schema@.receipt WHERE ctid = ANY (ARRAY(
+        SELECT ctid FROM @schema@.receipt WHERE expires_at < now() AND expires_at >= earliest
+        ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED))
+      RETURNING expires_at)
+    SELECT count(*), max(expires_at) INTO deleted, latest FROM gone;
+  ELSE
+    -- A `ctid` is unique only within a partition.
+    WITH gone AS (
+      DELETE FROM @schema@.history WHERE (expires_at < now()) IS TRUE AND ctid = ANY (ARRAY(
+        SELECT ctid FROM @schema@.history WHERE expires_at < now() AND expires_at >= earliest
+        ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED))
+      RETURNING expires_at, sequence)
+    SELECT count(*), max(expires_at), max(sequence) INTO deleted, latest, highest FROM gone;
+    IF highest > coalesce((SELECT sequence FROM @schema@.history_floor WHERE id = 1), 0) THEN
+      INSERT INTO @schema@.history_floor AS f VALUES (1, highest) ON CONFLICT (id) DO UPDATE SET sequence = greatest(f.sequence, highest);
+    END IF;
+  END IF;
   progress[1] := extract(epoch FROM CASE WHEN deleted < most THEN now() ELSE latest END);
   IF starts_again THEN
     progress[2] := began + 100 * (extract(epoch FROM clock_timestamp()) - began);
   END IF;
-  PERFORM set_config('leasehold.sweep_' || '@schema@.receipt'::regclass::oid, progress::text, false);
+  PERFORM set_config('leasehold.sweep_' || of_table::oid, progress::text, false);
   RETURN deleted;
+END $$;
+
+-- The replicas of all releases call this.
+CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  RETURN greatest(@schema@.sweep_expired('@schema@.receipt', most), @schema@.sweep_expired('@schema@.history', most));
 END $$;
 
 -- A mark without an interruption is deleted. Marks must outlast a replica, not this server, so they do not wait for the disk.

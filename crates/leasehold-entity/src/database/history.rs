@@ -1,0 +1,93 @@
+//! The rows of the table `history`. A turn's commit appends its entry, and the database gives it the next number of its key.
+
+use super::{Database, Fault, columns::Columns};
+use bytes::Bytes;
+use std::{sync::Arc, time::Duration};
+
+/// A page has up to so many entries. It ends with the first one beyond the bytes, which count its recorded values.
+pub(crate) const PAGE_ENTRIES: usize = 1000;
+const PAGE_BYTES: &str = "1048576";
+
+pub(crate) struct NewEntry {
+    pub(crate) trigger: &'static str,
+    pub(crate) variant: Option<&'static str>,
+    /// Its kind and key.
+    pub(crate) sender: Option<(Arc<str>, Arc<str>)>,
+    pub(crate) trace_id: Option<String>,
+    /// A JSON array, unless the handler has recorded nothing.
+    pub(crate) recorded: Option<Bytes>,
+    pub(crate) keep: Duration,
+}
+
+impl NewEntry {
+    pub(crate) fn bytes(&self) -> usize {
+        self.recorded.as_ref().map_or(0, Bytes::len)
+    }
+}
+
+/// An entry of a history, as it is stored.
+#[derive(Debug, Clone)]
+#[allow(missing_docs, reason = "its fields are those of `HistoryEntry`")]
+pub struct HistoryRow {
+    pub sequence: i64,
+    /// Since 1970.
+    pub at_ms: i64,
+    pub trigger: String,
+    pub variant: Option<String>,
+    pub sender_kind: Option<String>,
+    pub sender_key: Option<String>,
+    pub trace_id: Option<String>,
+    /// The text of a JSON array. SQLite does not check it.
+    pub values: Option<String>,
+}
+
+/// Where a page begins. The entry with that number is left out.
+#[derive(Debug, Clone, Copy)]
+pub enum Cursor {
+    /// The oldest entry comes first.
+    After(i64),
+    /// The newest entry comes first.
+    Before(i64),
+}
+
+/// A page of the entries that have not expired. It is empty if the tables are those of an earlier release.
+pub(crate) async fn read(
+    database: &dyn Database,
+    kind: &str,
+    key: &str,
+    cursor: Cursor,
+    limit: usize,
+) -> Result<Vec<HistoryRow>, Fault> {
+    // Neither planner can use the index of the expiry for this condition, or know the limit. So both follow the primary key.
+    macro_rules! page {
+        ($beyond:literal, $order:literal) => {
+            concat!(
+                "SELECT sequence, CAST(@millis(committed_at) AS bigint), trigger, variant, sender_kind, sender_key, trace_id,
+                    CAST(recorded AS text)
+                FROM (SELECT *, sum(bytes) OVER (ORDER BY sequence ", $order, ") - bytes AS earlier FROM (
+                    SELECT * FROM @history WHERE kind = $1 AND key = $2 AND sequence ", $beyond, " CAST($3 AS bigint)
+                        AND (expires_at > @now) IS TRUE ORDER BY sequence ", $order, " LIMIT (SELECT CAST($4 AS bigint))) entries) page
+                WHERE earlier < CAST($5 AS bigint) ORDER BY sequence ", $order
+            )
+        };
+    }
+    let (sql, sequence) = match cursor {
+        Cursor::After(sequence) => (page!(">", "ASC"), sequence),
+        Cursor::Before(sequence) => (page!("<", "DESC"), sequence),
+    };
+    let values = [kind, key, &sequence.to_string(), &limit.min(PAGE_ENTRIES).to_string(), PAGE_BYTES];
+    let rows = match database.query(sql, &values).await {
+        Err(_) if database.has_table("history").await.is_ok_and(|has_table| !has_table) => Vec::new(),
+        rows => rows?,
+    };
+    Ok(Columns::read_all(rows, |row| HistoryRow {
+        sequence: row.get(),
+        at_ms: row.get(),
+        trigger: row.get(),
+        variant: row.optional(),
+        sender_kind: row.optional(),
+        sender_key: row.optional(),
+        trace_id: row.optional(),
+        values: row.optional(),
+    }))
+}

@@ -1,0 +1,58 @@
+//! The statements for histories.
+
+use super::{execute, exists, first};
+use crate::database::{history::NewEntry, millis};
+use rusqlite::{Connection, Result, params};
+
+/// No entry expires before an earlier one.
+pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, now: i64) -> Result<()> {
+    let latest = "SELECT sequence, expires_at FROM leasehold_entity_history WHERE kind = ? AND key = ? ORDER BY sequence DESC LIMIT 1";
+    let (mut sequence, expires_at) =
+        first(db, latest, [kind, key], |row| <(i64, i64)>::try_from(row))?.unwrap_or_default();
+    if expires_at <= now {
+        let floor = first(db, "SELECT sequence FROM leasehold_entity_history_floor", (), |row| row.get(0))?;
+        sequence = sequence.max(floor.unwrap_or(0));
+    }
+    let (sender_kind, sender_key) = entry.sender.as_ref().map(|(kind, key)| (&**kind, &**key)).unzip();
+    let insert =
+        "INSERT INTO leasehold_entity_history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS TEXT))";
+    #[rustfmt::skip]
+    execute(db, insert, params![
+        sequence + 1, now, expires_at.max(now + millis(entry.keep)), entry.bytes() as i64, kind, key,
+        entry.trigger, entry.variant, sender_kind, sender_key, entry.trace_id, entry.recorded.as_deref(),
+    ])?;
+    Ok(())
+}
+
+pub(super) fn erase(db: &Connection, kind: &str, key: &str) -> Result<()> {
+    if has_table(db)? {
+        execute(db, "DELETE FROM leasehold_entity_history WHERE kind = ? AND key = ?", [kind, key])?;
+    }
+    Ok(())
+}
+
+pub(super) fn has_expired(db: &Connection, now: i64) -> Result<bool> {
+    Ok(has_table(db)?
+        && exists(db, "SELECT 1 FROM leasehold_entity_history WHERE expires_at < ? LIMIT 1", [now])?)
+}
+
+/// Returns how many entries it has deleted.
+pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
+    if !has_expired(db, now)? {
+        return Ok(0);
+    }
+    let delete = "DELETE FROM leasehold_entity_history
+        WHERE rowid IN (SELECT rowid FROM leasehold_entity_history WHERE expires_at < ? LIMIT ?) RETURNING sequence";
+    let gone: Vec<i64> = db
+        .prepare_cached(delete)?
+        .query_map(params![now, limit], |row| row.get(0))?
+        .collect::<Result<_>>()?;
+    let raise = "INSERT INTO leasehold_entity_history_floor VALUES (1, ?1) ON CONFLICT DO UPDATE SET sequence = max(sequence, ?1)";
+    execute(db, raise, [gone.iter().max().unwrap_or(&0)])?;
+    Ok(gone.len())
+}
+
+/// The program opens the file of an earlier release as it is, and a restore can bring one back.
+fn has_table(db: &Connection) -> Result<bool> {
+    exists(db, "SELECT 1 FROM sqlite_schema WHERE name = 'leasehold_entity_history'", ())
+}

@@ -1,0 +1,32 @@
+//! How long the due work of each kind has waited, whether or not a replica serves it.
+
+use super::{Database, Fault, columns::Columns};
+use std::time::Duration;
+
+pub(crate) struct Wait {
+    pub(crate) kind: String,
+    pub(crate) group: String,
+    /// Of a message, timer or alarm. Only one mailbox is looked at, so other messages may be older.
+    pub(crate) of_turn: Duration,
+    /// Of a task, which may be running.
+    pub(crate) of_task: Duration,
+}
+
+/// It costs four probes of an index for each kind.
+pub(crate) async fn of_all_kinds(database: &dyn Database) -> Result<Vec<Wait>, Fault> {
+    // PostgreSQL would simplify a comparison with a constant, which then no longer matches the index.
+    const WAITS: &str = "SELECT kind, group_name, CAST(@millis(@now) AS bigint),
+        (SELECT CAST(@millis(sent_at) AS bigint) FROM @message WHERE kind = a.kind AND name IS NULL AND due_at IS NOT NULL
+            ORDER BY slot, key, id LIMIT 1),
+        (SELECT CAST(@millis(due_at) AS bigint) FROM @alarm WHERE kind = a.kind ORDER BY due_at LIMIT 1),
+        (SELECT CAST(@millis(due_at) AS bigint) FROM @message WHERE kind = a.kind AND (task IS NULL) = (SELECT 1 = 1)
+            AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at LIMIT 1),
+        (SELECT CAST(@millis(due_at) AS bigint) FROM @message WHERE kind = a.kind AND (task IS NULL) = (SELECT 1 = 0)
+            AND name IS NOT NULL AND due_at IS NOT NULL ORDER BY due_at LIMIT 1)
+        FROM @assignment a ORDER BY kind";
+    Ok(Columns::read_all(database.query(WAITS, &[]).await?, |row| {
+        let (kind, group, now): (_, _, u64) = (row.get(), row.get(), row.get());
+        let mut wait = || Duration::from_millis(now.saturating_sub(row.optional().unwrap_or(now)));
+        Wait { kind, group, of_turn: wait().max(wait()).max(wait()), of_task: wait() }
+    }))
+}
