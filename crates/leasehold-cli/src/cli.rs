@@ -15,7 +15,7 @@ mod verbs;
 mod waiting;
 
 pub use crontab::Crontab;
-pub use entity::{Checkpoint, Database, DeadLetters, Entity, EntityVerb};
+pub use entity::{Checkpoint, Database, DeadLetters, Entity, EntityVerb, Failed, StuckBy};
 pub use holding::Holding;
 pub use output::Output;
 pub use schedule::{ByHand, History, ListSchedules, Named, Next, Schedule};

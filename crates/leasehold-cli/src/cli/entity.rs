@@ -1,12 +1,12 @@
 //! The commands that look after entities and checkpoints.
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use leasehold::LeaseName;
 
 pub(super) const STATUSES: &str = "\
 Exit status:
     0  done
-   64  wrong usage; or there is no such kind, dead letter or checkpoint
+   64  wrong usage; or there is no such kind, id or checkpoint
    69  the database could not be reached or used; the message says if a change may have been made
    70  internal error";
 
@@ -53,6 +53,40 @@ pub enum EntityVerb {
         #[arg(long, short = 'n', value_name = "N")]
         limit: Option<usize>,
     },
+    /// Count the waiting work of a kind. Each count stops at 100,000.
+    Backlog {
+        /// The kind.
+        kind: String,
+    },
+    /// Print the keys whose work fails, has waited longest, or is the most.
+    ///
+    /// The work of a key is its messages, and its timers, tasks and alarm that are due or have failed.
+    Stuck {
+        /// The kind.
+        kind: String,
+        /// Which keys come first.
+        #[arg(long, value_enum, default_value_t = StuckBy::Failures)]
+        by: StuckBy,
+        /// Print at most N keys, up to 1,000.
+        #[arg(long, short = 'n', value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1000))]
+        limit: u16,
+    },
+    /// Print the history of an entity, if its kind keeps one. The newest entry comes first, unless you give --after.
+    History {
+        /// The kind.
+        kind: String,
+        /// The key.
+        key: String,
+        /// Begin with the entry before this number.
+        #[arg(long, value_name = "NUMBER", conflicts_with = "after")]
+        before: Option<i64>,
+        /// Begin with the entry after this number, and go forwards. With 0, that is the oldest.
+        #[arg(long, value_name = "NUMBER")]
+        after: Option<i64>,
+        /// Print at most N entries [default: all].
+        #[arg(long, short = 'n', value_name = "N")]
+        limit: Option<usize>,
+    },
     /// Print the state, shard, alarm, timers, tasks, waiting messages and dead letters of an entity.
     ///
     /// With --store, also print which replica owns its shard.
@@ -86,11 +120,26 @@ pub enum EntityVerb {
         #[arg(long, allow_hyphen_values = true)]
         key: Option<String>,
     },
-    /// Put dead letters back into their mailboxes, and print them.
+    /// End the pause of messages, timers, tasks and alarms that have failed, and print them.
+    Retry(Failed),
+    /// Make waiting messages, timers or tasks dead letters, so that later messages go on, and print them.
+    ///
+    /// A turn that is under way for one of them has no effect, and a running task is dropped within seconds.
+    SetAside {
+        /// The kind.
+        kind: String,
+        /// The ids, as `show` prints them.
+        #[arg(value_name = "ID", required_unless_present = "key", conflicts_with = "key")]
+        ids: Vec<i64>,
+        /// All waiting messages of this key, but not its timers and tasks.
+        #[arg(long, allow_hyphen_values = true)]
+        key: Option<String>,
+    },
+    /// Put dead letters back into their mailboxes, and print them. A revived timer is due at once.
     Revive(DeadLetters),
-    /// Delete dead letters, and print them.
+    /// Delete dead letters, and print them. An id may also be that of a waiting message, timer or task.
     Drop(DeadLetters),
-    /// Remove the state, alarm, timers, tasks, messages, dead letters and stored replies of entities.
+    /// Remove the state, alarm, timers, tasks, messages, dead letters, history and stored replies of entities.
     ///
     /// The term of each key's shard ends with its next commit, so that nothing comes back from its memory, and a new term begins
     /// at once. Name many keys in one command, so that this happens once for each shard.
@@ -122,12 +171,39 @@ pub enum EntityVerb {
     },
 }
 
+/// The order of `entity stuck`.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum StuckBy {
+    /// The most failures in a row. Keys without a failure are left out.
+    Failures,
+    /// The longest wait.
+    Age,
+    /// The most waiting work.
+    Count,
+}
+
+/// `entity retry`
+#[derive(Debug, Args)]
+pub struct Failed {
+    /// The kind.
+    pub kind: String,
+    /// The ids, as `show` prints them.
+    #[arg(value_name = "ID", required_unless_present_any = ["key", "all"], conflicts_with_all = ["key", "all"])]
+    pub ids: Vec<i64>,
+    /// All that has failed for this key, with its alarm.
+    #[arg(long, allow_hyphen_values = true, conflicts_with = "all")]
+    pub key: Option<String>,
+    /// All that has failed in the kind.
+    #[arg(long)]
+    pub all: bool,
+}
+
 /// `entity revive` and `entity drop`
 #[derive(Debug, Args)]
 pub struct DeadLetters {
     /// The kind.
     pub kind: String,
-    /// The ids, as `dead-letters` prints them.
+    /// The ids, as `dead-letters` and `show` print them.
     #[arg(value_name = "ID", required_unless_present_any = ["key", "all"], conflicts_with_all = ["key", "all"])]
     pub ids: Vec<i64>,
     /// All dead letters of this key.

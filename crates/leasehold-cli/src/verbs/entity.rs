@@ -1,6 +1,8 @@
 //! `entity`: reads and changes entities and checkpoints in their database.
 
+mod inspect;
 mod render;
+mod repair;
 
 use super::status::table;
 use crate::{
@@ -11,7 +13,8 @@ use crate::{
     session::{self, Session},
 };
 use leasehold::{LeaseName, store::LeaseState};
-use leasehold_entity::extension::admin::{self, Action, Admin, DeadLetters, Error, Stored};
+use leasehold_entity::extension::admin::{self, Action, Admin, Error, Repair, Stored};
+use repair::Change;
 use serde_json::{Value, json};
 use std::io::Read;
 
@@ -36,8 +39,11 @@ impl From<Error> for Exit {
 }
 
 pub(super) async fn entity(Entity { verb, at, json }: Entity, common: Common) -> Result<Exit, Exit> {
-    use EntityVerb::{Drop, Erase, Reset, Revive, Send};
-    let changes = matches!(verb, Send { .. } | Revive(_) | Drop(_) | Erase { .. } | Reset { .. });
+    use EntityVerb::{Drop, Erase, Reset, Retry, Revive, Send, SetAside};
+    let changes = matches!(
+        verb,
+        Send { .. } | Retry(_) | SetAside { .. } | Revive(_) | Drop(_) | Erase { .. } | Reset { .. }
+    );
     let missing = || usage("name the database of the entities with --database or LEASEHOLD_DATABASE");
     let url = at.database.filter(|url| !url.is_empty()).ok_or_else(missing)?;
     let done =
@@ -74,6 +80,11 @@ impl Operator {
                 let line = |key: &str| self.line(&json!({ "kind": kind, "key": key }), &render::key(key));
                 self.list(&kind, prefix, after, limit, line).await
             }
+            EntityVerb::Backlog { kind } => self.backlog(&kind).await,
+            EntityVerb::Stuck { kind, by, limit } => self.stuck(&kind, by, limit.into()).await,
+            EntityVerb::History { kind, key, before, after, limit } => {
+                self.history(&kind, &key, (before, after), limit).await
+            }
             EntityVerb::Show { kind, key, limit } => {
                 // One more shows that there are more.
                 let entity = admin.entity(&kind, &key, usize::from(limit) + 1).await?;
@@ -91,9 +102,17 @@ impl Operator {
                 let id = admin.send(&kind, &key, &input(value)?).await?;
                 report(&self.line(&json!({ "id": id }), &format!("sent message {id}")))
             }
-            EntityVerb::DeadLetters { kind, key } => self.dead_letters(&kind, key, &[], Action::List).await,
-            EntityVerb::Revive(of) => self.dead_letters(&of.kind, of.key, &of.ids, Action::Revive).await,
-            EntityVerb::Drop(of) => self.dead_letters(&of.kind, of.key, &of.ids, Action::Drop).await,
+            EntityVerb::DeadLetters { kind, key } => {
+                self.rows(&kind, key, &[], Change::Dead(Action::List)).await
+            }
+            EntityVerb::Revive(of) => {
+                self.rows(&of.kind, of.key, &of.ids, Change::Dead(Action::Revive)).await
+            }
+            EntityVerb::Drop(of) => self.rows(&of.kind, of.key, &of.ids, Change::Dead(Action::Drop)).await,
+            EntityVerb::Retry(of) => self.retry(of).await,
+            EntityVerb::SetAside { kind, ids, key } => {
+                self.rows(&kind, key, &ids, Change::Waiting(Repair::SetAside)).await
+            }
             EntityVerb::Erase { kind, key } => {
                 let line = |(key, had_state): (&String, bool)| {
                     let text = format!(
@@ -166,32 +185,6 @@ impl Operator {
             after = last;
         }
     }
-
-    /// The pages only advance, so a revived message that dies again is not met twice.
-    async fn dead_letters(
-        &self,
-        kind: &str,
-        key: Option<String>,
-        ids: &[i64],
-        action: Action,
-    ) -> Result<(), Exit> {
-        self.admin.layout(kind).await?;
-        let render = if self.json { render::message_json } else { render::message_text };
-        let (write, mut result) = (if action == Action::List { print } else { report }, Ok(()));
-        for id in ids.iter().copied().map(Some).chain(ids.is_empty().then_some(None)) {
-            let (which, mut last) = (DeadLetters { kind, key: key.as_deref(), id }, None);
-            loop {
-                let mut page = self.admin.dead_letters(&which, action, last.as_ref(), LARGE_ROWS).await?;
-                write(&page.iter().map(|message| render(message) + "\n").collect::<String>())?;
-                let Some(message) = page.pop() else { break };
-                last = Some(message);
-            }
-            if let (Some(id), None) = (id, last) {
-                result = Err(usage(&format!("the kind `{kind}` has no dead letter {id}")));
-            }
-        }
-        result
-    }
 }
 
 /// The replica that holds the lease. Only the store knows it.
@@ -213,7 +206,8 @@ fn input(argument: Option<String>) -> Result<String, Exit> {
     if text.len() as u64 >= MAX_INPUT {
         return Err(usage("the JSON has more than 256 KiB"));
     }
-    Ok(text.trim_ascii().to_owned())
+    // Editors on Windows begin a file with this mark.
+    Ok(text.trim_start_matches('\u{feff}').trim_ascii().to_owned())
 }
 
 fn usage(why: &str) -> Exit {

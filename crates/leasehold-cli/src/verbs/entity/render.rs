@@ -1,7 +1,7 @@
 //! Entities and their messages, for people and as JSON. Stored JSON is never parsed into values, which would round its numbers.
 
 use crate::{escape, verbs::status::table::none};
-use leasehold_entity::extension::admin::{Entity, Message};
+use leasehold_entity::extension::admin::{Alarm, Entity, HistoryRow, Message};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -41,6 +41,7 @@ pub(super) fn message_text(message: &Message) -> String {
     let sender =
         sender_kind.as_ref().zip(sender_key.as_ref()).map(|(kind, key)| format!(" from {kind} {key}"));
     let what = match name {
+        Some(name) if name.is_empty() => format!("{id}, the alarm of {key}"),
         Some(name) => format!("{name}{}", task.as_ref().map(|task| format!(" ({task})")).unwrap_or_default()),
         None => format!("{id} to {key}{}, sent {}", sender.unwrap_or_default(), time(message.sent_at_ms)),
     };
@@ -48,7 +49,39 @@ pub(super) fn message_text(message: &Message) -> String {
         due_at_ms.filter(|_| name.is_some() || *failures > 0).map(|at| format!(", due {}", time(Some(at))));
     let failed =
         error.as_ref().filter(|_| *failures > 0).map(|error| format!("; failure {failures}: {error}"));
-    escape::line(&format!("{what}{}: {body}{}", due.unwrap_or_default(), failed.unwrap_or_default()))
+    let id = name.as_ref().filter(|name| !name.is_empty()).map(|_| format!(", id {id} of {key}"));
+    let run = message
+        .run
+        .as_ref()
+        .map(|run| format!(", runs on {} since {}", run.replica, time(Some(run.began_at_ms))));
+    let run = run.or_else(|| (task.is_some() && due_at_ms.is_some()).then(|| ", waits".into()));
+    let [due, id, run, failed] = [due, id, run, failed].map(Option::unwrap_or_default);
+    escape::line(&format!("{what}{due}{id}{run}: {body}{failed}"))
+}
+
+pub(super) fn entry_json(entry: &HistoryRow) -> String {
+    let HistoryRow { sequence, at_ms, trigger, variant, sender_kind, sender_key, trace_id, values } = entry;
+    let fields = json!({
+        "sequence": sequence, "at_ms": at_ms, "trigger": trigger, "variant": variant, "sender_kind": sender_kind,
+        "sender_key": sender_key, "trace_id": trace_id,
+    });
+    object(&fields, [stored("values", values.as_deref().unwrap_or("[]"))])
+}
+
+pub(super) fn entry_text(entry: &HistoryRow) -> String {
+    let HistoryRow { sequence, at_ms, trigger, variant, sender_kind, sender_key, trace_id, values } = entry;
+    let sender = sender_kind.as_ref().zip(sender_key.as_ref()).filter(|_| trigger == "message");
+    let parts = [
+        variant.as_ref().map(|variant| format!(" {variant}")),
+        sender.map(|(kind, key)| format!(" from {kind} {key}")),
+        trace_id.as_ref().map(|id| format!(", trace {id}")),
+        values.as_ref().map(|values| format!(": {values}")),
+    ];
+    escape::line(&format!(
+        "{sequence}  {}  {trigger}{}",
+        time(Some(*at_ms)),
+        parts.map(Option::unwrap_or_default).concat()
+    ))
 }
 
 pub(super) fn entity_json(entity: &Entity, owner: Option<&str>, limit: usize) -> String {
@@ -65,8 +98,10 @@ pub(super) fn entity_json(entity: &Entity, owner: Option<&str>, limit: usize) ->
 
 pub(super) fn entity_text(entity: &Entity, owner: Option<&str>, limit: usize) -> String {
     let Entity { kind, key, shard, lease, fence, state, alarm, rows } = entity;
-    let alarm =
-        alarm.as_ref().map(|alarm| format!("due {}, failures {}", time(alarm.due_at_ms), alarm.failures));
+    let alarm = alarm.as_ref().map(|Alarm { due_at_ms, failures, error }| {
+        let error = error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+        format!("due {}, failures {failures}{error}", time(*due_at_ms))
+    });
     let mut lines = vec![
         ("entity", format!("{kind} {key}")),
         (
@@ -79,13 +114,16 @@ pub(super) fn entity_text(entity: &Entity, owner: Option<&str>, limit: usize) ->
         ("alarm", alarm.unwrap_or_else(none)),
     ];
     for ((_, label), rows) in SORTS.iter().zip(rows) {
-        lines.extend(rows.iter().take(limit).map(|row| (*label, message_text(row))));
+        let label_of = |row: &Message| {
+            if row.trigger == "result" && row.due_at_ms.is_some() { "result" } else { *label }
+        };
+        lines.extend(rows.iter().take(limit).map(|row| (label_of(row), message_text(row))));
         lines.extend((rows.len() > limit).then(|| (*label, "and more; raise --limit".to_owned())));
     }
     lines.iter().map(|(label, text)| format!("{label:<11}  {}\n", escape::line(text))).collect()
 }
 
-fn time(ms: Option<i64>) -> String {
+pub(super) fn time(ms: Option<i64>) -> String {
     let show = |ms| {
         jiff::Timestamp::from_millisecond(ms).map_or_else(|_| format!("{ms} ms"), |at| format!("{at:.0}"))
     };

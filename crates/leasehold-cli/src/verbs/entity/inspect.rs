@@ -1,0 +1,76 @@
+//! The commands that say what is stuck, and what has happened.
+
+use super::{KEYS, Operator, print, render};
+use crate::{
+    cli::StuckBy,
+    escape,
+    exit::Exit,
+    say,
+    verbs::status::table::{self, none},
+};
+use leasehold_entity::extension::admin::{Backlog, Cursor, Order, Stuck, StuckKeys};
+use serde_json::json;
+
+impl Operator {
+    pub(super) async fn backlog(&self, kind: &str) -> Result<(), Exit> {
+        self.admin.layout(kind).await?;
+        let backlog = self.admin.backlog(kind).await?;
+        if self.json {
+            return print(&format!("{}\n", json!(backlog)));
+        }
+        let Backlog { messages, timers, tasks, dead_letters, failing, oldest_due_at_ms, is_partial } =
+            backlog;
+        if is_partial {
+            say::note("a count has stopped at 100,000");
+        }
+        let [messages, timers, tasks, dead, failing] =
+            [messages, timers, tasks, dead_letters, failing].map(|count| count.to_string());
+        print(&table::render(
+            ["MESSAGES", "DUE TIMERS", "TASKS", "FAILING", "DEAD LETTERS", "OLDEST"],
+            [[messages, timers, tasks, failing, dead, render::time(oldest_due_at_ms)]].into_iter(),
+        ))
+    }
+
+    pub(super) async fn stuck(&self, kind: &str, by: StuckBy, limit: usize) -> Result<(), Exit> {
+        let order = match by {
+            StuckBy::Failures => Order::Failures,
+            StuckBy::Age => Order::Oldest,
+            StuckBy::Count => Order::Most,
+        };
+        self.admin.layout(kind).await?;
+        let StuckKeys { keys, is_partial } = self.admin.stuck(kind, order, limit).await?;
+        if is_partial {
+            say::note("the search has stopped after 1,000,000 rows, so other keys may be worse");
+        }
+        if self.json {
+            return print(&keys.iter().map(|key| format!("{}\n", json!(key))).collect::<String>());
+        }
+        let row = |Stuck { key, waiting, failures, since_ms, error }| {
+            let error = error.as_deref().map_or_else(none, escape::line);
+            [render::key(&key), waiting.to_string(), render::time(since_ms), failures.to_string(), error]
+        };
+        print(&table::render(
+            ["KEY", "WAITING", "SINCE", "FAILURES", "LAST ERROR"],
+            keys.into_iter().map(row),
+        ))
+    }
+
+    pub(super) async fn history(
+        &self,
+        kind: &str,
+        key: &str,
+        (before, after): (Option<i64>, Option<i64>),
+        limit: Option<usize>,
+    ) -> Result<(), Exit> {
+        self.admin.layout(kind).await?;
+        let render = if self.json { render::entry_json } else { render::entry_text };
+        let cursor = if after.is_some() { Cursor::After } else { Cursor::Before };
+        let (mut last, mut left) = (after.or(before).unwrap_or(i64::MAX), limit.unwrap_or(usize::MAX));
+        loop {
+            let page = self.admin.history_page(kind, key, cursor(last), left.min(KEYS)).await?;
+            print(&page.iter().map(|entry| render(entry) + "\n").collect::<String>())?;
+            let Some(entry) = page.last() else { return Ok(()) };
+            (last, left) = (entry.sequence, left - page.len());
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The commands that list or change messages, timers and tasks by id, key or kind.
+
+use super::{KEYS, LARGE_ROWS, Operator, print, render, report, usage};
+use crate::{cli::Failed, exit::Exit};
+use leasehold_entity::extension::admin::{Action, DeadLetters, Repair};
+use serde_json::json;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    Dead(Action),
+    Waiting(Repair),
+}
+
+impl Change {
+    /// What an id must name.
+    const fn needs(self) -> &'static str {
+        match self {
+            Self::Dead(Action::List) => "dead letter",
+            Self::Dead(Action::Revive) => "dead letter, and no work that has failed, with the id",
+            Self::Dead(Action::Drop) => "dead letter, and no waiting work, with the id",
+            Self::Waiting(Repair::Retry) => "waiting work that has failed with the id",
+            Self::Waiting(Repair::SetAside) => "waiting work with the id",
+        }
+    }
+}
+
+impl Operator {
+    /// The pages only advance, so a message that fails again is not met twice.
+    pub(super) async fn rows(
+        &self,
+        kind: &str,
+        key: Option<String>,
+        ids: &[i64],
+        change: Change,
+    ) -> Result<(), Exit> {
+        self.admin.layout(kind).await?;
+        let render = if self.json { render::message_json } else { render::message_text };
+        let (write, mut result) = (if change == Change::Dead(Action::List) { print } else { report }, Ok(()));
+        for id in ids.iter().copied().map(Some).chain(ids.is_empty().then_some(None)) {
+            let (which, mut last) = (DeadLetters { kind, key: key.as_deref(), id }, None);
+            loop {
+                let mut page = match change {
+                    Change::Dead(action) => {
+                        self.admin.dead_letters(&which, action, last.as_ref(), LARGE_ROWS).await?
+                    }
+                    Change::Waiting(repair) => {
+                        self.admin.repair(&which, repair, last.as_ref(), LARGE_ROWS).await?
+                    }
+                };
+                write(&page.iter().map(|message| render(message) + "\n").collect::<String>())?;
+                // A mailbox can grow without end while it is set aside.
+                let is_last = page.len() < LARGE_ROWS && change == Change::Waiting(Repair::SetAside);
+                let Some(message) = page.pop() else { break };
+                last = Some(message);
+                if is_last {
+                    break;
+                }
+            }
+            if let (Some(id), None) = (id, last) {
+                result = Err(usage(&format!("the kind `{kind}` has no {} {id}", change.needs())));
+            }
+        }
+        result
+    }
+
+    pub(super) async fn retry(&self, Failed { kind, ids, key, .. }: Failed) -> Result<(), Exit> {
+        self.rows(&kind, key.clone(), &ids, Change::Waiting(Repair::Retry)).await?;
+        let line = |key: &String| {
+            self.line(
+                &json!({ "key": key, "trigger": "alarm" }),
+                &format!("the alarm of {}", render::key(key)),
+            )
+        };
+        // An alarm has no id.
+        let mut after = ids.is_empty().then(String::new);
+        while let Some(last) = &after {
+            let mut keys = self.admin.retry_alarms(&kind, key.as_deref(), last, KEYS).await?;
+            report(&keys.iter().map(line).collect::<String>())?;
+            after = keys.pop();
+        }
+        Ok(())
+    }
+}
