@@ -30,6 +30,15 @@ protocol!(Msg, name = "agent", event = String);
 pub(crate) enum Step {
     Note(String),
     NoteOrigin,
+    /// In milliseconds since 1970.
+    NoteSentAt,
+    Record(String),
+    /// Sends the steps as often as there is room, and notes how often.
+    Flood(Vec<Self>),
+    /// Its turn always fails.
+    Alarm,
+    /// In a job: the pause after each of its failures.
+    RetryIn(Duration),
     Send(String, Vec<Self>),
     SendToOtherKind(Vec<Self>),
     Timer(String, Duration, Vec<Self>),
@@ -96,6 +105,19 @@ impl<const IS_OTHER: bool> Entity for Agent<IS_OTHER> {
             match step {
                 Step::Note(text) => self.log.push(text),
                 Step::NoteOrigin => self.log.push(format!("{:?} {:?}", turn.sender(), turn.call_id())),
+                Step::NoteSentAt => {
+                    let since =
+                        turn.sent_at().map(|time| time.duration_since(SystemTime::UNIX_EPOCH)).transpose()?;
+                    self.log.push(since.map(|time| time.as_millis().to_string()).unwrap_or_default());
+                }
+                Step::Record(text) => turn.record(&text),
+                Step::Flood(steps) => {
+                    let count = turn.room_for(&Msg::Do(steps.clone()));
+                    (0..count).for_each(|_| turn.send::<Agent>("flooded", Msg::Do(steps.clone())));
+                    self.log.push(count.to_string());
+                }
+                Step::Alarm => turn.alarm_in(Duration::ZERO),
+                Step::RetryIn(_) => {}
                 Step::Send(key, steps) => turn.send::<Agent>(key, Msg::Do(steps)),
                 Step::SendToOtherKind(steps) => turn.send::<Agent<true>>("o", Msg::Do(steps)),
                 Step::Timer(name, delay, steps) => turn.timer(name, delay, Msg::Do(steps)),
@@ -148,6 +170,9 @@ impl<const IS_OTHER: bool> Task for JobOf<IS_OTHER> {
         let (Job(failures, steps), alive) = (self.0, Arc::new(()));
         run.shared().runs.lock().unwrap().push((run.id().into(), alive.clone()));
         run.publish(&format!("run {} of {}", run.failures(), run.key()));
+        if let Some(Step::RetryIn(pause)) = steps.first() {
+            run.retry_in(*pause);
+        }
         assert!(run.failures() >= failures, "a panic is a failure too");
         run.shared().gate.acquire().await?.forget();
         Ok(Msg::Do(steps))

@@ -1,12 +1,13 @@
 //! Addresses, the installation of the tables, and poolers.
 
 use crate::{
+    agent::{Agents, Step, World, note},
     cart::{Cart, Msg},
     cluster::{Cluster, Database, MINUTE, SECOND, add, group, items, network, on_both},
 };
 use futures_util::future::join_all;
 use leasehold::store::{LeaseStore, StoreErrorKind, Verb};
-use leasehold_entity::{Entities, Host, Storage};
+use leasehold_entity::{Entities, Host, Storage, extension::admin::Admin};
 use leasehold_testkit::{
     faults::{Fault, FaultyStore},
     postgres::{PgBouncer, PoolMode, Postgres},
@@ -213,4 +214,67 @@ async fn a_file_of_the_application_is_opened_when_its_writer_is_done() {
     writer.busy_timeout(MINUTE).unwrap();
     writer.execute_batch("COMMIT").unwrap();
     connecting.await.unwrap();
+}
+
+#[tokio::test]
+async fn an_index_whose_build_has_failed_is_reported_and_built_again() {
+    let cluster = Cluster::postgres().await;
+    cluster.storage().await;
+    let admin = Admin::open(&cluster.url(), false).await.unwrap();
+    let findings = async || {
+        admin
+            .diagnose()
+            .await
+            .unwrap()
+            .into_iter()
+            .filter(|it| it.code == "invalid-index")
+            .collect::<Vec<_>>()
+    };
+    cluster.sql("UPDATE pg_index SET indisvalid = false WHERE indexrelid = '@receipt_key'::regclass");
+    assert!(findings().await[0].text.contains("REINDEX INDEX CONCURRENTLY leasehold_entity.receipt_key"));
+    cluster.storage().await;
+    assert!(findings().await.is_empty());
+}
+
+#[tokio::test]
+async fn an_erased_state_cannot_be_read_in_the_file() {
+    let cluster = Cluster::sqlite();
+    let agents = Agents::with::<false>(&cluster, "a", &World::new(0), |host| host.keep_history(MINUTE)).await;
+    let checkpoint = || cluster.until("PRAGMA wal_checkpoint(TRUNCATE)", "0|0|0");
+    let is_in_file = || {
+        String::from_utf8_lossy(&std::fs::read(&cluster.url()["sqlite:".len()..]).unwrap()).contains("secret")
+    };
+    for (key, times) in [("small", 1), ("large", 5000)] {
+        agents.tell(key, [note("secret".repeat(times)), Step::Record("secret".repeat(times))]).await.unwrap();
+        checkpoint().await;
+        assert!(is_in_file());
+        agents.tell(key, [Step::Erase]).await.unwrap();
+        checkpoint().await;
+        assert!(!is_in_file());
+    }
+}
+
+#[tokio::test]
+async fn the_rights_of_the_guide_let_sql_send_but_not_forge_a_sender_or_store_other_bytes_than_utf_8() {
+    let server = Postgres::new().start().await.unwrap();
+    server.sql("CREATE DATABASE bytes ENCODING 'SQL_ASCII' LOCALE 'C' TEMPLATE template0");
+    let url = format!("postgres://postgres@{}/bytes", server.addr());
+    let (cluster, storage) =
+        (Cluster::new(Database::Postgres(Box::new(server))), Storage::install(&url).await.unwrap());
+    let agents = Agents::on::<false>(&cluster, storage, "a", &World::new(0), |host| host).await;
+    let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls).await.unwrap();
+    tokio::spawn(connection);
+    let guide = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/messages.md"))
+        .unwrap();
+    let rights: String = guide.lines().filter(|line| line.starts_with("GRANT ")).collect();
+    client.batch_execute(&format!("CREATE ROLE sender; {rights} SET ROLE sender")).await.unwrap();
+
+    let refusal = async |sql| client.batch_execute(sql).await.unwrap_err().code().unwrap().code().to_owned();
+    assert_eq!(refusal("INSERT INTO leasehold_entity.message (sender_kind) VALUES ('agent')").await, "42501");
+    assert_eq!(refusal(r#"SELECT leasehold_entity.send('agent', 'x', E'"\xe9"')"#).await, "22021");
+    client
+        .batch_execute(r#"SELECT leasehold_entity.send('agent', 'x', '{"Do":[{"Note":"é"}]}')"#)
+        .await
+        .unwrap();
+    agents.until("x", &["é"]).await;
 }

@@ -1,11 +1,12 @@
 //! Traces and metrics, as a collector receives them.
 
 use crate::{
-    cart::{Msg, Then},
+    agent::{Agent, Agents, World},
+    cart::{Cart, Msg, Then},
     cluster::{Cluster, MINUTE, SECOND, add, group, items, network},
 };
 use leasehold::{BoxError, observe::Measurement};
-use leasehold_entity::{Entities, Entity, Run, Task, Turn};
+use leasehold_entity::{Entities, Entity, Host, Run, Task, Turn};
 use leasehold_otel::Telemetry;
 use leasehold_service::{call, protocol};
 use leasehold_testkit::{
@@ -43,7 +44,8 @@ async fn role_of_traced() {
     tracing_subscriber::registry().with(telemetry.layer()).init();
     let (cluster, cache) = (Cluster::memory().await, CacheSize::default());
     let node = cache.observe(telemetry.observe(cluster.builder("a"))).start().await.unwrap();
-    let a = cluster.serve(node, &cluster.storage().await, |host| host).await;
+    let storage = cluster.storage().await;
+    let a = cluster.serve(node, &storage, |host| host.keep_history(MINUTE)).await;
     let cart = a.carts.key("secret-key");
     add(&cart.once("secret-id"), "secret-item").instrument(info_span!("checkout")).await.unwrap();
     add(&cart.once("secret-id"), "secret-item").await.unwrap();
@@ -51,6 +53,8 @@ async fn role_of_traced() {
     cart.tell(Msg::SetAlarm(Duration::ZERO, Vec::new())).await.unwrap();
     eventually("the alarm has run", async || items(&cart).await.len() == 2).await;
     eventually("the cache is reported", async || cache.get().0 == 1).await;
+    let entries = storage.history::<Cart>("secret-key").after::<()>(0, 9).await.unwrap();
+    assert_eq!(entries.iter().map(|entry| &*entry.trigger).collect::<Vec<_>>(), ["call", "call", "alarm"]);
     telemetry.shutdown(MINUTE).await.unwrap();
 
     let spans = collector.spans();
@@ -64,6 +68,7 @@ async fn role_of_traced() {
     assert!(commit.name == "entity.commit" && commit.began <= turn.ended, "{commit:?}");
     assert_eq!(child("", "entity.turn").attributes["trigger"], "alarm");
     assert!(!collector.has_seen("secret"));
+    assert_eq!(entries[0].trace_id.as_ref(), Some(&turn.trace));
 
     let points = collector.points();
     let of = |name: &'static str| points.iter().filter(move |point| point.name == name);
@@ -157,12 +162,17 @@ async fn role_of_chain() {
         host.task::<Echo>().max_failures(2).serve(&network, group(&node, "relays", 1)).await.unwrap();
     let sender = Entities::<Step>::new(&network, "relays", 1).unwrap().key("secret-sender");
     sender.tell(Step::Call("secret-body".into())).await.unwrap();
+    let set = |host: Host<Agent>| host.keys_in_spans(true);
+    let agents = Agents::serve(node, network.clone(), cluster.storage().await, &World::new(0), set).await;
+    agents.tell("shown", []).await.unwrap();
     sleep(20 * SECOND).await;
     telemetry.shutdown_blocking(MINUTE).unwrap();
     assert!(!collector.has_seen("secret"));
 
     let mut spans = collector.spans();
     spans.retain(|span| ["entity.turn", "entity.task"].contains(&&*span.name));
+    let with_key: Vec<_> = spans.extract_if(.., |span| span.attributes.contains_key("key")).collect();
+    assert_eq!(with_key.iter().map(|span| &span.attributes["key"]).collect::<Vec<_>>(), ["shown"]);
     spans.sort_by_key(|span| span.began);
     let steps = spans.iter().map(|span| span.attributes.get("trigger").unwrap_or(&span.name));
     let wanted = ["call", "message", "entity.task", "result", "timer", "message", "message"];

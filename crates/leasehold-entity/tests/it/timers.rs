@@ -1,10 +1,11 @@
 //! Timers and tasks, which share their names.
 
 use crate::{
-    agent::{Agents, Chatter, Job, JobOf, Step, World, note, start, timer},
+    agent::{Agents, Chatter, Job, JobOf, Msg, Step, World, note, send, start, timer},
     cluster::{Cluster, MINUTE, SECOND, assert_failed, on_both},
 };
 use futures_util::future::try_join_all;
+use leasehold_entity::{Progress, Update};
 use leasehold_testkit::steps::{eventually, within};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{collections::BTreeMap, time::Duration};
@@ -14,6 +15,7 @@ on_both!(
     the_rows_are_those_of_a_map_of_names,
     a_timer_that_was_read_does_not_come_after_its_cancellation,
     a_task_keeps_its_id_and_its_result_and_does_not_hold_up_its_key,
+    a_handler_sees_when_its_message_was_sent_and_how_much_it_can_send,
 );
 
 const NOW: Duration = Duration::ZERO;
@@ -153,4 +155,53 @@ async fn a_planned_stop_lets_a_task_finish_and_the_successor_runs_one_that_takes
     world.gate.add_permits(1);
     b.until("x", &["call", "quick", "slow"]).await;
     assert_eq!(world.runs.lock().unwrap().len(), 3);
+}
+
+async fn a_handler_sees_when_its_message_was_sent_and_how_much_it_can_send(cluster: Cluster) {
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    agents.tell("x", [Step::NoteSentAt, timer("t", 60 * MINUTE, [Step::NoteSentAt])]).await.unwrap();
+    // As a message that has waited since 2001, and whose retry is due.
+    let [sent, due] =
+        [1_000_000_000, 1_500_000_000].map(|seconds| match cluster.url().starts_with("sqlite") {
+            true => format!("{seconds}000"),
+            false => format!("to_timestamp({seconds})"),
+        });
+    cluster.sql(&format!("UPDATE @message SET name = NULL, failures = 1, sent_at = {sent}, due_at = {due}"));
+    agents.until("x", &["", "1000000000000"]).await;
+
+    let flood = |bytes: usize| Step::Flood(vec![Step::Publish("x".repeat(bytes))]);
+    agents.tell("y", [flood(300_000), send("z", []), flood(100_000), flood(0), flood(0)]).await.unwrap();
+    assert_eq!(agents.log("y").await, ["0", "10", "1013", "0"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_chooses_its_pause_and_a_watcher_learns_of_each_run() {
+    let (cluster, world) = (Cluster::memory().await, World::new(0));
+    let (a, b) = (Agents::start(&cluster, "a", &world).await, Agents::start(&cluster, "b", &world).await);
+    b.drain_to(&a).await;
+    let entity = b.all.key("x");
+    let (mut watch, mut plain) =
+        (entity.watch(Msg::Log).await.unwrap(), entity.watch(Msg::Log).await.unwrap());
+    let mut events = entity.subscribe().await.unwrap();
+    let began = Instant::now();
+    a.tell("x", [Step::Start("answer".into(), Job(2, vec![Step::RetryIn(7 * MINUTE)]))]).await.unwrap();
+    assert_eq!(
+        (watch.recv_progress().await, plain.recv().await),
+        (Ok(Progress::Reply(vec![])), Ok(Update::Reply(vec![])))
+    );
+    for (run, failures) in [0, 1, 2, 2].into_iter().enumerate() {
+        if run == 3 {
+            a.drain_to(&b).await;
+        }
+        let event = format!("run {failures} of x");
+        assert_eq!(watch.recv_progress().await, Ok(Progress::TaskStarted("answer".into())));
+        assert_eq!(watch.recv_progress().await, Ok(Progress::Event(event.clone())));
+        assert_eq!(
+            (events.recv().await.unwrap().value, plain.recv().await),
+            (event.clone(), Ok(Update::Event(event)))
+        );
+        assert_eq!(began.elapsed().as_secs() / 60, 7 * failures);
+    }
+    let runs = world.runs.lock().unwrap();
+    assert!(runs.len() == 4 && runs.iter().all(|(id, _)| *id == runs[0].0));
 }

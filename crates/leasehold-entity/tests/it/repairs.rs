@@ -1,0 +1,228 @@
+//! Stuck work is found and repaired beside its running owner.
+
+use crate::{
+    agent::{Agent, Agents, Job, JobOf, Step, World, note, send, start, timer},
+    cluster::{Cluster, MINUTE, SECOND, network, on_both},
+};
+use leasehold::observe::Measurement;
+use leasehold_entity::extension::admin::{Action, Admin, DeadLetters, Message, Order, Repair};
+use leasehold_service::{CallError, Reason};
+use leasehold_testkit::steps::eventually;
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::time::sleep;
+
+on_both!(
+    the_keys_that_fail_wait_or_are_full_are_listed_and_retried,
+    a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_revived,
+    a_running_task_is_shown_and_gives_up_its_place_when_it_is_set_aside_or_dropped,
+);
+
+const fn by_id(id: i64) -> DeadLetters<'static> {
+    DeadLetters { kind: "agent", key: None, id: Some(id) }
+}
+
+async fn rows(admin: &Admin, key: &str) -> [Vec<Message>; 4] {
+    admin.entity("agent", key, 100).await.unwrap().rows
+}
+
+async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Cluster) {
+    let agents = Agents::start(&cluster, "a", &World::new(9)).await;
+    let admin = Admin::open(&cluster.url(), false).await.unwrap();
+    agents.tell("x", [send("oldest", [Step::Fail]), timer("later", 60 * MINUTE, [])]).await.unwrap();
+    let paused = Job(1, vec![Step::RetryIn(60 * MINUTE), note("result")]);
+    agents.tell("task", [Step::Start("j".into(), paused)]).await.unwrap();
+    agents.tell("alarm", [Step::Alarm]).await.unwrap();
+    agents
+        .tell("x", [vec![send("fullest", [Step::Fail])], vec![send("fullest", [note(1)]); 149]].concat())
+        .await
+        .unwrap();
+    eventually("four have failed", async || admin.backlog("agent").await.unwrap().failing == 4).await;
+
+    let backlog = admin.backlog("agent").await.unwrap();
+    assert_eq!(
+        (backlog.messages, backlog.tasks, backlog.dead_letters, backlog.is_partial),
+        (151, 1, 0, false)
+    );
+    assert_eq!(backlog.oldest_due_at_ms, rows(&admin, "oldest").await[2][0].sent_at_ms);
+    let stuck = async |order, limit| admin.stuck("agent", order, limit).await.unwrap().keys;
+    let mut failing = stuck(Order::Failures, 9).await;
+    assert!(failing.is_sorted_by(|a, b| a.failures >= b.failures));
+    failing.sort_by(|a, b| a.key.cmp(&b.key));
+    let wanted = [
+        ("alarm", 1, "does not implement"),
+        ("fullest", 150, "told"),
+        ("oldest", 1, "told"),
+        ("task", 1, "a panic"),
+    ];
+    assert_eq!(failing.len(), wanted.len());
+    for (found, (key, waiting, error)) in failing.iter().zip(wanted) {
+        assert!(
+            (&*found.key, found.waiting) == (key, waiting) && found.error.as_ref().unwrap().contains(error),
+            "{found:?}"
+        );
+    }
+    assert_eq!(
+        [&stuck(Order::Oldest, 1).await[0].key, &stuck(Order::Most, 1).await[0].key],
+        ["oldest", "fullest"]
+    );
+
+    // A timer that has not failed is never early.
+    let later = rows(&admin, "x").await[0][0].id;
+    assert!(admin.repair(&by_id(later), Repair::Retry, None, 1).await.unwrap().is_empty());
+    let all = DeadLetters { kind: "agent", key: None, id: None };
+    assert_eq!(admin.repair(&all, Repair::Retry, None, 9).await.unwrap().len(), 3);
+    agents.until("task", &["result"]).await;
+    assert_eq!(admin.retry_alarms("agent", None, "", 9).await.unwrap(), ["alarm"]);
+    assert_eq!(admin.retry_alarms("agent", None, "alarm", 9).await.unwrap(), [""; 0]);
+
+    let first = rows(&admin, "fullest").await[2][0].id;
+    assert!(
+        admin
+            .repair(&DeadLetters { kind: "other", ..by_id(first) }, Repair::SetAside, None, 1)
+            .await
+            .unwrap()
+            .is_empty()
+    );
+    admin.dead_letters(&by_id(first), Action::Drop, None, 1).await.unwrap();
+    agents.until("fullest", &["1"; 149]).await;
+    let of_key = DeadLetters { key: Some("oldest"), ..all };
+    assert_eq!(admin.repair(&of_key, Repair::SetAside, None, 9).await.unwrap().len(), 1);
+    assert_eq!(rows(&admin, "oldest").await.map(|rows| rows.len()), [0, 0, 0, 1]);
+}
+
+async fn a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_revived(cluster: Cluster) {
+    let world = World::new(0);
+    let agents = Agents::start(&cluster, "a", &world).await;
+    let admin = Admin::open(&cluster.url(), false).await.unwrap();
+    for (key, last) in [("succeeds", note("aside")), ("fails", Step::Fail)] {
+        world.gate.add_permits(1);
+        agents
+            .tell("x", [send(key, [Step::Wait, Step::Wait, last]), send(key, [note("next")])])
+            .await
+            .unwrap();
+        eventually("its turn has begun", async || world.gate.available_permits() == 0).await;
+        let id = rows(&admin, key).await[2][0].id;
+        assert_eq!(admin.repair(&by_id(id), Repair::SetAside, None, 1).await.unwrap().len(), 1);
+        world.gate.add_permits(1);
+        cluster.until("SELECT count(*) FROM @message WHERE due_at IS NOT NULL", "0").await;
+        agents.until(key, &["next"]).await;
+        assert_eq!(
+            rows(&admin, key).await[3].iter().map(|row| (row.id, row.failures)).collect::<Vec<_>>(),
+            [(id, 0)]
+        );
+    }
+    world.gate.add_permits(2);
+    admin
+        .dead_letters(&by_id(rows(&admin, "succeeds").await[3][0].id), Action::Revive, None, 1)
+        .await
+        .unwrap();
+    agents.until("succeeds", &["next", "aside"]).await;
+}
+
+async fn a_running_task_is_shown_and_gives_up_its_place_when_it_is_set_aside_or_dropped(cluster: Cluster) {
+    let world = World::new(0);
+    let agents =
+        Agents::with::<false>(&cluster, "a", &world, |host| host.task::<JobOf<false>>().max_running_tasks(1))
+            .await;
+    let admin = Admin::open(&cluster.url(), false).await.unwrap();
+    let task = async |key| rows(&admin, key).await[1].pop().unwrap();
+    let until_shown = async |key| eventually("it is shown to run", async || task(key).await.is_running).await;
+    agents.tell("x", [start("j", [note("x")])]).await.unwrap();
+    until_shown("x").await;
+    agents.tell("y", [start("j", [note("y")])]).await.unwrap();
+    let (x, y) = (task("x").await, task("y").await);
+    assert!(
+        x.run.is_some_and(|run| run.replica == "a" && run.began_at_ms + 1000 > x.sent_at_ms.unwrap())
+            && !y.is_running
+    );
+
+    admin.repair(&by_id(x.id), Repair::SetAside, None, 1).await.unwrap();
+    until_shown("y").await;
+    admin.dead_letters(&by_id(y.id), Action::Drop, None, 1).await.unwrap();
+    world.until_running(0).await;
+    cluster.until("SELECT count(*) FROM @task_run", "0").await;
+
+    world.gate.add_permits(1);
+    admin.dead_letters(&by_id(x.id), Action::Revive, None, 1).await.unwrap();
+    agents.until("x", &["x"]).await;
+    let ids: Vec<_> = world.runs.lock().unwrap().iter().map(|(id, _)| id.clone()).collect();
+    assert!(ids.len() == 3 && ids[0] == ids[2] && agents.log("y").await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn waiting_and_hanging_tasks_and_a_kind_that_nobody_serves_are_measured() {
+    let (cluster, world) = (Cluster::memory().await, World::new(0));
+    let gone = Agents::with::<true>(&cluster, "gone", &world, |host| host).await;
+    let _ = gone.node.shutdown(MINUTE).await;
+    drop(gone);
+    let latest = Arc::new(Mutex::new(([0; 3], Duration::ZERO, Duration::ZERO)));
+    let seen = latest.clone();
+    let builder = cluster.builder("a").measure(move |measurement| {
+        let (counts, waited, unserved) = &mut *seen.lock().unwrap();
+        match *measurement {
+            Measurement::EntityTasks { running, slow, waiting, oldest, .. } => {
+                (*counts, *waited) = ([running, slow, waiting], oldest)
+            }
+            Measurement::EntityUnserved { group, waited, .. } => {
+                assert_eq!(group.as_str(), "other");
+                *unserved = waited;
+            }
+            _ => {}
+        }
+    });
+    let node = builder.start().await.unwrap();
+    let set = |host: leasehold_entity::Host<Agent>| host.task::<JobOf<false>>().max_running_tasks(2);
+    let agents =
+        Agents::serve(node.clone(), network(&node).await, cluster.storage().await, &world, set).await;
+    for key in 0..22 {
+        agents.tell(&key.to_string(), [start("j", []), Step::SendToOtherKind(vec![])]).await.unwrap();
+    }
+    for (minutes, wanted) in [(3, [2, 0, 20]), (6, [2, 2, 20])] {
+        sleep(3 * MINUTE).await;
+        let (counts, waited, unserved) = *latest.lock().unwrap();
+        assert!(counts == wanted && waited.abs_diff(minutes * MINUTE) < 10 * SECOND, "{counts:?} {waited:?}");
+        assert!(unserved.abs_diff(minutes * MINUTE) < 40 * SECOND, "{unserved:?}");
+    }
+}
+
+/// A trigger raises the server's own error, because a full disk would need root.
+#[tokio::test]
+async fn a_full_disk_names_itself_and_reads_go_on() {
+    let (cluster, world) = (Cluster::postgres().await, World::new(0));
+    let outcomes = Arc::new(Mutex::new(Vec::new()));
+    let seen = outcomes.clone();
+    let builder = cluster.builder("a").measure(move |measurement| match *measurement {
+        Measurement::EntityCommit { outcome, .. } => seen.lock().unwrap().push(outcome),
+        Measurement::EntityDiskFull { .. } => seen.lock().unwrap().push("full"),
+        _ => {}
+    });
+    let node = builder.start().await.unwrap();
+    let set = |host: leasehold_entity::Host<Agent>| host.max_failures(1);
+    let agents =
+        Agents::serve(node.clone(), network(&node).await, cluster.storage().await, &world, set).await;
+    agents.tell("x", [note("before"), send("y", [Step::Wait, note("message")])]).await.unwrap();
+    cluster.sql(
+        "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE disk_full USING MESSAGE = 'No space left'; END $$;
+        CREATE TRIGGER no_room BEFORE INSERT OR UPDATE ON @state FOR EACH ROW EXECUTE FUNCTION no_room()",
+    );
+    outcomes.lock().unwrap().clear();
+    world.gate.add_permits(100);
+    for key in ["x", "a", "b", "c", "d", "x"] {
+        let told = agents.tell(key, [note("never")]).await;
+        assert!(
+            matches!(&told, Err(CallError::NotDelivered(Reason::Database(why))) if why.contains("No space left")),
+            "{told:?}"
+        );
+    }
+    let outcomes = outcomes.lock().unwrap().clone();
+    assert!(outcomes.contains(&"full") && !outcomes.contains(&"ok"), "{outcomes:?}");
+    assert_eq!(agents.log("x").await, ["before"]);
+
+    cluster.sql("DROP FUNCTION no_room CASCADE");
+    cluster.until("SELECT count(*) FROM @message", "0").await;
+    agents.tell("x", [note("after")]).await.unwrap();
+    assert_eq!([agents.log("x").await, agents.log("y").await].concat(), ["before", "after", "message"]);
+}
