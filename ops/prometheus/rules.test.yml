@@ -353,6 +353,52 @@ tests:
               description: "The oldest message, due timer or result of orders has waited for 10m 0s."
               runbook_url: docs/runbook.md#leaseholdentitymessageslate
 
+  - name: tasks that wait or hang, a kind without a replica, and a full disk are noticed
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_entity_tasks_waiting_age_seconds{job="shop",instance="a",lease="orders"}', values: "0+60x15" }
+      - { series: 'leasehold_entity_tasks_waiting_age_seconds{job="shop",instance="a",lease="carts"}', values: "0x5 60+60x4 0x4" }
+      - { series: 'leasehold_entity_tasks_slow{job="shop",instance="a",lease="orders"}', values: "0x4 2x4 0x5" }
+      - { series: 'leasehold_entity_unserved_age_seconds{job="shop",instance="a",lease="mail"}', values: "0+60x15" }
+      - { series: 'leasehold_entity_unserved_age_seconds{job="shop",instance="a",lease="stock"}', values: "0+60x15" }
+      - { series: 'leasehold_entity_backlog{job="warehouse",instance="w",lease="stock"}', values: "7x15" }
+      - { series: 'leasehold_entity_disk_full_total{job="shop",instance="a"}', values: "_x3 1x11" }
+    alert_rule_test:
+      - alertname: LeaseholdEntityTasksWait
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: orders }
+            exp_annotations:
+              summary: "Tasks of orders wait"
+              description: "The oldest due task of orders has waited for 10m 0s."
+              runbook_url: docs/runbook.md#leaseholdentitytaskswait
+      - alertname: LeaseholdEntityTasksHang
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: orders }
+            exp_annotations:
+              summary: "Tasks of orders hang"
+              description: "2 running tasks have used more than half of their timeout."
+              runbook_url: docs/runbook.md#leaseholdentitytaskshang
+      - { alertname: LeaseholdEntityTasksHang, eval_time: 12m, exp_alerts: [] }
+      - alertname: LeaseholdEntityKindUnserved
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, lease: mail }
+            exp_annotations:
+              summary: "Nobody serves mail"
+              description: "Work for mail has waited for 10m 0s, and no replica reports that it serves this group."
+              runbook_url: docs/runbook.md#leaseholdentitykindunserved
+      - alertname: LeaseholdEntityDiskFull
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: shop }
+            exp_annotations:
+              summary: "The database of shop is full"
+              description: "It refuses commits of entities, because its disk has no room."
+              runbook_url: docs/runbook.md#leaseholdentitydiskfull
+      - { alertname: LeaseholdEntityDiskFull, eval_time: 10m, exp_alerts: [] }
+
   # The task times out every 15 minutes.
   - name: one task that keeps failing is noticed, and so are many failed turns, but occasional failures are not
     interval: 1m

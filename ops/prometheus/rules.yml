@@ -274,6 +274,20 @@ groups:
           description: "For two minutes, every commit of {{ $labels.instance }} has failed, so its calls wait."
           runbook_url: docs/runbook.md#leaseholdentitycommitsfail
 
+      # A counter begins with its first refusal, which would be no increase.
+      - alert: LeaseholdEntityDiskFull
+        expr: |
+          sum by (job) (
+            (leasehold_entity_disk_full_total unless leasehold_entity_disk_full_total offset 2m)
+            or increase(leasehold_entity_disk_full_total[2m])
+          ) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The database of {{ $labels.job }} is full"
+          description: "It refuses commits of entities, because its disk has no room."
+          runbook_url: docs/runbook.md#leaseholdentitydiskfull
+
       - alert: LeaseholdEntityAlarmsLate
         expr: |
           sum by (job, lease) (rate(leasehold_entity_alarm_delay_seconds_sum[5m]))
@@ -305,6 +319,37 @@ groups:
           summary: "The messages of {{ $labels.lease }} are late"
           description: "The oldest message, due timer or result of {{ $labels.lease }} has waited for {{ $value | humanizeDuration }}."
           runbook_url: docs/runbook.md#leaseholdentitymessageslate
+
+      - alert: LeaseholdEntityTasksWait
+        expr: max by (job, lease) (leasehold_entity_tasks_waiting_age_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Tasks of {{ $labels.lease }} wait"
+          description: "The oldest due task of {{ $labels.lease }} has waited for {{ $value | humanizeDuration }}."
+          runbook_url: docs/runbook.md#leaseholdentitytaskswait
+
+      - alert: LeaseholdEntityTasksHang
+        expr: sum by (job, lease) (leasehold_entity_tasks_slow) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Tasks of {{ $labels.lease }} hang"
+          description: "{{ $value }} running tasks have used more than half of their timeout."
+          runbook_url: docs/runbook.md#leaseholdentitytaskshang
+
+      # Only a replica that serves a group reports its backlog.
+      - alert: LeaseholdEntityKindUnserved
+        expr: max by (lease) (leasehold_entity_unserved_age_seconds) > 60 unless on (lease) leasehold_entity_backlog
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Nobody serves {{ $labels.lease }}"
+          description: "Work for {{ $labels.lease }} has waited for {{ $value | humanizeDuration }}, and no replica reports that it serves this group."
+          runbook_url: docs/runbook.md#leaseholdentitykindunserved
 
       - alert: LeaseholdEntityTurnsFail
         expr: |

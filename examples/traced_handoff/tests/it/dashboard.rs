@@ -70,6 +70,7 @@ async fn calls() -> Telemetry {
             service.entity_delivery(&lease, "message", took);
             service.entity_task(&lease, "charge", "ok", took);
             service.entity_backlog(&lease, 1, 1, took);
+            service.entity_tasks(&lease, [1; 3], took);
             tokio::time::sleep(took).await;
         }
     });
