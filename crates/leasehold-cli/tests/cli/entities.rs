@@ -4,7 +4,7 @@ use crate::{
     launch::{Store, block_on, eventually, in_shell, leasehold, output},
     site::SECRET,
 };
-use leasehold::{BoxError, Node, Term};
+use leasehold::{BoxError, Node, Term, shards::Layout};
 use leasehold_entity::{Entities, Entity, Run, Storage, Task, Turn};
 use leasehold_service::{Network, Reply, Transport, call, protocol};
 use leasehold_testkit::{
@@ -67,7 +67,10 @@ impl Entity for Cart {
     async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
         match message {
             Msg::Add(_) if turn.shared().is_broken.load(SeqCst) => return Err(ODD.into()),
-            Msg::Add(item) => self.0.push(item),
+            Msg::Add(item) => {
+                turn.record(&(item.clone(), u128::MAX));
+                self.0.push(item);
+            }
             Msg::AddSlowly(item, reply) => {
                 turn.shared().is_waiting.notify_one();
                 let mut is_open = turn.shared().is_open.subscribe();
@@ -116,6 +119,7 @@ impl Service {
             let network = Network::builder(&node, Transport::in_process()).start().await.unwrap();
             let probe = Arc::<Probe>::default();
             let host = storage.host::<Cart>(probe.clone()).task::<Charge>().max_failures(1).turn_timeout(TTL);
+            let host = host.keep_history(HOUR);
             let _shards =
                 host.serve(&network, node.shards("carts", 2).ttl(TTL).settle(Duration::ZERO)).await.unwrap();
             Self { carts: Entities::new(&network, "carts", 2).unwrap(), node, storage, probe, _shards }
@@ -235,6 +239,8 @@ fn operate(site: &Site) {
     let service = Service::start(site);
     assert_eq!(site.json("entity kinds"), [json!({ "kind": "cart", "group": "carts", "shards": 2 })]);
     messages_arrive_and_all_is_shown(site, &service);
+    the_history_comes_in_pages(site, &service);
+    stuck_work_is_found_and_repaired(site, &service);
     keys_come_in_pages(site);
     dead_letters_are_revived_or_dropped(site, &service);
     a_checkpoint_is_reset_under_its_worker(site, &service);
@@ -253,7 +259,7 @@ fn operate(site: &Site) {
 
 fn messages_arrive_and_all_is_shown(site: &Site, service: &Service) {
     site.text(r#"entity send cart ada "Plan""#);
-    let piped = format!("printf '%s\\n' '{:#}' | \"$0\" \"$@\"", json!({ "Add": ODD }));
+    let piped = format!("printf '\u{feff}%s\\r\\n' '{:#}' | \"$0\" \"$@\"", json!({ "Add": ODD }));
     assert_eq!(output(&mut in_shell(&piped, &site.command("entity send cart ada"))).0, 0);
     eventually("both have arrived", || service.items("ada") == [ODD]);
     site.fails("entity send cart ada {", 64, "not JSON");
@@ -268,6 +274,69 @@ fn messages_arrive_and_all_is_shown(site: &Site, service: &Service) {
     assert_eq!(timer["due_at_ms"].as_i64().unwrap() - timer["sent_at_ms"].as_i64().unwrap(), 3_600_000);
     assert!(site.text(&format!("{show} --json")).contains(&format!("\"body\":{}", u128::MAX)));
     assert!(site.text(&show).contains("task         payment (charge), due 2"));
+}
+
+fn the_history_comes_in_pages(site: &Site, service: &Service) {
+    let entries = site.json("entity history cart ada");
+    assert_eq!(
+        json!([entries[0]["variant"], entries[0]["values"][0][0], entries[1]["variant"]]),
+        json!(["Add", ODD, "Plan"])
+    );
+    assert!(site.text("entity history cart ada --json").contains(&u128::MAX.to_string()));
+    assert!(site.text("entity history cart ada").lines().nth(1).unwrap().ends_with("Z  message Plan"));
+
+    block_on(service.carts.key("long").tell(Msg::Add("x".into()))).unwrap();
+    site.sql(
+        "WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < 2500)
+        INSERT INTO @history (sequence, committed_at, expires_at, bytes, kind, key, trigger)
+        SELECT i, committed_at, expires_at, 0, kind, key, trigger FROM n, @history WHERE key = 'long'",
+    );
+    let numbers = |flags: &str| -> Vec<_> {
+        site.json(&format!("entity history cart long{flags}"))
+            .iter()
+            .map(|entry| entry["sequence"].as_i64().unwrap())
+            .collect()
+    };
+    assert!(numbers("").into_iter().eq((1..=2500).rev()));
+    assert!(numbers(" --after 7 --limit 1001").into_iter().eq(8..=1008));
+    assert_eq!(numbers(" --before 3"), [2, 1]);
+    site.text("entity erase cart long");
+    assert_eq!(numbers(""), [0; 0]);
+    site.fails("entity history carts ada", 64, "never had entities");
+}
+
+fn stuck_work_is_found_and_repaired(site: &Site, service: &Service) {
+    eventually("the task is shown to run", || {
+        site.text("entity show cart ada").contains("runs on one since 2")
+    });
+    // Two messages that have failed, and pause for an hour, and one behind them. No replica sees them before that.
+    let slot = Layout::new("slots", 4096).unwrap().shard_of("eve");
+    for (body, failures) in [("1", 2), (r#"{"Add":"retried"}"#, 1), (r#"{"Add":"last"}"#, 0)] {
+        site.sql(&format!(
+            "INSERT INTO @message (kind, key, slot, body, sent_at, due_at, failures, error)
+            SELECT kind, 'eve', {slot}, '{body}', sent_at, due_at, {failures}, 'why' FROM @message WHERE name = 'reminder'"
+        ));
+    }
+    let stuck = site.json("entity stuck cart");
+    assert_eq!(
+        json!([stuck.len(), stuck[0]["key"], stuck[0]["waiting"], stuck[0]["error"]]),
+        json!([1, "eve", 3, "why"])
+    );
+    assert!(site.text("entity stuck cart --by count -n 1").lines().nth(1).unwrap().starts_with("eve  3"));
+    assert_eq!(site.json("entity stuck cart --by age").len(), 2);
+    assert_eq!(site.json("entity backlog cart")[0]["failing"], 2);
+
+    let messages = site.json("entity show cart eve").remove(0)["messages"].take();
+    site.fails("entity set-aside cart 99999", 64, "no waiting work");
+    assert_eq!(
+        site.json(&format!("entity set-aside cart {}", messages[0]["id"]))[0]["due_at_ms"],
+        Value::Null
+    );
+    assert_eq!(site.json("entity retry cart --all").len(), 1);
+    eventually("the mailbox goes on", || service.items("eve") == ["retried", "last"]);
+    site.text(&format!("entity drop cart {}", messages[0]["id"]));
+    site.text("entity erase cart eve");
+    assert_eq!(site.text("entity stuck cart"), "");
 }
 
 fn keys_come_in_pages(site: &Site) {
