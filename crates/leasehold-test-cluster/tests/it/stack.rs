@@ -62,6 +62,7 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         ttl: [6, 6, 15][rng.random_range(0..3)] * SECOND,
         cached: [0, 1000][rng.random_range(0..2)],
         crash_witness: rng.random(),
+        keeps_history: cluster.seed() % 2 == 1,
     };
     cluster.note(format_args!("{settings:?}"));
     let shared = Arc::new(service::Shared::new(settings));
@@ -110,5 +111,6 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
         () = messages::background(&client, &mut post) => {}
     }
     let messages = async { Ok(messages::check(&client).await?) };
-    tokio::try_join!(messages, client.check_history()).map(drop)
+    tokio::try_join!(messages, client.check_history())?;
+    service::check_histories()
 }

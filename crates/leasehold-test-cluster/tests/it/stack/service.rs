@@ -9,7 +9,7 @@ use leasehold::{
 };
 use leasehold_entity::{Entity, Host, Storage, Turn};
 use leasehold_service::{Network, Reply, protocol};
-use leasehold_test_cluster::Replica;
+use leasehold_test_cluster::{Replica, extension::sql};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,6 +36,7 @@ pub(super) struct Settings {
     pub(super) ttl: Duration,
     pub(super) cached: usize,
     pub(super) crash_witness: bool,
+    pub(super) keeps_history: bool,
 }
 
 pub(super) struct Shared {
@@ -133,6 +134,7 @@ pub(super) async fn start(replica: Replica, shared: Arc<Shared>) -> Result<impl 
 
 fn host<const KIND: usize>(storage: &Storage, shared: &Arc<Shared>) -> Host<Log<KIND>> {
     let host = storage.host(shared.clone()).turn_timeout(TURN_TIMEOUT);
+    let host = if shared.settings.keeps_history { host.keep_history(Duration::from_hours(24)) } else { host };
     host.task::<Errand<KIND>>().max_failures(MAX_FAILURES[KIND])
 }
 
@@ -143,6 +145,29 @@ pub(super) struct Log<const KIND: usize> {
     padding: String,
     alarm_at: Duration,
     post: Post,
+    /// With a history: the number of its turns that were no reads.
+    turns: u64,
+}
+
+impl<const KIND: usize> Log<KIND> {
+    fn count(&mut self, turn: &mut Turn<Self>) {
+        if turn.shared().settings.keeps_history {
+            self.turns += 1;
+            turn.record(&self.turns);
+        }
+    }
+}
+
+/// Compares the tables, in which the state of each key says how many entries its history must have, and what is in them.
+pub(super) fn check_histories() -> Result<(), BoxError> {
+    let differ = "SELECT (SELECT count(*) FROM @state s WHERE kind <> 'checkpoint'
+            AND state ->> 'turns' <> (SELECT count(*) FROM @history WHERE kind = s.kind AND key = s.key))
+        + (SELECT count(*) FROM @history h WHERE recorded ->> 0 IS NOT sequence
+            OR NOT EXISTS (SELECT 1 FROM @state WHERE kind = h.kind AND key = h.key))";
+    match sql(&[differ])? {
+        Some(0) => Ok(()),
+        rows => Err(format!("I28: {rows:?} states and entries of histories do not agree").into()),
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -173,6 +198,9 @@ impl<const KIND: usize> Entity for Log<KIND> {
     type Shared = Arc<Shared>;
 
     async fn handle(&mut self, request: Entry, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+        if matches!(request, Entry::Append(..) | Entry::Post(_)) {
+            self.count(turn);
+        }
         let (id, then, reply) = match request {
             Entry::Append(id, then, reply) => (id, then, reply),
             Entry::Read(reply) => {
@@ -215,6 +243,7 @@ impl<const KIND: usize> Entity for Log<KIND> {
         turn.shared()
             .require(early < 25 * MS, || format!("I17: the alarm of {} is {early:?} early", turn.key()));
         self.entries.push(ALARM);
+        self.count(turn);
         Ok(())
     }
 }
