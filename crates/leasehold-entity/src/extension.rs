@@ -54,6 +54,7 @@ pub enum Failure {
     /// By the server's time limit.
     Cancelled,
     Rejected,
+    Full,
     Unknown,
 }
 
@@ -120,6 +121,7 @@ fn meet<'a, T: Send + 'a>(fate: Fate, request: Answer<'a, T>) -> Answer<'a, T> {
             (Some(Failure::Unavailable), _) => (FaultKind::Unavailable, "is not available"),
             (Some(Failure::Cancelled), _) => (FaultKind::Unavailable, "has cancelled a slow statement"),
             (Some(Failure::Rejected), _) => (FaultKind::Rejected, "rejects a row"),
+            (Some(Failure::Full), _) => (FaultKind::Full, "has a full disk"),
             (Some(Failure::Unknown) | None, _) => (FaultKind::Unknown, "has not answered"),
         };
         Err(Fault { kind, why: format!("the simulated database {why}") })

@@ -249,7 +249,7 @@ impl<'a> Batcher<'a> {
                 of_key.iter_mut().for_each(|change| change.rejection = Some(rejection.clone()));
             }
         }
-        self.queue.failed(changes, took, Cause::Outage, why);
+        self.queue.failed(changes, took, Cause::Full, why);
     }
 
     /// Sends the empty parts of some doubts. Returns whether the database has answered.

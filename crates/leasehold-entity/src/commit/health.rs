@@ -49,6 +49,8 @@ struct Outage {
     began: Instant,
     failed_last: Instant,
     logged: Instant,
+    /// Whether all replicas must have it, so that moving shards would not help.
+    is_shared: bool,
 }
 
 impl Health {
@@ -100,8 +102,9 @@ impl Health {
 
     fn judge(&self, checks: &BTreeMap<u64, Evidence>) {
         let cause = checks.values().find_map(|Evidence { what, outage, .. }| {
-            let lasting =
-                outage.as_ref().filter(|outage| outage.failed_last - outage.began >= UNFIT_AFTER)?;
+            let lasting = outage
+                .as_ref()
+                .filter(|outage| !outage.is_shared && outage.failed_last - outage.began >= UNFIT_AFTER)?;
             Some(format!("it cannot use the database of the entities ({what}: {})", lasting.why))
         });
         if cause.is_some() != self.unfit.borrow().is_some() {
@@ -114,13 +117,13 @@ impl Health {
 }
 
 impl Evidence {
-    fn fail(&mut self, why: String) {
+    fn fail(&mut self, why: String, is_shared: bool) {
         if self.outage.is_none() {
             tracing::warn!(target: TARGET, request = self.what, error = why, "the database of the entities has failed; calls wait for it");
         }
         let now = Instant::now();
         let (began, logged) = self.outage.as_ref().map_or((now, now), |outage| (outage.began, outage.logged));
-        self.outage = Some(Outage { why, began, failed_last: now, logged });
+        self.outage = Some(Outage { why, began, failed_last: now, logged, is_shared });
     }
 
     fn remind(&mut self) {
@@ -166,11 +169,18 @@ impl Check {
         answer
     }
 
+    /// For a failure that no other replica can escape.
+    pub(crate) fn record_shared(&self, why: &str) {
+        if let Some(own) = lock(&self.0.checks).get_mut(&self.1) {
+            own.fail(why.to_owned(), true);
+        }
+    }
+
     pub(crate) fn record(&self, failure: Option<&str>) {
         let mut checks = lock(&self.0.checks);
         let Some(own) = checks.get_mut(&self.1) else { return };
         match failure {
-            Some(why) => own.fail(why.to_owned()),
+            Some(why) => own.fail(why.to_owned(), false),
             None if own.outage.take().is_none() => return,
             None => {
                 tracing::info!(target: TARGET, request = own.what, "the database of the entities answers again");
@@ -200,7 +210,9 @@ impl Watchdog {
                 check.waited = check.waited.map(|ticks| ticks.saturating_add(1));
                 match &mut check.outage {
                     Some(outage) if check.waited >= Some(PATIENCE.1) => outage.failed_last = Instant::now(),
-                    None if check.waited >= Some(PATIENCE.0) => check.fail("it does not answer".into()),
+                    None if check.waited >= Some(PATIENCE.0) => {
+                        check.fail("it does not answer".into(), false)
+                    }
                     _ => {}
                 }
                 check.remind();

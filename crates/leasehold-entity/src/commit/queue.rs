@@ -47,6 +47,8 @@ pub(crate) enum Cause {
     Outage,
     /// The database has refused a row.
     Row,
+    /// The disk is full, for all keys and all replicas.
+    Full,
     Unknown,
 }
 
@@ -284,8 +286,9 @@ impl<'a, T: Item> Queue<'a, T> {
     ) -> Option<&mut Suspect<T>> {
         let has_failed = |item| self.suspects.get(&name_of(item)).is_some_and(|key| key.failures > 0);
         // Once, the batch is not blamed for an outage, or for a failure that costs little.
-        let is_excused = !batch.iter().any(has_failed)
-            && (cause == Cause::Outage || cause == Cause::Unknown && took < BUDGET);
+        let is_excused = cause == Cause::Full
+            || !batch.iter().any(has_failed)
+                && (cause == Cause::Outage || cause == Cause::Unknown && took < BUDGET);
         let alone = (batch.len() == 1).then(|| name_of(&batch[0]));
         if !is_excused && cause != Cause::Row && alone.is_none() && total_size(&batch) > 0 {
             self.limit.shrink(total_size(&batch), took);
@@ -311,7 +314,9 @@ impl<'a, T: Item> Queue<'a, T> {
             (key.pauses_until, key.successes, key.failures) = (now + pause, successes, failures);
         }
         self.put_back(batch);
-        if cause != Cause::Row {
+        if cause == Cause::Full {
+            self.check.record_shared(why);
+        } else if cause != Cause::Row {
             self.check.record((cause == Cause::Outage || self.is_widespread()).then_some(why));
         }
         self.suspects.get_mut(&alone?)

@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::sleep;
+use tracing_subscriber::{Layer, layer::Context, prelude::*};
 
 /// What becomes of the requests with a verb.
 type Trouble = Arc<Mutex<Option<(Verb, Duration, Option<Failure>)>>>;
@@ -70,6 +71,37 @@ async fn a_call_whose_handler_waits_for_a_failing_database_is_told_why() {
     assert!(matches!(called, Err(CallError::NotDelivered(Reason::Database(_)))), "{called:?}");
     *trouble.lock().unwrap() = None;
     assert_eq!(agents.log("x").await, ["1"]);
+}
+
+/// Counts the warnings that name a full disk.
+struct DiskWarnings(Arc<Mutex<u32>>);
+
+impl<S: tracing::Subscriber> Layer<S> for DiskWarnings {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        if *event.metadata().level() == tracing::Level::WARN {
+            event.record(&mut |_: &tracing::field::Field, value: &dyn std::fmt::Debug| {
+                *self.0.lock().unwrap() += u32::from(format!("{value:?}").contains("full disk"));
+            });
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_moves_no_shard_and_stays_in_the_log() {
+    let (cluster, world, warnings) = (Cluster::memory().await, World::new(0), Arc::default());
+    let _log = tracing_subscriber::registry().with(DiskWarnings(Arc::clone(&warnings))).set_default();
+    let (storage, trouble) = troubled(&cluster).await;
+    let a = Agents::on::<false>(&cluster, storage, "a", &world, |host| host).await;
+    let _b = Agents::start(&cluster, "b", &world).await;
+    sleep(MINUTE).await;
+    *trouble.lock().unwrap() = Some((Verb::Commit, Duration::ZERO, Some(Failure::Full)));
+    for _ in 0..100 {
+        for key in ["x", "y", "z", "w"] {
+            let _ = a.tell(key, [note(2)]).await;
+        }
+        sleep(SECOND).await;
+    }
+    assert_eq!((a.shards.leading().len(), *warnings.lock().unwrap()), (1, 4));
 }
 
 #[tokio::test]
