@@ -404,7 +404,10 @@ fn a_checkpoint_is_reset_under_its_worker(site: &Site, service: &Service) {
 fn a_backup_is_restored(site: &Site, mut service: Service) -> Service {
     let stored = || {
         let mut ada = site.json("entity show cart ada").remove(0);
-        ada["fence"].take();
+        // These belong to the term, and not to the backup.
+        for field in ["/fence", "/tasks/0/is_running", "/tasks/0/run"] {
+            ada.pointer_mut(field).unwrap().take();
+        }
         (ada, site.text("entity checkpoint feed --name audit"))
     };
     let before = stored();
