@@ -3,6 +3,7 @@
 
 mod account;
 pub(crate) mod bytes;
+pub(crate) mod history;
 mod load;
 pub(crate) mod messages;
 mod rates;

@@ -16,6 +16,7 @@
 //! | `entities` | durable calls on PostgreSQL, beside row locks and one statement; their takeover and their memory |
 //! | `entities/messages` | transfers and deliveries, beside SQL; their latency beside a backlog |
 //! | `entities/snapshot` | calls and transfers beside an open snapshot, and what a call then costs the server |
+//! | `entities/history` | what a history costs |
 //! | `entities/bytes` | the WAL of calls, and the size of their receipts |
 //! | `idle` | what a waiting candidate writes |
 //! | `scale` | what it costs one process to hold a hundred thousand leases |
@@ -65,10 +66,11 @@ use std::{fs, num::NonZero, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has. The other parts run only with `--only`.
-const TOPICS: [(&str, &[&str]); 15] = [
+const TOPICS: [(&str, &[&str]); 16] = [
     ("Stores compared", &["stores"]),
     ("Takeover", &["takeover"]),
     ("Entities", &["entities"]),
+    ("Histories", &["history"]),
     ("Sustained calls", &["entities-sustained"]),
     ("Messages", &["messages"]),
     ("Beside a backup", &["snapshot", "snapshot-long"]),
@@ -128,7 +130,7 @@ fn main() -> anyhow::Result<()> {
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
         ["list", url] => status::list(url)?,
         ["select", file] => status::select(file)?,
-        ["entities", url] => entities::replica(url)?,
+        [role @ ("entities" | "history"), url] => entities::replica(url, role == "history")?,
         ["schedules"] => schedules::child()?,
         ["shards", url, count] => shards::member(url, count)?,
         ["telemetry", what] => telemetry::child(what)?,
@@ -144,6 +146,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
     for part in parts {
         match *part {
             "builds" => builds::run(&mut table)?,
+            "history" => entities::history::run(&mut table)?,
             "bytes" => entities::bytes::run(&mut table)?,
             "check" => check::run(&mut table),
             "fenced" => fenced::run(&mut table)?,

@@ -101,7 +101,7 @@ impl Entity for Account {
 
 /// Serves until its standard input ends. It answers each line with the number of its commits.
 #[tokio::main]
-pub(crate) async fn replica(url: &str) -> Result<()> {
+pub(crate) async fn replica(url: &str, keeps_history: bool) -> Result<()> {
     static COMMITS: AtomicU64 = AtomicU64::new(0);
     let count = |measurement: &Measurement<'_>| {
         if matches!(measurement, Measurement::EntityCommit { .. }) {
@@ -111,6 +111,7 @@ pub(crate) async fn replica(url: &str) -> Result<()> {
     let node = Node::builder(leasehold::connect(url).await?).measure(count).start().await?;
     let network = Network::builder(&node, Transport::loopback()).listen("127.0.0.1:0").start().await?;
     let host = Storage::connect(url).await?.host::<Account>(()).max_cached(CACHED as usize);
+    let host = if keeps_history { host.keep_history(Duration::from_hours(24)) } else { host };
     let _shards = host.serve(&network, node.shards(GROUP, SHARDS).ttl(TTL).crash_witness(true)).await?;
     println!("joined");
     let mut input = BufReader::new(stdin()).lines();
@@ -128,7 +129,11 @@ pub(super) struct Replica {
 
 impl Replica {
     pub(super) async fn start(url: &str) -> Result<Self> {
-        let process = crate::child::start(&["entities", url])?;
+        Self::start_as("entities", url).await
+    }
+
+    pub(super) async fn start_as(role: &str, url: &str) -> Result<Self> {
+        let process = crate::child::start(&[role, url])?;
         let mut output = process.stdout();
         ensure!(output.next_line().await.as_deref() == Some("joined"), "a replica did not join");
         Ok(Self { process, output })
