@@ -1,5 +1,5 @@
 //! Bank accounts as durable entities, which pay each other by messages. One replica hands over, and then another crashes together
-//! with the teller. No money is lost or made.
+//! with the teller. No money is lost or made, and the history of each account is its statement.
 //!
 //! `cargo run --example bank`
 //!
@@ -28,6 +28,13 @@ struct Account {
     balance: u64,
 }
 
+/// A line of a statement.
+#[derive(Serialize, Deserialize)]
+enum Booking {
+    Credit(u64),
+    Debit(u64),
+}
+
 impl Entity for Account {
     const KIND: &str = "account";
     type Protocol = Bank;
@@ -37,6 +44,7 @@ impl Entity for Account {
         match request {
             Bank::Deposit(amount) => {
                 self.balance = self.balance.checked_add(amount).ok_or("the account is full")?;
+                turn.record(&Booking::Credit(amount));
             }
             Bank::Transfer(to, amount, reply) => {
                 let is_covered = amount <= self.balance;
@@ -44,6 +52,7 @@ impl Entity for Account {
                     // The debit and the message are one commit.
                     self.balance -= amount;
                     turn.send::<Self>(to, Bank::Deposit(amount));
+                    turn.record(&Booking::Debit(amount));
                 }
                 reply.send(is_covered);
             }
@@ -61,7 +70,8 @@ async fn main() -> Result<(), BoxError> {
         (leasehold::connect("memory:").await?, format!("sqlite:{}/bank.db", folder.path().display()));
     let node = async |id: &str| Node::builder(store.clone()).replica(id).start().await;
     let (a, b, c, teller) = tokio::try_join!(node("a"), node("b"), node("c"), node("teller"))?;
-    let _replicas = tokio::try_join!(serve(&a, &database), serve(&b, &database), serve(&c, &database))?;
+    let (_a, _b, replica) =
+        tokio::try_join!(serve(&a, &database), serve(&b, &database), serve(&c, &database))?;
 
     let bank = connect(&teller).await?;
     for name in NAMES {
@@ -86,6 +96,7 @@ async fn main() -> Result<(), BoxError> {
             sleep(Duration::from_millis(10)).await;
         }
         println!("{name} has what the replies add up to: {expected}");
+        println!("its statement ends with: {}", statement(&replica.storage, name).await?);
     }
     println!("the bank has {}, as at its opening", expected.iter().sum::<u64>());
     println!("stopped: {:?}", c.shutdown(Duration::from_secs(30)).await);
@@ -97,8 +108,25 @@ async fn serve(node: &Node, database: &str) -> Result<Replica, BoxError> {
     let replica = Replica::new(node.clone(), network, Storage::connect(database).await?);
     // The shards of a replica that stops without a handoff are vacant for up to a ttl.
     let shards = node.shards("accounts", SHARDS).ttl(Duration::from_secs(4));
-    replica.serve_entities(shards, replica.storage.host::<Account>(())).await?;
+    let host = replica.storage.host::<Account>(()).keep_history(Duration::from_hours(365 * 24));
+    replica.serve_entities(shards, host).await?;
     Ok(replica)
+}
+
+/// Adds up the bookings of an account, page by page.
+async fn statement(storage: &Storage, name: &str) -> Result<u64, BoxError> {
+    let (history, mut after, mut balance) = (storage.history::<Account>(name), 0, 0);
+    loop {
+        let page = history.after::<Booking>(after, 50).await?;
+        let Some(last) = page.last() else { return Ok(balance) };
+        after = last.sequence;
+        for booking in page.iter().flat_map(|entry| &entry.values) {
+            match booking {
+                Booking::Credit(amount) => balance += amount,
+                Booking::Debit(amount) => balance -= amount,
+            }
+        }
+    }
 }
 
 async fn connect(teller: &Node) -> Result<Entities<Bank>, BoxError> {

@@ -134,6 +134,7 @@ async fn each_inbox_gets_each_record_once_over_a_crash_and_a_stop() {
 async fn the_bank_keeps_its_money_when_a_replica_and_the_teller_crash() {
     let output = finish(start("bank", &[], &tempdir().unwrap())).await;
     assert_eq!(numbers(&output, "add up to").iter().sum::<u64>(), 4000, "{output}");
+    assert_eq!(numbers(&output, "statement ends with"), numbers(&output, "add up to"));
 }
 
 #[tokio::test]
