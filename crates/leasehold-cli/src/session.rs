@@ -8,7 +8,11 @@ use crate::{cli::Common, closing, config, events::Events, exit::Exit, observed::
 use leasehold::{
     Node, ReplicaId, SharedStore, StartError, Stopped, StoreHandle,
     observe::Measurement,
-    store::{MemoryStore, Reach, StoreError, StoreErrorKind, Verb, driver::address::Parameters, sync::lock},
+    store::{
+        MemoryStore, Reach, StoreError, StoreErrorKind, Verb,
+        driver::address::{Parameters, normalize},
+        sync::lock,
+    },
 };
 use retries::Retries;
 use rustix::fs::{Access, access};
@@ -53,6 +57,12 @@ impl Session {
         let absent = absent_file(&url).filter(|_| !asks_to_create_file(&url));
         let empty = absent.map(|path| empty_store(&path)).transpose()?;
         Self::open_at(url, empty, common, Some(Duration::ZERO)).await
+    }
+
+    /// Like [`open`](Self::open), for a verb that only reads.
+    pub(crate) async fn open_to_read(mut common: Common) -> Result<Self, Exit> {
+        common.store = common.store.map(|url| allow_read_only(&url));
+        Self::open(common).await
     }
 
     /// Like [`open`](Self::open), for a verb that writes even to an empty store.
@@ -202,16 +212,21 @@ pub(crate) fn store_of(named: Option<String>) -> Result<String, Exit> {
     }
 }
 
-/// The path of the SQLite file that a valid address names, if the file does not exist.
+/// The path of the SQLite file that a valid address names.
 #[cfg(feature = "sqlite")]
-fn absent_file(url: &str) -> Option<PathBuf> {
+pub(crate) fn file_of(url: &str) -> Option<PathBuf> {
     let config = leasehold_sqlite::Config::parse(url).ok().filter(|_| url.starts_with("sqlite:"))?;
-    matches!(config.path().try_exists(), Ok(false)).then(|| config.path().to_owned())
+    Some(config.path().to_owned())
 }
 
 #[cfg(not(feature = "sqlite"))]
-const fn absent_file(_: &str) -> Option<PathBuf> {
+pub(crate) const fn file_of(_: &str) -> Option<PathBuf> {
     None
+}
+
+/// The same, if the file does not exist.
+fn absent_file(url: &str) -> Option<PathBuf> {
+    file_of(url).filter(|path| matches!(path.try_exists(), Ok(false)))
 }
 
 /// Whether a valid address of SQLite has a `mode`, which can only be `rwc`: read, write and create.
@@ -244,6 +259,19 @@ pub(crate) fn without_migration(url: &str) -> Option<String> {
     };
     let (removed, kept): (Vec<_>, Vec<_>) = query.split('&').partition(migrates);
     (removed.len() == 1).then(|| format!("{database}?{}", kept.join("&")))
+}
+
+/// The address for a verb that only reads. With PostgreSQL, its role may then have `default_transaction_read_only`.
+pub(crate) fn allow_read_only(url: &str) -> String {
+    // An invalid address is refused when it is opened.
+    let Some(url) = normalize(url).ok().filter(|url| url.starts_with("postgres")) else {
+        return url.to_owned();
+    };
+    match url.split_once('?') {
+        None => format!("{url}?allow_read_only=true"),
+        Some((_, query)) if query.split('&').any(|pair| pair.starts_with("allow_read_only=")) => url,
+        Some(_) => format!("{url}&allow_read_only=true"),
+    }
 }
 
 /// Opens a store, and tries again for as long as that can help.

@@ -32,6 +32,8 @@ pub struct Config {
     pub(crate) connections: usize,
     pub(crate) session_poll: Duration,
     pub(crate) migrates: bool,
+    /// Whether a read-only session of the primary is accepted, for a client that only reads.
+    pub(crate) allows_read_only: bool,
 }
 
 impl Config {

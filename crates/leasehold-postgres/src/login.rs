@@ -8,11 +8,15 @@ use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, link::first_ok},
 };
-use std::{net::IpAddr, time::Duration};
+use std::{
+    net::IpAddr,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 use tokio::{net::lookup_host, time::timeout};
 use tokio_postgres::{
     Client, Config, Connection, Socket,
-    config::{Host, LoadBalanceHosts},
+    config::{Host, LoadBalanceHosts, TargetSessionAttrs},
     error::SqlState,
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
@@ -27,10 +31,13 @@ pub(crate) type Login = (Client, Connection<Socket, Stream>);
 const HEAD_START: Duration = Duration::from_millis(500);
 
 /// Logs in at the first address that answers. Each address has the full time to connect.
+///
+/// If it `allows_read_only`, and no host gives a session that can write, it takes a read-only one, but not that of a standby.
 pub(crate) async fn log_in(
     client: &Config,
     tls: &MakeRustlsConnect,
     connect_timeout: Duration,
+    allows_read_only: bool,
 ) -> Result<Login, Fault> {
     let configs = match timeout(connect_timeout, configs(client)).await {
         Ok(configs) if configs.len() > 1 => configs,
@@ -43,8 +50,26 @@ pub(crate) async fn log_in(
         Err(_) => Err(Fault::Silence(connect_timeout)),
     };
     let is_refusal = |fault: &Fault| fault.code().is_some_and(|code| *code != SqlState::CANNOT_CONNECT_NOW);
-    let login =
-        first_ok(HEAD_START.min(connect_timeout / 4), configs.map(log_in).collect(), is_refusal).await;
+    let (head_start, was_read_only) = (HEAD_START.min(connect_timeout / 4), AtomicBool::new(false));
+    let to_write = async |config| {
+        log_in(config).await.inspect_err(|fault| _ = was_read_only.fetch_or(fault.is_read_only(), Relaxed))
+    };
+    let login = first_ok(head_start, configs.clone().map(to_write).collect(), is_refusal).await;
+    if allows_read_only && was_read_only.load(Relaxed) && !matches!(login, Some(Ok(_))) {
+        // A standby may be behind, and does not see the locks by which holders show that they live.
+        let to_read = async |mut config: Config| {
+            config.target_session_attrs(TargetSessionAttrs::Any);
+            match log_in(config).await? {
+                (_, connection) if connection.parameter("in_hot_standby") == Some("on") => {
+                    Err(StoreErrorKind::ReadOnly.into())
+                }
+                login => Ok(login),
+            }
+        };
+        if let Some(Ok(login)) = first_ok(head_start, configs.map(to_read).collect(), is_refusal).await {
+            return Ok(login);
+        }
+    }
     let has_several = client.get_hosts().len().max(client.get_hostaddrs().len()) > 1;
     match login.unwrap_or_else(|| Err(StoreErrorKind::Unreachable.into())) {
         // In a switchover there is no primary for a moment, and that needs no repair.

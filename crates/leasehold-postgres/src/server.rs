@@ -81,7 +81,7 @@ impl Server {
         let (client, tls) = config.connector()?;
         let needs_primary = client.get_target_session_attrs() == TargetSessionAttrs::ReadWrite;
         Ok(Self {
-            statements: Statements::new(config.schema(), needs_primary),
+            statements: Statements::new(config.schema(), needs_primary, config.allows_read_only),
             limits: config.limits.clone().into(),
             config: config.clone(),
             client,
@@ -165,7 +165,7 @@ impl Server {
         // With TLS, SCRAM and the check for a primary, a login takes eight round trips. Each may take a tenth of the ttl.
         let limit = self.limits.connect(6);
         // Longer than each host has, so that a silent one does not hide the refusal of another.
-        match self.limits.open(7, || log_in(&client, tls, limit)).await {
+        match self.limits.open(7, || log_in(&client, tls, limit, self.config.allows_read_only)).await {
             None | Some(Err(Fault::Silence(_))) => Err(DriverError::refused(StoreErrorKind::TimedOut(limit))
                 .because("the login took too long; for a slow server, raise connect_timeout in the address")
                 .into()),

@@ -120,7 +120,7 @@ pub(crate) struct Statements {
 
 impl Statements {
     #[allow(clippy::too_many_lines, reason = "it is one list")]
-    pub(crate) fn new(schema: &Schema, needs_primary: bool) -> Self {
+    pub(crate) fn new(schema: &Schema, needs_primary: bool, allows_read_only: bool) -> Self {
         let [eq, ne, gt, ge, le, plus] =
             ["=", "<>", ">", ">=", "<=", "+"].map(|name| format!("OPERATOR(pg_catalog.{name})"));
         let table = format!("{}.entry", schema.quoted());
@@ -149,7 +149,18 @@ impl Statements {
             format!("{} AND {warned}", set("lock_timeout", &LOCK_TIMEOUT.as_millis().to_string()));
         // A primary that was made read-only keeps its sessions, and would answer with old entries for ever. There, this
         // fails with 25001.
-        let primary = if needs_primary { set("transaction_read_only", "off") } else { "true".to_owned() };
+        let writable = set("transaction_read_only", "off");
+        let primary = match (needs_primary, allows_read_only) {
+            (false, _) => "true".to_owned(),
+            (true, false) => writable,
+            // The setting of a role says nothing about the server, but that of its configuration file does.
+            (true, true) => format!(
+                "(SELECT CASE WHEN pg_catalog.current_setting('transaction_read_only') {eq} 'off' THEN true \
+                   WHEN pg_catalog.pg_is_in_recovery() OR EXISTS (SELECT FROM pg_catalog.pg_settings \
+                     WHERE name {eq} 'default_transaction_read_only' AND source {eq} 'configuration file') \
+                   THEN {writable} ELSE true END)"
+            ),
+        };
         // Listeners hold the channel's lock in shared mode. If it can be taken exclusively, there is no listener, and
         // it is kept until the change is committed. So a listener that starts later reads the change.
         let heard = format!("pg_catalog.pg_try_advisory_xact_lock({class}, $10) IS FALSE");

@@ -46,6 +46,7 @@ pub(super) async fn entity(Entity { verb, at, json }: Entity, common: Common) ->
     );
     let missing = || usage("name the database of the entities with --database or LEASEHOLD_DATABASE");
     let url = at.database.filter(|url| !url.is_empty()).ok_or_else(missing)?;
+    let url = if changes { url } else { session::allow_read_only(&url) };
     let done =
         async { Operator { admin: Admin::open(&url, false).await?, json }.perform(verb, common).await };
     Box::pin(done).await.map(|()| Exit::Done).map_err(|exit| match exit.may_have_happened() {
@@ -191,7 +192,7 @@ impl Operator {
 async fn owner(lease: &LeaseName, mut common: Common) -> Result<Option<String>, Exit> {
     let Some(url) = common.store.take() else { return Ok(None) };
     common.store = Some(session::without_migration(&url).unwrap_or(url));
-    let session = Session::open(common).await?;
+    let session = Session::open_to_read(common).await?;
     let record = session.handle.inspect(lease).await.map_err(|error| session::store_failed(&error))?;
     Ok(if let LeaseState::Held { claim, .. } = record.state { Some(claim.replica.to_string()) } else { None })
 }

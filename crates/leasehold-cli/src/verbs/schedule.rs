@@ -56,7 +56,7 @@ async fn next(next: Next, common: Common) -> Result<Exit, Exit> {
         )));
     } else {
         let name = LeaseName::from_stored(next.what.as_str()).map_err(usage_error)?;
-        let session = Session::open(common).await?;
+        let session = Session::open_to_read(common).await?;
         let ledger = ledger_of(&session, &session.existing(&name).await?).await?.ledger;
         if let Some(paused) = &ledger.paused {
             say::note(format_args!("schedule {name} is paused: {}", paused.reason));

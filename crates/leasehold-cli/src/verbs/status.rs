@@ -67,7 +67,7 @@ struct Waiting {
 }
 
 pub(super) async fn status(list: List, common: Common) -> Result<Exit, Exit> {
-    let session = Session::open(common).await?;
+    let session = Session::open_to_read(common).await?;
     let mut report = Report::new(list.json);
     let read = if list.names.is_empty() {
         all::read(&session, &mut report).await

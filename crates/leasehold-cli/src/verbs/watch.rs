@@ -32,7 +32,7 @@ const SLACK: Duration = Duration::from_millis(5);
 
 pub(super) async fn watch(list: List, common: Common) -> Result<Exit, Exit> {
     let (_reaper, mut signals) = reaper_and_signals()?;
-    let mut session = Session::open(common).await?;
+    let mut session = Session::open_to_read(common).await?;
     let names = session.all_existing(&list.names).await?;
     tokio::select! {
         biased;

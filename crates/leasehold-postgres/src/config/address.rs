@@ -37,6 +37,7 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
     let mut limits = Limits::read_response(&mut parameters)?.at_least(Duration::from_secs(2));
     let session_poll = parameters.timeout("session_poll", Duration::from_millis(10))?;
     let migrates = parameters.flag("migrate")?.unwrap_or_default();
+    let allows_read_only = parameters.flag("allow_read_only")?.unwrap_or_default();
     let password = parameters.secret("password")?;
     let settings = Settings::read(body, parameters, env)?;
     let tls = tls(&settings, env)?;
@@ -46,7 +47,17 @@ pub(super) fn parse(address: &str, env: Env<'_>) -> Result<Config, StoreErrorKin
         None if server.get_password().is_none() => Password::from_passfile(&settings, &server, env)?,
         named => named.map(Password::Named),
     };
-    Ok(Config { server, password, tls, schema, limits, connections, session_poll, migrates })
+    Ok(Config {
+        server,
+        password,
+        tls,
+        schema,
+        limits,
+        connections,
+        session_poll,
+        migrates,
+        allows_read_only,
+    })
 }
 
 /// One for requests that never wait, and the others for changes, which may wait for a locked row.

@@ -52,7 +52,7 @@ struct Attempt {
 }
 
 pub(super) async fn history(asked: History, common: Common) -> Result<Exit, Exit> {
-    let session = Session::open(common).await?;
+    let session = Session::open_to_read(common).await?;
     let name = session.existing(&asked.named.name).await?;
     let ledger = ledger_of(&session, &name).await?.ledger;
     let mut rows = Vec::new();

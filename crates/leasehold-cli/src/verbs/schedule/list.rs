@@ -40,7 +40,7 @@ struct Row {
 }
 
 pub(super) async fn list(asked: ListSchedules, common: Common) -> Result<Exit, Exit> {
-    let session = Session::open(common).await?;
+    let session = Session::open_to_read(common).await?;
     let prefix = session.all_existing(asked.starting_with.as_slice()).await?.pop();
     // Each request has the time limit of the store. The whole has none.
     let listed = session.store.ledgers(prefix.as_ref().map_or("", LeaseName::as_str)).await;
