@@ -11,6 +11,7 @@ mod output;
 mod schedule;
 mod scheduling;
 mod sharding;
+mod ui;
 mod verbs;
 mod waiting;
 
@@ -21,6 +22,7 @@ pub use output::Output;
 pub use schedule::{ByHand, History, ListSchedules, Named, Next, Schedule};
 pub use scheduling::{Draining, MissedWord, OverlapWord, Promise, Promised, When};
 pub use sharding::Sharding;
+pub use ui::{TraceUrl, Ui};
 pub use verbs::{
     Cron, Doctor, Elect, Fence, FenceCheck, Handoff, List, Pause, Prune, Release, Resume, Run, Slot, Verb,
 };

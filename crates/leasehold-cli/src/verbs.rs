@@ -19,6 +19,7 @@ mod scheduled;
 mod slot;
 mod status;
 mod timetable;
+mod ui;
 mod watch;
 
 use crate::supervise::Passing;
@@ -49,6 +50,7 @@ pub(crate) async fn perform(cli: Cli, observed: &Observed) -> Exit {
         Verb::Resume(resume) => pause::resume(resume, cli.common).await,
         Verb::Status(list) => status::status(list, cli.common).await,
         Verb::Watch(list) => watch::watch(list, cli.common).await,
+        Verb::Ui(ui) => ui::ui(ui, cli.common).await,
         Verb::Handoff(handoff) => handoff::handoff(handoff, cli.common).await,
         Verb::Prune(prune) => prune::prune(prune, cli.common).await,
         Verb::Release(release) => release::release(release, cli.common).await,

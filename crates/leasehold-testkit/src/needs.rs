@@ -38,7 +38,9 @@ pub(crate) fn find(package: &str, name: &str) -> Option<PathBuf> {
 }
 
 pub(crate) fn missing(package: &str, name: &str) -> PathBuf {
-    unmet(&format!("{package}; run `cargo xtask servers`, or name its folder in {}", variable(package)));
+    // A browser needs many libraries of the system, so the tasks do not install it.
+    let remedy = if package == "chromium" { "install it" } else { "run `cargo xtask servers`" };
+    unmet(&format!("{package}; {remedy}, or name its folder in {}", variable(package)));
     ["target/tools/packages", package, "bin", name].iter().collect()
 }
 

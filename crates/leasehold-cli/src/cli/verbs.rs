@@ -1,7 +1,7 @@
 //! The commands and their arguments.
 
 use super::{
-    Crontab, Database, Draining, Entity, Holding, Losing, Output, Promised, Schedule, Sharding, Waiting,
+    Crontab, Database, Draining, Entity, Holding, Losing, Output, Promised, Schedule, Sharding, Ui, Waiting,
     When, duration,
 };
 use crate::exit;
@@ -71,6 +71,12 @@ pub enum Verb {
     /// Print one line for each event, including vacancies, until interrupted.
     #[command(after_help = exit::OF_OTHERS)]
     Watch(List),
+    /// Serve a read-only console for a browser on this host, until interrupted.
+    ///
+    /// It shows the leases, groups and schedules of the store, and the entities of the database. Either may be left out. It
+    /// changes and creates nothing: for a repair, it shows the command to copy.
+    #[command(after_help = super::ui::STATUSES)]
+    Ui(Ui),
     /// Ask the leader to hand over to another replica, and print each step.
     ///
     /// For leases of `elect`, and of services that use the library. The leader chooses a candidate, which gets ready. Then
@@ -118,7 +124,9 @@ impl Verb {
     #[must_use]
     pub fn database(&self) -> Option<&str> {
         match self {
-            Self::Entity(Entity { at, .. }) | Self::Doctor(Doctor { at, .. }) => at.database.as_deref(),
+            Self::Entity(Entity { at, .. }) | Self::Doctor(Doctor { at, .. }) | Self::Ui(Ui { at, .. }) => {
+                at.database.as_deref()
+            }
             _ => None,
         }
     }

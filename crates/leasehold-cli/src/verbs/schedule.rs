@@ -1,7 +1,7 @@
 //! `schedule`: the list, the next slots, the history, a run by hand, and removal.
 
-mod history;
-mod list;
+pub(super) mod history;
+pub(super) mod list;
 
 use super::{
     scheduled::{SlotCommand, ledger_of, not_found, usage_error, with_lease_options},

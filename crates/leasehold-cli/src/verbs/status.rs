@@ -1,7 +1,7 @@
 //! `status`: who holds what, and what schedules do.
 
 mod all;
-mod groups;
+pub(super) mod groups;
 pub(super) mod named;
 mod report;
 pub(super) mod schedules;
@@ -24,45 +24,45 @@ use serde::Serialize;
 
 /// One lease as `--json` shows it. Times are in milliseconds.
 #[derive(Debug, Serialize)]
-struct Row {
-    lease: String,
+pub(crate) struct Row {
+    pub(crate) lease: String,
     /// `held`, `reserved` (for a successor that has not acquired it yet) or `vacant`.
-    state: &'static str,
+    pub(crate) state: &'static str,
     /// Of the present term; of the last one if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    fence: Option<u64>,
+    pub(crate) fence: Option<u64>,
     /// The holder, or the successor.
     #[serde(skip_serializing_if = "Option::is_none")]
-    replica: Option<String>,
+    pub(crate) replica: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    remaining_ms: Option<u64>,
+    pub(crate) remaining_ms: Option<u64>,
     /// RFC 3339, by this host's clock.
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    held_for_ms: Option<u64>,
+    pub(crate) held_for_ms: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    crash_witness: bool,
-    predecessor: PreviousTerm,
+    pub(crate) crash_witness: bool,
+    pub(crate) predecessor: PreviousTerm,
     /// The candidates, in the order of their turns.
-    candidates: Vec<Waiting>,
+    pub(crate) candidates: Vec<Waiting>,
 }
 
 #[derive(Debug, Serialize)]
-struct PreviousTerm {
+pub(crate) struct PreviousTerm {
     #[serde(flatten)]
-    past: Past,
+    pub(crate) past: Past,
     #[serde(skip_serializing_if = "Option::is_none")]
-    replica: Option<String>,
+    pub(crate) replica: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    by: Option<String>,
+    pub(crate) by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<String>,
+    pub(crate) reason: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
-struct Waiting {
-    replica: String,
+pub(crate) struct Waiting {
+    pub(crate) replica: String,
     priority: i32,
 }
 
@@ -84,7 +84,7 @@ pub(super) fn json(rows: &[impl Serialize]) -> String {
 }
 
 impl Row {
-    fn of(record: &LeaseRecord, candidates: &[Candidacy]) -> Self {
+    pub(crate) fn of(record: &LeaseRecord, candidates: &[Candidacy]) -> Self {
         let mut row = Self {
             lease: record.name.to_string(),
             state: "vacant",

@@ -46,6 +46,7 @@ mod stored;
 mod streams;
 mod terminal;
 mod traces;
+mod ui;
 mod unknown;
 mod usage;
 mod verbs;

@@ -13,15 +13,17 @@ use crate::{
     },
 };
 use leasehold::{
-    LeaseName, Predecessor,
+    LeaseName, Predecessor, StoreHandle,
     schedule::{FailedAttempt, PastRun, Slot, SlotOutcome},
     store::schedule::{Ledger, OpenRun},
 };
 use serde::Serialize;
 
+const HEADINGS: [&str; 6] = ["SLOT", "OUTCOME", "ATTEMPTS", "REPLICA", "ENDED", "WHY"];
+
 /// A run as `--json` shows it.
 #[derive(Serialize)]
-pub(super) struct Row {
+pub(crate) struct Row {
     slot: Slot,
     outcome: &'static str,
     attempts: u32,
@@ -55,11 +57,7 @@ pub(super) async fn history(asked: History, common: Common) -> Result<Exit, Exit
     let session = Session::open_to_read(common).await?;
     let name = session.existing(&asked.named.name).await?;
     let ledger = ledger_of(&session, &name).await?.ledger;
-    let mut rows = Vec::new();
-    for run in ledger.runs.iter().rev() {
-        rows.push(Row::open(run, &ledger).with_holder(run, &name, &session).await);
-    }
-    rows.extend(ledger.finished().map(|run| Row::from_past_run(run, &ledger)));
+    let mut rows = rows(&name, &ledger, &session.handle).await;
     let mut has_stderr = false;
     for attempt in rows.iter_mut().flat_map(|row| &mut row.failed_attempts) {
         has_stderr |= attempt.stderr.is_some();
@@ -72,6 +70,16 @@ pub(super) async fn history(asked: History, common: Common) -> Result<Exit, Exit
         _ => {}
     }
     Ok(exit)
+}
+
+/// The open slots, and then the finished ones. The latest is first.
+pub(crate) async fn rows(name: &LeaseName, ledger: &Ledger, store: &StoreHandle) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for run in ledger.runs.iter().rev() {
+        rows.push(Row::open(run, ledger).with_holder(run, name, store).await);
+    }
+    rows.extend(ledger.finished().map(|run| Row::from_past_run(run, ledger)));
+    rows
 }
 
 impl Row {
@@ -112,10 +120,10 @@ impl Row {
     }
 
     /// Adds the replica of an attempt in progress, which only its lease knows.
-    async fn with_holder(mut self, run: &OpenRun, name: &LeaseName, session: &Session) -> Self {
+    async fn with_holder(mut self, run: &OpenRun, name: &LeaseName, store: &StoreHandle) -> Self {
         let lane = (run.lane > 0).then(|| LeaseName::from_stored(format!("{}~{}", name.as_str(), run.lane)));
         let (None, Ok(lease)) = (run.retry_at, lane.unwrap_or_else(|| Ok(name.clone()))) else { return self };
-        let Ok(record) = session.handle.inspect(&lease).await else { return self };
+        let Ok(record) = store.inspect(&lease).await else { return self };
         if let Some(claim) = record.claim().filter(|claim| Some(claim.fence) == run.fence) {
             self.replica = Some(claim.replica.to_string());
         } else if let Some(ended) = record.predecessor.ended().filter(|ended| Some(ended.fence) == run.fence)
@@ -173,8 +181,8 @@ impl Attempt {
     }
 }
 
-/// A line for each run, one below it for each earlier attempt, and standard error below the line of its attempt.
-fn text(rows: &[Row]) -> String {
+/// A line for each run, and one below it for each earlier attempt. Each has the standard error of its attempt.
+pub(crate) fn lines(rows: &[Row]) -> Vec<([String; HEADINGS.len()], Option<&str>)> {
     let mut lines = Vec::new();
     for row in rows {
         let (own, earlier) = match row.failed_attempts.split_first() {
@@ -184,8 +192,12 @@ fn text(rows: &[Row]) -> String {
         lines.push((row.cells(), own));
         lines.extend(earlier.iter().map(|attempt| (attempt.cells(), attempt.stderr.as_deref())));
     }
-    let headings = ["SLOT", "OUTCOME", "ATTEMPTS", "REPLICA", "ENDED", "WHY"];
-    let table = table::render(headings, lines.iter().map(|(cells, _)| cells.clone()));
+    lines
+}
+
+fn text(rows: &[Row]) -> String {
+    let lines = lines(rows);
+    let table = table::render(HEADINGS, lines.iter().map(|(cells, _)| cells.clone()));
     let stderr = [None].into_iter().chain(lines.iter().map(|(_, stderr)| *stderr));
     let mut text = String::new();
     for (line, stderr) in table.split_inclusive('\n').zip(stderr) {

@@ -71,7 +71,7 @@ pub(super) async fn list(asked: ListSchedules, common: Common) -> Result<Exit, E
     Ok(say::answer(&text, unreadable.unwrap_or(if is_failing { Exit::Failing } else { Exit::Done })))
 }
 
-fn needs_attention(ledger: &Ledger, now: Slot) -> bool {
+pub(crate) fn needs_attention(ledger: &Ledger, now: Slot) -> bool {
     ledger.retired_at().is_none()
         && (has_failed(ledger)
             || ledger.missed().is_some()
@@ -108,7 +108,7 @@ fn state(ledger: &Ledger, now: Slot) -> &'static str {
     states.into_iter().find_map(|(applies, state)| applies.then_some(state)).unwrap_or("ok")
 }
 
-fn cells(name: &LeaseName, ledger: &Ledger, now: Slot) -> [String; HEADINGS.len()] {
+pub(crate) fn cells(name: &LeaseName, ledger: &Ledger, now: Slot) -> [String; HEADINGS.len()] {
     let timetable = &ledger.definition.timetable;
     let is_served = ledger.paused.is_none() && ledger.retired_at().is_none();
     let next = timetable.next(now.max(ledger.through)).filter(|_| is_served);

@@ -14,38 +14,38 @@ use std::{collections::BTreeMap, fmt};
 const MAX_NAMED_SHARDS: usize = 16;
 
 /// A group, known by the lease that marks its layout.
-pub(super) struct Group {
-    pub(super) name: String,
+pub(crate) struct Group {
+    pub(crate) name: String,
     /// `None` for named partitions.
     pub(super) count: Option<u32>,
-    pub(super) roster: LeaseName,
+    pub(crate) roster: LeaseName,
     /// What the names of its shards' leases begin with.
-    pub(super) prefix: String,
+    pub(crate) prefix: String,
 }
 
 /// One group as `--json` shows it.
 #[derive(Debug, Serialize)]
-pub(super) struct Row {
-    group: String,
+pub(crate) struct Row {
+    pub(crate) group: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     count: Option<u32>,
-    replicas: Vec<Member>,
-    vacant: Vec<Shard>,
+    pub(crate) replicas: Vec<Member>,
+    pub(crate) vacant: Vec<Shard>,
 }
 
 #[derive(Debug, Serialize)]
-struct Member {
-    replica: String,
+pub(crate) struct Member {
+    pub(crate) replica: String,
     /// `active`, `draining`, `quarantined`, or `absent` for a holder that is not in the roster.
-    state: &'static str,
+    pub(crate) state: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    weight: Option<u16>,
-    shards: Vec<Shard>,
+    pub(crate) weight: Option<u16>,
+    pub(crate) shards: Vec<Shard>,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(untagged)]
-enum Shard {
+pub(crate) enum Shard {
     Index(u32),
     Name(String),
 }
@@ -61,7 +61,7 @@ impl fmt::Display for Shard {
 }
 
 impl Group {
-    pub(super) fn marked_by(record: &LeaseRecord) -> Option<Self> {
+    pub(crate) fn marked_by(record: &LeaseRecord) -> Option<Self> {
         // A group has revoked this marker.
         if record.predecessor.work() == WorkEnd::Failed {
             return None;
@@ -79,7 +79,7 @@ impl Group {
     }
 
     /// The names of the groups that a lease could be a part of.
-    pub(super) fn possible_owners(lease: &LeaseName) -> impl Iterator<Item = &str> {
+    pub(crate) fn possible_owners(lease: &LeaseName) -> impl Iterator<Item = &str> {
         lease.as_str().match_indices('/').filter_map(|(at, _)| {
             let (group, part) = lease.as_str().split_at(at);
             (part == "/layout" || part.starts_with("/shard/") || part.starts_with("/partition/"))
@@ -88,15 +88,15 @@ impl Group {
     }
 
     /// Whether a lease only keeps the group's layout.
-    pub(super) fn is_kept_by(&self, record: &LeaseRecord) -> bool {
+    pub(crate) fn is_kept_by(&self, record: &LeaseRecord) -> bool {
         record.name.as_str().strip_suffix("/layout") == Some(&self.name)
     }
 
-    pub(super) fn has(&self, record: &LeaseRecord) -> bool {
+    pub(crate) fn has(&self, record: &LeaseRecord) -> bool {
         self.shard(record).is_some()
     }
 
-    fn shard(&self, record: &LeaseRecord) -> Option<Shard> {
+    pub(crate) fn shard(&self, record: &LeaseRecord) -> Option<Shard> {
         let key = record.name.as_str().strip_prefix(&self.prefix)?;
         match self.count {
             Some(count) => key.parse().ok().filter(|index| *index < count).map(Shard::Index),
@@ -104,7 +104,7 @@ impl Group {
         }
     }
 
-    pub(super) fn row(&self, records: &[LeaseRecord], members: &[Candidacy]) -> Row {
+    pub(crate) fn row(&self, records: &[LeaseRecord], members: &[Candidacy]) -> Row {
         let mut replicas = BTreeMap::new();
         for entry in members {
             // Other entries are no members.

@@ -7,7 +7,7 @@ use crate::{
     session::{Session, store_failed},
 };
 use leasehold::{
-    LeaseName, Semaphore,
+    LeaseName, Semaphore, SharedStore,
     shards::MAX_SHARDS,
     store::{LeaseRecord, StoreError, StoreErrorKind, Verb, name::masked},
 };
@@ -27,8 +27,8 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             store.inspect(name),
             store.candidates(name),
             store.ledger(name),
-            group(name.as_str(), session),
-            places(name, session),
+            group(name.as_str(), store),
+            places(name, store),
         );
         let candidates = candidates.map_err(|error| store_failed(&error))?;
         let group = report.skip_damaged(group).flatten();
@@ -74,7 +74,9 @@ pub(crate) enum Composite {
 impl Composite {
     /// `None` also if the store fails.
     pub(crate) async fn find(name: &LeaseName, session: &Session) -> Option<Self> {
-        let read = Box::pin(async { Ok(tokio::join!(group(name.as_str(), session), places(name, session))) });
+        let read = Box::pin(async {
+            Ok(tokio::join!(group(name.as_str(), &session.store), places(name, &session.store)))
+        });
         let (group, places) = session.handle.ask(Verb::List, || read).await.ok()?;
         if matches!(group, Ok(Some(_))) {
             return Some(Self::Group(name.clone()));
@@ -112,7 +114,7 @@ impl Display for Composite {
 
 async fn warn_of_unknown_shard(record: &LeaseRecord, session: &Session) {
     if let (None, Some((name, _))) = (record.counter, record.name.as_str().rsplit_once("/shard/"))
-        && let Ok(Some((group @ Group { count: Some(count), .. }, _))) = group(name, session).await
+        && let Ok(Some((group @ Group { count: Some(count), .. }, _))) = group(name, &session.store).await
         && !group.has(record)
     {
         say::note(format_args!(
@@ -130,10 +132,10 @@ const fn is_out_of_reach(error: &StoreError) -> bool {
 }
 
 /// Those of the leases `NAME/PART` that exist.
-async fn below(name: &str, parts: impl IntoIterator<Item: Display>, session: &Session) -> Read {
+async fn below(name: &str, parts: impl IntoIterator<Item: Display>, store: &SharedStore) -> Read {
     let names: Vec<_> =
         parts.into_iter().flat_map(|part| LeaseName::from_stored(format!("{name}/{part}"))).collect();
-    let mut read = session.store.inspect_all(&names).await;
+    let mut read = store.inspect_all(&names).await;
     read.retain(|record| {
         record.as_ref().map_or_else(|error| !is_out_of_reach(error), |record| record.counter.is_some())
     });
@@ -141,20 +143,20 @@ async fn below(name: &str, parts: impl IntoIterator<Item: Display>, session: &Se
     read
 }
 
-async fn places(name: &LeaseName, session: &Session) -> Read {
+async fn places(name: &LeaseName, store: &SharedStore) -> Read {
     let name = format!("{}/place", name.as_str());
-    let mut places = below(&name, 0..FIRST_PLACES, session).await;
+    let mut places = below(&name, 0..FIRST_PLACES, store).await;
     if places.iter().any(Result::is_ok) {
-        places.extend(below(&name, FIRST_PLACES..Semaphore::MAX_LIMIT, session).await);
+        places.extend(below(&name, FIRST_PLACES..Semaphore::MAX_LIMIT, store).await);
     }
     places
 }
 
 /// A group and its shards.
-async fn group(name: &str, session: &Session) -> Result<Option<(Group, Read)>, StoreError> {
+pub(crate) async fn group(name: &str, store: &SharedStore) -> Result<Option<(Group, Read)>, StoreError> {
     let marked =
         |read: &Read| read.iter().flatten().filter_map(Group::marked_by).find(|group| group.name == name);
-    let mut markers = below(name, OF_GROUPS, session).await;
+    let mut markers = below(name, OF_GROUPS, store).await;
     if markers.iter().all(Result::is_err) {
         return markers.pop().transpose().map(|_| None);
     }
@@ -164,15 +166,14 @@ async fn group(name: &str, session: &Session) -> Result<Option<(Group, Read)>, S
         while shards.len() == asked && asked < MAX_SHARDS as usize {
             let more = asked..asked + asked.clamp(16, 512);
             asked = more.end;
-            shards.extend(below(&format!("{name}/shard"), more, session).await);
+            shards.extend(below(&format!("{name}/shard"), more, store).await);
         }
-        if let Some(group) = marked(&below(name, [format!("layout/{}-sha256", shards.len())], session).await)
-        {
+        if let Some(group) = marked(&below(name, [format!("layout/{}-sha256", shards.len())], store).await) {
             return Ok(Some((group, shards)));
         }
-        markers = session.store.list(&format!("{name}/layout/")).await?;
+        markers = store.list(&format!("{name}/layout/")).await?;
     }
     let Some(group) = marked(&markers) else { return Ok(None) };
-    let shards = session.store.list(&group.prefix).await?;
+    let shards = store.list(&group.prefix).await?;
     Ok(Some((group, shards)))
 }

@@ -85,7 +85,7 @@ pub(crate) fn none() -> String {
 }
 
 /// Formats a duration, with tenths of a second below a minute.
-pub(super) fn length(ms: u64) -> String {
+pub(crate) fn length(ms: u64) -> String {
     match ms {
         0..60_000 => format!("{}.{} s", ms / 1000, ms % 1000 / 100),
         _ => humantime::format_duration(Duration::from_secs(ms / 1000)).to_string(),

@@ -1,0 +1,73 @@
+//! The options of the console.
+
+use super::{Database, duration};
+use clap::Args;
+use std::{net::SocketAddr, str::FromStr, time::Duration};
+use url::Url;
+
+pub(super) const STATUSES: &str = "\
+Exit status:
+    0  ended by INT or TERM
+   64  wrong usage, or the port cannot be used; a store or database that is down is shown on the page
+   70  internal error";
+
+/// `ui`
+#[derive(Debug, Args)]
+pub struct Ui {
+    /// The loopback address and port to listen on. Port 0 takes a free one.
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:7420", value_parser = loopback)]
+    pub listen: SocketAddr,
+    /// Link traces to your viewer, such as 'http://localhost:16686/trace/{trace_id}'.
+    #[arg(long, value_name = "URL")]
+    #[allow(rustdoc::bare_urls, reason = "it is the text of --help")]
+    pub trace_url: Option<TraceUrl>,
+    /// How long a page waits for the store or the database, before it shows an outage.
+    #[arg(long, value_name = "DUR", default_value = "5s", value_parser = duration::span, allow_hyphen_values = true)]
+    pub timeout: Duration,
+    /// The database of entities.
+    #[command(flatten)]
+    pub at: Database,
+}
+
+fn loopback(text: &str) -> Result<SocketAddr, &'static str> {
+    match text.parse::<SocketAddr>() {
+        Ok(address) if address.ip().is_loopback() => Ok(address),
+        Ok(_) => Err("the console has no login, so it listens only on loopback: reach it by a port forward"),
+        Err(_) => Err("write an IP address and a port, such as 127.0.0.1:7420 or [::1]:7420"),
+    }
+}
+
+/// The address of a trace in a viewer, with a placeholder for its id.
+#[derive(Debug, Clone)]
+pub struct TraceUrl(String);
+
+impl TraceUrl {
+    const PLACEHOLDER: &str = "{trace_id}";
+
+    /// `None` unless the id is hexadecimal, so that a stored text cannot lead elsewhere.
+    pub(crate) fn of(&self, trace_id: &str) -> Option<String> {
+        trace_id
+            .bytes()
+            .all(|byte| byte.is_ascii_hexdigit())
+            .then(|| self.0.replace(Self::PLACEHOLDER, trace_id))
+    }
+}
+
+impl FromStr for TraceUrl {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match Url::parse(text) {
+            Ok(url) if text.starts_with("http://") || text.starts_with("https://") => {
+                if !url.username().is_empty() || url.password().is_some() {
+                    Err("every page would show its user and password: leave them out")
+                } else if !text.contains(Self::PLACEHOLDER) {
+                    Err("write {trace_id} where the id of the trace belongs")
+                } else {
+                    Ok(Self(text.to_owned()))
+                }
+            }
+            _ => Err("write a URL that begins with http:// or https://"),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! `ui`: a read-only console for a browser.
+//!
+//! `server` answers requests with `pages`, which read from `sources` and are made of the parts in `html`. Each page is read
+//! anew and rendered whole. The script in the browser only fetches it again.
+
+mod command;
+mod group_search;
+mod html;
+mod listing;
+mod pages;
+mod palette;
+mod server;
+mod sources;
+
+use crate::{
+    cli::{Common, TraceUrl, Ui},
+    exit::Exit,
+    say, session,
+    signals::Signals,
+};
+use group_search::GroupSearch;
+use palette::Palette;
+use sources::Sources;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+
+/// What all requests share.
+struct Console {
+    sources: Sources,
+    trace_url: Option<TraceUrl>,
+    group_search: GroupSearch,
+    palette: Palette,
+}
+
+pub(super) async fn ui(Ui { listen, trace_url, timeout, at }: Ui, common: Common) -> Result<Exit, Exit> {
+    let failed = |exit, why: String| {
+        say::note(why);
+        exit
+    };
+    let database = at.database.filter(|url| !url.is_empty());
+    // Beside a database, the default store would only be a wrong one.
+    let has_store = common.store.is_some() || database.is_none();
+    let store = has_store.then(|| session::store_of(common.store)).transpose()?;
+    let mut signals = Signals::listen()
+        .map_err(|error| failed(Exit::Internal, format!("cannot install signal handlers: {error}")))?;
+    let listener = TcpListener::bind(listen).await.and_then(|bound| Ok((bound.local_addr()?, bound)));
+    let (address, listener) = listener.map_err(|error| {
+        failed(Exit::Usage, format!("cannot listen on {listen}: {error}; choose another port with --listen"))
+    })?;
+    let serve = async {
+        let sources = Sources::new(store, database, timeout);
+        sources.check_addresses().await.map_err(|why| failed(Exit::Usage, why))?;
+        let (group_search, palette) = Default::default();
+        let router = server::router(Arc::new(Console { sources, trace_url, group_search, palette }));
+        // The console is of use even if nobody reads this.
+        say::out(&format!("the console is at http://{address}/\n")).ok();
+        axum::serve(listener, router).await.map_err(|error| failed(Exit::Internal, error.to_string()))
+    };
+    tokio::select! {
+        served = Box::pin(serve) => served.map(|()| Exit::Done),
+        _ = signals.next_end() => Ok(Exit::Done),
+    }
+}

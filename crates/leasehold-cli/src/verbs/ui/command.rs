@@ -1,0 +1,79 @@
+//! Commands to copy into a shell.
+
+use super::sources::Sources;
+use crate::escape;
+use maud::{Markup, html};
+use std::fmt::Write;
+
+/// Makes the commands for the store, or for the database.
+pub(super) struct Commands {
+    option: &'static str,
+    file: Option<String>,
+}
+
+impl Commands {
+    pub(super) fn of_store(sources: &Sources) -> Self {
+        Self { option: "store", file: sources.store.as_ref().and_then(|store| store.file()) }
+    }
+
+    pub(super) fn of_database(sources: &Sources) -> Self {
+        Self { option: "database", file: sources.database.as_ref().and_then(|database| database.file()) }
+    }
+
+    /// One command with its purpose, and a button that copies it. `verb` and `options` are the program's own words.
+    pub(super) fn show(&self, purpose: &str, verb: &str, operands: &[&str], options: &str) -> Markup {
+        html! {
+            div.command {
+                span { (purpose) }
+                code { (self.line(verb, operands, options)) }
+                button.copy type="button" aria-label={ "Copy the command: " (purpose) } { "Copy" }
+            }
+        }
+    }
+
+    /// Says where the commands get their address from, unless they name it.
+    pub(super) fn hint(&self) -> Markup {
+        html! {
+            @if self.file.is_none() {
+                p.note { "Run these commands where " code { "LEASEHOLD_" (self.option.to_uppercase()) } " is set to an address that may write." }
+            }
+        }
+    }
+
+    fn line(&self, verb: &str, operands: &[&str], options: &str) -> String {
+        let address = self.file.as_ref().map(|file| format!("--{} {}", self.option, quote(file)));
+        let options = [options, address.as_deref().unwrap_or_default()].join(" ");
+        let (options, quoted) =
+            (options.trim(), Vec::from_iter(operands.iter().map(|word| quote(word))).join(" "));
+        let words = match operands.iter().any(|word| word.starts_with('-')) {
+            true => ["leasehold", verb, options, "--", &quoted],
+            false => ["leasehold", verb, &quoted, options, ""],
+        };
+        Vec::from_iter(words.into_iter().filter(|words| !words.is_empty())).join(" ")
+    }
+}
+
+fn quote(word: &str) -> String {
+    // A control character acts on the terminal when it is pasted, even between quotes.
+    if let (true, Ok(quoted)) = (escape::line(word) == word, shlex::try_quote(word)) {
+        return quoted.into_owned();
+    }
+    let mut quoted = String::from("$'");
+    for byte in word.bytes() {
+        _ = if byte.is_ascii_alphanumeric() {
+            quoted.write_char(byte.into())
+        } else {
+            write!(quoted, "\\{byte:03o}")
+        };
+    }
+    quoted + "'"
+}
+
+#[test]
+fn a_name_is_one_word_and_never_an_option() {
+    let line = |name| Commands { option: "store", file: None }.line("release", &[name], "--force");
+    assert_eq!(line("job/shard/1"), "leasehold release job/shard/1 --force");
+    assert_eq!(line("a b; $(c)"), "leasehold release 'a b; $(c)' --force");
+    assert_eq!(line("--help"), "leasehold release --force -- --help");
+    assert_eq!(line("a'\n1"), r"leasehold release $'a\047\0121' --force");
+}

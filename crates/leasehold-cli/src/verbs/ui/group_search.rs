@@ -1,0 +1,81 @@
+//! Finds the groups of a store that is too large to be read for each page. Only their names are kept, so nothing stale is shown.
+
+use super::Console;
+use crate::verbs::status::groups::Group;
+use futures_util::StreamExt;
+use leasehold::{SharedStore, store::sync::lock};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::time::{Instant, timeout};
+
+/// How soon a page starts the search again, after one has succeeded or failed.
+const REPEAT_AFTER: Duration = Duration::from_mins(5);
+const RETRY_AFTER: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Default)]
+pub(super) enum Progress {
+    /// The first search has not ended.
+    #[default]
+    Searching,
+    Done,
+    Failed(String),
+}
+
+#[derive(Default)]
+pub(super) struct GroupSearch(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    names: BTreeSet<String>,
+    progress: Progress,
+    is_running: bool,
+    next: Option<Instant>,
+}
+
+impl GroupSearch {
+    /// The names that are known so far. Starts a search in the background if one is due.
+    pub(super) fn find(
+        &self,
+        console: &Arc<Console>,
+        store: &SharedStore,
+        prefix: &str,
+    ) -> (Vec<String>, Progress) {
+        let mut state = lock(&self.0);
+        if !state.is_running && state.next.is_none_or(|next| next <= Instant::now()) {
+            state.is_running = true;
+            let (console, store) = (console.clone(), store.clone());
+            tokio::spawn(async move {
+                let found = search(&store, console.sources.time_limit).await;
+                console.group_search.on_end(found);
+            });
+        }
+        (
+            state.names.iter().filter(|name| name.starts_with(prefix)).cloned().collect(),
+            state.progress.clone(),
+        )
+    }
+
+    fn on_end(&self, found: Result<BTreeSet<String>, String>) {
+        let mut state = lock(&self.0);
+        state.is_running = false;
+        state.next = Some(Instant::now() + if found.is_ok() { REPEAT_AFTER } else { RETRY_AFTER });
+        match found {
+            Ok(names) => (state.names, state.progress) = (names, Progress::Done),
+            Err(why) => state.progress = Progress::Failed(why),
+        }
+    }
+}
+
+async fn search(store: &SharedStore, limit_of_page: Duration) -> Result<BTreeSet<String>, String> {
+    let (mut pages, mut names) = (store.list_pages(""), BTreeSet::new());
+    while let Some(page) =
+        timeout(limit_of_page, pages.next()).await.map_err(|_| "the store did not answer in time")?
+    {
+        let page = page.map_err(|error| error.to_string())?;
+        names.extend(page.iter().flatten().filter_map(Group::marked_by).map(|group| group.name));
+    }
+    Ok(names)
+}

@@ -1,0 +1,215 @@
+//! The frame of a page, and the parts that pages share. Maud escapes every value.
+
+use super::sources::{Problem, Sources};
+use crate::{escape, verbs::status::table};
+use axum::http::StatusCode;
+use jiff::Timestamp;
+use leasehold::store::name::masked;
+use maud::{DOCTYPE, Markup, html};
+
+/// The most bytes that a table shows of an error or a value.
+const MAX_CELL: usize = 1_000;
+/// The most errors of records that are listed.
+const MAX_DAMAGED: usize = 5;
+
+pub(super) struct Page {
+    /// What is shown, such as `Lease`.
+    sort: &'static str,
+    name: String,
+    parts: Vec<Markup>,
+    status: StatusCode,
+    /// Taken before any read, so that nothing on the page is older.
+    began: Timestamp,
+}
+
+impl Page {
+    pub(super) fn new(sort: &'static str, name: &str) -> Self {
+        Self {
+            sort,
+            name: escape::line(name),
+            parts: Vec::new(),
+            status: StatusCode::OK,
+            began: Timestamp::now(),
+        }
+    }
+
+    pub(super) fn of_problem(problem: &Problem) -> Self {
+        let mut page = Self::new("Error", "");
+        page.add_problem(problem);
+        page
+    }
+
+    pub(super) const fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    pub(super) fn add(&mut self, part: Markup) {
+        self.parts.push(part);
+    }
+
+    /// Adds what was read, or why it was not.
+    pub(super) fn add_read<T>(&mut self, read: &Result<T, Problem>, show: impl FnOnce(&T) -> Markup) {
+        match read {
+            Ok(value) => self.add(show(value)),
+            Err(problem) => self.add_problem(problem),
+        }
+    }
+
+    /// The same under a heading.
+    pub(super) fn add_section<T>(
+        &mut self,
+        heading: &str,
+        read: &Result<T, Problem>,
+        show: impl FnOnce(&T) -> Markup,
+    ) {
+        self.add_read(read, show);
+        let content = self.parts.pop().unwrap_or_default();
+        self.add(section(heading, &content));
+    }
+
+    pub(super) fn add_problem(&mut self, problem: &Problem) {
+        let (status, part) = match problem {
+            Problem::LeftOut(how) => (StatusCode::OK, note(how)),
+            Problem::BadRequest(why) => (StatusCode::BAD_REQUEST, html! { p.problem { (error(why)) } }),
+            Problem::NotFound(why) => (StatusCode::NOT_FOUND, html! { p.problem { (error(why)) } }),
+            Problem::Config(why) | Problem::Outage(why) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                html! { p.problem.outage { strong { "Unavailable: " } (error(why)) } },
+            ),
+        };
+        self.status = self.status.max(status);
+        self.add(part);
+    }
+
+    pub(super) fn render(&self, sources: &Sources) -> Markup {
+        html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (self.sort) " " (self.name) " · leasehold" }
+                    link rel="icon" href="data:,";
+                    link rel="stylesheet" href="/console.css";
+                    script src="/console.js" defer {}
+                }
+                body {
+                    header {
+                        a.home href="/" { "leasehold" }
+                        @if let Some(store) = &sources.store { span { "store " code { (store.shown()) } } }
+                        @if let Some(database) = &sources.database { span { "database " code { (database.shown()) } } }
+                        span #read { "read at " (self.began.strftime("%H:%M:%S UTC")) }
+                        button #pause type="button" hidden { "Pause" }
+                    }
+                    p #stale role="alert" {}
+                    main {
+                        h1 { (self.sort) " " span.name { (self.name) } }
+                        @for part in &self.parts { (part) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+pub(super) fn section(heading: &str, content: &Markup) -> Markup {
+    html! { section id=(heading.to_lowercase().replace(' ', "-")) { h2 { (heading) } (content) } }
+}
+
+pub(super) fn note(text: &str) -> Markup {
+    html! { p.note { (text) } }
+}
+
+/// A table, or a sentence if it has no rows.
+pub(super) fn table(headings: &[&str], rows: impl IntoIterator<Item = Markup>, if_empty: &str) -> Markup {
+    let rows = Vec::from_iter(rows);
+    if rows.is_empty() {
+        return note(if_empty);
+    }
+    html! {
+        div.table { table {
+            thead { tr { @for heading in headings { th scope="col" { (heading) } } } }
+            tbody { @for row in &rows { (row) } }
+        } }
+    }
+}
+
+/// Names and values, below each other.
+pub(super) fn facts(facts: &[(&str, Markup)]) -> Markup {
+    html! { dl { @for (name, value) in facts { dt { (name) } dd { (value) } } } }
+}
+
+/// The errors of records that could not be read.
+pub(super) fn damaged(errors: &[String]) -> Markup {
+    html! {
+        @for why in errors.iter().take(MAX_DAMAGED) { p.problem { strong { "Not readable: " } (error(why)) } }
+        @if errors.len() > MAX_DAMAGED { p.problem { (errors.len() - MAX_DAMAGED) " more records are not readable." } }
+    }
+}
+
+/// Names are parameters, because a browser would change a path that has the key `..`.
+pub(super) fn href(path: &str, parameters: &[(&str, &str)]) -> String {
+    let given = parameters.iter().filter(|(_, value)| !value.is_empty());
+    format!("{path}?{}", url::form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish())
+}
+
+/// A link to the page of a lease, a group, a schedule or a kind.
+pub(super) fn link(path: &str, name: &str) -> Markup {
+    html! { a.name href=(href(path, &[("name", name)])) { (escape::line(name)) } }
+}
+
+pub(super) fn entity_link(kind: &str, key: &str) -> Markup {
+    html! { a.name href=(href("/entity", &[("kind", kind), ("key", key)])) { (escape::line(key)) } }
+}
+
+/// A state or an outcome, coloured by what it means.
+pub(super) fn badge(word: &str) -> Markup {
+    html! { span class={ "badge " (tone(word)) } { (word) } }
+}
+
+pub(super) fn tone(word: &str) -> &'static str {
+    match word.split(' ').next().unwrap_or_default() {
+        "held" | "active" | "ok" | "done" | "running" => "good",
+        "crashed" | "expired" | "forced" | "failed" | "overdue" | "missed" | "ahead" | "quarantined"
+        | "absent" => "bad",
+        "reserved" | "draining" | "paused" | "retrying" | "interrupted" => "warn",
+        _ => "plain",
+    }
+}
+
+/// Stored text on one line, of bounded length.
+pub(super) fn text(stored: &str) -> String {
+    escape::line(&clip(stored, MAX_CELL))
+}
+
+/// The same for an error, which may quote an address with its password.
+pub(super) fn error(why: &str) -> String {
+    text(&masked(why))
+}
+
+pub(super) fn clip(text: &str, bytes: usize) -> String {
+    let (shown, rest) = text.split_at(text.floor_char_boundary(bytes));
+    if rest.is_empty() { shown.to_owned() } else { format!("{shown}… ({} more bytes)", rest.len()) }
+}
+
+pub(super) fn or_none(value: Option<impl ToString>) -> String {
+    value.map_or_else(table::none, |value| text(&value.to_string()))
+}
+
+/// A time in milliseconds since 1970, with its distance from now by this host's clock.
+pub(super) fn time(ms: Option<i64>) -> Markup {
+    let Some(at) = ms.and_then(|ms| Timestamp::from_millisecond(ms).ok()) else {
+        return html! { (or_none(ms)) };
+    };
+    let ahead = at.as_millisecond() - Timestamp::now().as_millisecond();
+    let distance = duration(ahead.unsigned_abs());
+    html! {
+        time datetime=(at) { (at.strftime("%Y-%m-%d %H:%M:%S")) }
+        " " span.note { @if ahead > 0 { "in " (distance) } @else { (distance) " ago" } }
+    }
+}
+
+/// At most two units.
+pub(super) fn duration(ms: u64) -> String {
+    Vec::from_iter(table::length(ms).split(' ').take(2)).join(" ")
+}

@@ -1,0 +1,156 @@
+//! Reads a bounded number of leases and groups, as the rows of `status --json`.
+
+use super::{Console, group_search::Progress, sources::Problem};
+use crate::verbs::status::{
+    Row,
+    groups::{self, Group},
+    named,
+};
+use futures_util::StreamExt;
+use leasehold::{
+    SharedStore,
+    shards::MAX_SHARDS,
+    store::{LeaseRecord, StoreError, StoreErrorKind, driver::PAGE},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The most leases that a page lists.
+pub(super) const MAX_LEASES: usize = 200;
+/// No further page of the store is read after so many leases.
+const MAX_READ: usize = 5 * PAGE;
+/// The most groups that get a grid. None begins after [`MAX_SHARDS`] shards.
+const MAX_GRIDS: usize = 12;
+
+type Read = Result<LeaseRecord, StoreError>;
+
+pub(super) struct Listing {
+    pub(super) leases: Vec<Row>,
+    /// Whether there may be further leases.
+    pub(super) has_more: bool,
+    pub(super) grids: Vec<Grid>,
+    /// The groups that have no grid.
+    pub(super) other_groups: Vec<String>,
+    /// Of the search for groups, if this listing has not reached the end of the store.
+    pub(super) search: Option<Progress>,
+    /// Why records could not be read.
+    pub(super) damaged: Vec<String>,
+}
+
+/// A group with its shards, in their order.
+pub(super) struct Grid {
+    pub(super) row: groups::Row,
+    pub(super) shards: Vec<Shard>,
+    pub(super) damaged: Vec<String>,
+}
+
+pub(super) struct Shard {
+    pub(super) label: String,
+    /// `None` if it was never led, or is damaged.
+    pub(super) lease: Option<Row>,
+    pub(super) is_damaged: bool,
+}
+
+impl Listing {
+    pub(super) async fn read(
+        console: &Arc<Console>,
+        store: SharedStore,
+        prefix: &str,
+    ) -> Result<Self, Problem> {
+        let (read, is_complete) = first_leases(&store, prefix).await?;
+        let marked = read.iter().flatten().filter_map(Group::marked_by);
+        let marked: BTreeMap<_, _> = marked.map(|group| (group.name.clone(), group)).collect();
+        let mut names = BTreeSet::from_iter(marked.keys().cloned());
+        let search = (!is_complete).then(|| {
+            let (found, progress) = console.group_search.find(console, &store, prefix);
+            names.extend(found);
+            progress
+        });
+
+        let (mut grids, mut other_groups, mut shards) = (Vec::new(), Vec::new(), 0);
+        for name in names {
+            if grids.len() >= MAX_GRIDS || shards >= MAX_SHARDS as usize {
+                other_groups.push(name);
+                continue;
+            }
+            let grid = match marked.get(&name).filter(|group| is_complete && group.prefix.starts_with(prefix))
+            {
+                Some(group) => Some(Grid::of(&store, group, &read).await?),
+                None => Grid::read(&store, &name).await?,
+            };
+            shards += grid.as_ref().map_or(0, |grid| grid.shards.len());
+            grids.extend(grid);
+        }
+
+        let is_in_group = |record: &LeaseRecord| {
+            let mut owners = Group::possible_owners(&record.name).filter_map(|name| marked.get(name));
+            Group::marked_by(record).is_some()
+                || owners.any(|group| {
+                    group.is_kept_by(record) || group.has(record) && group.name.starts_with(prefix)
+                })
+        };
+        let mut records = Vec::from_iter(read.iter().flatten().filter(|record| !is_in_group(record)));
+        records.sort_by(|a, b| a.name.cmp(&b.name));
+        let has_more = !is_complete || records.len() > MAX_LEASES;
+        records.truncate(MAX_LEASES);
+        let names = Vec::from_iter(records.iter().map(|record| record.name.clone()));
+        let rosters = if names.is_empty() { Default::default() } else { store.rosters(&names).await? };
+        let leases = records.iter().map(|record| Row::of(record, rosters.of(&record.name))).collect();
+        let damaged = read.iter().filter_map(|read| read.as_ref().err()).map(ToString::to_string).collect();
+        Ok(Self { leases, has_more, grids, other_groups, search, damaged })
+    }
+}
+
+/// The first pages of the store, and whether they are all.
+async fn first_leases(store: &SharedStore, prefix: &str) -> Result<(Vec<Read>, bool), StoreError> {
+    let (mut pages, mut read, mut ungrouped) = (store.list_pages(prefix), Vec::new(), 0);
+    while read.len() < MAX_READ && ungrouped < PAGE {
+        let Some(page) = pages.next().await.transpose()? else { return Ok((read, true)) };
+        let is_ungrouped = |record: &&LeaseRecord| Group::possible_owners(&record.name).next().is_none();
+        ungrouped += page.iter().flatten().filter(is_ungrouped).count();
+        read.extend(page);
+    }
+    Ok((read, false))
+}
+
+impl Grid {
+    /// `None` if there is no such group.
+    pub(super) async fn read(store: &SharedStore, name: &str) -> Result<Option<Self>, Problem> {
+        match named::group(name, store).await? {
+            Some((group, read)) => Ok(Some(Self::of(store, &group, &read).await?)),
+            None => Ok(None),
+        }
+    }
+
+    /// `read` has all leases of the group, and may have others.
+    async fn of(store: &SharedStore, group: &Group, read: &[Read]) -> Result<Self, Problem> {
+        let (mut damaged, mut unreadable) = (Vec::new(), BTreeSet::new());
+        for error in read.iter().filter_map(|read| read.as_ref().err()) {
+            // Shards that were not read must not look vacant.
+            if !matches!(error.kind(), StoreErrorKind::Corrupt { .. } | StoreErrorKind::NewerFormat { .. }) {
+                return Err(error.clone().into());
+            }
+            if let Some(shard) =
+                error.lease().and_then(|name| group.shard(&LeaseRecord::unknown(name.clone())))
+            {
+                unreadable.insert(shard);
+                damaged.push(error.to_string());
+            }
+        }
+        let records = Vec::from_iter(read.iter().flatten().filter(|record| group.has(record)).cloned());
+        let mut row = group.row(&records, &store.candidates(&group.roster).await?);
+        row.vacant.retain(|shard| !unreadable.contains(shard));
+        let leases: BTreeMap<_, _> =
+            records.iter().filter_map(|record| Some((group.shard(record)?, record))).collect();
+        let led = row.replicas.iter().flat_map(|member| &member.shards);
+        let all = BTreeSet::from_iter(led.chain(&row.vacant).chain(&unreadable));
+        let shards = all.into_iter().take(MAX_SHARDS as usize).map(|shard| Shard {
+            label: shard.to_string(),
+            lease: leases.get(shard).map(|record| Row::of(record, &[])),
+            is_damaged: unreadable.contains(shard),
+        });
+        Ok(Self { shards: shards.collect(), row, damaged })
+    }
+}

@@ -1,0 +1,180 @@
+//! The page of one entity: its state, its waiting work and its history.
+
+use super::{Query, messages};
+use crate::{
+    cli::TraceUrl,
+    escape,
+    verbs::{
+        status::Row,
+        ui::{
+            Console,
+            command::Commands,
+            html::{self, Page, badge, or_none},
+            sources::Problem,
+        },
+    },
+};
+use leasehold_entity::extension::admin::{Entity, HistoryRow};
+use maud::{Markup, html};
+
+const MAX_HISTORY: usize = 50;
+/// The most bytes that are shown of a state.
+const MAX_STATE: usize = 32 << 10;
+/// Deeper values stay on one line, so that indentation cannot blow a state up.
+const MAX_INDENTED: usize = 6;
+
+pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
+    let (kind, key, before) = (query.required("kind")?, query.required("key")?, query.number("before")?);
+    let (mut page, sources) = (Page::new("Entity", &format!("{kind} {key}")), &console.sources);
+    let read = sources
+        .read_database(|admin| async move { Ok(admin.entity(kind, key, messages::MAX_ROWS + 1).await?) });
+    let entity = match read.await {
+        Ok(entity) => entity,
+        Err(problem) => {
+            page.add_problem(&problem);
+            return Ok(page);
+        }
+    };
+    let lease = &entity.lease;
+    let (owner, history) = tokio::join!(
+        sources.read_store(|store| async move { Ok(Row::of(&store.inspect(lease).await?, &[])) }),
+        sources.read_database(
+            |admin| async move { Ok(admin.history(kind, key, before, MAX_HISTORY + 1).await?) }
+        ),
+    );
+    let commands = Commands::of_database(sources);
+    page.add(details(&entity, owner.as_ref().ok()));
+    page.add_read(&owner, |_| Markup::default());
+    page.add(html::section("State", &state(&entity, &commands)));
+    let [timers, tasks, waiting, dead] = &entity.rows;
+    for (heading, rows) in [("Messages", waiting), ("Tasks", tasks), ("Timers", timers)] {
+        if !rows.is_empty() {
+            page.add(html::section(heading, &messages::waiting(kind, rows, &commands)));
+        }
+    }
+    if !dead.is_empty() {
+        page.add(html::section("Dead letters", &messages::dead_letters(kind, dead, &commands)));
+    }
+    page.add(match entity.rows.iter().all(Vec::is_empty) {
+        true => html::section(
+            "Waiting work",
+            &html::note("There are no messages, tasks, timers or dead letters."),
+        ),
+        false => commands.hint(),
+    });
+    page.add_section("History", &history, |rows| turns(&entity, rows, console.trace_url.as_ref()));
+    Ok(page)
+}
+
+fn details(entity: &Entity, lease: Option<&Row>) -> Markup {
+    let owner = html! {
+        @match lease {
+            Some(Row { state: "held", replica, .. }) => (or_none(replica.as_ref())),
+            Some(lease) => (badge(lease.state)),
+            None => "unknown",
+        }
+    };
+    let alarm = html! {
+        @match &entity.alarm {
+            Some(alarm) => {
+                (html::time(alarm.due_at_ms))
+                @if alarm.failures > 0 { ", failures: " (alarm.failures) }
+                @if let Some(error) = &alarm.error { div.error { (html::error(error)) } }
+            }
+            None => "-",
+        }
+    };
+    html::facts(&[
+        ("Kind", html::link("/kind", &entity.kind)),
+        ("Shard", html::link("/lease", &entity.lease.to_string())),
+        ("Owner", owner),
+        ("Token", html! { (or_none(entity.fence)) }),
+        ("Version", html! { (or_none(entity.state.as_ref().map(|state| state.version))) }),
+        ("Alarm (UTC)", alarm),
+    ])
+}
+
+fn state(entity: &Entity, commands: &Commands) -> Markup {
+    let Some(state) = &entity.state else { return html::note("This key has no stored state.") };
+    let indented = indent(&state.json);
+    html! {
+        pre tabindex="0" { (escape::lines(&html::clip(&indented, MAX_STATE))) }
+        @if indented.len() > MAX_STATE { (commands.show("Print all of it", "entity show", &[&entity.kind, &entity.key], "")) }
+    }
+}
+
+/// Changes only the blanks between tokens, because parsing would round numbers and reorder fields. Other text stays as it is.
+fn indent(json: &str) -> String {
+    if serde_json::from_str::<serde::de::IgnoredAny>(json).is_err() {
+        return json.to_owned();
+    }
+    let (mut text, mut depth, mut is_in_string, mut is_escaped) = (String::new(), 0, false, false);
+    let mut last = ' ';
+    for c in json.chars() {
+        if is_in_string {
+            (is_in_string, is_escaped) = (is_escaped || c != '"', !is_escaped && c == '\\');
+            text.push(c);
+        } else if !c.is_whitespace() {
+            let (has_opened, closes) = (matches!(last, '{' | '['), matches!(c, '}' | ']'));
+            if (has_opened != closes || last == ',') && depth <= MAX_INDENTED {
+                text.push('\n');
+                text.push_str(&"  ".repeat(depth - usize::from(closes)));
+            } else if last == ':' {
+                text.push(' ');
+            }
+            depth = depth + usize::from(matches!(c, '{' | '[')) - usize::from(closes);
+            (last, is_in_string) = (c, c == '"');
+            text.push(c);
+        }
+    }
+    text
+}
+
+fn turns(entity: &Entity, history: &[HistoryRow], trace_url: Option<&TraceUrl>) -> Markup {
+    let rows = history.iter().take(MAX_HISTORY).map(|turn| {
+        html! {
+            tr {
+                th scope="row" { (turn.sequence) }
+                td.short { (html::time(Some(turn.at_ms))) }
+                td { (html::text(&turn.trigger)) }
+                td { (or_none(turn.variant.as_ref())) }
+                td { @if let (Some(kind), Some(key)) = (&turn.sender_kind, &turn.sender_key) { (messages::sender(kind, key)) } @else { "-" } }
+                td { code { (or_none(turn.values.as_ref())) } }
+                td { @match turn.trace_id.as_ref().and_then(|id| Some((id, trace_url?.of(id)?))) {
+                    Some((id, url)) => a href=(url) rel="noreferrer" target="_blank" { code { (html::text(id)) } },
+                    None => code { (or_none(turn.trace_id.as_ref())) },
+                } }
+            }
+        }
+    });
+    let headings = ["Turn", "Time (UTC)", "Trigger", "Variant", "Sender", "Values", "Trace"];
+    html! {
+        (html::table(&headings, rows, "No turns are recorded. A kind keeps a history only if its service turns that on."))
+        @if history.len() > MAX_HISTORY {
+            @let before = history[MAX_HISTORY - 1].sequence.to_string();
+            @let earlier = html::href("/entity", &[("kind", &entity.kind), ("key", &entity.key), ("before", &before)]);
+            p { a href={ (earlier) "#history" } { "Earlier turns" } }
+        }
+        @if trace_url.is_none() && history.iter().any(|turn| turn.trace_id.is_some()) {
+            (html::note("To link the traces to your viewer, start the console with --trace-url."))
+        }
+    }
+}
+
+#[test]
+fn indentation_changes_no_token() {
+    let json = r#"{"z":[],"a":[1e400, "x\\",{"\"{,":340282366920938463463374607431768211455}]}"#;
+    let expected = r#"{
+  "z": [],
+  "a": [
+    1e400,
+    "x\\",
+    {
+      "\"{,": 340282366920938463463374607431768211455
+    }
+  ]
+}"#;
+    assert_eq!(indent(json), expected);
+    assert_eq!(indent("]} not json"), "]} not json");
+    assert!(indent(&("[".repeat(1000) + &"]".repeat(1000))).len() < 2200);
+}

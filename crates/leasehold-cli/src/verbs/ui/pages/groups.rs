@@ -1,0 +1,164 @@
+//! Groups: a grid of shards for each, and the page of one.
+
+use super::{Query, leases};
+use crate::verbs::{
+    status::Row,
+    ui::{
+        Console,
+        group_search::Progress,
+        html::{self, Page, badge, duration},
+        listing::{Grid, Listing, MAX_LEASES, Shard},
+        palette::Palette,
+        sources::Problem,
+    },
+};
+use leasehold::store::name::masked;
+use maud::{Markup, html};
+use std::collections::BTreeMap;
+
+/// How long a shard is marked after it has got a new holder.
+const RECENT_MS: u64 = 30_000;
+/// The most shards that have room for their labels, the most moves that are listed, and the most replicas in a legend.
+const MAX_LABELLED: usize = 128;
+const MAX_MOVES: usize = 4;
+const MAX_REPLICAS: usize = 100;
+/// How many characters of a replica's name fit into a cell. Generated names differ at their ends.
+const NAME_IN_CELL: usize = 5;
+
+type Colours<'a> = BTreeMap<&'a str, usize>;
+
+pub(super) fn summary(listing: &Listing, palette: &Palette) -> Markup {
+    let colours = colours(&listing.grids, palette);
+    html! {
+        div.groups {
+            @for grid in &listing.grids {
+                article { h3 { (html::link("/group", &grid.row.group)) } (picture(grid, &colours)) }
+            }
+        }
+        @if !listing.other_groups.is_empty() {
+            p { "Further groups:" }
+            ul.keys { @for name in listing.other_groups.iter().take(MAX_LEASES) { li { (html::link("/group", &masked(name))) } } }
+            @if listing.other_groups.len() > MAX_LEASES { (html::note("There are more. Filter by the beginning of a name to see them.")) }
+        }
+        @match &listing.search {
+            None => @if listing.grids.is_empty() { (html::note("There are no groups.")) },
+            Some(Progress::Searching) => (html::note("The store is large, and the search for its groups is still running.")),
+            Some(Progress::Done) => (html::note("The store is large, so it is searched for new groups only every five minutes.")),
+            Some(Progress::Failed(why)) => p.problem { "Groups may be missing, because the search for them failed: " (html::error(why)) },
+        }
+    }
+}
+
+fn colours<'a>(grids: &'a [Grid], palette: &Palette) -> Colours<'a> {
+    palette.assign(&grids.iter().flat_map(|grid| &grid.row.replicas).map(|member| &*member.replica).collect())
+}
+
+/// The grid, its legend and the latest moves.
+fn picture(grid: &Grid, colours: &Colours<'_>) -> Markup {
+    let is_labelled = grid.shards.len() <= MAX_LABELLED;
+    let leases = grid.shards.iter().filter_map(|shard| Some((shard, shard.lease.as_ref()?)));
+    let mut moves =
+        Vec::from_iter(leases.filter_map(|(shard, lease)| Some((age_of_move(lease)?, shard, lease))));
+    moves.sort_by_key(|(age, ..)| *age);
+    html! {
+        div.grid.dense[!is_labelled] { @for shard in &grid.shards { (cell(shard, colours, is_labelled)) } }
+        ul.legend {
+            @for member in grid.row.replicas.iter().take(MAX_REPLICAS) {
+                li {
+                    span class={ "swatch c" (colours[&*member.replica]) } {}
+                    (html::text(&member.replica)) " " span.note { "leads " (member.shards.len()) }
+                    @if let Some(weight @ 2..) = member.weight { span.note { ", weight " (weight) } }
+                    @if member.state != "active" { " " (badge(member.state)) }
+                }
+            }
+            @if grid.row.replicas.len() > MAX_REPLICAS { li { "and " (grid.row.replicas.len() - MAX_REPLICAS) " more" } }
+            @if !grid.row.vacant.is_empty() { li { span.swatch.vacant {} (grid.row.vacant.len()) " vacant" } }
+        }
+        ul.moves {
+            @for (age, shard, lease) in moves.iter().take(MAX_MOVES) {
+                li {
+                    "Shard " (html::text(&shard.label)) ": " (html::or_none(lease.predecessor.replica.as_ref())) " "
+                    (badge(lease.predecessor.past.fate)) " → " (html::or_none(lease.replica.as_ref())) " "
+                    span.note { (duration(*age)) " ago" }
+                }
+            }
+            @if moves.len() > MAX_MOVES { li.note { "and " (moves.len() - MAX_MOVES) " more in the last " (RECENT_MS / 1000) " s" } }
+        }
+        (html::damaged(&grid.damaged))
+    }
+}
+
+/// The age of the term, if it has just followed another.
+fn age_of_move(lease: &Row) -> Option<u64> {
+    lease.held_for_ms.filter(|age| *age < RECENT_MS && lease.predecessor.past.fence.is_some())
+}
+
+/// Cells are no tab stops, because there may be thousands. The table on the group's page has the same links.
+fn cell(shard: &Shard, colours: &Colours<'_>, is_labelled: bool) -> Markup {
+    let lease = shard.lease.as_ref();
+    let state = if shard.is_damaged { "damaged" } else { lease.map_or("vacant", |lease| lease.state) };
+    let replica = lease.and_then(|lease| lease.replica.as_deref());
+    let fill = replica.filter(|_| state == "held").and_then(|replica| colours.get(replica));
+    let fill = fill.map_or_else(|| state.to_owned(), |colour| format!("c{colour}"));
+    let fate = lease.filter(|lease| state != "held" || age_of_move(lease).is_some());
+    let fate = fate.map(|lease| lease.predecessor.past.fate);
+    let mark = match fate {
+        Some(fate) if html::tone(fate) == "bad" => " lost",
+        Some(_) if state != "vacant" => " moved",
+        _ => "",
+    };
+    let mut title = format!("shard {}: {state}", shard.label);
+    title.extend(replica.map(|replica| format!(" {} {replica}", if state == "held" { "by" } else { "for" })));
+    title.extend(fate.map(|fate| format!("; last term: {fate}")));
+    let end =
+        |name: &str| name.chars().skip(name.chars().count().saturating_sub(NAME_IN_CELL)).collect::<String>();
+    html! {
+        a class={ "shard " (fill) (mark) } title=(html::text(&title)) tabindex="-1"
+            href=[lease.map(|lease| html::href("/lease", &[("name", &lease.lease)]))] {
+            @if is_labelled { b { (html::text(&shard.label)) } " " (html::or_none(replica.map(end))) }
+        }
+    }
+}
+
+pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
+    let (name, from) =
+        (&query.lease_name()?, query.number("from")?.and_then(|from| usize::try_from(from).ok()));
+    let mut page = Page::new("Group", &name.to_string());
+    let read = console.sources.read_store(|store| async move {
+        let grid = Grid::read(&store, name.as_str()).await?;
+        grid.ok_or_else(|| Problem::NotFound("The store knows no such group.".into()))
+    });
+    page.add_read(&read.await, |grid| {
+        html! {
+            (picture(grid, &colours(std::slice::from_ref(grid), &console.palette)))
+            (html::section("Shards", &table(grid, from.unwrap_or(0))))
+        }
+    });
+    Ok(page)
+}
+
+fn table(grid: &Grid, from: usize) -> Markup {
+    let rows = grid.shards.iter().skip(from).take(MAX_LEASES).map(|shard| {
+        let label = html::text(&shard.label);
+        html! {
+            tr { @match &shard.lease {
+                Some(lease) => {
+                    th scope="row" { a href=(html::href("/lease", &[("name", &lease.lease)])) { (label) } }
+                    (leases::cells(lease))
+                }
+                None => {
+                    th scope="row" { (label) }
+                    td colspan="6" { @if shard.is_damaged { "not readable" } @else { "never led" } }
+                }
+            } }
+        }
+    });
+    let headings = ["Shard", "State", "Holder", "Token", "Held for", "Remaining", "Last term"];
+    let next = from.saturating_add(MAX_LEASES);
+    html! {
+        (html::table(&headings, rows, "There are no further shards."))
+        @if next < grid.shards.len() {
+            p { a href=(html::href("/group", &[("name", &grid.row.group), ("from", &next.to_string())])) { "Next shards" } }
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Kinds of entities: their backlogs, and the page of one with its stuck keys, dead letters and keys.
+
+use super::{Query, messages};
+use crate::verbs::ui::{
+    Console,
+    command::Commands,
+    html::{self, Page},
+    sources::Problem,
+};
+use leasehold_entity::extension::admin::{Action, Admin, Backlog, DeadLetters, Kind, Order, StuckKeys};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// The most kinds whose backlogs are counted for one page, and the most keys of each list.
+const MAX_KINDS: usize = 50;
+const MAX_STUCK: usize = 20;
+const MAX_KEYS: usize = 100;
+
+/// Each order of stuck keys: its parameter, and its label.
+const ORDERS: [(&str, &str); 3] =
+    [("failures", "Most failures"), ("oldest", "Longest wait"), ("most", "Most messages")];
+
+pub(super) struct Kinds {
+    shown: Vec<(Kind, Backlog)>,
+    has_more: bool,
+}
+
+pub(super) async fn read_all(admin: Arc<Admin>, prefix: &str) -> Result<Kinds, Problem> {
+    let mut kinds = admin.kinds().await?;
+    kinds.retain(|kind| kind.kind.starts_with(prefix));
+    let (has_more, mut shown) = (kinds.len() > MAX_KINDS, Vec::new());
+    for kind in kinds.into_iter().take(MAX_KINDS) {
+        let backlog = admin.backlog(&kind.kind).await?;
+        shown.push((kind, backlog));
+    }
+    Ok(Kinds { shown, has_more })
+}
+
+pub(super) fn summary(kinds: &Kinds) -> Markup {
+    let rows = kinds.shown.iter().map(|(kind, backlog)| {
+        let count =
+            |count: u64, is_bad: bool| html! { td { span class=[(is_bad && count > 0).then_some("badge bad")] { (count) } } };
+        html! {
+            tr {
+                th scope="row" { (html::link("/kind", &kind.kind)) @if backlog.is_partial { " *" } }
+                td { (html::link("/group", &kind.group)) }
+                (count(backlog.messages, false)) (count(backlog.timers, false)) (count(backlog.tasks, false))
+                (count(backlog.failing, true)) (count(backlog.dead_letters, true))
+                td.short { (html::time(backlog.oldest_due_at_ms)) }
+            }
+        }
+    });
+    let headings =
+        ["Kind", "Group", "Messages", "Due timers", "Tasks", "Failing", "Dead letters", "Oldest due (UTC)"];
+    html! {
+        (html::table(&headings, rows, "There are no kinds."))
+        @if kinds.shown.iter().any(|(_, backlog)| backlog.is_partial) { (html::note("* The counting stopped early, so there may be more.")) }
+        @if kinds.has_more { (html::note("These are only the first kinds. Filter by the beginning of a name to see others.")) }
+    }
+}
+
+pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
+    let (name, prefix, after) = (query.required("name")?, query.text("prefix"), query.text("after"));
+    let (order, order_name) = match query.text("order") {
+        "" | "failures" => (Order::Failures, "failures"),
+        "oldest" => (Order::Oldest, "oldest"),
+        "most" => (Order::Most, "most"),
+        _ => return Err(Problem::BadRequest("The order must be failures, oldest or most.".into())),
+    };
+    let mut page = Page::new("Kind", name);
+    let read = console.sources.read_database(|admin| async move {
+        let layout = admin.layout(name).await?;
+        let kind = Kind { kind: name.to_owned(), group: layout.name().to_string(), shards: layout.count() };
+        let kinds = Kinds { shown: vec![(kind, admin.backlog(name).await?)], has_more: false };
+        let stuck = admin.stuck(name, order, MAX_STUCK).await?;
+        let which = DeadLetters { kind: name, key: None, id: None };
+        let dead = admin.dead_letters(&which, Action::List, None, messages::MAX_ROWS + 1).await?;
+        Ok((kinds, stuck, dead, admin.keys(name, prefix, after, MAX_KEYS + 1).await?))
+    });
+    let commands = Commands::of_database(&console.sources);
+    page.add_read(&read.await, |(kinds, stuck, dead, keys)| {
+        let dead_letters = html! {
+            (messages::dead_letters(name, dead, &commands))
+            @if dead.len() > messages::MAX_ROWS { (commands.show("List all", "entity dead-letters", &[name], "")) }
+            @if !dead.is_empty() { (commands.show("Revive all", "entity revive", &[name], "--all")) (commands.hint()) }
+        };
+        html! {
+            (summary(kinds))
+            (html::section("Stuck keys", &stuck_keys(name, order_name, stuck)))
+            (html::section("Dead letters", &dead_letters))
+            (html::section("Keys", &key_list(name, prefix, keys)))
+        }
+    });
+    Ok(page)
+}
+
+fn stuck_keys(kind: &str, order: &str, stuck: &StuckKeys) -> Markup {
+    let rows = stuck.keys.iter().map(|stuck| {
+        html! {
+            tr {
+                th scope="row" { (html::entity_link(kind, &stuck.key)) }
+                td { (stuck.waiting) } td { (stuck.failures) } td.short { (html::time(stuck.since_ms)) }
+                td { (stuck.error.as_deref().map_or_else(|| "-".to_owned(), html::error)) }
+            }
+        }
+    });
+    let if_empty = match (stuck.is_partial, order) {
+        (true, _) => "None was found.",
+        (false, "failures") => "No key fails.",
+        (false, _) => "No key has waiting work.",
+    };
+    html! {
+        nav aria-label="Order of the stuck keys" {
+            @for (name, label) in ORDERS {
+                a href=(html::href("/kind", &[("name", kind), ("order", name)])) aria-current=[(name == order).then_some("true")] { (label) }
+            }
+        }
+        (html::table(&["Key", "Waiting", "Failures", "Since (UTC)", "Last error"], rows, if_empty))
+        @if stuck.is_partial { (html::note("Only a part of the backlog was examined, so other keys may be worse off.")) }
+    }
+}
+
+fn key_list(kind: &str, prefix: &str, keys: &[String]) -> Markup {
+    html! {
+        form action="/entity" {
+            input type="hidden" name="kind" value=(kind);
+            label { "Key " input name="key" required; }
+            button { "Open" }
+        }
+        form role="search" action="/kind#keys" {
+            input type="hidden" name="name" value=(kind);
+            label { "Keys that begin with " input name="prefix" value=(prefix); }
+            button { "Filter" }
+        }
+        ul.keys { @for key in keys.iter().take(MAX_KEYS) { li { (html::entity_link(kind, key)) } } }
+        @if keys.is_empty() { (html::note("No such key has a state.")) }
+        @if keys.len() > MAX_KEYS {
+            p { a href={ (html::href("/kind", &[("name", kind), ("prefix", prefix), ("after", &keys[MAX_KEYS - 1])])) "#keys" } { "Next keys" } }
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Tables of messages, timers, tasks and dead letters, with the commands that repair each.
+
+use crate::verbs::ui::{
+    command::Commands,
+    html::{self, badge},
+};
+use leasehold_entity::extension::admin::Message;
+use maud::{Markup, html};
+
+/// The most rows of one table. Each may have 256 KiB.
+pub(super) const MAX_ROWS: usize = 20;
+
+/// The purpose and the verb of each repair.
+const OF_WAITING: [(&str, &str); 3] = [
+    ("Retry now", "entity retry"),
+    ("Make it a dead letter", "entity set-aside"),
+    ("Delete it", "entity drop"),
+];
+const OF_DEAD: [(&str, &str); 2] = [("Revive it", "entity revive"), ("Delete it", "entity drop")];
+
+pub(super) fn waiting(kind: &str, messages: &[Message], commands: &Commands) -> Markup {
+    let rows = messages.iter().take(MAX_ROWS).map(|message| {
+        let due =
+            html! { @if message.is_running { (badge("running")) } @else { (html::time(message.due_at_ms)) } };
+        row(kind, message, &due, &OF_WAITING, commands)
+    });
+    table("Due (UTC)", rows, messages.len(), "Nothing waits.")
+}
+
+pub(super) fn dead_letters(kind: &str, messages: &[Message], commands: &Commands) -> Markup {
+    let row =
+        |message: &Message| row(kind, message, &html::entity_link(kind, &message.key), &OF_DEAD, commands);
+    table("Key", messages.iter().take(MAX_ROWS).map(row), messages.len(), "There are no dead letters.")
+}
+
+fn table(second: &str, rows: impl Iterator<Item = Markup>, count: usize, if_empty: &str) -> Markup {
+    html! {
+        (html::table(&["Id", second, "Sent (UTC)", "Failures", "Content"], rows, if_empty))
+        @if count > MAX_ROWS { p.note { "These are only the first " (MAX_ROWS) "." } }
+    }
+}
+
+/// With its id, the script replaces the row of another message, so an open command never turns into that of a neighbour.
+fn row(
+    kind: &str,
+    message: &Message,
+    second: &Markup,
+    repairs: &[(&str, &str)],
+    commands: &Commands,
+) -> Markup {
+    let id = message.id.to_string();
+    html! {
+        tr id={ "message-" (id) } {
+            th scope="row" { (id) }
+            td { (second) }
+            td {
+                (html::time(message.sent_at_ms))
+                @if let (Some(kind), Some(key)) = (&message.sender_kind, &message.sender_key) { div { "from " (sender(kind, key)) } }
+            }
+            td { (message.failures) }
+            td.wide {
+                @if let Some(name) = &message.name { b { (html::text(name)) } " " }
+                @if let Some(task) = &message.task { "(" (html::text(task)) ") " }
+                code { (html::text(&message.body)) }
+                @if let Some(error) = &message.error { div.error { (html::error(error)) } }
+                details {
+                    summary { "Repair" }
+                    @for (purpose, verb) in repairs { (commands.show(purpose, verb, &[kind, &id], "")) }
+                }
+            }
+        }
+    }
+}
+
+/// A checkpoint sends messages too, but has no page.
+pub(super) fn sender(kind: &str, key: &str) -> Markup {
+    html! {
+        @if kind == leasehold_entity::extension::admin::CHECKPOINTS {
+            "checkpoint " (html::text(key))
+        } @else {
+            (html::text(kind)) " " (html::entity_link(kind, key))
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Schedules: their table, and the page of one with its runs.
+
+use super::Query;
+use crate::{
+    escape,
+    verbs::{
+        schedule::{history, list},
+        timetable::now,
+        ui::{
+            Console,
+            command::Commands,
+            html::{self, Page, badge},
+            sources::Problem,
+        },
+    },
+};
+use leasehold::{
+    LeaseName, StoreHandle,
+    schedule::SlotOutcome,
+    store::{StoreError, schedule::Ledger},
+};
+use maud::{Markup, html};
+
+const MAX_SCHEDULES: usize = 200;
+/// How many runs a line of the table shows.
+const LAST_RUNS: usize = 10;
+
+/// Those that need attention come first.
+pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)]) -> Markup {
+    let now = now();
+    let damaged =
+        Vec::from_iter(ledgers.iter().filter_map(|(_, read)| Some(read.as_ref().err()?.to_string())));
+    let mut readable =
+        Vec::from_iter(ledgers.iter().filter_map(|(name, read)| Some((name, read.as_ref().ok()?))));
+    readable.sort_by_cached_key(|(_, ledger)| !list::needs_attention(ledger, now));
+    let rows = readable.iter().take(MAX_SCHEDULES).map(|(name, ledger)| {
+        let [_, state, due, next, succeeded] = list::cells(name, ledger, now);
+        html! {
+            tr {
+                th scope="row" { (html::link("/schedule", &name.to_string())) }
+                td { (badge(&state)) } td { (due) } td.short { (next) } td.short { (succeeded) } td.short { (last_runs(ledger)) }
+            }
+        }
+    });
+    let headings = ["Schedule", "State", "Due", "Next", "Succeeded", "Last runs, latest first"];
+    html! {
+        (html::damaged(&damaged))
+        (html::table(&headings, rows, "There are no schedules."))
+        @if readable.len() > MAX_SCHEDULES {
+            p.note { "These are " (MAX_SCHEDULES) " of " (readable.len()) " schedules. Filter by the beginning of a name to see others." }
+        }
+    }
+}
+
+fn last_runs(ledger: &Ledger) -> Markup {
+    html! {
+        @for run in ledger.finished().take(LAST_RUNS) {
+            @let outcome = run.outcome.as_str();
+            span class={ "badge run " (html::tone(outcome)) } role="img" aria-label=(outcome) title={ (run.slot) ": " (outcome) } {
+                @match run.outcome {
+                    SlotOutcome::Done => "✓",
+                    SlotOutcome::Failed(_) | SlotOutcome::Crashed => "✗",
+                    _ => "–",
+                }
+            }
+        }
+    }
+}
+
+pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
+    let name = &query.lease_name()?;
+    let mut page = Page::new("Schedule", &name.to_string());
+    let read = console.sources.read_store(|store| async move {
+        let stored = store.ledger(name).await?;
+        let ledger =
+            stored.ok_or_else(|| Problem::NotFound("The store knows no such schedule.".into()))?.ledger;
+        Ok((history::rows(name, &ledger, &StoreHandle::new(store)).await, ledger))
+    });
+    let commands = Commands::of_store(&console.sources);
+    page.add_read(&read.await, |(runs, ledger)| {
+        let shown = name.to_string();
+        let repairs = html! {
+            @if ledger.paused.is_some() {
+                (commands.show("Resume it", "resume", &[&shown], ""))
+            } @else {
+                (commands.show("Pause it", "pause", &[&shown], "--reason maintenance"))
+            }
+            (commands.hint())
+        };
+        html! { (details(name, ledger)) (html::section("Runs", &table(runs))) (html::section("Commands", &repairs)) }
+    });
+    Ok(page)
+}
+
+fn details(name: &LeaseName, ledger: &Ledger) -> Markup {
+    let [_, state, due, next, succeeded] = list::cells(name, ledger, now());
+    let state = html! {
+        (badge(&state))
+        @if let Some(paused) = &ledger.paused {
+            " paused by " (html::text(&paused.by.to_string())) " since " (paused.since) ": " (html::error(&paused.reason.to_string()))
+        }
+    };
+    html::facts(&[
+        ("State", state),
+        ("Due", html! { (due) }),
+        ("Promise", html! { (ledger.definition.promise.as_str()) }),
+        ("Next", html! { (next) }),
+        ("Succeeded", html! { (succeeded) }),
+        ("Failures in a row", html! { (ledger.failures) }),
+        ("Lease", html::link("/lease", &name.to_string())),
+    ])
+}
+
+fn table(runs: &[history::Row]) -> Markup {
+    let rows = history::lines(runs).into_iter().map(|([slot, outcome, attempts, replica, ended, why], stderr)| {
+        html! {
+            tr {
+                th.short scope="row" { (slot) }
+                td { (badge(&outcome)) } td { (attempts) } td { (html::text(&replica)) } td.short { (ended) }
+                td { (html::error(&why)) @if let Some(stderr) = stderr { pre { (escape::lines(stderr)) } } }
+            }
+        }
+    });
+    html::table(&["Slot", "Outcome", "Attempts", "Replica", "Ended", "Why"], rows, "It has not run yet.")
+}

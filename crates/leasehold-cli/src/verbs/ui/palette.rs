@@ -1,0 +1,52 @@
+//! The colours of replicas. A replica keeps its colour while others come and go, so that only a shard that moves changes.
+
+use leasehold::store::sync::lock;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Mutex,
+};
+
+/// As many as the style sheet has classes `c0`, `c1` and so on.
+const COLOURS: usize = 10;
+
+/// Each replica with its colour, the one that was shown longest ago first.
+#[derive(Default)]
+pub(super) struct Palette(Mutex<Vec<(String, usize)>>);
+
+impl Palette {
+    /// The colours for one page. They differ, unless there are too many replicas.
+    pub(super) fn assign<'a>(&self, replicas: &BTreeSet<&'a str>) -> BTreeMap<&'a str, usize> {
+        let mut known = lock(&self.0);
+        let (mut shown, mut others): (Vec<_>, Vec<_>) =
+            known.drain(..).partition(|(replica, _)| replicas.contains(&**replica));
+        let mut colours = BTreeMap::new();
+        for (at, &replica) in replicas.iter().enumerate() {
+            let kept = shown.iter().find(|(name, _)| name == replica).map(|(_, colour)| *colour);
+            let colour = kept.or_else(|| {
+                let used = shown.len() + others.len();
+                let free =
+                    if used < COLOURS { used } else { (!others.is_empty()).then(|| others.remove(0))?.1 };
+                shown.push((replica.to_owned(), free));
+                Some(free)
+            });
+            colours.insert(replica, colour.unwrap_or(at % COLOURS));
+        }
+        known.extend(others.into_iter().chain(shown));
+        colours
+    }
+}
+
+#[test]
+fn a_replica_keeps_its_colour_while_others_come_and_go() {
+    let palette = Palette::default();
+    let first = palette.assign(&["m", "z"].into());
+    for round in 0..3 * COLOURS {
+        let new = format!("a{round}");
+        let colours = palette.assign(&[&*new, "m", "z"].into());
+        assert_eq!((colours["m"], colours["z"]), (first["m"], first["z"]));
+        assert_eq!(BTreeSet::from_iter(colours.values()).len(), 3);
+    }
+    let crowd = Vec::from_iter((0..3 * COLOURS).map(|number| number.to_string()));
+    let colours = palette.assign(&crowd.iter().map(String::as_str).collect());
+    assert_eq!(BTreeSet::from_iter(colours.into_values()), (0..COLOURS).collect());
+}

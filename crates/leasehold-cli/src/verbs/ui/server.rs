@@ -1,0 +1,79 @@
+//! HTTP: the routes, the check of `Host`, and the headers that confine a page.
+
+use super::{
+    Console,
+    html::Page,
+    pages::{self, Query},
+    sources::Problem,
+};
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::{HeaderValue, Method, StatusCode, Uri, header, uri::Authority},
+    response::{Html, IntoResponse, Response},
+};
+use std::{net::IpAddr, sync::Arc};
+
+const HEADERS: [(&str, &str); 5] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; form-action 'self'; \
+         base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("cache-control", "no-store"),
+    ("cross-origin-resource-policy", "same-origin"),
+    // Keys are in the addresses of pages, and the viewer of traces need not learn them.
+    ("referrer-policy", "no-referrer"),
+    ("x-content-type-options", "nosniff"),
+];
+
+pub(super) fn router(console: Arc<Console>) -> Router {
+    Router::new().fallback(answer).with_state(console)
+}
+
+async fn answer(State(console): State<Arc<Console>>, request: Request) -> Response {
+    let (request, _) = request.into_parts();
+    let hosts = Vec::from_iter(request.headers.get_all(header::HOST));
+    let mut response = if !matches!(hosts[..], [host] if is_loopback(host)) {
+        (StatusCode::FORBIDDEN, "The console answers only to the hosts localhost, 127.0.0.1 and [::1].\n")
+            .into_response()
+    } else if ![Method::GET, Method::HEAD].contains(&request.method) {
+        (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET, HEAD")], "The console is read-only.\n")
+            .into_response()
+    } else {
+        Box::pin(route(&console, &request.uri)).await
+    };
+    for (name, value) in HEADERS {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+async fn route(console: &Arc<Console>, uri: &Uri) -> Response {
+    let asset = |kind, text: &'static str| ([(header::CONTENT_TYPE, kind)], text).into_response();
+    let query = Query::parse(uri.query().unwrap_or_default());
+    let page = match (uri.path(), &query) {
+        ("/console.css", _) => return asset("text/css; charset=utf-8", include_str!("console.css")),
+        ("/console.js", _) => return asset("text/javascript; charset=utf-8", include_str!("console.js")),
+        (_, Err(problem)) => Err(problem.clone()),
+        ("/", Ok(query)) => Ok(pages::overview::page(console, query).await),
+        ("/lease", Ok(query)) => pages::leases::page(console, query).await,
+        ("/group", Ok(query)) => pages::groups::page(console, query).await,
+        ("/schedule", Ok(query)) => pages::schedules::page(console, query).await,
+        ("/kind", Ok(query)) => pages::kinds::page(console, query).await,
+        ("/entity", Ok(query)) => pages::entity::page(console, query).await,
+        _ => Err(Problem::NotFound("The console has no such page.".into())),
+    };
+    let page = page.unwrap_or_else(|problem| Page::of_problem(&problem));
+    (page.status(), Html(page.render(&console.sources).into_string())).into_response()
+}
+
+/// Another site can make its own name resolve to loopback, and then read the pages. Any port is right, because a port forward may
+/// have its own.
+fn is_loopback(host: &HeaderValue) -> bool {
+    let Ok(authority) = Authority::try_from(host.as_bytes()) else { return false };
+    let name = authority.host();
+    let address = name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
+    !authority.as_str().contains('@')
+        && (name.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback()))
+}

@@ -1,0 +1,168 @@
+//! The store and the database. Each is opened when a page needs it, and each read has a time limit.
+
+use crate::{config, session};
+use leasehold::{
+    SharedStore,
+    store::{StoreError, StoreErrorKind},
+};
+use leasehold_entity::extension::admin::{self, Admin};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout},
+};
+
+/// An [`Admin`] finds out which tables there are when it is opened, and an upgrade or a restore changes that.
+const REOPEN_AFTER: Duration = Duration::from_mins(1);
+
+/// Why a part of a page cannot be shown.
+#[derive(Debug, Clone)]
+pub(super) enum Problem {
+    /// The console was started without the store or the database. The text says how to add it.
+    LeftOut(&'static str),
+    BadRequest(String),
+    NotFound(String),
+    /// An address or a setting that cannot work.
+    Config(String),
+    Outage(String),
+}
+
+impl From<StoreError> for Problem {
+    fn from(error: StoreError) -> Self {
+        match error.kind() {
+            StoreErrorKind::Config(_) => Self::Config(error.to_string()),
+            _ => Self::Outage(error.to_string()),
+        }
+    }
+}
+
+impl From<admin::Error> for Problem {
+    fn from(error: admin::Error) -> Self {
+        match error {
+            admin::Error::Usage(why) => Self::NotFound(why),
+            other => Self::Outage(other.to_string()),
+        }
+    }
+}
+
+pub(super) struct Source<T> {
+    /// With its secrets.
+    url: String,
+    open: Mutex<Option<T>>,
+}
+
+impl<T> Source<T> {
+    fn new(url: &str) -> Self {
+        let url = session::without_migration(url).unwrap_or_else(|| url.to_owned());
+        Self { url: session::allow_read_only(&url), open: Mutex::default() }
+    }
+
+    /// The address without its login and parameters, where all secrets are.
+    pub(super) fn shown(&self) -> String {
+        let redacted = config::redacted(&self.url);
+        // A password may have a `?`, and a parameter an `@`. If both occur, only the scheme is certain to be neither.
+        let (place, query) = redacted.split_once('?').unwrap_or((&redacted, ""));
+        match place.split_once("://") {
+            Some((scheme, _)) if query.contains('@') => format!("{scheme}://…"),
+            Some((scheme, rest)) => format!("{scheme}://{}", rest.rsplit('@').next().unwrap_or_default()),
+            None => place.to_owned(),
+        }
+    }
+
+    /// The address for a command, if it is that of a file. Others may need a secret, or a role with more rights.
+    pub(super) fn file(&self) -> Option<String> {
+        self.url.starts_with("sqlite:").then(|| config::anchored(&self.url))
+    }
+}
+
+pub(super) struct Sources {
+    pub(super) store: Option<Source<SharedStore>>,
+    pub(super) database: Option<Source<(Arc<Admin>, Instant)>>,
+    pub(super) time_limit: Duration,
+}
+
+impl Sources {
+    pub(super) fn new(store: Option<String>, database: Option<String>, time_limit: Duration) -> Self {
+        let database = database.map(|url| leasehold::store::driver::address::normalize(&url).unwrap_or(url));
+        Self {
+            store: store.as_deref().map(Source::new),
+            database: database.as_deref().map(Source::new),
+            time_limit,
+        }
+    }
+
+    /// Fails for an address that can never work. A server that is down is a matter for the pages.
+    pub(super) async fn check_addresses(&self) -> Result<(), String> {
+        let both = async {
+            tokio::join!(self.read_store(|_| async { Ok(()) }), self.read_database(|_| async { Ok(()) }))
+        };
+        match Box::pin(both).await {
+            (Err(Problem::Config(why)), _) | (_, Err(Problem::Config(why))) => Err(why),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn read_store<T, F>(&self, read: impl FnOnce(SharedStore) -> F) -> Result<T, Problem>
+    where
+        F: Future<Output = Result<T, Problem>>,
+    {
+        let how = "To see leases, groups and schedules, start the console with --store URL, or set LEASEHOLD_STORE.";
+        let source = self.store.as_ref().ok_or(Problem::LeftOut(how))?;
+        let read = Box::pin(async { read(open_store(source).await?).await });
+        timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.silence(source)))
+    }
+
+    pub(super) async fn read_database<T, F>(&self, read: impl FnOnce(Arc<Admin>) -> F) -> Result<T, Problem>
+    where
+        F: Future<Output = Result<T, Problem>>,
+    {
+        let how = "To see entities, start the console with --database URL, or set LEASEHOLD_DATABASE.";
+        let source = self.database.as_ref().ok_or(Problem::LeftOut(how))?;
+        let read = Box::pin(async { read(open_database(source).await?).await });
+        let result = timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.silence(source)));
+        // The next page must not wait behind a request that hangs.
+        if let (Err(Problem::Outage(_)), Ok(mut open)) = (&result, source.open.try_lock()) {
+            *open = None;
+        }
+        result
+    }
+
+    fn silence<T>(&self, source: &Source<T>) -> Problem {
+        let limit = humantime::format_duration(self.time_limit);
+        Problem::Outage(format!(
+            "{} did not answer within {limit}; if it is only slow, raise --timeout",
+            source.shown()
+        ))
+    }
+}
+
+async fn open_store(source: &Source<SharedStore>) -> Result<SharedStore, Problem> {
+    let mut open = source.open.lock().await;
+    // The driver would create the file, also after it was removed.
+    if let Some(path) = session::file_of(&source.url)
+        && (matches!(path.try_exists(), Ok(false)) || path.metadata().is_ok_and(|file| file.len() == 0))
+    {
+        *open = None;
+        return Err(Problem::Outage(format!("the store {} does not exist yet", path.display())));
+    }
+    match &*open {
+        Some(store) => Ok(store.clone()),
+        None => Ok(open.insert(leasehold::connect(&source.url).await?).clone()),
+    }
+}
+
+async fn open_database(source: &Source<(Arc<Admin>, Instant)>) -> Result<Arc<Admin>, Problem> {
+    let mut open = source.open.lock().await;
+    // SQLite would go on reading a file that was removed or replaced.
+    let kept =
+        open.take().filter(|(_, since)| since.elapsed() < REOPEN_AFTER && !source.url.starts_with("sqlite:"));
+    let opened = match kept {
+        Some(kept) => kept,
+        None => match Admin::open(&source.url, false).await {
+            Ok(admin) => (Arc::new(admin), Instant::now()),
+            Err(admin::Error::Usage(why)) => return Err(Problem::Config(why)),
+            Err(error) => return Err(error.into()),
+        },
+    };
+    Ok(open.insert(opened).0.clone())
+}

@@ -1,0 +1,100 @@
+//! The console in a real browser, by keyboard alone.
+
+use super::{
+    Console, HOSTILE,
+    chromium::Chromium,
+    leases::member,
+    service::{Service, Step},
+};
+use crate::launch::Store;
+use rustix::process::Signal;
+use serde_json::json;
+
+#[test]
+#[ignore = "needs Chromium"]
+fn extended_a_browser_follows_a_crash_and_reaches_a_repair() {
+    let (mut browser, store) = (Chromium::start(), Store::new());
+    let service = Service::start(&store.url(), &store.url(), u32::MAX);
+    for step in [Step::Note(HOSTILE.into()), Step::Remind, Step::Fail] {
+        service.send(HOSTILE, &step);
+    }
+    store.ok("slot nightly --at=2026-03-01T02:00Z -- true");
+    let mut console = Console::start(&["--store", &store.url(), "--database", &store.url()]);
+    let origin = format!("http://{}/", console.address);
+    browser.call("Page.navigate", json!({ "url": origin }));
+    browser.wait_for_text("nightly");
+
+    a_crash_shows_while_the_user_types(&mut browser, &store);
+    the_keyboard_reaches_a_command(&mut browser);
+
+    for event in &browser.events {
+        let (method, params) = (event["method"].as_str().unwrap(), &event["params"]);
+        let problems = ["Runtime.exceptionThrown", "Page.javascriptDialogOpening", "Log.entryAdded"];
+        assert!(!problems.contains(&method), "{event}");
+        let url = params["request"]["url"].as_str().unwrap_or(&origin);
+        assert!(url.starts_with(&origin) || url == "data:,", "{url}");
+    }
+
+    browser.activate("Pause");
+    browser.wait_for_text("Updates are paused");
+    browser.press("Enter");
+    browser.wait_until("document.querySelector('#stale').textContent == ''");
+    console.process.stop();
+    browser.wait_for_text("The console does not answer");
+    browser.screenshot("stale");
+
+    let absent = Console::start(&["--store", &Store::new().url(), "--database", &store.url()]);
+    browser.call("Page.navigate", json!({ "url": format!("http://{}/", absent.address) }));
+    browser.wait_for_text("Unavailable");
+    browser.screenshot("outage");
+}
+
+fn a_crash_shows_while_the_user_types(browser: &mut Chromium, store: &Store) {
+    browser.evaluate("document.querySelector('input').focus()");
+    browser.call("Input.insertText", json!({ "text": "typed" }));
+    let colours = "[...document.querySelectorAll('a.shard[href*=job]')].map((cell) => getComputedStyle(cell).backgroundColor)";
+    let _a = member(store, "a", 6);
+    browser.wait_for_text("a leads 6");
+    let of_a = browser.evaluate(colours);
+    let b = member(store, "b", 6);
+    browser.wait_for_text("b leads 3");
+    browser.wait_until(&format!("new Set({colours}).size == 2 && !!document.querySelector('.moved')"));
+    browser.screenshot("handoff");
+    b.signal(Signal::KILL);
+    browser.wait_for_text("b crashed → a");
+    browser.wait_for_text("a leads 6");
+    assert_eq!(
+        (browser.evaluate(colours), browser.evaluate("document.querySelectorAll('.lost').length")),
+        (of_a, json!(3))
+    );
+    assert_eq!(browser.evaluate("document.activeElement.value"), "typed");
+    browser.screenshot("crash");
+}
+
+fn the_keyboard_reaches_a_command(browser: &mut Chromium) {
+    browser.activate("order");
+    browser.wait_for_text("app:***@db");
+    browser.screenshot("kind");
+    browser.activate(HOSTILE);
+    browser.wait_for_text(&format!("Entity order {HOSTILE}"));
+    browser.activate("Repair");
+    // The details and the focus outlast an update.
+    let read = "document.querySelector('#read').textContent";
+    let before = browser.evaluate(read);
+    browser.wait_until(&format!("{read} != {before}"));
+    browser.activate("Copy");
+    browser.wait_until(
+        "navigator.clipboard.readText().then((text) => text.startsWith('leasehold entity retry order 3'))",
+    );
+    assert_eq!(browser.evaluate("document.images.length"), 0);
+    browser.screenshot("entity");
+
+    browser.set_size(400, 800);
+    browser.call(
+        "Emulation.setEmulatedMedia",
+        json!({ "features": [{ "name": "prefers-color-scheme", "value": "dark" }] }),
+    );
+    assert_eq!(browser.evaluate("document.documentElement.scrollWidth"), 400);
+    browser.screenshot("narrow");
+    browser.set_size(1200, 800);
+}

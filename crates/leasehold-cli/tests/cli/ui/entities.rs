@@ -1,0 +1,66 @@
+//! Kinds and entities on the pages.
+
+use super::{
+    Console, HOSTILE,
+    service::{Service, Step},
+};
+use crate::launch::Store;
+
+fn start(max_failures: u32) -> (Service, Console, Store) {
+    let store = Store::new();
+    let service = Service::start(&store.url(), &store.url(), max_failures);
+    let viewer = "--trace-url=http://localhost:16686/trace/{trace_id}";
+    (service, Console::start(&["--store", &store.url(), "--database", &store.url(), viewer]), store)
+}
+
+#[test]
+fn a_stuck_key_is_found_and_the_commands_repair_it() {
+    let (service, console, _store) = start(u32::MAX);
+    for step in [Step::Note(HOSTILE.into()), Step::Remind, Step::Fail] {
+        service.send(HOSTILE, &step);
+    }
+    let path = console.get("/").link("order");
+    let kind = console.wait_for(&path, 200, &format!("{HOSTILE} at postgres://app:***@db/app"));
+    let entity = console.get(&kind.link(HOSTILE));
+    entity.has(
+        200,
+        &["Owner shop", &format!("\"total\": {}", u128::MAX), "Messages Id", "Timers Id", "reminder"],
+    );
+    for page in [&kind, &entity] {
+        assert!(!page.html.contains("<img") && !page.html.contains("canary"), "{}", page.html);
+    }
+    entity.run("Retry now");
+    entity.run("Make it a dead letter");
+    console.wait_for("/", 200, "order orders 0 0 0 0 1");
+    console.get(&path).has(200, &["No key fails"]).run("Delete it");
+    console.get(&path).has(200, &["There are no dead letters"]);
+    console.get("/kind?name=orders").has(404, &["never had entities of the kind"]);
+}
+
+#[test]
+fn keys_come_in_pages() {
+    with_many_keys(250);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn extended_a_page_is_bounded_with_a_million_keys() {
+    with_many_keys(1_000_000);
+}
+
+fn with_many_keys(count: u32) {
+    let (_service, _, store) = start(1);
+    let fill = format!(
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {count})
+        INSERT INTO leasehold_entity_state SELECT 'order', printf('k%07d', i), 1, '[]' FROM n; COMMIT"
+    );
+    store.lock().execute_batch(&fill).unwrap();
+    let console = Console::start(&["--database", &store.url()]);
+    console.get("/").has(200, &["start the console with --store", "order orders"]);
+    let first = console.get("/kind?name=order");
+    assert!(first.has(200, &["k0000100 Next keys"]).html.len() < 20_000);
+    console.get(&first.link("Next keys")).has(200, &["Filter k0000101", "k0000200 Next keys"]);
+    let last = format!("k{count:07}");
+    let found = console.get(&format!("/kind?name=order&prefix={last}"));
+    console.get(&found.link(&last)).has(200, &["Owner unknown", "State []"]);
+}

@@ -1,0 +1,109 @@
+//! Leases, groups and schedules on the pages.
+
+use super::{Console, HOSTILE};
+use crate::launch::{Running, Store, block_on, eventually, output};
+use leasehold_testkit::{conformance::won, steps::request};
+use rustix::process::Signal;
+
+/// A replica of the group `job`, which the store sees end.
+pub(super) fn member(store: &Store, replica: &str, shards: u32) -> Running {
+    let shards = format!("--shards={shards}");
+    let options = [&shards, "--settle=1ms", "--crash-witness", "--replica", replica];
+    Running::start(store.elect(&options, "exec sleep 1000"))
+}
+
+#[test]
+fn a_lease_shows_its_holder_and_its_last_term_and_the_command_ends_the_term() {
+    let (store, name) = (Store::new(), format!("-{HOSTILE} $(false)"));
+    // A name that begins with a hyphen is for the library only.
+    block_on(async {
+        won(leasehold::connect(&store.url()).await.unwrap().acquire(&request(&name, "ada")).await)
+    });
+    let console = Console::start(&["--store", &store.url()]);
+    let overview = console.get("/");
+    assert!(!overview.has(200, &[&format!("{name} held ada 1 ")]).html.contains("<img"));
+    let path = overview.link(&name);
+    console.get(&path).has(200, &["Holder ada Token 1"]).run("End the term by force");
+    console.get(&path).has(200, &["State vacant", "forced ada token 1", "the holder is stuck"]);
+}
+
+#[test]
+fn a_group_shows_a_handoff_and_a_crash() {
+    let store = Store::new();
+    let console = Console::start(&["--store", &store.url()]);
+    let _a = member(&store, "a", 2);
+    console.wait_for("/", 200, "0 a 1 a a leads 2");
+    let b = member(&store, "b", 2);
+    let shared = console.wait_for("/", 200, "a leads 1 b leads 1");
+    shared.has(200, &["no leases outside of groups"]);
+    console.wait_for(&shared.link("job"), 200, "handed-off a token 1");
+    b.signal(Signal::KILL);
+    console.wait_for("/group?name=job", 200, "crashed b token 2");
+
+    let entries = store.lock();
+    entries
+        .execute_batch(
+            "UPDATE entry SET value = 'x' WHERE collection = 'lease' AND name = 'job/shard/1'; COMMIT",
+        )
+        .unwrap();
+    let damaged = console.get("/group?name=job");
+    assert!(
+        !damaged.has(200, &["1 not readable", "Not readable:"]).text.contains("vacant"),
+        "{}",
+        damaged.text
+    );
+}
+
+#[test]
+fn a_schedule_shows_its_runs_and_the_commands_pause_and_resume_it() {
+    let store = Store::new();
+    store.ok("slot nightly --at=2026-03-01T02:00Z -- true");
+    let options = ["--at=2026-03-02T02:00Z", "--promise=at-most-once", "--keep-stderr=1"];
+    assert_eq!(
+        output(&mut store.with_script(&["slot", "report"], &options, "echo '<b>full' >&2; exit 3")).0,
+        3
+    );
+    let console = Console::start(&["--store", &store.url()]);
+    let overview = console.get("/");
+    overview.has(200, &["latest first report failed", "✗ nightly ok", "✓"]);
+    let path = overview.link("report");
+    console.get(&path).has(200, &["2026-03-02T02:00:00Z failed 1", "<b>full"]).run("Pause it");
+    console.get(&path).has(200, &["maintenance"]).run("Resume it");
+    console.get(&path).has(200, &["Pause it"]);
+}
+
+#[test]
+fn a_page_is_bounded_and_a_group_is_found_behind_many_leases() {
+    with_many_leases(6_000);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn extended_a_page_is_bounded_with_100_000_leases() {
+    with_many_leases(100_000);
+}
+
+fn with_many_leases(count: u32) {
+    let store = Store::new();
+    store.ok("run a -- true");
+    let copy = format!(
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {count})
+        INSERT INTO entry (collection, name, value) SELECT collection, printf('a-%06d', i), value
+        FROM n, entry WHERE collection = 'lease' AND name = 'a'; COMMIT"
+    );
+    store.lock().execute_batch(&copy).unwrap();
+    let _a = member(&store, "a", 2);
+    eventually("the group runs", || store.status()["vacant"] == serde_json::json!([]));
+    let console = Console::start(&["--store", &store.url()]);
+    let overview = console.wait_for("/", 200, "a leads 2");
+    overview.has(200, &["a-000199", "only the first leases"]);
+    assert!(overview.html.len() < 100_000, "{} bytes", overview.html.len());
+    let last = format!("a-{count:06}");
+    assert!(
+        !console
+            .get(&format!("/?prefix={last}"))
+            .has(200, &[&format!("{last} vacant")])
+            .text
+            .contains("only the first")
+    );
+}

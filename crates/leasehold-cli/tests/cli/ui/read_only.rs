@@ -1,0 +1,89 @@
+//! The console and the commands that read need no right to write.
+
+use super::{
+    Console,
+    service::{Service, Step},
+};
+use crate::{
+    launch::{Running, block_on, exits, on, succeeds},
+    postgres::migrated,
+    site::patient,
+};
+use leasehold_testkit::{postgres::Postgres, redis::Redis};
+
+/// `owner` may write.
+fn the_store_is_read(owner: &str, reader: &str) {
+    succeeds(&mut on(owner, &["slot", "nightly", "--at=2026-03-01T02:00Z", "--", "true"]));
+    let run =
+        ["run", "job", "--replica=ada", "--crash-witness", "--", "sh", "-c", "echo held; exec sleep 100"];
+    let _holder = Running::until(on(owner, &run), "held");
+    for (line, expected) in [
+        ("status", "ada"),
+        ("status job", "held"),
+        ("schedule list", "nightly"),
+        ("schedule history nightly", "done"),
+    ] {
+        let out = succeeds(&mut on(reader, &Vec::from_iter(line.split(' '))));
+        assert!(out.contains(expected), "{line}: {out}");
+    }
+    assert!(Running::start(on(reader, &["watch", "job"])).line().contains("held by"));
+    Console::start(&["--store", reader]).get("/").has(200, &["job held ada", "nightly ok"]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn a_read_only_role_of_postgres_reads_everything_but_not_from_a_standby() {
+    let server = migrated(Postgres::new());
+    let owner = patient(&format!("postgres://postgres@{}/postgres?migrate=true", server.addr()));
+    let service = Service::start(&owner, &owner, 1);
+    service.send("17", &Step::Note("tea".into()));
+    service.send("17", &Step::Fail);
+    server.sql(
+        "CREATE ROLE viewer LOGIN; ALTER ROLE viewer SET default_transaction_read_only = on;
+        GRANT USAGE ON SCHEMA leasehold, leasehold_entity TO viewer;
+        GRANT SELECT ON ALL TABLES IN SCHEMA leasehold, leasehold_entity TO viewer",
+    );
+    let url = |hosts: String| patient(&format!("postgres://viewer@{hosts}/postgres"));
+    let reader = url(server.addr().to_string());
+    the_store_is_read(&owner, &reader);
+
+    let console = Console::start(&["--store", &reader, "--database", &format!("{reader}&migrate=true")]);
+    console.wait_for("/kind?name=order", 200, "Revive all");
+    let entity = console.get("/entity?kind=order&key=17");
+    entity.has(200, &["Owner shop", "tea", "LEASEHOLD_DATABASE"]);
+    assert!(!entity.command("Revive it").contains("postgres"));
+    let command = |line: &str| {
+        let mut command = on(&reader, &Vec::from_iter(line.split(' ')));
+        command.env("LEASEHOLD_DATABASE", &reader);
+        command
+    };
+    for (line, expected) in
+        [("kinds", "orders"), ("list order", "17"), ("show order 17", "shop"), ("dead-letters order", "Fail")]
+    {
+        assert!(succeeds(&mut command(&format!("entity {line}"))).contains(expected), "{line}");
+    }
+    exits(&mut command("entity revive order --all"), 69, "read-only");
+    exits(&mut command("pause nightly --reason=test"), 69, "read-only");
+
+    let standby = block_on(Postgres::new().standby_of(&server).start()).unwrap();
+    block_on(standby.catch_up_with(&server));
+    exits(&mut on(&url(standby.addr().to_string()), &["status"]), 69, "standby");
+    let both = url(format!("{},{}", standby.addr(), server.addr()));
+    assert!(succeeds(&mut on(&both, &["status"])).contains("shop"));
+
+    // A former primary is fenced in this way, and its entries grow old.
+    let console = Console::start(&["--store", &owner]);
+    console.get("/").has(200, &["nightly"]);
+    server.sql("ALTER SYSTEM SET default_transaction_read_only = on");
+    server.sql("SELECT pg_reload_conf()");
+    console.wait_for("/", 503, "read-only");
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn a_user_of_redis_without_commands_that_write_reads_everything() {
+    let server = block_on(Redis::new().start()).unwrap();
+    let rights = "ACL SETUSER viewer on >word ~leasehold:* &leasehold:* +@all -@write -@dangerous -publish";
+    server.cli(&Vec::from_iter(rights.split(' ')));
+    the_store_is_read(&patient(&server.url()), &patient(&format!("redis://viewer:word@{}", server.addr())));
+}
