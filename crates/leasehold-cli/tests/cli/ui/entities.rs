@@ -38,6 +38,29 @@ fn a_stuck_key_is_found_and_the_commands_repair_it() {
 }
 
 #[test]
+fn a_history_comes_in_pages_and_links_its_traces() {
+    let (service, console, store) = start(1);
+    service.send("17", &Step::Note(HOSTILE.into()));
+    let path = "/entity?kind=order&key=17";
+    console.wait_for(path, 200, &format!("message Note - {}", serde_json::json!([HOSTILE])));
+    // With values of this size, the database ends a page early.
+    let trace = "0af7651916cd43dd8448eb211c80319c";
+    let fill = format!(
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 8)
+        INSERT INTO leasehold_entity_history (sequence, committed_at, expires_at, bytes, kind, key, trigger, trace_id, recorded)
+        SELECT sequence + i, committed_at, expires_at, 200000, kind, key, 'call', iif(i = 8, '{trace}', '../elsewhere'),
+            printf('[\"%.199996c\"]', 'x') FROM n, leasehold_entity_history; COMMIT"
+    );
+    store.lock().execute_batch(&fill).unwrap();
+    let latest = console.get(path);
+    assert!(latest.has(200, &["../elsewhere", "more bytes"]).html.len() < 20_000);
+    let links = Vec::from_iter(latest.html.split('"').filter(|text| text.starts_with("http://")));
+    assert_eq!(links, [format!("http://localhost:16686/trace/{trace}")]);
+    let earliest = console.get(&latest.link("Earlier turns"));
+    assert!(!earliest.has(200, &["message Note"]).text.contains("Earlier turns"));
+}
+
+#[test]
 fn keys_come_in_pages() {
     with_many_keys(250);
 }

@@ -50,7 +50,7 @@ fn a_read_only_role_of_postgres_reads_everything_but_not_from_a_standby() {
     let console = Console::start(&["--store", &reader, "--database", &format!("{reader}&migrate=true")]);
     console.wait_for("/kind?name=order", 200, "Revive all");
     let entity = console.get("/entity?kind=order&key=17");
-    entity.has(200, &["Owner shop", "tea", "LEASEHOLD_DATABASE"]);
+    entity.has(200, &["Owner shop", "message Note - [\"tea\"]", "LEASEHOLD_DATABASE"]);
     assert!(!entity.command("Revive it").contains("postgres"));
     let command = |line: &str| {
         let mut command = on(&reader, &Vec::from_iter(line.split(' ')));

@@ -30,7 +30,10 @@ impl Entity for Order {
 
     async fn handle(&mut self, step: Step, turn: &mut Turn<Self>) -> Result<(), BoxError> {
         match step {
-            Step::Note(note) => (self.notes, self.total) = (vec![note], u128::MAX),
+            Step::Note(note) => {
+                turn.record(&note);
+                (self.notes, self.total) = (vec![note], u128::MAX);
+            }
             Step::Remind => turn.timer("reminder", Duration::from_hours(24), Step::Fail),
             Step::Fail => return Err(format!("{HOSTILE} at postgres://app:canary@db/app").into()),
         }
@@ -47,7 +50,11 @@ impl Service {
     /// A message becomes a dead letter after `max_failures`.
     pub(super) fn start(store: &str, database: &str, max_failures: u32) -> Self {
         let start = async {
-            let host = Storage::connect(database).await?.host::<Order>(()).max_failures(max_failures);
+            let host = Storage::connect(database)
+                .await?
+                .host::<Order>(())
+                .max_failures(max_failures)
+                .keep_history(Duration::from_hours(1));
             let node = Node::builder(leasehold::connect(store).await?).replica("shop").start().await?;
             let network = Network::builder(&node, Transport::in_process()).start().await?;
             let shards =

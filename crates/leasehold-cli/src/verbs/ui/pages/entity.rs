@@ -14,8 +14,9 @@ use crate::{
         },
     },
 };
-use leasehold_entity::extension::admin::{Entity, HistoryRow};
+use leasehold_entity::extension::admin::{Admin, Entity, HistoryRow};
 use maud::{Markup, html};
+use std::sync::Arc;
 
 const MAX_HISTORY: usize = 50;
 /// The most bytes that are shown of a state.
@@ -38,9 +39,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     let lease = &entity.lease;
     let (owner, history) = tokio::join!(
         sources.read_store(|store| async move { Ok(Row::of(&store.inspect(lease).await?, &[])) }),
-        sources.read_database(
-            |admin| async move { Ok(admin.history(kind, key, before, MAX_HISTORY + 1).await?) }
-        ),
+        sources.read_database(|admin| read_history(admin, kind, key, before)),
     );
     let commands = Commands::of_database(sources);
     page.add(details(&entity, owner.as_ref().ok()));
@@ -62,8 +61,24 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         ),
         false => commands.hint(),
     });
-    page.add_section("History", &history, |rows| turns(&entity, rows, console.trace_url.as_ref()));
+    page.add_section("History", &history, |(rows, next)| {
+        turns(&entity, rows, *next, console.trace_url.as_ref())
+    });
     Ok(page)
+}
+
+/// A page of turns, and the number before which the next one begins.
+async fn read_history(
+    admin: Arc<Admin>,
+    kind: &str,
+    key: &str,
+    before: Option<i64>,
+) -> Result<(Vec<HistoryRow>, Option<i64>), Problem> {
+    let turns = admin.history(kind, key, before, MAX_HISTORY).await?;
+    // Large values end a page early, so its length does not tell whether it is the last.
+    let last = turns.last().map(|turn| turn.sequence);
+    let has_more = last.is_some() && !admin.history(kind, key, last, 1).await?.is_empty();
+    Ok((turns, last.filter(|_| has_more)))
 }
 
 fn details(entity: &Entity, lease: Option<&Row>) -> Markup {
@@ -130,8 +145,8 @@ fn indent(json: &str) -> String {
     text
 }
 
-fn turns(entity: &Entity, history: &[HistoryRow], trace_url: Option<&TraceUrl>) -> Markup {
-    let rows = history.iter().take(MAX_HISTORY).map(|turn| {
+fn turns(entity: &Entity, history: &[HistoryRow], next: Option<i64>, trace_url: Option<&TraceUrl>) -> Markup {
+    let rows = history.iter().map(|turn| {
         html! {
             tr {
                 th scope="row" { (turn.sequence) }
@@ -150,8 +165,7 @@ fn turns(entity: &Entity, history: &[HistoryRow], trace_url: Option<&TraceUrl>) 
     let headings = ["Turn", "Time (UTC)", "Trigger", "Variant", "Sender", "Values", "Trace"];
     html! {
         (html::table(&headings, rows, "No turns are recorded. A kind keeps a history only if its service turns that on."))
-        @if history.len() > MAX_HISTORY {
-            @let before = history[MAX_HISTORY - 1].sequence.to_string();
+        @if let Some(before) = next.map(|next| next.to_string()) {
             @let earlier = html::href("/entity", &[("kind", &entity.kind), ("key", &entity.key), ("before", &before)]);
             p { a href={ (earlier) "#history" } { "Earlier turns" } }
         }
