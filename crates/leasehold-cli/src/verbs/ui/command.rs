@@ -20,7 +20,7 @@ impl Commands {
         Self { option: "database", file: sources.database.as_ref().and_then(|database| database.file()) }
     }
 
-    /// One command with its purpose, and a button that copies it. `verb` and `options` are the program's own words.
+    /// One command with its purpose, and a button that copies it. Only the `operands` are quoted.
     pub(super) fn show(&self, purpose: &str, verb: &str, operands: &[&str], options: &str) -> Markup {
         html! {
             div.command {
@@ -53,7 +53,7 @@ impl Commands {
     }
 }
 
-fn quote(word: &str) -> String {
+pub(super) fn quote(word: &str) -> String {
     // A control character acts on the terminal when it is pasted, even between quotes.
     if let (true, Ok(quoted)) = (escape::line(word) == word, shlex::try_quote(word)) {
         return quoted.into_owned();

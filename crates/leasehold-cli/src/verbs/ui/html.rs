@@ -33,10 +33,9 @@ impl Page {
         }
     }
 
-    pub(super) fn of_problem(problem: &Problem) -> Self {
-        let mut page = Self::new("Error", "");
-        page.add_problem(problem);
-        page
+    pub(super) fn with_problem(mut self, problem: &Problem) -> Self {
+        self.add_problem(problem);
+        self
     }
 
     pub(super) const fn status(&self) -> StatusCode {
@@ -67,7 +66,7 @@ impl Page {
         self.add(section(heading, &content));
     }
 
-    pub(super) fn add_problem(&mut self, problem: &Problem) {
+    fn add_problem(&mut self, problem: &Problem) {
         let (status, part) = match problem {
             Problem::LeftOut(how) => (StatusCode::OK, note(how)),
             Problem::BadRequest(why) => (StatusCode::BAD_REQUEST, html! { p.problem { (error(why)) } }),

@@ -64,7 +64,7 @@ async fn route(console: &Arc<Console>, uri: &Uri) -> Response {
         ("/entity", Ok(query)) => pages::entity::page(console, query).await,
         _ => Err(Problem::NotFound("The console has no such page.".into())),
     };
-    let page = page.unwrap_or_else(|problem| Page::of_problem(&problem));
+    let page = page.unwrap_or_else(|problem| Page::new("Error", "").with_problem(&problem));
     (page.status(), Html(page.render(&console.sources).into_string())).into_response()
 }
 

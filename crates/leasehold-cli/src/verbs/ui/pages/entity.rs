@@ -8,7 +8,7 @@ use crate::{
         status::Row,
         ui::{
             Console,
-            command::Commands,
+            command::{self, Commands},
             html::{self, Page, badge, or_none},
             sources::Problem,
         },
@@ -31,10 +31,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         .read_database(|admin| async move { Ok(admin.entity(kind, key, messages::MAX_ROWS + 1).await?) });
     let entity = match read.await {
         Ok(entity) => entity,
-        Err(problem) => {
-            page.add_problem(&problem);
-            return Ok(page);
-        }
+        Err(problem) => return Ok(page.with_problem(&problem)),
     };
     let lease = &entity.lease;
     let (owner, history) = tokio::join!(
@@ -43,6 +40,10 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     );
     let commands = Commands::of_database(sources);
     page.add(details(&entity, owner.as_ref().ok()));
+    if entity.alarm.as_ref().is_some_and(|alarm| alarm.failures > 0) {
+        let of_key = format!("--key={}", command::quote(key));
+        page.add(commands.show("Retry all that has failed", "entity retry", &[kind], &of_key));
+    }
     page.add_read(&owner, |_| Markup::default());
     page.add(html::section("State", &state(&entity, &commands)));
     let [timers, tasks, waiting, dead] = &entity.rows;

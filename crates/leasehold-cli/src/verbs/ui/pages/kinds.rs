@@ -18,7 +18,7 @@ const MAX_KEYS: usize = 100;
 
 /// Each order of stuck keys: its parameter, and its label.
 const ORDERS: [(&str, &str); 3] =
-    [("failures", "Most failures"), ("oldest", "Longest wait"), ("most", "Most messages")];
+    [("failures", "Most failures"), ("age", "Longest wait"), ("count", "Most work")];
 
 pub(super) struct Kinds {
     shown: Vec<(Kind, Backlog)>,
@@ -63,34 +63,38 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
     let (name, prefix, after) = (query.required("name")?, query.text("prefix"), query.text("after"));
     let (order, order_name) = match query.text("order") {
         "" | "failures" => (Order::Failures, "failures"),
-        "oldest" => (Order::Oldest, "oldest"),
-        "most" => (Order::Most, "most"),
-        _ => return Err(Problem::BadRequest("The order must be failures, oldest or most.".into())),
+        "age" => (Order::Oldest, "age"),
+        "count" => (Order::Most, "count"),
+        _ => return Err(Problem::BadRequest("The order must be failures, age or count.".into())),
     };
     let mut page = Page::new("Kind", name);
     let read = console.sources.read_database(|admin| async move {
         let layout = admin.layout(name).await?;
         let kind = Kind { kind: name.to_owned(), group: layout.name().to_string(), shards: layout.count() };
         let kinds = Kinds { shown: vec![(kind, admin.backlog(name).await?)], has_more: false };
-        let stuck = admin.stuck(name, order, MAX_STUCK).await?;
         let which = DeadLetters { kind: name, key: None, id: None };
         let dead = admin.dead_letters(&which, Action::List, None, messages::MAX_ROWS + 1).await?;
-        Ok((kinds, stuck, dead, admin.keys(name, prefix, after, MAX_KEYS + 1).await?))
+        Ok((kinds, dead, admin.keys(name, prefix, after, MAX_KEYS + 1).await?))
     });
+    let (kinds, dead, keys) = match read.await {
+        Ok(read) => read,
+        Err(problem) => return Ok(page.with_problem(&problem)),
+    };
+    // In a large backlog this takes longest, and its time limit must not hide the rest.
+    let stuck = console
+        .sources
+        .read_database(|admin| async move { Ok(admin.stuck(name, order, MAX_STUCK).await?) })
+        .await;
     let commands = Commands::of_database(&console.sources);
-    page.add_read(&read.await, |(kinds, stuck, dead, keys)| {
-        let dead_letters = html! {
-            (messages::dead_letters(name, dead, &commands))
-            @if dead.len() > messages::MAX_ROWS { (commands.show("List all", "entity dead-letters", &[name], "")) }
-            @if !dead.is_empty() { (commands.show("Revive all", "entity revive", &[name], "--all")) (commands.hint()) }
-        };
-        html! {
-            (summary(kinds))
-            (html::section("Stuck keys", &stuck_keys(name, order_name, stuck)))
-            (html::section("Dead letters", &dead_letters))
-            (html::section("Keys", &key_list(name, prefix, keys)))
-        }
-    });
+    let dead_letters = html! {
+        (messages::dead_letters(name, &dead, &commands))
+        @if dead.len() > messages::MAX_ROWS { (commands.show("List all", "entity dead-letters", &[name], "")) }
+        @if !dead.is_empty() { (commands.show("Revive all", "entity revive", &[name], "--all")) (commands.hint()) }
+    };
+    page.add(summary(&kinds));
+    page.add_section("Stuck keys", &stuck, |stuck| stuck_keys(name, order_name, stuck));
+    page.add(html::section("Dead letters", &dead_letters));
+    page.add(html::section("Keys", &key_list(name, prefix, &keys)));
     Ok(page)
 }
 

@@ -20,9 +20,15 @@ const OF_DEAD: [(&str, &str); 2] = [("Revive it", "entity revive"), ("Delete it"
 
 pub(super) fn waiting(kind: &str, messages: &[Message], commands: &Commands) -> Markup {
     let rows = messages.iter().take(MAX_ROWS).map(|message| {
-        let due =
-            html! { @if message.is_running { (badge("running")) } @else { (html::time(message.due_at_ms)) } };
-        row(kind, message, &due, &OF_WAITING, commands)
+        let due = html! {
+            @if let Some(run) = &message.run {
+                (badge("running")) " on " (html::text(&run.replica)) " since " (html::time(Some(run.began_at_ms)))
+            } @else {
+                (html::time(message.due_at_ms))
+            }
+        };
+        // Only a failure has a pause that a retry can end.
+        row(kind, message, &due, &OF_WAITING[usize::from(message.failures == 0)..], commands)
     });
     table("Due (UTC)", rows, messages.len(), "Nothing waits.")
 }
@@ -61,8 +67,12 @@ fn row(
             td.wide {
                 @if let Some(name) = &message.name { b { (html::text(name)) } " " }
                 @if let Some(task) = &message.task { "(" (html::text(task)) ") " }
+                @if message.trigger == "result" { "(the result of a task) " }
                 code { (html::text(&message.body)) }
-                @if let Some(error) = &message.error { div.error { (html::error(error)) } }
+                // A dead letter that was revived keeps its old error.
+                @if let Some(error) = message.error.as_ref().filter(|_| message.failures > 0 || message.due_at_ms.is_none()) {
+                    div.error { (html::error(error)) }
+                }
                 details {
                     summary { "Repair" }
                     @for (purpose, verb) in repairs { (commands.show(purpose, verb, &[kind, &id], "")) }
