@@ -114,7 +114,10 @@ impl Listing<'_> {
         let waiters = self.semaphores.keys().filter_map(|name| semaphores::roster(name));
         self.read_rosters(members.chain(waiters).collect()).await?;
         for (group, shards) in self.groups.values() {
-            self.report.groups.push(group.row(shards, self.rosters.of(&group.roster)));
+            let roster = self.rosters.of(&group.roster);
+            self.report
+                .groups
+                .push(group.row(shards, roster).with_causes(roster, &self.session.handle).await);
         }
         for (name, places) in &self.semaphores {
             let waiters = semaphores::roster(name).map(|roster| self.rosters.of(&roster));

@@ -1,9 +1,11 @@
 //! Groups of shards: what each replica leads, and what is vacant.
 
 use super::table::{self, none};
+use crate::escape;
+use futures_util::future::join_all;
 use leasehold::{
-    LeaseName, WorkEnd,
-    presence::Share,
+    LeaseName, StoreHandle, WorkEnd,
+    presence::{QuarantineCause, Share},
     shards::Layout,
     store::{Candidacy, LeaseRecord, LeaseState, name::masked},
 };
@@ -41,6 +43,9 @@ pub(crate) struct Member {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) weight: Option<u16>,
     pub(crate) shards: Vec<Shard>,
+    /// Why it is in quarantine, if it says so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) cause: Option<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -141,12 +146,31 @@ impl Group {
             state,
             weight,
             shards,
+            cause: None,
         });
         Row { group: masked(&self.name).into(), count: self.count, replicas: replicas.collect(), vacant }
     }
 }
 
 impl Row {
+    /// Adds the causes of quarantines. One that cannot be read is left out, because the row is true without it.
+    pub(crate) async fn with_causes(mut self, roster: &[Candidacy], store: &StoreHandle) -> Self {
+        let mut reads = Vec::new();
+        for member in self.replicas.iter_mut().filter(|member| member.state == "quarantined") {
+            let is_its_entry = |entry: &&Candidacy| {
+                matches!(Share::of(entry), Some(Share::Quarantined(_)))
+                    && entry.replica.to_string() == member.replica
+            };
+            let Some(entry) = roster.iter().find(is_its_entry) else { continue };
+            reads.push(async move {
+                let cause = QuarantineCause::read(store, entry.id).await.ok().flatten();
+                member.cause = cause.map(|cause| masked(&cause).into());
+            });
+        }
+        join_all(reads).await;
+        self
+    }
+
     fn cells(&self, member: Option<&Member>) -> [String; 6] {
         let shards = member.map_or(&self.vacant, |member| &member.shards);
         let mut named: Vec<_> = shards.iter().take(MAX_NAMED_SHARDS).map(Shard::to_string).collect();
@@ -163,12 +187,21 @@ impl Row {
     }
 }
 
-/// One line a replica, and one for the vacant shards; nothing at all for no groups.
+/// One line a replica, one for the vacant shards, and below them the causes of quarantines; nothing at all for no groups.
 pub(super) fn text(rows: &[Row]) -> String {
     let mut lines = Vec::new();
     for row in rows {
         lines.extend(row.replicas.iter().map(|member| row.cells(Some(member))));
         lines.extend((!row.vacant.is_empty() || row.replicas.is_empty()).then(|| row.cells(None)));
     }
-    table::render(["GROUP", "REPLICA", "STATE", "WEIGHT", "COUNT", "SHARDS"], lines.into_iter())
+    let mut text =
+        table::render(["GROUP", "REPLICA", "STATE", "WEIGHT", "COUNT", "SHARDS"], lines.into_iter());
+    for Row { group, replicas, .. } in rows {
+        for Member { replica, cause, .. } in replicas {
+            let line =
+                |cause| escape::line(&format!("replica {replica} of {group} is quarantined: {cause}")) + "\n";
+            text.extend(cause.as_ref().map(line));
+        }
+    }
+    text
 }

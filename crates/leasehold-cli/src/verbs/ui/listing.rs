@@ -8,7 +8,7 @@ use crate::verbs::status::{
 };
 use futures_util::StreamExt;
 use leasehold::{
-    SharedStore,
+    SharedStore, StoreHandle,
     shards::MAX_SHARDS,
     store::{LeaseRecord, StoreError, StoreErrorKind, driver::PAGE},
 };
@@ -140,7 +140,9 @@ impl Grid {
             }
         }
         let records = Vec::from_iter(read.iter().flatten().filter(|record| group.has(record)).cloned());
-        let mut row = group.row(&records, &store.candidates(&group.roster).await?);
+        let roster = store.candidates(&group.roster).await?;
+        let mut row =
+            group.row(&records, &roster).with_causes(&roster, &StoreHandle::new(store.clone())).await;
         row.vacant.retain(|shard| !unreadable.contains(shard));
         let leases: BTreeMap<_, _> =
             records.iter().filter_map(|record| Some((group.shard(record)?, record))).collect();

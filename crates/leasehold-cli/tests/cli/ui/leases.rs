@@ -55,6 +55,20 @@ fn a_group_shows_a_handoff_and_a_crash() {
 }
 
 #[test]
+fn a_quarantine_has_its_cause_on_the_page_and_in_status() {
+    let (store, cause) = (Store::new(), "shards fail here that work on other replicas");
+    let console = Console::start(&["--store", &store.url()]);
+    let _a = member(&store, "a", 8);
+    console.wait_for("/", 200, "a leads 8");
+    let _b = Running::start(store.elect(&["--shards=8", "--settle=1ms", "--replica=b"], "exit 1"));
+    console.wait_for("/", 200, &format!("quarantined {cause}"));
+    eventually("status names it", || {
+        store.ok("status").contains(&format!("replica b of job is quarantined: {cause}"))
+            && store.status()["replicas"][1]["cause"] == cause
+    });
+}
+
+#[test]
 fn a_schedule_shows_its_runs_and_the_commands_pause_and_resume_it() {
     let store = Store::new();
     store.ok("slot nightly --at=2026-03-01T02:00Z -- true");

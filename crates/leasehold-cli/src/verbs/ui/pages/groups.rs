@@ -69,6 +69,7 @@ fn picture(grid: &Grid, colours: &Colours<'_>) -> Markup {
                     (html::text(&member.replica)) " " span.note { "leads " (member.shards.len()) }
                     @if let Some(weight @ 2..) = member.weight { span.note { ", weight " (weight) } }
                     @if member.state != "active" { " " (badge(member.state)) }
+                    @if let Some(cause) = &member.cause { " " span.error { (html::text(cause)) } }
                 }
             }
             @if grid.row.replicas.len() > MAX_REPLICAS { li { "and " (grid.row.replicas.len() - MAX_REPLICAS) " more" } }
