@@ -2,8 +2,12 @@
 
 use super::{Console, HOSTILE};
 use crate::launch::{Running, Store, block_on, eventually, output};
-use leasehold_testkit::{conformance::won, steps::request};
+use leasehold_testkit::{
+    conformance::won,
+    steps::{blocking_poll_within, request},
+};
 use rustix::process::Signal;
+use std::time::Duration;
 
 /// A replica of the group `job`, which the store sees end.
 pub(super) fn member(store: &Store, replica: &str, shards: u32) -> Running {
@@ -86,6 +90,22 @@ fn a_schedule_shows_its_runs_and_the_commands_pause_and_resume_it() {
     console.get(&path).has(200, &["Pause it"]);
 }
 
+/// Earlier releases could store such names.
+#[test]
+fn a_password_in_a_name_is_masked() {
+    let store = Store::new();
+    store.ok("slot job --at=2026-03-01T02:00Z -- true");
+    store
+        .lock()
+        .execute_batch("UPDATE entry SET name = 'redis://app:canary@db' WHERE name = 'job'; COMMIT")
+        .unwrap();
+    let console = Console::start(&["--store", &store.url()]);
+    for path in ["/", "/lease", "/schedule"] {
+        let page = console.get(&format!("{path}?name=redis://app:canary@db"));
+        assert!(!page.has(200, &["redis://app:***@db"]).html.contains("canary"), "{}", page.html);
+    }
+}
+
 #[test]
 fn a_page_is_bounded_and_a_group_is_found_behind_many_leases() {
     with_many_leases(6_000);
@@ -109,8 +129,10 @@ fn with_many_leases(count: u32) {
     let _a = member(&store, "a", 2);
     eventually("the group runs", || store.status()["vacant"] == serde_json::json!([]));
     let console = Console::start(&["--store", &store.url()]);
-    let overview = console.wait_for("/", 200, "a leads 2");
-    overview.has(200, &["a-000199", "only the first leases"]);
+    // The search reads every lease, which takes long on a busy machine.
+    let searched = || Some(console.get("/")).filter(|page| page.text.contains("every five minutes"));
+    let overview = blocking_poll_within(Duration::from_mins(5), searched).expect("the search ends");
+    overview.has(200, &["a leads 2", "a-000199", "only the first leases"]);
     assert!(overview.html.len() < 100_000, "{} bytes", overview.html.len());
     let last = format!("a-{count:06}");
     assert!(

@@ -57,9 +57,14 @@ fn a_read_only_role_of_postgres_reads_everything_but_not_from_a_standby() {
         command.env("LEASEHOLD_DATABASE", &reader);
         command
     };
-    for (line, expected) in
-        [("kinds", "orders"), ("list order", "17"), ("show order 17", "shop"), ("dead-letters order", "Fail")]
-    {
+    for (line, expected) in [
+        ("kinds", "orders"),
+        ("backlog order", "1"),
+        ("history order 17", "tea"),
+        ("list order", "17"),
+        ("show order 17", "shop"),
+        ("dead-letters order", "Fail"),
+    ] {
         assert!(succeeds(&mut command(&format!("entity {line}"))).contains(expected), "{line}");
     }
     exits(&mut command("entity revive order --all"), 69, "read-only");

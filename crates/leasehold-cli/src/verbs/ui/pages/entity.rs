@@ -14,6 +14,7 @@ use crate::{
         },
     },
 };
+use leasehold::store::name::masked;
 use leasehold_entity::extension::admin::{Admin, Entity, HistoryRow};
 use maud::{Markup, html};
 use std::sync::Arc;
@@ -102,7 +103,7 @@ fn details(entity: &Entity, lease: Option<&Row>) -> Markup {
     };
     html::facts(&[
         ("Kind", html::link("/kind", &entity.kind)),
-        ("Shard", html::link("/lease", &entity.lease.to_string())),
+        ("Shard", html::link("/lease", &masked(entity.lease.as_str()))),
         ("Owner", owner),
         ("Token", html! { (or_none(entity.fence)) }),
         ("Version", html! { (or_none(entity.state.as_ref().map(|state| state.version))) }),

@@ -124,7 +124,7 @@ fn cell(shard: &Shard, colours: &Colours<'_>, is_labelled: bool) -> Markup {
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let (name, from) =
         (&query.lease_name()?, query.number("from")?.and_then(|from| usize::try_from(from).ok()));
-    let mut page = Page::new("Group", &name.to_string());
+    let mut page = Page::new("Group", &masked(name.as_str()));
     let read = console.sources.read_store(|store| async move {
         let grid = Grid::read(&store, name.as_str()).await?;
         grid.ok_or_else(|| Problem::NotFound("The store knows no such group.".into()))

@@ -11,6 +11,7 @@ use crate::verbs::{
         sources::Problem,
     },
 };
+use leasehold::store::name::masked;
 use maud::{Markup, html};
 
 /// The most candidates that are named in a table, and on the page of their lease.
@@ -66,7 +67,7 @@ fn candidates(row: &Row, limit: usize) -> String {
 
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let name = &query.lease_name()?;
-    let mut page = Page::new("Lease", &name.to_string());
+    let mut page = Page::new("Lease", &masked(name.as_str()));
     let read = console.sources.read_store(|store| async move {
         let (record, candidates) = tokio::try_join!(store.inspect(name), store.candidates(name))?;
         if record.counter.is_none() && candidates.is_empty() {

@@ -17,7 +17,7 @@ use crate::{
 use leasehold::{
     LeaseName, StoreHandle,
     schedule::SlotOutcome,
-    store::{StoreError, schedule::Ledger},
+    store::{StoreError, name::masked, schedule::Ledger},
 };
 use maud::{Markup, html};
 
@@ -37,7 +37,7 @@ pub(super) fn summary(ledgers: &[(LeaseName, Result<Ledger, StoreError>)]) -> Ma
         let [_, state, due, next, succeeded] = list::cells(name, ledger, now);
         html! {
             tr {
-                th scope="row" { (html::link("/schedule", &name.to_string())) }
+                th scope="row" { (html::link("/schedule", &masked(name.as_str()))) }
                 td { (badge(&state)) } td { (due) } td.short { (next) } td.short { (succeeded) } td.short { (last_runs(ledger)) }
             }
         }
@@ -69,7 +69,7 @@ fn last_runs(ledger: &Ledger) -> Markup {
 
 pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Result<Page, Problem> {
     let name = &query.lease_name()?;
-    let mut page = Page::new("Schedule", &name.to_string());
+    let mut page = Page::new("Schedule", &masked(name.as_str()));
     let read = console.sources.read_store(|store| async move {
         let stored = store.ledger(name).await?;
         let ledger =
@@ -97,7 +97,7 @@ fn details(name: &LeaseName, ledger: &Ledger) -> Markup {
     let state = html! {
         (badge(&state))
         @if let Some(paused) = &ledger.paused {
-            " paused by " (html::text(&paused.by.to_string())) " since " (paused.since) ": " (html::error(&paused.reason.to_string()))
+            " paused by " (html::text(&masked(paused.by.as_str()))) " since " (paused.since) ": " (html::error(&paused.reason))
         }
     };
     html::facts(&[
@@ -107,7 +107,7 @@ fn details(name: &LeaseName, ledger: &Ledger) -> Markup {
         ("Next", html! { (next) }),
         ("Succeeded", html! { (succeeded) }),
         ("Failures in a row", html! { (ledger.failures) }),
-        ("Lease", html::link("/lease", &name.to_string())),
+        ("Lease", html::link("/lease", &masked(name.as_str()))),
     ])
 }
 
