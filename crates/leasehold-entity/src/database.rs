@@ -15,7 +15,7 @@ pub(crate) mod waits;
 use crate::StorageError;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use history::NewEntry;
+use history::{Head, NewEntry};
 use leasehold::{
     shards::Layout,
     store::{
@@ -276,6 +276,7 @@ pub(crate) enum Table {
     /// Only if it is due.
     Alarm,
     Page(PageRead),
+    History,
     /// Its key is a lease.
     Owner,
 }
@@ -288,6 +289,7 @@ pub(crate) enum Record {
         failures: i64,
     },
     Page(Rows),
+    Head(Head),
     /// In place of a state or a reply beyond the allowance: its bytes.
     TooLarge(usize),
     Owner {

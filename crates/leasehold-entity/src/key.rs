@@ -106,7 +106,7 @@ impl Keys {
         let Table { active, repeated } = &mut *table;
         let active = active.entry(key).or_insert_with_key(|key| {
             Box::new(Active {
-                key: Key::new(key.clone()),
+                key: Key::new(key.clone(), self.shard.kind.settings.keep_history.is_some()),
                 lineage: Lineage::new(key.clone(), sort),
                 share: None,
                 has_had_turn: false,

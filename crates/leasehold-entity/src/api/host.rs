@@ -33,7 +33,6 @@ pub struct Host<E: Entity> {
     shared: E::Shared,
     settings: Settings,
     tasks: Vec<TaskEntry<E>>,
-    keep_history: Option<Duration>,
 }
 
 impl Storage {
@@ -46,13 +45,14 @@ impl Storage {
             passivate_after: Duration::from_mins(2),
             turn_timeout: Duration::from_secs(10),
             keep_receipts: Duration::from_hours(24),
+            keep_history: None,
             max_failures: 10,
             max_running_tasks: 256,
             task_types: 0,
             replacing: None,
             has_keys_in_spans: false,
         };
-        Host { storage: self.clone(), shared, settings, tasks: Vec::new(), keep_history: None }
+        Host { storage: self.clone(), shared, settings, tasks: Vec::new() }
     }
 }
 
@@ -100,7 +100,7 @@ impl<E: Entity> Host<E> {
     /// Keeps a [history](crate::History) of each key, whose entries expire after this time. Default: none. From 1 s to 100 years.
     /// Set it on all replicas. An entry keeps the time with which it was written, and never expires before an earlier one of its key.
     pub const fn keep_history(mut self, time: Duration) -> Self {
-        self.keep_history = Some(time);
+        self.settings.keep_history = Some(time);
         self
     }
 
@@ -154,13 +154,13 @@ impl<E: Entity> Host<E> {
     /// to another store of leases, a database or kind other than that of the group's running replicas, or a database or store that does
     /// not answer. The kind is taken over in the last step, so a start that fails before leaves the former group alone.
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
-        let Self { storage, shared, settings, tasks, keep_history } = self;
+        let Self { storage, shared, settings, tasks } = self;
         extension::check(network, shards.node())?;
         let layout = check_settings(&settings, &shards)?;
         check_tasks(&tasks).map_err(StorageError::Config)?;
         layout.check(shards.node().store()).await?;
         storage.backend.find_messages().await.map_err(StorageError::from)?;
-        if let Some(time) = keep_history {
+        if let Some(time) = settings.keep_history {
             check_history(&storage, time).await?;
         }
         let (replacing, lease_store) =
@@ -177,7 +177,7 @@ impl<E: Entity> Host<E> {
             shared,
             clock: storage.database().clock(),
             tasks: Some(tasks),
-            keep_history,
+            keep_history: settings.keep_history,
         })));
         let on = (shards.node(), extension::Hints::of(network));
         let of_process = (storage.backend.clone(), storage.probation.clone(), lease_store.clone());

@@ -8,7 +8,7 @@ use crate::{
     Entity, Run, Task, Turn,
     database::{
         State,
-        history::NewEntry,
+        history::{Head, NewEntry},
         messages::{Erasure, Message},
         slot_of,
     },
@@ -210,7 +210,7 @@ fn entry<E: Entity>(trigger: Trigger<'_>, mut recorded: Vec<u8>, keep: Duration)
         recorded.push(b']');
         recorded.into()
     });
-    NewEntry { trigger, variant, sender, trace_id: None, recorded, keep }
+    NewEntry { head: Head::default(), trigger, variant, sender, trace_id: None, recorded, keep }
 }
 
 fn read_message<E: Entity>(row: &Message) -> Result<E::Protocol, String> {

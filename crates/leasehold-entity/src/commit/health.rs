@@ -211,7 +211,7 @@ impl Watchdog {
                 match &mut check.outage {
                     Some(outage) if check.waited >= Some(PATIENCE.1) => outage.failed_last = Instant::now(),
                     None if check.waited >= Some(PATIENCE.0) => {
-                        check.fail("it does not answer".into(), false)
+                        check.fail("it does not answer".into(), false);
                     }
                     _ => {}
                 }

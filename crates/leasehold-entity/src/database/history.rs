@@ -1,4 +1,4 @@
-//! The rows of the table `history`. A turn's commit appends its entry, and the database gives it the next number of its key.
+//! The rows of the table `history`. A turn's commit appends its entry. The owner numbers it, as it counts on from the head that it has read.
 
 use super::{Database, Fault, columns::Columns};
 use bytes::Bytes;
@@ -8,7 +8,18 @@ use std::{sync::Arc, time::Duration};
 pub(crate) const PAGE_ENTRIES: usize = 1000;
 const PAGE_BYTES: &str = "1048576";
 
+/// Where the history of a key goes on.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Head {
+    /// The number of its latest entry. If that has expired, it is at least that of any entry that has been swept.
+    pub(crate) sequence: i64,
+    /// Since 1970. No later entry may expire before this, or the history would have a hole.
+    pub(crate) expires_at_ms: i64,
+}
+
 pub(crate) struct NewEntry {
+    /// With its own number, once it is submitted.
+    pub(crate) head: Head,
     pub(crate) trigger: &'static str,
     pub(crate) variant: Option<&'static str>,
     /// Its kind and key.

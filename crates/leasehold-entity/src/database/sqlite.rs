@@ -446,6 +446,7 @@ fn read(
         Table::Page(page) => {
             messages::read(db, kind, key, page, *allowance, now).map(|rows| Some(Record::Page(rows)))
         }
+        Table::History => history::head(db, kind, key, now).map(|head| Some(Record::Head(head))),
         Table::Alarm => {
             let sql = "SELECT ?3 - due_at, failures FROM leasehold_entity_alarm WHERE kind = ?1 AND key = ?2 AND +due_at <= ?3";
             first(db, sql, params![&**kind, &**key, now], |row| {

@@ -3,8 +3,8 @@
 //! Each entry belongs to one term, so a shard that comes back reads its entities again. The entries of ended terms are never
 //! used, and so are the first to go.
 
-use super::handler::Value;
-use crate::{commit::room::Room, database::State, shard::Settings};
+use super::{handler::Value, machine::Idle};
+use crate::{commit::room::Room, shard::Settings};
 use hashlink::LinkedHashMap;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ pub(super) struct Cache {
     room: Arc<Room>,
     most_idle: Duration,
     /// The least recently used first.
-    entries: LinkedHashMap<CacheKey, (State, Instant)>,
+    entries: LinkedHashMap<CacheKey, (Idle, Instant)>,
     bytes: usize,
     /// Of some of these states, with what each counts as. They use only memory that the states leave free.
     values: LinkedHashMap<CacheKey, (Value, usize)>,
@@ -47,20 +47,20 @@ impl Cache {
         }
     }
 
-    pub(super) fn take(&mut self, key: &CacheKey) -> Option<(State, Option<Value>)> {
+    pub(super) fn take(&mut self, key: &CacheKey) -> Option<(Idle, Option<Value>)> {
         let taken = self.remove(key);
         self.fit();
         taken
     }
 
     /// The key must not be in the cache.
-    pub(super) fn put(&mut self, key: CacheKey, state: State, value: Option<Value>) {
-        if let Some(value) = value.filter(|_| state.json.len() >= LEAST_WITH_VALUE) {
-            self.value_bytes += VALUE_FACTOR * state.json.len();
-            self.values.insert(key.clone(), (value, VALUE_FACTOR * state.json.len()));
+    pub(super) fn put(&mut self, key: CacheKey, idle: Idle, value: Option<Value>) {
+        if let Some(value) = value.filter(|_| idle.state.json.len() >= LEAST_WITH_VALUE) {
+            self.value_bytes += VALUE_FACTOR * idle.state.json.len();
+            self.values.insert(key.clone(), (value, VALUE_FACTOR * idle.state.json.len()));
         }
-        self.bytes += size(&key, &state);
-        self.entries.insert(key, (state, Instant::now()));
+        self.bytes += size(&key, &idle);
+        self.entries.insert(key, (idle, Instant::now()));
         self.fit();
     }
 
@@ -91,16 +91,16 @@ impl Cache {
         }
     }
 
-    fn remove(&mut self, key: &CacheKey) -> Option<(State, Option<Value>)> {
-        let (state, _) = self.entries.remove(key)?;
+    fn remove(&mut self, key: &CacheKey) -> Option<(Idle, Option<Value>)> {
+        let (idle, _) = self.entries.remove(key)?;
         let (value, value_bytes) =
-            (state.json.len() >= LEAST_WITH_VALUE).then(|| self.values.remove(key)).flatten().unzip();
-        self.bytes -= size(key, &state);
+            (idle.state.json.len() >= LEAST_WITH_VALUE).then(|| self.values.remove(key)).flatten().unzip();
+        self.bytes -= size(key, &idle);
         self.value_bytes -= value_bytes.unwrap_or(0);
-        Some((state, value))
+        Some((idle, value))
     }
 }
 
-fn size((_, key): &CacheKey, state: &State) -> usize {
-    key.len() + state.json.len()
+fn size((_, key): &CacheKey, idle: &Idle) -> usize {
+    key.len() + idle.state.json.len()
 }

@@ -14,6 +14,7 @@ use crate::{
     commit::Writes,
     database::{
         Alarm, Receipt, Record, State, Table,
+        history::Head,
         messages::{Mail, Message, Rows},
         slot_of,
     },
@@ -48,6 +49,9 @@ pub(super) struct Key<C> {
     state: Option<Option<State>>,
     /// Always that of `state`. A turn takes it away, so no handler's change can stay in it.
     value: Option<Value>,
+    keeps_history: bool,
+    /// With the entries of all submitted turns. `None` while it is unknown.
+    head: Option<Box<Head>>,
     /// What a read of the state may bring.
     state_allowance: usize,
     /// By the id of a queued call: the text of its receipt, or that it has none.
@@ -59,6 +63,12 @@ pub(super) struct Key<C> {
     /// Calls and pages take turns.
     is_turn_of_page: bool,
     uncommitted: VecDeque<Uncommitted>,
+}
+
+/// What is kept of a key without work.
+pub(super) struct Idle {
+    pub(super) state: State,
+    head: Option<Box<Head>>,
 }
 
 /// What later turns must know of an earlier one that the tables do not show yet.
@@ -127,7 +137,7 @@ impl<C: Queued> Key<C> {
         settings: &Settings,
     ) -> Submission {
         let is_unreadable = matches!(ending, Ending::Failed { is_unreadable: true, .. });
-        let (submission, value) = match work {
+        let (mut submission, value) = match work {
             Work::Call(call) => of_call(&self.name, call, ending, settings.keep_receipts),
             Work::Row(row) => {
                 let is_dead =
@@ -141,6 +151,12 @@ impl<C: Queued> Key<C> {
                 of_row(&self.name, row, ending, settings)
             }
         };
+        if let Some((entry, head)) =
+            submission.writes.entry.as_mut().and_then(Arc::get_mut).zip(self.head.as_mut())
+        {
+            head.sequence = head.sequence.saturating_add(1);
+            entry.head = **head;
+        }
         let Writes { state, alarm, receipt, mail, .. } = &submission.writes;
         if state.is_some() {
             (self.state, self.value) = (state.clone(), value);
@@ -273,11 +289,13 @@ fn receipt_variant(call: &impl Queued) -> Option<&'static str> {
 
 /// The order of the work.
 impl<C: Queued> Key<C> {
-    pub(super) fn new(name: Arc<str>) -> Self {
+    pub(super) fn new(name: Arc<str>, keeps_history: bool) -> Self {
         Self {
             name,
             state: None,
             value: None,
+            keeps_history,
+            head: None,
             state_allowance: FIRST_ALLOWANCE,
             receipts: HashMap::new(),
             large_receipt: 0,
@@ -373,15 +391,16 @@ impl<C: Queued> Key<C> {
     }
 
     /// Takes a committed state from the cache.
-    pub(super) fn load(&mut self, state: State, value: Option<Value>) {
-        (self.state, self.value) = (Some(Some(state)), value);
+    pub(super) fn load(&mut self, Idle { state, head }: Idle, value: Option<Value>) {
+        (self.state, self.value, self.head) = (Some(Some(state)), value, head);
     }
 
     /// Forgets the state and the page, so that they need no room. The key must be settled.
-    pub(super) fn unload(&mut self) -> (Option<State>, Option<Value>) {
+    pub(super) fn unload(&mut self) -> (Option<Idle>, Option<Value>) {
         self.expect_state(self.state_bytes());
         self.page.iter_mut().for_each(Page::leave_for_next);
-        (self.state.take().flatten(), self.value.take())
+        let head = self.head.take();
+        (self.state.take().flatten().map(|state| Idle { state, head }), self.value.take())
     }
 
     /// What has to be read before a turn, each with its allowance. If that is the receipt of its call, those of all queued calls
@@ -406,6 +425,7 @@ impl<C: Queued> Key<C> {
             questions.retain(|_| !self.receipts.contains_key(&call.header().id));
         }
         questions.extend(self.state.is_none().then_some((Table::State, self.state_allowance)));
+        questions.extend((self.keeps_history && self.head.is_none()).then_some((Table::History, 0)));
         questions
     }
 
@@ -413,8 +433,12 @@ impl<C: Queued> Key<C> {
         for answer in answers {
             match answer {
                 (Table::State, Some(Record::TooLarge(bytes))) => self.expect_state(bytes),
-                (Table::State, Some(Record::State(state))) => self.load(state, None),
+                (Table::State, Some(Record::State(state))) => {
+                    (self.state, self.value) = (Some(Some(state)), None);
+                }
                 (Table::State, _) => self.state = Some(None),
+                (Table::History, Some(Record::Head(head))) => self.head = Some(head.into()),
+                (Table::History, _) => self.head = Some(Box::default()),
                 (Table::Receipt(id), Some(Record::TooLarge(bytes))) => {
                     self.large_receipt =
                         call.filter(|call| call.header().id == id).map_or(self.large_receipt, |_| bytes);

@@ -37,6 +37,7 @@ pub(crate) struct Settings {
     pub(crate) passivate_after: Duration,
     pub(crate) turn_timeout: Duration,
     pub(crate) keep_receipts: Duration,
+    pub(crate) keep_history: Option<Duration>,
     pub(crate) max_failures: u32,
     pub(crate) max_running_tasks: usize,
     /// How many are registered.

@@ -155,9 +155,8 @@ async fn an_erasure_removes_the_history_and_a_deletion_does_not(cluster: Cluster
     for (lease, keys) in admin.by_shard("agent", vec!["long".into()]).await.unwrap() {
         admin.erase("agent", &lease, &keys).await.unwrap();
     }
-    let rest = cluster
-        .sql("SELECT key, sequence, coalesce(recorded ->> 0, '') FROM @history ORDER BY key, sequence");
-    assert_eq!(rest, "deleted|1|secret\ndeleted|2|\nerased|1|new");
+    let rest = cluster.sql("SELECT key, coalesce(recorded ->> 0, '') FROM @history ORDER BY key, sequence");
+    assert_eq!(rest, "deleted|secret\ndeleted|\nerased|new");
 }
 
 async fn entries_expire_in_their_order_and_no_number_returns(cluster: Cluster) {

@@ -9,15 +9,14 @@ use crate::database::{Part, millis};
 use tokio_postgres::types::Type;
 
 /// Without the first one, which the statement takes from the function that commits.
-pub(super) const APPEND: [Type; 11] =
-    [NUMBERS, TEXTS, TEXTS, NUMBERS, TEXTS, TEXTS, TEXTS, TEXTS, TEXTS, TEXTS, NUMBERS];
+pub(super) const APPEND: [Type; 12] =
+    [NUMBERS, TEXTS, TEXTS, NUMBERS, TEXTS, TEXTS, TEXTS, TEXTS, TEXTS, TEXTS, NUMBERS, NUMBERS];
 
 /// There are none if no part has an entry.
 pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     let mut rows = Vec::new();
     for (position, part) in (1_i64..).zip(parts) {
-        let places = part.entries.chunk_by(|a, b| a.0 == b.0).flat_map(|of_key| (1_i64..).zip(of_key));
-        rows.extend(places.map(|(place, (key, entry))| (position, &*part.kind, &**key, place, &**entry)));
+        rows.extend(part.entries.iter().map(|(key, entry)| (position, &*part.kind, &**key, &**entry)));
     }
     if rows.is_empty() {
         return Vec::new();
@@ -26,7 +25,7 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
         column(&rows, |(part, ..)| part),
         column(&rows, |(_, kind, ..)| kind),
         column(&rows, |(_, _, key, ..)| key),
-        column(&rows, |(.., place, _)| place),
+        column(&rows, |(.., entry)| entry.head.sequence),
         column(&rows, |(.., entry)| entry.trigger),
         column(&rows, |(.., entry)| entry.variant),
         column(&rows, |(.., entry)| entry.sender.as_ref().map(|(kind, _)| &**kind)),
@@ -34,5 +33,6 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
         column(&rows, |(.., entry)| entry.trace_id.as_deref()),
         column(&rows, |(.., entry)| entry.recorded.as_ref().map(text)),
         column(&rows, |(.., entry)| millis(entry.keep)),
+        column(&rows, |(.., entry)| entry.head.expires_at_ms),
     ]
 }

@@ -3,6 +3,7 @@
 use super::{Postgres, get, index, messages};
 use crate::database::{
     Fault, Read, Record, State, Table,
+    history::Head,
     messages::{PAGE_BYTES, PAGE_ROWS, Rows},
 };
 use bytes::Bytes;
@@ -43,6 +44,7 @@ impl Postgres {
                 Table::State => ("s", ""),
                 Table::Receipt(id) => ("r", &**id),
                 Table::Alarm => ("a", ""),
+                Table::History => ("h", ""),
                 Table::Owner => ("o", ""),
                 Table::Page(_) => ("p", ""),
             };
@@ -85,6 +87,7 @@ fn record(row: &Row, of: &Table, earlier: Option<Record>) -> Result<Record, Faul
         (Table::Alarm, _) => {
             Record::Alarm { failures: first, late: Duration::from_millis(second.unsigned_abs()) }
         }
+        (Table::History, _) => Record::Head(Head { sequence: first, expires_at_ms: second }),
         (Table::Owner, _) => Record::Owner { fence: first, sequence: second },
         (Table::Page(_), json) => {
             let mut page = if let Some(Record::Page(page)) = earlier { page } else { Rows::default() };

@@ -1,24 +1,30 @@
 //! The statements for histories.
 
 use super::{execute, exists, first};
-use crate::database::{history::NewEntry, millis};
+use crate::database::{
+    history::{Head, NewEntry},
+    millis,
+};
 use rusqlite::{Connection, Result, params};
 
-/// No entry expires before an earlier one.
-pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, now: i64) -> Result<()> {
+pub(super) fn head(db: &Connection, kind: &str, key: &str, now: i64) -> Result<Head> {
     let latest = "SELECT sequence, expires_at FROM leasehold_entity_history WHERE kind = ? AND key = ? ORDER BY sequence DESC LIMIT 1";
-    let (mut sequence, expires_at) =
+    let (mut sequence, expires_at_ms) =
         first(db, latest, [kind, key], |row| <(i64, i64)>::try_from(row))?.unwrap_or_default();
-    if expires_at <= now {
+    if expires_at_ms <= now {
         let floor = first(db, "SELECT sequence FROM leasehold_entity_history_floor", (), |row| row.get(0))?;
         sequence = sequence.max(floor.unwrap_or(0));
     }
+    Ok(Head { sequence, expires_at_ms })
+}
+
+pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, now: i64) -> Result<()> {
     let (sender_kind, sender_key) = entry.sender.as_ref().map(|(kind, key)| (&**kind, &**key)).unzip();
     let insert =
         "INSERT INTO leasehold_entity_history VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, CAST(? AS TEXT))";
     #[rustfmt::skip]
     execute(db, insert, params![
-        sequence + 1, now, expires_at.max(now + millis(entry.keep)), entry.bytes() as i64, kind, key,
+        entry.head.sequence, now, entry.head.expires_at_ms.max(now + millis(entry.keep)), entry.bytes() as i64, kind, key,
         entry.trigger, entry.variant, sender_kind, sender_key, entry.trace_id, entry.recorded.as_deref(),
     ])?;
     Ok(())

@@ -266,24 +266,19 @@ BEGIN
   END IF;
 END $$;
 
--- Follows one of the functions above in the same statement, and appends the entries of the parts that it has written. The owner row
--- keeps other writers from these keys. `y_place` counts the entries of each key from 1. No entry expires before an earlier one.
-CREATE OR REPLACE FUNCTION @schema@.append_history(unwritten bigint[], y_part bigint[], y_kind text[], y_key text[], y_place bigint[],
-  y_trigger text[], y_variant text[], y_sender_kind text[], y_sender_key text[], y_trace_id text[], y_recorded text[], y_millis bigint[])
-RETURNS void LANGUAGE plpgsql @settings@ SET lock_timeout = '500ms' AS $$
+-- Follows one of the functions above in the same statement, and appends the entries of the parts that it has written.
+CREATE OR REPLACE FUNCTION @schema@.append_history(unwritten bigint[], y_part bigint[], y_kind text[], y_key text[], y_sequence bigint[],
+  y_trigger text[], y_variant text[], y_sender_kind text[], y_sender_key text[], y_trace_id text[], y_recorded text[], y_millis bigint[],
+  y_earliest bigint[])
+RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET lock_timeout = '500ms' AS $$
 DECLARE
   moment timestamptz := clock_timestamp();
 BEGIN
-  -- The time is taken after the snapshot, so no sweep that this sees can have removed a later entry than one that has not expired.
   INSERT INTO @schema@.history
-    SELECT y.place + CASE WHEN latest.expires_at > (SELECT clock_timestamp()) THEN latest.sequence
-        ELSE greatest(latest.sequence, (SELECT sequence FROM @schema@.history_floor WHERE id = 1), 0) END,
-      moment, greatest(latest.expires_at, moment + y.millis * interval '1 ms'), coalesce(octet_length(y.recorded), 0),
-      y.kind, y.key, y.trigger, y.variant, y.sender_kind, y.sender_key, y.trace_id, y.recorded::json
-    FROM (SELECT unnest(y_part), unnest(y_kind), unnest(y_key), unnest(y_place), unnest(y_trigger), unnest(y_variant),
-      unnest(y_sender_kind), unnest(y_sender_key), unnest(y_trace_id), unnest(y_recorded), unnest(y_millis))
-      y(part, kind, key, place, trigger, variant, sender_kind, sender_key, trace_id, recorded, millis)
-    LEFT JOIN LATERAL (
-      SELECT sequence, expires_at FROM @schema@.history WHERE kind = y.kind AND key = y.key ORDER BY sequence DESC LIMIT 1) latest ON true
+    SELECT y.sequence, moment, greatest(moment + y.millis * interval '1 ms', timestamptz 'epoch' + y.earliest * interval '1 ms'),
+      coalesce(octet_length(y.recorded), 0), y.kind, y.key, y.trigger, y.variant, y.sender_kind, y.sender_key, y.trace_id, y.recorded::json
+    FROM (SELECT unnest(y_part), unnest(y_kind), unnest(y_key), unnest(y_sequence), unnest(y_trigger), unnest(y_variant),
+      unnest(y_sender_kind), unnest(y_sender_key), unnest(y_trace_id), unnest(y_recorded), unnest(y_millis), unnest(y_earliest))
+      y(part, kind, key, sequence, trigger, variant, sender_kind, sender_key, trace_id, recorded, millis, earliest)
     WHERE y.part <> ALL (unwritten);
 END $$;

@@ -1,4 +1,5 @@
--- Reads states ('s'), receipts ('r'), due alarms ('a') and owner rows ('o'). Each row has the position of what was asked for.
+-- Reads states ('s'), receipts ('r'), due alarms ('a'), heads of histories ('h') and owner rows ('o').
+-- Each row has the position of what was asked for.
 -- A text beyond its allowance is NULL, and the second number is its size.
 --
 -- A plain join would scan the whole index of a table that was analysed while it was empty. `LATERAL` rules that out, and so does
@@ -37,6 +38,15 @@ BEGIN
       FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n),
       LATERAL (SELECT * FROM @schema@.alarm WHERE kind = w.kind AND key BETWEEN w.key AND w.key ORDER BY key OFFSET 0) t
       WHERE w.source = 'a' AND t.due_at <= now();
+  END IF;
+  IF 'h' = ANY (tables) THEN
+    -- The time is taken after the snapshot, so no sweep that this sees can have removed a later entry than one that has not expired.
+    RETURN QUERY SELECT w.n, CASE WHEN t.expires_at > (SELECT clock_timestamp()) THEN t.sequence
+        ELSE greatest(t.sequence, (SELECT sequence FROM @schema@.history_floor WHERE id = 1), 0) END,
+        ''::text, coalesce(ceil(extract(epoch FROM t.expires_at) * 1000), 0)::bigint
+      FROM unnest(tables, kinds, keys) WITH ORDINALITY w(source, kind, key, n) LEFT JOIN LATERAL (
+        SELECT sequence, expires_at FROM @schema@.history WHERE kind = w.kind AND key = w.key ORDER BY sequence DESC LIMIT 1) t ON true
+      WHERE w.source = 'h';
   END IF;
 END $$;
 
