@@ -553,6 +553,33 @@ tests:
               description: "For 5 minutes, calls have been refused because too many were waiting."
               runbook_url: docs/runbook.md#leaseholdoverloaded
 
+  - name: invalid requests page nobody, and replies that cannot be read do
+    interval: 30s
+    input_series:
+      - { series: 'leasehold_call_duration_seconds_count{job="shop",lease="carts",outcome="ok"}', values: "0+80x20" }
+      - { series: 'leasehold_call_duration_seconds_count{job="shop",lease="carts",outcome="not-delivered",error_type="malformed"}', values: "0+10x20" }
+      - { series: 'leasehold_call_duration_seconds_count{job="shop",lease="carts",outcome="not-delivered",error_type="too-large"}', values: "0+10x20" }
+      - { series: 'leasehold_call_duration_seconds_count{job="shop",lease="orders",outcome="ok"}', values: "0+100x20" }
+      - { series: 'leasehold_call_duration_seconds_count{job="shop",lease="orders",outcome="unknown",error_type="malformed"}', values: "0+100x20" }
+      - { series: 'leasehold_call_duration_seconds_count{job="shop",lease="stock",outcome="not-delivered",error_type="malformed"}', values: "0+100x20" }
+    alert_rule_test:
+      - alertname: LeaseholdCallsFail
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: shop, lease: orders, error_type: malformed }
+            exp_annotations:
+              summary: "Calls to orders fail: malformed"
+              description: "50% of the calls that shop makes end with this error."
+              runbook_url: docs/runbook.md#leaseholdcallsfail
+      - alertname: LeaseholdCallsInvalid
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: stock }
+            exp_annotations:
+              summary: "Most calls to stock are invalid"
+              description: "100% of the calls that shop makes are malformed or too large."
+              runbook_url: docs/runbook.md#leaseholdcallsinvalid
+
   - name: a group whose replicas have all vanished is vacant, unless a running service has removed it
     interval: 1m
     input_series:

@@ -236,10 +236,12 @@ groups:
           runbook_url: docs/runbook.md#leaseholdreplicadown
 
       - alert: LeaseholdCallsFail
-        # Overload and failed turns have their own alerts. `for` is longer than the window, so that one failover does not count.
+        # Overload, failed turns and invalid requests have their own alerts. `for` is longer than the window, so that one failover
+        # does not count.
         expr: |
           sum by (job, lease, error_type) (
             rate(leasehold_call_duration_seconds_count{outcome!="ok", error_type!~"overloaded|turn|cancelled"}[2m])
+            unless rate(leasehold_call_duration_seconds_count{outcome="not-delivered", error_type=~"malformed|too-large"}[2m])
           ) / on (job, lease) group_left () sum by (job, lease) (rate(leasehold_call_duration_seconds_count[2m])) > 0.05
         for: 3m
         labels:
@@ -248,6 +250,20 @@ groups:
           summary: "Calls to {{ $labels.lease }} fail: {{ $labels.error_type }}"
           description: "{{ $value | humanizePercentage }} of the calls that {{ $labels.job }} makes end with this error."
           runbook_url: docs/runbook.md#leaseholdcallsfail
+
+      - alert: LeaseholdCallsInvalid
+        # Any client can send a bad key, id or body, so this is not critical. A high share suggests a deploy with other types.
+        expr: |
+          sum by (job, lease) (
+            rate(leasehold_call_duration_seconds_count{outcome="not-delivered", error_type=~"malformed|too-large"}[2m])
+          ) / sum by (job, lease) (rate(leasehold_call_duration_seconds_count[2m])) > 0.5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Most calls to {{ $labels.lease }} are invalid"
+          description: "{{ $value | humanizePercentage }} of the calls that {{ $labels.job }} makes are malformed or too large."
+          runbook_url: docs/runbook.md#leaseholdcallsinvalid
 
       - alert: LeaseholdOverloaded
         # Not a ratio, because one busy key may be a small part of all calls. A caller's own limits refuse calls too.
