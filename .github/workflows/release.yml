@@ -39,7 +39,7 @@ jobs:
           tar -czf "target/dist/leasehold-$GITHUB_REF_NAME-$(uname -m)-linux.tar.gz" LICENSE-* -C target/release leasehold
           cd target/dist
           sha256sum -- *.crate *.tar.gz > SHA256SUMS
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: leasehold-${{ github.ref_name }}
           path: target/dist

@@ -13,6 +13,8 @@ spec:
   template:
     metadata:
       labels: { app: scheduler }
+      # The usual scrape configuration for pods reads these. With the Prometheus Operator, make a PodMonitor for the port `metrics`.
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9464" }
     spec:
       serviceAccountName: leasehold
       # `--grace`, which is 2 s unless the command below says more, and ten seconds.
@@ -27,6 +29,10 @@ spec:
         # Yours.
         image: registry.example/scheduler:1
         command: [leasehold, elect, scheduler, "--metrics=0.0.0.0:9464", --, /usr/local/bin/scheduler]
+        # A starting point. Add what your program needs.
+        # The processor has no limit, because a throttled process renews its leases late.
+        resources:
+          requests: { cpu: 100m, memory: 128Mi }
         securityContext:
           allowPrivilegeEscalation: false
           capabilities: { drop: [ALL] }

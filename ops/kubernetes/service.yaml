@@ -1,5 +1,5 @@
 # Three replicas of a service that starts with `Replica::from_env`, such as the tutorial's shop with the feature `postgres`.
-# First make an image whose entry point is the program, and write its name below. Then make the certificates as
+# First make its image with service.Dockerfile, and write the image's name below. Then make the certificates as
 # docs/guide/running.md says, with `shop` in place of `orders`, and run this in a namespace that is there:
 #   kubectl create secret generic shop-tls -n NAMESPACE --from-file=tls
 #   kubectl create secret generic shop-database -n NAMESPACE --from-file=url=FILE_WITH_THE_POSTGRES_ADDRESS
@@ -17,6 +17,8 @@ spec:
   template:
     metadata:
       labels: { app: shop }
+      # The usual scrape configuration for pods reads these. With the Prometheus Operator, make a PodMonitor for the port `metrics`.
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9464" }
     spec:
       automountServiceAccountToken: false
       # More than the `preStop` below, LEASEHOLD_STOP_WITHIN, and 2 s for telemetry.
@@ -30,6 +32,10 @@ spec:
         # Yours.
         image: shop
         args: ["0.0.0.0:8080"]
+        # A starting point. The memory must also hold the cache of the entities.
+        # The processor has no limit, because a throttled process renews its leases late.
+        resources:
+          requests: { cpu: 500m, memory: 512Mi }
         securityContext:
           allowPrivilegeEscalation: false
           capabilities: { drop: [ALL] }

@@ -73,6 +73,18 @@ fn the_deployment_belongs_to_the_rights_and_names_its_pods() {
     assert_eq!(service["spec"]["selector"], pod["metadata"]["labels"]);
 }
 
+#[test]
+fn each_pod_requests_resources_and_is_scraped_at_its_port_of_metrics() {
+    for manifest in [SCHEDULER, SERVICE] {
+        let pod = &of_kind(manifest, "Deployment")["spec"]["template"];
+        let (container, annotations) = (&pod["spec"]["containers"][0], &pod["metadata"]["annotations"]);
+        let port = container["ports"].as_array().unwrap().iter().find(|port| port["name"] == "metrics");
+        assert_eq!(annotations["prometheus.io/scrape"], "true");
+        assert_eq!(annotations["prometheus.io/port"], port.unwrap()["containerPort"].to_string());
+        assert!(["cpu", "memory"].iter().all(|name| container["resources"]["requests"][name].is_string()));
+    }
+}
+
 pub(crate) async fn the_manifests_pass_strict_validation(server: &KubeApiServer) {
     let all = [RIGHTS, SCHEDULER, SERVICE].join("\n---\n");
     std::fs::write(server.dir().join("all.yaml"), &all).unwrap();
