@@ -172,7 +172,6 @@ impl Target {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rustix::fs::{CWD, FileType};
     use std::io::Read;
 
     const SOON: Duration = Duration::from_secs(10);
@@ -197,7 +196,7 @@ mod tests {
     fn a_fifo_without_a_reader_delays_nobody_and_a_later_reader_gets_the_later_lines() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fifo");
-        rustix::fs::mknodat(CWD, &path, FileType::Fifo, Mode::from_raw_mode(0o600), 0).unwrap();
+        leasehold_testkit::process::make_fifo(&path);
         let writer = BackgroundWriter::append(&path).unwrap();
         writer.put(b"nobody\n".to_vec());
         assert!(writer.flush(SOON));

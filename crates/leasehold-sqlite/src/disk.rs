@@ -15,6 +15,10 @@ pub(crate) struct Disk {
 
 /// The kinds of filesystems that matter to leases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(
+    not(any(target_os = "linux", target_os = "android")),
+    expect(dead_code, reason = "only Linux is asked for the kind")
+)]
 pub(crate) enum DiskKind {
     /// No known problems.
     Ordinary,

@@ -63,6 +63,15 @@ pub fn root() {
     );
 }
 
+/// For a test that reads `/proc`, or uses anything else that only Linux has.
+///
+/// # Panics
+/// On any other system.
+#[track_caller]
+pub fn linux() {
+    require(cfg!(target_os = "linux"), "Linux; run these tests there, for example in a container");
+}
+
 /// For a test that creates Linux namespaces by `unshare` with these options, such as `--mount`. Users other than root
 /// create them within a user namespace.
 ///
@@ -70,6 +79,7 @@ pub fn root() {
 /// If this machine does not allow it.
 #[track_caller]
 pub fn namespaces(options: &[&str]) {
+    linux();
     let mut unshare = Command::new("unshare");
     if !rustix::process::geteuid().is_root() {
         unshare.args(["--user", "--map-root-user"]);

@@ -273,6 +273,16 @@ impl Drop for Process {
     }
 }
 
+/// Creates a named pipe, by the program `mkfifo`, because rustix has no call for that on macOS.
+///
+/// # Panics
+/// If it cannot be created.
+#[doc(hidden)]
+pub fn make_fifo(path: &std::path::Path) {
+    let made = Command::new("mkfifo").args(["-m", "600"]).arg(path).status();
+    assert!(made.is_ok_and(|status| status.success()), "cannot create the pipe {}", path.display());
+}
+
 const ROLE: &str = "LEASEHOLD_ROLE";
 
 /// Whether [`Process::role`] started this process to run that test.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use super::report::{Case, Report};
+use super::report::{Case, Report, is_linux};
 use crate::features::UNIFY;
 use crate::gate::words;
 use crate::servers;
@@ -132,8 +132,13 @@ fn run_all(tests: Vec<Test<'_>>, at_once: usize, report: &mut Report) -> Result<
         }
         for (number, case) in (1..).zip(cases) {
             let case = case?;
-            if case.unmet_need().is_some() {
-                report.leave_to_other_tiers();
+            if let Some(need) = case.unmet_need() {
+                // No other tier would run it on this system, so it is listed by name.
+                if is_linux(need) {
+                    report.add(case);
+                } else {
+                    report.leave_to_other_tiers();
+                }
                 continue;
             }
             eprintln!(

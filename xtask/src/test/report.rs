@@ -153,7 +153,7 @@ impl Report {
     }
 
     pub(super) fn lacks_a_program(&self) -> bool {
-        self.skipped.keys().any(|need| !is_a_right(need))
+        self.skipped.keys().any(|need| !is_a_right(need) && !is_linux(need))
     }
 
     pub(super) fn lacks_a_right(&self) -> bool {
@@ -226,6 +226,11 @@ fn package_of(need: &str) -> &str {
     need.split(';').next().unwrap_or_default()
 }
 
+/// Whether only another operating system would meet this need.
+pub(super) fn is_linux(need: &str) -> bool {
+    need.starts_with("Linux;")
+}
+
 /// Whether root would meet this need.
 fn is_a_right(need: &str) -> bool {
     need.starts_with("root;") || need.starts_with("namespaces;")
@@ -268,6 +273,7 @@ mod tests {
         let without = |need| of(&format!("<failure/><system-err>unmet need: {need}; get it</system-err>"));
         assert!(without("consul").passes(false, false) && !without("consul").passes(true, false));
         assert!(without("root").passes(true, false) && !without("root").passes(true, true));
+        assert!(without("Linux").passes(true, true) && without("Linux").details().contains("suite test"));
         assert!(!of("<failure/>").passes(false, false));
     }
 

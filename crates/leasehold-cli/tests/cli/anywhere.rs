@@ -126,6 +126,7 @@ fn run_status_release_and_fence_check_work_as_on_any_store(url: &str) {
 
 /// The secret in `url` contains `canary`.
 fn a_secret_is_in_no_argument_and_in_no_output(url: &str) {
+    leasehold_testkit::needs::linux();
     let run = |url: &str| {
         let mut command = leasehold();
         command.args(["run", "secret", "--ttl=60s", "--store", url, "--"]).env("RUST_LOG", "trace");

@@ -3,7 +3,7 @@
 use crate::launch::{RENEWALS, Running, Store, eventually, with_env_of};
 use leasehold_testkit::{needs, steps::blocking_poll_within};
 use rustix::{
-    fs::{CWD, FileType, Mode, OFlags, mknodat},
+    fs::{Mode, OFlags},
     process::Signal,
 };
 use std::{fs, process::Command, time::Duration};
@@ -71,7 +71,7 @@ fn a_reload_that_blocks_holds_up_neither_renewals_nor_the_end() {
     let mut host = host(&store, "");
     let path = store.path("crontab");
     fs::remove_file(&path).unwrap();
-    mknodat(CWD, &path, FileType::Fifo, Mode::from_raw_mode(0o600), 0).unwrap();
+    leasehold_testkit::process::make_fifo(&path);
     host.signal(Signal::HUP);
     // This succeeds once the host has opened the FIFO. The host then waits for text that never comes.
     let open =
@@ -85,6 +85,7 @@ fn a_reload_that_blocks_holds_up_neither_renewals_nor_the_end() {
 #[test]
 #[ignore = "extended"]
 fn extended_forty_busy_jobs_that_start_together_on_one_core_lose_no_lease() {
+    needs::linux();
     let store = Store::new();
     let at = (jiff::Timestamp::now() + Duration::from_secs(8)).strftime("%S %M %H * * * *");
     let busy = "timeout --foreground 10 sh -c 'while :; do :; done'; echo >> ended";

@@ -49,6 +49,7 @@ fn each_term_has_a_higher_fence_and_knows_how_the_one_before_ended() {
 
 #[test]
 fn the_command_starts_with_ordinary_signals() {
+    leasehold_testkit::needs::linux();
     let store = Store::new();
     // Every Rust program ignores SIGPIPE (13), and the wrapper blocks SIGTTOU (22). The command must inherit neither. 32
     // and 33 belong to the C library.

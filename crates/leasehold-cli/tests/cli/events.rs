@@ -56,8 +56,8 @@ fn an_election_that_ends_tells_why_its_command_was_asked_to() {
 
 /// The disk of the events is not the store's: it may be full without costing a lease.
 #[test]
-#[cfg(target_os = "linux")]
 fn events_that_cannot_be_written_cost_nothing_but_a_word_at_the_end() {
+    leasehold_testkit::needs::linux();
     let store = Store::new();
     let (code, stdout, stderr) = output(&mut store.run(&["--events=/dev/full"], "echo ran; exit 4"));
     assert_eq!((code, &*stdout), (4, "ran\n"));

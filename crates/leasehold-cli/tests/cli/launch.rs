@@ -298,6 +298,7 @@ impl Running {
 
     /// Waits until it has a handler for TERM. Before that, the signal would kill it.
     pub fn wait_until_it_handles_signals(&self) {
+        leasehold_testkit::needs::linux();
         eventually("it handles signals", || {
             let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
             let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap();
@@ -312,6 +313,7 @@ impl Running {
 
     /// Waits for the wrapper's guard.
     pub fn guard(&self) -> Pid {
+        leasehold_testkit::needs::linux();
         let parent = format!("PPid:\t{}\n", self.process.id());
         blocking_poll("there is a guard", || {
             fs::read_dir("/proc").unwrap().flatten().find_map(|entry| {
@@ -355,6 +357,7 @@ pub const RENEWALS: [&str; 2] = ["--events=-", "--log=debug"];
 
 /// The state letter of a process; `None` if there is none. A zombie (`Z`) does nothing any more.
 pub fn state(pid: Pid) -> Option<char> {
+    leasehold_testkit::needs::linux();
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?;
     stat[stat.rfind(')')? + 1..].trim_start().chars().next()
 }

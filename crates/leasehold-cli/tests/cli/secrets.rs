@@ -5,6 +5,7 @@ use crate::launch::{JOB, Running, Store, closed_port, in_shell, on, output};
 /// The arguments of a process can be read by every user of the host.
 #[test]
 fn a_password_leaves_the_process_title_and_reaches_the_command() {
+    leasehold_testkit::needs::linux();
     let store = Store::new();
     let dir = store.path("a:hunter2@b");
     std::fs::create_dir(&dir).unwrap();

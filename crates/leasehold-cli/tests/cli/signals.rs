@@ -33,6 +33,7 @@ fn every_handled_signal_reaches_the_whole_group() {
 /// What `nohup` ignores must stay ignored, by the wrapper and by the command.
 #[test]
 fn a_signal_that_was_ignored_at_the_start_stays_ignored() {
+    leasehold_testkit::needs::linux();
     let store = Store::new();
     let inner = "grep SigIgn /proc/self/status; echo $$; exec sleep 100";
     let mut running = Running::start(in_shell("trap '' HUP; exec \"$0\" \"$@\"", &store.run(&[], inner)));

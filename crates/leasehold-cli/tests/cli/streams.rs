@@ -38,6 +38,7 @@ fn a_log_of_json_is_json_to_its_last_line() {
 
 #[test]
 fn closed_streams_are_replaced_by_the_null_device() {
+    leasehold_testkit::needs::linux();
     let store = Store::new();
     let inner = "for fd in 0 1 2; do readlink /proc/$$/fd/$fd; done > seen; echo lost; exit 4";
     // The redirection replaces fd 1 only for the loop, so the test looks at another descriptor.
@@ -62,8 +63,8 @@ fn a_stderr_that_nobody_reads_harms_nobody() {
 
 /// A script that saves the output must not take a part of it for the whole.
 #[test]
-#[cfg(target_os = "linux")]
 fn an_unwritable_stdout_is_status_70_and_one_that_nobody_reads_ends_a_text_quietly() {
+    leasehold_testkit::needs::linux();
     let store = Store::new();
     store.ok("run job -- true");
     for line in ["status", "status --json", "watch", "man", "completions bash", "--help", "run --help"] {
@@ -88,8 +89,8 @@ pub fn full_pipe() -> (PipeReader, PipeWriter) {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn a_watch_whose_reader_has_stopped_can_be_ended() {
+    leasehold_testkit::needs::linux();
     let store = Store::new();
     assert_eq!(output(&mut store.run(&[], "true")).0, 0);
     let (_reader, writer) = full_pipe();

@@ -242,6 +242,7 @@ fn a_pager_at_the_other_end_of_a_pipe_keeps_the_terminal() {
 }
 
 fn parent(of: Pid) -> Pid {
+    leasehold_testkit::needs::linux();
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", of.as_raw_pid())).unwrap();
     pid(stat[stat.rfind(')').unwrap() + 1..].split_ascii_whitespace().nth(1).unwrap())
 }

@@ -236,6 +236,7 @@ fn a_refusal_is_never_counted_twice() {
 
 #[test]
 fn nothing_is_started_that_nobody_asked_for() {
+    leasehold_testkit::needs::linux();
     let store = Store::new();
     let threads = "cat /proc/$PPID/task/*/comm";
     let (_, all, _) = output(store.run(&[], threads).env_remove("OTEL_EXPORTER_OTLP_ENDPOINT"));

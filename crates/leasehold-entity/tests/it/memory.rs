@@ -91,20 +91,19 @@ async fn serve(cluster: &Cluster, node: &Node, network: &Network) -> (Shards, Ar
 }
 
 async fn in_own_process(case: &str) {
+    leasehold_testkit::needs::linux();
     let mut loaded = Process::spawn(Process::role(ROLE).env(CASE, case)).unwrap();
     assert!(loaded.exit(8 * MINUTE).await.success(), "{}", loaded.report());
 }
 
 #[tokio::test]
 #[ignore = "takes long"]
-#[cfg(target_os = "linux")]
 async fn cold_states_and_pages_stay_within_the_limits_on_sqlite() {
     in_own_process("sqlite").await;
 }
 
 #[tokio::test]
 #[ignore = "takes long"]
-#[cfg(target_os = "linux")]
 async fn cold_states_and_pages_stay_within_the_limits_on_postgres() {
     in_own_process("postgres").await;
 }

@@ -262,6 +262,7 @@ async fn kills_pauses_and_cuts(url: &str, rounds: usize) {
             fleet.process(&id).kill();
             fleet.process(&id).exit(PATIENCE).await;
         } else {
+            leasehold_testkit::needs::linux();
             fleet.process(&id).pause();
         }
         // In place of the expiry. The paused leader still trusts its lease when it wakes, which is the harder case.

@@ -1,16 +1,10 @@
 //! The contract of a store, over a SQLite file that is seen through two connections.
-// The processes of these tests are watched through /proc, namespaces and pidfds.
 
 use crate::support::config;
 use leasehold_core::{BoxFuture, LeaseName, ManualClock, ReplicaId};
 use leasehold_sqlite::SqliteStore;
 use leasehold_testkit::conformance::{Subject, real_expiry};
-use rustix::{
-    fs::FlockOperation,
-    process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open},
-};
 use std::{
-    os::fd::RawFd,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -49,7 +43,14 @@ fn damage(path: PathBuf, name: LeaseName) -> BoxFuture<'static, ()> {
 
 /// What the kernel does when it ends a process: it lets the locks of its files go, and leaves the files. All locks of sessions in
 /// this process, that is of its one store that has any. (Real processes are killed in `tests/store`.)
+#[cfg(target_os = "linux")]
 fn crash(path: &Path) -> BoxFuture<'static, ()> {
+    use rustix::{
+        fs::FlockOperation,
+        process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open},
+    };
+    use std::os::fd::RawFd;
+
     let mut sessions = path.as_os_str().to_owned();
     sessions.push("-sessions/");
     let sessions = PathBuf::from(sessions).canonicalize().unwrap();
@@ -66,4 +67,9 @@ fn crash(path: &Path) -> BoxFuture<'static, ()> {
         }
         assert_eq!(unlocked, 1, "one store has a session");
     })
+}
+
+#[cfg(not(target_os = "linux"))]
+fn crash(_: &Path) -> BoxFuture<'static, ()> {
+    Box::pin(async { leasehold_testkit::needs::linux() })
 }

@@ -70,8 +70,7 @@ async fn what_is_no_regular_file_is_refused_without_waiting_for_it() {
     std::fs::create_dir(&path).unwrap();
     assert_foreign(&refused(&path).await, "a directory");
     let pipe = dir.path().join("pipe");
-    let (fifo, mode) = (rustix::fs::FileType::Fifo, rustix::fs::Mode::from_raw_mode(0o600));
-    rustix::fs::mknodat(rustix::fs::CWD, &pipe, fifo, mode, 0).unwrap();
+    leasehold_testkit::process::make_fifo(&pipe);
     assert_foreign(&refused(&pipe).await, "not a regular file");
     std::fs::write(dir.path().join("file"), "").unwrap();
     let error = refused(&dir.path().join("file/leases.db")).await;

@@ -16,6 +16,7 @@ fn threads_of_stores() -> usize {
 }
 
 fn files_open(under: &Path) -> Vec<PathBuf> {
+    leasehold_testkit::needs::linux();
     let fds = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
     fds.filter_map(|fd| std::fs::read_link(fd.path()).ok()).filter(|file| file.starts_with(under)).collect()
 }
@@ -42,6 +43,7 @@ async fn watches_inboxes_files_and_locks_end_with_their_store() {
 /// In a process of its own, whose threads can be counted.
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_that_come_and_go_leave_no_thread_and_no_listener() {
+    leasehold_testkit::needs::linux();
     let (_dir, path) = home();
     let mut part = Part::start("come and go", &path, "");
     assert_eq!(part.says().await, "nothing is left");

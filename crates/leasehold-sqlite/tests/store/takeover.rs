@@ -2,7 +2,6 @@
 
 use crate::support::{Part, beside, eventually, home, lease, open, request, until, with_session, won};
 use leasehold_core::{Acquire, EndReason, LeaseState, LeaseStore, Scope};
-use rustix::fs::{CWD, FileType, Mode, mknodat};
 use std::path::Path;
 
 fn sessions(path: &Path) -> Vec<std::path::PathBuf> {
@@ -76,7 +75,7 @@ async fn a_copied_missing_or_foreign_session_file_proves_nothing() {
     holder.kill();
     holder.end_killed().await;
     assert!(is_held().await, "missing, and its holder has ended");
-    mknodat(CWD, &file, FileType::Fifo, Mode::from_raw_mode(0o600), 0).unwrap();
+    leasehold_testkit::process::make_fifo(&file);
     // Opening a pipe would wait for its other end.
     assert!(is_held().await, "a pipe");
 }

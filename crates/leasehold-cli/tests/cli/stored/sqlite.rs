@@ -19,8 +19,8 @@ fn stored(release: &str) -> (TempDir, Connection, String) {
 }
 
 /// As the columns `boot` and `until` have it.
-#[cfg(target_os = "linux")]
 fn an_hour_from_now() -> (String, i64) {
+    leasehold_testkit::needs::linux();
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
     (boot.trim().to_owned(), BootClock.now().as_nanos().cast_signed() + 3_600_000_000_000)
 }
@@ -33,7 +33,6 @@ fn layout_2_opens_whole() {
     }
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn members_holders_and_waiters_of_a_release_are_respected() {
     let (_dir, db, url) = stored(WITH_GROUPS);
@@ -147,9 +146,9 @@ fn a_migration_that_fails_at_its_last_step_changes_nothing() {
     assert_whole(&url, LAYOUT_1, "sqlite");
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn a_living_holder_or_a_closed_gate_stops_the_migration() {
+    leasehold_testkit::needs::linux();
     let (dir, db, url) = stored(LAYOUT_1);
     let [witness, gate] = ["l.db-witness", "l.db-gates"].map(|folder| {
         std::fs::create_dir(dir.path().join(folder)).unwrap();

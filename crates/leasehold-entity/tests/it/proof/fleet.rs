@@ -70,6 +70,7 @@ impl Fleet {
         replica.says("trapped").await;
         // Another thread may be deleting receipts. Paused with the lock of the file, it would hold up all replicas.
         let _lock = self.database.exclude_writers();
+        leasehold_testkit::needs::linux();
         replica.process.pause();
     }
 

@@ -25,6 +25,7 @@ fn inode(dir: &TempDir) -> u64 {
 pub(super) fn pass_for_the_original(cluster: &Cluster) {
     let (instance, unexpired) = match &cluster.database {
         Database::Sqlite(dir) => {
+            leasehold_testkit::needs::linux();
             let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
             let until = BootClock.now().after(60 * MINUTE).as_nanos();
             (format!("'{}'", inode(dir)), format!("entry SET boot = '{}', until = {until}", boot.trim()))
