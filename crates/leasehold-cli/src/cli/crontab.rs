@@ -66,7 +66,7 @@ pub(super) const FILE_FORMAT: &str = r"Lines of a file (at most 64 KiB each, and
                            further %. \% is a plain %
   NAME=VALUE               a variable for the jobs below. Quotes around the value are removed,
                            and nothing is expanded. SHELL runs the commands, with -c [default:
-                           /bin/sh]. CRON_TZ is the zone of the times
+                           /bin/sh], and is set for them. CRON_TZ is the zone of the times
   # leasehold: NAME OPTIONS
                            the name of the job directly below, its options of `cron`, or both
   # leasehold: --defaults OPTIONS

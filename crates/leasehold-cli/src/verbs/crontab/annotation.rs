@@ -156,7 +156,7 @@ pub(super) fn is_annotation(text: &str) -> bool {
 }
 
 fn near_miss(line: usize, comment: &str, parser: &mut JobParser) -> Option<NearMiss> {
-    let text = comment.replace(char::is_whitespace, " ");
+    let text = comment.replace(char::is_whitespace, " ").replace(line::is_invisible, "");
     let text = text.trim_start_matches(['#', ' ']);
     let (keyword, rest) = text.split_at(text.find([':', ';', '=', ' '])?);
     let keyword = keyword.to_ascii_lowercase();

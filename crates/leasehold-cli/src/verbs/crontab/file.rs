@@ -56,6 +56,8 @@ impl Job {
         let Definition { variables, input, user, .. } = &self.definition;
         Order::new(self.cron.command[0].clone(), self.cron.command[1..].to_vec())
             .with_variables(variables.clone())
+            // As in cron. `flock -c` and others start `SHELL`, which is `nologin` under a service account.
+            .with("SHELL", &self.cron.command[0])
             .with_input(input)
             .with_user(user.clone())
     }
@@ -113,7 +115,7 @@ impl<'a> Reader<'a> {
     pub(super) fn read(&mut self, source: &Source) {
         self.file = FileState { path: source.path.as_str().into(), ..FileState::default() };
         let earlier = self.problems.len();
-        let bytes = source.bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&source.bytes);
+        let bytes = &source.bytes;
         let end_of_line = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
         for text in bytes.split(|byte| *byte == end_of_line) {
             self.file.line += 1;

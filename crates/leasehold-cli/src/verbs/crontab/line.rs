@@ -31,7 +31,8 @@ const MAX_LINE: usize = 64 * 1024;
 
 /// `has_user`: whether jobs have a column of users.
 pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<Line<'_>, &'static str> {
-    let bytes = bytes.trim_ascii();
+    // Any line may begin with a byte order mark, because files can be joined.
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii();
     let comment = bytes.strip_prefix(b"#");
     let annotation = comment.and_then(|comment| comment.trim_ascii().strip_prefix(b"leasehold:"));
     match comment {
@@ -55,7 +56,18 @@ pub(super) fn parse(bytes: &[u8], has_user: bool) -> Result<Line<'_>, &'static s
     if text.strip_prefix("export ").is_some_and(|rest| rest.contains('=')) {
         return Err("a crontab is no shell script: write NAME=value without `export`");
     }
-    variable(text).map_or_else(|| job(text, has_user).map(Line::Job), Ok)
+    match variable(text) {
+        Some(Line::Variable(name, _)) if name.contains(is_invisible) => Err(INVISIBLE),
+        Some(variable) => Ok(variable),
+        None => job(text, has_user).map(Line::Job),
+    }
+}
+
+const INVISIBLE: &str = "the line has an invisible character, such as a zero-width space: type it again";
+
+/// The soft hyphen, and marks of width, direction and byte order. A word that has one looks like another word.
+pub(super) const fn is_invisible(c: char) -> bool {
+    matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 /// If the text of a comment is a job, all that follows its time. It may have been commented out because its time is wrong.
@@ -96,7 +108,12 @@ fn job(text: &str, has_user: bool) -> Result<JobLine, &'static str> {
     // In cronie, a `-` keeps the job out of the system log.
     let text = text.strip_prefix('-').filter(|rest| !rest.starts_with(char::is_whitespace)).unwrap_or(text);
     let words: Vec<_> = text.split_ascii_whitespace().take(9).collect();
-    refuse_no_break_spaces(words.iter().take(if text.starts_with('@') { 1 } else { 5 }))?;
+    let time =
+        || words.iter().take(if text.trim_start_matches(is_invisible).starts_with('@') { 1 } else { 5 });
+    refuse_no_break_spaces(time())?;
+    if time().any(|word| word.contains(is_invisible)) {
+        return Err(INVISIBLE);
+    }
     let fields = match words[..] {
         [first, _, ref more @ ..] if first.eq_ignore_ascii_case("@every") => {
             2 + more.iter().take(6).take_while(|word| is_duration(word)).count()

@@ -34,6 +34,7 @@ fn neither_the_way_a_file_was_saved_nor_the_place_of_a_line_changes_its_job() {
     for text in [
         &b"CRON_TZ=Europe/Berlin\n0 2 * * * /usr/bin/backup --all\n"[..],
         b"\xef\xbb\xbfCRON_TZ = \"Europe/Berlin\"\r\n\r\n\t0\t2  * * *\t/usr/bin/backup --all ",
+        b"\xef\xbb\xbf@daily other\n\xef\xbb\xbfCRON_TZ=Europe/Berlin\n\xef\xbb\xbf0 2 * * * /usr/bin/backup --all",
         b"# caf\xe9\n@daily other\nCRON_TZ=Europe/Berlin\n#leasehold: --ttl 1m\n0 2 * * * /usr/bin/backup --all",
     ] {
         let (code, stdout, stderr) = store.check(text);

@@ -52,6 +52,18 @@ fn a_job_with_input_needs_no_temporary_directory() {
 }
 
 #[test]
+fn a_job_is_told_its_own_shell_and_not_that_of_a_service_account() {
+    for (setting, shell) in [("", "/bin/sh"), ("SHELL=", "/bin/sh"), ("SHELL=sh", "sh")] {
+        let store = Store::new();
+        fs::write(store.path("crontab"), format!("{setting}\n{NAMED}\n@every 1s $SHELL -c 'echo in $SHELL'"))
+            .unwrap();
+        let mut command = store.command("crontab crontab");
+        command.env("SHELL", "/usr/sbin/nologin");
+        Running::start(command).expect_line(&format!("in {shell}"));
+    }
+}
+
+#[test]
 fn a_job_is_run_by_hand_with_its_variables_and_input() {
     let store = Store::new();
     let text = format!("WORD=one\n{NAMED}\n0 2 1 3 * echo $WORD $LEASEHOLD_SLOT $(cat); exit 7%two\n");

@@ -38,6 +38,7 @@ fn a_comment_never_goes_to_the_wrong_job_or_vanishes_in_silence() {
         ("# leashold: --promise at-most-once", 64),
         ("# leasehold-defaults: --promise at-most-once", 64),
         ("#\u{a0}leasehold:\u{a0}invoices", 64),
+        ("#\u{200b} leasehold: invoices", 64),
         ("# leasehold invoices", 0),
         ("## leasehold: invoices", 0),
     ] {
@@ -160,6 +161,10 @@ fn a_column_of_users_and_a_no_break_space_from_a_web_page_are_named() {
         ("@daily nobody $HOME/report", "add --system"),
         ("0\u{a0}2 * * * true", "no-break space"),
         ("@daily\u{a0}true", "no-break space"),
+        ("\u{200b}CRON_TZ=Europe/Berlin", "invisible character"),
+        ("CRON_TZ\u{feff} = Europe/Berlin", "invisible character"),
+        ("\u{200e}@daily true", "invisible character"),
+        ("0 2\u{2060} * * * true", "invisible character"),
         ("# leasehold: a\u{a0}--label-output\n@daily true", "no-break space"),
     ] {
         assert_problem(&store, line, 64, 1, text);
