@@ -1,7 +1,9 @@
 //! An HTTP service whose replicas all forward to one elected counter. Start two, post to both, and stop the leader with
 //! Ctrl-C: the count goes on. It is passed on in the note, so it starts again after a crash.
 //!
-//! `cargo run -p services --bin counter`
+//! `cargo run -p services --bin counter [STORE]`
+//!
+//! Without the argument, it starts from the variables in `docs/guide/running.md`.
 //!
 //! Needs `leasehold-service` with its feature `sqlite`, `axum` and `serde`.
 
@@ -11,7 +13,15 @@ use serde::{Deserialize, Serialize};
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
-    let replica = Replica::from_env("counter").await?;
+    let replica = match std::env::args().nth(1) {
+        Some(store) => {
+            let node = Node::connect(&store).await?;
+            let network =
+                Network::builder(&node, Transport::loopback()).listen("127.0.0.1:0").start().await?;
+            Replica::new(node, network)
+        }
+        None => Replica::from_env("counter").await?,
+    };
     let counter =
         replica.serve_actor(replica.node.election("counter"), |term, _| (Counter { term }, ())).await?;
 

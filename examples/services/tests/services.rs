@@ -39,7 +39,7 @@ async fn share_a_counter(first: &Path, second: &Path) {
     let dir = tempfile::tempdir().unwrap();
     let start = async |program| {
         let mut command = Command::new(program);
-        // Earlier programs take the store as an argument.
+        // The program of release 0.1.5 ignores its argument.
         command.arg(STORE).env("LEASEHOLD_STORE", STORE);
         let mut replica = Process::spawn(command.current_dir(&dir)).unwrap();
         let address = replica.line("curl", PATIENCE).await.split_whitespace().last().unwrap().to_owned();
@@ -60,6 +60,16 @@ async fn share_a_counter(first: &Path, second: &Path) {
 async fn both_replicas_reach_one_counter_which_outlives_its_leader() {
     share_a_counter(COUNTER.as_ref(), COUNTER.as_ref()).await;
     share_a_counter(OLD_FORM.as_ref(), OLD_FORM.as_ref()).await;
+}
+
+#[tokio::test]
+async fn the_counter_keeps_its_leases_where_its_argument_or_else_its_variable_says() {
+    for (argument, file) in [(Some("sqlite:argument.db"), "argument.db"), (None, "variable.db")] {
+        let (dir, mut counter) = (tempfile::tempdir().unwrap(), Command::new(COUNTER));
+        counter.args(argument).env("LEASEHOLD_STORE", "sqlite:variable.db").current_dir(&dir);
+        Process::spawn(&mut counter).unwrap().line("curl", PATIENCE).await;
+        assert!(dir.path().join(file).exists(), "{file}");
+    }
 }
 
 /// `cargo xtask release` builds the programs of a release, and names one of them in `variable`.
