@@ -17,6 +17,8 @@ const SERVERS: &[Package] = &[
     Package::conda("redis-8", &["redis-server=8.8.0"], REDIS),
     Package::conda("valkey", &["valkey-server=9.1.0"], &["valkey-server"]),
     Package::conda("postgres", &["postgresql=15.18"], POSTGRES),
+    // The newest version that is too old.
+    Package::conda("postgres-13", &["postgresql=13"], POSTGRES),
     Package::conda("postgres-18", &["postgresql=18.6"], POSTGRES),
     // It is linked with the system's libraries, so it is that of the system's own release.
     Package::debian("pgbouncer", None, &["pgbouncer"], "usr/sbin", &["pgbouncer"]),
@@ -38,6 +40,7 @@ const SERVERS: &[Package] = &[
         "usr/share/java",
         &["zookeeper.jar"],
     ),
+    Package::debian("lsof", None, &["lsof"], "usr/bin", &["lsof"]).version_flag("-v"),
     Package::conda("java", &["openjdk=17.0.18"], &["java"]).path_first(),
     Package::conda(
         "kubernetes",

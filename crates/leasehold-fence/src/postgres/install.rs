@@ -50,6 +50,7 @@ const COMPAT: &str = include_str!("compat.sql");
 
 pub(crate) fn objects(quoted_schema: &str) -> String {
     [
+        include_str!("version.sql"),
         include_str!("marks.sql"),
         include_str!("queue.sql"),
         include_str!("retire.sql"),

@@ -7,7 +7,9 @@ use leasehold_core::{
 };
 use leasehold_postgres::{PostgresStore, Schema, grants_sql, layout_sql, migrate};
 use leasehold_testkit::{
+    needs,
     postgres::{PgBouncer, PoolMode, Postgres, PostgresServer},
+    process::{Process, is_role},
     steps::candidacy,
 };
 
@@ -27,6 +29,31 @@ async fn every_case_holds() {
         a_lease_that_row_security_hides_is_an_error(server.reset()),
         a_sequence_that_a_copy_lacks_is_reported_and_a_migration_repairs_it(server.reset()),
     );
+}
+
+const ROLE: &str = "layout::role_of_an_old_server";
+
+/// In a process of its own, whose variable chooses the server.
+#[tokio::test]
+async fn extended_a_server_that_is_too_old_is_named_and_left_alone() {
+    let server = needs::program("postgres-13", "postgres");
+    let mut old = Process::spawn(Process::role(ROLE).env("LEASEHOLD_POSTGRES", server)).unwrap();
+    assert!(old.exit(4 * TTL).await.success(), "{}", old.report());
+}
+
+#[tokio::test]
+#[ignore = "a process that another test starts"]
+async fn role_of_an_old_server() {
+    if !is_role(ROLE) {
+        return;
+    }
+    let server = Postgres::new().start().await.unwrap();
+    let error = migrate(&config(&server.url())).await.unwrap_err();
+    assert!(
+        format!("{error:#}").contains("needs PostgreSQL 14 or later, but this server has version 13."),
+        "{error:#}"
+    );
+    assert_eq!(server.sql("SELECT to_regnamespace('leasehold') IS NULL"), "t");
 }
 
 async fn many_replicas_that_start_at_once_lay_it_out_once(server: &PostgresServer) {
