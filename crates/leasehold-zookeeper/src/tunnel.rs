@@ -8,6 +8,8 @@ use leasehold_net::TlsClient;
 use std::{
     fs, io,
     net::{Ipv4Addr, SocketAddr},
+    path::Path,
+    process::{self, Command, Stdio},
     sync::Arc,
     time::Duration,
 };
@@ -32,8 +34,10 @@ pub(crate) struct Tunnels {
 
 impl Tunnels {
     pub(crate) async fn open(members: &[Host], tls: Option<&TlsClient>) -> io::Result<Self> {
-        if has_certificate(tls) && fs::metadata(SOCKETS).is_err() {
-            return Err(io::Error::other(format!("a client certificate for ZooKeeper needs {SOCKETS}")));
+        if has_certificate(tls) && !Path::new(SOCKETS).exists() && !Path::new(LSOF).exists() {
+            return Err(io::Error::other(format!(
+                "a client certificate for ZooKeeper needs {SOCKETS} or {LSOF}"
+            )));
         }
         let (mut entrances, mut listeners) = (Vec::new(), JoinSet::new());
         for member in members {
@@ -122,9 +126,27 @@ async fn forward_requests(
 }
 
 const SOCKETS: &str = "/proc/self/net/tcp";
+/// Part of macOS, which has no `/proc`. It is not looked up in `PATH`, because its answer guards the certificate.
+const LSOF: &str = "/usr/sbin/lsof";
 
 /// Whether this process has the socket with these ends, its own one first.
 fn is_ours(ends: [SocketAddr; 2]) -> io::Result<bool> {
+    if Path::new(SOCKETS).exists() { is_ours_by_proc(ends) } else { is_ours_by_lsof(LSOF.as_ref(), ends) }
+}
+
+fn is_ours_by_lsof(lsof: &Path, [own, peer]: [SocketAddr; 2]) -> io::Result<bool> {
+    // Each TCP socket of this process, with numbers in place of names.
+    let mut list = Command::new(lsof);
+    list.args(["-nP", "-Fn", "-a", "-iTCP", "-p", &process::id().to_string()]);
+    let mut list = list.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let sockets = list.stdout.take().map(io::read_to_string);
+    // The program `leasehold` reaps all of its children, and may have been faster.
+    let _ = list.wait();
+    let socket = format!("n{own}->{peer}");
+    Ok(sockets.transpose()?.is_some_and(|sockets| sockets.lines().any(|line| line == socket)))
+}
+
+fn is_ours_by_proc(ends: [SocketAddr; 2]) -> io::Result<bool> {
     let ends = ends.map(|end| match end {
         SocketAddr::V4(end) => format!("{:08X}:{:04X}", u32::from_ne_bytes(end.ip().octets()), end.port()),
         SocketAddr::V6(_) => String::new(),
@@ -146,10 +168,16 @@ fn is_ours(ends: [SocketAddr; 2]) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{net, os::fd::OwnedFd, process::Command};
+    use std::{net, os::fd::OwnedFd};
 
     #[test]
     fn a_socket_of_another_process_is_not_ours() {
+        tells_sockets_apart(is_ours);
+        let lsof = leasehold_testkit::needs::program("lsof", "lsof");
+        tells_sockets_apart(|ends| is_ours_by_lsof(&lsof, ends));
+    }
+
+    fn tells_sockets_apart(is_ours: impl Fn([SocketAddr; 2]) -> io::Result<bool>) {
         let listener = net::TcpListener::bind("127.0.0.1:0").unwrap();
         let client = net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let ends = [client.local_addr().unwrap(), client.peer_addr().unwrap()];
