@@ -3,9 +3,17 @@
 use leasehold::{observe::Propagator, store::TraceContext};
 use opentelemetry::{
     Context, SpanId, TraceFlags, TraceId,
-    trace::{SpanContext, TraceContextExt, TraceState},
+    trace::{Span as _, SpanContext, TraceContextExt, TraceState},
 };
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use opentelemetry_sdk::{
+    Resource,
+    error::OTelSdkResult,
+    trace::{Span as SdkSpan, SpanData, SpanProcessor},
+};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
@@ -57,8 +65,51 @@ impl Propagator for W3c {
         run();
     }
 
+    fn linked_to(&self, other: &TraceContext, run: &mut dyn FnMut()) {
+        // Within a span, new spans have a parent.
+        let is_in_span = Context::map_current(Context::has_active_span);
+        let _attached = (!is_in_span).then(|| Context::current_with_value(LinkTo(other.clone())).attach());
+        run();
+    }
+
+    fn end(&self, span: &Span) {
+        drop(catch_unwind(AssertUnwindSafe(|| span.context().span().end())));
+    }
+
     fn link(&self, span: &Span, other: &TraceContext) {
         drop(catch_unwind(AssertUnwindSafe(|| span.add_link(context_of(other)))));
+    }
+}
+
+/// A value of a context, for [`Linking`].
+struct LinkTo(TraceContext);
+
+/// Adds the links of [`Propagator::linked_to`]. It wraps the exporting processor, because a second one would copy each span.
+#[derive(Debug)]
+pub(crate) struct Linking<P>(pub(crate) P);
+
+impl<P: SpanProcessor> SpanProcessor for Linking<P> {
+    fn on_start(&self, span: &mut SdkSpan, parent: &Context) {
+        if let Some(LinkTo(other)) = parent.get().filter(|_| !parent.has_active_span()) {
+            span.add_link(context_of(other), Vec::new());
+        }
+        self.0.on_start(span, parent);
+    }
+
+    fn on_end(&self, span: SpanData) {
+        self.0.on_end(span);
+    }
+
+    fn force_flush(&self) -> OTelSdkResult {
+        self.0.force_flush()
+    }
+
+    fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
+        self.0.shutdown_with_timeout(timeout)
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.0.set_resource(resource);
     }
 }
 

@@ -10,14 +10,14 @@ use crate::{
     layer,
     meter::Meter,
     page::{self, Page},
-    propagator::W3c,
+    propagator::{Linking, W3c},
 };
 use futures_util::FutureExt;
 use leasehold::{Node, NodeBuilder, shutdown::Signals};
 use opentelemetry::{metrics::MeterProvider, trace::TracerProvider};
 use opentelemetry_sdk::{
     metrics::{PeriodicReader, SdkMeterProvider},
-    trace::{SdkTracer, SdkTracerProvider},
+    trace::{BatchSpanProcessor, SdkTracer, SdkTracerProvider},
 };
 use std::{
     fmt, io,
@@ -101,9 +101,11 @@ impl Telemetry {
         if setup.traces {
             let exporter = exporters::spans(&self.route(&mut setup, Signal::Traces)?, on)?;
             let delivery = Delivery::new(Signal::Traces);
+            let batches =
+                BatchSpanProcessor::builder(TrackedExporter { exporter, delivery: delivery.clone() });
             let mut provider = SdkTracerProvider::builder()
                 .with_resource(resource.clone())
-                .with_batch_exporter(TrackedExporter { exporter, delivery: delivery.clone() });
+                .with_span_processor(Linking(batches.build()));
             if let Some(sampler) = setup.sampler.take() {
                 provider = provider.with_sampler(sampler);
             }

@@ -6,6 +6,7 @@ mod plain;
 
 pub use crate::{
     health::{Health, Unfit, Witnesses},
+    observe::telemetry::{OwnedSpan, local_parent},
     term::{Gate, Intercepted, panic_text},
 };
 pub use entities::{Handler, HandlerActor, Input};
@@ -132,6 +133,11 @@ impl Instruments {
 
     pub fn link(&self, span: &Span, other: &TraceContext) {
         self.traces.link(span, other);
+    }
+
+    #[must_use]
+    pub fn own(&self, span: Span) -> OwnedSpan {
+        self.traces.own(span)
     }
 
     #[must_use]

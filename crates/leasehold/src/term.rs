@@ -221,7 +221,8 @@ impl Term {
     /// without being started.
     ///
     /// If the task panics, the term ends as if the worker had panicked. With a [propagator](crate::observe::Propagator),
-    /// the task's spans are children of the current span, which is not kept open for that.
+    /// the task's spans are children of the current span, which is not kept open for that. Outside of any span, they are
+    /// linked to the start of the term.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.scope.belongings.spawn(task);
     }

@@ -8,7 +8,10 @@
 //!
 //! After a `Quiesce`, the term stays open for a limited time while it has [`Hold`](super::Hold)s.
 
-use super::{Caller, Offer, line::Line};
+use super::{
+    Caller, Offer,
+    line::{CallSpan, Line},
+};
 use crate::{
     CallError::{self, NotDelivered},
     Reason, TARGET,
@@ -142,7 +145,8 @@ impl Admission {
         request: Bytes,
         charge: Charge,
     ) -> Result<Answer, CallError> {
-        let mut handling = Handling { span: self.span(envelope, &request), has_ended: false };
+        let span = CallSpan::new(self.span(envelope, &request), &self.line.offer.instruments);
+        let mut handling = Handling { span, has_ended: false };
         let answer = self.deliver(caller, envelope, request, charge, &handling.span).await;
         handling.has_ended = true;
         answer.inspect_err(|error| crate::record_error(&handling.span, error))
@@ -152,7 +156,7 @@ impl Admission {
         let (offer, grant) = (&self.line.offer, self.grant());
         let method = || offer.protocol.method(request);
         let span = tracing::info_span!(
-            target: TARGET, "service.handle",
+            target: TARGET, parent: extension::local_parent(&envelope.trace), "service.handle",
             lease = %grant.name(), replica = %grant.replica(), fence = grant.fence().get().cast_signed(),
             otel.kind = "server", otel.name = method().span_name(), rpc.system.name = "leasehold", rpc.method = %method(),
             otel.status_code = Empty, otel.status_description = Empty, "error.type" = Empty,
@@ -166,7 +170,7 @@ impl Admission {
         envelope: &Envelope,
         request: Bytes,
         charge: Charge,
-        span: &Span,
+        span: &CallSpan,
     ) -> Result<Answer, CallError> {
         let (term, deadline) = (&self.line.term, Instant::now() + envelope.timeout());
         let call = Arc::new(Call {
@@ -198,7 +202,7 @@ impl Admission {
         (port, mut answered): (Port, oneshot::Receiver<Result<Answer, CallError>>),
         envelope: &Envelope,
         request: Bytes,
-        span: &Span,
+        span: &CallSpan,
     ) -> Result<Answer, CallError> {
         let (offer, deadline) = (&self.line.offer, call.deadline.unwrap_or_else(Instant::now));
         let message = catch_unwind(AssertUnwindSafe(|| (offer.adapter.decode)(&request, port)))
@@ -266,9 +270,9 @@ impl Drop for Waiter<'_> {
     }
 }
 
-/// The span of a call at the leader. The exporter takes the last exit from a span as its end, so this enters it once more.
+/// Without a propagator, an exporter takes the last exit from a span as its end. So this enters the span once more.
 struct Handling {
-    span: Span,
+    span: CallSpan,
     has_ended: bool,
 }
 

@@ -19,13 +19,14 @@ use crate::{
 };
 use leasehold::{
     LeaseName,
-    extension::{Gate, Instruments},
+    extension::{Gate, Instruments, OwnedSpan},
     ractor::{ActorCell, ActorStatus},
 };
 use std::{
     any::Any,
     collections::{BTreeMap, VecDeque},
     mem::take,
+    ops::Deref,
     sync::{Arc, Mutex, Once, OnceLock, Weak, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -108,6 +109,25 @@ impl State {
     }
 }
 
+/// The span of a request at the leader. It ends with the last clone of this, whatever the handler has started in it.
+#[derive(Clone)]
+pub(super) struct CallSpan(Option<Arc<OwnedSpan>>);
+
+impl CallSpan {
+    pub(super) fn new(span: Span, instruments: &Instruments) -> Self {
+        Self((!span.is_disabled()).then(|| Arc::new(instruments.own(span))))
+    }
+}
+
+impl Deref for CallSpan {
+    type Target = Span;
+
+    fn deref(&self) -> &Span {
+        static NONE: Span = Span::none();
+        self.0.as_deref().map_or(&NONE, OwnedSpan::deref)
+    }
+}
+
 /// The request that the actor handles. It must not keep the call's permits.
 struct Running {
     method: usize,
@@ -117,6 +137,7 @@ struct Running {
     waited: Duration,
     began: Instant,
     answered: Arc<OnceLock<Instant>>,
+    _cast_span: Option<CallSpan>,
 }
 
 struct Entry {
@@ -136,6 +157,8 @@ struct Entry {
     verdict: Option<oneshot::Sender<Result<Instant, Reason>>>,
     /// The parent of the handler's spans.
     span: Span,
+    /// A cast has no reply, so its span lasts until it is handled.
+    cast_span: Option<CallSpan>,
     /// Set if it could not go to the actor at once.
     wait: Option<Span>,
 }
@@ -249,7 +272,7 @@ impl Line {
         message: Message,
         envelope: &Envelope,
         method: usize,
-        span: &Span,
+        span: &CallSpan,
     ) -> Result<Ticket<'_>, Reason> {
         let (now, variant) = (Instant::now(), (self.offer.adapter.variant)(&*message));
         let state = &mut *lock(&self.state);
@@ -286,7 +309,8 @@ impl Line {
             earliest_start: now,
             latest_start,
             verdict: Some(sender),
-            span: span.clone().or_current(),
+            span: Span::clone(span).or_current(),
+            cast_span: envelope.is_cast.then(|| span.clone()),
             wait: None,
         };
         state.next_id += 1;
@@ -299,7 +323,7 @@ impl Line {
         {
             let (lease, ahead) = (self.term.grant.name(), ahead as i64);
             entry.wait =
-                Some(tracing::info_span!(target: TARGET, parent: span, "service.queue", %lease, ahead));
+                Some(tracing::info_span!(target: TARGET, parent: &**span, "service.queue", %lease, ahead));
             self.offer.instruments.calls_waiting(self.label(), 1);
         }
         Ok(Ticket {
@@ -588,6 +612,7 @@ impl Gate for Line {
                 waited: if entry.is_cast() { Duration::ZERO } else { now - entry.arrived },
                 began: now,
                 answered: entry.call.answered.clone(),
+                _cast_span: entry.cast_span.take(),
             });
             self.decide(&mut entry, Ok(()), now);
             if state.actor.is_none() && state.mailbox.is_empty() {

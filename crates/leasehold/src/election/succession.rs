@@ -231,8 +231,8 @@ impl Succession {
         self.cancel_warm_up();
         let Some(WarmUp(warm_up)) = self.warm_up.clone() else { return false };
         let me = self.me.clone();
-        let span = self.ctx.traces.warm_up(&self.name, handoff, &self.trace);
-        let outcome = span.clone();
+        let outcome = self.ctx.traces.warm_up(&self.name, handoff, &self.trace);
+        let span = outcome.clone();
         let work = async move {
             let warming = AssertUnwindSafe(async { warm_up().await }).catch_unwind();
             let warm = match timeout(within, warming).await {
@@ -242,6 +242,7 @@ impl Succession {
                 Err(_) => Err("the warm-up took too long".into()),
             };
             outcome.record("outcome", if warm.is_ok() { "warm" } else { "unfit" });
+            drop(outcome);
             let _ = me.cast(ElectionMsg::Succession(SuccessionMsg::WarmUpEnded { handoff, warm }));
         };
         let task = self.ctx.app.spawn(work.instrument(span));

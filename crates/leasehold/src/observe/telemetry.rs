@@ -11,12 +11,13 @@ use leasehold_core::{
 use std::{
     fmt,
     future::poll_fn,
+    ops::Deref,
     panic::{AssertUnwindSafe, catch_unwind},
-    pin::pin,
+    pin::Pin,
     sync::Arc,
     time::Duration,
 };
-use tracing::{Instrument, Span};
+use tracing::{Id, Instrument, Span};
 
 /// Users filter logs by it, so it does not follow the path of this module.
 const TARGET: &str = "leasehold::telemetry";
@@ -49,6 +50,84 @@ pub trait Propagator: Send + Sync + fmt::Debug + 'static {
     fn in_context(&self, parent: &TraceContext, run: &mut dyn FnMut()) {
         let _ = parent;
         run();
+    }
+    /// Calls `run` exactly once. Spans that begin in it, and have no parent, are linked to `other`. By default, they are not.
+    fn linked_to(&self, other: &TraceContext, run: &mut dyn FnMut()) {
+        let _ = other;
+        run();
+    }
+    /// Ends `span` now, although clones of it may live on: ractor puts the current span into each message. By default, it ends
+    /// with its last clone.
+    fn end(&self, span: &Span) {
+        let _ = span;
+    }
+}
+
+/// A span that ends when this is dropped. Without it, a loop of messages that began in the span would keep it open.
+#[derive(Debug)]
+pub struct OwnedSpan(Span, Traces);
+
+impl Deref for OwnedSpan {
+    type Target = Span;
+
+    fn deref(&self) -> &Span {
+        &self.0
+    }
+}
+
+impl Drop for OwnedSpan {
+    fn drop(&mut self) {
+        if let Some(propagator) = &self.1.0 {
+            catch_subscriber_panic(|| propagator.end(&self.0));
+        }
+    }
+}
+
+/// For `parent:` of a span that gets the parent `sent`. A span keeps its local parent open, so it has one only in place of that.
+#[must_use]
+pub fn local_parent(sent: &TraceContext) -> Option<Id> {
+    sent.is_none().then(Span::current)?.id()
+}
+
+/// Connects the spans of the user's code to a trace.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Origin {
+    traces: Traces,
+    trace: TraceContext,
+    /// Whether they belong to the trace. Otherwise they are linked to it, which suits work without an end.
+    is_parent: bool,
+}
+
+impl Origin {
+    /// The caller's span as the parent, or else this.
+    pub(crate) fn or_here(&self) -> Self {
+        self.or_parent(self.traces.here())
+    }
+
+    /// `parent`, unless that is empty.
+    pub(crate) fn or_parent(&self, parent: TraceContext) -> Self {
+        if parent.is_none() {
+            self.clone()
+        } else {
+            Self { traces: self.traces.clone(), trace: parent, is_parent: true }
+        }
+    }
+
+    pub(crate) fn run<T>(&self, run: impl FnOnce() -> T) -> T {
+        let Some(propagator) = self.traces.0.as_ref().filter(|_| !self.trace.is_none()) else { return run() };
+        let (mut run, mut output) = (Some(run), None);
+        let once = &mut || output = output.take().or_else(|| run.take().map(|run| run()));
+        if self.is_parent {
+            propagator.in_context(&self.trace, once);
+        } else {
+            propagator.linked_to(&self.trace, once);
+        }
+        output.or_else(|| run.map(|run| run())).expect("it has run in the propagator, or here")
+    }
+
+    /// The same for each poll of a future. That is pinned, so that this needs no room for a copy.
+    pub(crate) fn poll<F: Future + Unpin>(&self, mut future: F) -> impl Future<Output = F::Output> {
+        poll_fn(move |context| self.run(|| Pin::new(&mut future).poll(context)))
     }
 }
 
@@ -88,18 +167,12 @@ impl Traces {
         }
     }
 
-    /// Runs the user's code, whose spans become children of `parent`.
-    pub(crate) fn in_context<T>(&self, parent: &TraceContext, run: impl FnOnce() -> T) -> T {
-        let Some(propagator) = self.0.as_ref().filter(|_| !parent.is_none()) else { return run() };
-        let (mut run, mut output) = (Some(run), None);
-        propagator.in_context(parent, &mut || output = output.take().or_else(|| run.take().map(|run| run())));
-        output.or_else(|| run.map(|run| run())).expect("it has run in the propagator, or here")
+    pub(crate) fn own(&self, span: Span) -> OwnedSpan {
+        OwnedSpan(span, self.clone())
     }
 
-    /// The same for each poll of a future.
-    pub(crate) async fn polled_in<F: Future>(&self, parent: &TraceContext, future: F) -> F::Output {
-        let mut future = pin!(future);
-        poll_fn(|context| self.in_context(parent, || future.as_mut().poll(context))).await
+    pub(crate) fn linked_to(&self, trace: TraceContext) -> Origin {
+        Origin { traces: self.clone(), trace, is_parent: false }
     }
 
     pub(crate) fn acquire(&self, name: &LeaseName, replica: &ReplicaId, parent: &TraceContext) -> Span {
@@ -164,17 +237,23 @@ impl Traces {
     }
 
     /// A whole handoff, at the leader. Its duration is limited, unlike that of a term.
-    pub(crate) fn handoff(&self, claim: &Claim, id: HandoffId, reason: &str, parent: &TraceContext) -> Span {
+    pub(crate) fn handoff(
+        &self,
+        claim: &Claim,
+        id: HandoffId,
+        reason: &str,
+        parent: &TraceContext,
+    ) -> OwnedSpan {
         let span = info_span!(
-            "handoff", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()), handoff = %id, reason,
+            parent: local_parent(parent), "handoff", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()), handoff = %id, reason,
             outcome = tracing::field::Empty, to = tracing::field::Empty, gap_us = tracing::field::Empty,
         );
-        self.child(span, parent)
+        self.own(self.child(span, parent))
     }
 
     /// The worker finishes.
-    pub(crate) fn quiesce(handoff: &Span) -> Span {
-        info_span!(parent: handoff, "handoff.quiesce")
+    pub(crate) fn quiesce(handoff: &OwnedSpan) -> OwnedSpan {
+        handoff.1.own(info_span!(parent: &handoff.0, "handoff.quiesce"))
     }
 
     /// The span that begins with any other step of the leader, if there is one. It ends with the next step.
@@ -194,9 +273,11 @@ impl Traces {
         }
     }
 
-    pub(crate) fn warm_up(&self, lease: &LeaseName, id: HandoffId, parent: &TraceContext) -> Span {
-        let span = info_span!("handoff.warm_up", %lease, handoff = %id, outcome = tracing::field::Empty);
-        self.child(span, parent)
+    pub(crate) fn warm_up(&self, lease: &LeaseName, id: HandoffId, parent: &TraceContext) -> OwnedSpan {
+        let span = info_span!(
+            parent: local_parent(parent), "handoff.warm_up", %lease, handoff = %id, outcome = tracing::field::Empty,
+        );
+        self.own(self.child(span, parent))
     }
 
     /// The successor takes over, from the first hint until its worker has started.
@@ -221,6 +302,7 @@ impl Traces {
             late_ms = integer(late.as_millis()), outcome = tracing::field::Empty, otel.status_code = tracing::field::Empty,
             "error.type" = tracing::field::Empty,
         );
+        let span = self.own(span);
         self.link(&span, acquired_in);
         let outcome = job.instrument(span.clone()).await;
         span.record("outcome", outcome.as_str());

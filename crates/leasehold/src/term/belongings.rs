@@ -6,7 +6,7 @@ use super::{Supervised, panic_text};
 use crate::{
     observe::{
         event::WorkerOutcome,
-        telemetry::{self, Traces},
+        telemetry::{self, Origin},
     },
     support::{
         reply::{Callback, Reply},
@@ -32,7 +32,8 @@ pub(crate) struct Belongings {
     shared: Arc<Shared>,
     /// The parent of the actors whose failure ends the term. They end whenever renewal ends (I5).
     renewer: OnceLock<ActorCell>,
-    traces: OnceLock<Traces>,
+    /// Links to the start of the term.
+    origin: OnceLock<Origin>,
 }
 
 /// Tasks have it only by a weak reference, because it owns them.
@@ -58,15 +59,15 @@ pub(super) type BlockingResult<T> = Result<T, Box<dyn Any + Send>>;
 
 impl Belongings {
     pub(super) fn new(app: Handle) -> Self {
-        Self { app, shared: Arc::default(), renewer: OnceLock::new(), traces: OnceLock::new() }
+        Self { app, shared: Arc::default(), renewer: OnceLock::new(), origin: OnceLock::new() }
     }
 
-    pub(crate) fn traced_by(&self, traces: Traces) {
-        let _ = self.traces.set(traces);
+    pub(crate) fn traced_by(&self, origin: Origin) {
+        let _ = self.origin.set(origin);
     }
 
-    pub(crate) fn traces(&self) -> &Traces {
-        self.traces.get_or_init(Traces::default)
+    pub(crate) fn origin(&self) -> &Origin {
+        self.origin.get_or_init(Origin::default)
     }
 
     pub(crate) fn supervised_by(&self, renewer: ActorCell) {
@@ -78,11 +79,11 @@ impl Belongings {
     }
 
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let (shared, traces) = (Arc::downgrade(&self.shared), self.traces().clone());
+        let (shared, origin) = (Arc::downgrade(&self.shared), self.origin().or_here());
         // Boxed, because each future around it would have room for another copy.
-        let (task, parent) = (Box::pin(task), traces.here());
+        let task = Box::pin(task);
         let watched = async move {
-            let Err(panic) = AssertUnwindSafe(traces.polled_in(&parent, task)).catch_unwind().await else {
+            let Err(panic) = AssertUnwindSafe(origin.poll(task)).catch_unwind().await else {
                 return;
             };
             if let Some(shared) = shared.upgrade() {
@@ -100,10 +101,9 @@ impl Belongings {
         call: impl FnOnce() -> T + Send + 'static,
     ) -> Option<oneshot::Receiver<BlockingResult<T>>> {
         let (done, called) = oneshot::channel();
-        let (shared, traces) = (Arc::downgrade(&self.shared), self.traces().clone());
-        let parent = traces.here();
+        let (shared, origin) = (Arc::downgrade(&self.shared), self.origin().or_here());
         let call = move || {
-            let returned = catch_unwind(AssertUnwindSafe(|| traces.in_context(&parent, call)));
+            let returned = catch_unwind(AssertUnwindSafe(|| origin.run(call)));
             // If it cannot be sent, the caller no longer waits for the result.
             if let (Err(Err(panic)), Some(shared)) = (done.send(returned), shared.upgrade()) {
                 shared.report_failure(panic_text("a blocking call of the term", &*panic));
@@ -134,7 +134,7 @@ impl Belongings {
                 started.supervisor.insert(supervisor).clone()
             }
         };
-        let (mut actor, weak) = (Supervised::new(actor), shared.clone());
+        let (mut actor, weak) = (Supervised::new(actor, self.origin()), shared.clone());
         if on_end.is_none() {
             actor = actor.on_failure(move |error| {
                 if let Some(shared) = weak.upgrade() {

@@ -4,12 +4,16 @@
 //! finished work. So an actor that stops because of a child ends here as that child has.
 
 use super::panic_text;
-use crate::support::{reply::Callback, supervision::is_kill};
+use crate::{
+    observe::telemetry::Origin,
+    support::{reply::Callback, supervision::is_kill},
+};
 use futures_util::FutureExt;
 use leasehold_core::sync::lock;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, ActorStatus, SupervisionEvent};
 use std::{
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::{Arc, Mutex},
 };
 
@@ -18,6 +22,9 @@ type Outcome<T = ()> = Result<T, ActorProcessingErr>;
 /// A user's actor, with the same messages and state.
 pub(crate) struct Supervised<A> {
     actor: A,
+    /// For the spans of its start, and for later ones.
+    start: Origin,
+    origin: Origin,
     /// The end of a child that the actor has just handled, until it is known to go on.
     cause: Mutex<Option<Cause>>,
     on_failure: Option<Callback<Arc<str>>>,
@@ -32,8 +39,9 @@ enum Cause {
 }
 
 impl<A> Supervised<A> {
-    pub(crate) const fn new(actor: A) -> Self {
-        Self { actor, cause: Mutex::new(None), on_failure: None, on_doubt: None }
+    pub(crate) fn new(actor: A, origin: &Origin) -> Self {
+        let (start, origin) = (origin.or_here(), origin.clone());
+        Self { actor, start, origin, cause: Mutex::new(None), on_failure: None, on_doubt: None }
     }
 
     /// `report` is called if the actor fails after its `pre_start`, and before anybody can see its end.
@@ -47,7 +55,7 @@ impl<A> Supervised<A> {
     }
 
     async fn run_hook<F: Future<Output = Outcome>>(&self, hook: impl FnOnce() -> F) -> Outcome {
-        let ended = AssertUnwindSafe(async { hook().await }).catch_unwind().await;
+        let ended = self.origin.poll(pin!(AssertUnwindSafe(async { hook().await }).catch_unwind())).await;
         match (&ended, &self.on_failure) {
             (Ok(Err(error)), Some(report)) => report.call(error.to_string().into()),
             (Err(panic), Some(report)) => report.call(panic_text("it", &**panic)),
@@ -64,11 +72,11 @@ impl<A: Actor> Actor for Supervised<A> {
     type Arguments = A::Arguments;
 
     async fn pre_start(&self, me: ActorRef<A::Msg>, args: A::Arguments) -> Outcome<A::State> {
-        self.actor.pre_start(me, args).await
+        self.start.poll(pin!(self.actor.pre_start(me, args))).await
     }
 
     async fn post_start(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {
-        self.run_hook(move || self.actor.post_start(me, state)).await
+        self.start.poll(pin!(self.run_hook(move || self.actor.post_start(me, state)))).await
     }
 
     async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> Outcome {

@@ -65,7 +65,8 @@ where
         let startup = Startup::new(&scope, self.local.clone());
         let make = self.make.clone();
         let (worker, doubted) = (WatchedWorker::new(scope.clone(), startup.clone()), scope.clone());
-        let worker = Supervised::new(worker).on_doubt(move || doubted.doubt_work());
+        let worker =
+            Supervised::new(worker, scope.belongings.origin()).on_doubt(move || doubted.doubt_work());
         let (actor, join) = start(worker, Box::new(move || make(term)), renewer, app)?;
         let cell = actor.get_cell();
         let notify = move |notice| startup.notify::<W>(&scope, &actor, notice);

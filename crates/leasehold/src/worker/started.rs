@@ -2,7 +2,7 @@
 
 use super::{Notice, Worker};
 use crate::{
-    observe::telemetry,
+    observe::telemetry::{self, Origin},
     term::{Intercepted, Scope},
 };
 use leasehold_core::{Grant, sync::lock};
@@ -34,12 +34,19 @@ pub(super) struct Startup {
     local: LocalWorker,
     /// Notices wait here until the actor is made, because only then is it known whether they are intercepted.
     early: Mutex<Option<Vec<(Notice, Span)>>>,
+    /// Set from a `Quiesce` until a `Resume`.
+    stopping: Mutex<Option<Origin>>,
 }
 
 impl Startup {
     pub(super) fn new(scope: &Scope, local: LocalWorker) -> Arc<Self> {
         let steps = AtomicU8::new(1 + u8::from(scope.inherited.is_some()));
-        Arc::new(Self { steps, local, early: Mutex::new(Some(Vec::new())) })
+        Arc::new(Self { steps, local, early: Mutex::new(Some(Vec::new())), stopping: Mutex::default() })
+    }
+
+    /// For the spans of `post_stop`, where many actors save their state.
+    pub(super) fn stop_origin(&self, scope: &Scope) -> Origin {
+        lock(&self.stopping).take().unwrap_or_else(|| scope.belongings.origin().clone())
     }
 
     pub(super) fn notify<W: Worker>(&self, scope: &Scope, actor: &ActorRef<W::Msg>, notice: Notice) {
@@ -65,6 +72,11 @@ impl Startup {
 
     fn deliver<W: Worker>(&self, scope: &Scope, actor: &ActorRef<W::Msg>, notice: Notice) {
         let is_inherited = matches!(notice, Notice::Inherited { .. });
+        match notice {
+            Notice::Quiesce { .. } => *lock(&self.stopping) = Some(scope.belongings.origin().or_here()),
+            Notice::Resume { .. } => *lock(&self.stopping) = None,
+            _ => {}
+        }
         if let (Notice::Quiesce { .. } | Notice::Resume { .. }, Some(interceptor)) =
             (&notice, scope.interceptor.get())
         {

@@ -82,7 +82,7 @@ impl Actor for TaskWorker {
             // This task has just woken the renewer, and tokio schedules a woken task on the same thread. Without
             // this yield, work that blocks immediately would block its own renewal, even if other threads are idle.
             tokio::task::yield_now().await;
-            scope.progress.watch(work).await?;
+            scope.progress.watch(scope.belongings.origin().poll(work)).await?;
         }
         me.stop(None);
         Ok(())

@@ -40,7 +40,8 @@ impl<W> WatchedWorker<W> {
         step: impl Future<Output = Result<T, ActorProcessingErr>>,
     ) -> Result<T, ActorProcessingErr> {
         let step = AssertUnwindSafe(Box::pin(step)).catch_unwind();
-        let traced = self.scope.belongings.traces().polled_in(self.scope.start_trace(), step);
+        let origin = self.scope.belongings.origin().or_parent(self.scope.start_trace().clone());
+        let traced = origin.poll(step);
         let ended = tokio::select! {
             biased;
             ended = self.scope.progress.watch(traced) => ended,
@@ -88,7 +89,8 @@ impl<W: Worker> Actor for WatchedWorker<W> {
     }
 
     async fn post_stop(&self, me: ActorRef<W::Msg>, state: &mut W::State) -> Result<(), ActorProcessingErr> {
-        self.scope.progress.watch(self.worker().post_stop(me, state)).await
+        let origin = self.startup.stop_origin(&self.scope);
+        self.scope.progress.watch(origin.poll(Box::pin(self.worker().post_stop(me, state)))).await
     }
 
     async fn handle(

@@ -199,14 +199,13 @@ impl HeldTerm {
         }
         let Some(handoff) = &mut self.observers.handoff else { return };
         let elapsed = now.since(handoff.begun);
+        // It ends after its outcome is recorded below.
+        let quiesce = handoff.quiesce.take_if(|_| !matches!(step, Step::Quiescing | Step::Starting(_)));
         let next = match step {
             Step::Quiescing => Some(handoff.quiesce_span()),
             // The wait for the successor continues.
             Step::Starting(_) => handoff.step.take(),
-            _ => {
-                handoff.quiesce = None;
-                Traces::handoff_step(&handoff.span, step)
-            }
+            _ => Traces::handoff_step(&handoff.span, step),
         };
         if let Some(before) = std::mem::replace(&mut handoff.step, next) {
             before.record("outcome", step.as_str());
@@ -214,6 +213,7 @@ impl HeldTerm {
                 before.record("successor", successor.as_str()).record("heir", successor.as_str());
             }
         }
+        drop(quiesce);
         if *step == Step::Joined {
             handoff.joined = Some(now);
             // The release belongs to the commit, which begins with this step.
@@ -243,10 +243,10 @@ impl HeldTerm {
         let took = now.since(handoff.begun);
         let joined = handoff.joined.filter(|_| matches!(ending, Ending::Done { .. }) && !handoff.is_starting);
         let gap = joined.map(|joined| now.since(joined));
-        handoff.quiesce = None;
         if let Some(last) = handoff.step.take() {
             last.record("outcome", ending.as_str());
         }
+        handoff.quiesce = None;
         handoff.span.record("outcome", ending.as_str());
         if let Ending::Done { to, .. } = &ending {
             handoff.span.record("to", to.as_str());

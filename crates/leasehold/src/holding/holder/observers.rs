@@ -4,7 +4,10 @@ use super::TermNews;
 use crate::{
     context::Context,
     handoff::{Asker, Progress},
-    observe::{standing::StandingFeed, telemetry::Traces},
+    observe::{
+        standing::StandingFeed,
+        telemetry::{OwnedSpan, Traces},
+    },
     support::reply::Callback,
 };
 use leasehold_core::{
@@ -45,11 +48,12 @@ pub(super) struct HandoffObservers {
     pub(super) quiet: bool,
     pub(super) begun: Moment,
     pub(super) joined: Option<Moment>,
-    pub(super) span: Span,
     /// The span of the present step, if it has one.
     pub(super) step: Option<Span>,
     /// The span of the worker's finishing, which is needed before its step is reported.
-    pub(super) quiesce: Option<Span>,
+    pub(super) quiesce: Option<OwnedSpan>,
+    /// After its children, so that it ends last.
+    pub(super) span: OwnedSpan,
     /// Whether the successor's last word was that its worker is starting.
     pub(super) is_starting: bool,
     pub(super) ending: Option<Ending>,

@@ -95,7 +95,7 @@ impl HeldTerm {
         let (end, acquired_at) =
             (settings.term_end(scope.grant.claim(), Duration::ZERO, false, false), ctx.now());
         scope.set_latency(acquired_at.since(sent));
-        scope.belongings.traced_by(ctx.traces.clone());
+        scope.belongings.traced_by(ctx.traces.linked_to(scope.start_trace().clone()));
         let holder = me.clone();
         scope.belongings.on_panic(move |message| holder.call(HolderMsg::TaskPanicked { message }));
         Self {
