@@ -34,6 +34,9 @@ const EVERY: Duration = Duration::from_secs(3);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How soon after its expiry a certificate is checked.
 const AFTER_EXPIRY: Duration = Duration::from_millis(250);
+/// The interval between two warnings of a fault that lasts.
+pub(crate) const REMIND_EVERY: Duration = Duration::from_secs(60);
+const UNFIT: &str = "this replica cannot be called; it leads only if no other can";
 /// The interval between two warnings of a certificate that expires soon.
 const WARN_EVERY: Duration = Duration::from_secs(3600);
 
@@ -73,7 +76,7 @@ pub(crate) fn monitor(
         });
     };
     let knocking = server.witnesses.run(node, Address { process, url }, dial, report);
-    let run = async move { tokio::join!(knocking, monitor.watch_certificate()).0 };
+    let run = async move { tokio::join!(knocking, monitor.watch_certificate(), monitor.remind()).0 };
     (health.witnessed_by(server.witnesses.clone()), run.right_future())
 }
 
@@ -115,6 +118,18 @@ impl Monitor {
         }
     }
 
+    /// Whoever reads only the end of the log must still find the fault.
+    async fn remind(&self) {
+        let mut unfit = self.unfit.subscribe();
+        while unfit.wait_for(Option::is_some).await.is_ok() {
+            if timeout(REMIND_EVERY, unfit.changed()).await.is_err()
+                && let Some(Unfit { why, .. }) = &*unfit.borrow()
+            {
+                tracing::warn!(target: TARGET, why = &**why, "{UNFIT}");
+            }
+        }
+    }
+
     fn update_findings(&self, change: impl FnOnce(&mut Findings)) {
         let mut findings = lock(&self.findings);
         change(&mut findings);
@@ -125,9 +140,7 @@ impl Monitor {
             return;
         }
         match why {
-            Some(why) => {
-                tracing::warn!(target: TARGET, why, "this replica cannot be called; it leads only if no other can");
-            }
+            Some(why) => tracing::warn!(target: TARGET, why, "{UNFIT}"),
             None => tracing::info!(target: TARGET, "this replica can be called again"),
         }
         self.unfit.send_replace(unfit);

@@ -1,7 +1,7 @@
 //! One watch for all the leases behind a proxy.
 
 use super::client::Client;
-use crate::Reason;
+use crate::{Reason, TARGET, health::REMIND_EVERY, lock};
 use leasehold::{
     Fence, Leader, LeaseName, ReplicaId, Subscription,
     shards::{Layout, ShardsError},
@@ -9,8 +9,15 @@ use leasehold::{
         EndReason, LeaseRecord, NameSet, Scope, WatchEvent, backoff::Backoff, driver::link, sync::AbortOnDrop,
     },
 };
-use std::{collections::HashMap, sync::Arc, time::Duration};
-use tokio::sync::{OnceCell, watch};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::{
+    sync::{OnceCell, watch},
+    time::Instant,
+};
 
 pub(super) struct Leases {
     pub(super) client: Arc<Client>,
@@ -19,6 +26,7 @@ pub(super) struct Leases {
     views: Arc<Views>,
     /// Of a group, and whether it was found to be the stored one.
     layout: Option<(Layout, OnceCell<()>)>,
+    warned_at: Mutex<Option<Instant>>,
     _watch: AbortOnDrop,
 }
 
@@ -76,6 +84,17 @@ impl Leases {
             label,
             views,
             layout: None,
+            warned_at: Mutex::default(),
+        }
+    }
+
+    /// A subscriber gets one gap, and no error, however long it waits. The shards of a group share one warning.
+    pub(super) fn warn_of_no_leader(&self, lease: &LeaseName, reason: &Reason) {
+        let mut warned_at = lock(&self.warned_at);
+        if warned_at.is_none_or(|at| at.elapsed() >= REMIND_EVERY) {
+            *warned_at = Some(Instant::now());
+            drop(warned_at);
+            tracing::warn!(target: TARGET, %lease, %reason, "no leader has been reached for a while; calls and subscriptions wait for one");
         }
     }
 

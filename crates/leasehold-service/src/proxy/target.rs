@@ -30,6 +30,8 @@ const AFTER_LOSS: Duration = Duration::from_millis(250);
 const AFTER_RELEASE: Duration = Duration::from_secs(20);
 /// A route that fails later than this is replaced without a pause.
 const STABLE: Duration = Duration::from_secs(1);
+/// A search that fails for this long is logged. A failover is shorter, with the default ttl.
+const LASTING: Duration = Duration::from_secs(30);
 
 /// What the proxies of one service, or of one group of shards, have in common.
 #[derive(Clone)]
@@ -188,9 +190,10 @@ impl Resolver {
     /// Runs until it is dropped.
     async fn keep_route(&self, leases: &Leases, lease: &LeaseName, leader: Option<&Leader>) {
         self.state.send_replace(State::Searching(leader.map_or(Reason::NoLeader, |_| Reason::NotReady)));
-        let (mut backoff, mut is_retry) = (backoff(), false);
+        let (mut backoff, mut is_retry, mut failing_since) = (backoff(), false, None);
         loop {
             while self.state.receiver_count() == 0 {
+                failing_since = None;
                 self.wanted.notified().await;
             }
             match self.search(leases, lease, leader, is_retry).await {
@@ -198,7 +201,7 @@ impl Resolver {
                     let (failed, since) = (self.failed.notified(), Instant::now());
                     self.state.send_replace(State::Found(route));
                     failed.await;
-                    is_retry = false;
+                    (is_retry, failing_since) = (false, None);
                     if since.elapsed() < STABLE {
                         // Short, because the leader was there just now.
                         sleep(backoff.next_delay() / 10).await;
@@ -207,6 +210,9 @@ impl Resolver {
                     }
                 }
                 Err(reason) => {
+                    if failing_since.get_or_insert_with(Instant::now).elapsed() >= LASTING {
+                        leases.warn_of_no_leader(lease, &reason);
+                    }
                     // The first answer may have come from an outdated address.
                     let state =
                         if is_retry && !reason.is_transient() { State::Refused } else { State::Searching };

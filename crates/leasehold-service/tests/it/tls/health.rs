@@ -4,6 +4,7 @@ use super::NAME;
 use crate::{
     cluster::{ANY_PORT, Cluster, MINUTE, ProxiedPort, Replica, SECOND},
     counter::{Counter, add},
+    outages::Warnings,
 };
 use leasehold::{
     handoff::{Ending, Kept, Step, To},
@@ -248,6 +249,16 @@ async fn a_certificate_outside_its_time_names_the_remedy_to_listeners_and_caller
             "{refused:?}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_replica_keeps_warning_while_it_cannot_be_called() {
+    let (cluster, authority, warnings) = (Cluster::new(), Authority::new(), Warnings::capture());
+    let (node, transport) = (cluster.node("a").await, authority.transport("a", VALID));
+    let _network = Network::builder(&node, transport).listen(ANY_PORT).start().await.unwrap();
+    authority.issue("a", EXPIRED);
+    tokio::time::pause();
+    warnings.assert_repeated(["this replica cannot be called"]).await;
 }
 
 const ROLE: &str = "tls::health::role_of_a_replica_behind_nat";
