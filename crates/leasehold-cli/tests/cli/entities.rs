@@ -2,13 +2,13 @@
 
 use crate::{
     launch::{Store, block_on, eventually, in_shell, leasehold, output},
+    pages::{Tools, backup_and_restore},
     site::SECRET,
 };
 use leasehold::{BoxError, Node, Term, shards::Layout};
 use leasehold_entity::{Entities, Entity, Run, Storage, Task, Turn};
 use leasehold_service::{Network, Reply, Transport, call, protocol};
 use leasehold_testkit::{
-    needs,
     postgres::{Postgres, PostgresServer},
     steps::{TTL, within},
 };
@@ -27,18 +27,6 @@ use tokio::sync::{Notify, mpsc, watch::Sender};
 const HOUR: Duration = Duration::from_hours(1);
 /// It would act on a terminal.
 const ODD: &str = "a\u{1b}[2J\u{9b}\u{202e}\r\nb";
-
-/// The commands of the runbook.
-const WITH_POSTGRES: [&str; 2] = [
-    r#"pg_dump --dbname "$DATABASE" --format=custom --schema=leasehold_entity --file entities.dump"#,
-    r#"pg_restore --file entities.sql entities.dump &&
-  psql "$DATABASE" --single-transaction --set ON_ERROR_STOP=1 --quiet \
-    --command 'DROP SCHEMA IF EXISTS leasehold_entity CASCADE' --file entities.sql"#,
-];
-const WITH_SQLITE: [&str; 2] = [
-    r#"sqlite3 app.db '.timeout 5000' "VACUUM INTO 'entities.backup'""#,
-    "sqlite3 app.db '.restore entities.backup'",
-];
 
 #[derive(Serialize, Deserialize)]
 enum Msg {
@@ -180,17 +168,8 @@ impl Site {
 
     /// Runs a command of the runbook.
     fn follow(&self, line: &str) {
-        let mut shell = Command::new("sh");
-        let tools = match &self.server {
-            Some(server) => {
-                shell.env("DATABASE", server.url());
-                server.flavour().bin().unwrap()
-            }
-            None => needs::program("sqlite3", "sqlite3").parent().unwrap().into(),
-        };
-        let script = format!("PATH=\"$0:$PATH\"; {line}");
-        let (code, _, err) = output(shell.current_dir(self.files.path("")).args(["-c", &script]).arg(tools));
-        assert!(code == 0 && (err.is_empty() || err.starts_with("NOTICE:  drop cascades")), "{line}: {err}");
+        let tools = self.server.as_ref().map_or(Tools::Sqlite, |server| Tools::Postgres(server, "postgres"));
+        tools.run(&self.files, line);
     }
 }
 
@@ -411,17 +390,17 @@ fn a_backup_is_restored(site: &Site, mut service: Service) -> Service {
         (ada, site.text("entity checkpoint feed --name audit"))
     };
     let before = stored();
-    let [backup, restore] = if site.server.is_some() { WITH_POSTGRES } else { WITH_SQLITE };
-    site.follow(backup);
+    let [backup, restore] = backup_and_restore(site.server.is_some());
+    site.follow(&backup);
     site.text("entity erase cart ada");
     site.text("entity reset feed --name audit 0");
     site.text(r#"entity send cart ada {"Add":"lost"}"#);
     eventually("the owner has the later state", || service.items("ada") == ["lost"]);
     if site.server.is_some() {
-        site.follow(restore);
+        site.follow(&restore);
     } else {
         service.stop();
-        site.follow(restore);
+        site.follow(&restore);
         service = Service::start(site);
     }
     assert_eq!((service.items("ada"), stored()), (vec![ODD.to_owned()], before));
@@ -430,6 +409,7 @@ fn a_backup_is_restored(site: &Site, mut service: Service) -> Service {
 }
 
 fn a_backup_of_earlier_tables_is_restored_after_their_upgrade(site: &Site, owner: &str) {
+    let [backup, restore] = backup_and_restore(true);
     // What the releases 0.1.5 and 0.1.4 lack.
     for earlier in [
         "DROP FUNCTION @advance_ids CASCADE",
@@ -437,10 +417,10 @@ fn a_backup_of_earlier_tables_is_restored_after_their_upgrade(site: &Site, owner
     ] {
         let keys = site.text("entity list cart");
         site.sql(earlier);
-        site.follow(WITH_POSTGRES[0]);
+        site.follow(&backup);
         site.text(&format!("doctor --migrate --database {owner}"));
         site.sql("DELETE FROM @state");
-        site.follow(WITH_POSTGRES[1]);
+        site.follow(&restore);
         assert!(site.text("doctor").contains("old-tables"));
         site.text(&format!("doctor --migrate --database {owner}"));
         assert!(!site.text("doctor").contains("warning"));

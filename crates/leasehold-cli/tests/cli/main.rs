@@ -28,6 +28,7 @@ mod launch;
 mod losing;
 mod nested;
 mod operated;
+mod pages;
 mod parent_death;
 mod paused;
 mod postgres;
