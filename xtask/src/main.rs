@@ -3,9 +3,10 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `check` | the gate of every change: unfinished merges, format, shared features, lints, docs, released names, dependencies, book, links, snapshots |
-//! | `release` | the gate of a release: features, compatibility, packages, the extended tests, seeded faults |
+//! | `release` | the gate of a release: features, macOS, compatibility, packages, the extended tests, seeded faults |
 //! | `gate` | runs the steps of a gate, and prints the summary |
 //! | `package` | a step of `release`: the packages, used from outside the checkout |
+//! | `macos` | a step of `release`: the code for macOS, checked by the compiler |
 //! | `compat` | the comparison with earlier releases |
 //! | `fix` | the mutating twin: what a machine can repair |
 //! | `test` | the tiers of tests, their times, and the closing line with the counts |
@@ -26,6 +27,7 @@ mod compat;
 mod features;
 mod fix;
 mod gate;
+mod macos;
 mod package;
 mod release;
 mod servers;
@@ -53,7 +55,7 @@ Usage: cargo xtask <VERB>
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
                   merges fmt unified clippy rustdoc api deny book links snapshots
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
-                  features semver package extended faults
+                  features macos semver package extended faults
   fix             format, and apply the lint fixes a machine can make
   chaos STORE [--minutes N] [--seed S]
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was

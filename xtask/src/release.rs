@@ -4,10 +4,11 @@ use anyhow::{Result, ensure};
 
 use crate::gate::{self, OK, Step, Verdict, cargo};
 use crate::test::{self, Tier};
-use crate::{compat, package, step};
+use crate::{compat, macos, package, step};
 
-const STEPS: [Step; 5] = [
+const STEPS: [Step; 6] = [
     ("features", features),
+    ("macos", macos::check),
     ("semver", compat::semver),
     ("package", package::run),
     ("extended", extended),
