@@ -18,7 +18,7 @@ const SERVERS: &[Package] = &[
     Package::conda("valkey", &["valkey-server=9.1.0"], &["valkey-server"]),
     Package::conda("postgres", &["postgresql=15.18"], POSTGRES),
     // The newest version that is too old.
-    Package::conda("postgres-13", &["postgresql=13"], POSTGRES),
+    Package::conda("postgres-13", &["postgresql=13.23"], POSTGRES),
     Package::conda("postgres-18", &["postgresql=18.6"], POSTGRES),
     // It is linked with the system's libraries, so it is that of the system's own release.
     Package::debian("pgbouncer", None, &["pgbouncer"], "usr/sbin", &["pgbouncer"]),

@@ -19,9 +19,7 @@ pub(super) fn new(programs: &Programs, data: &Path, segment_mib: u32) -> io::Res
         unprivileged::give(dir, 0o755)?;
         let mut init = Command::new(programs.program("initdb"));
         init.args(["--username=postgres", "--auth=trust", "--encoding=UTF8", "--locale=C"]);
-        init.args(["--no-sync", "--no-instructions", &format!("--wal-segsize={segment_mib}")])
-            .arg("--pgdata")
-            .arg(place);
+        init.args(["--no-sync", &format!("--wal-segsize={segment_mib}")]).arg("--pgdata").arg(place);
         finish(&mut init)
     })?;
     copy_to_owner(&made, data)
