@@ -38,6 +38,7 @@ mod builds;
 mod chart;
 mod check;
 mod child;
+#[cfg_attr(not(target_os = "linux"), path = "cores/unsupported.rs")]
 mod cores;
 mod crontab;
 mod crowd;

@@ -1,8 +1,20 @@
 //! Only the wrapper is paused, by STOP or a debugger, and its guard enforces the deadline (I1, I4).
 
 use crate::launch::{Running, Store, eventually, in_shell, runs};
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process};
 use std::fs;
+
+/// Returns the previous limit.
+#[cfg(target_os = "linux")]
+fn limit_files(of: Pid, limit: Rlimit) -> Rlimit {
+    rustix::process::prlimit(Some(of), Resource::Nofile, limit).unwrap()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_files(_: Pid, limit: Rlimit) -> Rlimit {
+    leasehold_testkit::needs::linux();
+    limit
+}
 
 /// As on a host that is short of memory, where the guard was killed and nothing can be started for a while.
 #[test]
@@ -16,8 +28,7 @@ fn a_killed_guard_is_replaced_as_soon_as_one_can_be_started() {
     eventually("the log is open", || !said().is_empty());
     // None of the files that the wrapper has open is lost, and it gets no pipe for another guard.
     let files = |current| {
-        let limit = Rlimit { current: Some(current), ..getrlimit(Resource::Nofile) };
-        prlimit(Some(running.pid()), Resource::Nofile, limit).unwrap()
+        limit_files(running.pid(), Rlimit { current: Some(current), ..getrlimit(Resource::Nofile) })
     };
     let before = files(3).current.unwrap();
     kill_process(guard, Signal::KILL).unwrap();

@@ -12,7 +12,6 @@ use crate::{
     launch::{leasehold, output},
     web::proxy,
 };
-use rustix::fs::{CWD, Mode, mkfifoat};
 use serde_json::Value;
 use std::{
     fs::{self, File},
@@ -189,7 +188,7 @@ impl Home {
                         .write(&name, windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()),
                     _ => {
                         let path = self.0.path().join(name);
-                        mkfifoat(CWD, &path, Mode::RWXU).unwrap();
+                        leasehold_testkit::process::make_fifo(&path);
                         thread::spawn(move || fs::write(path, text));
                     }
                 }
