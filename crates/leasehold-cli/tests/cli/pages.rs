@@ -147,7 +147,9 @@ impl Released<'_> {
         assert!(self.run(&self.app, "entity show cart ada").contains("mïlk"));
         let report = self.run(&self.app, "doctor --for=1ms --json");
         let report: serde_json::Value = serde_json::from_str(&report).unwrap();
-        assert_eq!(report["entities"]["findings"], serde_json::json!([]), "{}", fixture.display());
+        // The fixtures have an alarm that is due, and no replica runs.
+        let findings = report["entities"]["findings"].as_array().unwrap();
+        assert!(findings.iter().all(|finding| finding["code"] == "work-waits"), "{findings:?}");
         self.run(&self.app, r#"entity send cart eve "later""#);
         self.sql("UPDATE leasehold_entity.message SET failures = 9 WHERE key = 'eve'");
         assert_eq!(
