@@ -3,17 +3,21 @@
 use crate::{config, session};
 use leasehold::{
     SharedStore,
-    store::{StoreError, StoreErrorKind},
+    store::{StoreError, StoreErrorKind, sync::lock},
 };
 use leasehold_entity::extension::admin::{self, Admin};
 use std::{sync::Arc, time::Duration};
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, Semaphore},
     time::{Instant, timeout},
 };
 
 /// An [`Admin`] finds out which tables there are when it is opened, and an upgrade or a restore changes that.
 const REOPEN_AFTER: Duration = Duration::from_mins(1);
+const MAX_CONNECTIONS: usize = 8;
+
+/// To the database, with the time at which it was opened.
+type Connection = (Arc<Admin>, Instant);
 
 /// Why a part of a page cannot be shown.
 #[derive(Debug, Clone)]
@@ -45,16 +49,15 @@ impl From<admin::Error> for Problem {
     }
 }
 
-pub(super) struct Source<T> {
+pub(super) struct Source {
     /// With its secrets.
     url: String,
-    open: Mutex<Option<T>>,
 }
 
-impl<T> Source<T> {
+impl Source {
     fn new(url: &str) -> Self {
         let url = session::without_migration(url).unwrap_or_else(|| url.to_owned());
-        Self { url: session::allow_read_only(&url), open: Mutex::default() }
+        Self { url: session::allow_read_only(&url) }
     }
 
     /// The address without its login and parameters, where all secrets are.
@@ -76,9 +79,13 @@ impl<T> Source<T> {
 }
 
 pub(super) struct Sources {
-    pub(super) store: Option<Source<SharedStore>>,
-    pub(super) database: Option<Source<(Arc<Admin>, Instant)>>,
+    pub(super) store: Option<Source>,
+    pub(super) database: Option<Source>,
     pub(super) time_limit: Duration,
+    open_store: Mutex<Option<SharedStore>>,
+    /// Each read has a connection to itself, so that a slow one holds up no other page.
+    idle: std::sync::Mutex<Vec<Connection>>,
+    connections: Semaphore,
 }
 
 impl Sources {
@@ -88,6 +95,9 @@ impl Sources {
             store: store.as_deref().map(Source::new),
             database: database.as_deref().map(Source::new),
             time_limit,
+            open_store: Mutex::default(),
+            idle: std::sync::Mutex::default(),
+            connections: Semaphore::new(MAX_CONNECTIONS),
         }
     }
 
@@ -108,7 +118,7 @@ impl Sources {
     {
         let how = "To see leases, groups and schedules, start the console with --store URL, or set LEASEHOLD_STORE.";
         let source = self.store.as_ref().ok_or(Problem::LeftOut(how))?;
-        let read = Box::pin(async { read(open_store(source).await?).await });
+        let read = Box::pin(async { read(open_store(source, &self.open_store).await?).await });
         timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.silence(source)))
     }
 
@@ -118,16 +128,23 @@ impl Sources {
     {
         let how = "To see entities, start the console with --database URL, or set LEASEHOLD_DATABASE.";
         let source = self.database.as_ref().ok_or(Problem::LeftOut(how))?;
-        let read = Box::pin(async { read(open_database(source).await?).await });
+        let read = Box::pin(async {
+            let _permit = self.connections.acquire().await;
+            let idle = lock(&self.idle).pop();
+            let connection = open_database(source, idle).await?;
+            let result = read(connection.0.clone()).await;
+            lock(&self.idle).push(connection);
+            result
+        });
         let result = timeout(self.time_limit, read).await.unwrap_or_else(|_| Err(self.silence(source)));
-        // The next page must not wait behind a request that hangs.
-        if let (Err(Problem::Outage(_)), Ok(mut open)) = (&result, source.open.try_lock()) {
-            *open = None;
+        // No connection can be trusted then.
+        if matches!(result, Err(Problem::Outage(_))) {
+            lock(&self.idle).clear();
         }
         result
     }
 
-    fn silence<T>(&self, source: &Source<T>) -> Problem {
+    fn silence(&self, source: &Source) -> Problem {
         let limit = humantime::format_duration(self.time_limit);
         Problem::Outage(format!(
             "{} did not answer within {limit}; if it is only slow, raise --timeout",
@@ -136,8 +153,8 @@ impl Sources {
     }
 }
 
-async fn open_store(source: &Source<SharedStore>) -> Result<SharedStore, Problem> {
-    let mut open = source.open.lock().await;
+async fn open_store(source: &Source, open: &Mutex<Option<SharedStore>>) -> Result<SharedStore, Problem> {
+    let mut open = open.lock().await;
     // The driver would create the file, also after it was removed.
     if let Some(path) = session::file_of(&source.url)
         && (matches!(path.try_exists(), Ok(false)) || path.metadata().is_ok_and(|file| file.len() == 0))
@@ -151,18 +168,16 @@ async fn open_store(source: &Source<SharedStore>) -> Result<SharedStore, Problem
     }
 }
 
-async fn open_database(source: &Source<(Arc<Admin>, Instant)>) -> Result<Arc<Admin>, Problem> {
-    let mut open = source.open.lock().await;
+async fn open_database(source: &Source, idle: Option<Connection>) -> Result<Connection, Problem> {
     // SQLite would go on reading a file that was removed or replaced.
-    let kept =
-        open.take().filter(|(_, since)| since.elapsed() < REOPEN_AFTER && !source.url.starts_with("sqlite:"));
-    let opened = match kept {
-        Some(kept) => kept,
-        None => match Admin::open(&source.url, false).await {
-            Ok(admin) => (Arc::new(admin), Instant::now()),
-            Err(admin::Error::Usage(why)) => return Err(Problem::Config(why)),
-            Err(error) => return Err(error.into()),
-        },
-    };
-    Ok(open.insert(opened).0.clone())
+    if let Some(kept) =
+        idle.filter(|(_, since)| since.elapsed() < REOPEN_AFTER && !source.url.starts_with("sqlite:"))
+    {
+        return Ok(kept);
+    }
+    match Admin::open(&source.url, false).await {
+        Ok(admin) => Ok((Arc::new(admin), Instant::now())),
+        Err(admin::Error::Usage(why)) => Err(Problem::Config(why)),
+        Err(error) => Err(error.into()),
+    }
 }
