@@ -79,10 +79,10 @@ pub enum EntityVerb {
         key: String,
         /// Begin with the entry before this number.
         #[arg(long, value_name = "NUMBER", conflicts_with = "after")]
-        before: Option<i64>,
+        before: Option<u64>,
         /// Begin with the entry after this number, and go forwards. With 0, that is the oldest.
         #[arg(long, value_name = "NUMBER")]
-        after: Option<i64>,
+        after: Option<u64>,
         /// Print at most N entries [default: all].
         #[arg(long, short = 'n', value_name = "N")]
         limit: Option<usize>,

@@ -258,7 +258,7 @@ fn messages_arrive_and_all_is_shown(site: &Site, service: &Service) {
 fn the_history_comes_in_pages(site: &Site, service: &Service) {
     let entries = site.json("entity history cart ada");
     assert_eq!(
-        json!([entries[0]["variant"], entries[0]["values"][0][0], entries[1]["variant"]]),
+        json!([entries[0]["variant"], entries[0]["recorded"][0][0], entries[1]["variant"]]),
         json!(["Add", ODD, "Plan"])
     );
     assert!(site.text("entity history cart ada --json").contains(&u128::MAX.to_string()));
@@ -314,6 +314,8 @@ fn stuck_work_is_found_and_repaired(site: &Site, service: &Service) {
     assert_eq!(site.json("entity retry cart --all").len(), 1);
     eventually("the mailbox goes on", || service.items("eve") == ["retried", "last"]);
     site.text(&format!("entity drop cart {}", messages[0]["id"]));
+    let (code, out, err) = output(&mut site.command("entity set-aside cart --key eve"));
+    assert!(code == 0 && out.is_empty() && err.contains("nothing was changed"), "{out}{err}");
     site.text("entity erase cart eve");
     assert_eq!(site.text("entity stuck cart"), "");
 }

@@ -69,6 +69,8 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
         ["oldest", "fullest"]
     );
 
+    assert_eq!(stuck(Order::Oldest, 9).await.len(), wanted.len());
+
     // A timer that has not failed is never early.
     let later = rows(&admin, "x").await[0][0].id;
     assert!(admin.repair(&by_id(later), Repair::Retry, None, 1).await.unwrap().is_empty());

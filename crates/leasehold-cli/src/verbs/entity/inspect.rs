@@ -20,11 +20,8 @@ impl Operator {
         }
         let Backlog { messages, timers, tasks, dead_letters, failing, oldest_due_at_ms, is_partial } =
             backlog;
-        if is_partial {
-            say::note("a count has stopped at 100,000");
-        }
-        let [messages, timers, tasks, dead, failing] =
-            [messages, timers, tasks, dead_letters, failing].map(|count| count.to_string());
+        let [messages, timers, tasks, dead, failing] = [messages, timers, tasks, dead_letters, failing]
+            .map(|count| format!("{count}{}", if is_partial && count >= 100_000 { "+" } else { "" }));
         print(&table::render(
             ["MESSAGES", "DUE TIMERS", "TASKS", "FAILING", "DEAD LETTERS", "OLDEST"],
             [[messages, timers, tasks, failing, dead, render::time(oldest_due_at_ms)]].into_iter(),
@@ -59,13 +56,16 @@ impl Operator {
         &self,
         kind: &str,
         key: &str,
-        (before, after): (Option<i64>, Option<i64>),
+        (before, after): (Option<u64>, Option<u64>),
         limit: Option<usize>,
     ) -> Result<(), Exit> {
         self.admin.layout(kind).await?;
         let render = if self.json { render::entry_json } else { render::entry_text };
         let cursor = if after.is_some() { Cursor::After } else { Cursor::Before };
-        let (mut last, mut left) = (after.or(before).unwrap_or(i64::MAX), limit.unwrap_or(usize::MAX));
+        let (mut last, mut left) = (
+            after.or(before).and_then(|number| number.try_into().ok()).unwrap_or(i64::MAX),
+            limit.unwrap_or(usize::MAX),
+        );
         loop {
             let page = self.admin.history_page(kind, key, cursor(last), left.min(KEYS)).await?;
             print(&page.iter().map(|entry| render(entry) + "\n").collect::<String>())?;

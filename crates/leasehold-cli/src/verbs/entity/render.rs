@@ -62,10 +62,10 @@ pub(super) fn message_text(message: &Message) -> String {
 pub(super) fn entry_json(entry: &HistoryRow) -> String {
     let HistoryRow { sequence, at_ms, trigger, variant, sender_kind, sender_key, trace_id, values } = entry;
     let fields = json!({
-        "sequence": sequence, "at_ms": at_ms, "trigger": trigger, "variant": variant, "sender_kind": sender_kind,
+        "sequence": sequence, "committed_at_ms": at_ms, "trigger": trigger, "variant": variant, "sender_kind": sender_kind,
         "sender_key": sender_key, "trace_id": trace_id,
     });
-    object(&fields, [stored("values", values.as_deref().unwrap_or("[]"))])
+    object(&fields, [stored("recorded", values.as_deref().unwrap_or("[]"))])
 }
 
 pub(super) fn entry_text(entry: &HistoryRow) -> String {
@@ -103,7 +103,7 @@ pub(super) fn entity_text(entity: &Entity, owner: Option<&str>, limit: usize) ->
         format!("due {}, failures {failures}{error}", time(*due_at_ms))
     });
     let mut lines = vec![
-        ("entity", format!("{kind} {key}")),
+        ("entity", format!("{kind} {}", self::key(key))),
         (
             "shard",
             format!("{shard}, lease {lease}, fence {}", fence.map_or_else(none, |fence| fence.to_string())),

@@ -1,9 +1,11 @@
 //! The commands that list or change messages, timers and tasks by id, key or kind.
 
 use super::{KEYS, LARGE_ROWS, Operator, print, render, report, usage};
-use crate::{cli::Failed, exit::Exit};
+use crate::{cli::Failed, exit::Exit, say};
 use leasehold_entity::extension::admin::{Action, DeadLetters, Repair};
 use serde_json::json;
+
+const NOTHING: &str = "there is no such work, so nothing was changed; `leasehold entity show` lists that of a key, with the ids";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
@@ -25,7 +27,6 @@ impl Change {
 }
 
 impl Operator {
-    /// The pages only advance, so a message that fails again is not met twice.
     pub(super) async fn rows(
         &self,
         kind: &str,
@@ -33,9 +34,24 @@ impl Operator {
         ids: &[i64],
         change: Change,
     ) -> Result<(), Exit> {
+        if !self.page_through(kind, key, ids, change).await? && change != Change::Dead(Action::List) {
+            say::note(NOTHING);
+        }
+        Ok(())
+    }
+
+    /// Returns whether there was any row. The pages only advance, so a message that fails again is not met twice.
+    async fn page_through(
+        &self,
+        kind: &str,
+        key: Option<String>,
+        ids: &[i64],
+        change: Change,
+    ) -> Result<bool, Exit> {
         self.admin.layout(kind).await?;
         let render = if self.json { render::message_json } else { render::message_text };
-        let (write, mut result) = (if change == Change::Dead(Action::List) { print } else { report }, Ok(()));
+        let (write, mut result) =
+            (if change == Change::Dead(Action::List) { print } else { report }, Ok(false));
         for id in ids.iter().copied().map(Some).chain(ids.is_empty().then_some(None)) {
             let (which, mut last) = (DeadLetters { kind, key: key.as_deref(), id }, None);
             loop {
@@ -51,7 +67,7 @@ impl Operator {
                 // A mailbox can grow without end while it is set aside.
                 let is_last = page.len() < LARGE_ROWS && change == Change::Waiting(Repair::SetAside);
                 let Some(message) = page.pop() else { break };
-                last = Some(message);
+                (last, result) = (Some(message), result.map(|_| true));
                 if is_last {
                     break;
                 }
@@ -64,7 +80,7 @@ impl Operator {
     }
 
     pub(super) async fn retry(&self, Failed { kind, ids, key, .. }: Failed) -> Result<(), Exit> {
-        self.rows(&kind, key.clone(), &ids, Change::Waiting(Repair::Retry)).await?;
+        let mut has_any = self.page_through(&kind, key.clone(), &ids, Change::Waiting(Repair::Retry)).await?;
         let line = |key: &String| {
             self.line(
                 &json!({ "key": key, "trigger": "alarm" }),
@@ -77,6 +93,10 @@ impl Operator {
             let mut keys = self.admin.retry_alarms(&kind, key.as_deref(), last, KEYS).await?;
             report(&keys.iter().map(line).collect::<String>())?;
             after = keys.pop();
+            has_any |= after.is_some();
+        }
+        if !has_any {
+            say::note(NOTHING);
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ macro_rules! rows {
     (tasks) => { rows!("key", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at IS NOT NULL", "due_at") };
     (alarms) => { rows!("key, due_at", "@alarm", "due_at <= (SELECT @now)", "due_at") };
     (dead) => { rows!("key", "@message", "due_at IS NULL", "key") };
-    (failing) => { rows!("key, failures", "@message", "failures > 0 AND due_at IS NOT NULL", "key") };
+    (failing) => { rows!("key, failures, id", "@message", "failures > 0 AND due_at IS NOT NULL", "key") };
     (failing_alarms) => { rows!("key, failures", "@alarm", "failures > 0", "key") };
     ($columns:literal, $table:literal, $condition:literal, $order:literal) => {
         concat!(
@@ -137,11 +137,14 @@ impl Admin {
                 keys!(timers, "key", "min(due_at)"),
                 keys!(due_tasks, "key", "min(due_at)"),
                 keys!(alarms, "key", "min(due_at)"),
+                keys!(failing, "key", "min(id)"),
+                keys!(failing_alarms, "key", "max(failures) DESC"),
             ],
             Order::Most => &[
                 keys!(mailboxes, "slot, key", "count(*) DESC"),
                 keys!(timers, "key", "count(*) DESC"),
                 keys!(due_tasks, "key", "count(*) DESC"),
+                keys!(failing, "key", "count(*) DESC"),
             ],
         };
         let (mut candidates, mut is_partial) = (BTreeSet::<String>::new(), false);
