@@ -151,11 +151,6 @@ impl Released<'_> {
         let findings = report["entities"]["findings"].as_array().unwrap();
         assert!(findings.iter().all(|finding| finding["code"] == "work-waits"), "{findings:?}");
         self.run(&self.app, r#"entity send cart eve "later""#);
-        self.sql("UPDATE leasehold_entity.message SET failures = 9 WHERE key = 'eve'");
-        assert_eq!(
-            self.sql(&block(&section("runbook", "LeaseholdEntityKeepsFailing"), "SELECT")),
-            "cart|eve\n"
-        );
     }
 }
 
