@@ -131,7 +131,7 @@ fn main() -> anyhow::Result<()> {
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
         ["list", url] => status::list(url)?,
         ["select", file] => status::select(file)?,
-        [role @ ("entities" | "history"), url] => entities::replica(url, role == "history")?,
+        [role @ ("entities" | "history"), url] => entities::replica(url, *role == "history")?,
         ["schedules"] => schedules::child()?,
         ["shards", url, count] => shards::member(url, count)?,
         ["telemetry", what] => telemetry::child(what)?,

@@ -22,6 +22,7 @@ use crate::{
     error::turn_error,
     shard::{Shard, Suspect},
 };
+use leasehold::extension::OwnedSpan;
 use leasehold_service::{Reason, extension::Estimate};
 use pages::OpenPage;
 use std::{
@@ -83,7 +84,7 @@ impl Driver {
 
     /// Each turn is submitted, refused or put off, and nothing is awaited between its end and that.
     async fn turn(&mut self, mut work: Work) {
-        let (span, suspect) = (self.span(&work), self.suspect(&work));
+        let (span, suspect) = (self.shard().kind.instruments.own(self.span(&work)), self.suspect(&work));
         match self.attempt(&mut work, suspect.as_ref(), &span).await {
             Ok(Some(ended)) => self.submit(work, ended, suspect, span),
             other => match (work, other.err()) {
@@ -206,7 +207,13 @@ impl Driver {
     }
 
     /// The only caller of [`Key::submit`](machine::Key::submit).
-    fn submit(&self, work: Work, Ended { ending, took, room }: Ended, suspect: Option<Suspect>, span: Span) {
+    fn submit(
+        &self,
+        work: Work,
+        Ended { ending, took, room }: Ended,
+        suspect: Option<Suspect>,
+        span: OwnedSpan,
+    ) {
         let shard = self.shard();
         let (has_run, is_set_aside) =
             (matches!(ending, Ending::Done(_)), matches!(ending, Ending::SetAside(_)));
@@ -250,7 +257,10 @@ impl Driver {
             events,
             concern,
         };
-        shard.owner.submit(&self.lineage, writes, room, span, move |result| after.run(result));
+        shard.owner.submit(&self.lineage, writes, room, Span::clone(&span), move |result| {
+            after.run(result);
+            drop(span);
+        });
     }
 
     /// It lasts until the commit, and is linked to it.

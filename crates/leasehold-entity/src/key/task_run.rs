@@ -110,7 +110,7 @@ impl TaskRun {
             pause: Arc::clone(&pause),
         };
         let code = keys.common.runner.task(row.task.as_deref().unwrap_or_default(), body, facts);
-        let (task, span) = (code.kind, self.span(code.kind));
+        let (task, span) = (code.kind, shard.kind.instruments.own(self.span(code.kind)));
         shard.kind.instruments.entity_attempt(shard.kind.layout.name(), "task", row.failures);
         let mut report = Report { shard, span: &span, task, outcome: "dropped", began: Instant::now() };
         let result = run_in_steps(code, self.timeout, suspect.as_ref(), &span).await;

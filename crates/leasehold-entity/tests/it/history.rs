@@ -5,6 +5,7 @@ use crate::{
     cluster::{Cluster, MINUTE, SECOND, SHARDS, assert_failed, group, network, on_both},
 };
 use futures_util::future::{join_all, try_join_all};
+use leasehold::store::{SystemWallClock, WallClock};
 use leasehold_entity::{History, HistoryEntry, StorageError, TestEntity, extension::admin::Admin};
 use leasehold_service::call;
 use leasehold_testkit::steps::eventually;
@@ -41,7 +42,7 @@ async fn all(history: &History) -> Vec<HistoryEntry<String>> {
 }
 
 async fn each_turn_with_an_effect_has_one_entry(cluster: Cluster) {
-    let (agents, began) = (keeping(&cluster, "a", &World::new(1), MINUTE).await, SystemTime::now());
+    let (agents, began) = (keeping(&cluster, "a", &World::new(1), 60 * MINUTE).await, SystemWallClock.time());
     let once = agents.all.key("x").once("1");
     for _ in 0..2 {
         once.tell(Msg::Do(vec![note("secret")])).await.unwrap();
@@ -109,7 +110,7 @@ async fn the_entries_have_the_order_of_the_state_through_a_handoff_and_come_in_p
         for n in 0..20 {
             let (key, text) = (["x", "y", "z"][n % 3], format!("{writer}.{n}"));
             let steps = [note(&text), record(&text)];
-            if writer % 2 == 0 {
+            if writer.is_multiple_of(2) {
                 a.tell(key, steps).await
             } else {
                 b.tell("sender", [send(key, steps)]).await

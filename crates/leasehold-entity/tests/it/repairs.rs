@@ -166,7 +166,7 @@ async fn waiting_and_hanging_tasks_and_a_kind_that_nobody_serves_are_measured() 
         let (counts, waited, unserved) = &mut *seen.lock().unwrap();
         match *measurement {
             Measurement::EntityTasks { running, slow, waiting, oldest, .. } => {
-                (*counts, *waited) = ([running, slow, waiting], oldest)
+                (*counts, *waited) = ([running, slow, waiting], oldest);
             }
             Measurement::EntityUnserved { group, waited, .. } => {
                 assert_eq!(group.as_str(), "other");

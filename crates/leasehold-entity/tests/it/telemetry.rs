@@ -117,6 +117,8 @@ impl Entity for Relay {
     type Shared = ();
 
     async fn handle(&mut self, step: Step, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+        // As a loop of casts would, which begins here.
+        std::mem::forget(tracing::Span::current());
         match step {
             Step::Call(body) => turn.send::<Self>("secret-receiver", Step::Message(body)),
             Step::Message(body) => turn.start("secret-task", Echo(body)),
@@ -136,6 +138,7 @@ impl Task for Echo {
     type Entity = Relay;
 
     async fn run(self, _: &Run<Relay>) -> Result<Step, BoxError> {
+        std::mem::forget(tracing::Span::current());
         Ok(Step::Result(self.0))
     }
 }
