@@ -6,7 +6,7 @@ use super::{
     text,
 };
 use crate::database::{Part, millis};
-use tokio_postgres::types::Type;
+use tokio_postgres::types::{ToSql, Type};
 
 /// Without the first one, which the statement takes from the function that commits.
 pub(super) const APPEND: [Type; 12] =
@@ -28,11 +28,19 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
         column(&rows, |(.., entry)| entry.head.sequence),
         column(&rows, |(.., entry)| entry.trigger),
         column(&rows, |(.., entry)| entry.variant),
-        column(&rows, |(.., entry)| entry.sender.as_ref().map(|(kind, _)| &**kind)),
-        column(&rows, |(.., entry)| entry.sender.as_ref().map(|(_, key)| &**key)),
-        column(&rows, |(.., entry)| entry.trace_id.as_deref()),
-        column(&rows, |(.., entry)| entry.recorded.as_ref().map(text)),
+        sparse(&rows, |(.., entry)| entry.sender.as_ref().map(|(kind, _)| &**kind)),
+        sparse(&rows, |(.., entry)| entry.sender.as_ref().map(|(_, key)| &**key)),
+        sparse(&rows, |(.., entry)| entry.trace_id.as_deref()),
+        sparse(&rows, |(.., entry)| entry.recorded.as_ref().map(text)),
         column(&rows, |(.., entry)| millis(entry.keep)),
         column(&rows, |(.., entry)| entry.head.expires_at_ms),
     ]
+}
+
+/// An empty array stands for one of only NULLs, and costs the server less.
+fn sparse<'a, R: Copy, T: ToSql + Send + Sync + 'a>(
+    rows: &[R],
+    value: impl Fn(R) -> Option<T>,
+) -> Argument<'a> {
+    column(if rows.iter().any(|row| value(*row).is_some()) { rows } else { &[] }, value)
 }
