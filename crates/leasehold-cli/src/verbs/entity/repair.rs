@@ -5,7 +5,7 @@ use crate::{cli::Failed, exit::Exit, say};
 use leasehold_entity::extension::admin::{Action, DeadLetters, Repair};
 use serde_json::json;
 
-const NOTHING: &str = "there is no such work, so nothing was changed; `leasehold entity show` lists that of a key, with the ids";
+const NOTHING: &str = "nothing was changed, because this command applies to none of the work; `leasehold entity show` lists that of a key, with the ids";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Change {
