@@ -1,13 +1,16 @@
 //! Calls to a kind that keeps a history, beside those to one that keeps none.
 
 use super::{
-    Bench, KEYS, ROUND, ROUNDS,
+    Bench, KEYS, ROUND,
     account::Replica,
     load::{Side, calls_during},
     median_rate, pause,
 };
 use crate::table::{Figure::Count, Table};
 use anyhow::{Result, ensure};
+
+/// For each side. The difference is small beside the drift of a shared machine, so the rounds are many and short.
+const ROUNDS: usize = 40;
 
 #[tokio::main]
 pub(crate) async fn run(table: &mut Table) -> Result<()> {
@@ -20,12 +23,13 @@ pub(crate) async fn run(table: &mut Table) -> Result<()> {
     for (label, callers, keys) in [
         ("calls with a history, 64 callers", 64, KEYS),
         ("the same on one key", 64, 1),
+        ("512 callers", 512, KEYS),
         ("one caller", 1, KEYS),
     ] {
         let mut rates: [Vec<_>; 2] = Default::default();
         // Neither side is always the first.
-        for side in [0, 1, 1, 0].repeat(ROUNDS) {
-            let round = calls_during(&sides[side], callers, keys, pause(ROUND)).await?;
+        for side in [0, 1, 1, 0].repeat(ROUNDS / 2) {
+            let round = calls_during(&sides[side], callers, keys, pause(ROUND / 4)).await?;
             rates[side].push(round.rate());
             calls[side] += round.times.len();
         }
