@@ -125,8 +125,8 @@ pub(crate) trait Database: Send + Sync {
 
     /// Runs a rare statement that both databases understand. Its values are texts, and its columns texts or `bigint`s; NULL is
     /// returned as the empty text. `@` stands for what the names of the tables begin with, `@instance` for a text that differs in
-    /// a copy of the database, `@now` for the time, and `@millis(column)` for a time in milliseconds since 1970.
-    /// `@numbers($1)` selects the numbers of a value that is a JSON array, as the column `value`.
+    /// a copy of the database, `@now` for the time, `@epoch` for the beginning of 1970, and `@millis(column)` for a time in
+    /// milliseconds since then. `@numbers($1)` selects the numbers of a value that is a JSON array, as the column `value`.
     fn query(&self, sql: &'static str, values: &[&str]) -> Answer<'_, Vec<Vec<String>>>;
 
     /// Gives a kind to a group, if it has none, or has the group `replacing`. Returns the name and count of the kind's group.

@@ -1,4 +1,7 @@
 //! The rows of the table `history`. A turn's commit appends its entry. The owner numbers it, as it counts on from the head that it has read.
+//!
+//! An erasure makes the latest entry a *tombstone*, which has expired at the beginning of 1970, and hides all earlier entries. They are
+//! deleted in steps, and the tombstone with the last of them. So no commit takes longer with a longer history.
 
 use super::{Database, Fault, columns::Columns};
 use bytes::Bytes;
@@ -7,6 +10,8 @@ use std::{sync::Arc, time::Duration};
 /// A page has up to so many entries. It ends with the first one beyond the bytes, which count its recorded values.
 pub(crate) const PAGE_ENTRIES: usize = 1000;
 const PAGE_BYTES: &str = "1048576";
+/// The commit of an erasure deletes so many entries beside the latest. The sweep deletes the rest.
+pub(crate) const ERASED_AT_ONCE: u32 = 5000;
 
 /// Where the history of a key goes on.
 #[derive(Clone, Copy, Default)]
@@ -61,7 +66,7 @@ pub enum Cursor {
     Before(i64),
 }
 
-/// A page of the entries that have not expired. It is empty if the tables are those of an earlier release.
+/// A page of the entries that have not expired and are not erased. It is empty if the tables are those of an earlier release.
 pub(crate) async fn read(
     database: &dyn Database,
     kind: &str,
@@ -70,23 +75,27 @@ pub(crate) async fn read(
     limit: usize,
 ) -> Result<Vec<HistoryRow>, Fault> {
     // Neither planner can use the index of the expiry for this condition, or know the limit. So both follow the primary key.
+    // Of two lower bounds, SQLite would use only one.
     macro_rules! page {
-        ($beyond:literal, $order:literal) => {
+        ($order:literal) => {
             concat!(
                 "SELECT sequence, CAST(@millis(committed_at) AS bigint), trigger, variant, sender_kind, sender_key, trace_id,
                     CAST(recorded AS text)
                 FROM (SELECT *, sum(bytes) OVER (ORDER BY sequence ", $order, ") - bytes AS earlier FROM (
-                    SELECT * FROM @history WHERE kind = $1 AND key = $2 AND sequence ", $beyond, " CAST($3 AS bigint)
+                    SELECT * FROM @history WHERE kind = $1 AND key = $2 AND sequence < CAST($6 AS bigint)
+                        AND sequence > (SELECT max(sequence) FROM (SELECT CAST($3 AS bigint) AS sequence UNION ALL
+                            SELECT sequence FROM @history WHERE expires_at = @epoch AND kind || '' = $1 AND key || '' = $2) bounds)
                         AND (expires_at > @now) IS TRUE ORDER BY sequence ", $order, " LIMIT (SELECT CAST($4 AS bigint))) entries) page
                 WHERE earlier < CAST($5 AS bigint) ORDER BY sequence ", $order
             )
         };
     }
-    let (sql, sequence) = match cursor {
-        Cursor::After(sequence) => (page!(">", "ASC"), sequence),
-        Cursor::Before(sequence) => (page!("<", "DESC"), sequence),
+    let (sql, after, before) = match cursor {
+        Cursor::After(sequence) => (page!("ASC"), sequence, i64::MAX),
+        Cursor::Before(sequence) => (page!("DESC"), 0, sequence),
     };
-    let values = [kind, key, &sequence.to_string(), &limit.min(PAGE_ENTRIES).to_string(), PAGE_BYTES];
+    let (after, limit, before) = (after.to_string(), limit.min(PAGE_ENTRIES).to_string(), before.to_string());
+    let values = [kind, key, &after, &limit, PAGE_BYTES, &before];
     let rows = match database.query(sql, &values).await {
         Err(_) if database.has_table("history").await.is_ok_and(|has_table| !has_table) => Vec::new(),
         rows => rows?,

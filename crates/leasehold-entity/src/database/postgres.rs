@@ -333,7 +333,8 @@ impl Database for Postgres {
             format!("SELECT value::bigint FROM json_array_elements_text({array}::json)")
         });
         let sql = sql.replace("@instance", instance).replace("@now", "clock_timestamp()");
-        let sql = sql.replace("@millis(", "1000 * extract(epoch FROM ");
+        let sql =
+            sql.replace("@millis(", "1000 * extract(epoch FROM ").replace("@epoch", "timestamptz 'epoch'");
         let query = Query::new(
             sql.replace('@', &format!("\"{}\".", self.schema)),
             &vec![Type::TEXT; values.len()],

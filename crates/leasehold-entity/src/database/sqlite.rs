@@ -244,7 +244,8 @@ impl Database for Sqlite {
         self.transaction(!sql.starts_with("SELECT"), move |db, now| {
             let sql = expand_numbers(sql, |array| format!("SELECT value FROM json_each({array})"));
             let sql = sql.replace("@instance", &format!("'{}'", inode(db))).replace("@now", &now.to_string());
-            let sql = sql.replace("@millis", "").replace('@', &prefix).replace('$', "?");
+            let sql =
+                sql.replace("@millis", "").replace("@epoch", "0").replace('@', &prefix).replace('$', "?");
             let mut statement = db.prepare_cached(&sql)?;
             let columns = statement.column_count();
             let text = |value: ValueRef<'_>| match value {

@@ -245,13 +245,15 @@ impl Admin {
     pub async fn erase(&self, kind: &str, lease: &LeaseName, keys: &[String]) -> Result<Vec<bool>> {
         const EXISTS: &str = "SELECT version FROM @state WHERE kind = $1 AND key = $2";
         const OLDEST_ENTRIES: &str = "DELETE FROM @history WHERE kind = $1 AND key = $2 AND sequence < (
-            SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence LIMIT 1 OFFSET 5000) RETURNING sequence";
+            SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence LIMIT 1 OFFSET CAST($3 AS bigint))
+            RETURNING sequence";
         self.need_messages()?;
         let (mut had_state, has_history) =
             (Vec::new(), self.database.has_table("history").await.map_err(unchanged)?);
+        let step = history::ERASED_AT_ONCE.to_string();
         for key in keys {
-            // A long history would hold up the owners, or exceed the time limit.
-            while has_history && !self.query(OLDEST_ENTRIES, &[kind, key], |_| ()).await?.is_empty() {}
+            // The commit would leave a long history to the sweep, and there may be no replica for that.
+            while has_history && !self.query(OLDEST_ENTRIES, &[kind, key, &step], |_| ()).await?.is_empty() {}
             had_state.push(!self.query(EXISTS, &[kind, key], |_| ()).await?.is_empty());
         }
         let mail = |key: &str| {

@@ -18,6 +18,7 @@ on_both!(
     each_turn_with_an_effect_has_one_entry,
     the_entries_have_the_order_of_the_state_through_a_handoff_and_come_in_pages,
     an_erasure_removes_the_history_and_a_deletion_does_not,
+    a_long_history_is_hidden_by_its_erasure_and_deleted_later,
     entries_expire_in_their_order_and_no_number_returns,
     an_entry_that_is_refused_takes_its_turn_with_it,
 );
@@ -39,6 +40,15 @@ async fn all(history: &History) -> Vec<HistoryEntry<String>> {
         }
         all.extend(page);
     }
+}
+
+/// Repeats the only entry of a key.
+fn lengthen(cluster: &Cluster, key: &str, length: u32) {
+    cluster.sql(&format!(
+        "WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < {length})
+        INSERT INTO @history (sequence, committed_at, expires_at, bytes, kind, key, trigger, recorded)
+        SELECT i, committed_at, expires_at, bytes, kind, key, trigger, recorded FROM n, @history WHERE key = '{key}'"
+    ));
 }
 
 async fn each_turn_with_an_effect_has_one_entry(cluster: Cluster) {
@@ -147,17 +157,73 @@ async fn an_erasure_removes_the_history_and_a_deletion_does_not(cluster: Cluster
     let steps = [vec![record("secret")], vec![record("secret"), Step::Erase], vec![record("new")]];
     try_join_all(steps.map(|steps| agents.tell("erased", steps))).await.unwrap();
 
-    cluster.sql(
-        "WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < 12000)
-        INSERT INTO @history (sequence, committed_at, expires_at, bytes, kind, key, trigger)
-        SELECT i, committed_at, expires_at, 0, kind, key, trigger FROM n, @history WHERE key = 'long'",
-    );
+    lengthen(&cluster, "long", 12_000);
     let admin = Admin::open(&cluster.url(), false).await.unwrap();
     for (lease, keys) in admin.by_shard("agent", vec!["long".into()]).await.unwrap() {
         admin.erase("agent", &lease, &keys).await.unwrap();
     }
     let rest = cluster.sql("SELECT key, coalesce(recorded ->> 0, '') FROM @history ORDER BY key, sequence");
     assert_eq!(rest, "deleted|secret\ndeleted|\nerased|new");
+}
+
+async fn a_long_history_is_hidden_by_its_erasure_and_deleted_later(cluster: Cluster) {
+    let world = World::new(0);
+    let a = keeping(&cluster, "a", &world, 60 * MINUTE).await;
+    for key in ["x", "other"] {
+        a.tell(key, [record("old")]).await.unwrap();
+    }
+    let b = keeping(&cluster, "b", &world, 60 * MINUTE).await;
+    lengthen(&cluster, "x", 12_000);
+    a.drain_to(&b).await;
+    // This stands for a sweep that has not got so far.
+    let is_sqlite = cluster.url().starts_with("sqlite");
+    cluster.sql(match is_sqlite {
+        true => "CREATE TRIGGER stay BEFORE DELETE ON @history WHEN OLD.sequence BETWEEN 5001 AND 11999 BEGIN SELECT RAISE(IGNORE); END",
+        false => "CREATE FUNCTION stay() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$;
+            CREATE TRIGGER stay BEFORE DELETE ON @history FOR EACH ROW WHEN (OLD.sequence BETWEEN 5001 AND 11999) EXECUTE FUNCTION stay()",
+    });
+    let history = b.storage.history::<Agent>("x");
+    let values = |entries: Vec<HistoryEntry<String>>| {
+        entries.into_iter().flat_map(|entry| entry.values).collect::<Vec<_>>()
+    };
+    for (text, [from, to]) in [("erased again", [&b, &a]), ("new", [&a, &b])] {
+        from.tell("x", [Step::Erase]).await.unwrap();
+        assert_eq!(all(&history).await, []);
+        // Only the tables tell the next owner where to go on.
+        from.drain_to(to).await;
+        to.tell("x", [record(text)]).await.unwrap();
+        assert_eq!(values(all(&history).await), [text]);
+        assert_eq!(values(history.before(u64::MAX, 9).await.unwrap()), [text]);
+    }
+    assert_eq!(all(&b.storage.history::<Agent>("other")).await.len(), 1);
+    assert_eq!(
+        cluster.sql("SELECT count(*) FROM @history WHERE trigger = 'erasure' AND recorded IS NULL"),
+        "2"
+    );
+
+    cluster.sql(if is_sqlite { "DROP TRIGGER stay" } else { "DROP FUNCTION stay CASCADE" });
+    cluster.until("SELECT count(*) FROM @history", "2").await;
+    assert_eq!(cluster.sql("SELECT key, recorded ->> 0 FROM @history ORDER BY key"), "other|old\nx|new");
+}
+
+/// The commit holds up all keys of its replica. The trigger counts the entries that go with the state.
+#[tokio::test]
+async fn the_commit_of_an_erasure_deletes_a_bounded_number_of_entries() {
+    let cluster = Cluster::postgres().await;
+    let agents = keeping(&cluster, "a", &World::new(0), 60 * MINUTE).await;
+    agents.tell("x", [note(1)]).await.unwrap();
+    lengthen(&cluster, "x", 12_000);
+    cluster.sql(
+        "CREATE TABLE deleted (source name, xid xid8);
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS
+            $$ BEGIN INSERT INTO public.deleted VALUES (TG_TABLE_NAME, pg_current_xact_id()); RETURN NULL; END $$;
+        CREATE TRIGGER note AFTER DELETE ON @history FOR EACH ROW EXECUTE FUNCTION note();
+        CREATE TRIGGER note AFTER DELETE ON @state FOR EACH ROW EXECUTE FUNCTION note()",
+    );
+    agents.tell("x", [Step::Erase]).await.unwrap();
+    let with_state = "SELECT count(*) FROM deleted WHERE source = 'history' AND xid = (SELECT xid FROM deleted WHERE source = 'state')";
+    assert_eq!(cluster.sql(with_state), "5000");
+    cluster.until("SELECT count(*) FROM @history", "0").await;
 }
 
 async fn entries_expire_in_their_order_and_no_number_returns(cluster: Cluster) {

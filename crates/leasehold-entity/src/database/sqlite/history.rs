@@ -2,7 +2,7 @@
 
 use super::{execute, exists, first};
 use crate::database::{
-    history::{Head, NewEntry},
+    history::{ERASED_AT_ONCE, Head, NewEntry},
     millis,
 };
 use rusqlite::{Connection, Result, params};
@@ -30,11 +30,28 @@ pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, n
     Ok(())
 }
 
-pub(super) fn erase(db: &Connection, kind: &str, key: &str) -> Result<()> {
-    if has_table(db)? {
-        execute(db, "DELETE FROM leasehold_entity_history WHERE kind = ? AND key = ?", [kind, key])?;
+pub(super) fn erase(db: &Connection, kind: &str, key: &str, now: i64) -> Result<()> {
+    let tombstone = "UPDATE leasehold_entity_history SET committed_at = ?3, expires_at = 0, bytes = 0, trigger = 'erasure',
+            variant = NULL, sender_kind = NULL, sender_key = NULL, trace_id = NULL, recorded = NULL
+        WHERE kind = ?1 AND key = ?2 AND sequence = (SELECT max(sequence) FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2)
+        RETURNING sequence";
+    if has_table(db)?
+        && let Some(latest) = first(db, tombstone, params![kind, key, now], |row| row.get(0))?
+    {
+        sweep_erased(db, (kind, key, latest), ERASED_AT_ONCE)?;
     }
     Ok(())
+}
+
+/// Deletes the oldest entries before a tombstone, and that one when it is alone. Returns the number of the former.
+fn sweep_erased(db: &Connection, (kind, key, sequence): (&str, &str, i64), limit: u32) -> Result<u32> {
+    let oldest = "DELETE FROM leasehold_entity_history WHERE rowid IN (
+        SELECT rowid FROM leasehold_entity_history WHERE kind = ? AND key = ? AND sequence < ? ORDER BY sequence LIMIT ?)";
+    let tombstone = "DELETE FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence = ?3
+        AND NOT EXISTS (SELECT 1 FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2 AND sequence < ?3)";
+    let deleted = execute(db, oldest, params![kind, key, sequence, limit])?;
+    execute(db, tombstone, params![kind, key, sequence])?;
+    Ok(deleted as u32)
 }
 
 pub(super) fn has_expired(db: &Connection, now: i64) -> Result<bool> {
@@ -42,20 +59,30 @@ pub(super) fn has_expired(db: &Connection, now: i64) -> Result<bool> {
         && exists(db, "SELECT 1 FROM leasehold_entity_history WHERE expires_at < ? LIMIT 1", [now])?)
 }
 
-/// Returns how many entries it has deleted.
+/// Returns how many expired or erased entries it has deleted, whichever is more.
 pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     if !has_expired(db, now)? {
         return Ok(0);
     }
+    let tombstones: Vec<(String, String, i64)> = db
+        .prepare_cached(
+            "SELECT kind, key, sequence FROM leasehold_entity_history WHERE expires_at = 0 LIMIT ?",
+        )?
+        .query_map([limit], |row| row.try_into())?
+        .collect::<Result<_>>()?;
+    let mut erased = 0;
+    for (kind, key, sequence) in tombstones {
+        erased += sweep_erased(db, (&kind, &key, sequence), limit - erased)?;
+    }
     let delete = "DELETE FROM leasehold_entity_history
-        WHERE rowid IN (SELECT rowid FROM leasehold_entity_history WHERE expires_at < ? LIMIT ?) RETURNING sequence";
+        WHERE rowid IN (SELECT rowid FROM leasehold_entity_history WHERE expires_at > 0 AND expires_at < ? LIMIT ?) RETURNING sequence";
     let gone: Vec<i64> = db
         .prepare_cached(delete)?
         .query_map(params![now, limit], |row| row.get(0))?
         .collect::<Result<_>>()?;
     let raise = "INSERT INTO leasehold_entity_history_floor VALUES (1, ?1) ON CONFLICT DO UPDATE SET sequence = max(sequence, ?1)";
     execute(db, raise, [gone.iter().max().unwrap_or(&0)])?;
-    Ok(gone.len())
+    Ok(gone.len().max(erased as usize))
 }
 
 /// The program opens the file of an earlier release as it is, and a restore can bring one back.

@@ -62,7 +62,7 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
         let sql = "UPDATE leasehold_entity_receipt SET reply = '', expires_at = min(expires_at, ?)
             WHERE key = ? AND +kind = ? AND call_id IS NOT ?";
         execute(db, sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
-        history::erase(db, kind, key)?;
+        history::erase(db, kind, key, now)?;
     }
     if mail.cancels_all {
         execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name IS NOT NULL"), [kind, key])?;

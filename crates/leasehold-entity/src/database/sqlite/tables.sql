@@ -105,7 +105,8 @@ CREATE TABLE IF NOT EXISTS leasehold_entity_suspect (
   PRIMARY KEY (kind, work)
 ) STRICT, WITHOUT ROWID;
 
--- The turns of the kinds that keep a history. An entry that has expired may stay for a few seconds.
+-- The turns of the kinds that keep a history. An entry that has expired may stay for a few seconds. One that has expired at 0
+-- is a tombstone: all earlier entries of its key are erased, and are being deleted.
 CREATE TABLE IF NOT EXISTS leasehold_entity_history (
   sequence     INTEGER NOT NULL,
   committed_at INTEGER NOT NULL,

@@ -182,6 +182,7 @@ DECLARE
   deleted bigint;
   ignored text;
   places tid[];
+  latest bigint;
   e record;
 BEGIN
   FOR at_position, its_fence, its_process, its_sequence IN SELECT * FROM @schema@.commit_batch(
@@ -233,14 +234,18 @@ BEGIN
         places := places || ARRAY(SELECT ctid FROM @schema@.receipt WHERE key BETWEEN e.key AND e.key
           AND kind IS NOT DISTINCT FROM kinds[e.part] AND call_id IS DISTINCT FROM e.id AND expires_at > clock_timestamp()
           ORDER BY key FOR NO KEY UPDATE);
+        -- The same holds for the latest entry of the history, which becomes its tombstone.
+        latest := (SELECT sequence FROM @schema@.history WHERE kind = kinds[e.part] AND key = e.key ORDER BY sequence DESC LIMIT 1);
+        PERFORM FROM @schema@.history
+          WHERE kind = kinds[e.part] AND key = e.key AND sequence = latest AND (expires_at > clock_timestamp()) IS TRUE FOR UPDATE;
         ignored := set_config('lock_timeout', '500ms', true);
+        UPDATE @schema@.history SET committed_at = moment, expires_at = 'epoch', bytes = 0, trigger = 'erasure',
+            variant = NULL, sender_kind = NULL, sender_key = NULL, trace_id = NULL, recorded = NULL
+          WHERE kind = kinds[e.part] AND key = e.key AND sequence = latest AND (expires_at > clock_timestamp()) IS TRUE;
         UPDATE @schema@.receipt SET reply = '', expires_at = least(expires_at, moment + e.millis * interval '1 ms')
           WHERE ctid = ANY (places);
         ignored := set_config('lock_timeout', '10ms', true);
-        DELETE FROM @schema@.history WHERE ctid = ANY (ARRAY(
-          SELECT ctid FROM @schema@.history WHERE kind = kinds[e.part] AND key = e.key ORDER BY sequence FOR UPDATE SKIP LOCKED))
-          AND kind IS NOT DISTINCT FROM kinds[e.part] AND key IS NOT DISTINCT FROM e.key;
-        DELETE FROM @schema@.history WHERE kind = kinds[e.part] AND key = e.key AND (expires_at > clock_timestamp()) IS TRUE;
+        PERFORM @schema@.sweep_history_of(kinds[e.part], e.key, latest, @erased at once@);
       END LOOP;
     END IF;
     -- Without a name, all timers and tasks of the key go.

@@ -127,7 +127,8 @@ IF to_regclass('@schema@.suspect') IS NULL THEN
   ) WITH (vacuum_truncate = false);
 END IF;
 
--- The turns of the kinds that keep a history. An entry that has expired may stay for a few seconds.
+-- The turns of the kinds that keep a history. An entry that has expired may stay for a few seconds. One that has expired at the
+-- beginning of 1970 is a tombstone: all earlier entries of its key are erased, and are being deleted.
 IF to_regclass('@schema@.history') IS NULL THEN
   CREATE TABLE @schema@.history (
     sequence     bigint,

@@ -37,7 +37,7 @@ BEGIN
     -- A `ctid` is unique only within a partition.
     WITH gone AS (
       DELETE FROM @schema@.history WHERE (expires_at < now()) IS TRUE AND ctid = ANY (ARRAY(
-        SELECT ctid FROM @schema@.history WHERE expires_at < now() AND expires_at >= earliest
+        SELECT ctid FROM @schema@.history WHERE expires_at < now() AND expires_at >= greatest(earliest, timestamptz 'epoch' + interval '1 ms')
         ORDER BY expires_at LIMIT most FOR UPDATE SKIP LOCKED))
       RETURNING expires_at, sequence)
     SELECT count(*), max(expires_at), max(sequence) INTO deleted, latest, highest FROM gone;
@@ -53,10 +53,38 @@ BEGIN
   RETURN deleted;
 END $$;
 
+-- Deletes the oldest entries before a tombstone or an entry that has expired, and that one when it is alone. Returns the number of
+-- the former. Each statement looks for it again, because the numbers can return once another session has deleted it.
+CREATE OR REPLACE FUNCTION @schema@.sweep_history_of(of_kind text, of_key text, latest bigint, most bigint)
+RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+DECLARE
+  deleted bigint;
+BEGIN
+  DELETE FROM @schema@.history WHERE kind IS NOT DISTINCT FROM of_kind AND key IS NOT DISTINCT FROM of_key AND ctid = ANY (ARRAY(
+    SELECT ctid FROM @schema@.history WHERE kind = of_kind AND key = of_key AND (expires_at > 'epoch') IS TRUE AND sequence < (
+      SELECT sequence FROM @schema@.history
+      WHERE kind = of_kind AND key = of_key AND sequence = latest AND (expires_at <= clock_timestamp()) IS TRUE)
+    ORDER BY sequence LIMIT most FOR UPDATE SKIP LOCKED));
+  GET DIAGNOSTICS deleted = ROW_COUNT;
+  DELETE FROM @schema@.history WHERE kind IS NOT DISTINCT FROM of_kind AND key IS NOT DISTINCT FROM of_key AND ctid = (
+    SELECT ctid FROM @schema@.history
+    WHERE kind = of_kind AND key = of_key AND sequence = latest AND (expires_at <= clock_timestamp()) IS TRUE AND (
+      SELECT sequence FROM @schema@.history WHERE kind = of_kind AND key = of_key AND sequence < latest ORDER BY sequence DESC LIMIT 1) IS NULL
+    FOR UPDATE SKIP LOCKED);
+  RETURN deleted;
+END $$;
+
 -- The replicas of all releases call this.
 CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+DECLARE
+  erased bigint := 0;
+  tombstone record;
 BEGIN
-  RETURN greatest(@schema@.sweep_expired('@schema@.receipt', most), @schema@.sweep_expired('@schema@.history', most));
+  FOR tombstone IN SELECT kind, key, sequence FROM @schema@.history WHERE expires_at <= 'epoch' ORDER BY expires_at LIMIT most LOOP
+    erased := erased + @schema@.sweep_history_of(tombstone.kind, tombstone.key, tombstone.sequence, most - erased);
+    EXIT WHEN erased = most;
+  END LOOP;
+  RETURN greatest(erased, @schema@.sweep_expired('@schema@.receipt', most), @schema@.sweep_expired('@schema@.history', most));
 END $$;
 
 -- A mark without an interruption is deleted. Marks must outlast a replica, not this server, so they do not wait for the disk.
