@@ -13,8 +13,7 @@ use crate::{
     session::{self, Session},
 };
 use leasehold::{LeaseName, store::LeaseState};
-use leasehold_entity::extension::admin::{self, Action, Admin, Error, Repair, Stored};
-use repair::Change;
+use leasehold_entity::extension::admin::{self, Action, Admin, Error, Stored};
 use serde_json::{Value, json};
 use std::io::Read;
 
@@ -103,17 +102,11 @@ impl Operator {
                 let id = admin.send(&kind, &key, &input(value)?).await?;
                 report(&self.line(&json!({ "id": id }), &format!("sent message {id}")))
             }
-            EntityVerb::DeadLetters { kind, key } => {
-                self.rows(&kind, key, &[], Change::Dead(Action::List)).await
-            }
-            EntityVerb::Revive(of) => {
-                self.rows(&of.kind, of.key, &of.ids, Change::Dead(Action::Revive)).await
-            }
-            EntityVerb::Drop(of) => self.rows(&of.kind, of.key, &of.ids, Change::Dead(Action::Drop)).await,
+            EntityVerb::DeadLetters { kind, key } => self.rows(&kind, key, &[], Action::List).await,
+            EntityVerb::Revive(of) => self.rows(&of.kind, of.key, &of.ids, Action::Revive).await,
+            EntityVerb::Drop(of) => self.rows(&of.kind, of.key, &of.ids, Action::Drop).await,
             EntityVerb::Retry(of) => self.retry(of).await,
-            EntityVerb::SetAside { kind, ids, key } => {
-                self.rows(&kind, key, &ids, Change::Waiting(Repair::SetAside)).await
-            }
+            EntityVerb::SetAside { kind, ids, key } => self.rows(&kind, key, &ids, Action::SetAside).await,
             EntityVerb::Erase { kind, key } => {
                 let line = |(key, had_state): (&String, bool)| {
                     let text = format!(

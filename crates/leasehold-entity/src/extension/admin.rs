@@ -5,8 +5,8 @@ mod rows;
 mod stuck;
 
 pub use crate::database::history::{Cursor, HistoryRow};
-pub use rows::{Action, DeadLetters, Message, Repair, TaskRun};
-pub use stuck::{Backlog, Order, Stuck, StuckKeys};
+pub use rows::{Action, Message, Selection, TaskRun};
+pub use stuck::{Backlog, MOST_COUNTED, Order, Stuck, StuckKeys};
 
 use crate::{
     MAX_JSON_BYTES, StorageError,
@@ -196,19 +196,8 @@ impl Admin {
         Ok(self.query(ALARM, &[kind, key, ALARM_ERROR], read).await?.pop())
     }
 
-    /// The entries before this number, or the latest ones. The newest comes first.
+    /// A page can be shorter than `limit` although more entries follow.
     pub async fn history(
-        &self,
-        kind: &str,
-        key: &str,
-        before: Option<i64>,
-        limit: usize,
-    ) -> Result<Vec<HistoryRow>> {
-        self.history_page(kind, key, Cursor::Before(before.unwrap_or(i64::MAX)), limit).await
-    }
-
-    /// It can be shorter than `limit` although more entries follow.
-    pub async fn history_page(
         &self,
         kind: &str,
         key: &str,

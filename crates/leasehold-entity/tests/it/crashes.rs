@@ -7,7 +7,7 @@ use crate::{
 use leasehold::{BoxError, Node};
 use leasehold_entity::{
     Entity, Run, Storage, Task, Turn,
-    extension::admin::{Action, Admin, DeadLetters},
+    extension::admin::{Action, Admin, Selection},
 };
 use leasehold_service::protocol;
 use leasehold_testkit::{
@@ -129,8 +129,8 @@ async fn a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dea
     }
     assert_eq!(cluster.sql(states), "alarm|2\nmessage|2\nother|4\ntask|2\ntimer|2");
     cluster.until("SELECT count(*) + (SELECT count(*) FROM @alarm) FROM @suspect", "0").await;
-    let all = DeadLetters { kind: "fragile", key: None, id: None };
-    let dead = admin.dead_letters(&all, Action::List, None, 9).await.unwrap();
+    let all = Selection { kind: "fragile", key: None, id: None };
+    let dead = admin.act(&all, Action::List, None, 9).await.unwrap();
     assert_eq!(
         dead.iter()
             .filter(|row| row.error.as_ref().unwrap().contains("its process has ended 4 times"))
@@ -142,7 +142,7 @@ async fn a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dea
 
     replica.kill();
     let _mended = start(&[(IS_MENDED, "")]);
-    admin.dead_letters(&all, Action::Revive, None, 9).await.unwrap();
+    admin.act(&all, Action::Revive, None, 9).await.unwrap();
     cluster.until(states, "alarm|3\nmessage|3\nother|4\ntask|3\ntimer|3").await;
 }
 

@@ -5,7 +5,7 @@ use crate::{
     cluster::{Cluster, MINUTE, SECOND, network, on_both},
 };
 use leasehold::observe::Measurement;
-use leasehold_entity::extension::admin::{Action, Admin, DeadLetters, Message, Order, Repair};
+use leasehold_entity::extension::admin::{Action, Admin, Message, Order, Selection};
 use leasehold_service::{CallError, Reason};
 use leasehold_testkit::steps::eventually;
 use std::{
@@ -20,8 +20,8 @@ on_both!(
     a_running_task_is_shown_and_gives_up_its_place_when_it_is_set_aside_or_dropped,
 );
 
-const fn by_id(id: i64) -> DeadLetters<'static> {
-    DeadLetters { kind: "agent", key: None, id: Some(id) }
+const fn by_id(id: i64) -> Selection<'static> {
+    Selection { kind: "agent", key: None, id: Some(id) }
 }
 
 async fn rows(admin: &Admin, key: &str) -> [Vec<Message>; 4] {
@@ -73,9 +73,9 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
 
     // A timer that has not failed is never early.
     let later = rows(&admin, "x").await[0][0].id;
-    assert!(admin.repair(&by_id(later), Repair::Retry, None, 1).await.unwrap().is_empty());
-    let all = DeadLetters { kind: "agent", key: None, id: None };
-    assert_eq!(admin.repair(&all, Repair::Retry, None, 9).await.unwrap().len(), 3);
+    assert!(admin.act(&by_id(later), Action::Retry, None, 1).await.unwrap().is_empty());
+    let all = Selection { kind: "agent", key: None, id: None };
+    assert_eq!(admin.act(&all, Action::Retry, None, 9).await.unwrap().len(), 3);
     agents.until("task", &["result"]).await;
     assert_eq!(admin.retry_alarms("agent", None, "", 9).await.unwrap(), ["alarm"]);
     assert_eq!(admin.retry_alarms("agent", None, "alarm", 9).await.unwrap(), [""; 0]);
@@ -83,15 +83,15 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
     let first = rows(&admin, "fullest").await[2][0].id;
     assert!(
         admin
-            .repair(&DeadLetters { kind: "other", ..by_id(first) }, Repair::SetAside, None, 1)
+            .act(&Selection { kind: "other", ..by_id(first) }, Action::SetAside, None, 1)
             .await
             .unwrap()
             .is_empty()
     );
-    admin.dead_letters(&by_id(first), Action::Drop, None, 1).await.unwrap();
+    admin.act(&by_id(first), Action::Drop, None, 1).await.unwrap();
     agents.until("fullest", &["1"; 149]).await;
-    let of_key = DeadLetters { key: Some("oldest"), ..all };
-    assert_eq!(admin.repair(&of_key, Repair::SetAside, None, 9).await.unwrap().len(), 1);
+    let of_key = Selection { key: Some("oldest"), ..all };
+    assert_eq!(admin.act(&of_key, Action::SetAside, None, 9).await.unwrap().len(), 1);
     assert_eq!(rows(&admin, "oldest").await.map(|rows| rows.len()), [0, 0, 0, 1]);
 }
 
@@ -107,7 +107,7 @@ async fn a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_r
             .unwrap();
         eventually("its turn has begun", async || world.gate.available_permits() == 0).await;
         let id = rows(&admin, key).await[2][0].id;
-        assert_eq!(admin.repair(&by_id(id), Repair::SetAside, None, 1).await.unwrap().len(), 1);
+        assert_eq!(admin.act(&by_id(id), Action::SetAside, None, 1).await.unwrap().len(), 1);
         world.gate.add_permits(1);
         cluster.until("SELECT count(*) FROM @message WHERE due_at IS NOT NULL", "0").await;
         agents.until(key, &["next"]).await;
@@ -117,10 +117,7 @@ async fn a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_r
         );
     }
     world.gate.add_permits(2);
-    admin
-        .dead_letters(&by_id(rows(&admin, "succeeds").await[3][0].id), Action::Revive, None, 1)
-        .await
-        .unwrap();
+    admin.act(&by_id(rows(&admin, "succeeds").await[3][0].id), Action::Revive, None, 1).await.unwrap();
     agents.until("succeeds", &["next", "aside"]).await;
 }
 
@@ -141,14 +138,14 @@ async fn a_running_task_is_shown_and_gives_up_its_place_when_it_is_set_aside_or_
             && !y.is_running
     );
 
-    admin.repair(&by_id(x.id), Repair::SetAside, None, 1).await.unwrap();
+    admin.act(&by_id(x.id), Action::SetAside, None, 1).await.unwrap();
     until_shown("y").await;
-    admin.dead_letters(&by_id(y.id), Action::Drop, None, 1).await.unwrap();
+    admin.act(&by_id(y.id), Action::Drop, None, 1).await.unwrap();
     world.until_running(0).await;
     cluster.until("SELECT count(*) FROM @task_run", "0").await;
 
     world.gate.add_permits(1);
-    admin.dead_letters(&by_id(x.id), Action::Revive, None, 1).await.unwrap();
+    admin.act(&by_id(x.id), Action::Revive, None, 1).await.unwrap();
     agents.until("x", &["x"]).await;
     let ids: Vec<_> = world.runs.lock().unwrap().iter().map(|(id, _)| id.clone()).collect();
     assert!(ids.len() == 3 && ids[0] == ids[2] && agents.log("y").await.is_empty());

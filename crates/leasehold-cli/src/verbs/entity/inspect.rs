@@ -8,7 +8,7 @@ use crate::{
     say,
     verbs::status::table::{self, none},
 };
-use leasehold_entity::extension::admin::{Backlog, Cursor, Order, Stuck, StuckKeys};
+use leasehold_entity::extension::admin::{Backlog, Cursor, MOST_COUNTED, Order, Stuck, StuckKeys};
 use serde_json::json;
 
 impl Operator {
@@ -21,7 +21,7 @@ impl Operator {
         let Backlog { messages, timers, tasks, dead_letters, failing, oldest_due_at_ms, is_partial } =
             backlog;
         let [messages, timers, tasks, dead, failing] = [messages, timers, tasks, dead_letters, failing]
-            .map(|count| format!("{count}{}", if is_partial && count >= 100_000 { "+" } else { "" }));
+            .map(|count| format!("{count}{}", if is_partial && count >= MOST_COUNTED { "+" } else { "" }));
         print(&table::render(
             ["MESSAGES", "DUE TIMERS", "TASKS", "FAILING", "DEAD LETTERS", "OLDEST"],
             [[messages, timers, tasks, failing, dead, render::time(oldest_due_at_ms)]].into_iter(),
@@ -67,7 +67,7 @@ impl Operator {
             limit.unwrap_or(usize::MAX),
         );
         loop {
-            let page = self.admin.history_page(kind, key, cursor(last), left.min(KEYS)).await?;
+            let page = self.admin.history(kind, key, cursor(last), left.min(KEYS)).await?;
             print(&page.iter().map(|entry| render(entry) + "\n").collect::<String>())?;
             let Some(entry) = page.last() else { return Ok(()) };
             (last, left) = (entry.sequence, left - page.len());

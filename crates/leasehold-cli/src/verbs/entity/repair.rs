@@ -2,27 +2,19 @@
 
 use super::{KEYS, LARGE_ROWS, Operator, print, render, report, usage};
 use crate::{cli::Failed, exit::Exit, say};
-use leasehold_entity::extension::admin::{Action, DeadLetters, Repair};
+use leasehold_entity::extension::admin::{Action, Selection};
 use serde_json::json;
 
 const NOTHING: &str = "nothing was changed, because this command applies to none of the work; `leasehold entity show` lists that of a key, with the ids";
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Change {
-    Dead(Action),
-    Waiting(Repair),
-}
-
-impl Change {
-    /// What an id must name.
-    const fn needs(self) -> &'static str {
-        match self {
-            Self::Dead(Action::List) => "dead letter",
-            Self::Dead(Action::Revive) => "dead letter, and no work that has failed, with the id",
-            Self::Dead(Action::Drop) => "dead letter, and no waiting work, with the id",
-            Self::Waiting(Repair::Retry) => "waiting work that has failed with the id",
-            Self::Waiting(Repair::SetAside) => "waiting work with the id",
-        }
+/// What an id must name.
+const fn needs(action: Action) -> &'static str {
+    match action {
+        Action::List => "dead letter",
+        Action::Revive => "dead letter, and no work that has failed, with the id",
+        Action::Drop => "dead letter, and no waiting work, with the id",
+        Action::Retry => "waiting work that has failed with the id",
+        Action::SetAside => "waiting work with the id",
     }
 }
 
@@ -32,9 +24,9 @@ impl Operator {
         kind: &str,
         key: Option<String>,
         ids: &[i64],
-        change: Change,
+        action: Action,
     ) -> Result<(), Exit> {
-        if !self.page_through(kind, key, ids, change).await? && change != Change::Dead(Action::List) {
+        if !self.page_through(kind, key, ids, action).await? && action != Action::List {
             say::note(NOTHING);
         }
         Ok(())
@@ -46,26 +38,18 @@ impl Operator {
         kind: &str,
         key: Option<String>,
         ids: &[i64],
-        change: Change,
+        action: Action,
     ) -> Result<bool, Exit> {
         self.admin.layout(kind).await?;
         let render = if self.json { render::message_json } else { render::message_text };
-        let (write, mut result) =
-            (if change == Change::Dead(Action::List) { print } else { report }, Ok(false));
+        let (write, mut result) = (if action == Action::List { print } else { report }, Ok(false));
         for id in ids.iter().copied().map(Some).chain(ids.is_empty().then_some(None)) {
-            let (which, mut last) = (DeadLetters { kind, key: key.as_deref(), id }, None);
+            let (which, mut last) = (Selection { kind, key: key.as_deref(), id }, None);
             loop {
-                let mut page = match change {
-                    Change::Dead(action) => {
-                        self.admin.dead_letters(&which, action, last.as_ref(), LARGE_ROWS).await?
-                    }
-                    Change::Waiting(repair) => {
-                        self.admin.repair(&which, repair, last.as_ref(), LARGE_ROWS).await?
-                    }
-                };
+                let mut page = self.admin.act(&which, action, last.as_ref(), LARGE_ROWS).await?;
                 write(&page.iter().map(|message| render(message) + "\n").collect::<String>())?;
                 // A mailbox can grow without end while it is set aside.
-                let is_last = page.len() < LARGE_ROWS && change == Change::Waiting(Repair::SetAside);
+                let is_last = page.len() < LARGE_ROWS && action == Action::SetAside;
                 let Some(message) = page.pop() else { break };
                 (last, result) = (Some(message), result.map(|_| true));
                 if is_last {
@@ -73,14 +57,14 @@ impl Operator {
                 }
             }
             if let (Some(id), None) = (id, last) {
-                result = Err(usage(&format!("the kind `{kind}` has no {} {id}", change.needs())));
+                result = Err(usage(&format!("the kind `{kind}` has no {} {id}", needs(action))));
             }
         }
         result
     }
 
     pub(super) async fn retry(&self, Failed { kind, ids, key, .. }: Failed) -> Result<(), Exit> {
-        let mut has_any = self.page_through(&kind, key.clone(), &ids, Change::Waiting(Repair::Retry)).await?;
+        let mut has_any = self.page_through(&kind, key.clone(), &ids, Action::Retry).await?;
         let line = |key: &String| {
             self.line(
                 &json!({ "key": key, "trigger": "alarm" }),

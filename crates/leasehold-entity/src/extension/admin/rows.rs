@@ -94,26 +94,24 @@ pub struct TaskRun {
 
 /// The rows of a kind, or those with this key or id.
 #[derive(Debug)]
-pub struct DeadLetters<'a> {
+pub struct Selection<'a> {
     pub kind: &'a str,
     pub key: Option<&'a str>,
     pub id: Option<i64>,
 }
 
-/// What is done with dead letters. An id may also be that of a waiting row, which for `Revive` must have failed.
+/// What is done with the selected rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
+    /// Only dead letters.
     List,
+    /// Dead letters, or by its id a waiting row that has failed.
     Revive,
+    /// Dead letters, or by its id any row.
     Drop,
-}
-
-/// What is done with waiting rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Repair {
-    /// Ends the pause of those that have failed.
+    /// Ends the pause of waiting rows that have failed.
     Retry,
-    /// Makes them dead letters. Without an id, these are the messages of the key, and not its timers and tasks.
+    /// Makes waiting rows dead letters. Without an id, these are the messages of the key, and not its timers and tasks.
     SetAside,
 }
 
@@ -166,9 +164,7 @@ impl Admin {
         {
             *rows = self.messages(sql, &[kind, key, which, &limit.to_string()]).await?;
         }
-        rows[3] = self
-            .dead_letters(&DeadLetters { kind, key: Some(key), id: None }, Action::List, None, limit)
-            .await?;
+        rows[3] = self.act(&Selection { kind, key: Some(key), id: None }, Action::List, None, limit).await?;
         self.find_runs(kind, &mut rows[1]).await?;
         Ok(rows)
     }
@@ -195,15 +191,17 @@ impl Admin {
         Ok(())
     }
 
-    /// Acts on the first dead letters behind `after`, by key and id, and returns them as they are then.
-    pub async fn dead_letters(
+    /// Acts on the first rows behind `after`, by key and id, and returns them as they are then.
+    pub async fn act(
         &self,
-        which: &DeadLetters<'_>,
+        which: &Selection<'_>,
         action: Action,
         after: Option<&Message>,
         limit: usize,
     ) -> Result<Vec<Message>> {
-        let statements = match action {
+        let &Selection { kind, key, id } = which;
+        key.map_or(Ok(()), check_key)?;
+        let [by_id, by_page] = match action {
             Action::List => [
                 messages!(
                     "SELECT",
@@ -222,40 +220,31 @@ impl Admin {
                 change!("DELETE FROM @message", "1 = 1", "")[0],
                 change!("DELETE FROM @message", "due_at IS NULL", page!("due_at IS NULL"))[1],
             ],
+            Action::Retry => change!(
+                "UPDATE @message SET due_at = @now",
+                "due_at IS NOT NULL AND (failures > 0 OR error IS NOT NULL)",
+                page!("failures > 0 AND due_at IS NOT NULL")
+            ),
+            Action::SetAside => change!(
+                "UPDATE @message SET due_at = NULL, error = coalesce(error, 'an operator has set it aside')",
+                "due_at IS NOT NULL",
+                " FROM @message WHERE kind = $1 AND slot = CAST($4 AS bigint) AND key BETWEEN $2 AND $2 AND id > CAST($3 AS bigint)
+                    AND name IS NULL AND due_at IS NOT NULL ORDER BY key, id LIMIT CAST($5 AS bigint)"
+            ),
         };
-        self.act(statements, which, after, limit).await
-    }
-
-    /// Like [`dead_letters`](Self::dead_letters), for rows that wait.
-    pub async fn repair(
-        &self,
-        which: &DeadLetters<'_>,
-        repair: Repair,
-        after: Option<&Message>,
-        limit: usize,
-    ) -> Result<Vec<Message>> {
-        const RETRY: [&str; 2] = change!(
-            "UPDATE @message SET due_at = @now",
-            "due_at IS NOT NULL AND (failures > 0 OR error IS NOT NULL)",
-            page!("failures > 0 AND due_at IS NOT NULL")
-        );
-        const SET_ASIDE: [&str; 2] = change!(
-            "UPDATE @message SET due_at = NULL, error = coalesce(error, 'an operator has set it aside')",
-            "due_at IS NOT NULL",
-            " FROM @message WHERE kind = $1 AND slot = CAST($4 AS bigint) AND key BETWEEN $2 AND $2 AND id > CAST($3 AS bigint)
-                AND name IS NULL AND due_at IS NOT NULL ORDER BY key, id LIMIT CAST($5 AS bigint)"
-        );
-        match (repair, which.key.filter(|_| which.id.is_none())) {
-            (Repair::Retry, _) => self.act(RETRY, which, after, limit).await,
-            (Repair::SetAside, None) if which.id.is_none() => Ok(Vec::new()),
-            (Repair::SetAside, None) => self.act(SET_ASIDE, which, after, limit).await,
-            (Repair::SetAside, Some(key)) => {
-                check_key(key)?;
-                let [after, slot] =
-                    [after.map_or(0, |last| last.id), slot_of(key).into()].map(|number| number.to_string());
-                self.sorted(SET_ASIDE[1], &[which.kind, key, &after, &slot, &limit.to_string()]).await
-            }
-        }
+        let bound = match (id, action, key) {
+            (Some(id), ..) if after.is_none() => return self.messages(by_id, &[kind, &id.to_string()]).await,
+            (Some(_), ..) | (_, Action::SetAside, None) => return Ok(Vec::new()),
+            (_, Action::SetAside, Some(key)) => slot_of(key).to_string(),
+            _ => last_key(key),
+        };
+        let (after_key, after_id) =
+            after.map_or_else(|| (key.unwrap_or_default(), 0), |last| (&last.key, last.id));
+        let values = [kind, after_key, &after_id.to_string(), &bound, &limit.to_string()];
+        let mut page = self.messages(by_page, &values).await?;
+        // `RETURNING` promises no order.
+        page.sort_by(|a, b| (&a.key, a.id).cmp(&(&b.key, b.id)));
+        Ok(page)
     }
 
     /// Ends the pause of the first alarms behind the key `after` that have failed. Returns their keys, in their order.
@@ -275,35 +264,5 @@ impl Admin {
         let mut keys = self.query(RETRY, &values, Columns::get::<String>).await?;
         keys.sort();
         Ok(keys)
-    }
-
-    async fn act(
-        &self,
-        [by_id, by_page]: [&'static str; 2],
-        &DeadLetters { kind, key, id }: &DeadLetters<'_>,
-        after: Option<&Message>,
-        limit: usize,
-    ) -> Result<Vec<Message>> {
-        key.map_or(Ok(()), check_key)?;
-        match id {
-            Some(_) if after.is_some() => Ok(Vec::new()),
-            Some(id) => self.messages(by_id, &[kind, &id.to_string()]).await,
-            None => {
-                let (after_key, after_id) =
-                    after.map_or_else(|| (key.unwrap_or_default(), 0), |last| (&last.key, last.id));
-                self.sorted(
-                    by_page,
-                    &[kind, after_key, &after_id.to_string(), &last_key(key), &limit.to_string()],
-                )
-                .await
-            }
-        }
-    }
-
-    /// `RETURNING` promises no order.
-    async fn sorted(&self, sql: &'static str, values: &[&str]) -> Result<Vec<Message>> {
-        let mut page = self.messages(sql, values).await?;
-        page.sort_by(|a, b| (&a.key, a.id).cmp(&(&b.key, b.id)));
-        Ok(page)
     }
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 use std::{cmp::Reverse, collections::BTreeSet};
 
 /// Each count of a backlog stops here.
-const MOST_COUNTED: u64 = 100_000;
+pub const MOST_COUNTED: u64 = 100_000;
 /// How many rows of each sort a search for keys reads. With so many messages, a kind is full.
 const MOST_SEARCHED: u64 = 1_000_000;
 

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, Database, MINUTE, group, network};
 use leasehold::store::{BootClock, Clock};
 use leasehold_entity::{
     Storage,
-    extension::admin::{Action, Admin, DeadLetters},
+    extension::admin::{Action, Admin, Selection},
 };
 use leasehold_testkit::steps::eventually;
 use std::os::unix::fs::MetadataExt;
@@ -90,11 +90,11 @@ pub(super) async fn assert_mail_goes_on(cluster: &Cluster, url: &str) {
     assert_eq!(replica.ask("feed rïght again").await, "2");
     replica.ask("cancel later waits").await;
     let (admin, all) =
-        (Admin::open(url, false).await.unwrap(), DeadLetters { kind: "inbox", key: None, id: None });
-    let dead = admin.dead_letters(&all, Action::List, None, 10).await.unwrap();
+        (Admin::open(url, false).await.unwrap(), Selection { kind: "inbox", key: None, id: None });
+    let dead = admin.act(&all, Action::List, None, 10).await.unwrap();
     let dead: Vec<_> = dead.iter().map(|row| (&*row.key, row.failures, row.error.as_deref())).collect();
     assert_eq!(dead, [("dead", 1, Some("not \"here\" ä"))]);
-    admin.dead_letters(&all, Action::Revive, None, 10).await.unwrap();
+    admin.act(&all, Action::Revive, None, 10).await.unwrap();
     cluster.until("SELECT count(*) FROM @message", "0").await;
     assert_eq!(letters(&mut replica, "dead").await, ["refused (inbox ada)"]);
     assert_eq!(letters(&mut replica, "again").await.len(), 2);

@@ -15,7 +15,7 @@ use crate::{
     },
 };
 use leasehold::store::name::masked;
-use leasehold_entity::extension::admin::{Admin, Entity, HistoryRow};
+use leasehold_entity::extension::admin::{Admin, Cursor, Entity, HistoryRow};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -76,11 +76,11 @@ async fn read_history(
     key: &str,
     before: Option<i64>,
 ) -> Result<(Vec<HistoryRow>, Option<i64>), Problem> {
-    let turns = admin.history(kind, key, before, MAX_HISTORY).await?;
+    let turns = admin.history(kind, key, Cursor::Before(before.unwrap_or(i64::MAX)), MAX_HISTORY).await?;
     // Large values end a page early, so its length does not tell whether it is the last.
-    let last = turns.last().map(|turn| turn.sequence);
-    let has_more = last.is_some() && !admin.history(kind, key, last, 1).await?.is_empty();
-    Ok((turns, last.filter(|_| has_more)))
+    let Some(last) = turns.last().map(|turn| turn.sequence) else { return Ok((turns, None)) };
+    let has_more = !admin.history(kind, key, Cursor::Before(last), 1).await?.is_empty();
+    Ok((turns, has_more.then_some(last)))
 }
 
 fn details(entity: &Entity, lease: Option<&Row>) -> Markup {

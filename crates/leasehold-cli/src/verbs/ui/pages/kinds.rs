@@ -7,7 +7,7 @@ use crate::verbs::ui::{
     html::{self, Page},
     sources::Problem,
 };
-use leasehold_entity::extension::admin::{Action, Admin, Backlog, DeadLetters, Kind, Order, StuckKeys};
+use leasehold_entity::extension::admin::{Action, Admin, Backlog, Kind, Order, Selection, StuckKeys};
 use maud::{Markup, html};
 use std::sync::Arc;
 
@@ -72,8 +72,8 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         let layout = admin.layout(name).await?;
         let kind = Kind { kind: name.to_owned(), group: layout.name().to_string(), shards: layout.count() };
         let kinds = Kinds { shown: vec![(kind, admin.backlog(name).await?)], has_more: false };
-        let which = DeadLetters { kind: name, key: None, id: None };
-        let dead = admin.dead_letters(&which, Action::List, None, messages::MAX_ROWS + 1).await?;
+        let which = Selection { kind: name, key: None, id: None };
+        let dead = admin.act(&which, Action::List, None, messages::MAX_ROWS + 1).await?;
         Ok((kinds, dead, admin.keys(name, prefix, after, MAX_KEYS + 1).await?))
     });
     let (kinds, dead, keys) = match read.await {
