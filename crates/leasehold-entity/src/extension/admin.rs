@@ -9,7 +9,7 @@ pub use rows::{Action, Message, Selection, TaskRun};
 pub use stuck::{Backlog, MOST_COUNTED, Order, Stuck, StuckKeys};
 
 use crate::{
-    MAX_JSON_BYTES, StorageError,
+    MAX_JSON_BYTES, Storage, StorageError,
     api::{
         checkpoint::{SEPARATOR, key_of},
         stored_checkpoint::write_as_next_term,
@@ -118,6 +118,15 @@ impl Admin {
         if database.address() == "memory:" {
             return Err(Error::Usage("no other process can reach a database in memory".into()));
         }
+        Self::new(database).await
+    }
+
+    /// For the test cluster, whose faults then strike an operator too.
+    pub async fn beside(storage: &Storage) -> Result<Self> {
+        Self::new(storage.database().clone()).await
+    }
+
+    async fn new(database: Arc<dyn Database>) -> Result<Self> {
         let has_messages = database.has_table("message").await.map_err(unchanged)?;
         Ok(Self { database, has_messages })
     }

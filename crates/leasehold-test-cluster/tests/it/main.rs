@@ -9,6 +9,7 @@ mod elections;
 mod findings;
 mod mailroom;
 mod office;
+mod repairs;
 mod scripts;
 mod shards;
 mod stack;
