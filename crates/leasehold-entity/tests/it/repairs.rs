@@ -36,7 +36,10 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
     agents.tell("task", [Step::Start("j".into(), paused)]).await.unwrap();
     agents.tell("alarm", [Step::Alarm]).await.unwrap();
     agents
-        .tell("x", [vec![send("fullest", [Step::Fail])], vec![send("fullest", [note(1)]); 149]].concat())
+        .tell(
+            "x",
+            [vec![send("the fullest", [Step::Fail])], vec![send("the fullest", [note(1)]); 149]].concat(),
+        )
         .await
         .unwrap();
     eventually("four have failed", async || admin.backlog("agent").await.unwrap().failing == 4).await;
@@ -53,9 +56,9 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
     failing.sort_by(|a, b| a.key.cmp(&b.key));
     let wanted = [
         ("alarm", 1, "does not implement"),
-        ("fullest", 150, "told"),
         ("oldest", 1, "told"),
         ("task", 1, "a panic"),
+        ("the fullest", 150, "told"),
     ];
     assert_eq!(failing.len(), wanted.len());
     for (found, (key, waiting, error)) in failing.iter().zip(wanted) {
@@ -66,7 +69,7 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
     }
     assert_eq!(
         [&stuck(Order::Oldest, 1).await[0].key, &stuck(Order::Most, 1).await[0].key],
-        ["oldest", "fullest"]
+        ["oldest", "the fullest"]
     );
 
     assert_eq!(stuck(Order::Oldest, 9).await.len(), wanted.len());
@@ -80,7 +83,7 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
     assert_eq!(admin.retry_alarms("agent", None, "", 9).await.unwrap(), ["alarm"]);
     assert_eq!(admin.retry_alarms("agent", None, "alarm", 9).await.unwrap(), [""; 0]);
 
-    let first = rows(&admin, "fullest").await[2][0].id;
+    let first = rows(&admin, "the fullest").await[2][0].id;
     assert!(
         admin
             .act(&Selection { kind: "other", ..by_id(first) }, Action::SetAside, None, 1)
@@ -89,7 +92,7 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
             .is_empty()
     );
     admin.act(&by_id(first), Action::Drop, None, 1).await.unwrap();
-    agents.until("fullest", &["1"; 149]).await;
+    agents.until("the fullest", &["1"; 149]).await;
     let of_key = Selection { key: Some("oldest"), ..all };
     assert_eq!(admin.act(&of_key, Action::SetAside, None, 9).await.unwrap().len(), 1);
     assert_eq!(rows(&admin, "oldest").await.map(|rows| rows.len()), [0, 0, 0, 1]);
