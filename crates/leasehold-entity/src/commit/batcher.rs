@@ -231,7 +231,9 @@ impl<'a> Batcher<'a> {
                 || is_repeated && change.fails_since.is_some_and(|since| since.elapsed() >= patience)
             {
                 tracing::warn!(target: TARGET, lease = change.lease(), error = why, "the database has rejected a change");
-                change.rejection = Some(Rejection { why, fault });
+                // Each call that writes has a receipt.
+                let spares_calls = cause == Cause::Row && change.writes.receipt.is_none();
+                change.rejection = Some(Rejection { why, fault, spares_calls });
             }
         }
         if cause == Cause::Outage {
@@ -245,7 +247,7 @@ impl<'a> Batcher<'a> {
     fn reject_writes(&mut self, mut changes: Vec<Change>, took: Duration, why: &str) {
         for of_key in changes.chunk_by_mut(|a, b| a.has_same_owner(b) && a.key() == b.key()) {
             if of_key.iter().any(|change| change.size() > 0) {
-                let rejection = Rejection { why: why.into(), fault: FaultKind::Full };
+                let rejection = Rejection { why: why.into(), fault: FaultKind::Full, spares_calls: false };
                 of_key.iter_mut().for_each(|change| change.rejection = Some(rejection.clone()));
             }
         }

@@ -35,6 +35,8 @@ pub(crate) struct Lineage {
 pub(crate) struct Rejection {
     pub(crate) why: String,
     pub(crate) fault: FaultKind,
+    /// Whether the database has refused a turn that is no call. The calls behind it may well succeed without it.
+    pub(crate) spares_calls: bool,
 }
 
 impl Rejection {
@@ -43,10 +45,12 @@ impl Rejection {
         self.fault == FaultKind::Rejected
     }
 
-    /// What callers are told.
+    /// What callers are told. A proxy repeats a call that was not ready.
     pub(crate) fn reason(&self) -> Reason {
         if self.fault == FaultKind::Full {
             Reason::Database(truncate_error(self.why.clone()))
+        } else if self.spares_calls {
+            Reason::NotReady
         } else {
             turn_error(&self.why)
         }

@@ -111,7 +111,12 @@ async fn a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_r
         eventually("its turn has begun", async || world.gate.available_permits() == 0).await;
         let id = rows(&admin, key).await[2][0].id;
         assert_eq!(admin.act(&by_id(id), Action::SetAside, None, 1).await.unwrap().len(), 1);
-        world.gate.add_permits(1);
+        // This call has its turn next, and builds on the one that will be rejected. It must not fail for that.
+        let (behind, ()) = tokio::join!(biased; agents.tell(key, [send("x", [])]), async {
+            agents.tell("x", [note("later than the call")]).await.unwrap();
+            world.gate.add_permits(1);
+        });
+        behind.unwrap();
         cluster.until("SELECT count(*) FROM @message WHERE due_at IS NOT NULL", "0").await;
         agents.until(key, &["next"]).await;
         assert_eq!(

@@ -160,6 +160,15 @@ async fn simulate(cluster: &Cluster) -> Result<(), BoxError> {
     };
     cluster.with_faults(work).await?;
     check_aside(&notes);
+    // The operator may have dropped what could never be handled.
+    for (key, item) in KEYS.into_iter().cycle().zip(100..106) {
+        desks
+            .key(key)
+            .timeout(75 * SECOND)
+            .tell(Msg::Order(item))
+            .await
+            .map_err(|why| format!("I20: {why}"))?;
+    }
     finish(&admin).await?;
 
     for key in KEYS {
@@ -194,6 +203,8 @@ fn check_call(desk: &Desk, item: u32, result: &Result<(), CallError>) {
         Err(error) => error.is_unknown() || !desk.ordered.contains(&item),
     };
     assert!(is_right, "I15: the order of {item} has ended with {result:?}, and the state is {desk:?}");
+    let is_blamed = matches!(result, Err(CallError::Failed(Reason::Turn(why))) if why.contains("set aside"));
+    assert!(!is_blamed, "the order of {item} has failed for the repair of another row");
     if matches!(result, Err(CallError::NotDelivered(Reason::Database(why))) if why.contains("full")) {
         reach(FULL_DISK);
     }
