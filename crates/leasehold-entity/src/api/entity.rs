@@ -319,7 +319,8 @@ impl<E: Entity> Turn<E> {
     /// Like [`delete`](Self::delete), and also removes the waiting messages, the dead letters and the history of this key, and the
     /// replies in its receipts. This turn leaves no entry. The messages that it has sent still arrive.
     ///
-    /// Of a history with more than 5,000 entries, the rest is deleted in the background. Until then, only SQL sees it.
+    /// The erasures of one commit together delete up to 5,000 entries of histories. The rest is deleted in the background, and until then
+    /// only SQL sees it.
     ///
     /// The empty receipts, with the key and the ids of the calls, stay for up to 5 minutes, so that a call that is under way takes
     /// effect only once; its repetition fails. The receipt of this call stays for 5 minutes too, with its reply. So may an earlier

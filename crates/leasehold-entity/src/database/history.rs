@@ -3,15 +3,24 @@
 //! An erasure makes the latest entry a *tombstone*, which has expired at the beginning of 1970, and hides all earlier entries. They are
 //! deleted in steps, and the tombstone with the last of them. So no commit takes longer with a longer history.
 
-use super::{Database, Fault, columns::Columns};
+use super::{Database, Fault, Part, columns::Columns};
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
 
 /// A page has up to so many entries. It ends with the first one beyond the bytes, which count its recorded values.
 pub(crate) const PAGE_ENTRIES: usize = 1000;
 const PAGE_BYTES: &str = "1048576";
-/// The commit of an erasure deletes so many entries beside the latest. The sweep deletes the rest.
+/// One statement deletes so many erased entries.
 pub(crate) const ERASED_AT_ONCE: u32 = 5000;
+
+/// How many entries beside the latest each of so many erasures deletes in their commit. The sweep deletes the rest.
+pub(crate) fn share_of(erasures: usize) -> u32 {
+    (ERASED_AT_ONCE as usize / erasures.max(1)) as u32
+}
+
+pub(crate) fn count_erasures(parts: &[Part]) -> usize {
+    parts.iter().flat_map(|part| &part.mail).filter(|(_, mail)| mail.erasure.is_some()).count()
+}
 
 /// Where the history of a key goes on.
 #[derive(Clone, Copy, Default)]

@@ -7,7 +7,9 @@ mod messages;
 
 use super::{
     AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, LAYOUT, Mark, OwnerRow, PROCESS,
-    Part, Read, Record, State, Table, check_layout, expand_numbers, leases,
+    Part, Read, Record, State, Table, check_layout, expand_numbers,
+    history::{count_erasures, share_of},
+    leases,
     messages::{Backlog, Found, MessageSearch, TaskSearch},
     millis, no_tables,
 };
@@ -284,10 +286,10 @@ impl Database for Sqlite {
 
     fn commit(&self, parts: Arc<[Part]>) -> Answer<'_, Vec<(usize, Option<OwnerRow>)>> {
         self.transaction(parts.iter().any(Part::writes), move |db, now| {
-            let mut unwritten = Vec::new();
+            let (mut unwritten, share) = (Vec::new(), share_of(count_erasures(&parts)));
             for (index, part) in parts.iter().enumerate() {
                 if part.writes() && advance_owner(db, part)? {
-                    write(db, part, now)?;
+                    write(db, part, share, now)?;
                     continue;
                 }
                 let owner = "SELECT fence, process, sequence FROM leasehold_entity_owner WHERE kind = ? AND lease = ?";
@@ -381,7 +383,8 @@ fn advance_owner(db: &Connection, part: &Part) -> rusqlite::Result<bool> {
     Ok(execute(db, advance, params![&**kind, &**lease, fence, *PROCESS, previous, sequence])? > 0)
 }
 
-fn write(db: &Connection, part: &Part, now: i64) -> rusqlite::Result<()> {
+/// `share` is the number of entries that an erasure deletes.
+fn write(db: &Connection, part: &Part, share: u32, now: i64) -> rusqlite::Result<()> {
     let kind = &*part.kind;
     for (key, state) in &part.states {
         let put = "INSERT INTO leasehold_entity_state VALUES (?1, ?2, ?3, CAST(?4 AS TEXT))
@@ -408,7 +411,12 @@ fn write(db: &Connection, part: &Part, now: i64) -> rusqlite::Result<()> {
         let put = "INSERT INTO leasehold_entity_receipt VALUES (?, ?, ?, CAST(? AS TEXT), ?)";
         execute(db, put, params![&*receipt.id, kind, &**key, &*receipt.reply, now + millis(receipt.keep)])?;
     }
-    part.mail.iter().try_for_each(|(key, mail)| messages::write(db, kind, key, mail, now))?;
+    for (key, mail) in &part.mail {
+        messages::write(db, kind, key, mail, now)?;
+        if mail.erasure.is_some() {
+            history::erase(db, kind, key, share, now)?;
+        }
+    }
     part.entries.iter().try_for_each(|(key, entry)| history::append(db, kind, key, entry, now))
 }
 

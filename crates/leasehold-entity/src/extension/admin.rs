@@ -18,7 +18,7 @@ use crate::{
     database::{
         self, CHECKPOINT, Database, Fault, FaultKind, Install, Part, State,
         columns::Columns,
-        history,
+        history::{self, ERASED_AT_ONCE},
         messages::{Erasure, Mail},
         slot_of,
     },
@@ -242,16 +242,23 @@ impl Admin {
     /// Returns for each whether it had a state just before.
     pub async fn erase(&self, kind: &str, lease: &LeaseName, keys: &[String]) -> Result<Vec<bool>> {
         const EXISTS: &str = "SELECT version FROM @state WHERE kind = $1 AND key = $2";
-        const OLDEST_ENTRIES: &str = "DELETE FROM @history WHERE kind = $1 AND key = $2 AND sequence < (
-            SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence LIMIT 1 OFFSET CAST($3 AS bigint))
+        // Deletes up to `$4` entries, but not the latest `$3`, or the one before these.
+        const OLDEST_ENTRIES: &str = "DELETE FROM @history WHERE kind = $1 AND key = $2 AND sequence <= (SELECT max(sequence) FROM (
+                SELECT sequence FROM @history WHERE kind = $1 AND key = $2 AND sequence < (
+                    SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence DESC LIMIT 1 OFFSET (SELECT CAST($3 AS bigint)))
+                ORDER BY sequence LIMIT (SELECT CAST($4 AS bigint))) oldest)
             RETURNING sequence";
         self.need_messages()?;
         let (mut had_state, has_history) =
             (Vec::new(), self.database.has_table("history").await.map_err(unchanged)?);
-        let step = history::ERASED_AT_ONCE.to_string();
+        let [share, step] = [history::share_of(keys.len()), ERASED_AT_ONCE].map(|count| count.to_string());
         for key in keys {
             // The commit would leave a long history to the sweep, and there may be no replica for that.
-            while has_history && !self.query(OLDEST_ENTRIES, &[kind, key, &step], |_| ()).await?.is_empty() {}
+            let values = [kind, key, &share, &step];
+            while has_history
+                && self.query(OLDEST_ENTRIES, &values, |_| ()).await?.len() == ERASED_AT_ONCE as usize
+            {
+            }
             had_state.push(!self.query(EXISTS, &[kind, key], |_| ()).await?.is_empty());
         }
         let mail = |key: &str| {

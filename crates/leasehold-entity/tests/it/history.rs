@@ -210,12 +210,19 @@ async fn a_long_history_is_hidden_by_its_erasure_and_deleted_later(cluster: Clus
 #[tokio::test]
 async fn the_commit_of_an_erasure_deletes_a_bounded_number_of_entries() {
     let cluster = Cluster::postgres().await;
+    cluster.storage().await;
     // The first tables with histories lack this function, and an installation must add it.
     cluster.sql("DROP FUNCTION @sweep_history_of");
+    let admin = Admin::open(&cluster.url(), false).await.unwrap();
+    assert!(admin.diagnose().await.unwrap().iter().any(|finding| finding.text.contains("long history")));
     Storage::install(&cluster.url()).await.unwrap();
+    admin.need_upgraded_tables().await.unwrap();
     let agents = keeping(&cluster, "a", &World::new(0), 60 * MINUTE).await;
-    agents.tell("x", [note(1)]).await.unwrap();
-    lengthen(&cluster, "x", 12_000);
+    let keys = ["a", "b", "c", "d", "e", "f"];
+    for key in keys {
+        agents.tell(key, [note(1)]).await.unwrap();
+        lengthen(&cluster, key, 5100);
+    }
     cluster.sql(
         "CREATE TABLE deleted (source name, xid xid8);
         CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS
@@ -223,9 +230,13 @@ async fn the_commit_of_an_erasure_deletes_a_bounded_number_of_entries() {
         CREATE TRIGGER note AFTER DELETE ON @history FOR EACH ROW EXECUTE FUNCTION note();
         CREATE TRIGGER note AFTER DELETE ON @state FOR EACH ROW EXECUTE FUNCTION note()",
     );
-    agents.tell("x", [Step::Erase]).await.unwrap();
-    let with_state = "SELECT count(*) FROM deleted WHERE source = 'history' AND xid = (SELECT xid FROM deleted WHERE source = 'state')";
-    assert_eq!(cluster.sql(with_state), "5000");
+    try_join_all(keys.map(|key| agents.tell(key, [Step::Erase]))).await.unwrap();
+    let commits = "SELECT count(*) FILTER (WHERE source = 'state') AS keys, count(*) FILTER (WHERE source = 'history') AS entries
+        FROM deleted GROUP BY xid";
+    let bounds = format!(
+        "SELECT max(keys) > 1, min(entries) > 4990, max(entries) <= 5000 FROM ({commits}) commits WHERE keys > 0"
+    );
+    assert_eq!(cluster.sql(&bounds), "t|t|t");
     cluster.until("SELECT count(*) FROM @history", "0").await;
 }
 

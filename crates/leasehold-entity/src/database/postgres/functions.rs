@@ -1,10 +1,7 @@
 //! The functions in `sql`: their installation, and the statements that call them.
 
 use super::{NUMBERS, TEXTS, history, invalid, messages};
-use crate::{
-    StorageError,
-    database::{IS_CURRENT, history::ERASED_AT_ONCE},
-};
+use crate::{StorageError, database::IS_CURRENT};
 use leasehold_postgres::{
     Schema,
     extension::{Query, may_hide_rows},
@@ -39,7 +36,6 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
         include_str!("sql/upgrade.sql"),
     ];
     let sql = include_str!("sql/install.sql").replace("@parts@", &parts.join("\n"));
-    let sql = sql.replace("@erased at once@", &ERASED_AT_ONCE.to_string());
     let sql =
         sql.replace("@is current@", &IS_CURRENT.replace('@', "@schema@.")).replace("@settings@", SETTINGS);
     Ok(sql.replace("@schema@", &format!("\"{name}\"")).replace("@name@", &name))

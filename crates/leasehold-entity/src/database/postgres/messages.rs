@@ -2,7 +2,7 @@
 
 use super::{NUMBERS, TEXTS, get, text};
 use crate::database::{
-    Fault, Part,
+    Fault, Part, history,
     messages::{Backlog, Found, Mail, Message, NewMessage, Update},
     millis,
 };
@@ -45,9 +45,12 @@ pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
             }),
         })
     });
+    let entries = history::share_of(history::count_erasures(parts));
     let erasures = all().filter_map(|(part, key, mail)| {
         let erasure = mail.erasure.as_ref()?;
-        Some(json!({ "part": part, "key": key, "slot": erasure.slot, "id": erasure.call_id, "millis": millis(erasure.keep) }))
+        Some(json!({
+            "part": part, "key": key, "slot": erasure.slot, "id": erasure.call_id, "millis": millis(erasure.keep), "entries": entries,
+        }))
     });
     let cancellations = all().flat_map(|(part, key, mail)| {
         let names = mail.cancelled.iter().map(Some).chain(mail.cancels_all.then_some(None));

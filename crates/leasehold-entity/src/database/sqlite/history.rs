@@ -2,10 +2,13 @@
 
 use super::{execute, exists, first};
 use crate::database::{
-    history::{ERASED_AT_ONCE, Head, NewEntry},
+    history::{Head, NewEntry},
     millis,
 };
 use rusqlite::{Connection, Result, params};
+
+/// So many erased histories take equal shares of a sweep, so that a long one holds up no short one.
+const TOMBSTONES: u32 = 100;
 
 pub(super) fn head(db: &Connection, kind: &str, key: &str, now: i64) -> Result<Head> {
     let latest = "SELECT sequence, expires_at FROM leasehold_entity_history WHERE kind = ? AND key = ? ORDER BY sequence DESC LIMIT 1";
@@ -30,7 +33,7 @@ pub(super) fn append(db: &Connection, kind: &str, key: &str, entry: &NewEntry, n
     Ok(())
 }
 
-pub(super) fn erase(db: &Connection, kind: &str, key: &str, now: i64) -> Result<()> {
+pub(super) fn erase(db: &Connection, kind: &str, key: &str, limit: u32, now: i64) -> Result<()> {
     let tombstone = "UPDATE leasehold_entity_history SET committed_at = ?3, expires_at = 0, bytes = 0, trigger = 'erasure',
             variant = NULL, sender_kind = NULL, sender_key = NULL, trace_id = NULL, recorded = NULL
         WHERE kind = ?1 AND key = ?2 AND sequence = (SELECT max(sequence) FROM leasehold_entity_history WHERE kind = ?1 AND key = ?2)
@@ -38,7 +41,7 @@ pub(super) fn erase(db: &Connection, kind: &str, key: &str, now: i64) -> Result<
     if has_table(db)?
         && let Some(latest) = first(db, tombstone, params![kind, key, now], |row| row.get(0))?
     {
-        sweep_erased(db, (kind, key, latest), ERASED_AT_ONCE)?;
+        sweep_erased(db, (kind, key, latest), limit)?;
     }
     Ok(())
 }
@@ -59,7 +62,7 @@ pub(super) fn has_expired(db: &Connection, now: i64) -> Result<bool> {
         && exists(db, "SELECT 1 FROM leasehold_entity_history WHERE expires_at < ? LIMIT 1", [now])?)
 }
 
-/// Returns how many expired or erased entries it has deleted, whichever is more.
+/// Returns how many expired entries it has deleted, or the limit if erased ones may be left.
 pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
     if !has_expired(db, now)? {
         return Ok(0);
@@ -68,11 +71,11 @@ pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
         .prepare_cached(
             "SELECT kind, key, sequence FROM leasehold_entity_history WHERE expires_at = 0 LIMIT ?",
         )?
-        .query_map([limit], |row| row.try_into())?
+        .query_map([limit.min(TOMBSTONES)], |row| row.try_into())?
         .collect::<Result<_>>()?;
-    let mut erased = 0;
+    let (share, mut has_more) = (limit / tombstones.len().max(1) as u32, false);
     for (kind, key, sequence) in tombstones {
-        erased += sweep_erased(db, (&kind, &key, sequence), limit - erased)?;
+        has_more |= sweep_erased(db, (&kind, &key, sequence), share)? == share;
     }
     let delete = "DELETE FROM leasehold_entity_history
         WHERE rowid IN (SELECT rowid FROM leasehold_entity_history WHERE expires_at > 0 AND expires_at < ? LIMIT ?) RETURNING sequence";
@@ -82,7 +85,7 @@ pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
         .collect::<Result<_>>()?;
     let raise = "INSERT INTO leasehold_entity_history_floor VALUES (1, ?1) ON CONFLICT DO UPDATE SET sequence = max(sequence, ?1)";
     execute(db, raise, [gone.iter().max().unwrap_or(&0)])?;
-    Ok(gone.len().max(erased as usize))
+    Ok(if has_more { limit as usize } else { gone.len() })
 }
 
 /// The program opens the file of an earlier release as it is, and a restore can bring one back.

@@ -2,7 +2,7 @@
 //!
 //! The time `now` is rounded up. So a row is due when its time is below that, and one that is due at once gets an earlier time.
 
-use super::{execute, first, history};
+use super::{execute, first};
 use crate::database::{
     messages::{
         Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, Mail, Message, MessageSearch, PAGE_BYTES, PAGE_ROWS,
@@ -62,7 +62,6 @@ pub(super) fn write(db: &Connection, kind: &str, key: &str, mail: &Mail, now: i6
         let sql = "UPDATE leasehold_entity_receipt SET reply = '', expires_at = min(expires_at, ?)
             WHERE key = ? AND +kind = ? AND call_id IS NOT ?";
         execute(db, sql, params![now + millis(erasure.keep), key, kind, erasure.call_id.as_deref()])?;
-        history::erase(db, kind, key, now)?;
     }
     if mail.cancels_all {
         execute(db, sql!("DELETE", "name", "kind = ? AND key = ? AND name IS NOT NULL"), [kind, key])?;

@@ -23,7 +23,7 @@ impl Admin {
         self.need_messages()?;
         let why = "still has the tables of an earlier release: this role does not own them, a backup is running, or an open \
             transaction has sent a message. Run this again as their owner, when that has ended";
-        if self.is_outdated().await? {
+        if self.is_outdated().await? || self.lacks_tombstones().await? {
             Err(Error::Unavailable(format!("{} {why}", self.address())))
         } else {
             Ok(())
@@ -33,6 +33,12 @@ impl Admin {
     async fn is_outdated(&self) -> Result<bool> {
         let can_have = self.has_messages && !self.address().starts_with("sqlite:");
         Ok(can_have && !database::is_current(&*self.database).await.map_err(unchanged)?)
+    }
+
+    /// The first tables with histories work, but their function for commits deletes a whole history at once.
+    async fn lacks_tombstones(&self) -> Result<bool> {
+        const LACKS: &str = "SELECT '' WHERE to_regproc('@sweep_history_of') IS NULL";
+        Ok(!self.address().starts_with("sqlite:") && !self.query(LACKS, &[], |_| ()).await?.is_empty())
     }
 
     /// What is wrong with the tables, beyond what keeps them from being opened.
@@ -64,6 +70,10 @@ impl Admin {
             if self.is_outdated().await? {
                 let text = "The tables are those of an earlier release, so they keep no histories, and a backup slows calls down. With those of 0.1.5, work that ends its \
                     process is not set aside, large values are read without a limit, and a move by logical replication reorders messages. Run `leasehold doctor --migrate` as their owner.";
+                add(Warning, "old-tables", text);
+            } else if self.has_messages && self.lacks_tombstones().await? {
+                let text = "The tables are those of an earlier release, so the erasure of a long history holds up all keys of its replica. \
+                    Run `leasehold doctor --migrate` as their owner.";
                 add(Warning, "old-tables", text);
             }
             for index in self.query(INVALID, &[], Columns::get::<String>).await? {

@@ -221,7 +221,7 @@ BEGIN
       END IF;
     END IF;
     IF erasures IS NOT NULL THEN
-      FOR e IN SELECT * FROM json_to_recordset(erasures::json) x(part bigint, key text, slot bigint, id text, millis bigint)
+      FOR e IN SELECT * FROM json_to_recordset(erasures::json) x(part bigint, key text, slot bigint, id text, millis bigint, entries bigint)
         WHERE x.part <> ALL (unwritten)
       LOOP
         DELETE FROM @schema@.message WHERE id = ANY (ARRAY(
@@ -245,7 +245,7 @@ BEGIN
         UPDATE @schema@.receipt SET reply = '', expires_at = least(expires_at, moment + e.millis * interval '1 ms')
           WHERE ctid = ANY (places);
         ignored := set_config('lock_timeout', '10ms', true);
-        PERFORM @schema@.sweep_history_of(kinds[e.part], e.key, latest, @erased at once@);
+        PERFORM @schema@.sweep_history_of(kinds[e.part], e.key, latest, e.entries);
       END LOOP;
     END IF;
     -- Without a name, all timers and tasks of the key go.

@@ -77,12 +77,17 @@ END $$;
 -- The replicas of all releases call this.
 CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
 DECLARE
+  -- It only matters whether this reaches `most`, which tells that more is left.
   erased bigint := 0;
   tombstone record;
 BEGIN
-  FOR tombstone IN SELECT kind, key, sequence FROM @schema@.history WHERE expires_at <= 'epoch' ORDER BY expires_at LIMIT most LOOP
-    erased := erased + @schema@.sweep_history_of(tombstone.kind, tombstone.key, tombstone.sequence, most - erased);
-    EXIT WHEN erased = most;
+  -- Up to a hundred take equal shares, so that a long history holds up no short one.
+  FOR tombstone IN SELECT *, most / count(*) OVER () AS share FROM (
+    SELECT kind, key, sequence FROM @schema@.history WHERE expires_at <= 'epoch' ORDER BY expires_at LIMIT least(most, 100)) tombstones
+  LOOP
+    IF @schema@.sweep_history_of(tombstone.kind, tombstone.key, tombstone.sequence, tombstone.share) >= tombstone.share THEN
+      erased := most;
+    END IF;
   END LOOP;
   RETURN greatest(erased, @schema@.sweep_expired('@schema@.receipt', most), @schema@.sweep_expired('@schema@.history', most));
 END $$;
