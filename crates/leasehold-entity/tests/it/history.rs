@@ -204,6 +204,15 @@ async fn a_long_history_is_hidden_by_its_erasure_and_deleted_later(cluster: Clus
     cluster.sql(if is_sqlite { "DROP TRIGGER stay" } else { "DROP FUNCTION stay CASCADE" });
     cluster.until("SELECT count(*) FROM @history", "2").await;
     assert_eq!(cluster.sql("SELECT key, recorded ->> 0 FROM @history ORDER BY key"), "other|old\nx|new");
+
+    // The sweep must not pause between the tombstones of many short histories.
+    let epoch = if is_sqlite { "0" } else { "timestamptz 'epoch'" };
+    cluster.sql(&format!(
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000)
+        INSERT INTO @history (sequence, committed_at, expires_at, bytes, kind, key, trigger)
+        SELECT 1, {epoch}, {epoch}, 0, 'agent', 'short ' || i, 'erasure' FROM n"
+    ));
+    cluster.until("SELECT count(*) FROM @history", "2").await;
 }
 
 /// The commit holds up all keys of its replica. The trigger counts the entries that go with the state.

@@ -73,7 +73,8 @@ pub(super) fn sweep(db: &Connection, limit: u32, now: i64) -> Result<usize> {
         )?
         .query_map([limit.min(TOMBSTONES)], |row| row.try_into())?
         .collect::<Result<_>>()?;
-    let (share, mut has_more) = (limit / tombstones.len().max(1) as u32, false);
+    let count = tombstones.len() as u32;
+    let (share, mut has_more) = (limit / count.max(1), count == limit.min(TOMBSTONES));
     for (kind, key, sequence) in tombstones {
         has_more |= sweep_erased(db, (&kind, &key, sequence), share)? == share;
     }

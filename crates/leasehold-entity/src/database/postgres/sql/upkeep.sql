@@ -79,13 +79,15 @@ CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint L
 DECLARE
   -- It only matters whether this reaches `most`, which tells that more is left.
   erased bigint := 0;
+  deleted bigint;
   tombstone record;
 BEGIN
   -- Up to a hundred take equal shares, so that a long history holds up no short one.
-  FOR tombstone IN SELECT *, most / count(*) OVER () AS share FROM (
+  FOR tombstone IN SELECT *, most / count(*) OVER () AS share, count(*) OVER () = least(most, 100) AS has_more FROM (
     SELECT kind, key, sequence FROM @schema@.history WHERE expires_at <= 'epoch' ORDER BY expires_at LIMIT least(most, 100)) tombstones
   LOOP
-    IF @schema@.sweep_history_of(tombstone.kind, tombstone.key, tombstone.sequence, tombstone.share) >= tombstone.share THEN
+    deleted := @schema@.sweep_history_of(tombstone.kind, tombstone.key, tombstone.sequence, tombstone.share);
+    IF deleted = tombstone.share OR tombstone.has_more THEN
       erased := most;
     END IF;
   END LOOP;
