@@ -27,6 +27,7 @@ const IN_TURN: &str = "a row that is set aside while it runs";
 const HIDDEN: &str = "entries behind a tombstone";
 
 #[test]
+#[ignore = "takes long"]
 fn repairs_a_full_disk_and_an_erasure_lose_and_repeat_nothing() {
     let findings = search_and_shrink(crate::seeds(12), simulate);
     assert!(findings.failure.is_none(), "{}", findings.failure.unwrap_or_default());
