@@ -74,6 +74,9 @@ fn lock_out(server: &PostgresServer, role: &str) {
 
 async fn healthy(site: Site, _: &PostgresServer) -> Monitoring {
     let shop = site.open(2).await;
+    // A move between the two scrapes would count as one in every interval.
+    let is_balanced = async || shop.replicas.iter().all(|replica| replica.shards.leading().len() == 2);
+    eventually("the shards are balanced", is_balanced).await;
     shop.until_reported(2, &["leasehold_ttl_seconds", r#""orders""#]).await;
     probes_say(&shop, 200, "ok\n").await;
     under(&shop, work(&shop))
