@@ -7,6 +7,14 @@
 //! Your work runs as a *worker*, which is a child of the actor that renews the lease, in a [`ractor`] supervision
 //! tree. If renewal ends for any reason, the worker ends too.
 //!
+//! Two crates build on this one. Open their references with `cargo doc --open -p NAME`.
+//!
+//! - **`leasehold-service`** lets any replica call the elected actor, and subscribe to its events.
+//! - **`leasehold-entity`** keeps a durable state for each key in your PostgreSQL or SQLite, with messages, timers,
+//!   tasks and histories. Start there to build a service with state.
+//!
+//! This example runs a future under a lease:
+//!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -36,11 +44,14 @@
 //! | check, in your work, that the lease is still held | [`Term`], [`Permit`], [`Lost`] |
 //! | refuse the writes of former holders | [`Fence`], [`Fenced`], and the crate `leasehold-fence` |
 //! | spread work over the replicas | [`shards`] |
+//! | call the leader, or the owner of a key, from any replica | the crate `leasehold-service` |
+//! | keep a durable state for each key, or a worker's checkpoint | the crate `leasehold-entity` |
 //! | run a job once in each slot of a timetable | [`schedule`] |
 //! | change the leader by plan, or stop on a signal | [`handoff`], [`shutdown`] |
 //! | follow events and measurements | [`observe`], and the crate `leasehold-otel` |
 //! | work under the lock of a PostgreSQL session | `session_lock`, with the feature `postgres` |
 //! | test without a server | [`MemoryStore`], [`TokioClock`] |
+//! | test a service under seeded faults, and replay a failure | the crate `leasehold-test-cluster` |
 //! | write a store or a tool | [`store`] |
 
 mod client;
