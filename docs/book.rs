@@ -1,32 +1,7 @@
-//! The code in the book and in the README is documentation that runs: each Rust block is a test of this crate.
-//!
-//! A page with Rust in it has a line here. Lines that begin with `# ` are run and not shown, in the book as in rustdoc.
+//! The code in the book and in the README is documentation that runs: `build.rs` makes each Rust block a test of this crate.
 
-macro_rules! pages {
-    ($($name:ident = $page:literal;)*) => { $(#[cfg(doctest)] #[doc = include_str!($page)] mod $name {})* };
-}
-
-pages! {
-    readme = "../README.md";
-    entities = "guide/entities.md";
-    messages = "guide/messages.md";
-    patterns = "guide/patterns.md";
-    sizing = "guide/sizing.md";
-    for_users_of_ractor = "guide/ractor.md";
-    leases = "guide/leases.md";
-    elections = "guide/elections.md";
-    handoff = "handoff.md";
-    services = "guide/services.md";
-    running = "guide/running.md";
-    fences = "guide/fences.md";
-    postgres = "guide/postgres.md";
-    exactly_once = "guide/exactly-once.md";
-    schedules = "guide/schedules.md";
-    workers = "guide/workers.md";
-    shards = "guide/shards.md";
-    testing = "guide/testing.md";
-    telemetry = "telemetry.md";
-}
+#[cfg(doctest)]
+include!(concat!(env!("OUT_DIR"), "/examples.rs"));
 
 /// The driver that `contributing/driver.md` explains. It stands in a file of its own, since the page shows it in pieces.
 #[cfg(test)]

@@ -1,0 +1,5 @@
+#[tokio::main]
+async fn main() -> Result<(), leasehold::BoxError> {
+// The example goes here.
+Ok(())
+}

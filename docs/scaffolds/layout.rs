@@ -1,0 +1,2 @@
+// The example goes here.
+Ok::<_, leasehold::BoxError>(())
