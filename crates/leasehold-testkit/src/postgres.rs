@@ -15,6 +15,7 @@
 //!
 //! # Map
 //! * [`Postgres`] builds a server, and [`PostgresServer`] is a running one.
+//! * [`Session`]: a connection to one, for a test that asks again and again.
 //! * [`Flavour`]: the available versions, and where they are installed.
 //! * [`PgBouncer`]: a pooler in front of one.
 //! * [`framing`]: what a proxy needs to count commands.
@@ -26,12 +27,14 @@ mod framing;
 mod home;
 mod reachable;
 mod server;
+mod session;
 mod unprivileged;
 
 pub use bouncer::{PgBouncer, PgBouncerServer, PoolMode};
 pub use flavour::Flavour;
 pub use framing::framing;
 pub use server::PostgresServer;
+pub use session::Session;
 
 use crate::server::{Certificates, Ready, Recipe, Server, StartError};
 use std::{

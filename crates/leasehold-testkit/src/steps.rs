@@ -8,14 +8,19 @@ use leasehold_core::{
     driver::{Condition, Driver, Key, Swap, Swapped},
 };
 use std::{panic::Location, time::Duration};
+use tokio::time::Instant;
 
 /// The ttl of [`request`] and [`renew`]. It is long, so that nothing expires in a test by accident.
-pub const TTL: Duration = Duration::from_secs(60);
-/// How long a test waits for what must happen. It is far above what anything needs, so that only a hang fails. It is below
-/// [`TTL`], so that nothing passes because a lease expired meanwhile.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TTL: Duration = Duration::from_secs(180);
+/// How long a test waits for what must happen. It is three times the default timeout of a call or a handoff, so that a test sees
+/// how those end, and only a hang fails. It is below what is left of [`TTL`] when a renewal is due, so that nothing passes because
+/// a lease expired meanwhile.
+///
+/// For work whose time grows with its amount, use [`count_down`].
+pub const PATIENCE: Duration = Duration::from_secs(90);
 /// The pause between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const LONGEST_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A request for `name` by the replica `by`, as a new attempt, without a crash witness.
 ///
@@ -150,6 +155,55 @@ pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     assert!(tokio::time::timeout(PATIENCE, waiting).await.is_ok(), "never: {what}");
 }
 
+/// Waits until no work is `left`. The wait begins again whenever less is left than ever before, so a slow machine passes, and
+/// work that stands still or goes in circles fails.
+///
+/// # Panics
+/// If there is no such progress within [`PATIENCE`]; `what` says what was awaited.
+pub async fn count_down(what: &str, left: impl AsyncFnMut() -> usize) {
+    if let Err(least) = try_count_down(left).await {
+        panic!("never: {what}; at least {least} were left");
+    }
+}
+
+/// Asks a `question` until the answer is `wanted`. For a number, coming closer is progress, as in [`count_down`].
+///
+/// # Panics
+/// If there is no progress within [`PATIENCE`], with the last answer.
+pub async fn until_answer(question: &str, wanted: &str, mut ask: impl AsyncFnMut() -> String) {
+    let mut last = None;
+    let left = async || {
+        let answer = last.insert(ask().await);
+        match (answer.parse::<isize>(), wanted.parse()) {
+            _ if answer == wanted => 0,
+            (Ok(found), Ok(wanted)) => found.abs_diff(wanted).max(1),
+            _ => usize::MAX,
+        }
+    };
+    let reached = try_count_down(left).await;
+    assert!(reached.is_ok(), "never: {question} answers {wanted}; the last answer: {last:?}");
+}
+
+/// The error is the least that was left.
+async fn try_count_down(mut left: impl AsyncFnMut() -> usize) -> Result<(), usize> {
+    let mut least = usize::MAX;
+    let mut deadline = Instant::now() + PATIENCE;
+    while Instant::now() < deadline {
+        let began = Instant::now();
+        let Ok(found) = tokio::time::timeout_at(deadline, left()).await else { break };
+        if found == 0 {
+            return Ok(());
+        }
+        if found < least {
+            least = found;
+            deadline = Instant::now() + PATIENCE;
+        }
+        // A costly check leaves most of the machine to the work.
+        tokio::time::sleep((3 * began.elapsed()).clamp(POLL_INTERVAL, LONGEST_POLL_INTERVAL)).await;
+    }
+    Err(least)
+}
+
 /// As [`eventually`], for a check that blocks its thread, such as one that runs a server's client. The tasks that it waits for may
 /// share that thread, and get most of the time however slow the check is.
 ///
@@ -157,7 +211,7 @@ pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 /// If it does not hold within [`PATIENCE`].
 pub async fn eventually_beside(what: &str, mut holds: impl FnMut() -> bool) {
     let check = async || {
-        let began = tokio::time::Instant::now();
+        let began = Instant::now();
         let holds = holds();
         if !holds {
             tokio::time::sleep(3 * began.elapsed()).await;

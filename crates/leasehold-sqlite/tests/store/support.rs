@@ -1,7 +1,7 @@
 //! Stores in temporary directories, short words for requests, and parts played by processes of their own.
 
 use leasehold_core::{Acquire, AcquireRequest, StoreError, StoreErrorKind};
-use leasehold_sqlite::{Config, SqliteStore};
+use leasehold_sqlite::{Config, MAX_PATIENCE, SqliteStore};
 pub(crate) use leasehold_testkit::{
     conformance::{lease, replica, won},
     steps::{PATIENCE, eventually, release, renew, until},
@@ -30,7 +30,7 @@ pub(crate) fn home() -> (TempDir, PathBuf) {
 
 /// Settings with which a request outlasts the lock of a process that has stalled.
 pub(crate) fn config(path: &Path) -> Config {
-    Config::new(path).with_busy_timeout(PATIENCE).unwrap()
+    Config::new(path).with_busy_timeout(MAX_PATIENCE).unwrap()
 }
 
 pub(crate) async fn open(path: &Path) -> SqliteStore {

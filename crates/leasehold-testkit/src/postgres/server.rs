@@ -1,10 +1,10 @@
 //! A running server.
 
-use super::{Flavour, Postgres, flavour::Programs, unprivileged};
+use super::{Flavour, Postgres, Session, flavour::Programs, unprivileged};
 use crate::{
     process::Signal,
     server::{Server, launched},
-    steps::{PATIENCE, blocking_poll_within, eventually_beside},
+    steps::{PATIENCE, blocking_poll_within, until_answer},
 };
 use std::{
     fs,
@@ -106,12 +106,24 @@ impl PostgresServer {
         self.try_sql(statements).unwrap_or_else(|error| panic!("{statements}\non {}: {error}", self.addr()))
     }
 
-    /// Waits until a statement returns `wanted`.
+    /// Opens a connection as the superuser. Use it inside a wait: [`Self::sql`] starts a program each time, and blocks the thread
+    /// that the awaited tasks need.
+    ///
+    /// # Panics
+    /// If `psql` cannot be started, and outside a runtime.
+    #[must_use]
+    pub fn session(&self) -> Session {
+        Session::start(self.psql())
+    }
+
+    /// Waits until a statement returns `wanted`, on one [`Session`]. A number may take as long as it keeps coming closer.
     ///
     /// # Panics
     /// As [`Self::sql`], and if it does not within [`PATIENCE`](crate::steps::PATIENCE).
     pub async fn until(&self, statement: &str, wanted: &str) {
-        eventually_beside(&format!("{statement} answers {wanted}"), || self.sql(statement) == wanted).await;
+        let mut session = self.session();
+        until_answer(statement, wanted, async || session.sql(statement).await).await;
+        session.close().await;
     }
 
     /// As [`Self::sql`], for a server that may be down, and for statements that it may refuse.
@@ -119,16 +131,22 @@ impl PostgresServer {
     /// # Errors
     /// The error message of the server, or else of the operating system.
     pub fn try_sql(&self, statements: &str) -> Result<String, String> {
-        let mut psql = Command::new(self.programs.program("psql"));
-        psql.args(["--no-psqlrc", "--no-align", "--tuples-only", "--quiet", "--set=ON_ERROR_STOP=1"]);
-        psql.args(["--username=postgres", "--dbname=postgres", "--host"]).arg(self.dir());
-        psql.arg(format!("--port={}", self.addr().port())).args(["--command", statements]);
-        psql.env("PGCONNECT_TIMEOUT", "30").env("PGAPPNAME", "a test's own eyes").stdin(Stdio::null());
+        let mut psql = self.psql();
+        psql.args(["--command", statements]).stdin(Stdio::null());
         let done = psql.output().map_err(|error| error.to_string())?;
         if !done.status.success() {
             return Err(String::from_utf8_lossy(&done.stderr).trim().to_owned());
         }
         Ok(String::from_utf8_lossy(&done.stdout).trim_end().to_owned())
+    }
+
+    fn psql(&self) -> Command {
+        let mut psql = Command::new(self.programs.program("psql"));
+        psql.args(["--no-psqlrc", "--no-align", "--tuples-only", "--quiet", "--set=ON_ERROR_STOP=1"]);
+        psql.args(["--username=postgres", "--dbname=postgres", "--host"]).arg(self.dir());
+        psql.arg(format!("--port={}", self.addr().port()));
+        psql.env("PGCONNECT_TIMEOUT", PATIENCE.as_secs().to_string()).env("PGAPPNAME", "a test's own eyes");
+        psql
     }
 
     /// Ends every client's session, as an operator does, and waits until they are gone. Returns how many it ended.
@@ -162,7 +180,7 @@ impl PostgresServer {
     /// Waits until this standby has replayed everything that its primary has now.
     ///
     /// # Panics
-    /// If it has not within half a minute.
+    /// If it has not within [`PATIENCE`].
     pub async fn catch_up_with(&self, primary: &Self) {
         let all = primary.sql("SELECT pg_current_wal_lsn()");
         self.until(&format!("SELECT pg_last_wal_replay_lsn() >= '{all}'"), "t").await;

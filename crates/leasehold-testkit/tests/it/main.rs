@@ -11,3 +11,4 @@ mod process;
 mod proxy;
 mod server;
 mod simulation;
+mod steps;

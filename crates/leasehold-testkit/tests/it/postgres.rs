@@ -23,6 +23,22 @@ async fn a_server_keeps_its_port_and_what_was_committed_over_a_crash_and_a_resta
     assert!(TcpStream::connect(addr).is_err() && !dir.exists());
 }
 
+#[tokio::test]
+async fn a_session_keeps_its_connection_and_leaves_the_thread_to_other_tasks() {
+    let server = Postgres::new().start().await.unwrap();
+    let mut holder = server.session();
+    let mut waiter = server.session();
+    assert_eq!(holder.sql("SELECT 1, NULL UNION SELECT 2, 'two' ORDER BY 1").await, "1|\n2|two");
+    assert_eq!(holder.sql("SELECT pg_advisory_lock(1);").await, "");
+    let release = async {
+        server.until("SELECT count(*) FROM pg_locks WHERE NOT granted", "1").await;
+        holder.close().await;
+    };
+    assert_eq!(tokio::join!(waiter.sql("SELECT pg_advisory_lock(1), 'mine'"), release).0, "|mine");
+    let failed = tokio::spawn(async move { waiter.sql("SELECT 1/0").await }).await.unwrap_err();
+    assert!(failed.to_string().contains("division by zero"), "{failed}");
+}
+
 /// Runs statements through a client that is independent of the testkit.
 fn psql(address: &str, statements: &str) -> Result<String, String> {
     let mut psql = std::process::Command::new(Flavour::System.bin().expect("PostgreSQL").join("psql"));

@@ -9,11 +9,8 @@ use leasehold_core::ResourceName;
 use leasehold_testkit::{
     conformance::lease,
     redis::{Redis, RedisServer},
-    steps::{PATIENCE, eventually, request, within},
+    steps::{PATIENCE, TTL, eventually, request, within},
 };
-use std::time::Duration;
-
-const TTL: Duration = Duration::from_secs(60);
 
 async fn server() -> RedisServer {
     Redis::new().start().await.unwrap()
