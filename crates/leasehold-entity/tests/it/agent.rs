@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, SHARDS, group, network};
 use leasehold::{BoxError, Node, shards::Shards};
 use leasehold_entity::{Entities, Entity, Host, Run, Storage, Task, Turn};
 use leasehold_service::{CallError, Network, Reply, call, protocol};
-use leasehold_testkit::steps::{blocking_eventually, eventually};
+use leasehold_testkit::steps::{blocking_eventually, count_down, eventually};
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{Arc, Mutex},
@@ -30,6 +30,7 @@ protocol!(Msg, name = "agent", event = String);
 pub(crate) enum Step {
     Note(String),
     NoteOrigin,
+    NoteCallId,
     /// In milliseconds since 1970.
     NoteSentAt,
     Record(String),
@@ -79,7 +80,7 @@ impl World {
     pub(crate) async fn until_running(&self, count: usize) {
         let running =
             || self.runs.lock().unwrap().iter().filter(|(_, run)| Arc::strong_count(run) > 1).count();
-        eventually(&format!("{count} tasks run"), async || running() == count).await;
+        count_down(&format!("{count} tasks run"), async || running().abs_diff(count)).await;
     }
 }
 
@@ -105,6 +106,7 @@ impl<const IS_OTHER: bool> Entity for Agent<IS_OTHER> {
             match step {
                 Step::Note(text) => self.log.push(text),
                 Step::NoteOrigin => self.log.push(format!("{:?} {:?}", turn.sender(), turn.call_id())),
+                Step::NoteCallId => self.log.extend(turn.call_id().map(str::to_owned)),
                 Step::NoteSentAt => {
                     let since =
                         turn.sent_at().map(|time| time.duration_since(SystemTime::UNIX_EPOCH)).transpose()?;
@@ -261,7 +263,7 @@ impl Agents {
 
     /// Waits until the log is so long, and compares it.
     pub(crate) async fn until(&self, key: &str, log: &[impl AsRef<str>]) {
-        eventually("the log has grown", async || self.log(key).await.len() >= log.len()).await;
+        count_down("the log has grown", async || log.len().saturating_sub(self.log(key).await.len())).await;
         assert_eq!(self.log(key).await, log.iter().map(AsRef::as_ref).collect::<Vec<_>>());
     }
 }

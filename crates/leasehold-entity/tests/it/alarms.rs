@@ -6,7 +6,7 @@ use crate::{
 };
 use futures_util::{StreamExt, stream};
 use leasehold_service::call;
-use leasehold_testkit::steps::eventually;
+use leasehold_testkit::steps::count_down;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -58,10 +58,7 @@ async fn all_due_at_once(cluster: Cluster, count: usize) {
         if cluster.url().starts_with("sqlite") { ("0", "1") } else { ("'2000-01-01'", "'2000-01-02'") };
     cluster.sql(&format!("UPDATE @alarm SET due_at = {first} WHERE CAST(key AS integer) < {hanging}"));
     cluster.sql(&format!("UPDATE @alarm SET due_at = {then} WHERE CAST(key AS integer) >= {hanging}"));
-    for step in 1..=10 {
-        eventually("alarms run", async || cluster.probe.turns() >= (hanging + count) * (10 + step) / 10)
-            .await;
-    }
+    count_down("alarms run", async || (2 * (hanging + count)).saturating_sub(cluster.probe.turns())).await;
     cluster.until("SELECT count(*) FROM @alarm", &hanging.to_string()).await;
     assert_eq!(cluster.probe.turns(), 2 * (hanging + count));
 }

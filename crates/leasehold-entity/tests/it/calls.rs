@@ -190,7 +190,9 @@ async fn a_cutover_keeps_the_states_and_refuses_the_former_group(cluster: Cluste
 
     let long_ago = if cluster.url().starts_with("sqlite") { "0" } else { "'2000-01-01'" };
     cluster.sql(&format!("UPDATE @alarm SET due_at = {long_ago}"));
-    eventually("the alarm has run", async || cluster.stored("ada") == ["tea", "milk", "alarm"]).await;
+    let mut connection = cluster.connect();
+    eventually("the alarm has run", async || connection.stored("ada").await == ["tea", "milk", "alarm"])
+        .await;
 }
 
 #[tokio::test(start_paused = true)]

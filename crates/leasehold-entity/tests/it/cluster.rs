@@ -9,12 +9,17 @@ use leasehold::{
 use leasehold_entity::{Entities, EntityRef, Host, Storage};
 use leasehold_service::{CallError, Network, Reason, Transport, call};
 use leasehold_testkit::{
-    postgres::{Postgres, PostgresServer},
-    steps::{TTL, eventually, eventually_beside},
+    postgres::{Postgres, PostgresServer, Session},
+    steps::{TTL, eventually, until_answer},
 };
-use std::{fmt::Debug, sync::Arc, time::Duration};
+use std::{
+    fmt::Debug,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 use tempfile::TempDir;
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, task::spawn_blocking};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
@@ -101,34 +106,35 @@ impl Cluster {
     }
 
     /// Runs a statement with the database's own client. `@` stands for what the names of the tables begin with.
+    ///
+    /// No replica on this thread goes on meanwhile, so it shows what was stored when a reply came. For that reason a wait must use
+    /// [`Self::until`] or [`Self::connect`].
     pub(crate) fn sql(&self, sql: &str) -> String {
-        let Database::Sqlite(dir) = &self.database else {
-            return self.server().sql(&sql.replace('@', "leasehold_entity."));
-        };
-        let db = rusqlite::Connection::open(dir.path().join("app.db")).unwrap();
-        db.busy_timeout(MINUTE).unwrap();
-        let mut statement = db.prepare(&sql.replace('@', "leasehold_entity_")).unwrap();
-        let columns = statement.column_count();
-        let text = |value| match value {
-            rusqlite::types::Value::Text(text) => text,
-            rusqlite::types::Value::Integer(number) => number.to_string(),
-            other => format!("{other:?}"),
-        };
-        let line = |row: &rusqlite::Row<'_>| {
-            Ok((0..columns).map(|column| text(row.get(column).unwrap())).collect::<Vec<_>>().join("|"))
-        };
-        statement.query_map([], line).unwrap().map(Result::unwrap).collect::<Vec<_>>().join("\n")
+        match &self.database {
+            Database::Sqlite(dir) => on_sqlite(&dir.path().join("app.db"), sql),
+            _ => self.server().sql(&sql.replace('@', "leasehold_entity.")),
+        }
     }
 
+    pub(crate) fn connect(&self) -> Connection {
+        match &self.database {
+            Database::Sqlite(dir) => Connection::Sqlite(dir.path().join("app.db")),
+            _ => Connection::Postgres(Box::new(self.server().session())),
+        }
+    }
+
+    /// A number may take as long as it keeps coming closer.
     pub(crate) async fn until(&self, sql: &str, wanted: &str) {
-        eventually_beside(&format!("{sql} answers {wanted}"), || self.sql(sql) == wanted).await;
+        let mut connection = self.connect();
+        until_answer(sql, wanted, async || connection.sql(sql).await).await;
+        if let Connection::Postgres(session) = connection {
+            session.close().await;
+        }
     }
 
     /// The items of a cart, as its row has them.
     pub(crate) fn stored(&self, key: &str) -> Vec<String> {
-        let state = self.sql(&format!("SELECT state FROM @state WHERE kind = 'cart' AND key = '{key}'"));
-        let state: serde_json::Value = serde_json::from_str(&state).unwrap_or_default();
-        serde_json::from_value(state["items"].clone()).unwrap_or_default()
+        items_in(&self.sql(&state_of(key)))
     }
 
     pub(crate) fn builder(&self, id: &str) -> NodeBuilder {
@@ -157,6 +163,56 @@ impl Cluster {
         eventually("it leads a shard", async || !shards.leading().is_empty()).await;
         Replica { node, network, shards, carts }
     }
+}
+
+/// Leaves the thread to the replicas while the database works.
+pub(crate) enum Connection {
+    Sqlite(PathBuf),
+    Postgres(Box<Session>),
+}
+
+impl Connection {
+    /// As [`Cluster::sql`].
+    pub(crate) async fn sql(&mut self, sql: &str) -> String {
+        match self {
+            Self::Sqlite(file) => {
+                let file = file.clone();
+                let sql = sql.to_owned();
+                spawn_blocking(move || on_sqlite(&file, &sql)).await.unwrap()
+            }
+            Self::Postgres(session) => session.sql(&sql.replace('@', "leasehold_entity.")).await,
+        }
+    }
+
+    /// As [`Cluster::stored`].
+    pub(crate) async fn stored(&mut self, key: &str) -> Vec<String> {
+        items_in(&self.sql(&state_of(key)).await)
+    }
+}
+
+fn on_sqlite(file: &Path, sql: &str) -> String {
+    let db = rusqlite::Connection::open(file).unwrap();
+    db.busy_timeout(MINUTE).unwrap();
+    let mut statement = db.prepare(&sql.replace('@', "leasehold_entity_")).unwrap();
+    let columns = statement.column_count();
+    let text = |value| match value {
+        rusqlite::types::Value::Text(text) => text,
+        rusqlite::types::Value::Integer(number) => number.to_string(),
+        other => format!("{other:?}"),
+    };
+    let line = |row: &rusqlite::Row<'_>| {
+        Ok((0..columns).map(|column| text(row.get(column).unwrap())).collect::<Vec<_>>().join("|"))
+    };
+    statement.query_map([], line).unwrap().map(Result::unwrap).collect::<Vec<_>>().join("\n")
+}
+
+fn state_of(key: &str) -> String {
+    format!("SELECT state FROM @state WHERE kind = 'cart' AND key = '{key}'")
+}
+
+fn items_in(state: &str) -> Vec<String> {
+    let state: serde_json::Value = serde_json::from_str(state).unwrap_or_default();
+    serde_json::from_value(state["items"].clone()).unwrap_or_default()
 }
 
 pub(crate) async fn network(node: &Node) -> Network {

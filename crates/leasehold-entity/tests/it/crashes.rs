@@ -2,7 +2,7 @@
 
 use crate::{
     cart,
-    cluster::{Cluster, MINUTE, SECOND, items, network, on_both},
+    cluster::{Cluster, SECOND, items, network, on_both},
 };
 use leasehold::{BoxError, Node};
 use leasehold_entity::{
@@ -12,7 +12,7 @@ use leasehold_entity::{
 use leasehold_service::protocol;
 use leasehold_testkit::{
     process::{Process, is_role},
-    steps::{eventually, eventually_beside},
+    steps::{TTL, eventually},
 };
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -93,7 +93,7 @@ async fn role_of_replica() {
     let url = std::env::var(DATABASE).unwrap();
     let node = Node::builder(leasehold::connect(&url).await.unwrap()).replica("a").start().await.unwrap();
     let host = Storage::connect(&url).await.unwrap().host::<Fragile>(()).task::<Doomed>().max_failures(1);
-    let group = node.shards("fragile", 1).ttl(MINUTE).crash_witness(true).settle(Duration::ZERO);
+    let group = node.shards("fragile", 1).ttl(TTL).crash_witness(true).settle(Duration::ZERO);
     let _shards = host.serve(&network(&node).await, group).await.unwrap();
     node.stopped().await;
 }
@@ -107,6 +107,7 @@ async fn a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dea
     };
     let (mut replica, admin) = (start(&[]), Admin::open(&url, false).await.unwrap());
     cluster.until("SELECT count(*) FROM @assignment", "1").await;
+    let mut connection = cluster.connect();
     let states = "SELECT key, CAST(state AS text) FROM @state ORDER BY key";
     for (key, trigger) in [("message", "Crash"), ("timer", "Timer"), ("task", "Task"), ("alarm", "Alarm")] {
         for (to, message) in [(key, "Note"), (key, trigger), (key, "Note"), ("other", "Note")] {
@@ -115,8 +116,8 @@ async fn a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dea
         let (dead, mut crashes) =
             (format!("SELECT count(*) FROM @message WHERE due_at IS NULL AND key = '{key}'"), 0);
         loop {
-            eventually_beside("it crashes, or is set aside", || {
-                !replica.is_running() || cluster.sql(&dead) == "1"
+            eventually("it crashes, or is set aside", async || {
+                !replica.is_running() || connection.sql(&dead).await == "1"
             })
             .await;
             if replica.is_running() {

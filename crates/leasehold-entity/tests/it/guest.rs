@@ -95,17 +95,18 @@ async fn no_reply_leaves_before_a_standby_has_the_commit_even_if_warnings_are_of
     let waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     let mut calls = (0..).map(|n| a.carts.key(format!("{n}")));
     let mut call = tokio::spawn(async { Ok(0) });
+    let mut connection = cluster.connect();
     eventually("a commit waits", async || {
         if call.is_finished() {
             let cart = calls.next().unwrap();
             call = tokio::spawn(async move { add(&cart, "tea").await });
         }
-        cluster.sql(&format!("SELECT count(*) {waiting}")) == "1"
+        connection.sql(&format!("SELECT count(*) {waiting}")).await == "1"
     })
     .await;
     let since = cluster.sql(&format!("SELECT query_start, pg_cancel_backend(pid) {waiting}"));
     let again = format!("SELECT count(*) {waiting} AND query_start > '{}'", since.trim_end_matches("|t"));
-    eventually("it waits again", async || call.is_finished() || cluster.sql(&again) == "1").await;
+    eventually("it waits again", async || call.is_finished() || connection.sql(&again).await == "1").await;
     assert!(!call.is_finished(), "{:?}", call.await);
     standbys("");
     assert_eq!(call.await.unwrap(), Ok(1));

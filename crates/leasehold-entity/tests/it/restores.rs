@@ -88,9 +88,14 @@ async fn replicas_give_way_to_a_transaction_that_locks_their_tables_in_another_o
         // Two commits, or one that has waited for longer than the server does before it looks for a deadlock.
         let waits = "SELECT query_start, now() - query_start > interval '1.5 s' FROM pg_stat_activity
             WHERE wait_event_type = 'Lock' AND query LIKE '%commit\\_%'";
+        let mut connection = cluster.connect();
         let first =
-            poll("a commit waits", async || Some(cluster.sql(waits)).filter(|row| !row.is_empty())).await;
-        eventually("it goes on waiting", async || ![&first[..], ""].contains(&&cluster.sql(waits)[..])).await;
+            poll("a commit waits", async || Some(connection.sql(waits).await).filter(|row| !row.is_empty()))
+                .await;
+        eventually("it goes on waiting", async || {
+            ![&first[..], ""].contains(&&connection.sql(waits).await[..])
+        })
+        .await;
         // Longer than a stall of the test, and shorter than the 5 s for which release 0.1.4 waits.
         restore.batch_execute("SET LOCAL deadlock_timeout = '3s'; LOCK leasehold_entity.state; COMMIT").await
     };

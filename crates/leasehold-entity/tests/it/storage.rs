@@ -68,6 +68,8 @@ async fn a_replica_with_a_copy_of_the_database_is_refused(cluster: Cluster) {
         format!("sqlite:{file}")
     } else {
         // A template must have no sessions.
+        let others = "backend_type = 'client backend' AND pid <> pg_backend_pid()";
+        cluster.until(&format!("SELECT count(*) FROM pg_stat_activity WHERE {others}"), "0").await;
         let copied = async || cluster.server().try_sql("CREATE DATABASE copy TEMPLATE postgres").is_ok();
         eventually("the database is copied", copied).await;
         format!("{}/copy", cluster.url().rsplit_once('/').unwrap().0)

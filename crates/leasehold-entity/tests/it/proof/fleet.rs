@@ -10,7 +10,7 @@ use leasehold::{LeaseName, shards::Layout, store::SharedStore};
 use leasehold_testkit::{
     Proxy,
     redis::{Redis, RedisServer},
-    steps::{TTL, eventually},
+    steps::{TTL, count_down, eventually},
 };
 use std::{net::SocketAddr, sync::Arc};
 
@@ -98,7 +98,7 @@ impl Fleet {
     }
 
     pub(super) async fn violations(&self) -> Vec<Violation> {
-        eventually("all messages are handled", async || self.database.messages() == 0).await;
+        count_down("all messages are handled", async || self.database.messages()).await;
         history::check(&self.journal.calls(), &self.database.rows())
     }
 

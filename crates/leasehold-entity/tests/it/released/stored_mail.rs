@@ -10,7 +10,6 @@ use leasehold_entity::{
     Storage,
     extension::admin::{Action, Admin, Selection},
 };
-use leasehold_testkit::steps::eventually;
 use std::os::unix::fs::MetadataExt;
 use tempfile::TempDir;
 
@@ -107,8 +106,7 @@ pub(super) async fn assert_mail_goes_on(cluster: &Cluster, url: &str) {
         let recorded = fixture(WITH_MESSAGES, "rosters.txt");
         // The id of the database ends with the inode of its file.
         let recorded = recorded.replace("INODE", &inode(dir).to_string());
-        eventually("the rosters are those of the release", async || cluster.sql(live) == recorded.trim())
-            .await;
+        cluster.until(live, recorded.trim()).await;
     }
     replica.stop().await;
     assert_eq!(cluster.sql(BINDINGS), bindings, "the store keeps its id");
