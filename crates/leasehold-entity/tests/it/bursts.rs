@@ -1,7 +1,7 @@
 //! However many keys are busy or wait, the runtime keeps time for its other tasks, such as renewals.
 
 use crate::cluster::{Cluster, SECOND, group, network};
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use leasehold::{BoxError, shards::Shards};
 use leasehold_entity::{
     Entities, Entity, Storage, Turn,
@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use std::{cell::Cell, future::pending, time::Duration};
 use tokio::{
     sync::Barrier,
-    task::{JoinHandle, yield_now},
-    time::sleep,
+    task::JoinHandle,
+    time::{advance, sleep},
 };
 use tracing::{Subscriber, span::Id};
 use tracing_subscriber::{
@@ -26,6 +26,12 @@ const KEYS: usize = 60;
 thread_local! {
     /// Counts the writes of costly states, or how often the task of a turn is woken.
     static WORK: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Lets time pass on the paused clock while no other task runs, as work on a large state does.
+pub(crate) fn keep_the_thread(time: Duration) {
+    // The first poll moves the clock. The second would only end a yield.
+    let _ = advance(time).now_or_never();
 }
 
 #[derive(Serialize, Deserialize)]
@@ -44,8 +50,7 @@ struct Costly(#[serde(serialize_with = "write_slowly")] bool);
 fn write_slowly<S: Serializer>(is_changed: &bool, serializer: S) -> Result<S::Ok, S::Error> {
     if *is_changed {
         WORK.set(WORK.get() + 1);
-        // It keeps the thread, as a large state does.
-        std::thread::sleep(Duration::from_millis(5));
+        keep_the_thread(Duration::from_millis(5));
     }
     serializer.serialize_bool(*is_changed)
 }
@@ -94,24 +99,25 @@ async fn assert_others_run_during(msg: fn(Reply<()>) -> Msg) {
     let (all, _shards, _node) = serve(&Cluster::memory().await).await;
     let (calls, mut most) = (burst(&all, KEYS, msg), 0);
     while !calls.is_finished() {
-        yield_now().await;
+        // This yields. The paused clock does not move by itself while a task is ready.
+        advance(Duration::from_micros(100)).await;
         most = most.max(WORK.take());
     }
     assert_eq!(calls.await.unwrap(), vec![Ok(()); KEYS]);
     assert!((1..=6).contains(&most), "{most} turns ran in a row");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn other_tasks_run_between_costly_turns() {
     assert_others_run_during(Msg::Change).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn other_tasks_run_between_costly_turns_whose_handlers_wake_together() {
     assert_others_run_during(Msg::ChangeTogether).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_turn_that_has_waited_for_the_runtime_does_not_begin_in_an_outage() {
     let cluster = Cluster::memory().await;
     let storage = intercept(&cluster.storage().await, |request| {

@@ -1,7 +1,10 @@
 //! Room is taken in bytes before they are read. Each test has a process of its own, whose peak it gets from the kernel.
 
-use crate::cluster::{Cluster, MINUTE, SECOND, group};
-use futures_util::future::join_all;
+use crate::{
+    bursts::keep_the_thread,
+    cluster::{Cluster, MINUTE, SECOND, group},
+};
+use futures_util::future::{BoxFuture, join_all};
 use leasehold::{
     BoxError, Node,
     shards::{Layout, Shards},
@@ -10,24 +13,33 @@ use leasehold_entity::{
     Entities, Entity, Turn,
     extension::{Fate, intercept},
 };
-use leasehold_service::{CallError, Network, Reason, Reply, Transport, call, protocol};
+use leasehold_service::{
+    CallError, Network, Reason, Reply, call,
+    extension::{self, Io, Sockets},
+    protocol,
+};
 use leasehold_testkit::{
-    faults::{Direction, Proxy},
     process::{Process, is_role},
-    server::free_port,
     steps::eventually,
 };
 use serde::{Deserialize, Serialize};
 use std::{
     future::pending,
-    net::{Ipv4Addr, SocketAddr},
+    io,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt, copy, duplex, split},
+    sync::{
+        mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+        watch,
+    },
+    time::sleep,
+};
 
 const ROLE: &str = "memory::role_of_loaded";
 const CASE: &str = "TEST_CASE";
@@ -36,6 +48,8 @@ const VALUE: usize = 200_000;
 const KEYS: usize = 1000;
 const REPLY: usize = 100_000;
 const CACHE: usize = 4 << 20;
+/// What a large message or reply costs on the paused clock.
+const COST: Duration = Duration::from_millis(5);
 
 #[derive(Serialize, Deserialize)]
 enum Msg {
@@ -70,6 +84,9 @@ impl Entity for Blob {
     async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
         if !matches!(message, Msg::Get(false, _) | Msg::Send) {
             sleep(SECOND / 20).await;
+        }
+        if matches!(message, Msg::Get(..) | Msg::Send) {
+            keep_the_thread(COST);
         }
         match message {
             Msg::Size(reply) => reply.send(self.filling.len()),
@@ -153,15 +170,12 @@ async fn role_of_loaded() {
     let is_right =
         |size: &Result<_, _>| matches!(size, Ok(VALUE) | Err(CallError::NotDelivered(Reason::Overloaded)));
     assert!(sizes.iter().all(is_right) && sizes.iter().flatten().count() > KEYS / 10, "{sizes:?}");
-    let waiting = || cluster.sql("SELECT count(*) FROM @message").parse::<usize>().unwrap();
-    while let left @ 1.. = waiting() {
-        leasehold_testkit::steps::eventually_beside("messages are handled", || waiting() < left).await;
-    }
+    cluster.until("SELECT count(*) FROM @message", "0").await;
     assert!(peak() - before < CACHE + (64 << 20), "it has grown by {} MiB", (peak() - before) >> 20);
 }
 
 /// The turns are costly, so they take their room, and then wait for the runtime.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn turns_that_write_much_more_than_their_states_wait_for_a_database_that_stalls() {
     let (cluster, turns) = (Cluster::memory().await, Arc::<AtomicUsize>::default());
     let seen = turns.clone();
@@ -182,24 +196,74 @@ async fn turns_that_write_much_more_than_their_states_wait_for_a_database_that_s
     assert!(turns.load(SeqCst) * VALUE < 18 << 20, "{} turns", turns.load(SeqCst));
 }
 
-#[tokio::test]
+/// Connections in memory to one listener, for the paused clock.
+#[derive(Debug)]
+struct Link {
+    listener: Mutex<Option<UnboundedSender<Box<dyn Io>>>>,
+    holds_replies: Mutex<watch::Sender<bool>>,
+}
+
+impl Link {
+    const ADDRESS: &str = "127.0.0.1:7000";
+    const SOCKET_BYTES: usize = 64 << 10;
+
+    fn new() -> Arc<Self> {
+        Arc::new(Self { listener: Mutex::default(), holds_replies: Mutex::new(watch::Sender::new(false)) })
+    }
+
+    fn hold_replies(&self, holds: bool) {
+        self.holds_replies.lock().unwrap().send_replace(holds);
+    }
+}
+
+impl Sockets for Link {
+    fn listen(&self) -> UnboundedReceiver<Box<dyn Io>> {
+        let (sender, accepted) = unbounded_channel();
+        *self.listener.lock().unwrap() = Some(sender);
+        accepted
+    }
+
+    fn dial(&self, _: &str) -> BoxFuture<'_, io::Result<Box<dyn Io>>> {
+        let (own, near) = duplex(Self::SOCKET_BYTES);
+        let (far, accepted) = duplex(Self::SOCKET_BYTES);
+        let (mut from_caller, mut to_caller) = split(near);
+        let (mut from_owner, mut to_owner) = split(far);
+        let mut holds_replies = self.holds_replies.lock().unwrap().subscribe();
+        tokio::spawn(async move { copy(&mut from_caller, &mut to_owner).await });
+        tokio::spawn(async move {
+            let mut chunk = vec![0; Self::SOCKET_BYTES];
+            while let Ok(bytes @ 1..) = from_owner.read(&mut chunk).await {
+                let is_open = holds_replies.wait_for(|holds| !holds).await.is_ok();
+                if !is_open || to_caller.write_all(&chunk[..bytes]).await.is_err() {
+                    break;
+                }
+            }
+        });
+        let sent = self.listener.lock().unwrap().as_ref().unwrap().send(Box::new(accepted));
+        let dialled =
+            sent.map(|()| Box::new(own) as Box<dyn Io>).or(Err(io::ErrorKind::ConnectionRefused.into()));
+        Box::pin(async { dialled })
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn turns_wait_while_their_caller_reads_no_replies_and_other_callers_go_on() {
     for waits in [false, true] {
-        let (cluster, listen) =
-            (Cluster::memory().await, SocketAddr::from((Ipv4Addr::LOCALHOST, free_port().unwrap())));
-        let (node, link) = (cluster.node("a").await, Proxy::start(listen).await.unwrap());
-        let network = Network::builder(&node, Transport::loopback()).listen(listen).advertise(link.addr());
+        let cluster = Cluster::memory().await;
+        let node = cluster.node("a").await;
+        let link = Link::new();
+        let transport = extension::transport(link.clone());
+        let network = Network::builder(&node, transport.clone()).listen(Link::ADDRESS);
         let network = network.max_buffered_bytes(4 << 20).start().await.unwrap();
         let (_shards, turns) = serve(&cluster, &node, &network).await;
-        let caller =
-            Network::builder(&cluster.node("caller").await, Transport::loopback()).start().await.unwrap();
+        let caller = Network::builder(&cluster.node("caller").await, transport).start().await.unwrap();
         let [near, far] =
             [&network, &caller].map(|network| Entities::<Msg>::new(network, "blobs", 4).unwrap());
         for key in 0..16 {
             call!(far.key(key.to_string()), Msg::Size).unwrap();
         }
 
-        link.hold(Direction::Down);
+        link.hold_replies(true);
         let calls = join_all(
             (0..150)
                 .map(async |key| call!(far.key((key / 3).to_string()).timeout(2 * MINUTE), Msg::Get, waits)),
@@ -211,7 +275,7 @@ async fn turns_wait_while_their_caller_reads_no_replies_and_other_callers_go_on(
             }
             // The sockets take a few more than the budget.
             assert!(turns.load(SeqCst) < 26 + 60, "{} turns", turns.load(SeqCst));
-            link.heal();
+            link.hold_replies(false);
         };
         let replies = tokio::join!(calls, meanwhile).0;
         let is_refused = |error: &CallError| *error == CallError::NotDelivered(Reason::Overloaded);
