@@ -1,8 +1,9 @@
 //! What the calls and subscriptions of one connection share: its streams, its windows, and the replies that wait for it.
 
 use crate::{
-    cluster::{ANY_PORT, Cluster, MINUTE, ProxiedPort, SECOND},
-    desk::{Desk, Jobs},
+    cluster::{ANY_PORT, Cluster, MINUTE, SECOND},
+    desk::{Desk, Jobs, Office},
+    link::{LEADER, Link, SIDECAR},
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt, future::join_all};
@@ -13,13 +14,12 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use leasehold::{Node, Stopped};
-use leasehold_service::{CallError, Network, Proxy, Transport, call};
-use leasehold_testkit::{
-    faults::Direction,
-    steps::{TTL, eventually, within},
+use leasehold_service::{
+    CallError, Network, Proxy, Transport, call,
+    extension::{Io, Sockets},
 };
+use leasehold_testkit::steps::{TTL, eventually, within};
 use std::{
-    net::SocketAddr,
     pin::Pin,
     sync::{Arc, Mutex},
     task::{Context, Poll, ready},
@@ -28,7 +28,7 @@ use std::{
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinHandle,
-    time::Instant,
+    time::{sleep, timeout},
 };
 
 async fn caller(cluster: &Cluster) -> Network {
@@ -37,15 +37,6 @@ async fn caller(cluster: &Cluster) -> Network {
 
 async fn jobs(cluster: &Cluster) -> Proxy<Jobs> {
     caller(cluster).await.proxy("jobs").unwrap().timeout(10 * MINUTE)
-}
-
-/// Moves the clock on in steps, between which the sockets are served.
-async fn skip(seconds: u32) {
-    tokio::time::pause();
-    for _ in 0..seconds * 100 {
-        tokio::time::advance(SECOND / 100).await;
-    }
-    tokio::time::resume();
 }
 
 /// A body in frames of one byte.
@@ -76,45 +67,57 @@ impl Body for Chopped {
 /// The methods of the calls so far.
 type Methods = Arc<Mutex<Vec<String>>>;
 
-async fn behind_sidecar(cluster: &Cluster, streams: u32) -> (Node, Network, Methods) {
+async fn behind_sidecar(cluster: &Cluster, streams: u32) -> (Node, Network) {
     let (node, listener) = (cluster.node("a").await, TcpListener::bind(ANY_PORT).await.unwrap());
     let network = Network::builder(&node, Transport::loopback()).listen(ANY_PORT);
     let network = network.advertise(listener.local_addr().unwrap()).start().await.unwrap();
+    let upstream = network.local_addr().unwrap();
+    tokio::spawn(async move {
+        loop {
+            let (socket, _) = listener.accept().await.unwrap();
+            let onward = TcpStream::connect(upstream).await.unwrap();
+            socket.set_nodelay(true).unwrap();
+            onward.set_nodelay(true).unwrap();
+            sidecar(Box::new(socket), Box::new(onward), streams, Methods::default()).await;
+        }
+    });
+    (node, network)
+}
+
+/// The same on a link, for the paused clock.
+async fn behind_simulated_sidecar(cluster: &Cluster, link: &Arc<Link>, streams: u32) -> (Office, Methods) {
+    let host = link.sidecar();
+    let mut accepted = host.listen();
     let methods = Methods::default();
-    tokio::spawn(sidecar(listener, network.local_addr().unwrap(), streams, methods.clone()));
-    (node, network, methods)
+    let seen = methods.clone();
+    tokio::spawn(async move {
+        while let Some(socket) = accepted.recv().await {
+            sidecar(socket, host.dial(LEADER).await.unwrap(), streams, seen.clone()).await;
+        }
+    });
+    (link.leader(cluster, |network| network.advertise(SIDECAR)).await, methods)
 }
 
 /// An HTTP/2 proxy that allows few streams on a connection, as those of service meshes do, and passes answers on byte by byte.
-async fn sidecar(listener: TcpListener, upstream: SocketAddr, streams: u32, methods: Methods) {
-    loop {
-        let (socket, _) = listener.accept().await.unwrap();
-        let onward = TcpStream::connect(upstream).await.unwrap();
-        socket.set_nodelay(true).unwrap();
-        onward.set_nodelay(true).unwrap();
-        let (sender, connection) =
-            client::conn::http2::handshake::<_, _, Incoming>(TokioExecutor::new(), TokioIo::new(onward))
-                .await
-                .unwrap();
-        tokio::spawn(connection);
-        let methods = methods.clone();
-        let forward = service_fn(move |request: http::Request<Incoming>| {
-            let method = request.uri().path().rsplit('/').next().filter(|method| method.starts_with("Call"));
-            methods.lock().unwrap().extend(method.map(Into::into));
-            sender
-                .clone()
-                .send_request(request)
-                .map_ok(|answer| answer.map(|body| Chopped(body, Bytes::new())))
-        });
-        let mut server = server::conn::http2::Builder::new(TokioExecutor::new());
-        tokio::spawn(server.max_concurrent_streams(streams).serve_connection(TokioIo::new(socket), forward));
-    }
+async fn sidecar(socket: Box<dyn Io>, onward: Box<dyn Io>, streams: u32, methods: Methods) {
+    let (sender, connection) =
+        client::conn::http2::handshake::<_, _, Incoming>(TokioExecutor::new(), TokioIo::new(onward))
+            .await
+            .unwrap();
+    tokio::spawn(connection);
+    let forward = service_fn(move |request: http::Request<Incoming>| {
+        let method = request.uri().path().rsplit('/').next().filter(|method| method.starts_with("Call"));
+        methods.lock().unwrap().extend(method.map(Into::into));
+        sender.clone().send_request(request).map_ok(|answer| answer.map(|body| Chopped(body, Bytes::new())))
+    });
+    let mut server = server::conn::http2::Builder::new(TokioExecutor::new());
+    tokio::spawn(server.max_concurrent_streams(streams).serve_connection(TokioIo::new(socket), forward));
 }
 
 #[tokio::test]
 async fn subscriptions_and_waiting_calls_do_not_take_the_streams_of_other_calls() {
     let cluster = Cluster::new();
-    let ((node, network, _), journal) = (behind_sidecar(&cluster, 4).await, cluster.journal());
+    let ((node, network), journal) = (behind_sidecar(&cluster, 4).await, cluster.journal());
     let make = move |_, term, events| (Desk { term, events, journal: journal.clone() }, ());
     let _shards = network.serve_actor_shards(node.shards("orders", 8).ttl(TTL), make).await.unwrap();
 
@@ -167,18 +170,15 @@ async fn a_caller_that_does_not_read_its_replies_holds_up_only_its_own_calls() {
     assert!(join_all(downloads).await.into_iter().all(|text| text.unwrap().len() == BYTES));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_calls_of_all_actors_share_a_stream_whose_successor_cuts_off_none() {
     let cluster = Cluster::new();
-    let (node, network, methods) = behind_sidecar(&cluster, 100).await;
-    let _desks = [
-        cluster.serve_desk(&node, &network, "jobs").await,
-        cluster.serve_desk(&node, &network, "stuck").await,
-    ];
-    let caller = caller(&cluster).await;
+    let link = Link::new(None, Duration::ZERO);
+    let (desk, methods) = behind_simulated_sidecar(&cluster, &link, 100).await;
+    let _stuck = cluster.serve_desk(&desk.node, &desk.network, "stuck").await;
+    let caller = link.network_of_caller(&cluster).await;
     let [jobs, stuck] =
         ["jobs", "stuck"].map(|lease| caller.proxy::<Jobs>(lease).unwrap().timeout(10 * MINUTE));
-    let began = Instant::now();
     let slow = tokio::spawn(async move { call!(stuck, Jobs::Work, 0, 20_000) });
     eventually("one actor is stuck", async || cluster.handled().len() == 1).await;
 
@@ -186,25 +186,22 @@ async fn the_calls_of_all_actors_share_a_stream_whose_successor_cuts_off_none() 
     counts.sort_by_key(|count| count.clone().unwrap());
     assert_eq!(counts, (1..=200).map(Ok).collect::<Vec<_>>());
     assert_eq!(call!(jobs, Jobs::Upload, "x".repeat(20_000)), Ok(20_000));
-    let count = |wanted| methods.lock().unwrap().iter().filter(|method| *method == wanted).count() as u64;
-    let streams = count("Calls");
-    assert!((1..=1 + began.elapsed().as_secs() / 5).contains(&streams), "{streams}");
+    let count = |wanted| methods.lock().unwrap().iter().filter(|method| *method == wanted).count();
+    assert_eq!(count("Calls"), 1);
     assert_eq!(count("Call"), 0, "a large request is in the stream, too");
 
-    skip(6).await;
+    sleep(6 * SECOND).await;
     assert_eq!(call!(jobs, Jobs::Work, 0, 0), Ok(201));
-    assert_eq!(count("Calls"), streams + 1);
-    skip(14).await;
+    assert_eq!(count("Calls"), 2);
     assert_eq!(within(slow).await.unwrap(), Ok(1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dropped_call_is_cancelled_at_the_leader_and_frees_its_unread_reply() {
     let cluster = Cluster::new();
-    let node = cluster.node("a").await;
-    let network = Network::builder(&node, Transport::loopback()).listen(ANY_PORT).max_buffered_bytes(2 << 20);
-    let desk = cluster.serve_desk(&node, &network.start().await.unwrap(), "jobs").await;
-    let jobs = jobs(&cluster).await;
+    let link = Link::new(None, Duration::ZERO);
+    let desk = link.leader(&cluster, |network| network.max_buffered_bytes(2 << 20)).await;
+    let jobs = link.caller(&cluster).await.timeout(10 * MINUTE);
     call!(jobs, Jobs::Describe).unwrap();
     // Two of these would use up the connection's share.
     for count in 1..=5 {
@@ -213,8 +210,8 @@ async fn a_dropped_call_is_cancelled_at_the_leader_and_frees_its_unread_reply() 
         eventually("the reply is made", async || cluster.handled().len() == count).await;
     }
 
-    let other = cluster.serve_desk(&node, &desk.network, "other").await;
-    let caller = caller(&cluster).await;
+    let other = cluster.serve_desk(&desk.node, &desk.network, "other").await;
+    let caller = link.network_of_caller(&cluster).await;
     let [jobs, other_jobs] =
         ["jobs", "other"].map(|lease| caller.proxy::<Jobs>(lease).unwrap().timeout(10 * MINUTE));
     call!(jobs, Jobs::Describe).unwrap();
@@ -226,21 +223,21 @@ async fn a_dropped_call_is_cancelled_at_the_leader_and_frees_its_unread_reply() 
     drop(calls);
     call!(other_jobs, Jobs::Describe).unwrap();
     drop((other, caller, jobs, other_jobs));
-    skip(20).await;
+    sleep(20 * SECOND).await;
     desk.jobs.ask(Jobs::Describe).await.unwrap();
     assert_eq!(cluster.handled()[5..], ["1", "abandoned"]);
 }
 
-/// A leader, and a caller whose connections to it are open. They pass 16 KiB for each `delay`.
-async fn uplink(cluster: &Cluster, delay: Duration) -> (Node, impl Sized, ProxiedPort, Proxy<Jobs>) {
-    let (node, port) = (cluster.node("a").await, ProxiedPort::new().await);
-    let network = Network::builder(&node, Transport::loopback()).listen(port.listen);
-    let network = network.advertise(port.proxy.addr()).start().await.unwrap();
-    let desk = cluster.serve_desk(&node, &network, "jobs").await;
-    let jobs = jobs(cluster).await;
+/// In bytes per second. A megabyte takes a minute.
+const NARROW: u32 = 16 << 10;
+
+/// A leader, and a caller whose connections to it are open.
+async fn uplink(cluster: &Cluster) -> (Office, Arc<Link>, Proxy<Jobs>) {
+    let link = Link::new(None, Duration::ZERO);
+    let desk = link.leader(cluster, |network| network).await;
+    let jobs = link.caller(cluster).await.timeout(10 * MINUTE);
     assert_eq!(call!(jobs, Jobs::Upload, "x".repeat(20_000)), Ok(20_000));
-    port.proxy.delay(Direction::Up, delay);
-    (node, desk, port, jobs)
+    (desk, link, jobs)
 }
 
 fn upload(jobs: &Proxy<Jobs>, bytes: usize) -> JoinHandle<Result<usize, CallError>> {
@@ -248,37 +245,36 @@ fn upload(jobs: &Proxy<Jobs>, bytes: usize) -> JoinHandle<Result<usize, CallErro
     tokio::spawn(async move { call!(jobs, Jobs::Upload, "x".repeat(bytes)) })
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_takes_a_minute_arrives_with_a_minute_less_to_its_deadline() {
     let cluster = Cluster::new();
-    let (_node, _desk, _port, jobs) = uplink(&cluster, SECOND).await;
-    let upload = tokio::spawn(async move { call!(jobs, Jobs::DescribeUpload, "x".repeat(1_000_000)) });
-    skip(80).await;
-    let left = within(upload).await.unwrap().unwrap().time_left.unwrap();
+    let (_desk, link, jobs) = uplink(&cluster).await;
+    link.limit(NARROW);
+    let left = call!(jobs, Jobs::DescribeUpload, "x".repeat(1_000_000)).unwrap().time_left.unwrap();
     assert!((8 * MINUTE..9 * MINUTE + 5 * SECOND).contains(&left), "{left:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_that_is_silent_during_a_large_request_is_replaced() {
     let cluster = Cluster::new();
-    let (_node, _desk, port, jobs) = uplink(&cluster, Duration::ZERO).await;
-    port.proxy.forget();
+    let (_desk, link, jobs) = uplink(&cluster).await;
+    link.forget();
     let upload = upload(&jobs.idempotent(), 20_000);
-    skip(25).await;
-    assert_eq!(within(upload).await.unwrap(), Ok(20_000));
+    assert_eq!(timeout(55 * SECOND, upload).await.unwrap().unwrap(), Ok(20_000));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_is_under_way_at_a_shutdown_goes_to_the_successor() {
     let cluster = Cluster::new();
-    let (node, _desk, _port, jobs) = uplink(&cluster, SECOND).await;
+    let (desk, link, jobs) = uplink(&cluster).await;
+    link.limit(NARROW);
     let upload = upload(&jobs, 1_000_000);
-    skip(3).await;
-    let (successor, network) = cluster.network("b", Transport::loopback()).await;
+    sleep(3 * SECOND).await;
+    let node = desk.node.clone();
     let stopped = tokio::spawn(async move { node.shutdown(MINUTE).await });
-    let _desk = cluster.serve_desk(&successor, &network, "jobs").await;
-    skip(12).await;
-    assert_eq!(within(upload).await.unwrap(), Ok(1_000_000));
+    let _successor = link.standby(&cluster).await;
+    // Sooner than the request could reach the former leader.
+    assert_eq!(timeout(40 * SECOND, upload).await.unwrap().unwrap(), Ok(1_000_000));
     assert_eq!(within(stopped).await.unwrap(), Stopped::Clean);
 }
 
@@ -286,7 +282,7 @@ async fn a_request_that_is_under_way_at_a_shutdown_goes_to_the_successor() {
 #[tokio::test]
 async fn a_backlog_of_small_frames_does_not_close_the_connection() {
     let cluster = Cluster::new();
-    let (node, network, _) = behind_sidecar(&cluster, 100).await;
+    let (node, network) = behind_sidecar(&cluster, 100).await;
     let _a = cluster.serve_desk(&node, &network, "jobs").await;
     assert_eq!(call!(jobs(&cluster).await, Jobs::Download, 30_000).map(|text| text.len()), Ok(30_000));
 }

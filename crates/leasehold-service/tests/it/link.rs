@@ -26,8 +26,9 @@ use tokio::{
 };
 
 /// From the range for documentation. Nothing binds or dials them.
-const LEADER: &str = "192.0.2.1:7000";
+pub(crate) const LEADER: &str = "192.0.2.1:7000";
 const OTHERS: &str = "192.0.2.2:7000";
+pub(crate) const SIDECAR: &str = "192.0.2.3:7000";
 const PACKET_BYTES: usize = 1460;
 const SOCKET_BYTES: usize = 1 << 20;
 
@@ -46,6 +47,8 @@ struct Direction {
     packets: usize,
     is_silent: bool,
     hides_parts: bool,
+    /// Only connections that were made in the current one carry bytes.
+    generation: usize,
 }
 
 impl Link {
@@ -67,6 +70,16 @@ impl Link {
     /// Loses all further bytes, and closes nothing.
     pub(crate) fn silence(&self) {
         self.set(|direction| direction.is_silent = true);
+    }
+
+    /// Silences the open connections, as a firewall that has forgotten them. New ones work.
+    pub(crate) fn forget(&self) {
+        self.set(|direction| direction.generation += 1);
+    }
+
+    /// The sockets of a host at [`SIDECAR`], on the side of the callers.
+    pub(crate) fn sidecar(self: &Arc<Self>) -> impl Sockets + use<> {
+        Host { link: self.clone(), address: SIDECAR }
     }
 
     /// Makes callers take the leader for one of release 0.1.5.
@@ -114,13 +127,13 @@ impl Link {
     }
 
     /// When a packet that is sent now arrives.
-    fn arrival(&self, direction: usize, bytes: usize) -> Option<Instant> {
+    fn arrival(&self, direction: usize, generation: usize, bytes: usize) -> Option<Instant> {
         let (direction, now) = (&mut *self.directions[direction].lock().unwrap(), Instant::now());
         let takes = direction.bytes_per_second.map(|rate| Duration::from_secs(bytes as u64) / rate);
         let sent = direction.busy_until.unwrap_or(now).max(now) + takes.unwrap_or_default();
         direction.busy_until = Some(sent);
         direction.packets += 1;
-        (!direction.is_silent).then_some(sent + direction.latency)
+        (!direction.is_silent && direction.generation == generation).then_some(sent + direction.latency)
     }
 
     async fn carry(
@@ -130,6 +143,7 @@ impl Link {
         mut to: WriteHalf<DuplexStream>,
     ) {
         let (sender, mut packets) = unbounded_channel();
+        let generation = self.directions[direction].lock().unwrap().generation;
         let send = async move {
             let (mut packet, mut bytes) = ([0; PACKET_BYTES], 1);
             while bytes > 0 {
@@ -139,7 +153,7 @@ impl Link {
                 {
                     packet[at] = b'_';
                 }
-                if let Some(arrival) = self.arrival(direction, bytes) {
+                if let Some(arrival) = self.arrival(direction, generation, bytes) {
                     let _ = sender.send((arrival, packet[..bytes].to_vec()));
                 }
             }
