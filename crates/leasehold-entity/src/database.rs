@@ -248,9 +248,6 @@ pub(crate) struct Receipt {
     pub(crate) id: Arc<str>,
     pub(crate) reply: Bytes,
     pub(crate) keep: Duration,
-    /// Whether it may be stored without its key. Its id is then unique, it is kept for five minutes, and its reply has no text.
-    #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite packs no receipts"))]
-    pub(crate) is_anonymous: bool,
 }
 
 #[derive(Clone)]
@@ -273,6 +270,8 @@ impl Read {
 pub(crate) enum Table {
     State,
     Receipt(Arc<str>),
+    /// The receipt of a user's id with the mark of release 0.1.6. The answer can also be the packed receipt of another entity.
+    MarkedReceipt(Arc<str>),
     /// Only if it is due.
     Alarm,
     Page(PageRead),

@@ -16,6 +16,7 @@
 mod after_commit;
 mod cache;
 mod call;
+mod call_id;
 mod common;
 mod driver;
 pub(crate) mod handler;
@@ -27,6 +28,7 @@ mod row;
 mod steps;
 mod task_run;
 
+pub(crate) use call_id::CallId;
 pub(crate) use common::Common;
 
 use crate::{

@@ -9,6 +9,7 @@ use crate::{
     Task,
     commit::{Lineage, Owner},
     database::messages::Due,
+    key::CallId,
 };
 use leasehold::{BoxError, store::AttemptId};
 use leasehold_service::Protocol;
@@ -169,7 +170,7 @@ pub struct Turn<E: Entity> {
     /// `None` in a [`TestEntity`](crate::TestEntity).
     pub(super) owner: Option<Arc<Owner>>,
     pub(super) lineage: Arc<Lineage>,
-    pub(super) call_id: Option<Arc<str>>,
+    pub(super) call_id: Option<CallId>,
     pub(super) sender: Option<(Arc<str>, Arc<str>)>,
     pub(super) sent_at: Option<SystemTime>,
     pub(super) effects: Effects,
@@ -196,11 +197,11 @@ impl<E: Entity> Turn<E> {
         self.setup.clock.time()
     }
 
-    /// The id of the call: that of [`once`](crate::EntityRef::once), or else one that its proxy has made. It stays the same when
-    /// the call is repeated. `None` if this turn is not that of a call.
+    /// The id of the call: that of [`once`](crate::EntityRef::once), or else one of hexadecimal digits and a hyphen that its proxy
+    /// has made. It stays the same when the call is repeated. `None` if this turn is not that of a call.
     #[must_use]
     pub fn call_id(&self) -> Option<&str> {
-        self.call_id.as_deref()
+        self.call_id.as_ref().map(CallId::shown)
     }
 
     /// The kind and the key of the entity that has sent this message. For a timer or a result, that is this entity. A

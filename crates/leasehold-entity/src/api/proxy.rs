@@ -1,21 +1,13 @@
 //! The caller's side.
 
-use crate::{Watch, check_name, database::SLOTS, key::receipt::ID_PREFIX};
+use crate::{Watch, check_name, database::SLOTS, key::CallId};
 use futures_util::FutureExt;
-use leasehold::store::AttemptId;
 use leasehold_service::{
     CallError, Network, NetworkError, Protocol, Proxy, Reason, Reply, Sharded, Subscription,
-    extension::{self, Attempt, Header},
+    extension::{self, Header},
 };
 use serde::de::{DeserializeOwned, IgnoredAny};
-use std::{
-    fmt,
-    sync::{
-        Arc, LazyLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 /// Well within the time for which a receipt is kept.
 const LONGEST_TIMEOUT: Duration = Duration::from_mins(2);
@@ -72,7 +64,7 @@ pub(crate) fn check_count(count: u32) -> Result<(), String> {
 pub struct EntityRef<P> {
     proxy: Proxy<P>,
     key: Arc<str>,
-    id: Option<Arc<str>>,
+    id: Option<CallId>,
 }
 
 impl<P: Protocol> EntityRef<P> {
@@ -82,9 +74,12 @@ impl<P: Protocol> EntityRef<P> {
     ///
     /// Another variant of the protocol under a used id is refused as [`Malformed`](Reason::Malformed). That needs serde's
     /// default form of an enum, without `tag` or `untagged`.
+    ///
+    /// Each entity has its own ids, so a handler can pass its [`call_id`](crate::Turn::call_id) on for calls to other entities. A
+    /// further call to the same entity needs another id.
     #[must_use]
     pub fn once(&self, id: impl AsRef<str>) -> Self {
-        Self { id: Some(id.as_ref().into()), ..self.clone() }
+        Self { id: Some(CallId::of_user(id.as_ref())), ..self.clone() }
     }
 
     /// A clone with another time limit for each call, which includes the wait for a leader. Default: 30 s. More than 2 minutes
@@ -163,17 +158,8 @@ impl<P: Protocol> EntityRef<P> {
     }
 
     fn header(&self, watch: bool) -> Header {
-        let (id, attempt) =
-            self.id.clone().map_or_else(|| (new_call_id(), Attempt::First), |id| (id, Attempt::Once));
-        Header { key: self.key.clone(), id, attempt, watch }
+        self.id.clone().unwrap_or_else(CallId::generate).into_header(self.key.clone(), watch)
     }
-}
-
-/// The ids of a process ascend, so their receipts fill the index from one place.
-fn new_call_id() -> Arc<str> {
-    static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    format!("{ID_PREFIX}{:.16}-{:012x}", *PROCESS, NEXT.fetch_add(1, Relaxed)).into()
 }
 
 impl<P> Clone for Entities<P> {

@@ -174,8 +174,8 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
     let Effects { alarm, deletes, erases, outbox, recorded, events, failure, .. } = turn.effects;
     let mut mail = failure.map_or_else(|| outbox.finish(), Err).map_err(turn_error)?;
     if let Some(mail) = mail.as_mut().filter(|_| erases) {
-        mail.erasure =
-            Some(Erasure { slot: slot_of(&turn.lineage.key), call_id: turn.call_id, keep: KEEP_RECEIPT });
+        let call_id = turn.call_id.as_ref().map(|id| id.stored().clone());
+        mail.erasure = Some(Erasure { slot: slot_of(&turn.lineage.key), call_id, keep: KEEP_RECEIPT });
     }
 
     let reply = match reply.map(|reply| reply.take()) {

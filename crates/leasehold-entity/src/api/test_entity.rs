@@ -13,10 +13,13 @@ use crate::{
         history::{HistoryRow, NewEntry},
         messages::{Due, Message, NewMessage},
     },
-    key::handler::{Failure, Input, Outcome, Runner, Trigger},
+    key::{
+        CallId,
+        handler::{Failure, Input, Outcome, Runner, Trigger},
+    },
 };
 use bytes::Bytes;
-use leasehold::store::{AttemptId, SystemWallClock, TestWallClock, WallClock};
+use leasehold::store::{SystemWallClock, TestWallClock, WallClock};
 use leasehold_service::{
     CallError, Protocol, Reason, Reply,
     extension::{KeyedCall, decode},
@@ -116,8 +119,7 @@ impl<E: Entity> TestEntity<E> {
         request: impl FnOnce(Reply<T>) -> E::Protocol,
     ) -> Result<T, CallError> {
         let call = KeyedCall::detached(&request(Reply::none())).map_err(CallError::NotDelivered)?;
-        decode(&self.turn(Trigger::Call(&call, &AttemptId::random().to_hex().into())).await?)
-            .map_err(CallError::Unknown)
+        decode(&self.turn(Trigger::Call(&call, &CallId::generate())).await?).map_err(CallError::Unknown)
     }
 
     /// Like [`ask`](Self::ask), for a request without a [`Reply`].

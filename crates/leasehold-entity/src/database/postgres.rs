@@ -13,7 +13,6 @@ mod commits;
 mod functions;
 mod history;
 mod messages;
-mod packs;
 mod reads;
 
 pub(crate) use functions::{install_sql, schema_of};

@@ -442,7 +442,7 @@ fn read(
                 within_allowance(row, &|json| Record::State(State { version, json }))
             })
         }
-        Table::Receipt(id) => {
+        Table::Receipt(id) | Table::MarkedReceipt(id) => {
             let sql = "SELECT reply FROM leasehold_entity_receipt WHERE call_id = ? AND kind = ? AND key = ?";
             first(db, sql, [&**id, kind, key], |row| within_allowance(row, &Record::Reply))
         }

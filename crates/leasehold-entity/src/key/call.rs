@@ -1,6 +1,6 @@
 //! A call, from its arrival at its key until its answer.
 
-use super::machine::Queued;
+use super::{CallId, machine::Queued};
 use leasehold_service::extension::{Header, KeyedCall};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -9,6 +9,7 @@ use tracing::Span;
 pub(super) struct Call {
     pub(super) inner: KeyedCall,
     pub(super) header: Header,
+    pub(super) id: CallId,
     pub(super) timing: Timing,
     pub(super) parent: Span,
 }
@@ -26,13 +27,17 @@ impl Call {
     pub(super) fn new(variant: Option<&'static str>, header: Header, inner: KeyedCall) -> Self {
         let arrived = Instant::now();
         let timing = Timing { variant, arrived, timeout: inner.deadline() - arrived };
-        Self { inner, header, timing, parent: Span::current() }
+        Self { inner, id: CallId::of_header(&header), header, timing, parent: Span::current() }
     }
 }
 
 impl Queued for Box<Call> {
     fn header(&self) -> &Header {
         &self.header
+    }
+
+    fn id(&self) -> &CallId {
+        &self.id
     }
 
     fn variant(&self) -> Option<&'static str> {

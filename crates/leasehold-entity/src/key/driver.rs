@@ -143,7 +143,7 @@ impl Driver {
         });
         let bytes = stored.as_ref().map_or(0, |state| state.json.len());
         let trigger = match work {
-            Work::Call(call) => Trigger::Call(&call.inner, &call.header.id),
+            Work::Call(call) => Trigger::Call(&call.inner, &call.id),
             Work::Row(row) => Trigger::Row(row),
         };
         let code =

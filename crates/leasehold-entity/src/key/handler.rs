@@ -1,5 +1,6 @@
 //! The user's code as a key sees it: from JSON to JSON. It gets a copy of the state, and changes nothing itself.
 
+use super::CallId;
 use crate::{
     commit::{Lineage, Owner},
     database::{
@@ -46,8 +47,7 @@ pub(crate) struct Input<'a> {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Trigger<'a> {
-    /// With its id.
-    Call(&'a KeyedCall, &'a Arc<str>),
+    Call(&'a KeyedCall, &'a CallId),
     Row(&'a Message),
 }
 

@@ -5,6 +5,8 @@
 //! explains room, pages and allowances.
 
 use super::{
+    CallId,
+    call_id::without_mark,
     handler::{Outcome, Value},
     page::{Page, Rest, is_cancelled},
     receipt::{self, KEEP_RECEIPT},
@@ -38,6 +40,7 @@ const SMALL_RECEIPT: usize = 1 << 10;
 /// A call, as far as the machine needs to know it.
 pub(super) trait Queued {
     fn header(&self) -> &Header;
+    fn id(&self) -> &CallId;
     fn variant(&self) -> Option<&'static str>;
     /// Whether its caller has too many unread replies. It then lets others pass.
     fn is_parked(&self) -> bool;
@@ -197,8 +200,8 @@ impl<C: Queued> Key<C> {
 
     /// The answer to a call that has had its turn before.
     pub(super) fn repetition(&self, call: &C) -> Option<Result<Bytes, Reason>> {
-        let receipt = self.receipts.get(&call.header().id).filter(|_| may_have_receipt(call))?.as_ref()?;
-        Some(receipt::reply_for(receipt, receipt_variant(call)))
+        let receipt = self.receipts.get(call.id().stored()).filter(|_| may_have_receipt(call))?.as_ref()?;
+        Some(receipt::reply_for(receipt, call.id(), call.variant()))
     }
 
     /// A row has not got its turn, so no later one of its page may. They come again at once if it `lacks_room`, and otherwise when
@@ -218,7 +221,7 @@ fn of_call(
     ending: Ending,
     keep_receipts: Duration,
 ) -> (Submission, Option<Value>) {
-    let Header { id, attempt, watch, .. } = call.header();
+    let Header { attempt, watch, .. } = call.header();
     let outcome = match ending {
         Ending::Done(outcome) if *watch && outcome.has_effect() => {
             return without_effect(
@@ -236,10 +239,9 @@ fn of_call(
         *attempt == Attempt::Once && outcome.mail.as_ref().is_none_or(|mail| mail.erasure.is_none());
     // A repetition leaves a receipt even without an effect, or an attempt that arrives later could still have one.
     let receipt = (outcome.has_effect() || may_have_receipt(call)).then(|| Receipt {
-        id: id.clone(),
-        reply: receipt::encode(&outcome.reply, receipt_variant(call)),
+        id: call.id().stored().clone(),
+        reply: receipt::encode(&outcome.reply, call.id(), call.variant()),
         keep: if is_kept { keep_receipts } else { KEEP_RECEIPT },
-        is_anonymous: receipt::is_anonymous(call.header(), &outcome.reply),
     });
     with_effects(key, outcome, receipt)
 }
@@ -280,11 +282,6 @@ fn without_effect(writes: Writes, answer: Result<Bytes, Reason>) -> (Submission,
 
 fn may_have_receipt(call: &impl Queued) -> bool {
     call.header().attempt != Attempt::First
-}
-
-/// The proxy's own ids belong to one request, so their receipts need no variant.
-fn receipt_variant(call: &impl Queued) -> Option<&'static str> {
-    call.variant().filter(|_| call.header().attempt == Attempt::Once)
 }
 
 /// The order of the work.
@@ -403,29 +400,45 @@ impl<C: Queued> Key<C> {
         (self.state.take().flatten().map(|state| Idle { state, head }), self.value.take())
     }
 
-    /// What has to be read before a turn, each with its allowance. If that is the receipt of its call, those of all queued calls
-    /// are read with it.
+    /// What has to be read before a turn, each with its allowance.
     pub(super) fn questions(&mut self, call: Option<&C>) -> Vec<(Table, usize)> {
-        let mut questions = Vec::new();
-        if let Some(call) =
-            call.filter(|call| may_have_receipt(*call) && !self.receipts.contains_key(&call.header().id))
-        {
-            let queued = self.calls.iter().filter(|call| may_have_receipt(*call)).chain([call]);
-            let mut unknown: HashMap<_, _> = queued.map(|call| (&call.header().id, SMALL_RECEIPT)).collect();
-            unknown.insert(&call.header().id, self.large_receipt.max(SMALL_RECEIPT));
-            self.receipts.retain(|id, _| unknown.remove(id).is_some());
-            for receipt in self.uncommitted.iter().filter_map(|turn| turn.receipt.as_ref()) {
-                if unknown.remove(&receipt.id).is_some() {
-                    self.receipts.insert(receipt.id.clone(), Some(receipt.reply.clone()));
-                }
-            }
-            // Any other receipt is in the table by now, or does not exist.
-            questions
-                .extend(unknown.into_iter().map(|(id, allowance)| (Table::Receipt(id.clone()), allowance)));
-            questions.retain(|_| !self.receipts.contains_key(&call.header().id));
+        let mut questions = call.map(|call| self.questions_for_receipts(call)).unwrap_or_default();
+        if self.state.is_none() {
+            questions.push((Table::State, self.state_allowance));
         }
-        questions.extend(self.state.is_none().then_some((Table::State, self.state_allowance)));
-        questions.extend((self.keeps_history && self.head.is_none()).then_some((Table::History, 0)));
+        if self.keeps_history && self.head.is_none() {
+            questions.push((Table::History, 0));
+        }
+        questions
+    }
+
+    /// If the receipt of `call` has to be read, those of all queued calls are read with it.
+    fn questions_for_receipts(&mut self, call: &C) -> Vec<(Table, usize)> {
+        let own = call.id().stored();
+        if !may_have_receipt(call) || self.receipts.contains_key(own) {
+            return Vec::new();
+        }
+        let queued = self.calls.iter().filter(|call| may_have_receipt(*call)).chain([call]);
+        let mut unknown: HashMap<_, _> = queued.map(|call| (call.id().stored(), call.id())).collect();
+        self.receipts.retain(|id, _| unknown.remove(id).is_some());
+        for receipt in self.uncommitted.iter().filter_map(|turn| turn.receipt.as_ref()) {
+            if unknown.remove(&receipt.id).is_some() {
+                self.receipts.insert(receipt.id.clone(), Some(receipt.reply.clone()));
+            }
+        }
+        if self.receipts.contains_key(own) {
+            return Vec::new();
+        }
+        // Any other receipt is in the table by now, or does not exist.
+        let mut questions = Vec::new();
+        for (stored, id) in unknown {
+            let allowance = if stored == own { self.large_receipt.max(SMALL_RECEIPT) } else { SMALL_RECEIPT };
+            questions.push((Table::Receipt(stored.clone()), allowance));
+            // This one comes second, so that its answer can correct the first.
+            if let Some(marked) = id.marked() {
+                questions.push((Table::MarkedReceipt(marked), allowance));
+            }
+        }
         questions
     }
 
@@ -439,14 +452,25 @@ impl<C: Queued> Key<C> {
                 (Table::State, _) => self.state = Some(None),
                 (Table::History, Some(Record::Head(head))) => self.head = Some(head.into()),
                 (Table::History, _) => self.head = Some(Box::default()),
-                (Table::Receipt(id), Some(Record::TooLarge(bytes))) => {
-                    self.large_receipt =
-                        call.filter(|call| call.header().id == id).map_or(self.large_receipt, |_| bytes);
-                }
+                (Table::Receipt(id), Some(Record::TooLarge(bytes))) => self.expect_receipt(call, &id, bytes),
                 (Table::Receipt(id), Some(Record::Reply(text))) => drop(self.receipts.insert(id, Some(text))),
                 (Table::Receipt(id), _) => drop(self.receipts.insert(id, None)),
+                (Table::MarkedReceipt(id), Some(Record::TooLarge(bytes))) => {
+                    self.expect_receipt(call, without_mark(&id), bytes);
+                }
+                (Table::MarkedReceipt(id), Some(Record::Reply(text))) if receipt::is_of_user(&text) => {
+                    self.receipts.insert(without_mark(&id).into(), Some(text));
+                }
                 _ => {}
             }
+        }
+    }
+
+    /// A receipt was beyond its allowance. It is read again when its call has its turn, and has room for it.
+    fn expect_receipt(&mut self, call: Option<&C>, id: &str, bytes: usize) {
+        self.receipts.remove(id);
+        if call.is_some_and(|call| &**call.id().stored() == id) {
+            self.large_receipt = self.large_receipt.max(bytes);
         }
     }
 

@@ -1,53 +1,66 @@
-//! How long a receipt is kept, and its text: the JSON of the reply, and for a call with `once` a hash of the request's variant.
+//! How long a receipt is kept, and its text: the JSON of the reply, and a *suffix* that tells which request it answers.
 //!
-//! Release 0.1.4 shares the table, and passes the whole text on to callers. So the hash is written as trailing white space,
-//! which JSON ignores, and which a reply does not have otherwise.
+//! The suffix is a hash of the request's variant if the id is a user's, and one space if it is a proxy's. Receipts of earlier releases
+//! may have none. Release 0.1.4 shares the table, and passes the whole text on to callers. So the suffix is white space, which JSON
+//! ignores, and which a reply does not end with otherwise.
 
+use super::CallId;
 use crate::error::turn_error;
 use bytes::Bytes;
 use leasehold::store::format::checksum;
-use leasehold_service::{
-    Reason,
-    extension::{Attempt, Header},
-};
+use leasehold_service::Reason;
 use std::time::Duration;
 
 /// The time for which the receipt of a call without [`once`](crate::EntityRef::once) is kept.
 pub(crate) const KEEP_RECEIPT: Duration = Duration::from_mins(5);
-/// The ids of our proxies begin with this. Release 0.1.5 could send a first attempt twice, so its receipts need a unique key.
-pub(crate) const ID_PREFIX: char = '\x7f';
 /// The ids of the receipts that keep the errors of alarms begin with this.
 pub(crate) const ALARM_ERROR: &str = "\x7falarm-";
-const LONGEST_ANONYMOUS_REPLY: usize = 32;
+/// Owners of earlier releases take it for the hash of another variant, so they refuse a user's call with that id too.
+const PROXY_SUFFIX: &[u8] = b" ";
 const DIGITS: &[u8; 4] = b" \t\n\r";
 
-pub(super) fn encode(reply: &Bytes, variant: Option<&str>) -> Bytes {
-    variant.map_or_else(|| reply.clone(), |variant| [&reply[..], &hash(variant)].concat().into())
+pub(super) fn encode(reply: &Bytes, id: &CallId, variant: Option<&str>) -> Bytes {
+    match (id, variant) {
+        (CallId::Proxy(_), _) => [reply, PROXY_SUFFIX].concat().into(),
+        (CallId::User(_), Some(variant)) => [&reply[..], &hash(variant)].concat().into(),
+        (CallId::User(_), None) => reply.clone(),
+    }
 }
 
-/// An erasure cannot find a receipt without a key, so its reply must tell nothing about the entity, like a number or a truth value.
-pub(super) fn is_anonymous(header: &Header, reply: &[u8]) -> bool {
-    let value = reply.strip_prefix(br#"{"Ok":"#).unwrap_or(reply);
-    header.attempt != Attempt::Once
-        && header.id.starts_with(ID_PREFIX)
-        && reply.len() <= LONGEST_ANONYMOUS_REPLY
-        && !value.contains(&b'"')
+/// Whether a receipt is erased or has a hash. No reply in a pack is like that.
+pub(super) fn is_of_user(receipt: &[u8]) -> bool {
+    receipt.is_empty() || is_hash(split(receipt).1)
 }
 
-/// The reply, unless it was erased, or is known to be that of another variant.
-pub(super) fn reply_for(receipt: &Bytes, variant: Option<&str>) -> Result<Bytes, Reason> {
-    let (reply, stored) = receipt.split_at(receipt.trim_ascii_end().len());
+/// The reply, unless it was erased, or is known to be that of another request.
+pub(super) fn reply_for(receipt: &Bytes, id: &CallId, variant: Option<&str>) -> Result<Bytes, Reason> {
+    let (reply, suffix) = split(receipt);
     if reply.is_empty() {
         return Err(turn_error(
             "an earlier call with this id has taken effect, and the entity was then erased",
         ));
     }
-    match variant.filter(|variant| !stored.is_empty() && stored != hash(variant)) {
-        Some(variant) => Err(Reason::Malformed(format!(
-            "its call id was used for another request than `{variant}`: give each its own id"
-        ))),
-        None => Ok(receipt.slice_ref(reply)),
+    let is_of_other_request = match (id, variant) {
+        (CallId::Proxy(_), _) => is_hash(suffix),
+        (CallId::User(_), Some(variant)) => !suffix.is_empty() && suffix != hash(variant),
+        (CallId::User(_), None) => suffix == PROXY_SUFFIX,
+    };
+    if is_of_other_request {
+        let this = variant.map_or_else(|| "this one".to_owned(), |variant| format!("`{variant}`"));
+        return Err(Reason::Malformed(format!(
+            "its call id was used for another request than {this}: give each its own id"
+        )));
     }
+    Ok(receipt.slice_ref(reply))
+}
+
+/// The reply and the suffix.
+fn split(receipt: &[u8]) -> (&[u8], &[u8]) {
+    receipt.split_at(receipt.trim_ascii_end().len())
+}
+
+const fn is_hash(suffix: &[u8]) -> bool {
+    suffix.len() > PROXY_SUFFIX.len()
 }
 
 /// FNV-1a with 32 bits, in base 4, the lowest digit first.
@@ -57,7 +70,9 @@ fn hash(variant: &str) -> [u8; 16] {
 }
 
 #[test]
-fn the_hash_keeps_its_format() {
+fn the_suffixes_keep_their_format() {
+    let reply = Bytes::from_static(b"7");
     // 0xe40c292c is FNV's own test vector for "a".
-    assert_eq!(encode(&Bytes::from_static(b"7"), Some("a")), "7 \r\n \t\n\n  \r   \t\n\r");
+    assert_eq!(encode(&reply, &CallId::of_user("id"), Some("a")), "7 \r\n \t\n\n  \r   \t\n\r");
+    assert_eq!(encode(&reply, &CallId::generate(), Some("a")), "7 ");
 }

@@ -83,7 +83,6 @@ fn move_row(key: &str, row: &Message, failures: i64, error: &str, pause: Option<
             id: format!("{ALARM_ERROR}{}", AttemptId::random().to_hex()).into(),
             reply: serde_json::Value::from(error).to_string().into(),
             keep: KEEP_ALARM_ERROR,
-            is_anonymous: false,
         });
         return Writes {
             alarm: Some(pause.map(|delay| Alarm { slot: slot_of(key), delay, failures })),

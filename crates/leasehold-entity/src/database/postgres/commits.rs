@@ -1,8 +1,7 @@
 //! The arguments and results of the functions that commit.
 
 use super::{
-    CallFailure, Postgres, functions::Commit, get, history, index, is_of_earlier_tables, messages,
-    packs::Packs, text,
+    CallFailure, Postgres, functions::Commit, get, history, index, is_of_earlier_tables, messages, text,
 };
 use crate::database::{Alarm, Fault, OwnerRow, PROCESS, Part, millis};
 use std::sync::Arc;
@@ -11,44 +10,29 @@ use tokio_postgres::{Row, error::SqlState, types::ToSql};
 /// PostgreSQL compresses larger rows, and only `commit_batch` chooses the method.
 const LARGEST_LONE_STATE: usize = 1500;
 
-/// What `commit_batch` raises if it has packs, and cannot write all parts.
-const PACKS_REFUSED: &str = "LH002";
+/// The ids and the replies of packs. The functions take them from the owners of release 0.1.6.
+const NO_PACKS: &[&str] = &[];
 
 type Unwritten = Vec<(usize, Option<OwnerRow>)>;
 
 impl Postgres {
     pub(super) async fn commit_parts(&self, parts: Arc<[Part]>) -> Result<Unwritten, Fault> {
-        if self.is_current()
-            && let Some(unwritten) = self.try_shortcut(&parts).await?
+        if let [part] = &*parts
+            && self.is_current()
         {
-            return Ok(unwritten);
+            match self.commit_call(part).await {
+                Ok(true) => return Ok(Vec::new()),
+                // Nothing was written, so the function for batches decides.
+                Ok(false) => {}
+                Err(CallFailure { code: Some(code), .. })
+                    if code == SqlState::LOCK_NOT_AVAILABLE || is_of_earlier_tables(&code) => {}
+                Err(failure) => return Err(failure.fault),
+            }
         }
-        self.commit_batch(&parts, &Packs::default()).await.map_err(|failure| failure.fault)
+        self.commit_batch(&parts).await.map_err(|failure| failure.fault)
     }
 
-    /// Commits a lone call by its own function, or a batch with packs. `None` if nothing was written, and a plain batch must decide.
-    async fn try_shortcut(&self, parts: &[Part]) -> Result<Option<Unwritten>, Fault> {
-        let packs = Packs::of(parts);
-        let answer = match parts {
-            _ if !packs.ids.is_empty() => self.commit_batch(parts, &packs).await.map(Some),
-            [part] => {
-                self.commit_call(part).await.map(|is_written| is_written.then(Vec::new)).or_else(|failure| {
-                    if failure.code == Some(SqlState::LOCK_NOT_AVAILABLE) { Ok(None) } else { Err(failure) }
-                })
-            }
-            _ => Ok(None),
-        };
-        match answer {
-            Err(CallFailure { code: Some(code), .. })
-                if code.code() == PACKS_REFUSED || is_of_earlier_tables(&code) =>
-            {
-                Ok(None)
-            }
-            answer => answer.map_err(|failure| failure.fault),
-        }
-    }
-
-    async fn commit_batch(&self, parts: &[Part], packs: &Packs<'_>) -> Result<Unwritten, CallFailure> {
+    async fn commit_batch(&self, parts: &[Part]) -> Result<Unwritten, CallFailure> {
         let kinds: Vec<_> = parts.iter().map(|part| &*part.kind).collect();
         let leases: Vec<_> = parts.iter().map(|part| &*part.lease).collect();
         let fences: Vec<_> = parts.iter().map(|part| part.fence).collect();
@@ -68,7 +52,7 @@ impl Postgres {
         let failures: Vec<_> = alarms.iter().map(|alarm| alarm.map(|alarm| alarm.failures)).collect();
 
         let (receipt_parts, receipt_keys, receipts): (Vec<_>, Vec<_>, Vec<_>) =
-            rows(parts, |part| &part.receipts).filter(|(.., receipt)| !packs.has(receipt)).collect();
+            rows(parts, |part| &part.receipts).collect();
         let ids: Vec<_> = receipts.iter().map(|receipt| &*receipt.id).collect();
         let replies: Vec<_> = receipts.iter().map(|receipt| text(&receipt.reply)).collect();
         let kept: Vec<_> = receipts.iter().map(|receipt| millis(receipt.keep)).collect();
@@ -84,10 +68,8 @@ impl Postgres {
             let owner = |fence| Ok(OwnerRow { fence, process: get(row, 2)?, sequence: get(row, 3)? });
             Ok((index(row, parts.len())?, get::<Option<i64>>(row, 1)?.map(owner).transpose()?))
         };
-        let (is_current, has_mail) = (
-            self.is_current() || !packs.ids.is_empty() || parts.iter().any(|part| !part.entries.is_empty()),
-            parts.iter().any(|part| !part.mail.is_empty()),
-        );
+        let is_current = self.is_current() || parts.iter().any(|part| !part.entries.is_empty());
+        let has_mail = parts.iter().any(|part| !part.mail.is_empty());
         let function = match (is_current, has_mail) {
             (true, false) => &self.functions.commit,
             (true, true) => &self.functions.commit_messages,
@@ -95,7 +77,7 @@ impl Postgres {
             (false, true) => &self.functions.earlier_commit_messages,
         };
         let mail = if has_mail { messages::arguments(parts) } else { Vec::new() };
-        let packs: &[&(dyn ToSql + Sync)] = if is_current { &[&packs.ids, &packs.replies] } else { &[] };
+        let packs: &[&(dyn ToSql + Sync)] = if is_current { &[&NO_PACKS, &NO_PACKS] } else { &[] };
         let values: Vec<_> = values
             .into_iter()
             .chain(mail.iter().map(|value| &**value as _))

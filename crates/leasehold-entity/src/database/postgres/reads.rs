@@ -42,7 +42,7 @@ impl Postgres {
         let columns = reads.iter().map(|read| {
             let (table, id) = match &read.of {
                 Table::State => ("s", ""),
-                Table::Receipt(id) => ("r", &**id),
+                Table::Receipt(id) | Table::MarkedReceipt(id) => ("r", &**id),
                 Table::Alarm => ("a", ""),
                 Table::History => ("h", ""),
                 Table::Owner => ("o", ""),
@@ -82,8 +82,8 @@ fn record(row: &Row, of: &Table, earlier: Option<Record>) -> Result<Record, Faul
     let size = usize::try_from(second).unwrap_or(0);
     Ok(match (of, json) {
         (Table::State, Some(json)) => Record::State(State { version: first, json }),
-        (Table::Receipt(_), Some(json)) => Record::Reply(json),
-        (Table::State | Table::Receipt(_), None) => Record::TooLarge(size),
+        (Table::Receipt(_) | Table::MarkedReceipt(_), Some(json)) => Record::Reply(json),
+        (Table::State | Table::Receipt(_) | Table::MarkedReceipt(_), None) => Record::TooLarge(size),
         (Table::Alarm, _) => {
             Record::Alarm { failures: first, late: Duration::from_millis(second.unsigned_abs()) }
         }

@@ -136,14 +136,10 @@ impl Database {
     }
 }
 
-/// Packs and lone calls have protections of their own. So a mutant does without packs, and takes lone calls only if it changes them too.
+/// Lone calls have a protection of their own. So a mutant takes lone calls only if it changes that too.
 fn mutations(without: Protection) -> Vec<(&'static str, &'static str)> {
     let lone_calls = if matches!(without, Protection::Sequence) { ";" } else { "AND false;" };
-    let no_packs =
-        "IF cardinality(p_id) > 0 THEN RAISE SQLSTATE 'LH002'; END IF; IF previous_numbers <> numbers THEN";
-    let shortcuts =
-        [("AND o.sequence = previous;", lone_calls), ("  IF previous_numbers <> numbers THEN", no_packs)];
-    [&shortcuts, substitutions(without)].concat()
+    [&[("AND o.sequence = previous;", lone_calls)], substitutions(without)].concat()
 }
 
 /// Texts of the schema for PostgreSQL, and what replaces them.

@@ -2,8 +2,8 @@
 -- which meets the newest version first, and are then changed by its `ctid`. If another transaction has changed the row meanwhile, that
 -- finds nothing, but keeps the lock, and the next statement sees the change.
 
--- Commits a batch: one part for each term. States, alarms and receipts name their part by its position. A pack of receipts can
--- have those of any part.
+-- Commits a batch: one part for each term. States, alarms and receipts name their part by its position. A pack of receipts, which only
+-- release 0.1.6 sends, can have those of any part.
 -- Returns the owner rows of the parts that it has not written. A restore in one transaction locks the tables in another order, so
 -- it gives up before that would be taken for a deadlock.
 CREATE OR REPLACE FUNCTION @schema@.commit_batch(

@@ -1,0 +1,157 @@
+//! A receipt answers only the repetitions of its own call, also beside the packs and the marked ids of release 0.1.6.
+
+use crate::{
+    agent::{self, Agents, Step, World, note},
+    cart::Msg,
+    cluster::{Cluster, Replica, SHARDS, add, items, network, on_both},
+};
+use futures_util::future::{join_all, try_join_all};
+use leasehold_service::{
+    CallError, Reason, Reply,
+    extension::{self, Attempt, Header},
+};
+
+on_both!(
+    the_id_of_a_call_can_be_passed_on_to_another_entity_and_in_a_header,
+    the_id_of_a_call_is_refused_for_a_further_call_to_its_own_entity,
+    a_handler_sees_no_mark,
+    a_receipt_under_a_marked_id_of_a_user_is_found_with_and_without_the_mark,
+);
+
+const KEYS: usize = 100;
+
+/// The id that a proxy of release 0.1.6 gives to its call with this number.
+fn marked(number: usize) -> String {
+    format!("\x7f0123456789abcdef-{number:012x}")
+}
+
+fn header(key: &str, id: &str, attempt: Attempt) -> Header {
+    Header { key: key.into(), id: id.into(), attempt, watch: false }
+}
+
+/// Sends the header as it is, as a proxy of release 0.1.6 would.
+async fn add_with(from: &Replica, header: Header) -> Result<usize, CallError> {
+    let shards = from.network.sharded::<Msg>("carts", SHARDS).unwrap();
+    extension::call(&shards.key(&*header.key), Msg::Add("tea".into(), Reply::none()), &header).await
+}
+
+async fn the_id_of_a_call_can_be_passed_on_to_another_entity_and_in_a_header(cluster: Cluster) {
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    let orders: Vec<_> = (0..KEYS).map(|number| format!("order {number}")).collect();
+    try_join_all(orders.iter().map(|order| agents.tell(order, [Step::NoteCallId]))).await.unwrap();
+    let ids = join_all(orders.iter().map(|order| agents.log(order))).await.concat();
+
+    let ledger = agents.all.key("ledger");
+    for id in ids.iter().chain(&ids) {
+        ledger.once(id).tell(agent::Msg::Do(vec![Step::NoteCallId])).await.unwrap();
+    }
+    assert_eq!(ids.len(), KEYS);
+    assert_eq!(agents.log("ledger").await, ids, "I14, I15");
+    for id in ids {
+        http::HeaderValue::from_str(&id).unwrap();
+    }
+}
+
+async fn the_id_of_a_call_is_refused_for_a_further_call_to_its_own_entity(cluster: Cluster) {
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    agents.tell("order", [Step::NoteCallId]).await.unwrap();
+    let log = agents.log("order").await;
+    let told = agents.all.key("order").once(&log[0]).tell(agent::Msg::Do(vec![note("paid")])).await;
+    assert!(
+        matches!(&told, Err(CallError::NotDelivered(Reason::Malformed(why))) if why.contains("its own id")),
+        "I14: {told:?}"
+    );
+    assert_eq!(agents.log("order").await, log);
+}
+
+async fn a_handler_sees_no_mark(cluster: Cluster) {
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    let caller = network(&cluster.node("caller").await).await;
+    let proxy = caller.sharded::<agent::Msg>("agent", SHARDS).unwrap().key("x");
+    let request = agent::Msg::Do(vec![Step::NoteCallId]);
+    extension::call::<_, ()>(&proxy, request, &header("x", &marked(1), Attempt::First)).await.unwrap();
+    // This is no id of a proxy, so it is the user's text.
+    agents.all.key("x").once("\x7forder").tell(agent::Msg::Do(vec![Step::NoteCallId])).await.unwrap();
+    assert_eq!(agents.log("x").await, ["0123456789abcdef-000000000001", "\x7forder"]);
+}
+
+async fn a_receipt_under_a_marked_id_of_a_user_is_found_with_and_without_the_mark(cluster: Cluster) {
+    let a = cluster.replica("a").await;
+    let ada = a.carts.key("ada");
+    let id = marked(1);
+    // The second reply is too large to be read without room of its own.
+    let large_id = marked(2);
+    let large_item = "tea".repeat(1000);
+    assert_eq!(add(&ada.once("first"), &large_item).await, Ok(1));
+    assert_eq!(items(&ada.once("second")).await, [&*large_item]);
+    cluster.sql(&format!("UPDATE @receipt SET call_id = '{id}' WHERE call_id = 'first'"));
+    cluster.sql(&format!("UPDATE @receipt SET call_id = '{large_id}' WHERE call_id = 'second'"));
+
+    assert_eq!(add(&ada, "milk").await, Ok(2));
+    assert_eq!(add_with(&a, header("ada", &id, Attempt::Once)).await, Ok(1), "I15");
+    assert_eq!(add(&ada.once(&id), "tea").await, Ok(1), "I15");
+    assert_eq!(add(&ada.once(&id[1..]), "tea").await, Ok(1), "I15");
+    assert_eq!(items(&ada.once(&large_id)).await, [large_item]);
+}
+
+#[tokio::test]
+async fn a_pack_answers_the_repetition_of_a_proxy_and_no_call_of_a_user() {
+    let cluster = Cluster::postgres().await;
+    let a = cluster.replica("a").await;
+    let pack = "chr(127) || '0123456789abcdef-0000000000', '', 'any', ';017;028;039'";
+    cluster.sql(&format!("INSERT INTO @receipt VALUES ({pack}, now() + interval '1 hour')"));
+
+    assert_eq!(add_with(&a, header("ada", &marked(1), Attempt::Repeated)).await, Ok(7), "I15");
+    assert_eq!(add_with(&a, header("ada", &marked(4), Attempt::Repeated)).await, Ok(1));
+    for _ in 0..2 {
+        assert_eq!(add_with(&a, header("bob", &marked(2), Attempt::Once)).await, Ok(1), "I14, I15");
+        assert_eq!(add(&a.carts.key("eve").once(marked(3)), "tea").await, Ok(1), "I14, I15");
+    }
+}
+
+#[tokio::test]
+async fn the_next_owner_answers_each_repetition_with_its_own_reply_and_no_pack_is_written() {
+    let cluster = Cluster::postgres().await;
+    let a = cluster.replica("a").await;
+    let b = cluster.replica("b").await;
+    let add_to_all = async |attempt| {
+        let headers = (0..3 * KEYS).map(|n| header(&(n % KEYS).to_string(), &marked(n), attempt));
+        try_join_all(headers.map(|header| add_with(&a, header))).await.unwrap()
+    };
+    let replies = add_to_all(Attempt::First).await;
+    a.drain_to(&b).await;
+    assert_eq!(add_to_all(Attempt::Repeated).await, replies, "I15");
+    assert_eq!(cluster.sql("SELECT DISTINCT json_array_length(state -> 'items') FROM @state"), "3", "I15");
+    assert_eq!(
+        cluster.sql("SELECT kind, count(*) FROM @receipt GROUP BY kind"),
+        format!("cart|{}", 3 * KEYS)
+    );
+}
+
+#[tokio::test]
+async fn a_batch_has_no_receipt_of_a_shard_whose_part_was_refused() {
+    let cluster = Cluster::postgres().await;
+    let a = cluster.replica("a").await;
+    let carts: Vec<_> = (0..KEYS).map(|n| a.carts.key(n.to_string())).collect();
+    for round in 1..=2 {
+        let replies = join_all(carts.iter().map(|cart| add(cart, "tea"))).await;
+        assert!(replies.iter().all(|reply| *reply == Ok(round)), "{replies:?}");
+        let counts = cluster.sql("SELECT DISTINCT json_array_length(state -> 'items') FROM @state");
+        assert_eq!(counts, round.to_string(), "I14");
+        // The states are cached, so only its next commit shows this to the term.
+        cluster.sql("UPDATE @owner SET sequence = 0 WHERE lease = (SELECT min(lease) FROM @owner)");
+    }
+}
+
+#[tokio::test]
+async fn calls_go_on_when_the_functions_of_an_earlier_release_come_back() {
+    let cluster = Cluster::postgres().await;
+    let a = cluster.replica("a").await;
+    let carts: Vec<_> = (0..KEYS).map(|n| a.carts.key(n.to_string())).collect();
+    join_all(carts.iter().map(async |cart| add(cart, "tea").await.unwrap())).await;
+    cluster.sql("DROP FUNCTION @commit_call");
+    assert_eq!(add(&carts[0], "tea").await, Ok(2));
+    cluster.sql("TRUNCATE @receipt");
+    join_all(carts.iter().map(async |cart| add(cart, "tea").await.unwrap())).await;
+    assert_eq!(cluster.sql("SELECT kind, count(*) FROM @receipt GROUP BY kind"), format!("cart|{KEYS}"));
+}
