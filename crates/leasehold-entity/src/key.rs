@@ -56,7 +56,7 @@ use std::{
     sync::{Arc, Mutex, Weak},
 };
 use tokio::{
-    sync::{Notify, oneshot},
+    sync::{Notify, oneshot, watch},
     time::Instant,
 };
 
@@ -88,10 +88,19 @@ struct Active {
     /// For a page that is still to be read.
     ticket: Option<Box<(Ticket, Share)>>,
     has_driver: bool,
-    /// Whether the failure of a rejected turn is being stored. No later turn may come before that.
-    is_recovering: bool,
+    /// Set while the failure of a rejected turn is being stored, and closed after that. No later turn may come before.
+    recovery: Option<watch::Receiver<()>>,
     /// Dropping it ends a long sleep of the driver.
     wake: Option<oneshot::Sender<()>>,
+}
+
+impl Active {
+    /// Tells the machine if the committer has rejected a turn, which it can do at any time.
+    fn note_rejection(&mut self) {
+        if self.lineage.rejection.get().is_some() {
+            self.key.reject();
+        }
+    }
 }
 
 impl Keys {
@@ -114,7 +123,7 @@ impl Keys {
                 has_had_turn: false,
                 ticket: None,
                 has_driver: false,
-                is_recovering: false,
+                recovery: None,
                 wake: None,
             })
         });
@@ -136,7 +145,7 @@ impl Keys {
         let Table { active: all, repeated } = &mut *lock(&self.table);
         let active = all.get_mut(key).expect("a key is active while it has a driver or a turn");
         let result = change(active, repeated);
-        if !active.has_driver && !active.is_recovering && active.key.is_settled() {
+        if !active.has_driver && active.recovery.is_none() && active.key.is_settled() {
             self.unload(active);
             all.remove(key);
             if all.is_empty() && self.shard.outlet.is_closed() {
@@ -149,6 +158,7 @@ impl Keys {
     /// What the driver of a key is to do.
     fn next(&self, key: &Arc<str>) -> Next<Box<Call>> {
         self.update_with(key, |active, repeated| {
+            active.note_rejection();
             let mut next = active.key.next(active.ticket.is_some());
             match &mut next {
                 Next::Turn(Work::Call(call))
@@ -175,11 +185,11 @@ impl Keys {
 
     /// Moves the state of a settled key to the cache, and gives its room back.
     fn unload(&self, active: &mut Active) {
+        active.note_rejection();
         let (state, value) = active.key.unload();
         active.share = None;
-        // After a rejection, the state has changes that the row lacks. A missing row is not remembered, because a restore may be
-        // about to load it.
-        if let Some(state) = state.filter(|_| active.lineage.rejection.get().is_none()) {
+        // A missing row is not remembered, because a restore may be about to load it.
+        if let Some(state) = state {
             lock(&self.common.cache).put((self.shard.owner.number, active.lineage.key.clone()), state, value);
         }
     }

@@ -11,7 +11,7 @@ use crate::{
 use bytes::Bytes;
 use leasehold_service::Reason;
 use std::{sync::Arc, time::Duration};
-use tokio::time::sleep;
+use tokio::{sync::watch, time::sleep};
 
 /// How long a row waits after its commit was rejected. Each attempt costs the other keys a batch.
 pub(super) const REJECTED_PAUSE: Duration = Duration::from_secs(1);
@@ -48,9 +48,13 @@ impl AfterCommit {
         if !events.is_empty() && (result.is_ok() || is_rejected) {
             shard.outlet.settle(key, if is_rejected { &[] } else { &events });
         }
+        let needs_recovery = blame.is_some() && matches!(concern, Concern::Row { .. });
+        let recovery = needs_recovery.then(|| watch::Sender::new(()));
         keys.update(key, |active| {
             active.key.end();
-            active.is_recovering |= blame.is_some() && matches!(concern, Concern::Row { .. });
+            if let Some(recovery) = &recovery {
+                active.recovery = Some(recovery.subscribe());
+            }
         });
         // Only now, because a page leaves out the names that an uncommitted turn has set.
         if let Some(mail) = mail {
@@ -67,9 +71,11 @@ impl AfterCommit {
                 call.inner.refuse(lineage.rejection.get().map_or_else(|| turn_error(why), Rejection::reason));
             }
             (Concern::Row { convict: Some(convict), .. }, Ok(())) => convict.clear(),
-            (Concern::Row { row, ticket, .. }, Err(_)) if let Some(blame) = blame => {
+            (Concern::Row { row, ticket, .. }, Err(_))
+                if let Some((blame, recovery)) = blame.zip(recovery) =>
+            {
                 let error = blame.is_of_content().then(|| blame.why.clone());
-                shard.owner.term.spawn(recover(keys.clone(), lineage.clone(), row, error, ticket));
+                shard.owner.term.spawn(recover(keys.clone(), lineage.clone(), row, error, ticket, recovery));
             }
             _ => {}
         }
@@ -83,6 +89,7 @@ async fn recover(
     row: Box<Message>,
     error: Option<String>,
     ticket: Option<Arc<Ticket>>,
+    recovery: watch::Sender<()>,
 ) {
     let (shard, key) = (&keys.shard, &rejected.key);
     if let Some(error) = error {
@@ -91,7 +98,8 @@ async fn recover(
         // If this is rejected too, the committer has logged that, and the row comes again as it was.
         let _ = shard.owner.commit(&Lineage::new(key.clone(), rejected.sort), writes).await;
     }
-    keys.update(key, |active| active.is_recovering = false);
+    keys.update(key, |active| active.recovery = None);
+    drop(recovery);
     ticket.iter().for_each(|ticket| ticket.step_aside());
     sleep(REJECTED_PAUSE).await;
 }

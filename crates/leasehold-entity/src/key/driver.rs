@@ -72,6 +72,7 @@ impl Driver {
                 Next::ReadPage => Box::pin(self.read_page()).await,
                 Next::ClosePage(rest) => self.close_page(rest),
                 Next::Settle => _ = Box::pin(async { self.wait(pin!(self.settle()), || None).await }).await,
+                Next::Restart => Box::pin(self.restart()).await,
                 Next::Pause => {
                     Box::pin(self.pause(pauses.get_or_insert_with(room::parked_pauses).next_delay())).await;
                 }
@@ -80,6 +81,19 @@ impl Driver {
             // A key that always has work must not keep the thread.
             tokio::task::consume_budget().await;
         }
+    }
+
+    /// Gives the key a new lineage after a rejection.
+    async fn restart(&mut self) {
+        if let Some(mut recovery) = self.update(|active| active.recovery.clone()) {
+            let _ = self.wait(pin!(recovery.changed()), || None).await;
+        }
+        self.lineage = Lineage::new(self.lineage.key.clone(), self.lineage.sort);
+        self.update(|active| {
+            active.key.restart();
+            active.lineage = self.lineage.clone();
+            active.share = None;
+        });
     }
 
     /// Each turn is submitted, refused or put off, and nothing is awaited between its end and that.
@@ -108,6 +122,10 @@ impl Driver {
             .instrument(span.clone())
             .await;
         self.preparing = None;
+        if work.call().is_some() && self.lineage.rejection.get().is_some() {
+            // The call has not begun, so it can have its turn after the restart.
+            return Ok(None);
+        }
         let Some((known, pass)) = prepared.flatten()? else { return Ok(None) };
         self.refusal(work).map_or(Ok(()), Err)?;
         match work {

@@ -66,6 +66,8 @@ pub(super) struct Key<C> {
     /// Calls and pages take turns.
     is_turn_of_page: bool,
     uncommitted: VecDeque<Uncommitted>,
+    /// Whether the database has rejected a submitted turn. All that the key knows may then be built on that turn.
+    is_rejected: bool,
 }
 
 /// What is kept of a key without work.
@@ -96,6 +98,8 @@ pub(super) enum Next<C> {
     ClosePage(Rest),
     /// Waits until all submitted turns have ended.
     Settle,
+    /// Calls [`Key::restart`], and commits the later turns apart from the rejected ones.
+    Restart,
     /// Waits a little, because all calls are parked.
     Pause,
     Stop,
@@ -188,9 +192,26 @@ impl<C: Queued> Key<C> {
         submission
     }
 
-    /// The oldest submission is committed, or has failed. After a failure, the key is of no further use.
+    /// The oldest submission is committed, or has failed.
     pub(super) fn end(&mut self) {
         self.uncommitted.pop_front();
+    }
+
+    /// The database has rejected a submitted turn, and will reject all that follow it. No further turn begins before a
+    /// [restart](Self::restart). The queued calls stay, because nothing of them is built on that turn.
+    pub(super) fn reject(&mut self) {
+        self.is_rejected = true;
+        // The rows of the page must not pass the rejected one. The search finds them again.
+        if self.page.is_some() {
+            self.page = Some(Page::empty());
+        }
+    }
+
+    /// Forgets all but the queued calls, so that the next turn begins with what the database has.
+    pub(super) fn restart(&mut self) {
+        assert!(self.is_settled(), "a turn that has not ended would be forgotten");
+        let calls = std::mem::take(&mut self.calls);
+        *self = Self { calls, ..Self::new(self.name.clone(), self.keeps_history) };
     }
 
     /// What a handler begins with.
@@ -209,7 +230,7 @@ impl<C: Queued> Key<C> {
     pub(super) fn skip(&mut self, row: &Message, lacks_room: bool) {
         match &mut self.page {
             Some(page) if lacks_room => page.put_off(row),
-            page => *page = Some(Page::new(Rows::default(), None).0),
+            page => *page = Some(Page::empty()),
         }
     }
 }
@@ -300,6 +321,7 @@ impl<C: Queued> Key<C> {
             page: None,
             is_turn_of_page: false,
             uncommitted: VecDeque::new(),
+            is_rejected: false,
         }
     }
 
@@ -337,6 +359,9 @@ impl<C: Queued> Key<C> {
         let has_page = self.page.is_some() || has_ticket;
         if !has_page && self.calls.is_empty() {
             return Next::Stop;
+        }
+        if self.is_rejected {
+            return if self.is_settled() { Next::Restart } else { Next::Settle };
         }
         // No later turn may find an erased reply or message, or have its own erased.
         if self
@@ -392,12 +417,17 @@ impl<C: Queued> Key<C> {
         (self.state, self.value, self.head) = (Some(Some(state)), value, head);
     }
 
-    /// Forgets the state and the page, so that they need no room. The key must be settled.
+    /// Forgets the state and the page, so that they need no room. The key must be settled. Returns the state if the database has it.
     pub(super) fn unload(&mut self) -> (Option<Idle>, Option<Value>) {
         self.expect_state(self.state_bytes());
         self.page.iter_mut().for_each(Page::leave_for_next);
         let head = self.head.take();
-        (self.state.take().flatten().map(|state| Idle { state, head }), self.value.take())
+        let state = self.state.take().flatten();
+        let value = self.value.take();
+        if self.is_rejected {
+            return (None, None);
+        }
+        (state.map(|state| Idle { state, head }), value)
     }
 
     /// What has to be read before a turn, each with its allowance.

@@ -51,6 +51,10 @@ impl Page {
         (Self { sorts, last: MESSAGES, spent: Default::default(), bytes, rest }, tasks)
     }
 
+    pub(super) fn empty() -> Self {
+        Self::new(Rows::default(), None).0
+    }
+
     fn next_sort(&self) -> Option<usize> {
         let mut in_turn = (1..=self.sorts.len()).map(|step| (self.last + step) % self.sorts.len());
         in_turn.find(|sort| !self.sorts[*sort].is_empty() && self.spent[*sort] < PAGE_TIME)

@@ -97,7 +97,7 @@ impl Driver {
         (next, woken)
     }
 
-    /// Why no turn of this key may begin.
+    /// Why no turn may begin in this lineage.
     pub(super) fn obstacle(&self) -> Option<Reason> {
         self.shard().refusal().or_else(|| self.lineage.rejection.get().map(Rejection::reason))
     }
@@ -115,8 +115,9 @@ impl Driver {
         }
     }
 
+    /// A rejection is no reason, because a call can wait for the next lineage.
     fn call_refusal(&self, call: &Call) -> Option<Reason> {
-        self.obstacle().or_else(|| {
+        self.shard().refusal().or_else(|| {
             (call.inner.is_cancelled() || self.is_late(call.timing)).then(|| self.cause_of_delay())
         })
     }
