@@ -11,31 +11,23 @@ mod owner;
 mod queue;
 mod reader;
 pub(crate) mod room;
+pub(crate) mod upkeep;
 
 pub(crate) use change::{Lineage, Rejection, Writes};
 pub(crate) use destinations::Receiver;
 pub(crate) use owner::{Owner, new_sequence};
 
-use crate::database::Database;
+use crate::database::{Database, Swept};
 use change::Change;
 use destinations::{Destinations, count_backlogs};
-use health::{Check, Health};
-use limit::Limit;
+use health::Health;
 use reader::Reading;
 use room::Room;
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
-use tokio::{
-    sync::mpsc::UnboundedSender,
-    time::{Instant, sleep},
-};
+use std::sync::Arc;
+use tokio::sync::mpsc::UnboundedSender;
 
 /// The room for all uncommitted changes: four batches.
 const UNCOMMITTED_BYTES: usize = 16 << 20;
-const SWEEP_EVERY: Duration = Duration::from_secs(2);
-const SWEEP_RECEIPTS: usize = 5000;
 
 /// Why a key has work. The sorts take turns wherever they meet, so that none waits for a backlog of another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -84,8 +76,12 @@ impl Backend {
             database,
             health,
         });
-        let weak = Arc::downgrade(&backend);
-        backend.health.supervise("the sweep of receipts", move |check| sweep(weak.clone(), check));
+        for (name, swept) in
+            [("the sweep of receipts", Swept::Receipts), ("the sweep of histories", Swept::Histories)]
+        {
+            let weak = Arc::downgrade(&backend);
+            backend.health.supervise(name, move |check| upkeep::sweep(weak.clone(), swept, check));
+        }
         let weak = Arc::downgrade(&backend);
         backend.health.supervise("the count of messages", move |_| count_backlogs(weak.clone()));
         backend
@@ -94,22 +90,5 @@ impl Backend {
     /// For the test cluster. Each party can then have only one small change uncommitted.
     pub(crate) fn fill_room(&self) -> room::Share {
         self.uncommitted.charge(room::Party::new(0, Sort::Call, 0), UNCOMMITTED_BYTES)
-    }
-}
-
-/// Deletes expired receipts and entries of histories. This also finds out whether the database works while nothing else is sent.
-async fn sweep(backend: Weak<Backend>, check: Check) {
-    let mut limit = Limit::new(SWEEP_RECEIPTS);
-    loop {
-        sleep(SWEEP_EVERY).await;
-        let Some(backend) = backend.upgrade() else { return };
-        loop {
-            let sent = Instant::now();
-            let swept =
-                limit.page(&check, |most| backend.database.sweep(most), |swept| *swept as usize).await;
-            let Some((_, true)) = swept else { break };
-            // Commits get at least half of the time.
-            sleep(sent.elapsed()).await;
-        }
     }
 }

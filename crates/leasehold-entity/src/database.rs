@@ -39,7 +39,7 @@ pub(crate) const SLOTS: u32 = 4096;
 /// Tells this process from another with the same fence token, which a store of leases issues if it has lost its data.
 pub(crate) static PROCESS: LazyLock<String> = LazyLock::new(|| AttemptId::random().to_hex());
 
-/// Whether the tables on PostgreSQL have all that this release installs. The replicas also work on those of earlier releases.
+/// Whether the tables on PostgreSQL have all that release 0.1.6 installs. The replicas also work on those of earlier releases.
 const IS_CURRENT: &str = "to_regclass('@suspect') IS NOT NULL AND to_regclass('@lease_store') IS NOT NULL
   AND to_regclass('@history') IS NOT NULL AND to_regclass('@history_floor') IS NOT NULL AND to_regclass('@task_run') IS NOT NULL
   AND to_regproc('@due_tasks') IS NOT NULL AND to_regproc('@commit_call') IS NOT NULL AND to_regproc('@append_history') IS NOT NULL
@@ -51,6 +51,12 @@ const IS_CURRENT: &str = "to_regclass('@suspect') IS NOT NULL AND to_regclass('@
 pub(crate) async fn is_current(database: &dyn Database) -> Result<bool, Fault> {
     static SQL: LazyLock<String> = LazyLock::new(|| format!("SELECT '' WHERE {IS_CURRENT}"));
     Ok(!database.query(&SQL, &[]).await?.is_empty())
+}
+
+/// Whether the functions on PostgreSQL are those of this release. It adds no table to those of 0.1.6.
+pub(crate) async fn has_latest_functions(database: &dyn Database) -> Result<bool, Fault> {
+    const FIND: &str = "SELECT '' WHERE to_regproc('@sweep_history') IS NOT NULL AND to_regproc('@sweep_history_of') IS NOT NULL";
+    Ok(!database.query(FIND, &[]).await?.is_empty())
 }
 
 /// The name and the count of the group that has the kind.
@@ -159,8 +165,15 @@ pub(crate) trait Database: Send + Sync {
 
     fn count(&self, kind: Arc<str>) -> Answer<'_, Backlog>;
 
-    /// Deletes up to `limit` expired receipts, and as many entries of histories. Returns the larger number.
-    fn sweep(&self, limit: u32) -> Answer<'_, u32>;
+    /// Deletes up to `limit` rows that have expired, and as many that are erased. Returns `limit` if more may be left.
+    fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32>;
+}
+
+/// Each has a sweep of its own, because each can be refused alone.
+#[derive(Clone, Copy)]
+pub(crate) enum Swept {
+    Receipts,
+    Histories,
 }
 
 pub(crate) struct Fault {

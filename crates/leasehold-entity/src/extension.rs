@@ -7,7 +7,7 @@ use crate::{
     Storage,
     database::{
         AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Mark, OwnerRow, Part, Read, Record,
-        Table,
+        Swept, Table,
         messages::{Backlog, Found, MessageSearch, TaskSearch, Update},
     },
 };
@@ -215,7 +215,7 @@ impl Database for Intercepted {
         self.without_keys(Verb::Other, self.inner().count(kind))
     }
 
-    fn sweep(&self, limit: u32) -> Answer<'_, u32> {
-        self.without_keys(Verb::Other, self.inner().sweep(limit))
+    fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {
+        self.without_keys(Verb::Other, self.inner().sweep(swept, limit))
     }
 }

@@ -145,6 +145,10 @@ impl Drop for Down {
 }
 
 impl Check {
+    pub(crate) fn name(&self) -> &'static str {
+        lock(&self.0.checks).get(&self.1).map_or("", |own| own.what)
+    }
+
     /// Only for the committer.
     pub(crate) fn down(&self) -> Down {
         self.0.is_down.send_replace(true);

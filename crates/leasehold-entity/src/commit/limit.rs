@@ -1,7 +1,7 @@
 //! How much one request to the database may carry.
 
 use super::health::Check;
-use crate::database::Answer;
+use crate::database::{Answer, Fault};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -60,13 +60,13 @@ impl Limit {
     }
 
     /// Asks for as many rows as the limit allows; `count` finds their number in the answer. Returns the answer, and whether
-    /// there may be more.
+    /// there may be more. The caller records a failure.
     pub(crate) async fn page<'a, T>(
         &mut self,
         check: &Check,
         ask: impl Fn(u32) -> Answer<'a, T>,
         count: fn(&T) -> usize,
-    ) -> Option<(T, bool)> {
+    ) -> Result<(T, bool), Fault> {
         loop {
             let (size, sent) = (self.get(), Instant::now());
             let answer = check.wait(ask(size as u32)).await;
@@ -76,13 +76,10 @@ impl Limit {
                     let found = count(&answer);
                     check.record(None);
                     self.adapt(found, found <= 1, sent.elapsed());
-                    return Some((answer, found == size));
+                    return Ok((answer, found == size));
                 }
                 Err(_) if size > 1 => self.shrink(size, sent.elapsed()),
-                Err(fault) => {
-                    check.record(Some(&fault.why));
-                    return None;
-                }
+                Err(fault) => return Err(fault),
             }
         }
     }

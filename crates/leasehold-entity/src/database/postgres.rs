@@ -19,7 +19,7 @@ pub(crate) use functions::{install_sql, schema_of};
 
 use super::{
     AlarmSearch, Answer, Database, Fault, FaultKind, Install, Mark, OwnerRow, Part, Read, Record, SLOTS,
-    check_layout, expand_numbers, is_current, leases,
+    Swept, check_layout, expand_numbers, has_latest_functions, is_current, leases,
     messages::{Backlog, Found, MAX_COUNTED, MAX_WAITING_OF_KEY, MessageSearch, TaskSearch},
     no_tables,
 };
@@ -76,8 +76,10 @@ pub(crate) struct Postgres {
     thorough_until: Mutex<Instant>,
     clock: Arc<DatabaseClock>,
     functions: Functions,
-    /// Whether the functions of this release were there when last looked for. An installation or a restore can change that.
+    /// Whether the tables of release 0.1.6 were there when last looked for. An installation or a restore can change that.
     is_current: AtomicBool,
+    /// The same for the functions of this release.
+    has_latest_functions: AtomicBool,
 }
 
 /// A fault, and the code of the server if that has refused the statement.
@@ -113,6 +115,7 @@ impl Postgres {
             background,
             functions: Functions::new(&schema),
             is_current: false.into(),
+            has_latest_functions: false.into(),
             schema,
             may_identify_server: false,
             thorough_until: Mutex::new(Instant::now()),
@@ -256,6 +259,7 @@ impl Postgres {
         let code = refusal.code().code();
         if is_of_earlier_tables(refusal.code()) {
             self.is_current.store(false, Relaxed);
+            self.has_latest_functions.store(false, Relaxed);
         }
         // Bad data, a constraint, a limit, or a trigger.
         let kind = match code.get(..2) {
@@ -288,6 +292,9 @@ impl Postgres {
     async fn find_upgrade(&self) -> Result<(), Fault> {
         if !self.is_current() {
             self.is_current.store(is_current(self).await?, Relaxed);
+        }
+        if self.is_current() && !self.has_latest_functions.load(Relaxed) {
+            self.has_latest_functions.store(has_latest_functions(self).await?, Relaxed);
         }
         Ok(())
     }
@@ -438,10 +445,18 @@ impl Database for Postgres {
         })
     }
 
-    fn sweep(&self, limit: u32) -> Answer<'_, u32> {
+    fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {
         Box::pin(async move {
             self.find_upgrade().await?;
-            let rows = self.call(&self.background, &self.functions.sweep, &[&i64::from(limit)]).await?;
+            let functions = &self.functions;
+            let function = match swept {
+                Swept::Receipts if self.is_current() => &functions.sweep_receipts,
+                Swept::Histories if self.has_latest_functions.load(Relaxed) => &functions.sweep_history,
+                // The tables of release 0.1.5 have no histories.
+                Swept::Histories if !self.is_current() => return Ok(0),
+                Swept::Receipts | Swept::Histories => &functions.earlier_sweep,
+            };
+            let rows = self.call(&self.background, function, &[&i64::from(limit)]).await?;
             rows.first().map_or(Ok(0), |row| Ok(get::<i64>(row, 0)? as u32))
         })
     }

@@ -7,7 +7,7 @@ mod messages;
 
 use super::{
     AlarmSearch, Answer, CHECKPOINT, Database, Fault, FaultKind, Install, LAYOUT, Mark, OwnerRow, PROCESS,
-    Part, Read, Record, State, Table, check_layout, expand_numbers,
+    Part, Read, Record, State, Swept, Table, check_layout, expand_numbers,
     history::{count_erasures, share_of},
     leases,
     messages::{Backlog, Found, MessageSearch, TaskSearch},
@@ -350,21 +350,27 @@ impl Database for Sqlite {
         self.transaction(false, move |db, now| messages::count(db, &kind, now))
     }
 
-    fn sweep(&self, limit: u32) -> Answer<'_, u32> {
-        let sweep = "DELETE FROM leasehold_entity_receipt
-            WHERE rowid IN (SELECT rowid FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT ?)";
-        let any = "SELECT 1 FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT 1";
+    fn sweep(&self, swept: Swept, limit: u32) -> Answer<'_, u32> {
+        let has_expired = move |db: &Connection, now| match swept {
+            Swept::Receipts => {
+                exists(db, "SELECT 1 FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT 1", [now])
+            }
+            Swept::Histories => history::has_expired(db, now),
+        };
+        let delete = move |db: &Connection, now| match swept {
+            Swept::Receipts => {
+                let sql = "DELETE FROM leasehold_entity_receipt
+                    WHERE rowid IN (SELECT rowid FROM leasehold_entity_receipt WHERE expires_at < ? LIMIT ?)";
+                execute(db, sql, params![now, limit])
+            }
+            Swept::Histories => history::sweep(db, limit, now),
+        };
         Box::pin(async move {
             // A process that is paused while it writes holds up all others, so an idle one must not write.
-            let has_expired =
-                |db: &Connection, now| Ok(exists(db, any, [now])? || history::has_expired(db, now)?);
             if !self.transaction(false, has_expired).await? {
                 return Ok(0);
             }
-            self.transaction(true, move |db, now| {
-                Ok(execute(db, sweep, params![now, limit])?.max(history::sweep(db, limit, now)?) as u32)
-            })
-            .await
+            Ok(self.transaction(true, delete).await? as u32)
         })
     }
 }

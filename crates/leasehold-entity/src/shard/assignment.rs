@@ -3,7 +3,7 @@
 use super::{Kind, lease_store::Rows};
 use crate::{
     StorageError, TARGET,
-    commit::{Backend, health::Check},
+    commit::{Backend, health::Check, upkeep::Upkeep},
     database::{Fault, group_of},
     error::truncate_error,
     lock,
@@ -55,12 +55,12 @@ impl Kind {
 
 /// Also without calls, because subscribers must learn that their events go elsewhere, or were undone by a restore.
 pub(super) async fn follow(kind: Weak<Kind>, check: Check) {
+    let mut upkeep = Upkeep::new(check);
     loop {
         sleep(CHECK_EVERY).await;
         let Some(kind) = kind.upgrade() else { return };
-        let Ok(group) = check.run(other_group(&kind.backend, &kind.name, &kind.layout)).await else {
-            continue;
-        };
+        let group = other_group(&kind.backend, &kind.name, &kind.layout);
+        let Some(group) = upkeep.run(&*kind.backend.database, group).await else { continue };
         // The store reports its own failures, and the search for contests those of this table.
         let Ok(retirement) = kind.check_store(group).await else { continue };
         let shards = kind.led_shards();

@@ -6,7 +6,7 @@
 
 use crate::{
     StorageError, TARGET,
-    commit::{Backend, health::Check},
+    commit::{Backend, health::Check, upkeep::Upkeep},
     database::{CHECKPOINT, Database, Fault},
     lock,
 };
@@ -246,6 +246,7 @@ impl LeaseStore {
 
 /// Objects to contests, and keeps the ids in the store. Others report the failures of the store.
 async fn defend(weak: Weak<LeaseStore>, check: Check) {
+    let mut upkeep = Upkeep::new(check);
     let mut announced = Instant::now();
     loop {
         sleep(OBJECT_EVERY).await;
@@ -253,7 +254,8 @@ async fn defend(weak: Weak<LeaseStore>, check: Check) {
         if lock(&own.ids).is_empty() {
             continue;
         }
-        let mut contested = check.run(own.select(CONTESTED, &[])).await.unwrap_or_default().concat();
+        let mut contested =
+            upkeep.run(&*own.database, own.select(CONTESTED, &[])).await.unwrap_or_default().concat();
         contested.retain(|id| AttemptId::from_hex(id).is_some_and(|id| lock(&own.ids).contains(&id)));
         if !contested.is_empty() || announced.elapsed() >= own.id_ttl() / 24 {
             announced = Instant::now();
@@ -262,7 +264,7 @@ async fn defend(weak: Weak<LeaseStore>, check: Check) {
             tokio::spawn(async move { own.announce().await });
         }
         for id in contested {
-            let _ = check.run(own.database.query(OBJECT, &[&id])).await;
+            upkeep.run(&*own.database, own.database.query(OBJECT, &[&id])).await;
         }
     }
 }

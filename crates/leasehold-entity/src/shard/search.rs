@@ -7,7 +7,7 @@ use super::{
 use crate::{
     commit::{Sort, health::Check, limit::Limit},
     database::{
-        AlarmSearch,
+        AlarmSearch, Answer,
         messages::{Found, MessageSearch, Position, TaskSearch},
     },
 };
@@ -113,12 +113,23 @@ impl Search {
         unfinished
     }
 
+    /// A replica whose search fails cannot serve its shards, so that is evidence against it.
+    async fn page<'a, T>(
+        limit: &mut Limit,
+        check: &Check,
+        ask: impl Fn(u32) -> Answer<'a, T>,
+        count: fn(&T) -> usize,
+    ) -> Option<(T, bool)> {
+        let page = limit.page(check, ask, count).await;
+        page.inspect_err(|fault| check.record(Some(&fault.why))).ok()
+    }
+
     async fn alarms(&mut self, kind: &Kind, shards: Vec<i64>) -> Option<Vec<Sort>> {
         let ask = |limit| {
             let (count, shards, except) = (kind.layout.count(), shards.clone(), kind.due.known(Sort::Alarm));
             kind.backend.database.due(AlarmSearch { kind: kind.name.clone(), count, shards, except, limit })
         };
-        let (due, is_full) = self.limit.page(&self.check, ask, Vec::len).await?;
+        let (due, is_full) = Self::page(&mut self.limit, &self.check, ask, Vec::len).await?;
         let keys = due.into_iter().filter_map(|(key, slot)| kind.open_shard(slot).map(|_| key)).collect();
         kind.due.wake_all(Sort::Alarm, keys, Wanted::alarm);
         Some(is_full.then_some(Sort::Alarm).into_iter().collect())
@@ -135,7 +146,7 @@ impl Search {
                 limit,
             })
         };
-        let (due, is_full) = self.limit.page(&self.check, ask, Vec::len).await?;
+        let (due, is_full) = Self::page(&mut self.limit, &self.check, ask, Vec::len).await?;
         self.found_at = (!due.is_empty()).then(Instant::now).or(self.found_at);
         let has_joined = kind.places.add_found(due);
         Some((is_full && has_joined).then_some(Sort::Announced).into_iter().collect())
@@ -155,7 +166,7 @@ impl Search {
             })
         };
         let (size, count) = (self.limit.get(), |found: &Found| found.mailboxes.len().max(found.timers.len()));
-        let (Found { mailboxes, timers }, _) = self.limit.page(&self.check, ask, count).await?;
+        let (Found { mailboxes, timers }, _) = Self::page(&mut self.limit, &self.check, ask, count).await?;
         let is_round = mailboxes.len() < size.min(self.limit.get());
         let unfinished =
             [(!is_round).then_some(Sort::Mailbox), (timers.len() >= size).then_some(Sort::Timer)];

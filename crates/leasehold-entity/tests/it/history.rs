@@ -223,7 +223,7 @@ async fn the_commit_of_an_erasure_deletes_a_bounded_number_of_entries() {
     // The first tables with histories lack this function, and an installation must add it.
     cluster.sql("DROP FUNCTION @sweep_history_of");
     let admin = Admin::open(&cluster.url(), false).await.unwrap();
-    assert!(admin.diagnose().await.unwrap().iter().any(|finding| finding.text.contains("long history")));
+    assert!(admin.diagnose().await.unwrap().iter().any(|finding| finding.code == "old-tables"));
     Storage::install(&cluster.url()).await.unwrap();
     admin.need_upgraded_tables().await.unwrap();
     let agents = keeping(&cluster, "a", &World::new(0), 60 * MINUTE).await;

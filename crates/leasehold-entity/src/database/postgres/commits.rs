@@ -1,9 +1,9 @@
 //! The arguments and results of the functions that commit.
 
 use super::{
-    CallFailure, Postgres, functions::Commit, get, history, index, is_of_earlier_tables, messages, text,
+    CallFailure, Postgres, functions::Variants, get, history, index, is_of_earlier_tables, messages, text,
 };
-use crate::database::{Alarm, Fault, OwnerRow, PROCESS, Part, millis};
+use crate::database::{Alarm, Fault, OwnerRow, PROCESS, Part, history::count_erasures, millis};
 use std::sync::Arc;
 use tokio_postgres::{Row, error::SqlState, types::ToSql};
 
@@ -68,22 +68,20 @@ impl Postgres {
             let owner = |fence| Ok(OwnerRow { fence, process: get(row, 2)?, sequence: get(row, 3)? });
             Ok((index(row, parts.len())?, get::<Option<i64>>(row, 1)?.map(owner).transpose()?))
         };
-        let is_current = self.is_current() || parts.iter().any(|part| !part.entries.is_empty());
         let has_mail = parts.iter().any(|part| !part.mail.is_empty());
-        let function = match (is_current, has_mail) {
-            (true, false) => &self.functions.commit,
-            (true, true) => &self.functions.commit_messages,
-            (false, false) => &self.functions.earlier_commit,
-            (false, true) => &self.functions.earlier_commit_messages,
-        };
         let mail = if has_mail { messages::arguments(parts) } else { Vec::new() };
-        let packs: &[&(dyn ToSql + Sync)] = if is_current { &[&NO_PACKS, &NO_PACKS] } else { &[] };
-        let values: Vec<_> = values
-            .into_iter()
-            .chain(mail.iter().map(|value| &**value as _))
-            .chain(packs.iter().copied())
-            .collect();
-        let rows = self.call_with_entries(function, &values, parts).await?;
+        let mut values = values.to_vec();
+        values.extend(mail.iter().map(|value| &**value as &(dyn ToSql + Sync)));
+        let functions = &self.functions;
+        let rows = if self.is_current() || has_entries(parts) {
+            values.extend([&NO_PACKS as &(dyn ToSql + Sync); 2]);
+            let commit = if has_mail { &functions.commit_messages } else { &functions.commit };
+            self.call_with_entries(commit, &values, parts).await?
+        } else {
+            let commit =
+                if has_mail { &functions.earlier_commit_messages } else { &functions.earlier_commit };
+            self.try_call(&self.commits, commit, &values).await?
+        };
         Ok(rows.iter().map(unwritten).collect::<Result<_, Fault>>()?)
     }
 
@@ -111,18 +109,23 @@ impl Postgres {
 
     async fn call_with_entries(
         &self,
-        commit: &Commit,
+        commit: &Variants,
         values: &[&(dyn ToSql + Sync)],
         parts: &[Part],
     ) -> Result<Vec<Row>, CallFailure> {
-        let entries = history::arguments(parts);
-        let Some(function) = commit.with_history.as_ref().filter(|_| !entries.is_empty()) else {
+        // An erasure appends nothing, but must not miss entries that a policy hides.
+        if !has_entries(parts) && count_erasures(parts) == 0 {
             return self.try_call(&self.commits, &commit.plain, values).await;
-        };
+        }
+        let entries = history::arguments(parts);
         let values: Vec<_> =
             values.iter().copied().chain(entries.iter().map(|value| &**value as _)).collect();
-        self.try_call(&self.commits, function, &values).await
+        self.try_call(&self.commits, &commit.with_history, &values).await
     }
+}
+
+fn has_entries(parts: &[Part]) -> bool {
+    parts.iter().any(|part| !part.entries.is_empty())
 }
 
 /// One list of all parts: the position of the part, the key, and the value.

@@ -41,23 +41,34 @@ pub(crate) fn install_sql(leases: &str) -> Result<String, StorageError> {
     Ok(sql.replace("@schema@", &format!("\"{name}\"")).replace("@name@", &name))
 }
 
+/// For the sweeps, which share their session with the searches.
+const FOR_SWEEPS: &str = "set_config('lock_timeout', '500ms', true)";
+
+/// The tables that must be whole for any function. A statement names those that it needs beyond them.
+const TABLES: [&str; 5] = ["state", "receipt", "alarm", "owner", "assignment"];
+const MESSAGES: &[&str] = &["message"];
+const HISTORIES: &[&str] = &["history", "history_floor"];
+
 pub(super) struct Functions {
     // On the session for commits. The earlier ones are those of release 0.1.5.
-    pub(super) commit: Commit,
-    pub(super) commit_messages: Commit,
-    pub(super) commit_call: Commit,
-    pub(super) earlier_commit: Commit,
-    pub(super) earlier_commit_messages: Commit,
+    pub(super) commit: Variants,
+    pub(super) commit_messages: Variants,
+    pub(super) commit_call: Variants,
+    pub(super) earlier_commit: Function,
+    pub(super) earlier_commit_messages: Function,
     // On the session for reads.
-    pub(super) read: Function,
-    pub(super) read_messages: Function,
+    pub(super) read: Variants,
+    pub(super) read_messages: Variants,
     pub(super) earlier_read: Function,
     pub(super) earlier_read_messages: Function,
     pub(super) mark: Function,
     // In the background.
     pub(super) assign: Function,
     pub(super) due_alarms: Function,
-    pub(super) sweep: Function,
+    pub(super) sweep_receipts: Function,
+    pub(super) sweep_history: Function,
+    /// Sweeps all tables in one transaction.
+    pub(super) earlier_sweep: Function,
     pub(super) due_messages: Function,
     pub(super) count_messages: Function,
     pub(super) due_tasks: Function,
@@ -67,69 +78,73 @@ impl Functions {
     pub(super) fn new(schema: &str) -> Self {
         const TEXT: Type = Type::TEXT;
         const NUMBER: Type = Type::INT8;
-        let writes =
-            |name, place, types: &[&[Type]]| Function::new(schema, name, place, FOR_WRITES, &types.concat());
-        let reads = |name, place, types: &[&[Type]]| {
-            Function::new(schema, name, Some(place), FOR_READS, &types.concat())
+        let statement = |setting| {
+            move |name, tables: &[&'static str], types: &[&[Type]]| {
+                Statement::new(schema, name, setting, tables, &types.concat())
+            }
         };
-        let commits = |name, place, unwritten: Option<&str>, types: &[&[Type]]| Commit {
-            plain: writes(name, Some(place), types),
-            with_history: unwritten
-                .map(|unwritten| Function::with_history(schema, name, place + 5, unwritten, &types.concat())),
-        };
-        let of_batch = Some("SELECT at_position FROM committed");
-        let commit: [&[Type]; 4] = [
-            &[TEXT, TEXTS, TEXTS, NUMBERS, NUMBERS, NUMBERS],
+        let write = statement(FOR_WRITES);
+        let read = statement(FOR_READS);
+        let sweep = statement(FOR_SWEEPS);
+        let of_batch = "SELECT at_position FROM committed";
+        let of_call = "SELECT 1::bigint FROM committed WHERE commit_call IS NULL";
+        let commit: &[Type] = &[
+            &[TEXT, TEXTS, TEXTS, NUMBERS, NUMBERS, NUMBERS][..],
             &[NUMBERS, TEXTS, NUMBERS, TEXTS],
             &[NUMBERS, TEXTS, NUMBERS, NUMBERS, NUMBERS],
             &[NUMBERS, TEXTS, TEXTS, TEXTS, NUMBERS],
-        ];
-        let packs: &[&[Type]] = &[&[TEXTS, TEXTS]];
+        ]
+        .concat();
+        let call: &[&[Type]] = &[&[TEXT; 3], &[NUMBER; 3], &[TEXT, NUMBER, TEXT], &[TEXT, TEXT, NUMBER]];
+        let mail: &[Type] = &messages::COMMIT.concat();
+        let packs: &[Type] = &[TEXTS, TEXTS];
+        let keys: &[Type] = &[TEXTS; 4];
+        let pages: &[Type] = &[NUMBERS; 4];
         let shards: &[Type] = &[TEXT, NUMBER, NUMBERS];
+        let sweep_receipts = Statement {
+            call: format!("SELECT * FROM \"{schema}\".sweep_expired('\"{schema}\".receipt', $1)"),
+            ..sweep("sweep_expired", &[], &[&[NUMBER]])
+        };
         Self {
-            commit: commits("commit_batch", 0, of_batch, &[&commit[..], packs].concat()),
-            commit_messages: commits(
-                "commit_messages",
-                1,
-                of_batch,
-                &[&commit[..], &messages::COMMIT, packs].concat(),
-            ),
-            earlier_commit: commits("commit_batch", 3, None, &commit),
-            earlier_commit_messages: commits(
-                "commit_messages",
-                4,
-                None,
-                &[commit, messages::COMMIT].concat(),
-            ),
-            commit_call: commits(
-                "commit_call",
-                2,
-                Some("SELECT 1::bigint FROM committed WHERE commit_call IS NULL"),
-                &[&[TEXT; 3], &[NUMBER; 3], &[TEXT, NUMBER, TEXT], &[TEXT, TEXT, NUMBER]],
-            ),
-            read: reads("read_batch", 0, &[&[TEXTS; 4], &[NUMBERS]]),
-            read_messages: reads(
+            commit: write("commit_batch", &[], &[commit, packs]).commits(0, 5, of_batch),
+            commit_messages: write("commit_messages", MESSAGES, &[commit, mail, packs])
+                .commits(1, 6, of_batch),
+            commit_call: write("commit_call", &[], call).commits(2, 7, of_call),
+            earlier_commit: write("commit_batch", &[], &[commit]).at(3),
+            earlier_commit_messages: write("commit_messages", MESSAGES, &[commit, mail]).at(4),
+
+            read: read("read_batch", &[], &[keys, &[NUMBERS]]).reads(0, 5),
+            read_messages: read(
                 "read_due_messages",
-                1,
-                &[&[TEXTS; 4], &[NUMBERS; 4], &[TEXTS, NUMBERS, NUMBERS, NUMBER, NUMBER]],
-            ),
-            earlier_read: reads("read_batch", 2, &[&[TEXTS; 4]]),
-            earlier_read_messages: reads("read_messages", 3, &[&[TEXTS; 4], &[NUMBERS; 4], &[NUMBER; 2]]),
-            mark: writes("mark_suspects", Some(4), &[&[TEXTS, TEXTS, NUMBERS, NUMBERS]]),
-            assign: writes("assign", None, &[&[TEXT, TEXT, TEXTS, TEXT]]),
-            due_alarms: reads("due_alarms", 0, &[shards, &[TEXTS, NUMBER]]),
-            sweep: writes("sweep_receipts", Some(1), &[&[NUMBER]]),
-            due_messages: reads("due_messages", 2, &[shards, &[NUMBER, TEXT, TEXTS, NUMBERS, TEXTS, NUMBER]]),
-            count_messages: reads("count_messages", 3, &[&[TEXT, NUMBER, NUMBER]]),
-            due_tasks: reads("due_tasks", 4, &[shards, &[NUMBERS, TEXTS, TEXTS, TEXTS, NUMBER]]),
+                MESSAGES,
+                &[keys, pages, &[TEXTS, NUMBERS, NUMBERS, NUMBER, NUMBER]],
+            )
+            .reads(1, 6),
+            earlier_read: read("read_batch", &[], &[keys]).at(2),
+            earlier_read_messages: read("read_messages", MESSAGES, &[keys, pages, &[NUMBER; 2]]).at(3),
+            mark: write("mark_suspects", &["suspect"], &[&[TEXTS, TEXTS, NUMBERS, NUMBERS]]).at(4),
+
+            assign: write("assign", &[], &[&[TEXT, TEXT, TEXTS, TEXT]]).checked(None),
+            due_alarms: read("due_alarms", &[], &[shards, &[TEXTS, NUMBER]]).at(0),
+            earlier_sweep: sweep("sweep_receipts", &[], &[&[NUMBER]]).at(1),
+            due_messages: read(
+                "due_messages",
+                MESSAGES,
+                &[shards, &[NUMBER, TEXT, TEXTS, NUMBERS, TEXTS, NUMBER]],
+            )
+            .at(2),
+            count_messages: read("count_messages", MESSAGES, &[&[TEXT, NUMBER, NUMBER]]).at(3),
+            due_tasks: read("due_tasks", MESSAGES, &[shards, &[NUMBERS, TEXTS, TEXTS, TEXTS, NUMBER]]).at(4),
+            sweep_receipts: sweep_receipts.at(5),
+            sweep_history: sweep("sweep_history", HISTORIES, &[&[NUMBER]]).at(6),
         }
     }
 }
 
-pub(super) struct Commit {
+/// Only a request that concerns a history checks those tables, so trouble there fails no other.
+pub(super) struct Variants {
     pub(super) plain: Function,
-    /// The functions of release 0.1.5 have none.
-    pub(super) with_history: Option<Function>,
+    pub(super) with_history: Function,
 }
 
 /// The call of a function, behind each of the two checks.
@@ -145,37 +160,57 @@ fn parameters(numbers: RangeInclusive<usize>) -> String {
     numbers.map(|number| format!("${number}")).collect::<Vec<_>>().join(", ")
 }
 
-impl Function {
-    fn new(schema: &str, name: &str, place: Option<usize>, setting: &str, types: &[Type]) -> Self {
-        let call = format!("SELECT * FROM \"{schema}\".{name}({})", parameters(1..=types.len()));
-        Self::checked(schema, name, &call, place, setting, types)
-    }
+/// The call of a function, without the checks.
+struct Statement<'a> {
+    schema: &'a str,
+    name: &'static str,
+    call: String,
+    setting: &'static str,
+    tables: Vec<&'static str>,
+    types: Vec<Type>,
+}
 
-    /// Calls a function that commits, and then `append_history`. `unwritten` selects the positions of the parts that are left out.
-    fn with_history(schema: &str, name: &str, place: usize, unwritten: &str, types: &[Type]) -> Self {
-        let (own, types) = (types.len(), [types, &history::APPEND].concat());
-        let call = format!(
-            "WITH committed AS MATERIALIZED (SELECT * FROM \"{schema}\".{name}({})) \
-             SELECT committed.* FROM \"{schema}\".append_history(ARRAY({unwritten}), {}) LEFT JOIN committed ON true",
-            parameters(1..=own),
-            parameters(own + 1..=types.len())
-        );
-        Self::checked(schema, name, &call, Some(place), FOR_WRITES, &types)
-    }
-
-    fn checked(
-        schema: &str,
-        name: &str,
-        call: &str,
-        place: Option<usize>,
-        setting: &str,
+impl<'a> Statement<'a> {
+    fn new(
+        schema: &'a str,
+        name: &'static str,
+        setting: &'static str,
+        tables: &[&'static str],
         types: &[Type],
     ) -> Self {
-        let tables = ["state", "receipt", "alarm", "owner", "assignment"]
-            .into_iter()
-            .chain((name.ends_with("_messages") || name.ends_with("_tasks")).then_some("message"))
-            .chain(call.contains(".append_history(").then_some("history"));
-        let tables: Vec<_> = tables.map(|table| format!("\"{schema}\".{table}")).collect();
+        let call = format!("SELECT * FROM \"{schema}\".{name}({})", parameters(1..=types.len()));
+        Self { schema, name, call, setting, tables: [&TABLES, tables].concat(), types: types.to_vec() }
+    }
+
+    fn at(&self, place: usize) -> Function {
+        self.checked(Some(place))
+    }
+
+    fn reads(mut self, place: usize, place_with_history: usize) -> Variants {
+        let plain = self.at(place);
+        self.tables.extend(HISTORIES);
+        Variants { plain, with_history: self.at(place_with_history) }
+    }
+
+    /// With a history, `append_history` follows the function. `unwritten` selects the positions of the parts that it leaves out.
+    fn commits(mut self, place: usize, place_with_history: usize, unwritten: &str) -> Variants {
+        let plain = self.at(place);
+        let first_of_entries = self.types.len() + 1;
+        self.types.extend(history::APPEND);
+        self.tables.push("history");
+        self.call = format!(
+            "WITH committed AS MATERIALIZED ({}) \
+             SELECT committed.* FROM \"{}\".append_history(ARRAY({unwritten}), {}) LEFT JOIN committed ON true",
+            self.call,
+            self.schema,
+            parameters(first_of_entries..=self.types.len())
+        );
+        Variants { plain, with_history: self.at(place_with_history) }
+    }
+
+    fn checked(&self, place: Option<usize>) -> Function {
+        let Self { schema, name, call, setting, tables, types } = self;
+        let tables: Vec<_> = tables.iter().map(|table| format!("\"{schema}\".{table}")).collect();
         let query = |check: String, has_policies, place| {
             let setting = setting.replace("@has_policies@", has_policies);
             let sql = format!(
@@ -199,7 +234,7 @@ impl Function {
             may_hide_rows("t::oid"),
             tables.join("', '")
         );
-        Self {
+        Function {
             cheap: query(cheap, "false", place.map(|place| place + PLACES)),
             thorough: query(thorough, "bool_or(row_security_active(t))", place),
         }

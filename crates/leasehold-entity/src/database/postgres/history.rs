@@ -12,14 +12,10 @@ use tokio_postgres::types::{ToSql, Type};
 pub(super) const APPEND: [Type; 12] =
     [NUMBERS, TEXTS, TEXTS, NUMBERS, TEXTS, TEXTS, TEXTS, TEXTS, TEXTS, TEXTS, NUMBERS, NUMBERS];
 
-/// There are none if no part has an entry.
 pub(super) fn arguments(parts: &[Part]) -> Vec<Argument<'_>> {
     let mut rows = Vec::new();
     for (position, part) in (1_i64..).zip(parts) {
         rows.extend(part.entries.iter().map(|(key, entry)| (position, &*part.kind, &**key, &**entry)));
-    }
-    if rows.is_empty() {
-        return Vec::new();
     }
     vec![
         column(&rows, |(part, ..)| part),

@@ -55,11 +55,18 @@ impl Postgres {
         let Pages { positions, slots, totals, tasks, running } = Pages::of(&reads);
         let (most_rows, most_bytes, functions) =
             (i64::from(PAGE_ROWS), i64::from(PAGE_BYTES), &self.functions);
+        let has_history = reads.iter().any(|read| matches!(read.of, Table::History));
+        let (read, read_messages) = if has_history {
+            (&functions.read.with_history, &functions.read_messages.with_history)
+        } else {
+            (&functions.read.plain, &functions.read_messages.plain)
+        };
+        let is_current = self.is_current() || has_history;
         #[rustfmt::skip]
-        let (function, more): (_, &[&(dyn ToSql + Sync)]) = match (self.is_current(), positions.is_empty()) {
-            (true, true) => (&functions.read, &[&allowances]),
+        let (function, more): (_, &[&(dyn ToSql + Sync)]) = match (is_current, positions.is_empty()) {
+            (true, true) => (read, &[&allowances]),
             (true, false) => (
-                &functions.read_messages,
+                read_messages,
                 &[&allowances, &positions, &slots, &tasks.0, &tasks.1, &tasks.2, &running, &most_rows, &most_bytes],
             ),
             (false, true) => (&functions.earlier_read, &[]),

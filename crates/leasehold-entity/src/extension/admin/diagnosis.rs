@@ -23,7 +23,7 @@ impl Admin {
         self.need_messages()?;
         let why = "still has the tables of an earlier release: this role does not own them, a backup is running, or an open \
             transaction has sent a message. Run this again as their owner, when that has ended";
-        if self.is_outdated().await? || self.lacks_tombstones().await? {
+        if self.is_outdated().await? || self.has_earlier_functions().await? {
             Err(Error::Unavailable(format!("{} {why}", self.address())))
         } else {
             Ok(())
@@ -35,10 +35,21 @@ impl Admin {
         Ok(can_have && !database::is_current(&*self.database).await.map_err(unchanged)?)
     }
 
-    /// The first tables with histories work, but their function for commits deletes a whole history at once.
-    async fn lacks_tombstones(&self) -> Result<bool> {
-        const LACKS: &str = "SELECT '' WHERE to_regproc('@sweep_history_of') IS NULL";
-        Ok(!self.address().starts_with("sqlite:") && !self.query(LACKS, &[], |_| ()).await?.is_empty())
+    async fn has_earlier_functions(&self) -> Result<bool> {
+        let has_functions = !self.address().starts_with("sqlite:");
+        Ok(has_functions && !database::has_latest_functions(&*self.database).await.map_err(unchanged)?)
+    }
+
+    #[cfg(feature = "postgres")]
+    async fn tables_with_hidden_rows(&self) -> Result<Vec<String>> {
+        static HIDDEN: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+            format!(
+                "SELECT t::text FROM (SELECT to_regclass('@' || name) FROM unnest('{{message,suspect,history,history_floor}}'::text[]) name) tables(t)
+                WHERE {} ORDER BY 1",
+                leasehold_postgres::extension::may_hide_rows("t::oid")
+            )
+        });
+        self.query(&HIDDEN, &[], Columns::get).await
     }
 
     /// What is wrong with the tables, beyond what keeps them from being opened.
@@ -71,9 +82,9 @@ impl Admin {
                 let text = "The tables are those of an earlier release, so they keep no histories, and a backup slows calls down. With those of 0.1.5, work that ends its \
                     process is not set aside, large values are read without a limit, and a move by logical replication reorders messages. Run `leasehold doctor --migrate` as their owner.";
                 add(Warning, "old-tables", text);
-            } else if self.has_messages && self.lacks_tombstones().await? {
-                let text = "The tables are those of an earlier release, so the erasure of a long history holds up all keys of its replica. \
-                    Run `leasehold doctor --migrate` as their owner.";
+            } else if self.has_messages && self.has_earlier_functions().await? {
+                let text = "The tables are those of an earlier release, so each erasure needs the right to delete histories, and \
+                    trouble with the receipts stops the sweep of histories. Run `leasehold doctor --migrate` as their owner.";
                 add(Warning, "old-tables", text);
             }
             for index in self.query(INVALID, &[], Columns::get::<String>).await? {
@@ -94,6 +105,14 @@ impl Admin {
                     "rights-missing",
                     &format!("To serve entities, this role lacks {denied}. {remedy}"),
                 );
+            }
+            #[cfg(feature = "postgres")]
+            for table in self.tables_with_hidden_rows().await? {
+                let remedy = "Give the role a policy with `USING (true)`, and no restrictive one.";
+                let text = format!(
+                    "Row security may hide rows of {table} from this role, so the work that needs them fails. {remedy}"
+                );
+                add(Danger, "row-security", &text);
             }
             if self.query("SELECT current_setting('fsync')", &[], Columns::get::<String>).await? == ["off"] {
                 add(Danger, "fsync-off", "A crash of the machine may lose confirmed turns. Turn fsync on.");

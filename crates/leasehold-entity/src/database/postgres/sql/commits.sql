@@ -234,16 +234,25 @@ BEGIN
         places := places || ARRAY(SELECT ctid FROM @schema@.receipt WHERE key BETWEEN e.key AND e.key
           AND kind IS NOT DISTINCT FROM kinds[e.part] AND call_id IS DISTINCT FROM e.id AND expires_at > clock_timestamp()
           ORDER BY key FOR NO KEY UPDATE);
-        -- The same holds for the latest entry of the history, which becomes its tombstone.
+        ignored := set_config('lock_timeout', '500ms', true);
+        UPDATE @schema@.receipt SET reply = '', expires_at = least(expires_at, moment + e.millis * interval '1 ms')
+          WHERE ctid = ANY (places);
+        ignored := set_config('lock_timeout', '10ms', true);
+
         latest := (SELECT sequence FROM @schema@.history WHERE kind = kinds[e.part] AND key = e.key ORDER BY sequence DESC LIMIT 1);
+        -- A key without a history needs no right to change one.
+        CONTINUE WHEN latest IS NULL;
+        IF NOT (has_any_column_privilege('@schema@.history', 'UPDATE') AND has_table_privilege('@schema@.history', 'DELETE')) THEN
+          -- The server's own error would pass for an outage, and not for the fault of this one change.
+          RAISE 'its history cannot be erased, because this role may not update and delete entries';
+        END IF;
+        -- The latest entry becomes the tombstone. Like a receipt, it is waited for only if it has not expired.
         PERFORM FROM @schema@.history
           WHERE kind = kinds[e.part] AND key = e.key AND sequence = latest AND (expires_at > clock_timestamp()) IS TRUE FOR UPDATE;
         ignored := set_config('lock_timeout', '500ms', true);
         UPDATE @schema@.history SET committed_at = moment, expires_at = 'epoch', bytes = 0, trigger = 'erasure',
             variant = NULL, sender_kind = NULL, sender_key = NULL, trace_id = NULL, recorded = NULL
           WHERE kind = kinds[e.part] AND key = e.key AND sequence = latest AND (expires_at > clock_timestamp()) IS TRUE;
-        UPDATE @schema@.receipt SET reply = '', expires_at = least(expires_at, moment + e.millis * interval '1 ms')
-          WHERE ctid = ANY (places);
         ignored := set_config('lock_timeout', '10ms', true);
         PERFORM @schema@.sweep_history_of(kinds[e.part], e.key, latest, e.entries);
       END LOOP;

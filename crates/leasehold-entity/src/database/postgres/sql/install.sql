@@ -39,7 +39,7 @@ END first;
 <<layout_1>>
 BEGIN
 EXIT layout_1 WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1)
-  OR to_regproc('@schema@.sweep_history_of') IS NOT NULL AND @is current@;
+  OR to_regproc('@schema@.sweep_history') IS NOT NULL AND to_regproc('@schema@.sweep_history_of') IS NOT NULL AND @is current@;
 -- All releases make these. An empty table in place of a lost one would pass for entities without rows.
 EXIT layout_1 WHEN NOT is_new AND EXISTS (
   SELECT FROM unnest('{state,alarm,receipt,assignment,owner}'::text[]) name WHERE to_regclass('@schema@.' || name) IS NULL);

@@ -1,4 +1,4 @@
--- The commits and reads of earlier releases, whose replicas may run beside this one or after it. Without its settings,
+-- The commits, reads and sweeps of earlier releases, whose replicas may run beside this one or after it. Without its settings,
 -- `commit_batch` would be replaced by an installation of 0.1.5.
 CREATE OR REPLACE FUNCTION @schema@.commit_batch(
   sender text, kinds text[], leases text[], fences bigint[], previous_numbers bigint[], numbers bigint[],
@@ -54,6 +54,11 @@ LANGUAGE plpgsql @settings@ AS $$
 BEGIN
   RETURN QUERY SELECT * FROM @schema@.read_messages(tables, kinds, keys, ids, NULL, p_position, p_slot,
     p_position, array_fill(''::text, ARRAY[cardinality(p_position)]), p_tasks, running, most_rows, most_bytes);
+END $$;
+
+CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+BEGIN
+  RETURN greatest(@schema@.sweep_history(most), @schema@.sweep_expired('@schema@.receipt', most));
 END $$;
 
 -- On what is new, each role gets the rights that it has on the owner rows, and on the function that commits.

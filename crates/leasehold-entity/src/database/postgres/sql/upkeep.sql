@@ -74,8 +74,8 @@ BEGIN
   RETURN deleted;
 END $$;
 
--- The replicas of all releases call this.
-CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
+-- Deletes entries that are erased or have expired.
+CREATE OR REPLACE FUNCTION @schema@.sweep_history(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
 DECLARE
   -- It only matters whether this reaches `most`, which tells that more is left.
   erased bigint := 0;
@@ -91,7 +91,7 @@ BEGIN
       erased := most;
     END IF;
   END LOOP;
-  RETURN greatest(erased, @schema@.sweep_expired('@schema@.receipt', most), @schema@.sweep_expired('@schema@.history', most));
+  RETURN greatest(erased, @schema@.sweep_expired('@schema@.history', most));
 END $$;
 
 -- A mark without an interruption is deleted. Marks must outlast a replica, not this server, so they do not wait for the disk.

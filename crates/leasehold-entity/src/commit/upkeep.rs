@@ -1,0 +1,78 @@
+//! The jobs that no call waits for. Trouble in one of them concerns neither the others nor the fitness of the replica.
+
+use super::{Backend, health::Check, limit::Limit};
+use crate::{
+    TARGET,
+    database::{Database, Fault, Swept},
+};
+use std::{sync::Weak, time::Duration};
+use tokio::time::{Instant, sleep};
+
+const SWEEP_EVERY: Duration = Duration::from_secs(2);
+/// The pause after a sweep that was refused. Each attempt leaves an error in the server's log, or waits for a lock.
+const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(15);
+const SWEEP_ROWS: usize = 5000;
+/// How often the log repeats that a job is refused. That can be meant to last, as for a history that may only grow.
+const REMIND_EVERY: Duration = Duration::from_hours(1);
+
+/// Reports on one job. Its failure is evidence against the replica only if an empty request fails too.
+pub(crate) struct Upkeep {
+    check: Check,
+    /// When the log has last said that the job is refused, while that lasts.
+    warned_at: Option<Instant>,
+}
+
+impl Upkeep {
+    pub(crate) const fn new(check: Check) -> Self {
+        Self { check, warned_at: None }
+    }
+
+    /// Awaits the answer to a request of the job, and reports it.
+    pub(crate) async fn run<T>(
+        &mut self,
+        database: &dyn Database,
+        request: impl Future<Output = Result<T, Fault>>,
+    ) -> Option<T> {
+        let answer = self.check.wait(request).await;
+        self.report(database, answer).await
+    }
+
+    async fn report<T>(&mut self, database: &dyn Database, answer: Result<T, Fault>) -> Option<T> {
+        let job = self.check.name();
+        let fault = match answer {
+            Ok(answer) => {
+                self.check.record(None);
+                if self.warned_at.take().is_some() {
+                    tracing::info!(target: TARGET, job, "a job of upkeep works again");
+                }
+                return Some(answer);
+            }
+            Err(fault) => fault,
+        };
+        let is_reachable = self.check.run(database.query("SELECT ''", &[])).await.is_ok();
+        if is_reachable && self.warned_at.is_none_or(|at| at.elapsed() >= REMIND_EVERY) {
+            tracing::warn!(target: TARGET, job, error = fault.why, "a job of upkeep has failed; calls go on");
+            self.warned_at = Some(Instant::now());
+        }
+        None
+    }
+}
+
+/// Deletes the rows that have expired. This also finds out whether the database works while nothing else is sent.
+pub(super) async fn sweep(backend: Weak<Backend>, swept: Swept, check: Check) {
+    let mut upkeep = Upkeep::new(check);
+    let mut limit = Limit::new(SWEEP_ROWS);
+    loop {
+        sleep(if upkeep.warned_at.is_some() { SWEEP_AGAIN_AFTER } else { SWEEP_EVERY }).await;
+        let Some(backend) = backend.upgrade() else { return };
+        let database = &*backend.database;
+        loop {
+            let sent = Instant::now();
+            let page =
+                limit.page(&upkeep.check, |most| database.sweep(swept, most), |rows| *rows as usize).await;
+            let Some((_, true)) = upkeep.report(database, page).await else { break };
+            // Commits get at least half of the time.
+            sleep(sent.elapsed()).await;
+        }
+    }
+}
