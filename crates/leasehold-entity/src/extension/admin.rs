@@ -1,11 +1,13 @@
 //! What `leasehold entity` and `leasehold doctor` do in a database. Each request is tried once, and nothing runs in the background.
 
 mod diagnosis;
+mod repairs;
 mod rows;
 mod stuck;
 
 pub use crate::database::history::{Cursor, HistoryRow};
-pub use rows::{Action, Message, Selection, TaskRun};
+pub use repairs::{Action, Pages, Selection};
+pub use rows::{Message, TaskRun};
 pub use stuck::{Backlog, MOST_COUNTED, Order, Stuck, StuckKeys};
 
 use crate::{

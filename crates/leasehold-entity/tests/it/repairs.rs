@@ -76,9 +76,9 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
 
     // A timer that has not failed is never early.
     let later = rows(&admin, "x").await[0][0].id;
-    assert!(admin.act(&by_id(later), Action::Retry, None, 1).await.unwrap().is_empty());
+    assert!(admin.act(&by_id(later), Action::Retry, 1).await.unwrap().is_empty());
     let all = Selection { kind: "agent", key: None, id: None };
-    assert_eq!(admin.act(&all, Action::Retry, None, 9).await.unwrap().len(), 3);
+    assert_eq!(admin.act(&all, Action::Retry, 9).await.unwrap().len(), 3);
     agents.until("task", &["result"]).await;
     assert_eq!(admin.retry_alarms("agent", None, "", 9).await.unwrap(), ["alarm"]);
     assert_eq!(admin.retry_alarms("agent", None, "alarm", 9).await.unwrap(), [""; 0]);
@@ -86,15 +86,15 @@ async fn the_keys_that_fail_wait_or_are_full_are_listed_and_retried(cluster: Clu
     let first = rows(&admin, "the fullest").await[2][0].id;
     assert!(
         admin
-            .act(&Selection { kind: "other", ..by_id(first) }, Action::SetAside, None, 1)
+            .act(&Selection { kind: "other", ..by_id(first) }, Action::SetAside, 1)
             .await
             .unwrap()
             .is_empty()
     );
-    admin.act(&by_id(first), Action::Drop, None, 1).await.unwrap();
+    admin.act(&by_id(first), Action::Drop, 1).await.unwrap();
     agents.until("the fullest", &["1"; 149]).await;
     let of_key = Selection { key: Some("oldest"), ..all };
-    assert_eq!(admin.act(&of_key, Action::SetAside, None, 9).await.unwrap().len(), 1);
+    assert_eq!(admin.act(&of_key, Action::SetAside, 9).await.unwrap().len(), 1);
     assert_eq!(rows(&admin, "oldest").await.map(|rows| rows.len()), [0, 0, 0, 1]);
 }
 
@@ -110,7 +110,7 @@ async fn a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_r
             .unwrap();
         eventually("its turn has begun", async || world.gate.available_permits() == 0).await;
         let id = rows(&admin, key).await[2][0].id;
-        assert_eq!(admin.act(&by_id(id), Action::SetAside, None, 1).await.unwrap().len(), 1);
+        assert_eq!(admin.act(&by_id(id), Action::SetAside, 1).await.unwrap().len(), 1);
         // This call has its turn next, and builds on the one that will be rejected. It must not fail for that.
         let (behind, ()) = tokio::join!(biased; agents.tell(key, [send("x", [])]), async {
             agents.tell("x", [note("later than the call")]).await.unwrap();
@@ -125,7 +125,7 @@ async fn a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_r
         );
     }
     world.gate.add_permits(2);
-    admin.act(&by_id(rows(&admin, "succeeds").await[3][0].id), Action::Revive, None, 1).await.unwrap();
+    admin.act(&by_id(rows(&admin, "succeeds").await[3][0].id), Action::Revive, 1).await.unwrap();
     agents.until("succeeds", &["next", "aside"]).await;
 }
 
@@ -146,14 +146,14 @@ async fn a_running_task_is_shown_and_gives_up_its_place_when_it_is_set_aside_or_
             && !y.is_running
     );
 
-    admin.act(&by_id(x.id), Action::SetAside, None, 1).await.unwrap();
+    admin.act(&by_id(x.id), Action::SetAside, 1).await.unwrap();
     until_shown("y").await;
-    admin.act(&by_id(y.id), Action::Drop, None, 1).await.unwrap();
+    admin.act(&by_id(y.id), Action::Drop, 1).await.unwrap();
     world.until_running(0).await;
     cluster.until("SELECT count(*) FROM @task_run", "0").await;
 
     world.gate.add_permits(1);
-    admin.act(&by_id(x.id), Action::Revive, None, 1).await.unwrap();
+    admin.act(&by_id(x.id), Action::Revive, 1).await.unwrap();
     agents.until("x", &["x"]).await;
     let ids: Vec<_> = world.runs.lock().unwrap().iter().map(|(id, _)| id.clone()).collect();
     assert!(ids.len() == 3 && ids[0] == ids[2] && agents.log("y").await.is_empty());
@@ -232,4 +232,49 @@ async fn a_full_disk_names_itself_and_reads_go_on() {
     cluster.until("SELECT count(*) FROM @message", "0").await;
     agents.tell("x", [note("after")]).await.unwrap();
     assert_eq!([agents.log("x").await, agents.log("y").await].concat(), ["before", "after", "message"]);
+}
+
+/// The open transaction stands for the commit of an owner, or for a second operator. It takes a whole page away, and a part of the next.
+#[tokio::test]
+async fn a_repair_goes_on_behind_the_rows_that_others_take_away_meanwhile() {
+    const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transactionid'";
+    let cluster = Cluster::postgres().await;
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    let _ = agents.node.shutdown(MINUTE).await;
+    let admin = Admin::open(&cluster.url(), false).await.unwrap();
+    let mut other = cluster.connect();
+    for (action, rows) in [
+        (Action::SetAside, "failures = 0"),
+        (Action::Retry, "failures = 1"),
+        (Action::Revive, "due_at = NULL"),
+        (Action::Drop, "due_at = NULL"),
+    ] {
+        cluster.sql(&format!(
+            "TRUNCATE @message RESTART IDENTITY; SELECT @send('agent', 'x', '1') FROM generate_series(1, 35); UPDATE @message SET {rows}"
+        ));
+        other.sql("BEGIN; DELETE FROM @message WHERE id <= 15").await;
+        let repair = async {
+            let mut pages = admin.pages(&Selection { kind: "agent", key: Some("x"), id: None }, action, 10);
+            let mut changed = Vec::new();
+            while let Some(page) = pages.next().await.unwrap() {
+                changed.extend(page.iter().map(|row| row.id));
+                // A sender that never stops must not keep the repair going.
+                cluster.sql("SELECT @send('agent', 'x', '1')");
+            }
+            changed
+        };
+        let (changed, _) = tokio::join!(repair, async {
+            cluster.until(BLOCKED, "1").await;
+            other.sql("COMMIT").await
+        });
+        assert_eq!(changed, Vec::from_iter(16..=35), "{action:?}");
+    }
+
+    cluster.sql("INSERT INTO @alarm SELECT 'agent', key, 0, now(), 1 FROM unnest('{a,b,c}'::text[]) key");
+    other.sql("BEGIN; DELETE FROM @alarm WHERE key < 'c'").await;
+    let (retried, _) = tokio::join!(admin.retry_alarms("agent", None, "", 2), async {
+        cluster.until(BLOCKED, "1").await;
+        other.sql("COMMIT").await
+    });
+    assert_eq!(retried.unwrap(), ["c"]);
 }

@@ -258,7 +258,7 @@ async fn operate(admin: &Admin, shared: &Shared, notes: &mut Notes, rng: &mut St
         notes.aside.remove(&row.id);
         notes.maybe_dropped.extend((action == Action::Drop).then(|| item_of(row)));
         let which = Selection { kind: "desk", key: None, id: Some(row.id) };
-        let Ok(changed) = admin.act(&which, action, None, 1).await else { continue };
+        let Ok(changed) = admin.act(&which, action, 1).await else { continue };
         match (action, changed.first()) {
             (Action::SetAside, Some(row)) => {
                 notes.aside.insert(row.id);
@@ -289,7 +289,7 @@ async fn finish(admin: &Admin) -> Result<(), BoxError> {
     while count("@message") + count("@history WHERE expires_at = 0") > 0 {
         assert!(Instant::now() < deadline, "I20: {:?}", admin.backlog("desk").await?);
         for action in [Action::Revive, Action::Retry] {
-            admin.act(&all, action, None, 100).await?;
+            admin.act(&all, action, 100).await?;
         }
         sleep(5 * SECOND).await;
     }

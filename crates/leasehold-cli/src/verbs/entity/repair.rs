@@ -32,7 +32,7 @@ impl Operator {
         Ok(())
     }
 
-    /// Returns whether there was any row. The pages only advance, so a message that fails again is not met twice.
+    /// Returns whether there was any row.
     async fn page_through(
         &self,
         kind: &str,
@@ -44,19 +44,16 @@ impl Operator {
         let render = if self.json { render::message_json } else { render::message_text };
         let (write, mut result) = (if action == Action::List { print } else { report }, Ok(false));
         for id in ids.iter().copied().map(Some).chain(ids.is_empty().then_some(None)) {
-            let (which, mut last) = (Selection { kind, key: key.as_deref(), id }, None);
-            loop {
-                let mut page = self.admin.act(&which, action, last.as_ref(), LARGE_ROWS).await?;
+            let mut pages =
+                self.admin.pages(&Selection { kind, key: key.as_deref(), id }, action, LARGE_ROWS);
+            let mut has_any = false;
+            while let Some(page) = pages.next().await? {
                 write(&page.iter().map(|message| render(message) + "\n").collect::<String>())?;
-                // A mailbox can grow without end while it is set aside.
-                let is_last = page.len() < LARGE_ROWS && action == Action::SetAside;
-                let Some(message) = page.pop() else { break };
-                (last, result) = (Some(message), result.map(|_| true));
-                if is_last {
-                    break;
-                }
+                has_any = true;
             }
-            if let (Some(id), None) = (id, last) {
+            if has_any {
+                result = result.map(|_| true);
+            } else if let Some(id) = id {
                 result = Err(usage(&format!("the kind `{kind}` has no {} {id}", needs(action))));
             }
         }

@@ -1,9 +1,6 @@
-//! Reads and repairs the rows of the table `message`, beside their owners.
-//!
-//! An owner may have read a row before. But its commit cannot handle or change one that is gone or set aside, and it drops the run
-//! of such a task within seconds.
+//! Reads the rows of the table `message`.
 
-use super::{Admin, Result, check_key, unchanged};
+use super::{Action, Admin, Result, Selection, unchanged};
 use crate::database::{columns::Columns, slot_of};
 use serde::Serialize;
 
@@ -21,45 +18,7 @@ macro_rules! messages {
         )
     };
 }
-
-/// The first rows with a condition behind a key and an id, up to a key.
-macro_rules! page {
-    ($condition:literal) => {
-        concat!(
-            " FROM @message WHERE kind = $1 AND ",
-            $condition,
-            " AND (key, id) > ($2, CAST($3 AS bigint)) AND key <= $4 ORDER BY key, id LIMIT CAST($5 AS bigint)"
-        )
-    };
-}
-
-/// Changes the rows with a condition: the one whose id is `$2`, and those of a page. The condition is checked again under the lock.
-macro_rules! change {
-    ($verb:literal, $condition:literal, $page:expr) => {
-        [
-            messages!(
-                concat!(
-                    $verb,
-                    " WHERE id = CAST($2 AS bigint) AND kind || '' = $1 AND (",
-                    $condition,
-                    ") IS TRUE RETURNING"
-                ),
-                ""
-            ),
-            messages!(
-                concat!(
-                    $verb,
-                    " WHERE (",
-                    $condition,
-                    ") IS TRUE AND id IN (SELECT id",
-                    $page,
-                    ") RETURNING"
-                ),
-                ""
-            ),
-        ]
-    };
-}
+pub(super) use messages;
 
 /// A replica writes its list of running tasks every 2 s.
 const RUNS_ARE_VALID_MS: &str = "10000";
@@ -92,29 +51,6 @@ pub struct TaskRun {
     pub began_at_ms: i64,
 }
 
-/// The rows of a kind, or those with this key or id.
-#[derive(Debug)]
-pub struct Selection<'a> {
-    pub kind: &'a str,
-    pub key: Option<&'a str>,
-    pub id: Option<i64>,
-}
-
-/// What is done with the selected rows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Action {
-    /// Only dead letters.
-    List,
-    /// Dead letters, or by its id a waiting row that has failed.
-    Revive,
-    /// Dead letters, or by its id any row.
-    Drop,
-    /// Ends the pause of waiting rows that have failed.
-    Retry,
-    /// Makes waiting rows dead letters. Without an id, these are the messages of the key, and not its timers and tasks.
-    SetAside,
-}
-
 impl Message {
     fn from_row(row: &mut Columns) -> Self {
         Self {
@@ -136,13 +72,8 @@ impl Message {
     }
 }
 
-/// The bound of a page without a key is beyond all keys, which have at most 200 bytes.
-fn last_key(key: Option<&str>) -> String {
-    key.map_or_else(|| char::MAX.to_string().repeat(51), str::to_owned)
-}
-
 impl Admin {
-    async fn messages(&self, sql: &'static str, values: &[&str]) -> Result<Vec<Message>> {
+    pub(super) async fn messages(&self, sql: &'static str, values: &[&str]) -> Result<Vec<Message>> {
         if self.has_messages { self.query(sql, values, Message::from_row).await } else { Ok(Vec::new()) }
     }
 
@@ -164,7 +95,7 @@ impl Admin {
         {
             *rows = self.messages(sql, &[kind, key, which, &limit.to_string()]).await?;
         }
-        rows[3] = self.act(&Selection { kind, key: Some(key), id: None }, Action::List, None, limit).await?;
+        rows[3] = self.act(&Selection { kind, key: Some(key), id: None }, Action::List, limit).await?;
         self.find_runs(kind, &mut rows[1]).await?;
         Ok(rows)
     }
@@ -189,80 +120,5 @@ impl Admin {
             }
         }
         Ok(())
-    }
-
-    /// Acts on the first rows behind `after`, by key and id, and returns them as they are then.
-    pub async fn act(
-        &self,
-        which: &Selection<'_>,
-        action: Action,
-        after: Option<&Message>,
-        limit: usize,
-    ) -> Result<Vec<Message>> {
-        let &Selection { kind, key, id } = which;
-        key.map_or(Ok(()), check_key)?;
-        let [by_id, by_page] = match action {
-            Action::List => [
-                messages!(
-                    "SELECT",
-                    "FROM @message WHERE id = CAST($2 AS bigint) AND kind || '' = $1 AND (due_at IS NULL) IS TRUE"
-                ),
-                messages!("SELECT", page!("due_at IS NULL")),
-            ],
-            Action::Revive => {
-                change!(
-                    "UPDATE @message SET due_at = @now, failures = 0",
-                    "due_at IS NULL OR failures > 0",
-                    page!("due_at IS NULL")
-                )
-            }
-            Action::Drop => [
-                change!("DELETE FROM @message", "1 = 1", "")[0],
-                change!("DELETE FROM @message", "due_at IS NULL", page!("due_at IS NULL"))[1],
-            ],
-            Action::Retry => change!(
-                "UPDATE @message SET due_at = @now",
-                "due_at IS NOT NULL AND (failures > 0 OR error IS NOT NULL)",
-                page!("failures > 0 AND due_at IS NOT NULL")
-            ),
-            Action::SetAside => change!(
-                "UPDATE @message SET due_at = NULL, error = coalesce(error, 'an operator has set it aside')",
-                "due_at IS NOT NULL",
-                " FROM @message WHERE kind = $1 AND slot = CAST($4 AS bigint) AND key BETWEEN $2 AND $2 AND id > CAST($3 AS bigint)
-                    AND name IS NULL AND due_at IS NOT NULL ORDER BY key, id LIMIT CAST($5 AS bigint)"
-            ),
-        };
-        let bound = match (id, action, key) {
-            (Some(id), ..) if after.is_none() => return self.messages(by_id, &[kind, &id.to_string()]).await,
-            (Some(_), ..) | (_, Action::SetAside, None) => return Ok(Vec::new()),
-            (_, Action::SetAside, Some(key)) => slot_of(key).to_string(),
-            _ => last_key(key),
-        };
-        let (after_key, after_id) =
-            after.map_or_else(|| (key.unwrap_or_default(), 0), |last| (&last.key, last.id));
-        let values = [kind, after_key, &after_id.to_string(), &bound, &limit.to_string()];
-        let mut page = self.messages(by_page, &values).await?;
-        // `RETURNING` promises no order.
-        page.sort_by(|a, b| (&a.key, a.id).cmp(&(&b.key, b.id)));
-        Ok(page)
-    }
-
-    /// Ends the pause of the first alarms behind the key `after` that have failed. Returns their keys, in their order.
-    pub async fn retry_alarms(
-        &self,
-        kind: &str,
-        key: Option<&str>,
-        after: &str,
-        limit: usize,
-    ) -> Result<Vec<String>> {
-        const RETRY: &str = "UPDATE @alarm SET due_at = @now WHERE kind = $1 AND failures > 0 AND key IN (
-            SELECT key FROM @alarm WHERE kind = $1 AND failures > 0 AND key >= $2 AND key <= $3 ORDER BY key LIMIT CAST($4 AS bigint))
-            RETURNING key";
-        // No key has a NUL, so this is the next text.
-        let next = format!("{after}\u{1}");
-        let values = [kind, key.unwrap_or_default().max(&next), &last_key(key), &limit.to_string()];
-        let mut keys = self.query(RETRY, &values, Columns::get::<String>).await?;
-        keys.sort();
-        Ok(keys)
     }
 }

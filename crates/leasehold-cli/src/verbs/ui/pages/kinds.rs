@@ -73,7 +73,7 @@ pub(in crate::verbs::ui) async fn page(console: &Console, query: &Query) -> Resu
         let kind = Kind { kind: name.to_owned(), group: layout.name().to_string(), shards: layout.count() };
         let kinds = Kinds { shown: vec![(kind, admin.backlog(name).await?)], has_more: false };
         let which = Selection { kind: name, key: None, id: None };
-        let dead = admin.act(&which, Action::List, None, messages::MAX_ROWS + 1).await?;
+        let dead = admin.act(&which, Action::List, messages::MAX_ROWS + 1).await?;
         Ok((kinds, dead, admin.keys(name, prefix, after, MAX_KEYS + 1).await?))
     });
     let (kinds, dead, keys) = match read.await {
