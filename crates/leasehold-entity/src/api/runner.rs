@@ -14,7 +14,7 @@ use crate::{
     },
     error::{truncate_error, turn_error},
     key::{
-        handler::{Failure, Input, Outcome, RunFacts, Runner, TaskCode, Trigger},
+        handler::{Failure, Input, Outcome, RunFacts, Runner, TaskCode, TaskError, Trigger, Unreadable},
         receipt::KEEP_RECEIPT,
     },
 };
@@ -101,18 +101,28 @@ impl<E: Entity> TaskEntry<E> {
     pub(crate) fn of<T: Task<Entity = E>>() -> Self {
         let code = |json: Bytes, run: Run<E>| {
             let ran = async move {
-                let task: T = parse(&{ json }).map_err(|why| format!("the task cannot be read: {why}"))?;
-                let result = task.run(&run).await.map_err(|error| with_causes(&*error))?;
-                Ok((E::Protocol::VERSION.into(), encode("result", &result, None)?.unwrap_or_default()))
+                let task: T = parse(&{ json }).map_err(|why| {
+                    TaskError::Unreadable(truncate_error(format!("the task cannot be read: {why}")))
+                })?;
+                let result = task.run(&run).await.map_err(|error| task_failure(with_causes(&*error)))?;
+                let json = encode("result", &result, None).map_err(task_failure)?;
+                Ok((E::Protocol::VERSION.into(), json.unwrap_or_default()))
             };
             let caught = AssertUnwindSafe(ran).catch_unwind().map(|ran| {
-                ran.unwrap_or_else(|panic| Err(panic_text("the task", &*panic).to_string()))
-                    .map_err(truncate_error)
+                ran.unwrap_or_else(|panic| Err(task_failure(panic_text("the task", &*panic).to_string())))
             });
             TaskCode { kind: T::KIND, run: caught.boxed() }
         };
         Self { kind: T::KIND, type_id: TypeId::of::<T>(), timeout: T::TIMEOUT, code }
     }
+}
+
+fn task_failure(error: String) -> TaskError {
+    TaskError::Failed(truncate_error(error))
+}
+
+fn unreadable(what: Unreadable, why: String) -> Failure {
+    Failure { reason: turn_error(why), unreadable: Some(what) }
 }
 
 pub(crate) struct RunnerOf<E: Entity>(pub(crate) Arc<Setup<E>>);
@@ -136,7 +146,10 @@ impl<E: Entity> Runner for RunnerOf<E> {
     fn task(&self, kind: &str, json: Bytes, facts: RunFacts) -> TaskCode {
         let Some(task) = self.0.task(kind) else {
             let why = format!("this program has not registered the task `{kind}` with `Host::task`");
-            return TaskCode { kind: "unknown", run: std::future::ready(Err(why)).boxed() };
+            return TaskCode {
+                kind: "unknown",
+                run: std::future::ready(Err(TaskError::Unreadable(why))).boxed(),
+            };
         };
         (task.code)(json, Run { setup: self.0.clone(), facts })
     }
@@ -149,13 +162,14 @@ async fn run<E: Entity>(setup: &Arc<Setup<E>>, input: Input<'_>) -> Result<Outco
             call.request().map(|(request, reply)| (Some(request), reply, Some(id.clone()), None))?
         }
         Trigger::Row(row) if row.is_alarm() => (None, None, None, None),
-        Trigger::Row(row) => (Some(read_message::<E>(row).map_err(turn_error)?), None, None, Some(row)),
+        Trigger::Row(row) => {
+            let message = read_message::<E>(row).map_err(|why| unreadable(Unreadable::Message, why))?;
+            (Some(message), None, None, Some(row))
+        }
     };
     let mut entity: E = match (value.and_then(|value| value.downcast().ok()), &stored) {
         (Some(value), _) => *value,
-        (None, Some(stored)) => {
-            read(stored).map_err(|why| Failure { reason: turn_error(why), is_unreadable: true })?
-        }
+        (None, Some(stored)) => read(stored).map_err(|why| unreadable(Unreadable::State, why))?,
         (None, None) => E::default(),
     };
     // Only this very value shows whether the handler changes it. The stored JSON may be that of an older version, and each hash

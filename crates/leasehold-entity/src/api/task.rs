@@ -108,7 +108,8 @@ impl<E: Entity> Run<E> {
         &self.setup.shared
     }
 
-    /// How many runs have failed before. A run that was cut off by a crash or a change of the owner is not counted.
+    /// How many runs have failed before. A run that was cut off by a crash or a change of the owner is not counted. Nor is the
+    /// attempt of a program that lacks this type of task, or cannot read the value.
     #[must_use]
     pub fn failures(&self) -> u32 {
         self.facts.failures.try_into().unwrap_or(u32::MAX)

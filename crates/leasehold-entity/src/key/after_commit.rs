@@ -127,6 +127,7 @@ fn wake_for_timers(shard: &Shard, key: &Arc<str>, mail: &Mail) {
 pub(super) fn log_ending(shard: &Shard, row: &Message, ending: &Ending) {
     match ending {
         Ending::Failed { error, .. } => log_failure(shard, row, error),
+        Ending::PutOff { error, .. } => log_put_off(shard, row, error),
         Ending::SetAside(cause) => log_set_aside(shard, row, cause),
         Ending::Done(_) | Ending::Repeated(_) => {}
     }
@@ -141,6 +142,11 @@ fn log_failure(shard: &Shard, row: &Message, error: &str) {
     } else {
         tracing::warn!(target: TARGET, %lease, error, failures, id = row.id, "a message has failed, and will come again");
     }
+}
+
+pub(super) fn log_put_off(shard: &Shard, row: &Message, error: &str) {
+    let lease = shard.owner.term.name();
+    tracing::warn!(target: TARGET, %lease, error, trigger = row.trigger(), id = row.id, "work waits for a program that can read it");
 }
 
 pub(super) fn log_set_aside(shard: &Shard, row: &Message, error: &str) {

@@ -10,7 +10,7 @@ use super::{
     Active, Keys,
     after_commit::{self, AfterCommit, Concern},
     call::{Call, Timing},
-    handler::{Failure, Input, Outcome, Trigger},
+    handler::{Failure, Input, Outcome, Trigger, Unreadable},
     machine::{self, Ending, Next, Queued, Submission},
     row,
     steps::Steps,
@@ -195,12 +195,22 @@ impl Driver {
         }
         let ending = match result {
             Ok(outcome) => Ending::Done(outcome),
-            Err(Failure { reason: Reason::Turn(error), is_unreadable }) => {
-                Ending::Failed { error, is_unreadable }
+            Err(Failure { reason: Reason::Turn(error), unreadable }) => {
+                self.ending_of_failure(work, error, unreadable)
             }
             Err(Failure { reason, .. }) => return Err(reason),
         };
         Ok(Ended { ending, took: steps.spent, room })
+    }
+
+    fn ending_of_failure(&self, work: &Work, error: String, unreadable: Option<Unreadable>) -> Ending {
+        if let (Work::Row(row), Some(unreadable)) = (work, unreadable) {
+            let now = self.shard().kind.backend.database.clock().time();
+            if row::awaits_other_program(row, unreadable, now) {
+                return Ending::PutOff { error, pause: row::unreadable_pause(row, now) };
+            }
+        }
+        Ending::Failed { error, unreadable }
     }
 
     /// Checks that the new rows of a turn can be stored and are wanted, and gives them its trace.
@@ -316,7 +326,7 @@ impl Driver {
             Ok(Ending::Done(outcome)) => {
                 return self.report(work, span, if outcome.has_effect() { "changed" } else { "read" }, took);
             }
-            Ok(Ending::Failed { error, .. }) => &Reason::Turn(error.clone()),
+            Ok(Ending::Failed { error, .. } | Ending::PutOff { error, .. }) => &Reason::Turn(error.clone()),
             // It was dropped, and runs again.
             Ok(_) | Err(Reason::NotReady | Reason::Database(_)) => return,
             Err(reason) => reason,

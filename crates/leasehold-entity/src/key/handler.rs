@@ -81,21 +81,33 @@ impl Outcome {
 /// Only [`Reason::Turn`] is a failure of the user's code. After any other, the turn is as if it had not begun.
 pub(crate) struct Failure {
     pub(crate) reason: Reason,
-    /// Whether the stored state is the cause.
-    pub(crate) is_unreadable: bool,
+    /// Set if the handler has not run, because this program cannot read what is stored.
+    pub(crate) unreadable: Option<Unreadable>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unreadable {
+    State,
+    Message,
 }
 
 impl From<Reason> for Failure {
     fn from(reason: Reason) -> Self {
-        Self { reason, is_unreadable: false }
+        Self { reason, unreadable: None }
     }
 }
 
 pub(crate) struct TaskCode {
     /// For telemetry.
     pub(crate) kind: &'static str,
-    /// Yields the version and the JSON of the result, or an error.
-    pub(crate) run: BoxFuture<'static, Result<(i64, Bytes), String>>,
+    /// Yields the version and the JSON of the result.
+    pub(crate) run: BoxFuture<'static, Result<(i64, Bytes), TaskError>>,
+}
+
+pub(crate) enum TaskError {
+    Failed(String),
+    /// The task has not run, because this program lacks its type, or cannot read it.
+    Unreadable(String),
 }
 
 pub(crate) struct RunFacts {

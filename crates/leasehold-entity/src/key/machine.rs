@@ -7,7 +7,7 @@
 use super::{
     CallId,
     call_id::without_mark,
-    handler::{Outcome, Value},
+    handler::{Outcome, Unreadable, Value},
     page::{Page, Rest, is_cancelled},
     receipt::{self, KEEP_RECEIPT},
     row,
@@ -110,7 +110,12 @@ pub(super) enum Ending {
     Done(Outcome),
     Failed {
         error: String,
-        is_unreadable: bool,
+        unreadable: Option<Unreadable>,
+    },
+    /// The handler has not run, and the message waits for a program that can read it and its state.
+    PutOff {
+        error: String,
+        pause: Duration,
     },
     /// The handler has not run, because the call has a receipt: its reply.
     Repeated(Result<Bytes, Reason>),
@@ -143,12 +148,18 @@ impl<C: Queued> Key<C> {
         took: Duration,
         settings: &Settings,
     ) -> Submission {
-        let is_unreadable = matches!(ending, Ending::Failed { is_unreadable: true, .. });
+        let is_unreadable = matches!(
+            ending,
+            Ending::Failed { unreadable: Some(Unreadable::State), .. } | Ending::PutOff { .. }
+        );
         let (mut submission, value) = match work {
             Work::Call(call) => of_call(&self.name, call, ending, settings.keep_receipts),
             Work::Row(row) => {
-                let is_dead =
-                    matches!(ending, Ending::SetAside(_)) || row::is_last_try(row, settings.max_failures);
+                let is_dead = match ending {
+                    Ending::SetAside(_) => true,
+                    Ending::Failed { .. } => row::is_last_try(row, settings.max_failures),
+                    _ => false,
+                };
                 if let Some(page) = &mut self.page {
                     page.spend(took);
                     if row.name.is_none() && !matches!(ending, Ending::Done(_)) {
@@ -252,7 +263,7 @@ fn of_call(
         }
         Ending::Done(outcome) => outcome,
         Ending::Repeated(answer) => return without_effect(Writes::default(), answer),
-        Ending::Failed { error, .. } | Ending::SetAside(error) => {
+        Ending::Failed { error, .. } | Ending::PutOff { error, .. } | Ending::SetAside(error) => {
             return without_effect(Writes::default(), Err(turn_error(error)));
         }
     };
@@ -281,6 +292,7 @@ fn of_row(key: &str, row: &Message, ending: Ending, settings: &Settings) -> (Sub
             return with_effects(key, outcome, None);
         }
         Ending::Failed { error, .. } => row::failure(key, row, &error, settings.max_failures),
+        Ending::PutOff { error, pause } => row::put_off(key, row, &error, pause),
         Ending::SetAside(cause) => row::dead_letter(settings.kind, key, row, &cause),
         Ending::Repeated(_) => Writes::default(),
     };

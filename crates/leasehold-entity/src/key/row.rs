@@ -1,6 +1,6 @@
 //! What becomes of a message, timer, task or alarm that has had no turn with an effect.
 
-use super::receipt::ALARM_ERROR;
+use super::{handler::Unreadable, receipt::ALARM_ERROR};
 use crate::{
     commit::Writes,
     database::{
@@ -10,12 +10,21 @@ use crate::{
     },
 };
 use leasehold::store::AttemptId;
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 const LONGEST_RETRY_PAUSE: Duration = Duration::from_mins(5);
 const KEEP_ALARM_ERROR: Duration = Duration::from_hours(1);
 /// Work whose runs have so often ended with their process pauses as after failures, although it may be innocent.
 const INTERRUPTIONS: i64 = 4;
+/// For so long after it was sent, a message waits for a program that can read it. No deploy takes longer, and it holds up its key.
+const AWAIT_PROGRAM_FOR: Duration = Duration::from_hours(1);
+/// The pause of such work is a quarter of its age, within these bounds. It delays the program that can read the work, too.
+const UNREADABLE_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
+/// The age of a row that was read by the functions of release 0.1.5, which do not tell it.
+const UNKNOWN_AGE: Duration = Duration::from_secs(40);
 /// A longer chain of messages continues in a linked trace.
 const HOPS_OF_A_TRACE: i64 = 32;
 
@@ -39,6 +48,28 @@ pub(super) fn failure(key: &str, row: &Message, error: &str, max_failures: u32) 
 /// For a task that has chosen its pause.
 pub(super) fn failure_with_pause(key: &str, row: &Message, error: &str, pause: Duration) -> Writes {
     move_row(key, row, row.failures.saturating_add(1), error, Some(pause))
+}
+
+/// Whether a row whose turn this program could not begin may be meant for another program, as during a deploy, and must not use up
+/// its attempts. Timers, results and alarms have no limit of attempts. A message from SQL may be a mistake, which no program can read.
+pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: SystemTime) -> bool {
+    let is_from_program = unreadable == Unreadable::State || row.version.is_some();
+    row.name.is_none() && is_from_program && age(row, now) < AWAIT_PROGRAM_FOR
+}
+
+pub(super) fn unreadable_pause(row: &Message, now: SystemTime) -> Duration {
+    (age(row, now) / 4).clamp(UNREADABLE_PAUSE.0, UNREADABLE_PAUSE.1)
+}
+
+fn age(row: &Message, now: SystemTime) -> Duration {
+    row.sent_at.map_or(UNKNOWN_AGE, |sent_at| now.duration_since(sent_at).unwrap_or_default())
+}
+
+/// Lets a row pause, and counts no further failure.
+pub(super) fn put_off(key: &str, row: &Message, error: &str, pause: Duration) -> Writes {
+    // Without a failure, a message counts as due, and an alarm shows no trouble.
+    let needs_failure = row.name.is_none() || row.is_set_alarm();
+    move_row(key, row, row.failures.max(needs_failure.into()), error, Some(pause))
 }
 
 pub(super) fn dead_letter(kind: &'static str, key: &str, row: &Message, error: &str) -> Writes {
@@ -69,9 +100,7 @@ pub(super) fn precaution(key: &str, row: &Message, crashes: i64, interruptions: 
     let unexplained = interruptions - INTERRUPTIONS * crashes;
     (unexplained >= INTERRUPTIONS).then(|| {
         let error = format!("its process has ended during {interruptions} of its runs");
-        // Without a failure, a message counts as due, and an alarm shows no trouble.
-        let failures = row.failures.max((row.name.is_none() || row.is_set_alarm()).into());
-        move_row(key, row, failures, &error, Some(retry_pause(unexplained)))
+        put_off(key, row, &error, retry_pause(unexplained))
     })
 }
 

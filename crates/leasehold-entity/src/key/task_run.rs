@@ -3,8 +3,8 @@
 
 use super::{
     Keys,
-    after_commit::{REJECTED_PAUSE, log_set_aside, log_suspect},
-    handler::{RunEvents, RunFacts, TaskCode},
+    after_commit::{REJECTED_PAUSE, log_put_off, log_set_aside, log_suspect},
+    handler::{RunEvents, RunFacts, TaskCode, TaskError},
     row,
     steps::Steps,
 };
@@ -131,7 +131,7 @@ impl TaskRun {
     /// Commits the result, or else the failure.
     async fn store(
         &self,
-        result: Result<(i64, Bytes), String>,
+        result: Result<(i64, Bytes), TaskError>,
         pause: Option<Duration>,
         task: &'static str,
         span: &Span,
@@ -152,7 +152,14 @@ impl TaskRun {
                     written => return written.is_ok(),
                 }
             }
-            Err(error) => error,
+            Err(TaskError::Failed(error)) => error,
+            Err(TaskError::Unreadable(error)) => {
+                span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
+                log_put_off(&self.keys.shard, row, &error);
+                let pause = row::unreadable_pause(row, kind.backend.database.clock().time());
+                self.commit_pause(|| row::put_off(key, row, &error, pause)).await;
+                return false;
+            }
         };
         let (lease, failures) = (owner.term.name(), row.failures.saturating_add(1));
         span.record("otel.status_code", "ERROR").record("otel.status_description", &error);
@@ -161,10 +168,15 @@ impl TaskRun {
             Some(pause) => row::failure_with_pause(key, row, &error, pause),
             None => row::failure(key, row, &error, kind.settings.max_failures),
         };
-        if self.commit(failure).await.is_err() {
+        self.commit_pause(failure).await;
+        false
+    }
+
+    /// If the pause cannot be stored, the run keeps its place for a while, so that the task does not come again at once.
+    async fn commit_pause(&self, writes: impl Fn() -> Writes) {
+        if self.commit(writes).await.is_err() {
             sleep(REJECTED_PAUSE).await;
         }
-        false
     }
 
     /// Tries again while the cause of a rejection is not in what is written, because the run must not be repeated for that.
@@ -199,7 +211,7 @@ async fn run_in_steps(
     timeout: Duration,
     suspect: Option<&Suspect>,
     span: &Span,
-) -> Result<(i64, Bytes), String> {
+) -> Result<(i64, Bytes), TaskError> {
     let mut steps = Steps::new(code.run, timeout);
     loop {
         let step = if let Some(suspect) = suspect { suspect.step().await } else { None };
@@ -207,7 +219,7 @@ async fn run_in_steps(
             return result;
         }
         drop(step);
-        steps.until_ready(|| false).await?;
+        steps.until_ready(|| false).await.map_err(TaskError::Failed)?;
     }
 }
 

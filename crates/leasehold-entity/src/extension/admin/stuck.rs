@@ -21,6 +21,8 @@ macro_rules! rows {
     (alarms) => { rows!("key, due_at", "@alarm", "due_at <= (SELECT @now)", "due_at") };
     (dead) => { rows!("key", "@message", "due_at IS NULL", "key") };
     (failing) => { rows!("key, failures, id", "@message", "failures > 0 AND due_at IS NOT NULL", "key") };
+    // A task pauses without a failure while no program can read it, and after crashes.
+    (put_off_tasks) => { rows!("key, id", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at > (SELECT @now) AND failures = 0", "due_at") };
     (failing_alarms) => { rows!("key, failures", "@alarm", "failures > 0", "key") };
     ($columns:literal, $table:literal, $condition:literal, $order:literal) => {
         concat!(
@@ -94,7 +96,7 @@ pub struct StuckKeys {
 impl Admin {
     pub async fn backlog(&self, kind: &str) -> Result<Backlog> {
         #[rustfmt::skip]
-        const COUNTS: [&str; 7] = [
+        const COUNTS: [&str; 8] = [
             concat!(
                 "SELECT count, (SELECT CAST(@millis(sent_at) AS bigint) FROM @message WHERE id = first_id)
                 FROM (SELECT count(*) AS count, min(id) AS first_id FROM ", rows!(mailboxes), ") counted"
@@ -105,6 +107,7 @@ impl Admin {
             concat!("SELECT count(*) FROM ", rows!(dead)),
             concat!("SELECT count(*) FROM ", rows!(failing)),
             concat!("SELECT count(*) FROM ", rows!(failing_alarms)),
+            concat!("SELECT count(*) FROM ", rows!(put_off_tasks)),
         ];
         let mut found = [(0, None); COUNTS.len()];
         for (found, sql) in found.iter_mut().zip(COUNTS).filter(|(_, sql)| self.can_run(sql)) {
@@ -112,14 +115,14 @@ impl Admin {
             *found =
                 self.query(sql, &[kind, &MOST_COUNTED.to_string()], read).await?.pop().unwrap_or_default();
         }
-        let counts @ [messages, timers, alarms, tasks, dead_letters, failing, failing_alarms] =
+        let counts @ [messages, timers, alarms, tasks, dead_letters, failing, failing_alarms, put_off_tasks] =
             found.map(|(count, _)| count);
         Ok(Backlog {
             messages,
             timers: timers + alarms,
             tasks,
             dead_letters,
-            failing: failing + failing_alarms,
+            failing: failing + failing_alarms + put_off_tasks,
             oldest_due_at_ms: found.iter().filter_map(|(_, since)| *since).min(),
             is_partial: counts.contains(&MOST_COUNTED),
         })
@@ -131,6 +134,7 @@ impl Admin {
             Order::Failures => &[
                 keys!(failing, "key", "max(failures) DESC"),
                 keys!(failing_alarms, "key", "max(failures) DESC"),
+                keys!(put_off_tasks, "key", "min(id)"),
             ],
             Order::Oldest => &[
                 keys!(mailboxes, "slot, key", "min(id)"),
@@ -138,6 +142,7 @@ impl Admin {
                 keys!(due_tasks, "key", "min(due_at)"),
                 keys!(alarms, "key", "min(due_at)"),
                 keys!(failing, "key", "min(id)"),
+                keys!(put_off_tasks, "key", "min(id)"),
                 keys!(failing_alarms, "key", "max(failures) DESC"),
             ],
             Order::Most => &[
@@ -173,13 +178,14 @@ impl Admin {
         // Only the first message of a mailbox can have failed, unless dead letters were revived before it.
         const WORK: &str = "SELECT (SELECT count(*) FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint) AND key = $2
                 AND name IS NULL AND due_at IS NOT NULL) + count(name) OVER (),
-            failures, CAST(@millis(min(since) OVER ()) AS bigint), CASE WHEN failures > 0 THEN error END FROM (
-            SELECT * FROM (SELECT name, failures, sent_at AS since, error FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint)
+            failures, CAST(@millis(min(since) OVER ()) AS bigint), CASE WHEN failures > 0 OR is_put_off THEN error END FROM (
+            SELECT * FROM (SELECT name, failures, sent_at AS since, error, 1 = 0 AS is_put_off FROM @message WHERE kind = $1 AND slot = CAST($3 AS bigint)
                 AND key BETWEEN $2 AND $2 AND name IS NULL AND due_at IS NOT NULL ORDER BY key, id LIMIT 100) mailbox
             UNION ALL
-            SELECT name, failures, CASE WHEN task IS NOT NULL THEN sent_at WHEN due_at <= @now THEN due_at END, error FROM @message
-                WHERE kind = $1 AND key = $2 AND name IS NOT NULL AND (due_at <= @now OR failures > 0 AND due_at IS NOT NULL) IS TRUE) work
-            ORDER BY failures DESC LIMIT 1";
+            SELECT name, failures, CASE WHEN task IS NOT NULL THEN sent_at WHEN due_at <= @now THEN due_at END, error,
+                due_at > @now FROM @message
+                WHERE kind = $1 AND key = $2 AND name IS NOT NULL AND (due_at <= @now OR (failures > 0 OR task IS NOT NULL) AND due_at IS NOT NULL) IS TRUE) work
+            ORDER BY failures DESC, is_put_off DESC LIMIT 1";
         const IS_DUE: &str =
             "SELECT key FROM @alarm WHERE kind = $1 AND key = $2 AND (due_at <= @now) IS TRUE";
         let mut stuck = Stuck { key, waiting: 0, failures: 0, since_ms: None, error: None };
