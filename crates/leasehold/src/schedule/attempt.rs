@@ -9,10 +9,18 @@ use super::{
 use crate::{observe::telemetry, term::Term};
 use leasehold_core::{
     Fence, StoreError, Verb,
-    schedule::{Begun, LATE, Ledger, Slot, SlotId, SlotOutcome, StoredLedger, Timetable},
+    schedule::{Begun, LATE, Ledger, Promise, Slot, SlotId, SlotOutcome, StoredLedger, Timetable},
 };
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 use tokio::{sync::oneshot, time::timeout};
+
+/// The failure of a first run that finds its slot marked. A ledger keeps only 160 bytes, so the likely cause and its remedy come first.
+const MARKED_ALREADY: &str = "the slot was marked already, so this run has changed nothing. If another environment uses the same marks, \
+    give each its own, and backfill the slot. On PostgreSQL, `in_schema` does that. If the store has lost data, or the job has \
+    repeated its own commit, then nothing is missing";
 
 /// The result of holding the lease of a lane.
 #[derive(Debug)]
@@ -77,20 +85,75 @@ pub(super) async fn attempt(
     Ok(AttemptResult { ledger, failed: matches!(outcome, SlotOutcome::Failed(_)).then(|| term.fence()) })
 }
 
-/// Runs the job once. Also returns the output that it asks to keep.
+/// How one run of a job has ended.
+pub(super) struct JobEnd {
+    pub(super) outcome: SlotOutcome,
+    /// What the job asks to keep.
+    pub(super) output: String,
+    /// Whether it has failed for a mark that no earlier run explains.
+    is_marked_already: bool,
+}
+
+impl JobEnd {
+    /// Records the end with `finish`. A slot that was marked already ends as under [`Promise::AtMostOnce`]: a retry would only find
+    /// the mark again, and the window may have had its effect, so no later run may cover it.
+    pub(super) fn record<T>(
+        &self,
+        ledger: &mut Ledger,
+        slot: Slot,
+        finish: impl FnOnce(&mut Ledger) -> T,
+    ) -> T {
+        if !self.is_marked_already {
+            return finish(ledger);
+        }
+        if let Some(run) = ledger.runs.iter_mut().find(|run| run.slot == slot) {
+            run.previous = slot;
+        }
+        let promise = std::mem::replace(&mut ledger.definition.promise, Promise::AtMostOnce);
+        let finished = finish(ledger);
+        ledger.definition.promise = promise;
+        finished
+    }
+}
+
+/// Runs the job once. `ledger` is as the run's claim has left it.
 pub(super) async fn run_job(
     settings: &Settings,
     begun: Begun,
     occasion: Occasion,
+    ledger: &Ledger,
     term: &Term,
-) -> (SlotOutcome, String) {
+) -> JobEnd {
     let Begun { slot, previous: since, attempt } = begun;
     let id = SlotId { schedule: settings.name.clone(), slot };
     let late = slot.since(settings.ctx.wall_clock.time());
     let occasion = if occasion == Occasion::Due && late > LATE { Occasion::CatchUp } else { occasion };
-    let run = Run { term: term.clone(), id, since, attempt, late, occasion, output: Output::default() };
-    let outcome = settings.ctx.traces.slot_run(run.span_fields(), settings.job.run(run.clone())).await;
-    (outcome, run.output.replace(String::new()))
+    let run = Run {
+        term: term.clone(),
+        id,
+        since,
+        attempt,
+        late,
+        occasion,
+        output: Output::default(),
+        found_mark: Arc::default(),
+    };
+    // The number alone does not tell, because interrupted attempts and runs by hand do not count.
+    let is_first =
+        attempt == 1 && occasion != Occasion::Backfill && ledger.past.iter().all(|past| past.slot != slot);
+    let is_marked_already = || is_first && run.found_mark.load(Relaxed);
+    let job = async {
+        let outcome = settings.job.run(run.clone()).await;
+        if is_marked_already() {
+            return SlotOutcome::Failed(MARKED_ALREADY.into());
+        }
+        if run.found_mark.load(Relaxed) {
+            tracing::info!(lease = %settings.name, %slot, attempt, "the slot was marked already, so this run has changed nothing");
+        }
+        outcome
+    };
+    let outcome = settings.ctx.traces.slot_run(run.span_fields(), job).await;
+    JobEnd { outcome, output: run.output.replace(String::new()), is_marked_already: is_marked_already() }
 }
 
 /// The call has had its effect, even if the store certainly did not record that.
@@ -108,16 +171,19 @@ pub(super) async fn run_claimed(
 ) -> Result<(SlotOutcome, StoredLedger), StoreError> {
     let begun_at = tokio::time::Instant::now();
     let (running, ended) = oneshot::channel();
+    let claimed = ledger.ledger.clone();
     let job = async move {
         let _running = running;
-        run_job(settings, begun, Occasion::Due, term).await
+        run_job(settings, begun, Occasion::Due, &claimed, term).await
     };
     // Joined, because a change that is dropped halfway would lose its reports.
-    let ((outcome, output), ledger) = tokio::join!(job, record_overlaps(settings, lane, ledger, term, ended));
+    let (end, ledger) = tokio::join!(job, record_overlaps(settings, lane, ledger, term, ended));
     let finish = |ledger: &mut Ledger, now| {
         let author = Settings::author(lane, term, now);
-        let reports = ledger.finish_with(&author, outcome.clone(), settings.retry_pause);
-        ledger.keep_output(&author, begun.slot, &output);
+        let reports = end.record(ledger, begun.slot, |ledger| {
+            ledger.finish_with(&author, end.outcome.clone(), settings.retry_pause)
+        });
+        ledger.keep_output(&author, begun.slot, &end.output);
         ((), reports)
     };
     let ((), ledger) = settings.change(Some(ledger), Some(term), finish).await.map_err(job_has_run)?;
@@ -128,7 +194,7 @@ pub(super) async fn run_claimed(
         _ = term.quiescing() => {}
         _ = ending.wait_for(|ending| *ending) => {}
     }
-    Ok((outcome, ledger))
+    Ok((end.outcome, ledger))
 }
 
 /// Records in the ledger each slot that falls due until the job has `ended`.

@@ -35,7 +35,8 @@ impl Schedule {
     /// A slot that waits for a retry gets the window of that retry. If it succeeds, it is not tried again.
     ///
     /// An [`ExactlyOnce`](super::ExactlyOnce) job changes nothing if its slot is already marked. A job that goes by
-    /// [`since`](super::Run::since) needs no backfill, and would cover the time twice.
+    /// [`since`](super::Run::since) needs no backfill, and would cover the time twice, unless the slot has failed because
+    /// another environment had marked it.
     ///
     /// # Errors
     /// [`ScheduleError::Early`], before anything is run, if the range has a slot in the future. Otherwise like
@@ -98,15 +99,16 @@ async fn run(
     };
     let (begun, ledger) = settings.ask(Verb::WriteSchedule, settings.change(None, Some(term), begin)).await?;
     let occasion = if again.is_some() { Occasion::Backfill } else { Occasion::ByHand };
-    let (outcome, output) = run_job(settings, begun, occasion, term).await;
+    let end = run_job(settings, begun, occasion, &ledger.ledger, term).await;
+    let outcome = end.outcome.clone();
     let is_done = outcome == SlotOutcome::Done;
     let is_open = again.is_some() && !is_done && ledger.ledger.runs.iter().any(|run| run.slot == begun.slot);
     let report = SlotReport { slot: begun.slot, attempt: 1, outcome: outcome.clone(), is_open };
     settings.report(vec![report], Some(term));
     let author = Settings::author(0, term, settings.now());
     let finish = |ledger: &mut Ledger, _| {
-        ledger.finish_by_hand(&author, begun.slot, outcome.clone());
-        ledger.keep_output(&author, begun.slot, &output);
+        end.record(ledger, begun.slot, |ledger| ledger.finish_by_hand(&author, begun.slot, outcome.clone()));
+        ledger.keep_output(&author, begun.slot, &end.output);
         if again.is_some() && is_done {
             ledger.settle(&author, begun);
         }

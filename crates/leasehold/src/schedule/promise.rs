@@ -3,6 +3,7 @@
 use super::run::Run;
 use crate::worker::BoxError;
 use leasehold_core::schedule::{Committed, Promise as Stated};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// How often a slot of a schedule is run: [`AtMostOnce`], [`AtLeastOnce`] or [`ExactlyOnce`].
 ///
@@ -15,7 +16,7 @@ pub trait Promise: sealed::Sealed + Send + Sync + 'static {
     #[doc(hidden)]
     fn stated(&self) -> Stated;
 
-    /// Checks that the value that the job returned belongs to this run.
+    /// Checks that the value that the job returned belongs to this run, and tells the run if the job has found a mark.
     #[doc(hidden)]
     fn check(run: &Run, done: Self::Done) -> Result<(), BoxError>;
 }
@@ -92,6 +93,11 @@ impl Promise for AtLeastOnce {
 ///
 /// Use this for jobs that must be neither left out nor repeated, and that write to one database: invoices, bookings.
 /// `leasehold-fence` has the marks for PostgreSQL and SQLite.
+///
+/// A slot fails if its first run finds it marked already, unless that is a [backfill](super::Schedule::backfill). Usually, another
+/// environment then uses the same marks, and the effect is missing here: give each its own, and backfill the slot. But the store may
+/// also have lost data, or the job may have repeated its own commit, and then nothing is missing. So the slot is not tried again, and
+/// the next [window](Run::since) begins after it. To avoid the latter cause, return the error of a commit, and let the schedule retry.
 #[derive(Debug, Clone, Copy)]
 pub struct ExactlyOnce {
     attempts: u32,
@@ -121,6 +127,7 @@ impl Promise for ExactlyOnce {
     fn check(run: &Run, done: Committed) -> Result<(), BoxError> {
         let (ours, marked) = (run.id(), done.id());
         if *marked == ours {
+            run.found_mark.store(!done.is_new(), Relaxed);
             return Ok(());
         }
         Err(format!("the job should have marked {ours} in its transaction, but marked {marked}").into())

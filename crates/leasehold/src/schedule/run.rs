@@ -8,7 +8,7 @@ use leasehold_core::{
 };
 use std::{
     fmt,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -22,6 +22,8 @@ pub struct Run {
     pub(super) late: Duration,
     pub(super) occasion: Occasion,
     pub(super) output: Output,
+    /// Set if the job has changed nothing, because its slot was marked.
+    pub(super) found_mark: Arc<AtomicBool>,
 }
 
 /// The output that a job asks to keep. Clones share it.
@@ -73,7 +75,8 @@ impl Run {
     ///
     /// It is the last slot that succeeded, so slots that were skipped or given up leave no gap. With
     /// [`AtMostOnce`](super::AtMostOnce) it is the last slot that began. With [`Overlap::Allow`](super::Overlap::Allow),
-    /// a slot that is given up after the next one began leaves a gap.
+    /// a slot that is given up after the next one began leaves a gap. So does one that fails because it was
+    /// [marked already](super::ExactlyOnce).
     #[must_use]
     pub const fn since(&self) -> Slot {
         self.since

@@ -3,6 +3,7 @@
 mod asked;
 mod failures;
 mod histories;
+mod marks;
 mod missed;
 mod model;
 mod operated;

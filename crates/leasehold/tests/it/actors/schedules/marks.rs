@@ -1,0 +1,140 @@
+//! What a schedule reports when its job finds the slot marked.
+
+use super::super::stage::{SECOND, Stage, until};
+use super::{MINUTE, Runs, minute, minutely, reports};
+use leasehold::{
+    BoxError,
+    schedule::{Committed, ExactlyOnce, Failure, Run, Slot, SlotOutcome},
+};
+use std::{
+    collections::BTreeMap,
+    future::{Ready, ready},
+    sync::{Arc, Mutex},
+};
+use tokio::{sync::mpsc::unbounded_channel, time::sleep};
+
+/// A database: the marked slots, each with the start of the window that its effect has covered.
+#[derive(Clone, Default)]
+struct Marks(Arc<Mutex<BTreeMap<Slot, Slot>>>);
+
+impl Marks {
+    fn commit(&self, run: &Run) -> Committed {
+        let mut marks = self.0.lock().unwrap();
+        if marks.contains_key(&run.slot()) {
+            return Committed::earlier(run.id());
+        }
+        marks.insert(run.slot(), run.since());
+        Committed::new(run.id())
+    }
+
+    fn job(&self) -> impl Fn(Run) -> Ready<Result<Committed, BoxError>> + Send + Sync + use<> {
+        let marks = self.clone();
+        move |run| ready(Ok(marks.commit(&run)))
+    }
+
+    fn windows(&self) -> Vec<(Slot, Slot)> {
+        self.0.lock().unwrap().iter().map(|(slot, since)| (*since, *slot)).collect()
+    }
+}
+
+fn assert_names_cause_and_remedy(outcome: &SlotOutcome) {
+    let SlotOutcome::Failed(why) = outcome else { panic!("{outcome:?}") };
+    assert!(why.contains("another environment") && why.contains("backfill"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_that_another_environment_has_marked_fails_and_can_be_backfilled() {
+    let staging = Stage::new();
+    let production = Stage::new();
+    let marks = Marks::default();
+    let early = staging.node("a").await;
+    let _taking = minutely(&early, ExactlyOnce::default()).run(marks.job()).await.unwrap();
+    let (node, log) = production.told("a").await;
+    let (failed, mut failures) = unbounded_channel();
+    let shared = marks.clone();
+    let job = move |run: Run| {
+        let marks = shared.clone();
+        async move {
+            sleep(SECOND).await;
+            Ok::<_, BoxError>(marks.commit(&run))
+        }
+    };
+    let on_failure = move |failure| ready(failed.send(failure).unwrap());
+    let schedule = minutely(&node, ExactlyOnce::default()).on_failure(on_failure).run(job).await.unwrap();
+    sleep(MINUTE + MINUTE / 2).await;
+
+    assert_eq!(reports(&log), [(1, "failed")], "a retry would find the mark too, and pass for done");
+    let Ok(Failure::GivenUp { run, .. }) = failures.try_recv() else { panic!("nobody was told") };
+    assert_names_cause_and_remedy(&run.outcome);
+
+    marks.0.lock().unwrap().clear();
+    let backfilled = schedule.backfill(run.slot..=run.slot).await.unwrap();
+    assert_eq!(backfilled, [(run.slot, SlotOutcome::Done)]);
+    assert_eq!(marks.windows().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_that_another_program_found_due_fails_if_another_environment_has_marked_it() {
+    let marks = Marks::default();
+    let mut outcomes = Vec::new();
+    for stage in [Stage::new(), Stage::new()] {
+        let schedule = stage.node("a").await.schedule("nightly", ExactlyOnce::default());
+        outcomes.push(schedule.run_slot(Slot::from_unix(1_767_225_600), marks.job()).await.unwrap().unwrap());
+    }
+    assert_eq!(outcomes[0], SlotOutcome::Done);
+    assert_names_cause_and_remedy(&outcomes[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_finds_its_own_mark_within_its_run_is_reported_and_covers_no_time_twice() {
+    let stage = Stage::new();
+    let marks = Marks::default();
+    let (node, log) = stage.told("a").await;
+    let shared = marks.clone();
+    let job = move |run: Run| {
+        let _lost = shared.commit(&run);
+        ready(Ok::<_, BoxError>(shared.commit(&run)))
+    };
+    let schedule = minutely(&node, ExactlyOnce::default()).run(job).await.unwrap();
+    sleep(MINUTE + MINUTE / 2).await;
+    assert_names_cause_and_remedy(&schedule.run_now().await.unwrap());
+    sleep(MINUTE).await;
+
+    assert_eq!(reports(&log), [(1, "failed"), (1, "failed"), (2, "failed")]);
+    let windows = marks.windows();
+    assert!(windows.len() == 3 && windows.is_sorted_by(|a, b| a.1 == b.0), "I12: {windows:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mark_that_an_earlier_run_explains_counts_as_done() {
+    let stage = Stage::new();
+    let marks = Marks::default();
+    let runs = Runs::default();
+    let noted = runs.clone();
+    let job = move |run: Run| {
+        let committed = marks.commit(&run);
+        noted.note(&run);
+        async move {
+            if !committed.is_new() {
+                return Ok(committed);
+            }
+            if minute(run.slot()) == 1 {
+                run.term().quiescing().await;
+            }
+            Err("the answer to the commit was lost")
+        }
+    };
+    let first = stage.node("a").await;
+    let _interrupted = minutely(&first, ExactlyOnce::default()).run(job.clone()).await.unwrap();
+    sleep(MINUTE + SECOND).await;
+    let (second, log) = stage.told("b").await;
+    let schedule = minutely(&second, ExactlyOnce::default()).run(job).await.unwrap();
+    let _ = first.shutdown(10 * SECOND).await;
+    sleep(MINUTE).await;
+    until("the second slot is repeated", || reports(&log).len() == 3).await;
+
+    assert_eq!(runs.all()[1], (1, "b".into(), 1), "an interrupted attempt does not count");
+    assert_eq!(reports(&log), [(1, "done"), (2, "failed"), (2, "done")]);
+    let slot = Slot::from_unix(1_767_225_660);
+    assert_eq!(schedule.backfill(slot..=slot).await.unwrap(), [(slot, SlotOutcome::Done)]);
+}
