@@ -3,6 +3,7 @@
 
 mod entities;
 mod plain;
+mod stop_request;
 
 pub use crate::{
     health::{Health, Unfit, Witnesses},
@@ -11,6 +12,7 @@ pub use crate::{
 };
 pub use entities::{Handler, HandlerActor, Input};
 pub use plain::{Notices, Plain};
+pub use stop_request::StopRequest;
 
 use crate::{
     ElectionBuilder, Node, Term,

@@ -10,7 +10,10 @@ use crate::{
     database::{CHECKPOINT, Read, Record, State, Table, retry_pauses},
     shard::lease_store::{LeaseStore, Rows},
 };
-use leasehold::{Semaphore, Term, extension};
+use leasehold::{
+    Semaphore, Term,
+    extension::{self, StopRequest},
+};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     fmt,
@@ -22,6 +25,8 @@ use tokio::time::sleep;
 /// Between the lease and the name in the key of a named checkpoint. No lease has it.
 pub(crate) const SEPARATOR: char = '\t';
 const CONFIRM_EVERY: Duration = Duration::from_secs(2);
+/// A worker may claim a checkpoint late in its stop, so the stop ends only a claim that has waited for so long.
+const CLAIM_AT_LEAST: Duration = Duration::from_secs(2);
 /// How often a save looks whether a full receiver has room again.
 const ROOM_EVERY: Duration = Duration::from_millis(100);
 
@@ -57,7 +62,8 @@ pub struct Checkpoint {
 
 impl Storage {
     /// Claims the checkpoint of the term's lease, and reads it. From then on, no former term can save it, and neither can an
-    /// earlier [`Checkpoint`] of this term. While the database fails, this waits.
+    /// earlier [`Checkpoint`] of this term. While the database fails, this waits. A wait of more than 2 s ends when
+    /// half of the worker's time to stop is over.
     ///
     /// If somebody [resets](crate::StoredCheckpoint::reset) the checkpoint, the term ends within 2 s.
     ///
@@ -68,6 +74,7 @@ impl Storage {
     /// [`StorageError::Lost`] if the term is over. [`StorageError::Stale`] if a term with a higher fence token has claimed the
     /// checkpoint; this term is then [ended](Term::outranked). [`StorageError::Config`] if the checkpoint belongs to a lease of
     /// this name in another store, or if the term is a place of a semaphore, which unrelated work gets in turn.
+    /// [`StorageError::Database`] if a stop has ended the wait.
     pub async fn checkpoint(&self, term: &Term) -> Result<Checkpoint, StorageError> {
         self.claim_checkpoint(term, term.name().as_str().into()).await
     }
@@ -111,7 +118,19 @@ impl Storage {
             let saved = owner.read(&owner.lineage(), vec![(Table::State, usize::MAX)]).await?.pop().flatten();
             Ok((owner, if let Some(Record::State(state)) = saved { Some(state) } else { None }))
         };
-        let (owner, saved) = while_held(term, Box::pin(claimed)).await?;
+        let stop = StopRequest::of(term);
+        let out_of_time = async {
+            sleep(CLAIM_AT_LEAST).await;
+            stop.halfway().await;
+        };
+        let (owner, saved) = tokio::select! {
+            biased;
+            claimed = while_held(term, Box::pin(claimed)) => claimed?,
+            () = out_of_time => {
+                let why = format!("the checkpoint of {} was not claimed: its database or store has not answered, and the term must stop", term.name());
+                return Err(StorageError::Database(why));
+            }
+        };
         term.spawn(keep_confirming(Arc::downgrade(&owner)));
         Ok(Checkpoint {
             storage: self.clone(),
@@ -224,8 +243,9 @@ impl Checkpoint {
     }
 
     /// Saves a value, with the version of its type, and waits for the commit. This waits while the database fails, and while a
-    /// receiver of its [messages](Self::send) is full. If you drop the future, the value may still be saved. It cannot
-    /// overwrite a later value, and no later value is saved unless the messages of this one are sent.
+    /// receiver of its [messages](Self::send) is full. Once the worker is asked to stop, a full receiver gets them all the same. If you
+    /// drop the future, the value may still be saved. It cannot overwrite a later value, and no later value is saved unless the
+    /// messages of this one are sent.
     ///
     /// # Errors
     /// [`StorageError::Invalid`] for a value that has more than 256 KiB as JSON, or cannot be read again, and for messages
@@ -253,6 +273,7 @@ impl Checkpoint {
     async fn commit(&mut self, state: Option<State>) -> Result<(), StorageError> {
         let Owner { backend, term, .. } = &*self.owner;
         let sent = self.outbox.check().map_err(StorageError::Invalid)?;
+        let stop = StopRequest::of(term);
         let admitted = async {
             if !sent.is_empty() {
                 backend.check_destinations(sent).await?;
@@ -260,7 +281,8 @@ impl Checkpoint {
             loop {
                 let room =
                     self.owner.room(Sort::Call, state.as_ref().map_or(0, |state| state.json.len())).await;
-                if !backend.destinations.is_full(sent) || self.owner.check().is_err() {
+                // A worker that stops has little left to send, and its receivers may stay full for longer than it has.
+                if !backend.destinations.is_full(sent) || stop.is_made() || self.owner.check().is_err() {
                     return Ok(room);
                 }
                 drop(room);

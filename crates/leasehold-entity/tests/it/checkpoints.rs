@@ -1,16 +1,22 @@
 //! A checkpoint belongs to the term that has claimed it last.
 
-use crate::cluster::{Cluster, on_both};
+use crate::{
+    agent::{Agent, Agents, Msg, World, note, send},
+    cluster::{Cluster, SECOND, on_both},
+};
 use futures_util::FutureExt;
-use leasehold::{Election, Node, Term, store::Verb};
-use leasehold_entity::{Storage, StorageError};
+use leasehold::{Election, Node, Stopped, Term, shards::Layout, store::Verb};
+use leasehold_entity::{
+    Storage, StorageError,
+    extension::{self, Failure, Fate, intercept},
+};
 use leasehold_testkit::{
     faults::{Fault, FaultyStore, Proxy},
     steps::{TTL, eventually, expire, within},
 };
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 on_both!(
     the_next_term_loads_what_was_saved_last,
@@ -191,4 +197,64 @@ async fn a_worker_whose_checkpoint_waits_for_the_database_moves_to_a_replica_tha
         replicas.push((node, election));
     }
     cluster.until("SELECT state FROM @state", "1").await;
+}
+
+#[tokio::test]
+async fn a_save_that_waits_for_a_full_receiver_does_not_spoil_a_stop() {
+    let cluster = Cluster::sqlite();
+    let agents = Agents::start(&cluster, "a", &World::new(0)).await;
+    cluster.sql(&format!(
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10000)
+        INSERT INTO @message (kind, key, slot, body, sent_at, due_at, failures) SELECT 'agent', 'full', {}, '7', 0, 9000000000000, 1 FROM n",
+        Layout::new("slots", 4096).unwrap().shard_of("full")
+    ));
+    let is_refused = async || agents.tell("x", [send("full", [])]).await.is_err();
+    eventually("the mailbox is found to be full", is_refused).await;
+
+    let storage = agents.storage.clone();
+    let (saving, mut saves) = tokio::sync::mpsc::unbounded_channel();
+    let feed = move |term: Term| {
+        let storage = storage.clone();
+        let saving = saving.clone();
+        async move {
+            let mut checkpoint = storage.checkpoint(&term).await?;
+            let mut offset = 0;
+            while !term.is_quiescing() {
+                checkpoint.send::<Agent>("full", Msg::Do(vec![note("fed")]));
+                offset += 1;
+                saving.send(()).unwrap();
+                checkpoint.save(1, &offset).await?;
+            }
+            Ok::<_, StorageError>(())
+        }
+    };
+    let election = agents.node.election("consumer").ttl(TTL).lead(feed).await.unwrap();
+    within(saves.recv()).await.unwrap();
+
+    assert_eq!(election.stop(20 * SECOND).await, Stopped::Clean);
+    assert_eq!(cluster.sql("SELECT state FROM @state WHERE kind = 'checkpoint'"), "1");
+    assert_eq!(cluster.sql("SELECT count(*) FROM @message WHERE body LIKE '%fed%'"), "1", "I22");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_that_waits_for_the_database_does_not_spoil_a_stop() {
+    let cluster = Cluster::memory().await;
+    let storage = intercept(&cluster.storage().await, |request| {
+        let fails = request.verb == extension::Verb::Read;
+        Fate {
+            runs_after: (!fails).then_some(Duration::ZERO),
+            answers_after: Duration::ZERO,
+            failure: fails.then_some(Failure::Unavailable),
+        }
+    });
+    let (sender, mut terms) = tokio::sync::mpsc::unbounded_channel();
+    let work = move |term: Term| {
+        let storage = storage.clone();
+        sender.send(()).unwrap();
+        async move { storage.checkpoint(&term).await.map(drop) }
+    };
+    let node = cluster.node("a").await;
+    let election = node.election("consumer").ttl(TTL).lead(work).await.unwrap();
+    within(terms.recv()).await.unwrap();
+    assert_eq!(election.stop(20 * SECOND).await, Stopped::Clean);
 }

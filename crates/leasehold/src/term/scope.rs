@@ -17,7 +17,8 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
-    sync::{Notify, mpsc},
+    sync::{Notify, mpsc, watch},
+    time::Instant,
 };
 use tracing::Span;
 
@@ -38,6 +39,8 @@ pub(crate) struct Scope {
     quiesce: Mutex<Quiesce>,
     // Wakes the callers of `quiescing`.
     asked: Notify,
+    // Made at its first use, because most terms have no wait that reads it.
+    halfway: OnceLock<watch::Sender<Option<Instant>>>,
     note: Mutex<Option<Note>>,
     /// The largest note that the store accepts, in bytes.
     pub(crate) max_note: usize,
@@ -112,6 +115,7 @@ impl Scope {
             acquired_in,
             quiesce: Mutex::default(),
             asked: Notify::new(),
+            halfway: OnceLock::new(),
             note: Mutex::new(None),
             max_note,
             warmed: Mutex::new(None),
@@ -141,6 +145,11 @@ impl Scope {
 
     pub(crate) fn set_latency(&self, took: Duration) {
         *lock(&self.latency) = took;
+    }
+
+    /// While a worker of any sort is asked to stop: when half of its time for that is over.
+    pub(crate) fn halfway(&self) -> &watch::Sender<Option<Instant>> {
+        self.halfway.get_or_init(watch::Sender::default)
     }
 
     pub(crate) fn ask_to_quiesce(&self, within: Duration) {

@@ -367,6 +367,9 @@ impl HeldTerm {
         if let Some(notify) = &self.worker.notify
             && !within.is_zero()
         {
+            // A year is as good as no limit, and an `Instant` can hold it.
+            let half = (within / 2).min(Duration::from_hours(365 * 24));
+            self.scope.halfway().send_replace(Some(tokio::time::Instant::now() + half));
             let (port, note) = oneshot::channel();
             self.worker.note = Some(note);
             let done: RpcReplyPort<Option<Vec<u8>>> = port.into();
@@ -380,6 +383,7 @@ impl HeldTerm {
     fn resume(&mut self) -> Option<Event> {
         self.worker.stopping = None;
         self.worker.note = None;
+        self.scope.halfway().send_replace(None);
         // The worker has not started, so it was never asked to end.
         let Some(notify) = &self.worker.notify else { return Some(Event::Resumed) };
         let (done, resumed) = oneshot::channel();
