@@ -3,6 +3,7 @@
 mod actor;
 mod admission;
 mod estimate;
+mod events;
 mod grpc;
 mod line;
 pub(crate) mod listener;
@@ -68,7 +69,7 @@ pub(crate) struct Server {
     requests: Arc<Budget>,
     /// For replies that are not yet written to their connection.
     replies: Arc<Budget>,
-    /// For the replies to each caller that sends receipts, while it has a stream.
+    /// For the replies and events to each caller that sends receipts, while it has a stream.
     outboxes: Mutex<HashMap<AttemptId, Weak<Outbox>>>,
     /// The latest first.
     terms: Mutex<HashMap<LeaseName, VecDeque<Arc<Admission>>>>,

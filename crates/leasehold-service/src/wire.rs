@@ -7,6 +7,7 @@
 //! | `Cast` | the user's request | empty |
 //! | `Calls` | a [stream] of calls and casts | a stream of their answers |
 //! | `Subscribe` | the first sequence number | a stream of [`Batch`]es |
+//! | `Subscribe` with [`FROM`] | a [stream](stream#events) of receipts | a stream of the parts of [`Batch`]es |
 //! | `Heartbeat` | none | a stream of empty messages |
 //! | `Hint` | a [`Hint`]; the recipient's lease is the group | empty |
 //!
@@ -52,9 +53,11 @@ pub(crate) const OWN_KNOCK: &str = "leasehold/own-knock";
 pub(crate) const RECIPIENT: &str = "leasehold-recipient-bin";
 /// Metadata: the size of the message, so that it can be refused unread.
 pub(crate) const SIZE: &str = "leasehold-size";
-/// Metadata of a stream of calls: a random id of its caller's [outbox](outbox::Outbox). It promises receipts. A connection could
+/// Metadata of a stream: a random id of its caller's [outbox](outbox::Outbox). It promises receipts. A connection could
 /// not stand for it, because a proxy may mix the streams of several callers.
 pub(crate) const OUTBOX: &str = "leasehold-outbox-bin";
+/// Metadata of a paced subscription: the first sequence number. Only for a term that [paces events](TermInfo::paces_events).
+pub(crate) const FROM: &str = "leasehold-from";
 /// Metadata: see [`Envelope::wait`].
 pub(crate) const WAIT: &str = "leasehold-wait-ms";
 pub(crate) const TRACE: &str = "traceparent";
@@ -68,6 +71,7 @@ pub(crate) const METADATA_BYTES: usize = 4 << 10;
 pub(crate) const LARGEST_MESSAGE: usize = 32 << 20;
 /// A batch ends with the event that reaches this size.
 pub(crate) const BATCH_BYTES: usize = 64 << 10;
+pub(crate) const LARGEST_BATCH: usize = LARGEST_MESSAGE + 2 * BATCH_BYTES;
 /// The keys of a hint, as JSON.
 pub(crate) const HINT_BYTES: usize = 16 << 10;
 /// The streams of one connection.
@@ -175,6 +179,9 @@ pub(crate) struct TermInfo {
     /// Whether those streams take requests in parts, and have receipts. Release 0.1.5 has neither.
     #[serde(default)]
     pub(crate) takes_parts: bool,
+    /// Whether its events can go through the outbox, as replies do. Those of release 0.1.6 cannot.
+    #[serde(default)]
+    pub(crate) paces_events: bool,
     /// How long the probe has waited for open admission, in milliseconds. The rest of its time was the round trip.
     #[serde(default)]
     pub(crate) waited_ms: u64,

@@ -226,6 +226,7 @@ impl Client {
         let mut link = Link::new(self.connect(endpoint).await?, to)?;
         let info = endpoint.check_process(link.probe(until_open).await).await?;
         (link.takes_streams, link.takes_parts) = (info.takes_streams, info.takes_parts);
+        link.paces_events = info.paces_events;
         Ok((link, info))
     }
 

@@ -6,6 +6,7 @@
 //! tonic's own channel is not used: it queues requests and reconnects by itself, and so hides whether one was sent.
 
 use super::{
+    events::Receiver,
     payload::Payload,
     pool::{Pool, Slot},
     stream::{Call, Stream},
@@ -90,15 +91,16 @@ pub(super) struct Link {
     connection: Connection,
     pub(super) to: Recipient,
     encoded_to: Bytes,
-    /// These two are set after the probe.
+    /// These three are set after the probe.
     pub(super) takes_streams: bool,
     pub(super) takes_parts: bool,
+    pub(super) paces_events: bool,
 }
 
 impl Link {
     pub(super) fn new(connection: Connection, to: Recipient) -> Result<Self, Reason> {
         let encoded_to = wire::encode(&to, usize::MAX)?;
-        Ok(Self { connection, encoded_to, to, takes_streams: false, takes_parts: false })
+        Ok(Self { connection, encoded_to, to, takes_streams: false, takes_parts: false, paces_events: false })
     }
 
     /// `None` within this process.
@@ -129,7 +131,9 @@ impl Link {
         match &self.connection {
             Connection::Local(server, _) => server.hint(&self.to, hint),
             Connection::Remote(pool) => {
-                let request = self.request(body(Payload::new(wire::encode(hint, usize::MAX)?)));
+                let json = wire::encode(hint, usize::MAX)?;
+                let _room = pool.hint_room.acquire_many(json.len().min(wire::HINT_BYTES) as u32).await;
+                let request = self.request(body(Payload::new(json)));
                 let answer = exchange(&pool.origin, &pool.slot(false).await?, wire::HINT, request).await;
                 answer.map(drop).map_err(|status| reason(&pool.origin, &status))
             }
@@ -221,14 +225,27 @@ impl Link {
                 .subscribe(&self.to, from)?
                 .filter_map(|batch| ready(Batch::decode(batch.slice(unary::PREFIX..))))
                 .boxed()),
+            Connection::Remote(pool) if self.paces_events => {
+                let slot = pool.slot(true).await?;
+                let receiver = Receiver::new(pool.outbox.lane());
+                let mut request = self.request(receiver.receipts());
+                request.metadata_mut().insert(wire::FROM, from.into());
+                request
+                    .metadata_mut()
+                    .insert_bin(wire::OUTBOX, BinaryMetadataValue::from_bytes(&pool.outbox_id));
+                let body = send(&pool.origin, &slot, wire::SUBSCRIBE, request)
+                    .await
+                    .map_err(|status| reason(&pool.origin, &status))?;
+                Ok(receiver.read(body, slot, &pool.runtime))
+            }
             Connection::Remote(pool) => {
                 let (slot, request) =
                     (pool.slot(true).await?, self.request(body(Payload::new(from.to_string().into()))));
                 let body = send(&pool.origin, &slot, wire::SUBSCRIBE, request)
                     .await
                     .map_err(|status| reason(&pool.origin, &status))?;
-                let largest = wire::LARGEST_MESSAGE + 2 * wire::BATCH_BYTES;
-                let messages = Streaming::new_response(Raw, body, StatusCode::OK, None, Some(largest));
+                let messages =
+                    Streaming::new_response(Raw, body, StatusCode::OK, None, Some(wire::LARGEST_BATCH));
                 Ok(messages.scan(slot, |_, message| ready(message.ok().and_then(Batch::decode))).boxed())
             }
         }

@@ -32,7 +32,7 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
-    sync::mpsc,
+    sync::{Semaphore, mpsc},
     time::{Instant, timeout},
 };
 use tonic::body::Body;
@@ -56,6 +56,8 @@ pub(super) struct Pool {
     pub(super) outbox: Arc<Outbox>,
     /// As JSON.
     pub(super) outbox_id: Bytes,
+    /// The bytes of hints that may be in flight. They are requests of their own, so the outbox does not see them.
+    pub(super) hint_room: Semaphore,
     /// The stream that takes new calls, and its place.
     pub(super) calls: Mutex<Option<(Arc<Stream>, Weak<Slot>)>>,
     /// That of the connections. A caller's own may end before them.
@@ -91,6 +93,7 @@ impl Pool {
             opening: tokio::sync::Mutex::default(),
             outbox: Outbox::new(Instant::now()),
             outbox_id: wire::encode(&AttemptId::random(), usize::MAX)?,
+            hint_room: Semaphore::new(wire::HINT_BYTES),
             calls: Mutex::default(),
             runtime: Handle::current(),
         })

@@ -24,7 +24,7 @@ use crate::{
 use bytes::Bytes;
 use leasehold::{
     Fence, Notice, ReplicaId, Term,
-    extension::{self, Intercepted},
+    extension::{self, Intercepted, StopRequest},
     ractor::ActorCell,
     store::{Grant, TraceContext},
 };
@@ -52,6 +52,7 @@ pub(crate) struct Admission {
     pub(super) retirement: OnceLock<Reason>,
     /// Set from a `Quiesce` until a `Resume`. Its receivers are the holds.
     pub(super) is_draining: watch::Sender<bool>,
+    pub(super) stop: StopRequest,
     pub(super) line: Arc<Line>,
     /// Set for entities. Their calls go straight to it, since each key has a queue of its own.
     pub(super) handler: OnceLock<Weak<dyn KeyedHandler>>,
@@ -73,6 +74,7 @@ impl Admission {
             promised: AtomicUsize::new(0),
             retirement: OnceLock::new(),
             is_draining: watch::Sender::default(),
+            stop: StopRequest::of(term),
             line,
             handler: OnceLock::new(),
             requests,
@@ -104,6 +106,7 @@ impl Admission {
             event_wait_ms: Some(self.event_wait_ms.load(Relaxed)).filter(|wait| *wait > 0),
             takes_streams: true,
             takes_parts: true,
+            paces_events: true,
             waited_ms: waited.as_millis() as u64,
         })
     }

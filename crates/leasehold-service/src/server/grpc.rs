@@ -1,6 +1,6 @@
 //! Turns gRPC requests into calls of the [`Server`].
 
-use super::{Caller, Server, stream};
+use super::{Caller, Server, events, stream};
 use crate::{
     CallError::{self, NotDelivered},
     Reason,
@@ -69,9 +69,16 @@ async fn dispatch(
         caller.is_used.store(true, Relaxed);
         server.witnesses.on_connection();
     }
+    let lane = || server.outbox(binary(wire::OUTBOX).and_then(|json| wire::decode(&json).ok())).lane();
     if method == wire::CALLS {
-        let outbox = server.outbox(binary(wire::OUTBOX).and_then(|json| wire::decode(&json).ok()));
-        return Ok(response(stream::serve(server.clone(), caller.clone(), outbox.lane(), body)));
+        return Ok(response(stream::serve(server.clone(), caller.clone(), lane(), body)));
+    }
+    if method == wire::SUBSCRIBE
+        && let Some(from) = text(wire::FROM)
+    {
+        let from = from.parse().map_err(|_| lacks(wire::FROM))?;
+        let batches = server.subscribe(&to, from).map_err(NotDelivered)?;
+        return Ok(response(events::serve(batches, lane(), body)));
     }
     if !matches!(method, wire::CALL | wire::CAST) {
         return Box::pin(control(server, &to, method, body)).await.map_err(NotDelivered);

@@ -38,7 +38,7 @@ impl<P: Protocol> Publisher<P> {
     /// Like [`publish`](Self::publish), but waits for at most `limit` while the event would push one out of the
     /// [buffer](crate::NetworkBuilder::event_buffer_bytes) that a connected subscriber still needs. Then it publishes all the
     /// same, and that subscriber gets a [`Gap`](crate::Gap). It is not waited for again until it has read further. If you drop
-    /// the future, the event is not published.
+    /// the future, the event is not published. A worker that is asked to stop waits only in the first half of its time for that.
     ///
     /// The wait reaches to [`Subscription::recv`](crate::Subscription::recv), unless the subscriber is of release 0.1.4. Events
     /// travel in batches, so a subscriber that is behind must read 16 KiB within half of `limit`, and 256 KiB within `limit`.
@@ -54,11 +54,17 @@ impl<P: Protocol> Publisher<P> {
         // Outside of the future, which would otherwise need an event that is `Sync`.
         let event = self.encode(event);
         async move {
-            let (event, Admission { events, event_wait_ms, .. }) = (event?, &*self.admission);
+            let event = event?;
+            let Admission { events, event_wait_ms, stop, .. } = &*self.admission;
             event_wait_ms.store(limit.as_millis().try_into().unwrap_or(u64::MAX), Relaxed);
             // A loop that never has to wait must not keep the thread from its subscribers.
             tokio::task::coop::consume_budget().await;
-            events.with_room((1, event.len()), limit, || self.push(event)).await
+            let publish = |limit| events.with_room((1, event.len()), limit, || self.push(event.clone()));
+            tokio::select! {
+                biased;
+                published = publish(limit) => published,
+                () = stop.halfway() => publish(Duration::ZERO).await,
+            }
         }
     }
 

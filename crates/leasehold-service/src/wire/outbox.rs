@@ -1,18 +1,20 @@
-//! Decides which request or reply goes to one process next. Callers and leaders use the same rule.
+//! Decides which request, reply or event goes to one process next. Callers and leaders use the same rule.
 //!
 //! They go in parts, one after the other, as the [window](super::window) allows. Once more than a window is waiting, the line is
 //! *crowded* until it is empty again. The oldest and the smallest then share the link evenly, so neither size starves the other. And one
 //! that has waited half of its spare time is *late*, and goes last. Otherwise all would begin at their last moment, and none arrive.
 //! A late request that cannot arrive in time any more is refused.
+//!
+//! Events have no deadline, so they have a line of their own, in which the subscriptions take turns. The two lines share the link evenly.
 
 use super::{
     stream::{Message, PART_BYTES, tag},
     window::{self, Window},
 };
 use crate::lock;
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Range,
     sync::{Arc, Mutex, MutexGuard},
     task::{Context, Waker},
@@ -23,7 +25,7 @@ use tokio::time::Instant;
 /// About what an item needs beside its request or reply.
 const OVERHEAD: usize = 128;
 
-/// What the streams of calls to one process share.
+/// What the streams to one process share.
 pub(crate) struct Outbox {
     state: Mutex<State>,
     /// The times in receipts count from here.
@@ -82,6 +84,10 @@ struct State {
     lead_of_smallest: isize,
     late: BTreeMap<Key, Transfer>,
     paused: BTreeMap<Key, Transfer>,
+    /// The lanes that have events to send, in the order of their turns.
+    subscriptions: VecDeque<u64>,
+    /// How many more bytes the events have had than the calls, while both were waiting.
+    lead_of_events: isize,
 }
 
 #[derive(Default)]
@@ -89,6 +95,8 @@ struct LaneState {
     writer: Option<Waker>,
     /// The latest mark of the other process and its arrival, until its receipt is written.
     receipt: Option<(u64, Instant)>,
+    /// Whether it is among the subscriptions that wait.
+    has_events: bool,
 }
 
 struct Transfer {
@@ -149,6 +157,7 @@ impl Lane {
     /// Drops what is left, so that it holds up no other lane.
     pub(crate) fn close(&self) {
         self.change(|state| {
+            state.remove_subscription(self.id);
             state.lanes.remove(&self.id);
             let own = |all: &BTreeMap<Key, _>| {
                 Vec::from_iter(all.range((self.id, 0)..=(self.id, u64::MAX)).map(|(key, _)| *key))
@@ -174,7 +183,7 @@ impl Lane {
             }
         }
         let is_free =
-            state.is_empty() && state.window.as_ref().is_none_or(|it| it.has_room() && !it.is_due(now));
+            state.is_empty() && state.window.as_ref().is_none_or(|it| it.has_room(1) && !it.is_due(now));
         let free_until = if is_free { state.message_bytes() } else { 0 };
         Writer { state, lane: self.id, message, now, free_until }
     }
@@ -212,22 +221,50 @@ impl Writer<'_> {
     }
 
     /// Adds what may be sent of the line.
-    pub(crate) fn finish(mut self, contents: &mut impl Contents) -> Message {
-        let (trip, mut mark) = (self.trip(), None);
-        let Self { state, lane, message, now, .. } = &mut self;
-        if !state.is_empty() {
-            if state.next_lane() == Some(*lane) {
-                mark = state.window.as_mut().and_then(|window| window.measure(*lane, *now));
-                if mark.is_none() {
-                    state.fill(*lane, message, contents, trip);
-                }
+    pub(crate) fn finish(self, contents: &mut impl Contents) -> Message {
+        let trip = self.trip();
+        self.finish_with(|state, lane, message| {
+            let before = message.len();
+            state.fill(lane, message, contents, trip);
+            if !state.subscriptions.is_empty() {
+                state.lead_of_events -= (message.len() - before).cast_signed();
             }
-            if let Some(next) = state.next_lane().filter(|next| next != lane) {
-                state.wake(next);
+        })
+    }
+
+    /// For the lane of a subscription. Splits off and adds what may be sent of the rest of a batch.
+    pub(crate) fn finish_events(mut self, batch: &mut Bytes) -> Message {
+        if !batch.is_empty() {
+            self.state.add_subscription(self.lane);
+        }
+        self.finish_with(|state, lane, message| {
+            let part = batch.split_to(batch.len().min(state.message_bytes()));
+            message.push(if batch.is_empty() { tag::REPLY } else { tag::PART }, 0, &part);
+            if !state.is_empty() {
+                state.lead_of_events += message.len().cast_signed();
+            }
+            state.remove_subscription(lane);
+            if !batch.is_empty() {
+                state.add_subscription(lane);
+            }
+        })
+    }
+
+    /// Calls `write` if it is this lane's turn, and counts the message.
+    fn finish_with(mut self, write: impl FnOnce(&mut State, u64, &mut Message)) -> Message {
+        let mut mark = None;
+        let Self { state, lane, message, now, .. } = &mut self;
+        if state.next_lane() == Some(*lane) {
+            mark = state.window.as_mut().and_then(|window| window.measure(*lane, *now));
+            if mark.is_none() {
+                write(state, *lane, message);
             }
         }
         if let Some(number) = mark.or_else(|| state.window.as_mut()?.on_message(*lane, message.len(), *now)) {
             message.push(tag::MARK, number, &[]);
+        }
+        if let Some(next) = state.next_lane().filter(|next| next != lane) {
+            state.wake(next);
         }
         self.message
     }
@@ -292,7 +329,28 @@ impl State {
 
     /// The lane that may send now.
     fn next_lane(&self) -> Option<u64> {
-        self.next().filter(|_| self.window.as_ref().is_none_or(Window::has_room)).map(|(lane, _)| lane)
+        let of_calls = self.next().map(|(lane, _)| lane);
+        let of_events = self.subscriptions.front().copied();
+        let next = if self.lead_of_events < 0 { of_events.or(of_calls) } else { of_calls.or(of_events) };
+        let streams = self.subscriptions.len().max(1);
+        next.filter(|_| self.window.as_ref().is_none_or(|window| window.has_room(streams)))
+    }
+
+    fn add_subscription(&mut self, lane: u64) {
+        if let Some(state) = self.lanes.get_mut(&lane)
+            && !std::mem::replace(&mut state.has_events, true)
+        {
+            self.subscriptions.push_back(lane);
+        }
+    }
+
+    fn remove_subscription(&mut self, lane: u64) {
+        if let Some(state) = self.lanes.get_mut(&lane)
+            && std::mem::take(&mut state.has_events)
+            && let Some(place) = self.subscriptions.iter().position(|waiting| *waiting == lane)
+        {
+            self.subscriptions.remove(place);
+        }
     }
 
     fn wake(&mut self, lane: u64) {

@@ -2,6 +2,11 @@
 //!
 //! Each gRPC message is a sequence of *items*: a tag of one byte, the call's number in 8 bytes, and a body after its length in 4
 //! bytes. Numbers are big-endian. A message has what is ready when the connection asks for it, so no call waits for another.
+//!
+//! # Events
+//! A paced subscription is a stream of the same items. Each batch of events comes like a reply, in parts. The caller reads all of them at
+//! once, because the link's other traffic waits for their receipts. So HTTP/2 does not hold a leader back for a slow subscriber, and
+//! [`tag::TAKEN`] does. The caller ends the stream, also after the last batch.
 
 use super::{Envelope, Metadata, Raw};
 use crate::{
@@ -26,6 +31,8 @@ pub(crate) const PART_BYTES: usize = 16 << 10;
 pub(crate) const MESSAGE_BYTES: usize = 64 << 10;
 /// How much of a reply is sent before its caller has asked for [more](tag::MORE).
 pub(crate) const UNASKED_BYTES: usize = 256 << 10;
+/// A leader begins no batch of events while so many of its bytes are not [taken](tag::TAKEN).
+pub(crate) const UNTAKEN_BYTES: u64 = 256 << 10;
 
 /// What an item is. Unknown tags are skipped.
 pub(crate) mod tag {
@@ -51,6 +58,8 @@ pub(crate) mod tag {
     /// From either: all up to the mark of this number has arrived. The body says when, in 8 bytes of microseconds from any
     /// fixed moment.
     pub(crate) const RECEIPT: u8 = 11;
+    /// From a subscriber: its number is that of the bytes of all batches that it has taken.
+    pub(crate) const TAKEN: u8 = 12;
 }
 
 /// One gRPC message that is being written.

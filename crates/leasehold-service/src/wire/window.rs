@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 /// The window before anything is known. Two parts keep the slowest link busy.
 const LEAST: usize = 2 * super::stream::PART_BYTES;
-/// HTTP/2 lets no more through.
+/// HTTP/2 lets no more through one stream.
 pub(super) const MOST: usize = STREAM_WINDOW as usize;
 /// How long bytes may wait on the way. With much less, a busy process would pass for a full link.
 const QUEUE: Duration = Duration::from_millis(200);
@@ -61,14 +61,19 @@ impl Window {
         self.round_trip.min(self.earlier_round_trip)
     }
 
+    /// As far as one stream can use it.
     pub(super) fn size(&self) -> usize {
-        let carried = self.bytes_per_second * (self.round_trip + QUEUE).as_secs_f64();
-        LEAST.saturating_add(carried as usize).min(MOST)
+        self.size_for(1)
     }
 
-    /// If it has none, a receipt is to come.
-    pub(super) fn has_room(&self) -> bool {
-        self.marks.is_empty() || self.in_flight() < self.size()
+    fn size_for(&self, streams: usize) -> usize {
+        let carried = self.bytes_per_second * (self.round_trip + QUEUE).as_secs_f64();
+        LEAST.saturating_add(carried as usize).min(MOST.saturating_mul(streams))
+    }
+
+    /// Whether so many streams, which take turns, may send more. If not, a receipt is to come.
+    pub(super) fn has_room(&self, streams: usize) -> bool {
+        self.marks.is_empty() || self.in_flight() < self.size_for(streams)
     }
 
     fn in_flight(&self) -> usize {

@@ -85,3 +85,19 @@ async fn a_backlog_of_many_buffers_crosses_a_connection_without_a_gap() {
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_a_stuck_subscriber_does_not_spoil_a_stop() {
+    let node = Cluster::new().node("a").await;
+    let network = network(&node, Transport::in_process()).await;
+    let work = |term: Term, publisher: Publisher<Feed>| async move {
+        while !term.is_quiescing() {
+            publisher.publish_within(&"x".repeat(1000), 10 * MINUTE).await.unwrap();
+            sleep(SECOND / 100).await;
+        }
+    };
+    let election = network.serve_events(node.election("feed").ttl(TTL), work).await.unwrap();
+    let _stuck = network.proxy::<Feed>("feed").unwrap().subscribe().await.unwrap();
+    sleep(MINUTE).await;
+    assert_eq!(election.stop(20 * SECOND).await, Stopped::Clean);
+}

@@ -7,9 +7,16 @@ use crate::{
     overload::{OVERLOADED, block, load},
 };
 use futures_util::future::join_all;
-use leasehold_service::{CallError, Proxy, Reason, call};
-use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use leasehold::shards::Layout;
+use leasehold_service::{
+    CallError, Gap, Proxy, Publisher, Reason, Subscription, call, extension::Hints, protocol,
+};
+use leasehold_testkit::steps::{TTL, eventually};
+use std::{future::pending, sync::Arc, time::Duration};
+use tokio::{
+    sync::mpsc::unbounded_channel,
+    time::{Instant, sleep, timeout},
+};
 
 const RATE: u32 = 200_000;
 const ROUND_TRIP: Duration = Duration::from_millis(10);
@@ -259,6 +266,158 @@ async fn events_that_take_minutes_do_not_break_the_connection() {
         }
     });
     assert_eq!(answer, Ok(()), "I19");
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Feed;
+protocol!(Feed, name = "feed", event = String);
+
+/// A leader with jobs and with feeds, and a caller that has subscribed to each feed.
+struct Feeds {
+    jobs: Proxy<Jobs>,
+    publishers: Vec<Publisher<Feed>>,
+    subscriptions: Vec<Subscription<String>>,
+}
+
+impl Feeds {
+    async fn start(cluster: &Cluster, link: &Arc<Link>, count: usize) -> (impl Sized + use<>, Self) {
+        let leader = link.leader(cluster, |network| network).await;
+        let caller = link.network_of_caller(cluster).await;
+        let mut feeds =
+            Self { jobs: caller.proxy("jobs").unwrap(), publishers: Vec::new(), subscriptions: Vec::new() };
+        let mut elections = Vec::new();
+        for name in (0..count).map(|nth| format!("feed-{nth}")) {
+            let (sender, mut terms) = unbounded_channel();
+            let work = move |_, publisher: Publisher<Feed>| {
+                sender.send(publisher).unwrap();
+                pending::<()>()
+            };
+            let election = leader.node.election(name.as_str()).ttl(TTL);
+            elections.push(leader.network.serve_events(election, work).await.unwrap());
+            feeds.publishers.push(terms.recv().await.unwrap());
+            feeds.subscriptions.push(caller.proxy::<Feed>(name.as_str()).unwrap().subscribe().await.unwrap());
+        }
+        ((leader, caller, elections), feeds)
+    }
+}
+
+/// Publishes so many events of 20 KB in each feed.
+fn publish(publishers: &[Publisher<Feed>], count: usize) {
+    for publisher in publishers {
+        (0..count).for_each(|number| publisher.publish(&numbered(number)).unwrap());
+    }
+}
+
+fn numbered(number: usize) -> String {
+    format!("{number:20000}")
+}
+
+async fn receive(subscriptions: &mut [Subscription<String>], count: usize) {
+    let of_each = subscriptions.iter_mut().map(async |events| {
+        for number in 0..count {
+            assert!(events.recv().await.unwrap().value == numbered(number), "I13: event {number}");
+        }
+    });
+    join_all(of_each).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn events_that_saturate_a_link_fill_it_and_let_small_calls_pass() {
+    let cluster = Cluster::new();
+    let link = Link::new(Some(RATE), ROUND_TRIP);
+    let (_running, mut feeds) = Feeds::start(&cluster, &link, 16).await;
+    let jobs = feeds.jobs.timeout(MINUTE);
+    let began = Instant::now();
+    publish(&feeds.publishers, 24);
+    let events = async {
+        receive(&mut feeds.subscriptions, 24).await;
+        began.elapsed()
+    };
+    let (took, small) = tokio::join!(events, load(60, 500, |_| Work::Replies.run(jobs.clone(), 1)));
+    assert!(small.iter().all(|(end, took)| end.is_ok() && *took < SECOND), "{small:?}");
+    assert!(took < 42 * SECOND, "the link needs 38.4 s, but the events took {took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn events_and_replies_share_a_saturated_link_evenly() {
+    let cluster = Cluster::new();
+    let link = Link::new(Some(RATE), ROUND_TRIP);
+    let (_running, mut feeds) = Feeds::start(&cluster, &link, 8).await;
+    let jobs = feeds.jobs.timeout(5 * SECOND);
+    let began = Instant::now();
+    publish(&feeds.publishers, 12);
+    let events = async {
+        receive(&mut feeds.subscriptions, 12).await;
+        began.elapsed()
+    };
+    // Half of the link carries the events in 19.2 s, and 38 replies meanwhile.
+    let (took, replies) = tokio::join!(events, load(120, 250, |_| Work::Replies.run(jobs.clone(), 50_000)));
+    let done = replies[..64].iter().filter(|(end, _)| end.is_ok()).count();
+    assert!(took < 23 * SECOND && done >= 28, "I21: the events took {took:?}, beside {done} replies");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn subscriptions_together_carry_more_over_a_long_link_than_one_stream_can() {
+    let cluster = Cluster::new();
+    let link = Link::new(None, SECOND / 5);
+    let (_running, mut feeds) = Feeds::start(&cluster, &link, 8).await;
+    let began = Instant::now();
+    publish(&feeds.publishers, 36);
+    receive(&mut feeds.subscriptions, 36).await;
+    assert!(began.elapsed() < 3 * SECOND, "one stream needs 4.4 s, and they took {:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_stuck_subscriber_slows_its_own_publisher_and_holds_up_nothing_else() {
+    let cluster = Cluster::new();
+    let link = Link::new(None, ROUND_TRIP);
+    let (_running, mut feeds) = Feeds::start(&cluster, &link, 2).await;
+    let (stuck, others) = feeds.subscriptions.split_first_mut().unwrap();
+    let flood = async {
+        loop {
+            feeds.publishers[0].publish_within(&numbered(0), 10 * MINUTE).await.unwrap();
+            sleep(ROUND_TRIP).await;
+        }
+    };
+    timeout(MINUTE, flood).await.unwrap_err();
+
+    publish(&feeds.publishers[1..], 24);
+    timeout(SECOND, receive(others, 24)).await.unwrap();
+    assert_eq!(Work::Replies.run(feeds.jobs.timeout(SECOND), 200_000).await, Ok(()));
+    assert_ne!(stuck.recv().await.err(), Some(Gap::Lagged));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_hints_of_many_groups_let_small_calls_pass() {
+    let cluster = Cluster::new();
+    let link = Link::new(Some(RATE), ROUND_TRIP);
+    let leader = link.leader(&cluster, |network| network).await;
+    let caller = link.network_of_caller(&cluster).await;
+    let jobs = caller.proxy::<Jobs>("jobs").unwrap();
+    let (woken, mut arrivals) = unbounded_channel();
+    let mut groups = Vec::new();
+    for nth in 0..32 {
+        let layout = Layout::new(format!("group-{nth}"), 1).unwrap();
+        let election = leader.node.election(layout.lease(0).as_str()).ttl(TTL);
+        let election = election.lead(|_| pending::<()>()).await.unwrap();
+        eventually("it leads", async || election.leading().is_some()).await;
+        let woken = woken.clone();
+        let listening = Hints::of(&leader.network).listen(layout.name(), move |_, _| woken.send(()).unwrap());
+        groups.push((layout, election, listening));
+    }
+    let hints = Hints::of(&caller);
+    for (layout, ..) in &groups {
+        hints.send(layout, (0..100).map(|key| format!("{key:150}").into()).collect());
+    }
+    let small = load(10, 300, |_| Work::Requests.run(jobs.clone(), 1)).await;
+    assert!(small.iter().all(|(end, took)| end.is_ok() && *took < SECOND), "{small:?}");
+    for _ in &groups {
+        timeout(MINUTE, arrivals.recv()).await.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]
