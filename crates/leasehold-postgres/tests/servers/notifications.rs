@@ -1,6 +1,6 @@
 //! Notifications are a help: what they cost, and that nobody depends on them.
 
-use crate::common::{client, eventually, fresh, lease, open, release, renew, server, until, win, within};
+use crate::common::{client, fresh, lease, open, release, renew, server, until, win, within};
 use leasehold_core::{LeaseState, LeaseStore, Renew, Scope, Watch};
 use leasehold_testkit::postgres::{Flavour, Postgres, PostgresServer};
 use std::future::poll_fn;
@@ -65,10 +65,8 @@ async fn a_change_is_told_only_if_somebody_listens(server: &PostgresServer) {
         drop(watch);
     }
     drop(watching);
-    eventually("the locks of whoever listened go with it", async || {
-        server.sql("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'") == "0"
-    })
-    .await;
+    // The locks of whoever listened go with it.
+    server.until("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'", "0").await;
     change_twice(false).await;
 }
 

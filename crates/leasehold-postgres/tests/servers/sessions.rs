@@ -98,7 +98,7 @@ async fn a_request_with_a_session_that_the_server_does_not_see_is_refused(server
     server.sql(
         "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock'",
     );
-    eventually("the lock is free", async || server.sql(LOCKS) == "0").await;
+    server.until(LOCKS, "0").await;
     proxy.heal();
     eventually("it is connected again", async || match store.acquire(&with_session("job", "a")).await {
         Acquire::Granted(_) => true,

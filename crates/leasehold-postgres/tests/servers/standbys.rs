@@ -86,8 +86,10 @@ async fn no_change_succeeds_until_the_synchronous_standby_has_it() {
     }
     // After its time limit, the store itself ends the waiting session.
     let (impatient, wanted) = (open_impatient(&both).await, request("impatient", "me"));
+    let mut session = primary.session();
     eventually("the grant is on the primary", async || {
-        let is_there = primary.sql("SELECT count(*) FROM leasehold.entry WHERE name = 'impatient'") == "1";
+        let is_there =
+            session.sql("SELECT count(*) FROM leasehold.entry WHERE name = 'impatient'").await == "1";
         unknown!(Acquire, impatient.acquire(&wanted));
         is_there
     })

@@ -54,11 +54,13 @@ async fn a_forgotten_transaction_holds_back_one_lease_and_no_other(server: &Post
 async fn a_change_that_waits_for_a_lock_holds_back_no_other_request(server: &PostgresServer) {
     let store = open(&server.url()).await;
     // Until its second connection has logged in, a store also sends changes on the connection of the renewals.
+    let mut session = server.session();
     eventually("changes have their own connection", async || {
         round(&store, "before").await;
-        server.sql("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'WITH free%'") != "0"
+        session.sql("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'WITH free%'").await != "0"
     })
     .await;
+    session.close().await;
     let stuck = win(&store, "stuck").await.claim;
     // The wait for a locked row would end after a second. This one lasts until the test ends it.
     let blocker = client(server).await;
@@ -92,10 +94,12 @@ const WAITING_COMMITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_
 /// Makes all commits wait for a standby that does not exist. Returns when a renewal has timed out for that reason.
 async fn await_a_missing_standby(server: &PostgresServer, store: &PostgresStore, claim: &Claim) {
     set(server, "synchronous_standby_names = 'nobody'");
+    let mut session = server.session();
     eventually("commits wait", async || {
-        matches!(renew(store, claim).await, Renew::Unknown(_)) && server.sql(WAITING_COMMITS) != "0"
+        matches!(renew(store, claim).await, Renew::Unknown(_)) && session.sql(WAITING_COMMITS).await != "0"
     })
     .await;
+    session.close().await;
 }
 
 /// Every commit waits for a standby that is not there, with its locks in hand, though its client has gone.
@@ -157,15 +161,16 @@ async fn renewals_do_not_read_the_whole_table_however_it_has_grown(server: &Post
         }
     }
     drop(store);
-    let scans = |kind: &str| {
+    let mut session = server.session();
+    let mut scans = async |kind: &str| {
         let sql = format!(
             "SELECT {kind}_scan FROM pg_stat_user_tables WHERE schemaname = 'leasehold' AND relname = 'entry'"
         );
-        server.sql(&sql).parse::<u64>().unwrap()
+        session.sql(&sql).await.parse::<u64>().unwrap()
     };
     // A session counts when it ends.
-    eventually("its reads are counted", async || scans("idx") > 300).await;
-    assert!(scans("seq") <= 1, "its index was made by one");
+    eventually("its reads are counted", async || scans("idx").await > 300).await;
+    assert!(scans("seq").await <= 1, "its index was made by one");
 }
 
 async fn a_refused_request_locks_nothing_and_writes_nothing(server: &PostgresServer) {
