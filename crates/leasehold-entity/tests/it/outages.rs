@@ -9,32 +9,41 @@ use futures_util::future::join_all;
 use leasehold_service::{CallError, Reason};
 use leasehold_testkit::{
     postgres::{Postgres, PostgresServer},
-    steps::eventually,
+    steps::{TTL, eventually},
 };
 use monitoring::Monitoring;
 use shop::{Msg, Shop, Site, reports};
 use std::thread;
 use tokio::{runtime::Runtime, time::sleep};
 
-/// One test, because the cases mostly wait. Each has a thread, a role and a database of its name.
-#[test]
-#[ignore = "needs Prometheus"]
-fn no_outage_looks_like_health() {
-    let runtime = Runtime::new().unwrap();
-    let server = runtime.block_on(Postgres::new().config("max_connections", "400").start()).unwrap();
-    macro_rules! run {
-        ($($case:ident),*) => {
-            thread::scope(|scope| {$(
-                let case = || runtime.block_on(async {
-                    Box::pin($case(Site::new(&server, stringify!($case)).await, &server)).await.check();
-                });
-                thread::Builder::new().name(stringify!($case).into()).spawn_scoped(scope, case).unwrap();
-            )*})
-        };
+mod no_outage_looks_like_health {
+    /// A test for each case, with a server, and a role and a database of the case's name.
+    macro_rules! cases {
+        ($($case:ident),*) => {$(
+            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs Prometheus"]
+            async fn $case() {
+                let server = crate::outages::Postgres::new().start().await.unwrap();
+                let site = crate::outages::Site::new(&server, stringify!($case)).await;
+                Box::pin(crate::outages::$case(site, &server)).await.check();
+            }
+        )*};
     }
-    run! {
-        healthy, expiring_certificate, expired_certificate, denied_access, database_down, entities_denied,
-        failing_turns, one_key_keeps_failing, dead_letter, crash_loop, overloaded_key, vacant_shards
+
+    cases! {
+        healthy, expiring_certificate, expired_certificate, entities_denied, failing_turns, one_key_keeps_failing,
+        dead_letter, crash_loop, overloaded_key, vacant_shards
+    }
+
+    /// These wait until leases have run out.
+    mod real_deadline {
+        cases!(denied_access);
+
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "needs Prometheus"]
+        async fn database_down() {
+            Box::pin(crate::outages::database_down()).await.check();
+        }
     }
 }
 
@@ -72,15 +81,28 @@ fn lock_out(server: &PostgresServer, role: &str) {
     server.sql(&format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{role}'"));
 }
 
-async fn healthy(site: Site, _: &PostgresServer) -> Monitoring {
+async fn healthy(mut site: Site, _: &PostgresServer) -> Monitoring {
+    // The dashboard wants half of it to be left, also if a stall delays a renewal.
+    site.ttl = TTL;
     let shop = site.open(2).await;
-    // A move between the two scrapes would count as one in every interval.
+    // A shard that is on its way is vacant.
     let is_balanced = async || shop.replicas.iter().all(|replica| replica.shards.leading().len() == 2);
     eventually("the shards are balanced", is_balanced).await;
     shop.until_reported(2, &["leasehold_ttl_seconds", r#""orders""#]).await;
     probes_say(&shop, 200, "ok\n").await;
-    under(&shop, work(&shop))
-        .await
+    let before = shop.scrape();
+    work(&shop).await;
+    let after = shop.scrape();
+    // These raise an alert only if they go on, but none belongs in a healthy service.
+    let events = [
+        ["leasehold_transitions_total", r#"cause="crashed""#],
+        ["leasehold_transitions_total", r#"cause="expired""#],
+        ["leasehold_calls_refused_total", r#"error_type="overloaded""#],
+    ];
+    for event in events {
+        assert!(!reports(&after.concat(), &event), "{event:?}");
+    }
+    Monitoring::without_further_events(&before, &after)
         .assert_healthy()
         .shows("Leases led")
         .shows("Who leads")
@@ -128,7 +150,7 @@ async fn denied_access(mut site: Site, server: &PostgresServer) -> Monitoring {
     seen
 }
 
-async fn database_down(_: Site, _: &PostgresServer) -> Monitoring {
+async fn database_down() -> Monitoring {
     let mut own = Postgres::new().start().await.unwrap();
     let mut site = Site::new(&own, "shop").await;
     site.ttl = 10 * SECOND;

@@ -29,14 +29,26 @@ pub(super) struct Monitoring {
 impl Monitoring {
     /// Continues two scrapes of each replica: counters keep growing as they did, and gauges alternate.
     pub(super) fn of(before: &[String], after: &[String]) -> Self {
+        Self::continuing(before, after, &["_total", "_sum", "_count"])
+    }
+
+    /// As [`Self::of`], but only the work goes on. A single event between the scrapes does not become one in each interval.
+    pub(super) fn without_further_events(before: &[String], after: &[String]) -> Self {
+        Self::continuing(before, after, &["_sum", "_count"])
+    }
+
+    /// Counters grow if their names have one of these ends.
+    fn continuing(before: &[String], after: &[String], growing: &[&str]) -> Self {
         let mut series = Vec::new();
         for (instance, (before, after)) in before.iter().zip(after).enumerate() {
             let (before, target) = (samples(before), format!(r#"{{job="shop",instance="{instance}""#));
             series.push(json!({ "series": format!("up{target}}}"), "values": format!("1x{SCRAPES}") }));
             for (id, last) in samples(after) {
                 let (name, labels) = id.split_once('{').unwrap_or((id, "}"));
-                let values = if ["_total", "_sum", "_count"].iter().any(|end| name.ends_with(end)) {
+                let values = if growing.iter().any(|end| name.ends_with(end)) {
                     format!("{last}+{}x{SCRAPES}", last - before.get(id).unwrap_or(&0.0))
+                } else if name.ends_with("_total") {
+                    format!("{last}+0x{SCRAPES}")
                 } else {
                     format!("{last} {} ", before.get(id).unwrap_or(&last)).repeat(SCRAPES / 2)
                         + &last.to_string()

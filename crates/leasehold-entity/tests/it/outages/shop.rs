@@ -145,7 +145,10 @@ impl Site {
         let node = telemetry.observe(Node::builder(store)).replica(id).start().await.unwrap();
         let network = Network::builder(&node, self.transport()).listen("127.0.0.1:0").start().await.unwrap();
         let host = Storage::install(&self.entities).await.unwrap().host::<Order>(());
-        let group = node.shards("orders", SHARDS).ttl(self.ttl).settle(Duration::ZERO);
+        // Some metrics appear with the first renewal.
+        let renew_every = (self.ttl / 3).min(10 * SECOND);
+        let group =
+            node.shards("orders", SHARDS).ttl(self.ttl).renew_every(renew_every).settle(Duration::ZERO);
         let shards = host.task::<Charge>().max_failures(1).serve(&network, group).await.unwrap();
         Replica { telemetry, node, _network: network, shards }
     }
