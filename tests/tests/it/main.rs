@@ -32,11 +32,7 @@ mod shutdown;
 mod stores;
 
 use leasehold_tests::{Backend, Site};
-use std::{
-    fmt::Debug,
-    panic::{AssertUnwindSafe, catch_unwind},
-    thread,
-};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 const REPLICA: &str = env!("CARGO_BIN_EXE_replica");
 
@@ -58,13 +54,4 @@ fn run_each<C>(cases: Vec<(&str, C)>, mut run: impl FnMut(C)) {
         }
     }
     assert!(failed.is_empty(), "{failed:#?}");
-}
-
-/// Runs variants that mostly wait at the same time. A panic names its variant, as the name of its thread.
-fn in_parallel<V: Debug + Send>(variants: impl IntoIterator<Item = V>, run: impl Fn(V) + Sync) {
-    thread::scope(|scope| {
-        for variant in variants {
-            thread::Builder::new().name(format!("{variant:?}")).spawn_scoped(scope, || run(variant)).unwrap();
-        }
-    });
 }

@@ -57,17 +57,36 @@ fn begins_nothing(address: &str, place: &str) {
     assert!(!replica.complaints().contains("panicked"), "{address}: {}", replica.complaints());
 }
 
+fn grants_nothing(server: &str) {
+    begins_nothing(&format!("redis://{server}?timeout=1s&response_timeout=1s"), server);
+    begins_nothing(&format!("postgres://me@{server}/leases?sslmode=disable&connect_timeout=2"), server);
+}
+
 #[test]
-fn a_server_that_is_absent_silent_or_no_store_grants_nothing() {
+fn a_server_that_is_absent_grants_nothing() {
     // The port stays bound, so that no other server can take it.
     let nobody = tokio::net::TcpSocket::new_v4().unwrap();
     nobody.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
-    let servers = [nobody.local_addr().unwrap(), server(silent), server(garbage), server(half)]
-        .map(|addr| addr.to_string());
+    grants_nothing(&nobody.local_addr().unwrap().to_string());
+}
+
+#[test]
+fn a_server_that_is_silent_grants_nothing() {
+    grants_nothing(&server(silent).to_string());
+}
+
+#[test]
+fn a_server_that_is_no_store_grants_nothing() {
+    grants_nothing(&server(garbage).to_string());
+}
+
+#[test]
+fn a_server_that_breaks_off_its_reply_grants_nothing() {
+    grants_nothing(&server(half).to_string());
+}
+
+#[test]
+fn a_server_whose_name_is_unknown_grants_nothing() {
     // The label is too long for DNS, so the lookup fails without a query.
-    let unknown = format!("{}.invalid:7000", "x".repeat(64));
-    crate::in_parallel(servers.into_iter().chain([unknown]), |server| {
-        begins_nothing(&format!("redis://{server}?timeout=1s&response_timeout=1s"), &server);
-        begins_nothing(&format!("postgres://me@{server}/leases?sslmode=disable&connect_timeout=2"), &server);
-    });
+    grants_nothing(&format!("{}.invalid:7000", "x".repeat(64)));
 }

@@ -30,7 +30,7 @@ macro_rules! stores {
 
             #[test]
             #[ignore = $needs]
-            fn the_program_works() {
+            fn the_program_works_in_parallel_cases() {
                 let ($site, $server) = site::$store();
                 let $url = $server.url();
                 in_turn![
@@ -46,14 +46,14 @@ macro_rules! stores {
 
             #[test]
             #[ignore = $needs]
-            fn extended_a_server_may_be_slow() {
+            fn extended_real_deadline_a_server_may_be_slow_in_parallel_cases() {
                 let (site, _server) = site::$store();
                 strained::a_server_may_be_slow(&site);
             }
 
             #[test]
             #[ignore = $needs]
-            fn extended_a_server_may_be_busy() {
+            fn extended_a_server_may_be_busy_with_parallel_cases() {
                 #[allow(unused_variables, reason = "only some stores have a case for it")]
                 let (site, $server) = site::$store();
                 in_turn![$($extended,)? strained::callers_that_start_together_all_succeed(&site, 30)];

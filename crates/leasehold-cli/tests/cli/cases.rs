@@ -12,7 +12,8 @@ macro_rules! in_turn {
     };
 }
 
-/// Evaluates expressions at the same time.
+/// Evaluates expressions at the same time, for cases that share a costly server. Put `parallel_cases` into the path of the test, so
+/// that the runner leaves room for them.
 macro_rules! at_once {
     ($($case:expr),+ $(,)?) => {
         $crate::cases::run_at_once(&[$((stringify!($case), &|| $case)),+])

@@ -37,23 +37,13 @@ fn an_election_ends_when_its_command_is_ended_by_a_signal_that_went_through_it()
 }
 
 mod real_deadline {
-    use crate::{
-        cases::at_once,
-        launch::{Running, Store, eventually, runs},
-    };
-
-    #[test]
-    fn a_wrapper_that_is_cut_off_from_the_store_ends_its_command() {
-        at_once![
-            a_command_ends_before_the_next_one_begins(),
-            a_command_that_obeys_term_does_not_hide_the_loss()
-        ];
-    }
+    use crate::launch::{Running, Store, eventually, runs};
 
     /// TERM comes 4 s before KILL, and at least 4.5 s after a renewal was due.
     const TIMING: [&str; 2] = ["--ttl=15s", "--grace=4s"];
 
-    fn a_command_ends_before_the_next_one_begins() {
+    #[test]
+    fn the_command_of_a_wrapper_that_is_cut_off_ends_before_the_next_one_begins() {
         let store = Store::new();
         let script = |name: &str| {
             let work = format!("echo {name} >> log");
@@ -70,6 +60,7 @@ mod real_deadline {
         assert!(log.find("second").unwrap() > log.rfind("first").unwrap(), "one after the other");
     }
 
+    #[test]
     fn a_command_that_obeys_term_does_not_hide_the_loss() {
         let store = Store::new();
         let script = "trap 'exit 0' TERM; echo up; while :; do sleep 1 & wait; done";
@@ -79,18 +70,22 @@ mod real_deadline {
         assert_eq!(running.code(), 42);
     }
 
-    /// B75. It runs every third of the ttl, and may take as long, so the ttl cannot be long.
     #[test]
-    fn the_health_command_decides_whether_the_lease_is_kept() {
-        at_once![
-            a_failed_check_gives_the_lease_up("exit 3", "status 3"),
-            a_failed_check_gives_the_lease_up("exec sleep 100", "did not end within"),
-            a_failed_check_gives_the_lease_up("kill -9 $$", "status 137"),
-            a_check_knows_the_place_of_a_semaphore(),
-            a_good_check_is_repeated_under_the_same_term(),
-        ];
+    fn a_check_that_fails_gives_the_lease_up() {
+        a_failed_check_gives_the_lease_up("exit 3", "status 3");
     }
 
+    #[test]
+    fn a_check_that_hangs_gives_the_lease_up() {
+        a_failed_check_gives_the_lease_up("exec sleep 100", "did not end within");
+    }
+
+    #[test]
+    fn a_check_that_is_killed_gives_the_lease_up() {
+        a_failed_check_gives_the_lease_up("kill -9 $$", "status 137");
+    }
+
+    /// B75. A check runs every third of the ttl, and may take as long, so the ttl cannot be long.
     fn a_failed_check_gives_the_lease_up(check: &str, why: &str) {
         let store = Store::new();
         let script = "trap 'echo term; exit 0' TERM; echo $$; while :; do sleep 1 & wait; done";
@@ -104,6 +99,7 @@ mod real_deadline {
         assert_eq!(store.status()["predecessor"]["fate"], "released", "given up, not lost");
     }
 
+    #[test]
     fn a_check_knows_the_place_of_a_semaphore() {
         let store = Store::new();
         // `--pulse-cmd` is the released name of `--health-cmd`.
@@ -113,6 +109,7 @@ mod real_deadline {
         assert_eq!(running.code(), 76);
     }
 
+    #[test]
     fn a_good_check_is_repeated_under_the_same_term() {
         let store = Store::new();
         // `cat` would hang if it had the command's input.

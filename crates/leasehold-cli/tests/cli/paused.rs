@@ -64,12 +64,10 @@ fn a_command_that_its_guard_killed_has_lost_its_lease() {
 
 mod real_deadline {
     use crate::{
-        cases::at_once,
         launch::{Running, Store, eventually, output, runs, state},
         streams::full_pipe,
         terminal,
     };
-    use leasehold_testkit::steps::{TTL, blocking_poll_within};
     use rustix::{
         io::Errno,
         process::{Signal, kill_process, test_kill_process_group},
@@ -81,16 +79,12 @@ mod real_deadline {
     const OUTLASTS: &str = "sleep 11";
 
     #[test]
-    fn the_command_of_a_paused_wrapper_ends_at_the_deadline() {
-        at_once![
-            no_work_is_left_beside_the_next_holder(),
-            each_term_of_an_election_has_a_guard(),
-            a_replaced_guard_knows_the_deadline(),
-            terminal::a_command_whose_lease_was_lost_in_its_stop_is_not_continued(&SHORT),
-        ];
+    fn a_command_whose_lease_was_lost_in_its_stop_is_not_continued() {
+        terminal::a_command_whose_lease_was_lost_in_its_stop_is_not_continued(&SHORT);
     }
 
     /// When the wrapper wakes, it also takes nothing from a later holder.
+    #[test]
     fn no_work_is_left_beside_the_next_holder() {
         let store = Store::new();
         let script = "trap '' TERM; work() { while :; do echo first >> log; sleep 0.2; done; }; work & echo $$; echo $!; work";
@@ -102,7 +96,7 @@ mod real_deadline {
 
         let script = "echo second >> log; echo $LEASEHOLD_PREDECESSOR $LEASEHOLD_FENCE";
         let mut next = Running::start(store.run(&[], script));
-        blocking_poll_within(TTL, || (!group.into_iter().any(runs)).then_some(())).expect("the group dies");
+        eventually("the group dies", || !group.into_iter().any(runs));
         assert_eq!(state(paused.pid()), Some('T'), "the guard has killed it");
         next.expect_line("expired 2");
         assert_eq!(next.code(), 0);
@@ -116,6 +110,7 @@ mod real_deadline {
         assert_eq!((&status["state"], &status["fence"]), (&"held".into(), &3.into()));
     }
 
+    #[test]
     fn each_term_of_an_election_has_a_guard() {
         let store = Store::new();
         // The second term outlasts its first deadline.
@@ -135,6 +130,7 @@ mod real_deadline {
     }
 
     /// The kernel may kill the guard for lack of memory.
+    #[test]
     fn a_replaced_guard_knows_the_deadline() {
         let store = Store::new();
         let mut running = Running::start(store.run(&SHORT, "echo $$; exec sleep 100"));
@@ -151,15 +147,16 @@ mod real_deadline {
     }
 
     #[test]
-    fn renewals_keep_a_command_running_beyond_the_ttl() {
-        at_once![
-            the_guard_follows_the_renewals_and_they_are_no_events_below_debug(),
-            a_guard_that_does_not_listen_blocks_nothing(Signal::KILL),
-            a_guard_that_does_not_listen_blocks_nothing(Signal::STOP),
-            a_full_stderr_blocks_nothing(),
-        ];
+    fn a_killed_guard_blocks_nothing() {
+        a_guard_that_does_not_listen_blocks_nothing(Signal::KILL);
     }
 
+    #[test]
+    fn a_stopped_guard_blocks_nothing() {
+        a_guard_that_does_not_listen_blocks_nothing(Signal::STOP);
+    }
+
+    #[test]
     fn the_guard_follows_the_renewals_and_they_are_no_events_below_debug() {
         let (store, options) = (Store::new(), [&SHORT[..], &["--log=info", "--events=-"]].concat());
         let (code, _, events) = output(&mut store.run(&options, OUTLASTS));
@@ -186,6 +183,7 @@ mod real_deadline {
         eventually("the guard has ended", || !runs(guard));
     }
 
+    #[test]
     fn a_full_stderr_blocks_nothing() {
         let store = Store::new();
         let (_reader, writer) = full_pipe();

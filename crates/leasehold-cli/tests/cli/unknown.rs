@@ -1,10 +1,7 @@
 //! A verb whose answer is lost says whether its change may have been made.
 
-use crate::{
-    cases::at_once,
-    launch::{Running, block_on, on, output},
-};
-use leasehold_testkit::redis::{Redis, RedisServer};
+use crate::launch::{Running, block_on, on, output};
+use leasehold_testkit::redis::Redis;
 use std::{
     io::{self, Read, Write},
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
@@ -47,7 +44,8 @@ fn failing(server: SocketAddr, word: &'static str, nth: usize) -> SocketAddr {
 }
 
 /// Loses the answer to each request in turn, up to the first write. Until then, `status` must show `unchanged`.
-fn reports_what_is_known(server: &RedisServer, verb: &str, name: &'static str, unchanged: &str) {
+fn reports_what_is_known(verb: &str, name: &'static str, unchanged: &str) {
+    let server = block_on(Redis::new().start()).unwrap();
     let url = format!("{}?response_timeout=30s", server.url());
     let slot = ["slot", name, "--at=2026-03-01T02:00Z", "--", "true"];
     let crash = ["run", name, "--ttl=1h", "--", "sh", "-c", "kill -KILL $PPID"];
@@ -75,21 +73,45 @@ fn reports_what_is_known(server: &RedisServer, verb: &str, name: &'static str, u
     }
 }
 
-#[test]
-#[ignore = "needs Redis"]
-fn a_change_whose_answer_is_lost_is_distinguished_from_one_that_was_not_sent() {
-    let server = block_on(Redis::new().start()).unwrap();
-    at_once![
-        reports_what_is_known(&server, "release --force --reason=x", "forced", "\"held\""),
-        reports_what_is_known(&server, "handoff --json", "handed", "\"held\""),
-        reports_what_is_known(&server, "pause --reason=x", "halted", "\"failures\":0,\"revision\""),
-        reports_what_is_known(&server, "schedule remove --json", "removed", "\"schedule\""),
-        reports_what_is_known(&server, "prune --retired", "pruned", "\"released\""),
-    ];
+mod a_change_whose_answer_is_lost_is_distinguished_from_one_that_was_not_sent {
+    use super::reports_what_is_known;
+
+    #[test]
+    #[ignore = "needs Redis"]
+    fn release() {
+        reports_what_is_known("release --force --reason=x", "forced", "\"held\"");
+    }
+
+    #[test]
+    #[ignore = "needs Redis"]
+    fn handoff() {
+        reports_what_is_known("handoff --json", "handed", "\"held\"");
+    }
+
+    #[test]
+    #[ignore = "needs Redis"]
+    fn pause() {
+        reports_what_is_known("pause --reason=x", "halted", "\"failures\":0,\"revision\"");
+    }
+
+    #[test]
+    #[ignore = "needs Redis"]
+    fn schedule_remove() {
+        reports_what_is_known("schedule remove --json", "removed", "\"schedule\"");
+    }
+
+    #[test]
+    #[ignore = "needs Redis"]
+    fn prune() {
+        reports_what_is_known("prune --retired", "pruned", "\"released\"");
+    }
 }
 
 /// Loses the answer to the request that acquires the lease, which is the first to name an owner.
-fn says_that_the_lease_may_be_held(server: &RedisServer, verb: &str, name: &str, status: i32) {
+fn says_that_the_lease_may_be_held(verb: &str, name: &str, status: i32) {
+    let server = block_on(Redis::new().start()).unwrap();
+    // The server learns the scripts, so that the first request for a lease is carried out.
+    assert_eq!(output(&mut on(&server.url(), &["run", "first", "--", "true"])).0, 0);
     let words: Vec<_> = verb.split(' ').chain([name, "--ttl=1h", "--", "echo", "ran"]).collect();
     let url = format!("redis://{}?response_timeout=30s", failing(server.addr(), r#""owner""#, 1));
     let (code, out, err) = output(&mut on(&url, &words));
@@ -99,16 +121,30 @@ fn says_that_the_lease_may_be_held(server: &RedisServer, verb: &str, name: &str,
     assert!(lease.contains(r#""held""#), "{verb}: {lease}");
 }
 
-#[test]
-#[ignore = "needs Redis"]
-fn a_grant_whose_answer_is_lost_is_reported_long_before_its_ttl_ends() {
-    let server = block_on(Redis::new().start()).unwrap();
-    // The server learns the scripts, so that the first request for a lease is carried out.
-    assert_eq!(output(&mut on(&server.url(), &["run", "first", "--", "true"])).0, 0);
-    at_once![
-        says_that_the_lease_may_be_held(&server, "run --try", "tried", 69),
-        says_that_the_lease_may_be_held(&server, "run --wait=5s", "awaited", 69),
-        says_that_the_lease_may_be_held(&server, "elect --try", "contested", 69),
-        says_that_the_lease_may_be_held(&server, "elect --wait=5s", "campaigned", 75),
-    ];
+mod a_grant_whose_answer_is_lost_is_reported_long_before_its_ttl_ends {
+    use super::says_that_the_lease_may_be_held;
+
+    #[test]
+    #[ignore = "needs Redis"]
+    fn by_a_run_that_tries() {
+        says_that_the_lease_may_be_held("run --try", "tried", 69);
+    }
+
+    #[test]
+    #[ignore = "needs Redis"]
+    fn by_a_run_that_waits() {
+        says_that_the_lease_may_be_held("run --wait=5s", "awaited", 69);
+    }
+
+    #[test]
+    #[ignore = "needs Redis"]
+    fn by_an_election_that_tries() {
+        says_that_the_lease_may_be_held("elect --try", "contested", 69);
+    }
+
+    #[test]
+    #[ignore = "needs Redis"]
+    fn by_an_election_that_waits() {
+        says_that_the_lease_may_be_held("elect --wait=5s", "campaigned", 75);
+    }
 }

@@ -1,13 +1,25 @@
 //! One side is killed, paused or cut off from the store at each step of a handoff, or the store restarts (I4, I7, I8).
 
-use crate::{
-    handoffs::scene::{Scene, WITHIN},
-    in_parallel,
-};
+use crate::handoffs::scene::{Scene, WITHIN};
 use leasehold::store::handoff::request::Outcome;
 use leasehold_testkit::{Proxy, faults::Direction, steps::blocking_poll};
 use leasehold_tests::{Casting, Order, Replica, Site, What};
 use std::time::Duration;
+
+/// A module with one test for each step, which runs `$case` with the name of that step.
+macro_rules! at_each_step {
+    ($name:ident: $($step:ident),+ => $case:expr) => {
+        mod $name {
+            use super::*;
+
+            $(#[test]
+            fn $step() {
+                let case: fn(&str) = $case;
+                case(&stringify!($step).replace('_', "-"));
+            })+
+        }
+    };
+}
 
 /// How a replica fails.
 enum Fault {
@@ -55,24 +67,24 @@ impl Fault {
     }
 }
 
-#[test]
-fn a_leader_that_is_killed_at_any_step_is_followed() {
-    let steps = ["asked", "proposed", "ready", "quiescing", "joined", "released", "done"];
-    in_parallel(steps, |step| leader_fails(&crate::sqlite(), &Fault::Kill, step));
+at_each_step! {
+    a_leader_that_is_killed_at_any_step_is_followed:
+    asked, proposed, ready, quiescing, joined, released, done =>
+    |step| leader_fails(&crate::sqlite(), &Fault::Kill, step)
 }
 
-#[test]
-fn a_leader_that_is_paused_at_any_step_is_followed_and_wakes_as_a_candidate() {
-    let steps = ["proposed", "ready", "quiescing", "joined", "released"];
-    in_parallel(steps, |step| leader_fails(&crate::sqlite(), &Fault::Pause, step));
+at_each_step! {
+    a_leader_that_is_paused_at_any_step_is_followed_and_wakes_as_a_candidate:
+    proposed, ready, quiescing, joined, released =>
+    |step| leader_fails(&crate::sqlite(), &Fault::Pause, step)
 }
 
-#[test]
-fn a_leader_that_is_cut_off_at_any_step_is_followed() {
-    in_parallel(["ready", "joined", "released"], |step| {
+at_each_step! {
+    a_leader_that_is_cut_off_at_any_step_is_followed:
+    ready, joined, released => |step| {
         let site = crate::redis();
         leader_fails(&site, &Fault::cut(&site), step);
-    });
+    }
 }
 
 fn leader_fails(site: &Site, fault: &Fault, step: &str) {
@@ -105,24 +117,24 @@ fn leader_fails(site: &Site, fault: &Fault, step: &str) {
     scene.judge(leader.into_iter().chain([next]));
 }
 
-#[test]
-fn a_successor_that_is_killed_at_any_step_leaves_the_lease_to_the_leader() {
-    let steps = ["proposed", "warming-up", "warmed-up", "ready", "quiescing", "joined", "assumed"];
-    in_parallel(steps, |step| successor_fails(&crate::sqlite(), &Fault::Kill, step));
+at_each_step! {
+    a_successor_that_is_killed_at_any_step_leaves_the_lease_to_the_leader:
+    proposed, warming_up, warmed_up, ready, quiescing, joined, assumed =>
+    |step| successor_fails(&crate::sqlite(), &Fault::Kill, step)
 }
 
-#[test]
-fn a_successor_that_is_paused_at_any_step_wakes_as_a_candidate() {
-    let steps = ["proposed", "warmed-up", "ready", "joined", "assumed"];
-    in_parallel(steps, |step| successor_fails(&crate::sqlite(), &Fault::Pause, step));
+at_each_step! {
+    a_successor_that_is_paused_at_any_step_wakes_as_a_candidate:
+    proposed, warmed_up, ready, joined, assumed =>
+    |step| successor_fails(&crate::sqlite(), &Fault::Pause, step)
 }
 
-#[test]
-fn a_successor_that_is_cut_off_at_any_step_leaves_the_lease_to_the_leader() {
-    in_parallel(["proposed", "ready", "joined", "assumed"], |step| {
+at_each_step! {
+    a_successor_that_is_cut_off_at_any_step_leaves_the_lease_to_the_leader:
+    proposed, ready, joined, assumed => |step| {
         let site = crate::redis();
         successor_fails(&site, &Fault::cut(&site), step);
-    });
+    }
 }
 
 fn successor_fails(site: &Site, fault: &Fault, step: &str) {
@@ -166,46 +178,51 @@ fn successor_fails(site: &Site, fault: &Fault, step: &str) {
     scene.judge(next.into_iter().chain([leader]));
 }
 
-/// Case B92: messages for the dead process reach the new one, which ignores them.
-#[test]
-fn a_leader_that_comes_back_under_its_name_disturbs_nobody() {
-    in_parallel(["proposed", "ready", "joined"], |step| {
-        let site = crate::sqlite();
-        let mut scene = Scene::open(&site);
-        let mut leader = scene.leading(scene.named("a").flags("--crash-witness"));
-        let (next, before) = (scene.candidate(), site.fence());
-        leader.halt_at(step);
-        let _errand = site.hand_over(&leader, Some(next.id()), WITHIN);
-        leader.halted(step);
-        scene.kill(leader);
-        let back = scene.named("a").flags("--patient").elect();
-        // Either may win, and can then hand over to the other.
-        scene.goes_on(site.wait_for_fence_above(before));
-        let (first, mut second) = if back.leads() { (back, next) } else { (next, back) };
-        site.wait_until_in_line(&second);
-        scene.hand_over(&first, &mut second);
-        scene.judge([first, second]);
-    });
+at_each_step! {
+    a_leader_that_comes_back_under_its_name_disturbs_nobody:
+    proposed, ready, joined => leader_comes_back
 }
 
-#[test]
-fn a_store_that_restarts_at_any_step_ends_no_work_for_good() {
-    in_parallel(["proposed", "ready", "quiescing", "joined", "released"], |step| {
-        let site = crate::redis();
-        let scene = Scene::open(&site);
-        let (mut leader, next) = (scene.leading(scene.casting()), scene.waiting(scene.casting()));
-        let before = site.fence();
-        leader.halt_at(step);
-        let _errand = site.hand_over(&leader, Some(next.id()), WITHIN);
-        leader.halted(step);
-        site.restart_server();
-        leader.order(Order::Go);
-        leader.wait("the end of the handoff", |said| {
-            matches!(&said.what, What::Handoff { step } if ["done", "vacated"].contains(&step.as_str()))
-        });
-        // The window may have run out during the restart, so either may lead.
-        scene.goes_on(site.wait_for_fence_above(before));
-        blocking_poll("exactly one leads", || (leader.leads() != next.leads()).then_some(()));
-        assert!(scene.log.lines().is_sorted_by_key(|(fence, _)| *fence), "I1");
-    });
+/// Case B92: messages for the dead process reach the new one, which ignores them.
+fn leader_comes_back(step: &str) {
+    let site = crate::sqlite();
+    let mut scene = Scene::open(&site);
+    let mut leader = scene.leading(scene.named("a").flags("--crash-witness"));
+    let (next, before) = (scene.candidate(), site.fence());
+    leader.halt_at(step);
+    let _errand = site.hand_over(&leader, Some(next.id()), WITHIN);
+    leader.halted(step);
+    scene.kill(leader);
+    let back = scene.named("a").flags("--patient").elect();
+    // Either may win, and can then hand over to the other.
+    scene.goes_on(site.wait_for_fence_above(before));
+    let (first, mut second) = if back.leads() { (back, next) } else { (next, back) };
+    site.wait_until_in_line(&second);
+    scene.hand_over(&first, &mut second);
+    scene.judge([first, second]);
+}
+
+at_each_step! {
+    a_store_that_restarts_at_any_step_ends_no_work_for_good:
+    proposed, ready, quiescing, joined, released => store_restarts
+}
+
+fn store_restarts(step: &str) {
+    let site = crate::redis();
+    let scene = Scene::open(&site);
+    let (mut leader, next) = (scene.leading(scene.casting()), scene.waiting(scene.casting()));
+    let before = site.fence();
+    leader.halt_at(step);
+    let _errand = site.hand_over(&leader, Some(next.id()), WITHIN);
+    leader.halted(step);
+    site.restart_server();
+    leader.order(Order::Go);
+    leader.wait(
+        "the end of the handoff",
+        |said| matches!(&said.what, What::Handoff { step } if ["done", "vacated"].contains(&step.as_str())),
+    );
+    // The window may have run out during the restart, so either may lead.
+    scene.goes_on(site.wait_for_fence_above(before));
+    blocking_poll("exactly one leads", || (leader.leads() != next.leads()).then_some(()));
+    assert!(scene.log.lines().is_sorted_by_key(|(fence, _)| *fence), "I1");
 }

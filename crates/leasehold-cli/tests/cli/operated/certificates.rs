@@ -1,7 +1,6 @@
 //! Certificates that are renewed on disk.
 
 use crate::{
-    cases::at_once,
     launch::{RENEWALS, Running, block_on, on, status},
     postgres,
 };
@@ -13,19 +12,22 @@ use leasehold_testkit::{
 };
 use std::ops::DerefMut;
 
-/// One test, because each case waits 20 s for a renewal.
 #[test]
-#[ignore = "needs PostgreSQL, Redis and etcd"]
-fn certificates_that_were_replaced_on_disk_are_used_by_the_next_connection() {
-    at_once![
-        across_a_restart(postgres::migrated(Postgres::new().tls()), PostgresServer::url),
-        across_a_restart(
-            block_on(Redis::new().tls().appendonly("always").start()).unwrap(),
-            RedisServer::url
-        ),
-        across_a_restart(block_on(Etcd::new().tls().start()).unwrap(), EtcdServer::url),
-        on_a_redis_cluster(),
-    ];
+#[ignore = "needs PostgreSQL"]
+fn the_next_connection_to_postgres_uses_replaced_certificates() {
+    across_a_restart(postgres::migrated(Postgres::new().tls()), PostgresServer::url);
+}
+
+#[test]
+#[ignore = "needs Redis"]
+fn the_next_connection_to_redis_uses_replaced_certificates() {
+    across_a_restart(block_on(Redis::new().tls().appendonly("always").start()).unwrap(), RedisServer::url);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_next_connection_to_etcd_uses_replaced_certificates() {
+    across_a_restart(block_on(Etcd::new().tls().start()).unwrap(), EtcdServer::url);
 }
 
 fn across_a_restart<S: DerefMut<Target = Server>>(mut server: S, url: fn(&S) -> String) {
@@ -38,7 +40,8 @@ fn across_a_restart<S: DerefMut<Target = Server>>(mut server: S, url: fn(&S) -> 
 /// renewed on new ones.
 fn a_leader_outlives_its_certificates(url: &str, files: &Certificates, restart: impl FnOnce()) {
     let script = ["--", "sh", "-c", "echo $LEASEHOLD_FENCE; exec sleep 100"];
-    let mut leader = on(url, &[&["elect", "service"][..], &RENEWALS, &script].concat());
+    // The test waits a third of the ttl for a renewal.
+    let mut leader = on(url, &[&["elect", "service", "--ttl=60s"][..], &RENEWALS, &script].concat());
     // The `redis` crate parses the system's authorities for each attempt to connect, which starves a debug build on a busy machine.
     leader.env("SSL_CERT_FILE", &files.ca).env_remove("SSL_CERT_DIR");
     let mut leader = Running::start(leader);
@@ -51,7 +54,9 @@ fn a_leader_outlives_its_certificates(url: &str, files: &Certificates, restart: 
 }
 
 /// Its client connects to the nodes by itself.
-fn on_a_redis_cluster() {
+#[test]
+#[ignore = "needs Redis"]
+fn the_next_connection_to_a_redis_cluster_uses_replaced_certificates() {
     let cluster = block_on(Cluster::start_with_tls()).unwrap();
     let files = cluster.certificates().unwrap();
     a_leader_outlives_its_certificates(&cluster.url(), &files, || {

@@ -57,7 +57,6 @@ pub fn a_database_that_wakes_up_slowly_is_waited_for_even_with_try(site: &Site) 
 
 mod real_deadline {
     use crate::{
-        cases::at_once,
         launch::{Running, Store, block_on, on, succeeds},
         postgres,
     };
@@ -69,20 +68,28 @@ mod real_deadline {
     };
     use std::net::SocketAddr;
 
-    /// A firewall has forgotten the connections of the holder. New ones work, and the lease has time for one.
     #[test]
-    #[ignore = "needs PostgreSQL, Redis and etcd"]
-    fn a_lease_outlives_its_connections() {
-        let (redis, etcd) = (block_on(Redis::new().start()).unwrap(), block_on(Etcd::new().start()).unwrap());
-        let postgres = postgres::migrated(Postgres::new());
-        let [redis, etcd, postgres] = [redis.addr(), etcd.addr(), postgres.addr()];
-        at_once![
-            outlives("redis://ADDR", redis),
-            outlives("etcd://ADDR", etcd),
-            outlives("postgres://postgres@ADDR/postgres", postgres),
-        ];
+    #[ignore = "needs Redis"]
+    fn a_lease_outlives_its_connections_to_redis() {
+        let server = block_on(Redis::new().start()).unwrap();
+        outlives("redis://ADDR", server.addr());
     }
 
+    #[test]
+    #[ignore = "needs etcd"]
+    fn a_lease_outlives_its_connections_to_etcd() {
+        let server = block_on(Etcd::new().start()).unwrap();
+        outlives("etcd://ADDR", server.addr());
+    }
+
+    #[test]
+    #[ignore = "needs PostgreSQL"]
+    fn a_lease_outlives_its_connections_to_postgres() {
+        let server = postgres::migrated(Postgres::new());
+        outlives("postgres://postgres@ADDR/postgres", server.addr());
+    }
+
+    /// A firewall has forgotten the connections of the holder. New ones work, and the lease has time for one.
     fn outlives(url: &str, server: SocketAddr) {
         let proxy = block_on(Proxy::start(server)).unwrap();
         let url = url.replace("ADDR", &proxy.addr().to_string());
