@@ -17,7 +17,7 @@ mod extended {
                 use leasehold_tests::{Backend, Site};
 
                 #[test]
-                fn no_invariant_breaks_in_whatever_trouble() {
+                fn real_deadline_no_invariant_breaks_in_whatever_trouble() {
                     crate::chaos::play(&Site::new(Backend::$backend, crate::REPLICA));
                 }
             }

@@ -36,7 +36,7 @@ fn host(store: &Store, more: &str) -> Running {
 
 #[test]
 #[ignore = "needs perl"]
-fn a_start_that_blocks_holds_up_neither_renewals_nor_other_jobs() {
+fn real_deadline_a_start_that_blocks_holds_up_neither_renewals_nor_other_jobs() {
     let store = Store::new();
     let mut script = blocking_script(&store);
     let mut host =
@@ -52,7 +52,7 @@ fn a_start_that_blocks_holds_up_neither_renewals_nor_other_jobs() {
 
 #[test]
 #[ignore = "needs perl"]
-fn a_lease_that_is_lost_during_the_start_starts_nothing() {
+fn real_deadline_a_lease_that_is_lost_during_the_start_starts_nothing() {
     let store = Store::new();
     let mut script = blocking_script(&store);
     let mut run = Running::start(store.command("run job --ttl=12s -- ./script"));
@@ -66,7 +66,7 @@ fn a_lease_that_is_lost_during_the_start_starts_nothing() {
 }
 
 #[test]
-fn a_reload_that_blocks_holds_up_neither_renewals_nor_the_end() {
+fn real_deadline_a_reload_that_blocks_holds_up_neither_renewals_nor_the_end() {
     let store = Store::new();
     let mut host = host(&store, "");
     let path = store.path("crontab");

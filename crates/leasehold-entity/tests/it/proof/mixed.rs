@@ -56,12 +56,12 @@ macro_rules! runs {
 }
 
 runs! {
-    transfers_on_postgres_keep_their_sum_and_settle: Postgres, few(&[Fault::CrashOfServer]), Caller::transfers;
-    transfers_on_sqlite_keep_their_sum_and_settle: Sqlite, few(&[]), Caller::transfers;
-    extended_transfers_on_postgres_keep_their_sum_and_settle: Postgres, many(&ON_POSTGRES), Caller::transfers;
-    extended_transfers_on_sqlite_keep_their_sum_and_settle: Sqlite, many(&[]), Caller::transfers;
-    extended_calls_on_postgres_lose_and_double_nothing: Postgres, many(&ON_POSTGRES), |caller, _| caller.load();
-    extended_calls_on_sqlite_lose_and_double_nothing: Sqlite, many(&[]), |caller, _| caller.load();
+    transfers_on_postgres_keep_their_sum_and_settle_at_a_real_deadline: Postgres, few(&[Fault::CrashOfServer]), Caller::transfers;
+    transfers_on_sqlite_keep_their_sum_and_settle_at_a_real_deadline: Sqlite, few(&[]), Caller::transfers;
+    extended_transfers_on_postgres_keep_their_sum_and_settle_at_a_real_deadline: Postgres, many(&ON_POSTGRES), Caller::transfers;
+    extended_transfers_on_sqlite_keep_their_sum_and_settle_at_a_real_deadline: Sqlite, many(&[]), Caller::transfers;
+    extended_calls_on_postgres_lose_and_double_nothing_at_a_real_deadline: Postgres, many(&ON_POSTGRES), |caller, _| caller.load();
+    extended_calls_on_sqlite_lose_and_double_nothing_at_a_real_deadline: Sqlite, many(&[]), |caller, _| caller.load();
 }
 
 /// Each run also changes the number of shards once.

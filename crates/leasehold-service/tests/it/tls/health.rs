@@ -27,6 +27,8 @@ use tokio_rustls::rustls::pki_types::UnixTime;
 type Validity = (i64, i64);
 const VALID: Validity = (-1, 90);
 const EXPIRED: Validity = (-90, -1);
+/// For tests that wait until the members of a group read their roster.
+const SHORT_TTL: Duration = Duration::from_secs(12);
 
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -166,7 +168,7 @@ async fn an_expired_leader_stays_until_another_replica_is_renewed() {
 }
 
 #[tokio::test]
-async fn shards_leave_an_expired_replica_and_return_when_it_is_renewed() {
+async fn real_deadline_shards_leave_an_expired_replica_and_return_when_it_is_renewed() {
     let (cluster, authority) = (Cluster::new(), Authority::new());
     let mut members = Vec::new();
     for id in ["a", "b"] {
@@ -174,7 +176,7 @@ async fn shards_leave_an_expired_replica_and_return_when_it_is_renewed() {
         let network = Network::builder(&node, authority.transport(id, VALID)).listen(ANY_PORT);
         let make = move |_, term, publisher| (Counter { term, publisher, journal: journal.clone() }, ());
         // The members read their roster every third of the ttl.
-        let group = node.shards("orders", 4).ttl(TTL / 5).settle(SECOND / 10);
+        let group = node.shards("orders", 4).ttl(SHORT_TTL).settle(SECOND / 10);
         members.push(network.start().await.unwrap().serve_shards(group, make).await.unwrap());
     }
     let loads = || members.iter().map(|shards| shards.leading().len()).collect::<Vec<_>>();
@@ -200,12 +202,12 @@ async fn member(cluster: &Cluster, id: &str, advertised: Option<SocketAddr>) -> 
     let network = Network::builder(&node, Transport::loopback()).listen(ANY_PORT);
     let network = advertised.into_iter().fold(network, |n, at| n.advertise(at)).start().await.unwrap();
     let make = move |_, term, publisher| (Counter { term, publisher, journal: journal.clone() }, ());
-    let group = node.shards("orders", 6).ttl(TTL / 5).settle(SECOND / 10);
+    let group = node.shards("orders", 6).ttl(SHORT_TTL).settle(SECOND / 10);
     (network.serve_shards(group, make).await.unwrap(), network.local_addr().unwrap())
 }
 
 #[tokio::test]
-async fn shards_are_planned_without_a_replica_with_a_wrong_port() {
+async fn real_deadline_shards_are_planned_without_a_replica_with_a_wrong_port() {
     let (cluster, (_socket, closed)) = (Cluster::new(), closed_port());
     let (a, _) = member(&cluster, "a", Some(closed)).await;
     eventually("alone, it leads", async || a.leading().len() == 6).await;
@@ -218,7 +220,7 @@ async fn shards_are_planned_without_a_replica_with_a_wrong_port() {
 }
 
 #[tokio::test]
-async fn a_member_that_only_others_can_reach_gets_shards() {
+async fn real_deadline_a_member_that_only_others_can_reach_gets_shards() {
     let (cluster, (_socket, closed)) = (Cluster::new(), closed_port());
     let (a, address) = member(&cluster, "a", Some(closed)).await;
     let (b, _) = member(&cluster, "b", None).await;
@@ -257,6 +259,7 @@ async fn a_replica_keeps_warning_while_it_cannot_be_called() {
     let (node, transport) = (cluster.node("a").await, authority.transport("a", VALID));
     let _network = Network::builder(&node, transport).listen(ANY_PORT).start().await.unwrap();
     authority.issue("a", EXPIRED);
+    // No answer of a socket matters from here on: the fault of the certificate hides whatever a dial finds.
     tokio::time::pause();
     warnings.assert_repeated(["this replica cannot be called"]).await;
 }

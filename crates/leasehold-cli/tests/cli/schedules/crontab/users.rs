@@ -41,7 +41,7 @@ fn setpriv() -> String {
 
 #[test]
 #[ignore = "needs root"]
-fn no_process_of_another_users_job_gets_anything_of_roots() {
+fn real_deadline_no_process_of_another_users_job_gets_anything_of_roots() {
     needs::root();
     let store = Store::new();
     fs::create_dir_all(store.path("closed/home")).unwrap();
