@@ -73,6 +73,9 @@ macro_rules! on_each_version {
 pub(crate) use on_each_version;
 
 /// Moves tokio's clock forward. Every timeout that is shorter fires, also that of an enclosing [`eventually`].
+///
+/// It is one jump, and no socket is served during it. So first wait until each request whose outcome matters has its answer, or
+/// cannot get one.
 pub(crate) async fn skip(time: Duration) {
     tokio::time::pause();
     tokio::time::advance(time).await;
