@@ -150,7 +150,7 @@ async fn an_order_is_charged_once_and_refunded_if_it_is_cancelled_or_expires() {
 async fn a_shared_cache_is_written_behind_its_mark_and_by_the_next_replica_after_a_crash() {
     const MARK: &str = "{prices}:fence:shared-cache";
     let (server, dir) = (Redis::new().start().await.unwrap(), tempdir().unwrap());
-    let args = ["--ttl=60s", "--store", &server.url()];
+    let args = ["--ttl=180s", "--store", &server.url()];
     let written_above = async |floor: u64| {
         let fence = || server.cli(&["GET", "{prices}:all"]).text().rsplit(' ').next()?.parse::<u64>().ok();
         poll("a write under a higher fence", async || fence().filter(|fence| *fence > floor)).await
@@ -181,7 +181,7 @@ async fn a_shared_cache_is_written_behind_its_mark_and_by_the_next_replica_after
 async fn each_job_of_a_queue_has_one_result_also_the_job_of_a_dead_worker() {
     let (server, dir) = (Postgres::new().start().await.unwrap(), tempdir().unwrap());
     let run = async |jobs: &str| {
-        let mut workers = start("job_queue", &["--ttl=60s", "--jobs", jobs, "--store", &server.url()], &dir);
+        let mut workers = start("job_queue", &["--ttl=180s", "--jobs", jobs, "--store", &server.url()], &dir);
         assert!(workers.exit(PATIENCE).await.success(), "{}", workers.report());
     };
     tokio::join!(run("30"), run("30"));
@@ -197,7 +197,7 @@ async fn each_job_of_a_queue_has_one_result_also_the_job_of_a_dead_worker() {
 async fn each_customer_is_billed_once_and_not_under_a_stale_fence() {
     let (server, dir) = (Postgres::new().start().await.unwrap(), tempdir().unwrap());
     let run = |customers| {
-        start("invoices", &["--ttl=60s", "--customers", customers, "--store", &server.url()], &dir)
+        start("invoices", &["--ttl=180s", "--customers", customers, "--store", &server.url()], &dir)
     };
     let invoices = || server.sql("SELECT count(*), count(DISTINCT customer) FROM invoices_example.invoice");
     tokio::join!(finish(run("20")), finish(run("30")));
@@ -214,10 +214,10 @@ async fn each_customer_is_billed_once_and_not_under_a_stale_fence() {
 #[tokio::test]
 async fn each_night_is_marked_and_billed_once_over_a_crash() {
     let dir = tempdir().unwrap();
-    let mut first = start("nightly_invoices", &["--ttl=60s", "--store", STORE], &dir);
+    let mut first = start("nightly_invoices", &["--ttl=180s", "--store", STORE], &dir);
     first.line("billed", PATIENCE).await;
     drop(first);
-    finish(start("nightly_invoices", &["--ttl=60s", "--store", STORE, "--nights=2"], &dir)).await;
+    finish(start("nightly_invoices", &["--ttl=180s", "--store", STORE, "--nights=2"], &dir)).await;
 
     let db = rusqlite::Connection::open(dir.path().join("billing.db")).unwrap();
     let number = |query| db.query_row(query, [], |row| row.get::<_, i64>(0)).unwrap();

@@ -21,7 +21,7 @@ fn a_run_has_events_from_the_campaign_to_the_release() {
     assert_eq!(told[0].get("fence"), None);
     assert!(told[1..].iter().all(|event| event["fence"] == 1));
     assert_eq!(told[1]["predecessor"], json!({ "fate": "none" }));
-    assert!(told[1]["waited_ms"].is_u64() && told[1]["trusted_ms"].as_u64().is_some_and(|ms| ms <= 60_000));
+    assert!(told[1]["waited_ms"].is_u64() && told[1]["trusted_ms"].as_u64().is_some_and(|ms| ms <= 180_000));
     assert_eq!((&told[2]["outcome"], &told[2]["status"]), (&json!("failed"), &json!(3)));
 }
 

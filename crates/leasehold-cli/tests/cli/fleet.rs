@@ -37,7 +37,7 @@ impl Host<'_> {
 
     fn start(&self, line: &str, script: &str) -> Running {
         let mut command = self.command(line);
-        command.args(["--ttl=60s", "--grace=20s", "--replica", self.name, "--", "sh", "-c", script]);
+        command.args(["--ttl=180s", "--grace=20s", "--replica", self.name, "--", "sh", "-c", script]);
         Running::start(command)
     }
 
@@ -169,8 +169,11 @@ fn share_a_semaphore(first: &Host<'_>, second: &Host<'_>) {
 
 /// The old program reads and writes a ledger with failed attempts and their output.
 fn share_failures(old: &Host<'_>, new: &Host<'_>) {
-    new.exits(2, "slot failing --at=2026-03-01T02:00Z --ttl=60s --attempts=2 --keep-stderr=5 -- ls /no/such");
-    old.exits(0, "slot failing --at=2026-03-02T02:00Z --ttl=60s -- true");
+    new.exits(
+        2,
+        "slot failing --at=2026-03-01T02:00Z --ttl=180s --attempts=2 --keep-stderr=5 -- ls /no/such",
+    );
+    old.exits(0, "slot failing --at=2026-03-02T02:00Z --ttl=180s -- true");
     let history = new.exits(0, "schedule history failing --json --stderr");
     let runs: Vec<Value> = history.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!((runs.len(), &runs[0]["outcome"]), (2, &"done".into()), "{history}");

@@ -64,14 +64,15 @@ pub fn leasehold() -> Command {
     command
 }
 
-/// The program on the store at `url`. A verb that holds a lease gets a ttl of 60 s, unless `args` name one.
+/// The program on the store at `url`. A verb that holds a lease gets a ttl of [`steps::TTL`], unless `args` name one.
 pub fn on<S: AsRef<OsStr>>(url: &str, args: &[S]) -> Command {
     let mut args: Vec<&OsStr> = args.iter().map(AsRef::as_ref).collect();
     let words: Vec<_> = args.iter().filter_map(|arg| arg.to_str()).take_while(|word| *word != "--").collect();
+    let ttl = format!("--ttl={}s", steps::TTL.as_secs());
     if !words.iter().any(|word| word.starts_with("--ttl")) {
         match words[..] {
-            ["run" | "elect" | "cron" | "slot", ..] => args.insert(1, "--ttl=60s".as_ref()),
-            ["schedule", "run", ..] => args.insert(2, "--ttl=60s".as_ref()),
+            ["run" | "elect" | "cron" | "slot", ..] => args.insert(1, ttl.as_ref()),
+            ["schedule", "run", ..] => args.insert(2, ttl.as_ref()),
             _ => {}
         }
     }

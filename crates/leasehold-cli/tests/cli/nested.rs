@@ -21,7 +21,7 @@ fn only_what_an_ancestor_holds_is_not_waited_for() {
     ] {
         let words = line.split(' ').flat_map(|word| match word {
             "L" => vec![env!("CARGO_BIN_EXE_leasehold")],
-            "run" | "elect" | "slot" => vec![word, "--ttl=60s"],
+            "run" | "elect" | "slot" => vec![word, "--ttl=180s"],
             _ => vec![word],
         });
         let cause = if status == 0 { "" } else { "by the command that started this one" };

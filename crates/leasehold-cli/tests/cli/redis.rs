@@ -18,7 +18,7 @@ fn a_server_without_persistence_is_reported_once_by_holders_and_by_doctor() {
     let fence = out.trim();
     // Of the hosts that run the same job by cron, one runs it, and none sends a mail.
     let job = ["run", "job", "--try", "--"];
-    let inner = format!("'{}' run job --try --ttl=60s -- true; echo $?", env!("CARGO_BIN_EXE_leasehold"));
+    let inner = format!("'{}' run job --try --ttl=180s -- true; echo $?", env!("CARGO_BIN_EXE_leasehold"));
     let (code, out, err) = output(program(&job).args(["sh", "-c", &inner]));
     assert_eq!((code, &*out, &*err), (0, "75\n", ""));
     for question in [&["fence", "check", "ledger", fence, "--lease", "job"][..], &["status"]] {

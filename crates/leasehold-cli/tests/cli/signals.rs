@@ -73,7 +73,7 @@ fn a_command_of_another_user_is_reported_once_and_waited_for() {
     let store = Store::new();
     let script = "echo ready; read end; exit 6";
     let command = ["setpriv", "--reuid=65534", "--clear-groups", "sh", "-c", script];
-    let wrapper = store.leasehold(["run", JOB, "--ttl=60s", "--"].iter().chain(&command));
+    let wrapper = store.leasehold(["run", JOB, "--ttl=180s", "--"].iter().chain(&command));
     let wrapper =
         in_shell("exec setpriv --inh-caps=-kill --bounding-set=-kill \"$0\" \"$@\" 2>said", &wrapper);
     let said = || std::fs::read_to_string(store.path("said")).unwrap();

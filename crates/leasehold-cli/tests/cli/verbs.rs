@@ -20,7 +20,7 @@ fn status_shows_who_holds_what_and_who_waits() {
         (&status["lease"], &status["state"], &status["fence"], &status["replica"]),
         (&json!(JOB), &json!("held"), &json!(1), &json!("one"))
     );
-    assert!(status["remaining_ms"].as_u64().is_some_and(|ms| (1..=60_000).contains(&ms)), "{status}");
+    assert!(status["remaining_ms"].as_u64().is_some_and(|ms| (1..=180_000).contains(&ms)), "{status}");
     assert_eq!(status["predecessor"], json!({ "fate": "none" }));
     let (_, table, _) = output(&mut store.leasehold(["status"]));
     let lines: Vec<_> = table.lines().collect();

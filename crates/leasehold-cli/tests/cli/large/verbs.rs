@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 pub(super) fn services_that_share_a_replica_id_hand_over(site: &Site) {
     let start = |name, host| {
-        let mut command = site.command(&format!("elect {name} --ttl=60s --replica={host} -- sh -c"));
+        let mut command = site.command(&format!("elect {name} --ttl=180s --replica={host} -- sh -c"));
         command.arg("echo leads; exec sleep 300");
         Running::start(command)
     };
@@ -31,7 +31,7 @@ pub(super) fn the_rights_suffice_for_the_other_verbs(site: &Site) {
     assert!(!Running::start(site.command("watch")).line().is_empty());
     site.ok("run exports --limit=2 -- true");
     assert_eq!(site.json("status exports --json")[0]["semaphore"], "exports");
-    let _group = Running::until(site.command("elect g --shards=1 --ttl=60s -- echo leads"), "leads");
+    let _group = Running::until(site.command("elect g --shards=1 --ttl=180s -- echo leads"), "leads");
     assert_eq!(site.ok("prune --retired=g/"), "", "a running group keeps its layout");
     assert_eq!(site.json("status g --json")[0]["count"], 1);
     site.ok("release order-held --force --reason=test");

@@ -100,7 +100,7 @@ fn a_reload_disturbs_no_command_and_a_bad_file_changes_nothing() {
     let store = Store::new();
     let ticking = |file| format!("# leasehold: tick\n@every 1s echo >> {file}\n");
     store
-        .check(ticking("old") + "# leasehold: --ttl 1m\n@every 1s echo begun; until test -e go; do sleep 0.05; done; echo >> ended");
+        .check(ticking("old") + "# leasehold: --ttl 3m\n@every 1s echo begun; until test -e go; do sleep 0.05; done; echo >> ended");
     let mut host = store.host();
     host.expect_line("begun");
 

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use std::{fs, io::Write};
 
 const LOADED: &str = "the crontab is loaded";
-const TICKING: &str = "# leasehold: tick --ttl 1m\n@every 1s echo >> ticks\n";
+const TICKING: &str = "# leasehold: tick --ttl 3m\n@every 1s echo >> ticks\n";
 
 impl Store {
     fn is_retired(&self) -> bool {
@@ -27,7 +27,7 @@ fn options_that_the_store_refuses_change_nothing() {
     let (files, server) = (Store::new(), block_on(Etcd::new().start()).unwrap());
     let url = crate::site::patient(&server.url());
     let program = |option| files.leasehold(["crontab", "crontab", option, "--store", &url]);
-    let long = "# leasehold: long --ttl 1m\n@every 1s echo begun; until test -e go; do sleep 0.05; done; echo ended\n";
+    let long = "# leasehold: long --ttl 3m\n@every 1s echo begun; until test -e go; do sleep 0.05; done; echo ended\n";
     fs::write(files.path("crontab"), format!("{TICKING}{long}")).unwrap();
     let mut host = Running::until(program("--drain=1h"), "begun");
     for option in ["--crash-witness", "--ttl 500ms"] {
@@ -90,7 +90,7 @@ fn a_failed_reload_shows_in_a_metric_and_at_healthz_until_one_succeeds() {
 fn a_line_that_comes_back_does_not_make_up_for_the_time_without_it() {
     let store = Store::new();
     let both = format!(
-        "{TICKING}# leasehold: job --ttl 1m --missed catch-up\n@every 1s echo $LEASEHOLD_SLOT >> slots\n"
+        "{TICKING}# leasehold: job --ttl 3m --missed catch-up\n@every 1s echo $LEASEHOLD_SLOT >> slots\n"
     );
     let slots = || store.lines("slots").into_iter().filter_map(|slot| slot.parse::<Timestamp>().ok());
     let host = store.host_with(&both, &[]);
@@ -124,12 +124,12 @@ fn a_job_that_is_removed_during_an_outage_is_retired_after_it() {
 #[test]
 fn an_outdated_line_stands_by_and_runs_nothing_at_the_new_times_even_after_a_rollback() {
     let store = Store::new();
-    let yearly = "# leasehold: job --ttl 1m\n0 3 1 1 * echo >> full\n";
+    let yearly = "# leasehold: job --ttl 3m\n0 3 1 1 * echo >> full\n";
     let mut outdated = store.host_with(yearly, &[]);
     eventually("the job is known", || !store.schedule().is_null());
     // It fails, so that the rollback finds a slot that waits for its retry.
     let failing =
-        "# leasehold: job --ttl 1m --attempts 99 --retry-pause 1s\n@every 1s echo >> delta; false\n";
+        "# leasehold: job --ttl 3m --attempts 99 --retry-pause 1s\n@every 1s echo >> delta; false\n";
     let canary = store.host_with(failing, &[]);
     outdated.expect_error("stands by");
     eventually("the new line runs", || !store.lines("delta").is_empty());
