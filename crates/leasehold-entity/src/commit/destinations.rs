@@ -26,6 +26,8 @@ const MAX_WAITING: i64 = 1_000_000;
 const COUNT_EVERY: Duration = Duration::from_secs(2);
 /// The pause after a count is so many times as long as the count, but from 2 to 20 s.
 const COUNT_PAUSE: u32 = 20;
+/// A count is believed for this long, which is several of its longest pauses. One that keeps failing must not keep senders out.
+const TRUST_COUNT_FOR: Duration = Duration::from_mins(1);
 /// How often the kinds are looked at that this process does not serve.
 const UNSERVED_EVERY: Duration = Duration::from_secs(30);
 
@@ -56,6 +58,12 @@ pub(crate) struct Destinations {
 
 struct Destination {
     group: Layout,
+    count: Option<Count>,
+}
+
+/// What the latest count of a kind's messages has found.
+struct Count {
+    at: Instant,
     is_full: bool,
     full_keys: HashSet<String>,
 }
@@ -78,16 +86,16 @@ impl Destinations {
 
     fn set_group(&self, kind: &str, group: Layout) {
         let mut known = lock(&self.known);
-        let (is_full, full_keys) =
-            known.remove(kind).map(|old| (old.is_full, old.full_keys)).unwrap_or_default();
-        known.insert(kind.into(), Destination { group, is_full, full_keys });
+        let count = known.remove(kind).and_then(|old| old.count);
+        known.insert(kind.into(), Destination { group, count });
     }
 
     /// Whether a receiver of these had too many waiting messages at the last count.
     pub(crate) fn is_full(&self, sent: &[NewMessage]) -> bool {
         let known = lock(&self.known);
         let is_full = |new: &NewMessage| {
-            known.get(new.kind).is_some_and(|to| to.is_full || to.full_keys.contains(&*new.key))
+            let Some(count) = known.get(new.kind).and_then(|to| to.count.as_ref()) else { return false };
+            (count.is_full || count.full_keys.contains(&*new.key)) && count.at.elapsed() < TRUST_COUNT_FOR
         };
         sent.iter().any(|new| new.name.is_none() && is_full(new))
     }
@@ -165,7 +173,8 @@ impl Backend {
             .for_each(|served| served.report(&backlog));
         let Backlog { admitted, full_keys, .. } = backlog;
         if let Some(to) = lock(&destinations.known).get_mut(&kind) {
-            (to.is_full, to.full_keys) = (admitted >= MAX_WAITING, full_keys.into_iter().collect());
+            let full_keys = full_keys.into_iter().collect();
+            to.count = Some(Count { at: Instant::now(), is_full: admitted >= MAX_WAITING, full_keys });
         }
         Ok(())
     }

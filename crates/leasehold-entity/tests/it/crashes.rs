@@ -131,7 +131,7 @@ async fn a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dea
     assert_eq!(cluster.sql(states), "alarm|2\nmessage|2\nother|4\ntask|2\ntimer|2");
     cluster.until("SELECT count(*) + (SELECT count(*) FROM @alarm) FROM @suspect", "0").await;
     let all = Selection { kind: "fragile", key: None, id: None };
-    let dead = admin.act(&all, Action::List, None, 9).await.unwrap();
+    let dead = admin.act(&all, Action::List, 9).await.unwrap();
     assert_eq!(
         dead.iter()
             .filter(|row| row.error.as_ref().unwrap().contains("its process has ended 4 times"))
@@ -143,7 +143,7 @@ async fn a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dea
 
     replica.kill();
     let _mended = start(&[(IS_MENDED, "")]);
-    admin.act(&all, Action::Revive, None, 9).await.unwrap();
+    admin.act(&all, Action::Revive, 9).await.unwrap();
     cluster.until(states, "alarm|3\nmessage|3\nother|4\ntask|3\ntimer|3").await;
 }
 

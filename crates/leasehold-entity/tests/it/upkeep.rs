@@ -170,3 +170,20 @@ async fn a_policy_that_hides_entries_is_named_and_fails_only_the_work_that_needs
     );
     assert_eq!(cluster.sql("SELECT count(*) FROM @state WHERE kind = 'agent'"), "1");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_mailbox_does_not_stay_full_because_it_can_no_longer_be_counted() {
+    let cluster = Cluster::memory().await;
+    let (storage, _, sql) = in_memory(SystemTime::UNIX_EPOCH + MINUTE).await.unwrap();
+    let agents = Agents::on::<false>(&cluster, storage, "a", &World::new(0), |host| host).await;
+    sql(&["WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 10000)
+        INSERT INTO @message (kind, key, slot, body, sent_at, due_at, failures) SELECT 'agent', 'full', 0, '', 0, 1 << 50, 1 FROM n"])
+    .unwrap();
+    sleep(5 * SECOND).await;
+    let tell = async || agents.tell("x", [send("full", [])]).await;
+    assert_eq!(tell().await, Err(CallError::NotDelivered(Reason::Overloaded)));
+
+    sql(&["ALTER TABLE @assignment RENAME COLUMN shards TO other", "DELETE FROM @message"]).unwrap();
+    sleep(2 * MINUTE).await;
+    tell().await.unwrap();
+}
