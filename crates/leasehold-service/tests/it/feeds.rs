@@ -1,9 +1,12 @@
 //! Loops that publish, and wait for their subscribers.
 
-use crate::cluster::{ANY_PORT, Cluster, MINUTE, SECOND};
+use crate::cluster::{ANY_PORT, Cluster, MINUTE, ProxiedPort, SECOND};
 use leasehold::{Node, Stopped, Term};
 use leasehold_service::{CallError, Gap, Network, Publisher, Reason, Subscription, Transport, protocol};
-use leasehold_testkit::steps::{TTL, within};
+use leasehold_testkit::{
+    haproxy,
+    steps::{TTL, within},
+};
 use std::{future::pending, ops::Range, time::Duration};
 use tokio::{
     sync::mpsc,
@@ -100,4 +103,38 @@ async fn the_wait_for_a_stuck_subscriber_does_not_spoil_a_stop() {
     let _stuck = network.proxy::<Feed>("feed").unwrap().subscribe().await.unwrap();
     sleep(MINUTE).await;
     assert_eq!(election.stop(20 * SECOND).await, Stopped::Clean);
+}
+
+#[tokio::test]
+#[ignore = "needs HAProxy"]
+async fn events_in_parts_cross_haproxy_without_a_gap_through_a_reset_and_the_end_of_a_term() {
+    let cluster = Cluster::new();
+    let port = ProxiedPort::new().await;
+    let haproxy = haproxy::in_front_of(port.proxy.addr()).await.unwrap();
+    let node = cluster.node("a").await;
+    let leader = Network::builder(&node, Transport::loopback()).listen(port.listen).advertise(haproxy.addr());
+    let leader = leader.start().await.unwrap();
+    let caller =
+        Network::builder(&cluster.node("caller").await, Transport::loopback()).start().await.unwrap();
+    let (sender, mut terms) = mpsc::unbounded_channel();
+    let work = move |term: Term, publisher: Publisher<Feed>| {
+        sender.send(publisher).unwrap();
+        async move { _ = term.quiescing().await }
+    };
+    let first = leader.serve_events(node.election("feed").ttl(TTL), work.clone()).await.unwrap();
+    let publisher = within(terms.recv()).await.unwrap();
+    let mut events = caller.proxy::<Feed>("feed").unwrap().subscribe().await.unwrap();
+    let large = |number: u32| format!("{}{number}", " ".repeat(400_000));
+
+    publisher.publish(&large(0)).unwrap();
+    within(expect(&mut events, 0..1, Duration::ZERO)).await;
+    publisher.publish(&large(1)).unwrap();
+    port.proxy.reset();
+    within(expect(&mut events, 1..2, Duration::ZERO)).await;
+
+    publisher.publish(&large(2)).unwrap();
+    assert_eq!(first.stop(MINUTE).await, Stopped::Clean);
+    let _second = leader.serve_events(node.election("feed").ttl(TTL), work).await.unwrap();
+    within(terms.recv()).await.unwrap().publish(&large(3)).unwrap();
+    within(expect(&mut events, 2..4, Duration::ZERO)).await;
 }
