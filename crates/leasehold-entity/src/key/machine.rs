@@ -4,6 +4,9 @@
 //! other methods choose the next work, take in what the database has, or forget what can be read again. The [parent module](super)
 //! explains room, pages and allowances.
 
+#[cfg(test)]
+mod tests;
+
 use super::{
     CallId,
     call_id::without_mark,
