@@ -18,9 +18,13 @@ use std::{
 use tokio::{sync::oneshot, time::timeout};
 
 /// The failure of a first run that finds its slot marked. A ledger keeps only 160 bytes, so the likely cause and its remedy come first.
-const MARKED_ALREADY: &str = "the slot was marked already, so this run has changed nothing. If another environment uses the same marks, \
-    give each its own, and backfill the slot. On PostgreSQL, `in_schema` does that. If the store has lost data, or the job has \
-    repeated its own commit, then nothing is missing";
+fn marked_already(since: Slot) -> String {
+    format!(
+        "the slot was marked already, so nothing was done. If another environment shares the marks, separate them and backfill the \
+        slots after {since}. On PostgreSQL, `in_schema` separates them. If the store has lost data, or the job has repeated its own \
+        commit, then nothing is missing"
+    )
+}
 
 /// The result of holding the lease of a lane.
 #[derive(Debug)]
@@ -96,7 +100,8 @@ pub(super) struct JobEnd {
 
 impl JobEnd {
     /// Records the end with `finish`. A slot that was marked already ends as under [`Promise::AtMostOnce`]: a retry would only find
-    /// the mark again, and the window may have had its effect, so no later run may cover it.
+    /// the mark again, and the window may have had its effect, so no later run may cover it. The job may be sound,
+    /// so the failure does not count towards a pause.
     pub(super) fn record<T>(
         &self,
         ledger: &mut Ledger,
@@ -110,7 +115,11 @@ impl JobEnd {
             run.previous = slot;
         }
         let promise = std::mem::replace(&mut ledger.definition.promise, Promise::AtMostOnce);
+        let pause_after = ledger.definition.pause_after.take();
+        let failures = ledger.failures;
         let finished = finish(ledger);
+        ledger.failures = failures;
+        ledger.definition.pause_after = pause_after;
         ledger.definition.promise = promise;
         finished
     }
@@ -145,7 +154,7 @@ pub(super) async fn run_job(
     let job = async {
         let outcome = settings.job.run(run.clone()).await;
         if is_marked_already() {
-            return SlotOutcome::Failed(MARKED_ALREADY.into());
+            return SlotOutcome::Failed(marked_already(since));
         }
         if run.found_mark.load(Relaxed) {
             tracing::info!(lease = %settings.name, %slot, attempt, "the slot was marked already, so this run has changed nothing");

@@ -66,6 +66,8 @@ async fn a_slot_that_another_environment_has_marked_fails_and_can_be_backfilled(
     assert_eq!(reports(&log), [(1, "failed")], "a retry would find the mark too, and pass for done");
     let Ok(Failure::GivenUp { run, .. }) = failures.try_recv() else { panic!("nobody was told") };
     assert_names_cause_and_remedy(&run.outcome);
+    let since = marks.windows()[0].0;
+    assert!(matches!(&run.outcome, SlotOutcome::Failed(why) if why.contains(&format!("after {since}"))));
 
     marks.0.lock().unwrap().clear();
     let backfilled = schedule.backfill(run.slot..=run.slot).await.unwrap();
@@ -86,7 +88,7 @@ async fn a_slot_that_another_program_found_due_fails_if_another_environment_has_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_that_finds_its_own_mark_within_its_run_is_reported_and_covers_no_time_twice() {
+async fn a_job_that_finds_its_own_mark_within_its_run_is_reported_and_neither_pauses_nor_covers_time_twice() {
     let stage = Stage::new();
     let marks = Marks::default();
     let (node, log) = stage.told("a").await;
@@ -95,7 +97,7 @@ async fn a_job_that_finds_its_own_mark_within_its_run_is_reported_and_covers_no_
         let _lost = shared.commit(&run);
         ready(Ok::<_, BoxError>(shared.commit(&run)))
     };
-    let schedule = minutely(&node, ExactlyOnce::default()).run(job).await.unwrap();
+    let schedule = minutely(&node, ExactlyOnce::default()).pause_after(1).run(job).await.unwrap();
     sleep(MINUTE + MINUTE / 2).await;
     assert_names_cause_and_remedy(&schedule.run_now().await.unwrap());
     sleep(MINUTE).await;
