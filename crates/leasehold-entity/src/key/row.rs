@@ -23,8 +23,6 @@ const INTERRUPTIONS: i64 = 4;
 const AWAIT_PROGRAM_FOR: Duration = Duration::from_hours(1);
 /// The pause of such work is a quarter of its age, within these bounds. It delays the program that can read the work, too.
 const UNREADABLE_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_mins(1));
-/// The age of a row that was read by the functions of release 0.1.5, which do not tell it.
-const UNKNOWN_AGE: Duration = Duration::from_secs(40);
 /// A longer chain of messages continues in a linked trace.
 const HOPS_OF_A_TRACE: i64 = 32;
 
@@ -54,15 +52,19 @@ pub(super) fn failure_with_pause(key: &str, row: &Message, error: &str, pause: D
 /// its attempts. Timers, results and alarms have no limit of attempts. A message from SQL may be a mistake, which no program can read.
 pub(super) fn awaits_other_program(row: &Message, unreadable: Unreadable, now: SystemTime) -> bool {
     let is_from_program = unreadable == Unreadable::State || row.version.is_some();
-    row.name.is_none() && is_from_program && age(row, now) < AWAIT_PROGRAM_FOR
+    // Without its age, a message could hold up its key for ever.
+    let is_young = age(row, now).is_some_and(|age| age < AWAIT_PROGRAM_FOR);
+    row.name.is_none() && is_from_program && is_young
 }
 
 pub(super) fn unreadable_pause(row: &Message, now: SystemTime) -> Duration {
-    (age(row, now) / 4).clamp(UNREADABLE_PAUSE.0, UNREADABLE_PAUSE.1)
+    let (shortest, longest) = UNREADABLE_PAUSE;
+    age(row, now).map_or(longest, |age| (age / 4).clamp(shortest, longest))
 }
 
-fn age(row: &Message, now: SystemTime) -> Duration {
-    row.sent_at.map_or(UNKNOWN_AGE, |sent_at| now.duration_since(sent_at).unwrap_or_default())
+/// The functions of release 0.1.5 do not tell it.
+fn age(row: &Message, now: SystemTime) -> Option<Duration> {
+    row.sent_at.map(|sent_at| now.duration_since(sent_at).unwrap_or_default())
 }
 
 /// Lets a row pause, and counts no further failure.

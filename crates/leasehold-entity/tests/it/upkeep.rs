@@ -123,6 +123,10 @@ async fn a_history_that_may_only_grow_refuses_only_its_own_erasure() {
     plain.tell("x", [Step::Erase]).await.unwrap();
     assert_failed(audited.tell("x", [Step::Erase]).await, "its history cannot be erased");
     assert_eq!(cluster.sql("SELECT kind FROM @state"), "agent");
+
+    cluster.sql("REVOKE INSERT ON @history FROM app");
+    plain.tell("y", [note(1)]).await.unwrap();
+    plain.tell("y", [Step::Erase]).await.unwrap();
 }
 
 #[tokio::test]

@@ -22,7 +22,8 @@ macro_rules! rows {
     (dead) => { rows!("key", "@message", "due_at IS NULL", "key") };
     (failing) => { rows!("key, failures, id", "@message", "failures > 0 AND due_at IS NOT NULL", "key") };
     // A task pauses without a failure while no program can read it, and after crashes.
-    (put_off_tasks) => { rows!("key, id", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at > (SELECT @now) AND failures = 0", "due_at") };
+    (put_off_tasks) => { concat!(rows!(paused_tasks), " WHERE failures = 0") };
+    (paused_tasks) => { rows!("key, id, failures", "@message", "(task IS NULL) = (SELECT 1 = 0) AND name IS NOT NULL AND due_at > (SELECT @now)", "due_at") };
     (failing_alarms) => { rows!("key, failures", "@alarm", "failures > 0", "key") };
     ($columns:literal, $table:literal, $condition:literal, $order:literal) => {
         concat!(

@@ -288,6 +288,10 @@ RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET plan_cac
 DECLARE
   moment timestamptz := clock_timestamp();
 BEGIN
+  -- An erasure comes here without entries, and needs no right to append.
+  IF cardinality(y_part) = 0 THEN
+    RETURN;
+  END IF;
   INSERT INTO @schema@.history
     SELECT y.sequence, moment, greatest(moment + y.millis * interval '1 ms', timestamptz 'epoch' + y.earliest * interval '1 ms'),
       coalesce(octet_length(y.recorded), 0), y.kind, y.key, y.trigger, y.variant, y.sender_kind, y.sender_key, y.trace_id, y.recorded::json
