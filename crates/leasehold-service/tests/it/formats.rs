@@ -1,7 +1,8 @@
 //! Replicas of different releases call each other. `tests/stored/write.sh` has recorded one conversation of each release with
-//! itself. Here, today's code plays either side of it. This file has that of 0.1.3, and `streams` that of 0.1.5.
+//! itself. Here, today's code plays either side of it. This file has that of 0.1.3, `streams` that of 0.1.5, and `parts` that of 0.1.6.
 
 mod conversation;
+mod parts;
 mod streams;
 mod wire;
 

@@ -7,6 +7,13 @@ export RELEASE=${1:0:7}
 folder=crates/leasehold-service/tests/stored/$RELEASE formats=crates/leasehold-service/tests/it/formats
 mkdir -p "$folder"
 
+# The conversation of an earlier release stays the test of what that has brought.
+if git cat-file -e "$1:crates/leasehold-service/src/wire/window.rs" 2>/dev/null; then
+  built=$(tests/released/build.sh "$1" \
+    "leasehold-service/record_parts=$formats/wire.rs,$formats/conversation.rs,$formats/streams.rs,$formats/parts.rs")
+  exec "$built/examples/record_parts" "$folder"
+fi
+
 if git cat-file -e "$1:crates/leasehold-service/src/wire/stream.rs" 2>/dev/null; then
   built=$(tests/released/build.sh "$1" "leasehold-service/record_echoes=$formats/wire.rs,$formats/conversation.rs,$formats/streams.rs")
   exec "$built/examples/record_echoes" "$folder"

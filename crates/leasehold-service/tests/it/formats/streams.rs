@@ -30,7 +30,7 @@ use tokio::{net::TcpSocket, sync::mpsc};
 const LARGE: usize = 300 << 10;
 
 #[derive(Serialize, Deserialize)]
-enum Request {
+pub(super) enum Request {
     Echo(String),
     /// The caller's metadata `user`.
     User,
@@ -40,12 +40,12 @@ enum Request {
     Drop,
 }
 
-enum Msg {
+pub(super) enum Msg {
     Request(Request, Reply<String>),
     Lease(Notice),
 }
 
-struct Echo;
+pub(super) struct Echo;
 
 impl Protocol for Echo {
     type Request = Request;
@@ -152,7 +152,7 @@ impl Protocol for Stranger {
     const VERSION: u32 = 2;
 }
 
-async fn serve_echoes(node: &Node, network: &Network) -> Shards {
+pub(super) async fn serve_echoes(node: &Node, network: &Network) -> Shards {
     let group = node.shards(Echoes::GROUP, 1).ttl(TTL).settle(Duration::ZERO);
     network.serve_shards(group, |_, _, _| (Echo, ())).await.unwrap()
 }

@@ -91,6 +91,10 @@ impl Message {
                 // For people to read.
                 ("grpc-message", _) => true,
                 ("leasehold-wait-ms", Some(Value::String(wait))) => wait.parse::<u32>().is_ok(),
+                // Each caller has a random one.
+                ("leasehold-outbox-bin", Some(Value::String(id))) => {
+                    then.as_str().map(str::len) == Some(id.len())
+                }
                 ("leasehold-size", Some(Value::String(size))) => size.parse() == Ok(self.body.concat().len()),
                 (_, now) => now.is_some_and(|now| includes(now, then)),
             })
@@ -111,7 +115,11 @@ fn includes_lines(now: &str, then: &str) -> bool {
 
 fn includes(now: &Value, then: &Value) -> bool {
     match then {
-        Value::Object(then) => then.iter().all(|(name, then)| includes(&now[name], then)),
+        Value::Object(then) => then.iter().all(|(name, then)| match name.as_str() {
+            // A time differs from run to run.
+            "waited_ms" => now[name].is_u64(),
+            _ => includes(&now[name], then),
+        }),
         Value::String(then) if then == ANY_TEXT => now.is_string(),
         then => now == then,
     }

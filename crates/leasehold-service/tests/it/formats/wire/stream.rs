@@ -1,4 +1,5 @@
 //! The method `Calls`, as its items in both directions. A conversation makes one call at a time, so their order is fixed.
+//! Only marks and receipts come at other places from run to run. A player sends the recorded marks, and answers those that it gets.
 
 use super::{
     ANY_TEXT, Exchange, Message, Peer, Seen, Streams, decode, encode, head, includes, includes_lines,
@@ -13,8 +14,12 @@ use serde_json::{Value, json};
 pub(crate) const CALLS: &str = "/leasehold.v1.Service/Calls";
 /// A body may have one run of this. A recording has only its length.
 pub(crate) const FILLER: &str = "~";
-/// By tag, from 1. The first four come from the caller.
-const TAGS: [&str; 8] = ["call", "cast", "cancel", "more", "reply", "part", "failure", "end"];
+/// By tag, from 1. The first four always come from the caller.
+const TAGS: [&str; 11] =
+    ["call", "cast", "cancel", "more", "reply", "part", "failure", "end", "size", "mark", "receipt"];
+const SIZE: u8 = 9;
+const MARK: u8 = 10;
+const RECEIPT: u8 = 11;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Item {
@@ -23,9 +28,16 @@ pub(crate) struct Item {
     /// Of a call or a cast.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     head: Option<Head>,
+    /// That of a receipt is a number, which is kept in decimal.
     body: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     filler: Option<usize>,
+    /// Of a request in parts. It is an item of its own, which must come just before the first part, in the same message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    size: Option<u32>,
+    /// Recordings before 0.1.6 lack this, because the tag told it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    by_caller: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -53,12 +65,17 @@ impl Item {
     }
 
     const fn is_from_caller(&self) -> bool {
-        self.tag <= 4
+        self.by_caller || self.tag <= 4
     }
 
     fn decode(message: &mut Bytes) -> Self {
         let (tag, call, length) = (message.get_u8(), message.get_u64(), message.get_u32());
         let mut body = message.split_to(length as usize);
+        if tag == SIZE {
+            let first_part = Self::decode(message);
+            assert!(body.len() == 4 && first_part.call == call, "{first_part:?}");
+            return Self { size: Some(body.get_u32()), ..first_part };
+        }
         let head = (tag <= 2).then(|| Head {
             wait_ms: body.get_u32(),
             to: take_text(&mut body).parse().unwrap(),
@@ -66,22 +83,36 @@ impl Item {
             tracestate: take_text(&mut body),
             metadata: take_text(&mut body),
         });
-        let body = String::from_utf8(body.into()).unwrap();
+        let body = match tag {
+            RECEIPT => u64::from_be_bytes(body[..].try_into().unwrap()).to_string(),
+            _ => String::from_utf8(body.into()).unwrap(),
+        };
         let filler = Some(body.matches(FILLER).count()).filter(|count| *count > 1);
         let body = body.replace(&FILLER.repeat(filler.unwrap_or(1)), FILLER);
-        Self { tag, call, head, body, filler }
+        Self { tag, call, head, body, filler, size: None, by_caller: false }
     }
 
     /// A gRPC message with this item alone.
     fn encode(&self) -> Bytes {
-        let (mut body, mut item, mut message) = (Vec::new(), vec![self.tag], vec![0]);
+        let (mut body, mut item, mut message) = (Vec::new(), Vec::new(), vec![0]);
+        if let Some(size) = self.size {
+            item.put_u8(SIZE);
+            item.put_u64(self.call);
+            put_field(&mut item, &size.to_be_bytes());
+        }
         if let Some(Head { wait_ms, to, traceparent, tracestate, metadata }) = &self.head {
             body.put_u32(*wait_ms);
             for field in [&to.to_string(), traceparent, tracestate, metadata] {
                 put_field(&mut body, field.as_bytes());
             }
         }
-        body.put_slice(self.body.replace(FILLER, &FILLER.repeat(self.filler.unwrap_or(1))).as_bytes());
+        match self.tag {
+            RECEIPT => body.put_u64(self.body.parse().unwrap()),
+            _ => {
+                body.put_slice(self.body.replace(FILLER, &FILLER.repeat(self.filler.unwrap_or(1))).as_bytes())
+            }
+        }
+        item.put_u8(self.tag);
         item.put_u64(self.call);
         put_field(&mut item, &body);
         put_field(&mut message, &item);
@@ -92,7 +123,7 @@ impl Item {
     fn includes(&self, recorded: &Self) -> bool {
         let fields = |item: &Self| {
             let head = item.head.clone().map(|head| Head { wait_ms: 0, ..head });
-            json!({"tag": item.tag, "head": head, "filler": item.filler})
+            json!({"tag": item.tag, "head": head, "filler": item.filler, "size": item.size})
         };
         includes(&fields(self), &fields(recorded)) && includes_lines(&self.body, &recorded.body)
     }
@@ -107,6 +138,48 @@ impl Item {
             self.body = self.body.replace(before.rsplit('"').next().unwrap(), ANY_TEXT);
         }
         self
+    }
+}
+
+/// The marks and receipts of the side that a player plays.
+struct Pacing {
+    /// A recorded receipt. Without one, the release knows no marks, and must get none.
+    receipt: Option<Item>,
+    marks: Vec<u64>,
+    has_got_receipt: bool,
+}
+
+impl Pacing {
+    fn new(recorded: &[Item]) -> Self {
+        let receipt = recorded.iter().find(|item| item.tag == RECEIPT).cloned();
+        Self { receipt, marks: Vec::new(), has_got_receipt: false }
+    }
+
+    fn send(&mut self, item: &Item, to: &mut SendStream<Bytes>) {
+        self.marks.extend((item.tag == MARK).then_some(item.call));
+        // The other side may have left a stream that has no more calls.
+        let _ = to.send_data(item.encode(), false);
+    }
+
+    /// Answers a mark, checks a receipt, and returns any other item.
+    fn receive(&mut self, item: Item, to: &mut SendStream<Bytes>) -> Option<Item> {
+        match item.tag {
+            MARK => {
+                let receipt = self.receipt.clone().expect("the release knows no marks");
+                self.send(&Item { call: item.call, ..receipt }, to);
+            }
+            RECEIPT => {
+                assert!(self.marks.contains(&item.call), "{item:?} is for no mark");
+                self.has_got_receipt = true;
+            }
+            _ => return Some(item),
+        }
+        None
+    }
+
+    /// The receipt of a late mark may still be under way.
+    fn assert_answered(&self) {
+        assert!(self.has_got_receipt || self.marks.is_empty(), "no mark has got a receipt");
     }
 }
 
@@ -145,7 +218,9 @@ pub(in super::super) async fn record(
     let (answer, mut to_leader) = leader.open(CALLS, &request).await;
     let (parts, answers) = answer.await.unwrap().into_parts();
     let mut to_caller = respond.send_response(head(parts.headers.clone()), false).unwrap();
-    let (mut both, mut recorded) = (stream::select(items(body), items(answers)), Vec::<Item>::new());
+    let requests = items(body).map(|item| Item { by_caller: true, ..item });
+    let mut both = stream::select(requests, items(answers));
+    let mut recorded = Vec::<Item>::new();
     while recorded.last().is_none_or(|last| last.name() != "end") {
         let item = both.next().await.expect("a recording must fit into one stream");
         let to = if item.is_from_caller() { &mut to_leader } else { &mut to_caller };
@@ -164,19 +239,24 @@ pub(in super::super) async fn play_leader(
     recorded: &[Item],
     seen: &Seen,
 ) -> Vec<SendStream<Bytes>> {
-    let (mut requests, mut answers, mut last) = (stream::SelectAll::new(), Vec::new(), (0, 0));
-    for then in recorded {
+    let mut requests = stream::SelectAll::<stream::BoxStream<'static, (usize, Item)>>::new();
+    let mut answers = Vec::<SendStream<Bytes>>::new();
+    let mut last = (0, 0);
+    let mut pacing = Pacing::new(recorded);
+    let is_played = |item: &&Item| item.tag != RECEIPT && !(item.tag == MARK && item.is_from_caller());
+    for then in recorded.iter().filter(is_played) {
         if !then.is_from_caller() {
-            let to: &mut SendStream<Bytes> = &mut answers[last.0];
-            let call = if then.name() == "end" { then.call } else { last.1 };
-            // A caller may have left a stream that has no more calls.
-            let _ = to.send_data(Item { call, ..then.clone() }.encode(), false);
+            let call = if matches!(then.name(), "end" | "mark") { then.call } else { last.1 };
+            pacing.send(&Item { call, ..then.clone() }, &mut answers[last.0]);
             continue;
         }
         let next = async {
             loop {
                 let (request, mut respond) = tokio::select! {
-                    Some(next) = requests.next() => break next,
+                    Some((index, item)) = requests.next() => match pacing.receive(item, &mut answers[index]) {
+                        Some(item) => break (index, item),
+                        None => continue,
+                    },
                     Some(opened) = streams.recv() => opened,
                 };
                 let ((parts, body), index) = (request.into_parts(), answers.len());
@@ -192,6 +272,7 @@ pub(in super::super) async fn play_leader(
         last = (index, now.call);
         seen.note(now.name());
     }
+    pacing.assert_answered();
     answers
 }
 
@@ -207,15 +288,24 @@ pub(in super::super) async fn play_caller(
     let now = only_headers(parts.headers);
     assert!(parts.status == 200 && now.includes(&opening.answer), "{now:?}\ndoes not fit\n{opening:?}");
     let (mut answers, mut shut_down) = (items(answers), Some(shut_down));
-    for then in recorded {
+    let mut pacing = Pacing::new(recorded);
+    let is_played = |item: &&Item| item.tag != RECEIPT && (item.tag != MARK || item.is_from_caller());
+    for then in recorded.iter().filter(is_played) {
         if then.is_from_caller() {
-            to_leader.send_data(then.encode(), false).unwrap();
+            pacing.send(then, &mut to_leader);
             continue;
         }
         if then.name() == "end" {
             shut_down.take().unwrap()();
         }
-        let now = within(answers.next()).await.unwrap_or_else(|| panic!("the stream ends before {then:?}"));
+        let now = loop {
+            let item =
+                within(answers.next()).await.unwrap_or_else(|| panic!("the stream ends before {then:?}"));
+            if let Some(item) = pacing.receive(item, &mut to_leader) {
+                break item;
+            }
+        };
         assert!(now.call == then.call && now.includes(then), "{now:?}\ndoes not fit\n{then:?}");
     }
+    pacing.assert_answered();
 }
