@@ -8,6 +8,7 @@ trap 'rm -r "$dir"' EXIT
 
 has_groups() { [[ $("$program" elect --help) == *--shards* ]]; }
 has_history() { [[ $("$program" slot --help) == *--keep-stderr* ]]; }
+has_console() { "$program" ui --help &>/dev/null; }
 
 # Waits until the status of a name has this text.
 await() { until [[ $("$program" status "$1" --json) == *"$2"* ]]; do sleep 0.1; done; }
@@ -76,6 +77,18 @@ if has_history; then
   kill $(jobs -p) && wait
 fi
 
+# The cause of a quarantine, and the members of its group.
+if has_console; then
+  export LEASEHOLD_STORE=sqlite:$dir/quarantine.db
+  "$program" elect feeds --shards 8 --settle 1ms --replica sound -- sleep 1000 &
+  await feeds ',6,7]'
+  "$program" elect feeds --shards 8 --settle 1ms --replica broken -- false &
+  await feeds '"cause":"shards fail'
+  sqlite3 "$dir/quarantine.db" "SELECT collection, name, item, value FROM entry
+    WHERE name = 'feeds/members' OR name LIKE 'quarantine~%' ORDER BY 1, 2, 4" >quarantine.txt
+  kill $(jobs -p) && wait
+fi
+
 fill redis "$redis"
 redis-cli -e -u "$redis" --raw EVAL "local lines = {}
   for _, key in ipairs(redis.call('KEYS', '*')) do
@@ -91,3 +104,13 @@ redis-cli -e -u "$redis" --raw EVAL "local lines = {}
 "$program" doctor --migrate --store "$postgres"
 fill postgres "$postgres"
 pg_dump "$postgres" --inserts --no-owner | sed -E "/^(--|\\\\|$)/d; /^INSERT/s/'20[0-9]{2}-[0-9-]{5} /'2020-01-01 /g" >postgres.sql
+
+# A waiter that polls asks for a long turn in the id of its entry.
+if has_console; then
+  "$program" run polled --limit 1 --replica holder -- sleep 1000 &
+  await polled '"replica":"holder"'
+  "$program" run polled --limit 1 --replica waiter --store "$postgres?connections=1" -- true &
+  await polled '"replica":"waiter"'
+  psql "$postgres" --no-align --tuples-only --command="SELECT item FROM leasehold.entry WHERE value LIKE '%\"waiter\"%'" >long-turn.txt
+  kill $(jobs -p) && wait
+fi

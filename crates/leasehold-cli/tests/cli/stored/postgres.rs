@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::{cases::in_turn, launch::block_on};
-use leasehold_testkit::postgres::{Postgres, PostgresServer};
+use leasehold_testkit::{
+    postgres::{Postgres, PostgresServer},
+    steps::blocking_eventually,
+};
 
 /// The cases take turns, because the name of the schema is in the fixtures.
 #[test]
@@ -17,6 +20,8 @@ fn the_schemas_of_all_releases_open_whole() {
         opens(WITH_GROUPS),
         opens(WITH_HISTORY),
         opens(WITH_JOB_VERSIONS),
+        opens(WITH_CAUSES),
+        a_waiter_that_polls_asks_for_a_long_turn_as_a_release_did(&server),
         layout_1_is_migrated_with_its_owner_grants_and_triggers(&server),
         the_functions_of_fences_are_replaced_and_keep_their_marks(&server),
         a_holder_or_a_view_of_the_user_stops_the_migration_and_nothing_is_lost(&server),
@@ -32,6 +37,24 @@ fn stored(server: &PostgresServer, release: &str) -> String {
          FOR EACH STATEMENT EXECUTE FUNCTION leasehold.guard('{RESOURCE}', '{NOTED}')"
     ));
     format!("postgres://keeper@{}/postgres?connect_timeout=30&response_timeout=30s", server.addr())
+}
+
+/// The commands are those by which `write.sh` has made `long-turn.txt`.
+fn a_waiter_that_polls_asks_for_a_long_turn_as_a_release_did(server: &PostgresServer) {
+    // These digits of an id are `trn`, and 2,000 milliseconds. The others are random.
+    const TURN: std::ops::Range<usize> = 16..26;
+    let url = stored(server, WITH_CAUSES);
+    let start = |url: &str, replica| {
+        Running::start(on(url, &["run", "polled", "--limit=1", "--ttl=60s", replica, "--", "sleep", "100"]))
+    };
+    let _holder = start(&url, "--replica=holder");
+    blocking_eventually("the place is held", || {
+        output(&mut on(&url, &["status", "polled"])).1.contains("holder")
+    });
+    let _waiter = start(&format!("{url}&connections=1"), "--replica=waiter");
+    let ids = || server.sql(r#"SELECT item FROM leasehold.entry WHERE value LIKE '%"waiter"%'"#);
+    assert_eq!(&fixture(WITH_CAUSES, "long-turn.txt")[TURN], "74726e07d0");
+    blocking_eventually("it asks for the same turn", || ids().lines().any(|id| &id[TURN] == "74726e07d0"));
 }
 
 fn layout_1_is_migrated_with_its_owner_grants_and_triggers(server: &PostgresServer) {

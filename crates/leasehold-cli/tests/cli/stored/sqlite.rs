@@ -27,22 +27,40 @@ fn an_hour_from_now() -> (String, i64) {
 
 #[test]
 fn layout_2_opens_whole() {
-    for release in [LAYOUT_2, WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS] {
+    for release in [LAYOUT_2, WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES] {
         let (_dir, _db, url) = stored(release);
         assert_whole(&url, release, "sqlite");
     }
 }
 
-#[test]
-fn members_holders_and_waiters_of_a_release_are_respected() {
-    let (_dir, db, url) = stored(WITH_GROUPS);
+/// Inserts lines of `collection|name|item|value`, as if their programs were running.
+fn insert_live(db: &Connection, lines: &str) {
     let (boot, until) = an_hour_from_now();
-    for line in fixture(WITH_HISTORY, "running.txt").lines() {
+    for line in lines.lines() {
         let parts: Vec<_> = line.split('|').collect();
         let insert =
             "REPLACE INTO entry (collection, name, item, value, boot, until) VALUES (?, ?, ?, ?, ?, ?)";
         db.execute(insert, (parts[0], parts[1], parts[2], parts[3], &boot, until)).unwrap();
     }
+}
+
+#[test]
+fn the_cause_of_a_quarantine_that_a_release_has_announced_is_shown() {
+    let (_dir, db, url) = stored(WITH_CAUSES);
+    insert_live(&db, &fixture(WITH_CAUSES, "quarantine.txt"));
+    let feeds = objects(&done(&url, &["status", "feeds", "--json"])).next().unwrap();
+    let cause = "shards fail here that work on other replicas";
+    let members = json!([
+        {"replica": "broken", "state": "quarantined", "cause": cause},
+        {"replica": "sound", "state": "active", "cause": null},
+    ]);
+    assert!(includes(&feeds["replicas"], &members), "{feeds}");
+}
+
+#[test]
+fn members_holders_and_waiters_of_a_release_are_respected() {
+    let (_dir, db, url) = stored(WITH_GROUPS);
+    insert_live(&db, &fixture(WITH_HISTORY, "running.txt"));
     let run = |limit| on(&url, &["run", "exports", limit, "--try", "--", "printenv", "LEASEHOLD_PLACE"]);
     assert_eq!(output(&mut run("--limit=1")).0, 75);
     assert_eq!(output(&mut run("--limit=2")).1, "1\n");
