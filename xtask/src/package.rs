@@ -16,10 +16,11 @@ use crate::step;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The stores of the installed program. The clients of the others would double the time of this step.
-/// `leasehold/default` adds no store, but lets it share the build of the library with the README's program.
-const STORES: &str = "--no-default-features --features sqlite,redis,leasehold/default";
+/// The two defaults add no store, but let it share the build of the libraries with the README's programs.
+const STORES: &str =
+    "--no-default-features --features sqlite,redis,leasehold/default,leasehold-entity/default";
 
-/// Packages all crates, and builds and runs the README's program and the program `leasehold` from them.
+/// Packages all crates, and builds and runs the README's programs and the program `leasehold` from them.
 ///
 /// # Errors
 /// When one of them fails, or compiles with a warning.
@@ -27,14 +28,17 @@ pub(crate) fn run() -> Result<&'static str> {
     let outside = tempfile::tempdir()?;
     let dir = outside.path();
     let patches = unpack_all(dir)?;
-    readme_project(dir, "packaged", &format!("version = \"{VERSION}\""))?;
-    readme_project(dir, "cloned", &format!("git = {:?}", git_url()?))?;
-    let members = format!(r#"members = ["packaged", "cloned", "leasehold-cli-{VERSION}"]"#);
+    let published = format!("version = \"{VERSION}\"");
+    readme_project(dir, "packaged", "leasehold", &published)?;
+    readme_project(dir, "cloned", "leasehold", &format!("git = {:?}", git_url()?))?;
+    readme_project(dir, "accounts", "leasehold-entity", &published)?;
+    let members = format!(r#"members = ["packaged", "cloned", "accounts", "leasehold-cli-{VERSION}"]"#);
     fs::write(dir.join("Cargo.toml"), format!("[workspace]\nresolver = \"3\"\n{members}\n{patches}"))?;
 
-    step::run(build(dir).args(["-p", "cloned", "--keep-going"]))?;
+    step::run(build(dir).args(["-p", "cloned", "-p", "accounts", "--keep-going"]))?;
     leads(dir, "packaged")?;
     leads(dir, "cloned")?;
+    step::run(Command::new(target().join("debug/accounts")).current_dir(dir))?;
     installed_program(dir)?;
     beside_ractor_features(dir)?;
     beside_kube(dir)?;
@@ -91,22 +95,30 @@ fn git_url() -> Result<String> {
     Ok(format!("file://{}", repository.display()))
 }
 
-/// Makes a project of the README's manifest and program, with leasehold from `source`.
-fn readme_project(dir: &Path, name: &str, source: &str) -> Result<()> {
-    let dir = dir.join(name);
+/// The README's manifest that depends on `library`, with that from `source`, and the program that follows it.
+fn readme_blocks(library: &str, source: &str) -> Result<(String, String)> {
     let readme = fs::read_to_string(crate::root().join("README.md"))?;
-    let block = |language: &str| {
-        let rest = readme.split_once(&format!("```{language}\n"));
-        rest.and_then(|(_, rest)| rest.split("```").next())
-            .context(format!("the README has no {language} block"))
-    };
-    let dependencies = block("toml")?.replace(r#"path = "../leasehold/crates/leasehold""#, source);
+    let path = format!("path = \"../leasehold/crates/{library}\"");
+    // The first line of a block is its language.
+    let mut blocks = readme.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
+    let manifest = blocks.find(|(language, text)| *language == "toml" && text.contains(&path));
+    let (_, manifest) = manifest.with_context(|| format!("no manifest of the README has {path}"))?;
+    let program = blocks.next().filter(|(language, _)| language.starts_with("rust"));
+    let (_, program) =
+        program.with_context(|| format!("no program follows the README's manifest with {path}"))?;
+    Ok((manifest.replace(&path, source), program.to_owned()))
+}
+
+/// Makes a project of the README's program for `library`, with that from `source`.
+fn readme_project(dir: &Path, name: &str, library: &str, source: &str) -> Result<()> {
+    let dir = dir.join(name);
+    let (dependencies, program) = readme_blocks(library, source)?;
     fs::create_dir_all(dir.join("src"))?;
     fs::write(
         dir.join("Cargo.toml"),
         format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n{dependencies}"),
     )?;
-    fs::write(dir.join("src/main.rs"), block("rust,no_run")?)?;
+    fs::write(dir.join("src/main.rs"), program)?;
     Ok(())
 }
 
@@ -177,4 +189,21 @@ fn output(command: &mut Command) -> Result<String> {
     let output = command.stderr(Stdio::inherit()).output()?;
     ensure!(output.status.success(), "{} ended with {}", command.get_program().display(), output.status);
     Ok(String::from_utf8(output.stdout)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The step runs only before a release, and the README changes more often.
+    #[test]
+    fn each_program_of_the_readme_follows_its_manifest() {
+        for (library, first_use) in
+            [("leasehold", "use leasehold::"), ("leasehold-entity", "use leasehold_entity::")]
+        {
+            let (manifest, program) = readme_blocks(library, "version = \"1\"").unwrap();
+            assert!(!manifest.contains("path ="), "{manifest}");
+            assert!(program.contains(first_use) && program.contains("fn main"), "{program}");
+        }
+    }
 }
