@@ -16,6 +16,7 @@ use std::{
     io::Write,
     path::PathBuf,
     process::{Command, Stdio},
+    sync::OnceLock,
     thread,
 };
 
@@ -23,6 +24,9 @@ use std::{
 const VARIABLE: &str = "LEASEHOLD_TRIAL";
 const REQUEST: &str = "request.json";
 const OUTCOME: &str = "outcome.json";
+
+/// In the process of a trial, what its parent has asked for.
+static REQUESTED: OnceLock<Request> = OnceLock::new();
 
 thread_local! {
     /// What the searches of this test have returned.
@@ -90,16 +94,18 @@ pub(crate) fn remember(findings: &Findings) {
 /// `None` unless this is the process of a trial. There, it returns only from the earlier searches.
 pub(crate) fn serve(test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync)) -> Option<Findings> {
     let folder = PathBuf::from(std::env::var_os(VARIABLE)?);
-    let request = fs::read(folder.join(REQUEST)).expect("the parent has written the request");
-    let Request { earlier, trial, shows_all } =
-        serde_json::from_slice(&request).expect("the parent is this program");
-    if let Some(findings) = earlier.into_iter().nth(EARLIER.with_borrow(Vec::len)) {
-        return Some(findings);
+    // The request grows with each search, so a long test must not parse it for each.
+    let Request { earlier, trial, shows_all } = REQUESTED.get_or_init(|| {
+        let request = fs::read(folder.join(REQUEST)).expect("the parent has written the request");
+        serde_json::from_slice(&request).expect("the parent is this program")
+    });
+    if let Some(findings) = earlier.get(EARLIER.with_borrow(Vec::len)) {
+        return Some(findings.clone());
     }
     // A new thread, because this one has drawn the keys of its hash maps.
     let run = || {
         replay::begin(trial.seed);
-        trial.run(shows_all, test)
+        trial.run(*shows_all, test)
     };
     let outcome = thread::scope(|scope| scope.spawn(run).join()).expect("a trial catches its panics");
     let json = serde_json::to_vec(&outcome).expect("texts and numbers can be written");
