@@ -38,6 +38,7 @@ async fn many_due_alarms_run_once_each_beside_some_that_hang(cluster: Cluster) {
     all_due_at_once(cluster, 1500).await;
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn extended_a_hundred_thousand_alarms_are_due_at_once() {
     all_due_at_once(Cluster::postgres().await, 100_000).await;

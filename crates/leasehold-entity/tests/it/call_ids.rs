@@ -94,6 +94,7 @@ async fn a_receipt_under_a_marked_id_of_a_user_is_found_with_and_without_the_mar
     assert_eq!(items(&ada.once(&large_id)).await, [large_item]);
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_pack_answers_the_repetition_of_a_proxy_and_no_call_of_a_user() {
     let cluster = Cluster::postgres().await;
@@ -109,6 +110,7 @@ async fn a_pack_answers_the_repetition_of_a_proxy_and_no_call_of_a_user() {
     }
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn the_next_owner_answers_each_repetition_with_its_own_reply_and_no_pack_is_written() {
     let cluster = Cluster::postgres().await;
@@ -128,6 +130,7 @@ async fn the_next_owner_answers_each_repetition_with_its_own_reply_and_no_pack_i
     );
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_batch_has_no_receipt_of_a_shard_whose_part_was_refused() {
     let cluster = Cluster::postgres().await;
@@ -143,6 +146,7 @@ async fn a_batch_has_no_receipt_of_a_shard_whose_part_was_refused() {
     }
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn calls_go_on_when_the_functions_of_an_earlier_release_come_back() {
     let cluster = Cluster::postgres().await;

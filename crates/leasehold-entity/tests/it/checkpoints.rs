@@ -179,6 +179,7 @@ async fn a_value_that_json_would_change_is_refused() {
     checkpoint.save(1, &Patch { name: Some(None) }).await.unwrap();
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_worker_whose_checkpoint_waits_for_the_database_moves_to_a_replica_that_has_it() {
     let cluster = Cluster::postgres().await;

@@ -35,6 +35,7 @@ macro_rules! on_both {
             }
         )*}
 
+        #[cfg(feature = "_all-tests")]
         mod postgres {$(
             #[tokio::test]
             async fn $case() {

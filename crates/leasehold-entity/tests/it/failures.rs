@@ -9,6 +9,7 @@ use leasehold_service::{CallError, Reason, call};
 use leasehold_testkit::{Proxy, faults::Direction, steps::eventually};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+#[cfg(feature = "_all-tests")]
 use tokio_postgres::NoTls;
 
 on_both!(a_turn_that_fails_changes_nothing_and_ends_no_term, a_change_that_the_database_rejects_fails_alone);
@@ -59,6 +60,7 @@ async fn a_change_that_the_database_rejects_fails_alone(cluster: Cluster) {
     assert_eq!((events.recv().await.unwrap().value, cluster.sql(TERMS)), ("milk".into(), terms));
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_row_that_somebody_has_locked_holds_up_no_other_key() {
     let cluster = Cluster::postgres().await;
@@ -82,6 +84,7 @@ async fn a_row_that_somebody_has_locked_holds_up_no_other_key() {
     assert_eq!((cluster.stored("0"), cluster.sql(TERMS)), (vec!["tea".into(), "sugar".into()], terms));
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_replica_that_cannot_reach_the_database_hands_its_shards_over_and_no_call_fails() {
     let cluster = Cluster::postgres().await;
@@ -100,6 +103,7 @@ async fn a_replica_that_cannot_reach_the_database_hands_its_shards_over_and_no_c
     eventually("a leads again", async || !a.shards.leading().is_empty()).await;
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn an_outside_effect_can_wait_for_the_turns_before_it() {
     let cluster = Cluster::postgres().await;
@@ -213,6 +217,7 @@ async fn a_turn_that_hangs_does_not_hold_up_a_handoff_and_runs_again_at_the_succ
 }
 
 /// Stands for a failover after which the connection for reads still leads to the former server.
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_state_from_a_server_that_lacks_the_latest_commit_is_not_used() {
     let cluster = Cluster::postgres().await;
@@ -236,6 +241,7 @@ async fn a_state_from_a_server_that_lacks_the_latest_commit_is_not_used() {
     cluster.until(&format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {reader}"), "0").await;
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_call_that_waits_for_the_database_in_vain_is_told_why() {
     let cluster = Cluster::postgres().await;

@@ -11,8 +11,10 @@ use leasehold_testkit::{
     postgres::{PgBouncer, PoolMode, Postgres},
     steps::{eventually, poll},
 };
+#[cfg(feature = "_all-tests")]
 use tokio_postgres::NoTls;
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn the_sql_leaves_the_settings_of_a_migration_as_they_were() {
     let (cluster, sql) = (Cluster::postgres().await, Storage::postgres_sql("leasehold").unwrap());
@@ -28,6 +30,7 @@ async fn the_sql_leaves_the_settings_of_a_migration_as_they_were() {
     assert_eq!(cluster.sql("TABLE app.migrations"), "t\nt");
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn serializable_installations_whose_snapshots_are_older_than_the_tables_succeed() {
     let server =
@@ -45,6 +48,7 @@ async fn serializable_installations_whose_snapshots_are_older_than_the_tables_su
     assert_eq!(server.sql("SELECT count(*) FROM leasehold_entity.layout"), "1");
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_row_that_a_policy_hides_is_not_taken_for_a_missing_one() {
     let cluster = Cluster::postgres().await;
@@ -80,6 +84,7 @@ async fn a_row_that_a_policy_hides_is_not_taken_for_a_missing_one() {
     assert_eq!(add(&ada, "milk").await, Ok(2));
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn no_reply_leaves_before_a_standby_has_the_commit_even_if_warnings_are_off() {
     let server = Postgres::new().config("client_min_messages", "error").start().await.unwrap();
@@ -113,6 +118,7 @@ async fn no_reply_leaves_before_a_standby_has_the_commit_even_if_warnings_are_of
 }
 
 /// A server in FIPS mode refuses that function.
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_server_without_md5_serves_and_has_the_id_that_earlier_releases_compute() {
     let cluster = Cluster::postgres().await;

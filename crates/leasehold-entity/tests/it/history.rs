@@ -216,6 +216,7 @@ async fn a_long_history_is_hidden_by_its_erasure_and_deleted_later(cluster: Clus
 }
 
 /// The commit holds up all keys of its replica. The trigger counts the entries that go with the state.
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn the_commit_of_an_erasure_deletes_a_bounded_number_of_entries() {
     let cluster = Cluster::postgres().await;
@@ -292,6 +293,7 @@ async fn an_entry_that_is_refused_takes_its_turn_with_it(cluster: Cluster) {
     }
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_history_needs_its_table_and_a_time_in_range() {
     let cluster = Cluster::postgres().await;

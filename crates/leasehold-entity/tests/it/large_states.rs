@@ -11,6 +11,7 @@ use std::{cell::Cell, collections::HashSet};
 on_both!(a_turn_sees_only_what_is_stored_and_a_read_never_writes);
 
 /// The default server of the tests is built without it.
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn postgres_compresses_with_lz4_where_it_has_that() {
     let server = Postgres::new().flavour(Flavour::Postgres18).start().await.unwrap();

@@ -113,6 +113,7 @@ async fn a_copy_of_the_database_belongs_to_no_store() {
     assert_eq!(items(&carts(&network).key("ada")).await, ["tea"]);
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn tables_without_the_stores_work_and_get_it_from_their_owner_with_the_same_rights() {
     let cluster = Cluster::postgres().await;

@@ -1,6 +1,10 @@
 //! Entities and checkpoints through their public API.
 
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
+#![cfg_attr(
+    not(feature = "_all-tests"),
+    allow(unused, reason = "some helpers serve only the tests with servers")
+)]
 
 mod agent;
 mod alarms;
@@ -9,8 +13,10 @@ mod call_ids;
 mod calls;
 mod cart;
 mod checkpoints;
+#[cfg(feature = "_all-tests")]
 mod clocks;
 mod cluster;
+#[cfg(feature = "_all-tests")]
 mod copies;
 mod crashes;
 mod failures;
@@ -23,17 +29,22 @@ mod layers;
 mod lease_stores;
 mod memory;
 mod messages;
+#[cfg(feature = "_all-tests")]
 mod outages;
 mod own_failures;
 mod progress;
+#[cfg(feature = "_all-tests")]
 mod proof;
 mod rejections;
+#[cfg(feature = "_all-tests")]
 mod released;
 mod repairs;
 mod restores;
 mod sharing;
+#[cfg(feature = "_all-tests")]
 mod snapshots;
 mod storage;
+#[cfg(feature = "_all-tests")]
 mod telemetry;
 mod timers;
 mod upkeep;

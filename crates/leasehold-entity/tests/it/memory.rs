@@ -119,6 +119,7 @@ async fn cold_states_and_pages_stay_within_the_limits_on_sqlite() {
     in_own_process("sqlite").await;
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 #[ignore = "takes long"]
 async fn cold_states_and_pages_stay_within_the_limits_on_postgres() {

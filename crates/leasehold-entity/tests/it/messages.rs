@@ -183,6 +183,7 @@ async fn a_checkpoint_sends_with_its_value_or_not_at_all(cluster: Cluster) {
     assert_eq!(storage.stored_checkpoint("consumer").load(1).await.unwrap(), Some(1));
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn sql_sends_with_its_transaction_also_if_that_commits_late() {
     let cluster = Cluster::postgres().await;
@@ -210,6 +211,7 @@ async fn sql_sends_with_its_transaction_also_if_that_commits_late() {
     agents.until("é", &["None None", "late"]).await;
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn without_the_table_only_turns_that_need_it_fail_until_it_is_installed() {
     let cluster = Cluster::postgres().await;
@@ -227,6 +229,7 @@ async fn without_the_table_only_turns_that_need_it_fail_until_it_is_installed() 
 }
 
 /// The plans are made while the table is empty and analysed.
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn no_request_reads_the_rows_of_other_keys_or_a_whole_mailbox() {
     let cluster = Cluster::postgres().await;
@@ -311,6 +314,7 @@ async fn slow_mailboxes_hold_up_neither_their_own_timers_nor_those_of_other_keys
     }
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_locked_message_fails_only_the_turns_of_its_key() {
     let cluster = Cluster::postgres().await;
@@ -326,6 +330,7 @@ async fn a_locked_message_fails_only_the_turns_of_its_key() {
     agents.until("z", &["1"]).await;
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn an_erasure_does_not_wait_for_the_sweep_of_its_receipts_but_fails_at_the_lock_of_a_stranger() {
     let cluster = Cluster::postgres().await;

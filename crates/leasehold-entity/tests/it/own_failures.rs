@@ -104,6 +104,7 @@ async fn a_full_disk_moves_no_shard_and_stays_in_the_log() {
     assert_eq!((a.shards.leading().len(), *warnings.lock().unwrap()), (1, 4));
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn the_lock_of_a_stranger_makes_no_dead_letter_and_repeats_no_task() {
     let (cluster, world) = (Cluster::postgres().await, World::new(0));

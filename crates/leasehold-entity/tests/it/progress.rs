@@ -20,6 +20,7 @@ use tracing_subscriber::{
 const OVERFLOW: &str = "abs(-9223372036854775807 - length(key) / length(key))";
 const TERMS: &str = "SELECT sum(fence) FROM @owner";
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_burst_that_exceeds_the_time_limit_of_statements_is_only_slow() {
     let cluster = Cluster::postgres().await;
@@ -127,6 +128,7 @@ async fn a_panic_after_a_commit_ends_only_the_terms_of_its_batch() {
     assert!(!PANICS.load(SeqCst));
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn no_plan_depends_on_a_table_that_was_analysed_while_it_was_empty() {
     let cluster = Cluster::postgres().await;

@@ -196,6 +196,7 @@ async fn waiting_and_hanging_tasks_and_a_kind_that_nobody_serves_are_measured() 
 }
 
 /// A trigger raises the server's own error, because a full disk would need root.
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_full_disk_names_itself_and_reads_go_on() {
     let (cluster, world) = (Cluster::postgres().await, World::new(0));
@@ -235,6 +236,7 @@ async fn a_full_disk_names_itself_and_reads_go_on() {
 }
 
 /// The open transaction stands for the commit of an owner, or for a second operator. It takes a whole page away, and a part of the next.
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_repair_goes_on_behind_the_rows_that_others_take_away_meanwhile() {
     const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transactionid'";

@@ -10,6 +10,7 @@ use leasehold_entity::{Entities, StorageError};
 use leasehold_service::call;
 use leasehold_testkit::steps::{eventually, poll, within};
 use std::process::Command;
+#[cfg(feature = "_all-tests")]
 use tokio_postgres::NoTls;
 
 on_both!(
@@ -26,6 +27,7 @@ fn run(cluster: &Cluster, program: &str, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn calls_wait_for_the_end_of_a_restore_and_subscribers_get_a_gap() {
     let (cluster, dir) = (Cluster::postgres().await, tempfile::tempdir().unwrap());
@@ -57,6 +59,7 @@ async fn calls_wait_for_the_end_of_a_restore_and_subscribers_get_a_gap() {
     within(events.recv()).await.unwrap_err();
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_restored_database_still_belongs_to_its_store() {
     let (cluster, dir) = (Cluster::postgres().await, tempfile::tempdir().unwrap());
@@ -74,6 +77,7 @@ async fn a_restored_database_still_belongs_to_its_store() {
     assert!(matches!(storage.checkpoint(&term).await, Err(StorageError::Config(_))));
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn replicas_give_way_to_a_transaction_that_locks_their_tables_in_another_order() {
     let cluster = Cluster::postgres().await;

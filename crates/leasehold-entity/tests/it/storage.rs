@@ -80,6 +80,7 @@ async fn a_replica_with_a_copy_of_the_database_is_refused(cluster: Cluster) {
     assert!(error.contains("in another database"), "{error}");
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn an_address_that_cannot_work_is_refused_without_its_password() {
     let dir = tempfile::tempdir().unwrap();
@@ -138,6 +139,7 @@ async fn a_start_that_fails_changes_nothing() {
     assert_eq!(add(&a.carts.key("ada"), "tea").await, Ok(1));
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn the_printed_sql_and_its_rights_serve_a_role_behind_a_pooler() {
     let server =
@@ -166,6 +168,7 @@ async fn the_printed_sql_and_its_rights_serve_a_role_behind_a_pooler() {
     eventually("the alarm has run", async || items(&carts[0]).await == ["tea", "alarm"]).await;
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn commits_are_forced_even_if_the_server_does_not_force_them() {
     let server = Postgres::new().config("synchronous_commit", "off").start().await.unwrap();
@@ -218,6 +221,7 @@ async fn a_file_of_the_application_is_opened_when_its_writer_is_done() {
     connecting.await.unwrap();
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn an_index_whose_build_has_failed_is_reported_and_built_again() {
     let cluster = Cluster::postgres().await;
@@ -256,6 +260,7 @@ async fn an_erased_state_cannot_be_read_in_the_file() {
     }
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn the_rights_of_the_guide_let_sql_send_but_not_forge_a_sender_or_store_other_bytes_than_utf_8() {
     let server = Postgres::new().start().await.unwrap();

@@ -112,6 +112,7 @@ async fn a_job_of_upkeep_that_is_refused_warns_once_and_makes_no_replica_unfit()
     }
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_history_that_may_only_grow_refuses_only_its_own_erasure() {
     let cluster = Cluster::postgres().await;
@@ -129,6 +130,7 @@ async fn a_history_that_may_only_grow_refuses_only_its_own_erasure() {
     plain.tell("y", [Step::Erase]).await.unwrap();
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_policy_that_shows_all_rows_of_one_table_fails_no_call() {
     let cluster = Cluster::postgres().await;
@@ -149,6 +151,7 @@ async fn a_policy_that_shows_all_rows_of_one_table_fails_no_call() {
     }
 }
 
+#[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_policy_that_hides_entries_is_named_and_fails_only_the_work_that_needs_them() {
     let cluster = Cluster::postgres().await;

@@ -2,6 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 #![allow(deprecated, reason = "`Counter` is a `Service`, which must keep working")]
+#![cfg_attr(
+    not(feature = "_all-tests"),
+    allow(unused, reason = "some helpers serve only the tests with servers")
+)]
 
 mod calls;
 mod cluster;
@@ -9,22 +13,27 @@ mod connections;
 mod counter;
 mod desk;
 mod extension;
+#[cfg(feature = "_all-tests")]
 mod family_trace;
 mod feeds;
 mod formats;
+#[cfg(feature = "_all-tests")]
 mod handoff_trace;
 mod intermediaries;
 mod link;
 mod local;
 mod outages;
 mod overload;
+#[cfg(feature = "_all-tests")]
 mod processes;
 mod replica;
 mod shards;
 mod slow_links;
 mod sockets;
+#[cfg(feature = "_all-tests")]
 mod stores;
 mod subscriptions;
+#[cfg(feature = "_all-tests")]
 mod telemetry;
 #[cfg(feature = "tls")]
 mod tls;
