@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 
+use crate::results::{self, Results};
 use crate::step::{self, Seconds, Stopwatch};
 
 /// A step, with the name by which it is chosen.
@@ -25,13 +26,25 @@ pub(crate) fn run(steps: &[Step], named: &[String]) -> Result<bool> {
             steps.join(", ")
         );
     }
+    let results = Results::from_env()?;
     let mut report: Vec<(&str, Seconds, Result<Verdict>)> = Vec::new();
     for (name, step) in steps.iter().copied() {
         if named.is_empty() || named.iter().any(|wanted| wanted == name) {
             let watch = Stopwatch::start();
+            if results.has_passed(name) {
+                report.push((name, watch.elapsed(), Ok("passed earlier, and NOT RUN AGAIN")));
+                continue;
+            }
             let outcome = step().and_then(|verdict| {
                 if verdict.starts_with("skipped") && crate::is_ci() { bail!(verdict) } else { Ok(verdict) }
             });
+            let verdict = match outcome {
+                Ok(OK) => results::PASSED,
+                // A later run must say again what was not looked at.
+                Ok(_) => results::PARTIAL,
+                Err(_) => results::FAILED,
+            };
+            results.add(verdict, watch.elapsed().0, None, name)?;
             report.push((name, watch.elapsed(), outcome));
         }
     }

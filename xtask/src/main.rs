@@ -10,7 +10,8 @@
 //! | `compat` | the comparison with earlier releases |
 //! | `fix` | the mutating twin: what a machine can repair |
 //! | `test` | the tiers of tests, their times, and the closing line with the counts |
-//! | `features` | one set of features for all builds of tests |
+//! | `features` | one set of features for the quick tests, and one for all others |
+//! | `results` | the file with verdicts and times, by which a later run leaves out what has passed |
 //! | `chaos` | a test of every trouble at once, for as long as wanted |
 //! | `bench` | the measurements, kept in the book |
 //! | `book` | mdBook's preprocessor, for links that leave the book |
@@ -30,6 +31,7 @@ mod gate;
 mod macos;
 mod package;
 mod release;
+mod results;
 mod servers;
 mod setup;
 mod step;
@@ -47,9 +49,10 @@ Usage: cargo xtask <VERB>
   test [-p PACKAGE]… [FILTER]…
                   the quick tests, which need no server and install nothing: the core, the actors, services, entities on
                   SQLite and the test cluster. Or those of the packages, with a filter in their names
-  test --all [ARG…]
+  test --all [--phase PHASE]… [ARG…]
                   all tests, with every store on a real server; or those that nextest selects by ARG, such as
-                  `-p leasehold-redis`. It installs the servers that they need
+                  `-p leasehold-redis`. It installs the servers that they need. Phases, all by default:
+                  main seeds doctests deadlines
   test --extended [ARG…]
                   the tests that only a release needs: mixed fleets, other server versions, slow servers, chaos
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
@@ -63,6 +66,8 @@ Usage: cargo xtask <VERB>
   servers         install all servers of the tests into target/tools
   bench           measure, print the table, and keep it in docs/performance.md; takes minutes
   help            this text
+
+If LEASEHOLD_RESULTS names a file, each test and step is added to it with its time, and what has passed there is left out.
 ";
 
 fn main() -> ExitCode {

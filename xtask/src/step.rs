@@ -58,6 +58,8 @@ pub(crate) fn as_cargo(program: impl AsRef<OsStr>) -> Command {
 pub(crate) fn at_root(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(crate::root()).stdin(Stdio::null());
+    // The results are this task's own.
+    command.env_remove(crate::results::VARIABLE);
     command
 }
 

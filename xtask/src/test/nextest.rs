@@ -1,68 +1,125 @@
 //! The tiers with real servers, by nextest. `.config/nextest.toml` has a profile for each.
 //!
 //! No list says which test needs which server. A test stops where it first asks for one that is missing, and names it. That is
-//! then installed, and those tests run.
+//! then installed, and those tests run. A run of all tests needs nearly all servers, and installs them while it compiles.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::thread;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::Tier;
+use super::phase::Phase;
 use super::report::{Report, filter_of};
+use super::selection::Selection;
+use super::{Tier, doctests};
 use crate::features::UNIFY;
+use crate::results::PASSED;
 use crate::setup::Outcome;
 use crate::{servers, step, tools};
 
-/// The flags of nextest that take a filterset.
-const FILTERSETS: [&str; 3] = ["-E", "--filterset", "--filter-expr"];
+struct Nextest<'a> {
+    program: PathBuf,
+    tier: Tier,
+    selection: &'a Selection,
+    /// Its variables name the programs of earlier releases.
+    releases: Command,
+    /// The servers whose installation was tried.
+    tried: BTreeSet<&'static str>,
+}
 
-/// Returns whether nextest ran to its end. The tests are judged by its report.
-pub(super) fn run(tier: Tier, selection: &[String], report: &mut Report) -> Result<bool> {
+/// Returns whether every phase ran to its end. The tests are judged by the report.
+pub(super) fn run(tier: Tier, selection: &Selection, report: &mut Report) -> Result<bool> {
     let program = match tools::NEXTEST.ready()? {
         Outcome::Ready(program) => program,
         Outcome::Missing(why) => bail!("{why}. `cargo xtask test` runs the quick tests without it"),
     };
     // Before minutes of compiling.
     servers::hide_missing(&mut Command::new(&program))?;
-    let has_packages = selection.iter().any(|word| word.starts_with("-p") || word.starts_with("--package"));
-    let nextest = |verb| {
-        let mut nextest = command(&program, verb, tier);
-        nextest.arg(if has_packages { UNIFY } else { "--workspace" });
-        nextest
-    };
-    report.timed("build", |_| step::run(nextest("run").arg("--no-run").args(selection)))?;
-    let mut releases = Command::new(&program);
+    let mut nextest =
+        Nextest { releases: Command::new(&program), program, tier, selection, tried: BTreeSet::new() };
+    let has_most_tests = selection.is_whole() && selection.has(Phase::Main);
+    report.timed("build", |_| {
+        thread::scope(|scope| {
+            if has_most_tests {
+                // A server that cannot be had is reported when a test asks for it.
+                scope.spawn(|| servers::ready().is_ok());
+            }
+            step::run(nextest.command("run", tier).arg("--no-run").args(&selection.others))
+        })
+    })?;
     if tier == Tier::Extended
-        && (selection.is_empty()
-            || selection.iter().any(|word| word.contains("fleet") || word.contains("release")))
+        && (selection.is_whole() || selection.mentions("fleet") || selection.mentions("release"))
     {
-        report.timed("build of earlier releases", |_| crate::compat::provide_releases(&mut releases))?;
+        report
+            .timed("build of earlier releases", |_| crate::compat::provide_releases(&mut nextest.releases))?;
     }
 
-    let (mut is_sound, mut arguments, mut tried) = (true, selection.to_vec(), BTreeSet::new());
-    loop {
-        let mut nextest = nextest("run");
-        nextest.envs(releases.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        servers::hide_missing(&mut nextest)?;
-        is_sound &= report.timed("tests", |report| run_once(nextest.args(&arguments), tier, report))?;
-        let ready = report.timed("installation of servers", |report| install(report, &mut tried))?;
-        if ready.is_empty() || !is_sound {
-            break;
+    let mut is_sound = true;
+    for phase in Phase::ALL.into_iter().filter(|phase| selection.has(*phase)) {
+        if let Some(filter) = phase.filter() {
+            is_sound &= nextest.run_phase(phase, &selection.within(&filter), report)?;
+        } else if tier == Tier::All && selection.is_whole() {
+            is_sound &= report.timed(phase.name(), doctests::run).context("the doctests did not run")?;
         }
-        eprintln!("\n{} tests have waited for these servers.", ready.len());
-        let filters = ready.iter().map(|test| format!("--filterset={}", filter_of(test)));
-        arguments = filters.chain(without_filtersets(selection)).collect();
     }
-    // `.ci/run` runs these again, as root.
-    fs::write(junit(tier).with_file_name("needs-root"), report.filter_of_those_that_need_root())?;
-    if tier == Tier::All && selection.is_empty() {
-        name_extended_tests(&program, report)?;
+    if tier == Tier::All && has_most_tests {
+        report.leave_to_release(nextest.list(Tier::Extended, "all()")?.lines());
     }
     Ok(is_sound)
+}
+
+impl Nextest<'_> {
+    fn command(&self, verb: &str, tier: Tier) -> Command {
+        let mut nextest = step::as_cargo(&self.program);
+        nextest.args(["nextest", verb, "--profile", profile(tier)]);
+        nextest.args(["--locked", "--run-ignored=all", "--color=never"]);
+        nextest.arg(if self.selection.has_packages() { UNIFY } else { "--workspace" });
+        nextest
+    }
+
+    /// A line for each test, with its name as the report has it.
+    fn list(&self, tier: Tier, filter: &str) -> Result<String> {
+        let mut list = self.command("list", tier);
+        list.args(["--message-format=oneline", "--filterset", filter]).args(&self.selection.others);
+        let listed = list.output().context("cannot start nextest")?;
+        ensure!(
+            listed.status.success(),
+            "nextest cannot list the tests: {}",
+            String::from_utf8_lossy(&listed.stderr)
+        );
+        Ok(String::from_utf8(listed.stdout)?)
+    }
+
+    fn run_phase(&mut self, phase: Phase, filter: &str, report: &mut Report) -> Result<bool> {
+        let mut filters = vec![filter.to_owned()];
+        if report.results.with(PASSED).next().is_some() {
+            let tests = self.list(self.tier, filter)?;
+            filters = tests.lines().filter(|test| !report.leaves_out(test)).map(filter_of).collect();
+        }
+        while !filters.is_empty() {
+            let mut nextest = self.command("run", self.tier);
+            nextest.envs(self.releases.get_envs().filter_map(|(name, value)| Some((name, value?))));
+            servers::hide_missing(&mut nextest)?;
+            nextest.args(filters.iter().map(|filter| format!("--filterset={filter}")));
+            nextest.args(&self.selection.others);
+            // A selection may have no test in one of the phases.
+            nextest.env("NEXTEST_NO_TESTS", "pass");
+            eprintln!("\nThe phase `{}`:", phase.name());
+            if !report.timed(phase.name(), |report| run_once(&mut nextest, self.tier, report))? {
+                return Ok(false);
+            }
+            let ready = report.timed("installation of servers", |report| install(report, &mut self.tried))?;
+            if !ready.is_empty() {
+                eprintln!("\n{} tests have waited for these servers.", ready.len());
+            }
+            filters = ready.iter().map(|test| filter_of(test)).collect();
+        }
+        Ok(true)
+    }
 }
 
 fn profile(tier: Tier) -> &'static str {
@@ -72,20 +129,6 @@ fn profile(tier: Tier) -> &'static str {
 /// Where `.config/nextest.toml` has the report written.
 fn junit(tier: Tier) -> PathBuf {
     crate::root().join("target/nextest").join(profile(tier)).join("junit.xml")
-}
-
-fn command(program: &Path, verb: &str, tier: Tier) -> Command {
-    let mut nextest = step::as_cargo(program);
-    nextest.args([
-        "nextest",
-        verb,
-        "--locked",
-        "--profile",
-        profile(tier),
-        "--run-ignored=all",
-        "--color=never",
-    ]);
-    nextest
 }
 
 fn run_once(nextest: &mut Command, tier: Tier, report: &mut Report) -> Result<bool> {
@@ -124,36 +167,4 @@ fn install(report: &mut Report, tried: &mut BTreeSet<&'static str>) -> Result<Ve
         }
     }
     Ok(ready)
-}
-
-/// nextest runs the tests of any filterset, so one of the user's would select again what has run.
-fn without_filtersets(selection: &[String]) -> Vec<String> {
-    let (mut words, mut kept) = (selection.iter(), Vec::new());
-    while let Some(word) = words.next() {
-        if FILTERSETS.contains(&word.as_str()) {
-            words.next();
-        } else if !FILTERSETS.iter().any(|flag| word.starts_with(flag)) {
-            kept.push(word.clone());
-        }
-    }
-    kept
-}
-
-fn name_extended_tests(program: &Path, report: &mut Report) -> Result<()> {
-    let mut list = command(program, "list", Tier::Extended);
-    let listed =
-        list.args(["--workspace", "--message-format=oneline"]).output().context("cannot start nextest")?;
-    ensure!(
-        listed.status.success(),
-        "nextest cannot list the tests: {}",
-        String::from_utf8_lossy(&listed.stderr)
-    );
-    report.leave_to_release(String::from_utf8(listed.stdout)?.lines());
-    Ok(())
-}
-
-#[test]
-fn a_later_run_keeps_the_packages_and_names_of_a_selection_and_drops_its_filtersets() {
-    let selection = ["-p", "a", "-E", "all()", "-Enone()", "--filterset=all()", "name"].map(str::to_owned);
-    assert_eq!(without_filtersets(&selection), ["-p", "a", "name"]);
 }

@@ -10,31 +10,27 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
+use super::phase::Phase;
 use super::report::{Case, Report, is_linux};
-use crate::features::UNIFY;
+use crate::features::{QUICK_PACKAGES, UNIFY, UNIFY_QUICK};
 use crate::gate::words;
 use crate::servers;
-use crate::step::{self, Stopwatch};
+use crate::step::{self, Seconds, Stopwatch};
 
-const PACKAGES: [&str; 6] = [
-    "leasehold-core",
-    "leasehold-sqlite",
-    "leasehold",
-    "leasehold-service",
-    "leasehold-entity",
-    "leasehold-test-cluster",
-];
 /// Most tests wait for timers or sockets, not for a processor.
 const TESTS_AT_ONCE: usize = 6;
 /// Only a hang takes this long.
 const TIMEOUT: Duration = Duration::from_mins(10);
+/// A test that computes for longer is named. The limit for a quick test is a second, and machines differ.
+const SLOW: Duration = Duration::from_secs(2);
 
 /// A program with tests.
 struct Binary {
     /// As nextest names it.
     id: String,
     path: PathBuf,
-    package: PathBuf,
+    package: String,
+    folder: PathBuf,
 }
 
 struct Test<'a> {
@@ -60,10 +56,21 @@ pub(super) fn run(selection: &[String], report: &mut Report) -> Result<()> {
             }
         }
     }
-    // The seeded faults keep every core busy, which would starve the tests with real deadlines.
-    let (busy, others) = tests.into_iter().partition(|test| test.name.starts_with("stack::"));
-    report.timed("tests", |report| run_all(others, TESTS_AT_ONCE, report))?;
-    report.timed("seeded faults", |report| run_all(busy, 1, report))
+    tests.retain(|test| !report.leaves_out(&test.id()));
+    let mut misfits = Vec::new();
+    for phase in Phase::ALL {
+        let tests: Vec<_> =
+            tests.extract_if(.., |test| Phase::of(&test.binary.package, &test.name) == phase).collect();
+        if !tests.is_empty() {
+            let at_once = if phase == Phase::Seeds { 1 } else { TESTS_AT_ONCE };
+            misfits.extend(report.timed(phase.name(), |report| run_all(tests, at_once, report))?);
+        }
+    }
+    if are_quick(&packages) && !misfits.is_empty() {
+        let advice = "NOT QUICK. Except for one seed, such tests need a mark; CONTRIBUTING.md says which";
+        report.add_remark(format!("{advice}\n    {}", misfits.join("\n    ")));
+    }
+    Ok(())
 }
 
 fn parse(selection: &[String]) -> Result<(Vec<&str>, Vec<&str>)> {
@@ -80,23 +87,39 @@ fn parse(selection: &[String]) -> Result<(Vec<&str>, Vec<&str>)> {
             filters.push(word);
         }
     }
-    Ok((if packages.is_empty() { PACKAGES.into() } else { packages }, filters))
+    Ok((packages, filters))
 }
 
+fn are_quick(packages: &[&str]) -> bool {
+    packages.iter().all(|package| QUICK_PACKAGES.contains(package))
+}
+
+/// Builds the tests of these packages, or else the quick tests.
 fn build(packages: &[&str]) -> Result<Vec<Binary>> {
     let mut cargo = step::cargo();
-    cargo.args(words("test --locked --no-run --message-format=json-render-diagnostics")).arg(UNIFY);
+    cargo.args(words("test --locked --no-run --message-format=json-render-diagnostics"));
+    cargo.arg(if are_quick(packages) { UNIFY_QUICK } else { UNIFY });
+    if packages.is_empty() {
+        // Unit tests would compile each library a second time, for few tests.
+        cargo.arg("--test=*");
+        // The files for a second build cost a sixth of the first. Whoever edits names a package.
+        if std::env::var_os("CARGO_INCREMENTAL").is_none() {
+            cargo.env("CARGO_INCREMENTAL", "0");
+        }
+    }
+    let packages = if packages.is_empty() { &QUICK_PACKAGES } else { packages };
     step::announce(cargo.args(packages.iter().map(|package| format!("--package={package}"))));
     let built = cargo.stderr(Stdio::inherit()).output().context("cannot start cargo")?;
     ensure!(built.status.success(), "the tests did not build");
     let binary = |message: Value| {
         let path = message["executable"].as_str().filter(|_| message["profile"]["test"] == true)?.into();
-        let package = PathBuf::from(message["manifest_path"].as_str()?).parent()?.to_owned();
-        let mut id = package.file_name()?.to_string_lossy().into_owned();
+        let folder = PathBuf::from(message["manifest_path"].as_str()?).parent()?.to_owned();
+        let package = folder.file_name()?.to_string_lossy().into_owned();
+        let mut id = package.clone();
         if message["target"]["kind"][0] != "lib" {
             id = format!("{id}::{}", message["target"]["name"].as_str()?);
         }
-        Some(Binary { id, path, package })
+        Some(Binary { id, path, package, folder })
     };
     let messages = String::from_utf8(built.stdout)?;
     let mut binaries: Vec<_> =
@@ -109,7 +132,7 @@ impl Binary {
     /// Starts it as cargo would.
     fn command(&self) -> Command {
         let mut command = step::as_cargo(&self.path);
-        command.current_dir(&self.package).env("CARGO_MANIFEST_DIR", &self.package);
+        command.current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
         servers::hide_all(&mut command);
         command
     }
@@ -122,7 +145,8 @@ impl Binary {
     }
 }
 
-fn run_all(tests: Vec<Test<'_>>, at_once: usize, report: &mut Report) -> Result<()> {
+/// Returns a line for each test that is not quick.
+fn run_all(tests: Vec<Test<'_>>, at_once: usize, report: &mut Report) -> Result<Vec<String>> {
     let (count, queue, (sender, cases)) = (tests.len(), Mutex::new(tests.into_iter()), mpsc::channel());
     let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
     thread::scope(|scope| {
@@ -130,13 +154,15 @@ fn run_all(tests: Vec<Test<'_>>, at_once: usize, report: &mut Report) -> Result<
             scope
                 .spawn(move || std::iter::from_fn(next).try_for_each(|test| sender.send(test.run())).is_ok());
         }
+        let mut misfits = Vec::new();
         for (number, case) in (1..).zip(cases) {
             let case = case?;
             if let Some(need) = case.unmet_need() {
                 // No other tier would run it on this system, so it is listed by name.
                 if is_linux(need) {
-                    report.add(case);
+                    report.add(case)?;
                 } else {
+                    misfits.push(format!("{} needs {need}", case.name));
                     report.leave_to_other_tiers();
                 }
                 continue;
@@ -147,13 +173,21 @@ fn run_all(tests: Vec<Test<'_>>, at_once: usize, report: &mut Report) -> Result<
                 case.took,
                 case.name
             );
-            report.add(case);
+            if let Some(computed) = case.computed.filter(|computed| *computed > SLOW) {
+                misfits.push(format!("{} computes for {}", case.name, Seconds(computed)));
+            }
+            report.add(case)?;
         }
-        Ok(())
+        Ok(misfits)
     })
 }
 
 impl Test<'_> {
+    /// As nextest names it.
+    fn id(&self) -> String {
+        format!("{} {}", self.binary.id, self.name)
+    }
+
     fn run(&self) -> Result<Case> {
         // A file, since a process that the test leaves behind would keep a pipe open.
         let (log, watch) = (tempfile::NamedTempFile::new()?, Stopwatch::start());
@@ -161,9 +195,11 @@ impl Test<'_> {
         command.args(["--exact", &self.name, "--nocapture"]);
         command.stdout(log.as_file().try_clone()?).stderr(log.as_file().try_clone()?);
         let mut child = command.spawn().with_context(|| format!("cannot start {}", self.binary.id))?;
-        let status = loop {
+        let (status, computed) = loop {
+            // A process that has ended has its times until it is waited for.
+            let computed = processor_time(child.id());
             match child.try_wait()? {
-                Some(status) => break status,
+                Some(status) => break (status, computed),
                 None if watch.elapsed().0 > TIMEOUT => child.kill()?,
                 None => thread::sleep(
                     (watch.elapsed().0 / 20).clamp(Duration::from_millis(1), Duration::from_millis(50)),
@@ -173,15 +209,28 @@ impl Test<'_> {
         let (took, output) = (watch.elapsed(), String::from_utf8_lossy(&fs::read(&log)?).into_owned());
         let end =
             if took.0 > TIMEOUT { "it has hung, and was killed".to_owned() } else { status.to_string() };
-        let name = format!("{} {}", self.binary.id, self.name);
-        Ok(Case { name, took, has_failed: !status.success(), output: format!("{end}\n{output}") })
+        Ok(Case {
+            name: self.id(),
+            took,
+            computed,
+            has_failed: !status.success(),
+            output: format!("{end}\n{output}"),
+        })
     }
+}
+
+/// Of a process and the children that it has waited for. Only Linux tells it.
+fn processor_time(process: u32) -> Option<Duration> {
+    const TICK: Duration = Duration::from_millis(10);
+    let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    // `utime`, `stime`, `cutime` and `cstime`. The name before them may have spaces.
+    let ticks = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
+    ticks.map(|ticks| Some(TICK * ticks.parse().ok()?)).sum()
 }
 
 #[test]
 fn packages_are_named_as_for_cargo_and_other_flags_are_refused() {
     let selection = ["-p", "a", "timers", "-pb", "--package=c"].map(str::to_owned);
     assert_eq!(parse(&selection).unwrap(), (vec!["a", "b", "c"], vec!["timers"]));
-    assert_eq!(parse(&[]).unwrap().0, PACKAGES);
     assert!(parse(&["-E".into()]).unwrap_err().to_string().contains("--all"));
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use roxmltree::{Document, Node};
 
+use crate::results::{self, NEEDS_ROOT, Results, SKIPPED};
 use crate::step::{Seconds, Stopwatch};
 
 /// What `leasehold_testkit::needs` prints before a test fails for want of something.
@@ -17,6 +18,9 @@ const SLOWEST: usize = 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Report {
+    pub(super) results: Results,
+    /// How many tests did not run, because the results have them as passed.
+    passed_earlier: usize,
     passed: usize,
     failed: usize,
     /// Names and output.
@@ -38,6 +42,8 @@ pub(super) struct Case {
     /// Its binary, a space, and its path there.
     pub(super) name: String,
     pub(super) took: Seconds,
+    /// Its processor time, with that of its child processes.
+    pub(super) computed: Option<Duration>,
     pub(super) has_failed: bool,
     pub(super) output: String,
 }
@@ -49,9 +55,27 @@ impl Case {
 }
 
 impl Report {
-    pub(super) fn add(&mut self, case: Case) {
+    pub(super) fn new(results: Results) -> Self {
+        Self { results, ..Self::default() }
+    }
+
+    /// Whether a test has passed in an earlier run. It is then counted as such.
+    pub(super) fn leaves_out(&mut self, test: &str) -> bool {
+        let has_passed = self.results.has_passed(test);
+        self.passed_earlier += usize::from(has_passed);
+        has_passed
+    }
+
+    pub(super) fn add(&mut self, case: Case) -> Result<()> {
+        let verdict = match case.unmet_need() {
+            Some(need) if is_a_right(need) => NEEDS_ROOT,
+            Some(_) => SKIPPED,
+            None => results::verdict(!case.has_failed),
+        };
+        self.results.add(verdict, case.took.0, case.computed, &case.name)?;
         if let Some(need) = case.unmet_need() {
-            return self.skipped.entry(need.to_owned()).or_default().push(case.name.clone());
+            self.skipped.entry(need.to_owned()).or_default().push(case.name.clone());
+            return Ok(());
         }
         self.durations.push((case.took.0, case.name.clone()));
         if case.has_failed {
@@ -60,6 +84,7 @@ impl Report {
         } else {
             self.passed += 1;
         }
+        Ok(())
     }
 
     pub(super) fn add_junit(&mut self, text: &str) -> Result<()> {
@@ -75,9 +100,10 @@ impl Report {
                 self.add(Case {
                     name,
                     took: Seconds(took.unwrap_or_default()),
+                    computed: None,
                     has_failed,
                     output: output(case),
-                });
+                })?;
             }
         }
         Ok(())
@@ -135,7 +161,7 @@ impl Report {
     }
 
     pub(super) const fn has_run(&self) -> bool {
-        self.passed + self.failed > 0
+        self.passed + self.failed + self.passed_earlier > 0
     }
 
     pub(super) fn leave_to_release<'a>(&mut self, tests: impl Iterator<Item = &'a str>) {
@@ -160,12 +186,6 @@ impl Report {
         self.skipped.keys().any(|need| is_a_right(need))
     }
 
-    /// A filter for nextest's `-E`; empty if there is no such test.
-    pub(super) fn filter_of_those_that_need_root(&self) -> String {
-        let tests = self.skipped.iter().filter(|(need, _)| is_a_right(need)).flat_map(|(_, tests)| tests);
-        tests.map(|test| format!("({})", filter_of(test))).collect::<Vec<_>>().join(" | ")
-    }
-
     /// All that the failed tests printed.
     pub(super) fn outputs(&self) -> String {
         self.failures.iter().map(|(name, output)| format!("\n---- {name} ----\n{output}\n")).collect()
@@ -179,10 +199,13 @@ impl Report {
         let skipped = self.skipped.iter().map(|(need, tests)| list(&format!("without {need}"), tests));
         let failed = self.failures.iter().map(|(name, output)| format!("\nFAILED {name}{}", message(output)));
         let others = Some(self.left_to_other_tiers).filter(|count| *count > 0).map(|count| {
-            format!("\nSKIPPED {count} tests that need a server or take long; `cargo xtask test --all` and `--extended` run them\n")
+            format!("\nSKIPPED {count} marked tests; `cargo xtask test --all` and `--extended` run them, and those that are not built here\n")
+        });
+        let earlier = Some(self.passed_earlier).filter(|count| *count > 0).map(|count| {
+            format!("\nNOT RUN AGAIN: {count} tests that have passed according to {}\n", results::VARIABLE)
         });
         let remarks = self.remarks.iter().map(|remark| format!("\n{remark}\n"));
-        left.into_iter().chain(others).chain(skipped).chain(remarks).chain(failed).collect()
+        left.into_iter().chain(others).chain(earlier).chain(skipped).chain(remarks).chain(failed).collect()
     }
 }
 
@@ -254,7 +277,6 @@ mod tests {
         assert_eq!(report.to_string(), "0 passed, 0 failed, 1 skipped");
         assert_eq!(report.details(), "\nSKIPPED without consul; install it\n    suite test\n");
         assert!(report.lacks_a_program() && !report.lacks_a_right() && !report.has_failed());
-        assert_eq!(report.filter_of_those_that_need_root(), "");
     }
 
     #[test]
@@ -281,7 +303,6 @@ mod tests {
     fn a_test_without_a_right_is_left_to_root() {
         let report = of("<failure/><system-err>unmet need: root; run it as root\npanicked</system-err>");
         assert!(report.lacks_a_right() && !report.lacks_a_program() && !report.has_failed());
-        assert_eq!(report.filter_of_those_that_need_root(), "(binary_id(=suite) & test(=test))");
     }
 
     #[test]
