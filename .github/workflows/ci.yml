@@ -15,7 +15,12 @@ concurrency:
 jobs:
   linux:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        # `main` leaves out the tests that have passed in `quick`, so they share a job.
+        parts: [check, quick main, seeds doctests, deadlines]
     container:
       # Some of the test servers are packages of Debian.
       image: rust:1.95-bookworm
@@ -29,7 +34,12 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.parts }}
+      - uses: actions/upload-artifact@v6
+        if: ${{ !cancelled() }}
+        with:
+          name: results of ${{ matrix.parts }}
+          path: target/ci
 
   macos:
     runs-on: macos-latest
