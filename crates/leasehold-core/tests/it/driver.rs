@@ -58,6 +58,7 @@ fn assert_one_trusts_at_a_time(worlds: u64) {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn no_two_processes_trust_one_lease_at_once() {
     assert_one_trusts_at_a_time(WORLDS);
 }

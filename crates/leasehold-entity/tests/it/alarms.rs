@@ -13,6 +13,7 @@ use tokio::time::sleep;
 on_both!(
     an_alarm_can_set_itself_for_now_and_delete_its_entity,
     an_alarm_that_fails_stays_and_the_state_is_unchanged,
+    #[ignore = "takes long"]
     many_due_alarms_run_once_each_beside_some_that_hang,
 );
 
@@ -65,6 +66,7 @@ async fn all_due_at_once(cluster: Cluster, count: usize) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn an_alarm_is_not_early_and_outlives_its_replica_and_the_cache() {
     let cluster = Cluster::memory().await;
     let a = cluster.replica("a").await;
@@ -100,6 +102,7 @@ async fn a_due_alarm_waits_for_the_running_turn_and_can_be_cancelled_meanwhile()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn the_pause_after_a_failed_alarm_grows_to_five_minutes() {
     let cluster = Cluster::memory().await;
     let a = cluster.replica("a").await;

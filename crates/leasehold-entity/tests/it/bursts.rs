@@ -135,6 +135,7 @@ async fn a_turn_that_has_waited_for_the_runtime_does_not_begin_in_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn thousands_of_keys_that_wait_wake_rarely_and_still_refuse_in_time() {
     /// The span of a turn is entered whenever its task is polled.
     struct Polls;

@@ -27,9 +27,10 @@ pub(crate) const SHARDS: u32 = 2;
 
 /// Makes a test for each database of each function that takes a [`Cluster`].
 macro_rules! on_both {
-    ($($case:ident),* $(,)?) => {
+    ($($(#[$mark:meta])* $case:ident),* $(,)?) => {
         mod sqlite {$(
             #[tokio::test]
+            $(#[$mark])*
             async fn $case() {
                 Box::pin(super::$case(super::Cluster::sqlite())).await;
             }
@@ -38,6 +39,7 @@ macro_rules! on_both {
         #[cfg(feature = "_all-tests")]
         mod postgres {$(
             #[tokio::test]
+            $(#[$mark])*
             async fn $case() {
                 Box::pin(super::$case(super::Cluster::postgres().await)).await;
             }

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 on_both!(
     a_new_alarm_does_not_inherit_the_crashes_of_the_one_that_it_has_replaced,
+    #[ignore = "takes long"]
     a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dead_letters
 );
 

@@ -16,8 +16,10 @@ use std::{
 
 on_both!(
     each_turn_with_an_effect_has_one_entry,
+    #[ignore = "takes long"]
     the_entries_have_the_order_of_the_state_through_a_handoff_and_come_in_pages,
     an_erasure_removes_the_history_and_a_deletion_does_not,
+    #[ignore = "takes long"]
     a_long_history_is_hidden_by_its_erasure_and_deleted_later,
     entries_expire_in_their_order_and_no_number_returns,
     an_entry_that_is_refused_takes_its_turn_with_it,

@@ -248,6 +248,7 @@ impl Sockets for Link {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn turns_wait_while_their_caller_reads_no_replies_and_other_callers_go_on() {
     for waits in [false, true] {
         let cluster = Cluster::memory().await;

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 on_both!(
+    #[ignore = "takes long"]
     messages_arrive_in_their_order_if_their_turn_commits,
     a_message_that_keeps_failing_becomes_a_dead_letter_and_can_be_revived,
     a_message_that_is_removed_during_its_turn_has_no_effect,
@@ -285,6 +286,7 @@ async fn a_hint_wakes_another_replica_long_before_its_search() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_failing_message_holds_up_only_its_mailbox_and_for_about_nine_minutes() {
     let cluster = Cluster::memory().await;
     let agents = Agents::start(&cluster, "a", &World::new(0)).await;

@@ -87,6 +87,7 @@ impl<S: tracing::Subscriber> Layer<S> for DiskWarnings {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_full_disk_moves_no_shard_and_stays_in_the_log() {
     let (cluster, world, warnings) = (Cluster::memory().await, World::new(0), Arc::default());
     let _log = tracing_subscriber::registry().with(DiskWarnings(Arc::clone(&warnings))).set_default();

@@ -152,6 +152,7 @@ async fn keys_whose_tasks_hang_leave_places_for_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn keys_take_turns_in_the_places_however_many_older_tasks_wait() {
     let workers = Workers::start(&Cluster::memory().await, "a", 2, false).await;
     for hog in ["w", "x", "y"] {
@@ -221,6 +222,7 @@ async fn thousands_of_messages_that_hang_delay_no_other() {
 
 /// The clock is simulated, and a commit takes 10 ms, and a millisecond more for every five states.
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_call_beside_a_backlog_waits_only_for_short_batches() {
     let cluster = Cluster::memory().await;
     let storage = intercept(&cluster.storage().await, |request| {

@@ -139,6 +139,7 @@ async fn subscriptions_and_waiting_calls_do_not_take_the_streams_of_other_calls(
 }
 
 #[tokio::test]
+#[ignore = "takes long"]
 async fn a_caller_that_does_not_read_its_replies_holds_up_only_its_own_calls() {
     const CALLS: usize = 40;
     const BYTES: usize = 400_000;

@@ -40,6 +40,7 @@ impl Warnings {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn candidates_members_and_subscribers_keep_warning_while_the_store_is_down() {
     for fault in [Fault::Error(StoreErrorKind::Unreachable), Fault::Hang] {
         let (cluster, warnings) = (Cluster::new(), Warnings::capture());

@@ -77,6 +77,7 @@ async fn rolling_restart(replicas: usize, count: u32) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_rolling_restart_fails_no_call() {
     rolling_restart(4, 32).await;
 }

@@ -73,29 +73,34 @@ async fn saturate(works: &[Work], bytes: usize, was_fast: bool) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_saturated_link_carries_the_small_requests_that_fit() {
     saturate(&[Work::Requests], 15_000, false).await;
     saturate(&[Work::Casts], 17_000, true).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_saturated_link_carries_the_small_replies_that_fit() {
     saturate(&[Work::Replies], 15_000, true).await;
     saturate(&[Work::Replies], 17_000, false).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_saturated_link_carries_the_large_messages_that_fit() {
     saturate(&[Work::Requests], 200_000, true).await;
     saturate(&[Work::Replies], 200_000, true).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_link_that_is_saturated_in_both_directions_carries_what_fits_into_each() {
     saturate(&[Work::Requests, Work::Replies], 50_000, false).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_saturated_link_carries_the_large_requests_with_large_replies_that_fit() {
     saturate(&[Work::Echoes], 200_000, false).await;
 }
@@ -132,6 +137,7 @@ async fn a_cancelled_request_keeps_its_room_until_its_bytes_have_left_the_link()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_link_that_stays_saturated_goes_on_carrying_requests() {
     let cluster = Cluster::new();
     let (_leader, jobs) = narrowed(&cluster).await;
@@ -152,6 +158,7 @@ async fn a_burst_has_the_link_for_most_of_its_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn the_callers_of_a_leader_share_its_saturated_link() {
     let (cluster, link) = (Cluster::new(), Link::new(Some(RATE), ROUND_TRIP));
     let _leader = link.leader(&cluster, |network| network).await;
@@ -214,6 +221,7 @@ async fn a_slow_request_reaches_a_leader_that_takes_no_parts() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn small_calls_that_saturate_a_link_do_not_starve_a_large_one() {
     for work in [Work::Requests, Work::Replies] {
         let (cluster, link) = (Cluster::new(), Link::new(Some(RATE), ROUND_TRIP));

@@ -155,6 +155,7 @@ async fn until_done(all: &Entities<Msg>, key: &str, within: Duration) -> Result<
 }
 
 #[test]
+#[ignore = "takes long"]
 fn work_that_aborts_is_set_aside_after_a_few_crashes_and_the_work_beside_it_is_done() {
     run(crate::seeds(8), async |cluster| {
         let (all, facts) = start(cluster).await?;

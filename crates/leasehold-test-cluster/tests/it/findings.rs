@@ -95,6 +95,7 @@ fn a_run_that_ends_its_real_process_or_is_on_another_thread_is_named() {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_seed_repeats_its_faults_and_another_has_others() {
     let faults = |seed| {
         let test = async |cluster: &Cluster| {

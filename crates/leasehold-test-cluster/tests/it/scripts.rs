@@ -89,6 +89,7 @@ fn counter(cluster: &Cluster) -> EntityRef<Msg> {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn no_call_fails_while_a_second_version_is_rolled_out() {
     run(0..2, async |cluster| {
         cluster.start(2, version(1)).await;

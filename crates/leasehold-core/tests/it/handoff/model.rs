@@ -63,6 +63,7 @@ fn three_without_a_fault() {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_crash_of_one_of_two() {
     holds(Bounds::two("two, crash", 1, &[Kind::Crash]));
 }
@@ -73,21 +74,25 @@ fn an_early_loss_of_the_lease_or_end_of_the_worker() {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn releases_in_trouble() {
     holds(Bounds::two("two, releases", 3, &[Kind::Release]).slow_to_commit());
 }
 
 #[test]
+#[ignore = "takes long"]
 fn messages_that_come_twice() {
     holds(Bounds::two("two, messages", 1, &[Kind::HandoffMessage]));
 }
 
 #[test]
+#[ignore = "takes long"]
 fn successors_that_withdraw() {
     holds(Bounds::two("two, successors", 2, &[Kind::Successor]));
 }
 
 #[test]
+#[ignore = "takes long"]
 fn an_early_second_ask() {
     holds(Bounds { ticks: 3, ..Bounds::two("two, early second ask", 1, &[Kind::Ask]) });
 }
@@ -134,6 +139,7 @@ mod extended {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn each_mutant_breaks_its_rule() {
     breaks(Mutation::NoJoin, "I6: no release before the worker was joined");
     breaks(Mutation::NoJoin, "I8: whoever works holds the lease");

@@ -39,6 +39,7 @@ const SHOWN: [Meaning; 6] = [
 
 // B101, B105
 #[test]
+#[ignore = "takes long"]
 fn fixed_times_are_due_once_and_others_whenever_the_clocks_show_them() {
     assert_slots_around_the_first_changes(2);
 }

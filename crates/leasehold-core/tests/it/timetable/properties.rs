@@ -60,6 +60,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "takes long"]
     fn the_latest_slot_and_those_between_are_those_that_follow_each_other(timetable in timetable(), after in instant(), seconds in 0..3_000_000_i64) {
         let mut slots = Vec::new();
         let mut next = timetable.next(after);

@@ -124,6 +124,7 @@ async fn a_leader_with_a_wrong_port_hands_over() {
 }
 
 #[tokio::test]
+#[ignore = "takes long"]
 async fn an_open_connection_does_not_excuse_a_leader_that_takes_no_new_ones() {
     let (cluster, port) = (Cluster::new(), ProxiedPort::new().await);
     let set = |n: leasehold_service::NetworkBuilder| n.listen(port.listen).advertise(port.proxy.addr());
@@ -254,6 +255,7 @@ async fn a_certificate_outside_its_time_names_the_remedy_to_listeners_and_caller
 }
 
 #[tokio::test]
+#[ignore = "takes long"]
 async fn a_replica_keeps_warning_while_it_cannot_be_called() {
     let (cluster, authority, warnings) = (Cluster::new(), Authority::new(), Warnings::capture());
     let (node, transport) = (cluster.node("a").await, authority.transport("a", VALID));

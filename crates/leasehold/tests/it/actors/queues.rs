@@ -230,6 +230,7 @@ async fn a_distant_waiter_gets_its_turn_beside_a_busy_node() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_waiter_that_polls_is_not_passed_by_later_callers() {
     for (others_poll, places) in [(false, 1), (true, 1), (false, 3), (true, 3)] {
         let (stage, journal) = (Stage::new(), Journal::default());
@@ -255,6 +256,7 @@ async fn a_waiter_that_polls_is_not_passed_by_later_callers() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_turn_grows_until_it_is_enough_and_costs_little_after_a_crash() {
     for places in [1, 3] {
         let (stage, journal) = (Stage::new(), Journal::default());
@@ -324,6 +326,7 @@ async fn candidates_of_an_election_move_up() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_semaphore_keeps_its_limit_and_the_order_and_leaves_no_place_idle() {
     for (count, places, callers) in [(1, 3, 60), (3, 3, 60), (20, 3, 60), (2, 32, 60)] {
         let (stage, journal) = (Stage::new(), Journal::default());

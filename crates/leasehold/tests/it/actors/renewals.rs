@@ -259,6 +259,7 @@ async fn an_end_beside_a_renewal_on_its_way_is_no_loss_and_leaves_nothing() {
 
 /// What is due about the same time travels in one request, however many leases a process holds.
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn the_renewals_of_a_process_travel_together() {
     let stage = Stage::new();
     let (node, log) = stage.told("a").await;

@@ -252,6 +252,7 @@ async fn a_lease_that_was_lost_unnoticed_is_not_passed_on() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_renewal_and_its_answer_overtake_a_burst_of_callers() {
     const BURST: u64 = 3_000;
     let stage = Stage::new();

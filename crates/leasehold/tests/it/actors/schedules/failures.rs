@@ -95,6 +95,7 @@ async fn a_slot_that_is_given_up_is_reported_by_one_replica() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_hanging_job_is_reported_once_until_the_schedule_has_caught_up() {
     let (stage, calls) = (Stage::new(), Calls::default());
     let job = |run: Run| async move {

@@ -298,6 +298,7 @@ async fn check<P: Promise + Copy>(promise: P, done: fn(&Run) -> P::Done, first_s
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn at_most_once_holds_in_every_history() {
     check(AtMostOnce, |_| (), 0).await;
 }

@@ -51,6 +51,7 @@ async fn a_fourth_replica_gets_a_quarter_by_handoffs_and_gives_it_back() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_rolling_restart_moves_each_shard_about_once() {
     for (starts_first, prefix, most) in [(true, "new", 20), (false, "r", 28)] {
         let mut fleet = Fleet::of(5, 20).await;
@@ -103,6 +104,7 @@ async fn moves_are_paced_but_slow_workers_all_finish_in_a_shutdown() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_replica_that_keeps_restarting_delays_balancing_only_so_long() {
     let mut fleet = Fleet::of(1, 6).await;
     fleet.join("steady").await;

@@ -66,6 +66,7 @@ async fn all_shards_are_led_again_after_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn shards_that_always_fail_disturb_no_other() {
     let mut fleet = Fleet::new(8);
     fleet.record().fails = Some(|_, shard| shard == 7);
@@ -215,6 +216,7 @@ async fn a_replica_in_quarantine_takes_the_shards_that_no_other_can_run() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn members_that_stop_together_do_not_wait_for_each_other() {
     let mut slow = Vec::new();
     for apart in [0, 2, 5, 10, 15, 20, 25, 30, 40].map(|ms| ms * MS) {

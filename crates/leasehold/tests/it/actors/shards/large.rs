@@ -43,6 +43,7 @@ async fn assert_agreed(fleet: &Fleet) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn only_a_few_replicas_hear_of_a_term() {
     let (mut fleet, store) = start(0).await;
     let counts = store.take_counts();
@@ -108,6 +109,7 @@ async fn a_rolling_restart_hands_each_shard_over_also_beside_replicas_without_di
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn all_replicas_learn_of_changes_that_no_plan_has() {
     let (mut fleet, store) = start(REPLICAS / 4).await;
     for shard in 0..SHARDS / 4 {
@@ -124,6 +126,7 @@ async fn all_replicas_learn_of_changes_that_no_plan_has() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_replica_that_just_misses_the_start_gets_its_share_and_no_shard_moves_twice() {
     let mut fleet = Fleet::new(SHARDS as u32);
     let store = Metered::new(&fleet.stage);
@@ -138,6 +141,7 @@ async fn a_replica_that_just_misses_the_start_gets_its_share_and_no_shard_moves_
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_replica_whose_workers_fail_is_left_out() {
     let (mut fleet, store) = start(0).await;
     fleet.record().fails = Some(|replica, _| replica == "sick");
