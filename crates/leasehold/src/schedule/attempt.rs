@@ -154,7 +154,7 @@ pub(super) async fn run_job(
     let job = async {
         let outcome = settings.job.run(run.clone()).await;
         if is_marked_already() {
-            return SlotOutcome::Failed(marked_already(since));
+            return SlotOutcome::Failed(marked_already(since).into());
         }
         if run.found_mark.load(Relaxed) {
             tracing::info!(lease = %settings.name, %slot, attempt, "the slot was marked already, so this run has changed nothing");
