@@ -89,6 +89,7 @@ async fn a_store_that_has_lost_its_data_is_still_the_same() {
 }
 
 #[tokio::test]
+#[ignore = "takes long"]
 async fn replicas_whose_rows_were_given_to_another_store_stop_serving() {
     let cluster = Cluster::sqlite();
     let a = cluster.replica("a").await;

@@ -23,6 +23,7 @@ mod failures;
 mod guest;
 mod handoffs;
 mod history;
+#[cfg(feature = "_all-tests")]
 mod intermediaries;
 mod large_states;
 mod layers;

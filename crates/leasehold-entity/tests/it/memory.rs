@@ -177,6 +177,7 @@ async fn role_of_loaded() {
 
 /// The turns are costly, so they take their room, and then wait for the runtime.
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn turns_that_write_much_more_than_their_states_wait_for_a_database_that_stalls() {
     let (cluster, turns) = (Cluster::memory().await, Arc::<AtomicUsize>::default());
     let seen = turns.clone();

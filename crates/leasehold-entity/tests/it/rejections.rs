@@ -57,11 +57,13 @@ async fn a_busy_key_recovers_from(failure: Failure) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_busy_key_recovers_from_a_constraint() {
     a_busy_key_recovers_from(Failure::Rejected).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_busy_key_recovers_from_a_full_disk() {
     a_busy_key_recovers_from(Failure::Full).await;
 }

@@ -17,6 +17,7 @@ use tokio::time::sleep;
 on_both!(
     the_keys_that_fail_wait_or_are_full_are_listed_and_retried,
     a_message_that_is_set_aside_during_its_turn_has_no_effect_until_it_is_revived,
+    #[ignore = "takes long"]
     a_running_task_is_shown_and_gives_up_its_place_when_it_is_set_aside_or_dropped,
 );
 

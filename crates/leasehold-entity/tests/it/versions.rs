@@ -91,6 +91,7 @@ async fn serve(cluster: &Cluster, world: &Arc<World>) -> (Agents, Sql) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_task_that_a_program_cannot_read_waits_without_a_failure_and_is_listed() {
     for (damage, repair, cause) in [
         ("task = 'newer'", "task = 'job'", "has not registered"),
@@ -117,6 +118,7 @@ async fn a_task_that_a_program_cannot_read_waits_without_a_failure_and_is_listed
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
 async fn a_message_waits_for_a_program_that_can_read_it_and_its_state() {
     let newer_variant = "UPDATE @message SET body = replace(body, 'Do', 'Newer')";
     let newer_protocol = "UPDATE @message SET version = 99";

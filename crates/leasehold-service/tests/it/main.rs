@@ -19,6 +19,7 @@ mod feeds;
 mod formats;
 #[cfg(feature = "_all-tests")]
 mod handoff_trace;
+#[cfg(feature = "_all-tests")]
 mod intermediaries;
 mod link;
 mod local;
