@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `program` | a replica that takes orders. It is built with the libraries of either version |
 //! | `mail_program` | the same with messages, timers and tasks, which came with 0.1.5 |
-//! | `stored`, `stored_mail` | the recorded databases |
-//! | `calls`, `streams` | the recorded calls of 0.1.4, and of 0.1.5 |
+//! | `history_program` | the same with histories, which came with 0.1.6 |
+//! | `stored`, `stored_mail`, `stored_history` | the recorded databases |
+//! | `calls`, `streams`, `progress` | the recorded calls of 0.1.4, of 0.1.5, and of 0.1.6 |
 //! | `fleet` | a rolling upgrade and its rollback; one from 0.1.4 with transfers by message |
 //! | `fleet_mail` | one in which both versions have messages, timers and tasks |
+//! | `fleet_history` | one in which both versions keep histories, and pass the ids of calls on |
 //!
 //! `tests/stored/write.sh` makes the recordings.
 
@@ -15,10 +17,14 @@ mod calls;
 #[path = "../../../leasehold-service/tests/it/formats/conversation.rs"]
 mod conversation;
 mod fleet;
+mod fleet_history;
 mod fleet_mail;
+mod history_program;
 mod mail_program;
 mod program;
+mod progress;
 mod stored;
+mod stored_history;
 mod stored_mail;
 mod streams;
 #[path = "../../../leasehold-service/tests/it/formats/wire.rs"]
@@ -38,12 +44,15 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// The folders of the recordings: 0.1.4, and 0.1.5.
+/// The folders of the recordings: 0.1.4, 0.1.5, and 0.1.6.
 const WITHOUT_MESSAGES: &str = "dcc7307";
 const WITH_MESSAGES: &str = "7c64444";
+const WITH_HISTORIES: &str = "dd4909c";
 /// The variables in which `cargo xtask release` names a program of a release.
 const LAST: &str = "LEASEHOLD_RELEASED";
+const LAST_WITHOUT_HISTORIES: &str = "LEASEHOLD_RELEASED_7C64444";
 const LAST_WITHOUT_MESSAGES: &str = "LEASEHOLD_RELEASED_DCC7307";
+const HISTORY_ROLE: &str = "released::role_of_history_program";
 const MAIL_ROLE: &str = "released::role_of_mail_program";
 const ROLE: &str = "released::role_of_program";
 
@@ -76,7 +85,15 @@ fn role_of_mail_program() {
     }
 }
 
-/// The test's side of a [`program`] or a [`mail_program`].
+#[test]
+#[ignore = "a process that other tests start"]
+fn role_of_history_program() {
+    if is_role(HISTORY_ROLE) {
+        history_program::main().unwrap();
+    }
+}
+
+/// The test's side of a [`program`], a [`mail_program`] or a [`history_program`].
 struct Replica(Process);
 
 impl Replica {
@@ -86,6 +103,10 @@ impl Replica {
 
     async fn with_mail(name: &str, url: &str) -> Self {
         Self::start(Process::role(MAIL_ROLE), name, url).await
+    }
+
+    async fn with_histories(name: &str, url: &str) -> Self {
+        Self::start(Process::role(HISTORY_ROLE), name, url).await
     }
 
     async fn start(mut command: Command, name: &str, url: &str) -> Self {

@@ -3,6 +3,7 @@
 #   write.sh COMMIT POSTGRES_ADDRESS      the server empty, its user `postgres`
 # The programs of our tests are built with the libraries of the release. Only the place of the file and times are edited:
 # one alarm and one timer are due, as are all retries. The other alarm, the other timer and the receipts never are.
+# `fill_journals` says what is edited in its rows.
 set -euo pipefail
 cd "$(dirname "$0")/../../../.."
 export RELEASE=${1:0:7}
@@ -11,12 +12,19 @@ ours=crates/leasehold-entity/tests/it/released formats=crates/leasehold-service/
 trap 'rm -r "$dir"' EXIT
 mkdir -p "$here/$RELEASE"
 
-has_messages() { git cat-file -e "$commit:crates/leasehold-entity/src/outbox.rs" 2>/dev/null; }
+has_histories() { git cat-file -e "$commit:crates/leasehold-entity/src/api/history.rs" 2>/dev/null; }
+has_messages() { has_histories || git cat-file -e "$commit:crates/leasehold-entity/src/outbox.rs" 2>/dev/null; }
 
 targets=("leasehold-entity/entities=$ours/program.rs")
 if has_messages; then
-  targets+=(--bin=leasehold "leasehold-entity/messages=$ours/mail_program.rs"
-    "leasehold-entity/record_carts=$formats/wire.rs,$formats/conversation.rs,$ours/program.rs,$ours/streams.rs")
+  targets+=(--bin=leasehold "leasehold-entity/messages=$ours/mail_program.rs")
+fi
+# The conversation of an earlier release stays the test of what that has brought.
+if has_histories; then
+  targets+=("leasehold-entity/histories=$ours/history_program.rs"
+    "leasehold-entity/record_calls=$formats/wire.rs,$formats/conversation.rs,$ours/progress.rs")
+elif has_messages; then
+  targets+=("leasehold-entity/record_calls=$formats/wire.rs,$formats/conversation.rs,$ours/program.rs,$ours/streams.rs")
 fi
 built=$(tests/released/build.sh "$commit" "${targets[@]}")
 
@@ -29,8 +37,8 @@ sql() {
   fi
 }
 
-# Waits until so many rows of the table `message` meet a condition.
-await() { until [[ $(sql "SELECT count(*) FROM @message WHERE $2") == "$1" ]]; do sleep 0.1; done; }
+# Waits until so many rows meet a condition. The third argument is their table, if it is not `message`.
+await() { until [[ $(sql "SELECT count(*) FROM @${3:-message} WHERE $2") == "$1" ]]; do sleep 0.1; done; }
 
 send_by_sql() {
   local note='{"Note":{"text":"sql","by":"ops"}}'
@@ -62,6 +70,68 @@ fill_inboxes() {
   sql "UPDATE @message SET due_at = CASE key WHEN 'later' THEN $2 ELSE $1 END WHERE due_at IS NOT NULL"
 }
 
+# All have one name, because a replica would leave shards to the entry that another has left in the roster at its crash.
+journals() { FAULTY=1 REPLICA=web-3 "$built/examples/histories"; }
+
+# Gives a replica an order whose work ends it, and starts others until that work has four crashes.
+crash() {
+  local order=$1 before
+  before=$(sql 'SELECT count(*) FROM @suspect WHERE crashes = 4')
+  until [[ $(sql 'SELECT count(*) FROM @suspect WHERE crashes = 4') -gt $before ]]; do
+    # The input stays open until the replica has gone.
+    { echo "$order"; while sleep 0.1; do echo leading; done; } | journals >/dev/null || true
+    order=leading
+  done
+}
+
+# `history_program.rs` says what goes wrong for which keys. Work that must wait for the tests is put off until the end.
+fill_journals() {
+  # A trigger stands for the length of a history that one commit cannot erase.
+  local stay='CREATE TRIGGER stay BEFORE DELETE ON @history' go='DROP TRIGGER stay'
+  if [[ $DATABASE == sqlite:* ]]; then
+    sql "$stay WHEN OLD.key = 'erased' BEGIN SELECT RAISE(IGNORE); END"
+  else
+    sql "CREATE FUNCTION stay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+      $stay FOR EACH ROW WHEN (OLD.key = 'erased') EXECUTE FUNCTION stay()"
+    go='DROP FUNCTION stay CASCADE'
+  fi
+  {
+    # The calls of the burst have the numbers 1 to 8 in their ids.
+    printf '%s\n' 'texts packed' 'burst packed n 8' 'add ada "mïlk"\' "send {ö}'% letter ada"
+    await 2 "key = 'ada'" history
+    echo 'timer ada rings' && await 4 "key = 'ada'" history
+    echo 'start ada done' && await 6 "key = 'ada'" history
+    echo 'alarm ada' && await 8 "key = 'ada'" history
+    printf '%s\n' 'add erased secret' 'add erased secret' 'add erased secret' 'erase erased' 'add erased new'
+  } | journals
+
+  # The era of a shard rises at random with its commits.
+  if [[ $DATABASE != sqlite:* ]]; then
+    until [[ $(sql "SELECT min(era) FROM @owner WHERE kind = 'journal'") != 0 ]]; do
+      printf 'erase era-%s\n' {1..20}
+    done | KEEP_SECONDS=0 journals >/dev/null
+    sql "DELETE FROM @receipt WHERE key LIKE 'era-%'"
+  fi
+
+  crash 'alarm crashing-dead'
+  { await 1 "key = 'crashing-dead'" && await 0 true suspect; } | journals
+  crash 'alarm crashing-alarm'
+  sql "UPDATE @alarm SET due_at = $2 WHERE kind = 'journal'"
+  crash 'timer crashing-timer never'
+  sql "UPDATE @message SET due_at = $2 WHERE key = 'crashing-timer'"
+
+  { printf 'add expired %s\n' a b c && await 1 'sequence = 3' history_floor; } | KEEP_SECONDS=1 journals
+  {
+    printf '%s\n' 'start hanging late' 'alarm failing'
+    await 1 "kind = 'journal'" task_run
+    await 1 "key = 'failing' AND failures > 0" alarm
+    echo crash
+  } | journals || true
+  sql "$go; UPDATE @receipt SET expires_at = $2;
+    UPDATE @message SET due_at = $1 WHERE kind = 'journal' AND due_at IS NOT NULL;
+    UPDATE @alarm SET due_at = CASE key WHEN 'failing' THEN $2 ELSE $1 END WHERE kind = 'journal'"
+}
+
 # Two replicas in turn, so that no token is a first one. Its arguments are the address, a past time and a future one.
 fill() {
   export DATABASE=$1
@@ -71,6 +141,7 @@ fill() {
     REPLICA=web-2 "$built/examples/entities"
   if has_messages; then fill_inboxes "$2" "$3"; fi
   sql "UPDATE @receipt SET expires_at = $3; UPDATE @alarm SET due_at = CASE key WHEN 'due' THEN $2 ELSE $3 END"
+  if has_histories; then fill_journals "$2" "$3"; fi
 }
 
 fill "sqlite:$dir/app.db" 1577836800000 32503680000000
@@ -84,9 +155,11 @@ sql "CREATE ROLE app; $(<"$here/grants.sql")"
 pg_dump "$postgres" --inserts --no-owner |
   perl -0pe 's/, \K\x27\w+\s{16}\x27/"E" . $& =~ s{\s}{sprintf "\\%03o", ord $&}ger/ge' |
   sed -E "/^(--|\\\\|$)/d; /^INSERT/s/'20[0-9]{2}-[0-9-]{5} /'2020-01-01 /g" >"$here/$RELEASE/postgres.sql"
+# Each crash has left its entries in the rosters. They have expired, and would only take room.
+sed -i -E "/^INSERT.*'candidate', ?'(journals|leasehold\/address)\//d" "$here/$RELEASE"/{sqlite,postgres}.sql
 
 if has_messages; then
-  "$built/examples/record_carts" "$here/$RELEASE"
+  "$built/examples/record_calls" "$here/$RELEASE"
   exit
 fi
 # In 0.1.4, all calls were unary. For them, the tests of this checkout drive the libraries, whose source must be that of the release.

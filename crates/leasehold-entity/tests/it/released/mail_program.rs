@@ -1,7 +1,7 @@
 //! A replica that serves inboxes, with messages, timers and tasks. It answers one order for each line of its input, and leaves when
 //! the input ends.
 //!
-//! `cargo xtask release` also builds this file as an example of the last release, so it may use only what that has. The rows in
+//! `cargo xtask release` also builds this file as an example of releases since 0.1.5, so it may use only what all of them have. The rows in
 //! `tests/stored` contain its types, so keep their JSON.
 //!
 //! `REPLICA` is its name. `DATABASE` keeps both the entities and the leases. `MAX_FAILURES` is optional.

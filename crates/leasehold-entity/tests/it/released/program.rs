@@ -1,6 +1,6 @@
 //! A replica that serves carts, and answers one order for each line of its input. It leaves when the input ends.
 //!
-//! `cargo xtask release` also builds this file as an example of releases 0.1.4 and 0.1.5, so it may use only what both have.
+//! `cargo xtask release` also builds this file as an example of releases since 0.1.4, so it may use only what all of them have.
 //!
 //! `REPLICA` is its name. `DATABASE` keeps both the entities and the leases. With `INSTALL`, it only creates the tables.
 

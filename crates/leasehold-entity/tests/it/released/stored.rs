@@ -1,7 +1,8 @@
 //! The databases of the releases open whole, each with the leases that it kept too.
 
 use super::{
-    Replica, WITH_MESSAGES, WITHOUT_MESSAGES, fixture,
+    Replica, WITH_HISTORIES, WITH_MESSAGES, WITHOUT_MESSAGES, fixture,
+    stored_history::assert_journals_go_on,
     stored_mail::{assert_another_store_is_refused, assert_mail_goes_on, pass_for_the_original},
     url_of,
 };
@@ -33,7 +34,7 @@ async fn assert_whole(cluster: &Cluster, url: &str) {
     }
     eventually("the due alarm has run", async || replica.ask("items due").await == "reminded").await;
     replica.stop().await;
-    assert_eq!(cluster.sql("SELECT key FROM @alarm"), "later");
+    assert_eq!(cluster.sql("SELECT key FROM @alarm WHERE kind = 'cart'"), "later");
     assert_eq!(cluster.stored("ada"), ["tea", "\"mïlk\"\\", "sugar"]);
     let after = tokens();
     assert!(
@@ -61,17 +62,24 @@ async fn a_sqlite_file_opens_whole() {
 
 #[tokio::test]
 async fn a_sqlite_file_with_messages_opens_whole_as_it_is_and_after_an_installation() {
-    for is_installed in [false, true] {
-        let (cluster, url) = sqlite_of(WITH_MESSAGES);
+    for (release, is_installed) in [(WITH_MESSAGES, false), (WITH_MESSAGES, true), (WITH_HISTORIES, false)] {
+        let (cluster, url) = sqlite_of(release);
         pass_for_the_original(&cluster);
         if is_installed {
             Storage::install(&url).await.unwrap();
         } else {
             assert_another_store_is_refused(&cluster, &url).await;
         }
-        assert_mail_goes_on(&cluster, &url).await;
+        assert_mail_goes_on(&cluster, &url, release).await;
         assert_whole(&cluster, &url).await;
     }
+}
+
+#[tokio::test]
+async fn a_sqlite_file_with_histories_opens_whole() {
+    let (cluster, url) = sqlite_of(WITH_HISTORIES);
+    pass_for_the_original(&cluster);
+    Box::pin(assert_journals_go_on(&cluster, &url)).await;
 }
 
 /// Calls `check` for the schemas as the release has left them, and after each way to install. It gets the address of a role that
@@ -127,7 +135,19 @@ async fn postgres_schemas_with_messages_open_whole_as_they_are_and_after_an_inst
     with_each_installation(WITH_MESSAGES, async |cluster, url| {
         pass_for_the_original(cluster);
         assert_another_store_is_refused(cluster, url).await;
-        assert_mail_goes_on(cluster, url).await;
+        assert_mail_goes_on(cluster, url, WITH_MESSAGES).await;
+        assert_whole(cluster, url).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn postgres_schemas_with_histories_open_whole_as_they_are_and_after_an_installation() {
+    with_each_installation(WITH_HISTORIES, async |cluster, url| {
+        pass_for_the_original(cluster);
+        Box::pin(assert_journals_go_on(cluster, url)).await;
+        assert_mail_goes_on(cluster, url, WITH_HISTORIES).await;
         assert_whole(cluster, url).await;
     })
     .await;

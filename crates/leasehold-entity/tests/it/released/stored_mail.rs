@@ -1,7 +1,7 @@
 //! The messages, timers, tasks and named checkpoints of the release go on, and its store of leases is known.
 
 use super::{
-    Replica, WITH_MESSAGES, fixture,
+    Replica, fixture,
     mail_program::{Inbox, SHARDS},
 };
 use crate::cluster::{Cluster, Database, MINUTE, group, network};
@@ -13,7 +13,8 @@ use leasehold_entity::{
 use std::os::unix::fs::MetadataExt;
 use tempfile::TempDir;
 
-const BINDINGS: &str = "SELECT kind, lease, id FROM @lease_store ORDER BY kind, lease";
+const BINDINGS: &str =
+    "SELECT kind, lease, id FROM @lease_store WHERE kind != 'journal' ORDER BY kind, lease";
 
 fn inode(dir: &TempDir) -> u64 {
     dir.path().join("app.db").metadata().unwrap().ino()
@@ -52,7 +53,7 @@ async fn letters(replica: &mut Replica, key: &str) -> Vec<String> {
 }
 
 /// `write.sh` has the orders that made the rows.
-pub(super) async fn assert_mail_goes_on(cluster: &Cluster, url: &str) {
+pub(super) async fn assert_mail_goes_on(cluster: &Cluster, url: &str, release: &str) {
     let id_of = |task| cluster.sql(&format!("SELECT task_id FROM @message WHERE name = '{task}'"));
     let [hanging, failing] =
         ["hanging", "failing"].map(|task| format!("{task} {} (inbox {task})", id_of(task)));
@@ -60,7 +61,7 @@ pub(super) async fn assert_mail_goes_on(cluster: &Cluster, url: &str) {
     assert_eq!(bindings.lines().count(), 4, "{bindings}");
 
     let mut replica = Replica::with_mail("new", url).await;
-    cluster.until("SELECT key FROM @message ORDER BY key", "dead\nlater").await;
+    cluster.until("SELECT key FROM @message WHERE kind = 'inbox' ORDER BY key", "dead\nlater").await;
     for (key, wanted) in [
         // The first of them had failed, and held up the others.
         (
@@ -90,20 +91,20 @@ pub(super) async fn assert_mail_goes_on(cluster: &Cluster, url: &str) {
     replica.ask("cancel later waits").await;
     let (admin, all) =
         (Admin::open(url, false).await.unwrap(), Selection { kind: "inbox", key: None, id: None });
-    let dead = admin.act(&all, Action::List, None, 10).await.unwrap();
+    let dead = admin.act(&all, Action::List, 10).await.unwrap();
     let dead: Vec<_> = dead.iter().map(|row| (&*row.key, row.failures, row.error.as_deref())).collect();
     assert_eq!(dead, [("dead", 1, Some("not \"here\" ä"))]);
-    admin.act(&all, Action::Revive, None, 10).await.unwrap();
-    cluster.until("SELECT count(*) FROM @message", "0").await;
+    admin.act(&all, Action::Revive, 10).await.unwrap();
+    cluster.until("SELECT count(*) FROM @message WHERE kind = 'inbox'", "0").await;
     assert_eq!(letters(&mut replica, "dead").await, ["refused (inbox ada)"]);
     assert_eq!(letters(&mut replica, "again").await.len(), 2);
     assert_eq!(letters(&mut replica, "later").await, [""; 0]);
 
     // Replicas of two releases refuse each other unless these are the same.
     if let Database::Sqlite(dir) = &cluster.database {
-        let live = "SELECT name, value FROM entry WHERE boot != 'an earlier boot'
+        let live = "SELECT DISTINCT name, value FROM entry WHERE boot != 'an earlier boot'
             AND name IN ('inboxes/database', 'inboxes/kind', 'leasehold/store-id') ORDER BY name";
-        let recorded = fixture(WITH_MESSAGES, "rosters.txt");
+        let recorded = fixture(release, "rosters.txt");
         // The id of the database ends with the inode of its file.
         let recorded = recorded.replace("INODE", &inode(dir).to_string());
         cluster.until(live, recorded.trim()).await;
