@@ -9,7 +9,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use release::{LAST, OLDEST_IN_A_FLEET, WITHOUT_MESSAGES};
+use release::{LAST, OLDEST_IN_A_FLEET, WITHOUT_HISTORIES, WITHOUT_MESSAGES};
 
 /// The step `api` of `check`, once the documentation is built.
 pub(crate) fn api() -> Result<()> {
@@ -30,6 +30,7 @@ pub(crate) fn semver() -> Result<&'static str> {
 pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
     for (variable, release) in [
         ("LEASEHOLD_RELEASED", LAST),
+        ("LEASEHOLD_RELEASED_7C64444", WITHOUT_HISTORIES),
         ("LEASEHOLD_RELEASED_DCC7307", WITHOUT_MESSAGES),
         ("LEASEHOLD_RELEASED_393A635", OLDEST_IN_A_FLEET),
     ] {

@@ -13,7 +13,7 @@ use crate::step;
 pub(super) struct Release {
     pub(super) commit: &'static str,
     /// The programs that the tests of mixed fleets start, and an example. With one, dependencies have the features of our
-    /// tests, and are compiled once for both. The first is a `--bin`.
+    /// tests, and are compiled once for both.
     targets: &'static str,
     /// Programs of our tests that are built with its libraries: the file here, and where its cargo finds it.
     added: &'static [(&'static str, &'static str)],
@@ -25,10 +25,20 @@ const MESSAGES: (&str, &str) = (
     "crates/leasehold-entity/tests/it/released/mail_program.rs",
     "crates/leasehold-entity/examples/messages.rs",
 );
+const HISTORIES: (&str, &str) = (
+    "crates/leasehold-entity/tests/it/released/history_program.rs",
+    "crates/leasehold-entity/examples/histories.rs",
+);
 
 pub(super) const LAST: Release = Release {
+    commit: "dd4909c065fd8b61ac6ea894aa53e1dd89a3d685",
+    targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories",
+    added: &[ENTITIES, MESSAGES, HISTORIES],
+};
+/// Only its replicas send messages by the earlier functions of PostgreSQL, which an upgrade must keep.
+pub(super) const WITHOUT_HISTORIES: Release = Release {
     commit: "7c64444ef89aca0eb8c0d9e2cf6aec2194cabe98",
-    targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages",
+    targets: "--example=entities --example=messages",
     added: &[ENTITIES, MESSAGES],
 };
 /// The last release whose replicas have neither messages nor streams of calls.
@@ -67,7 +77,7 @@ impl Release {
         Ok(source)
     }
 
-    /// Builds its programs, and returns the path of the first. The others are beside it, or there in `examples`.
+    /// Builds its programs, and returns the path of `leasehold`, even if that is none of them. They are beside it, or there in `examples`.
     pub(super) fn program(&self) -> Result<PathBuf> {
         let source = self.source()?;
         for (ours, theirs) in self.added {
@@ -84,8 +94,7 @@ impl Release {
                 .args(["build", "--locked", "--workspace"])
                 .args(self.targets.split(' ')),
         )?;
-        let first = self.targets.split([' ', '=']).nth(1).context("a release has a program")?;
-        Ok(products.join("debug").join(first))
+        Ok(products.join("debug/leasehold"))
     }
 }
 
