@@ -74,7 +74,8 @@ pub(super) fn libraries(workspace: &Path) -> Result<Libraries> {
 fn promises(libraries: &Libraries) -> BTreeSet<String> {
     let mut promises: BTreeSet<_> = libraries.keys().cloned().collect();
     for (name, features) in libraries {
-        for (feature, enabled) in features {
+        // A feature that begins with an underscore is only for our own tests.
+        for (feature, enabled) in features.iter().filter(|(feature, _)| !feature.starts_with('_')) {
             promises.insert(format!("{name}/{feature}"));
             let own = enabled.iter().filter(|other| features.contains_key(*other));
             promises.extend(own.map(|other| format!("{name}/{feature} enables {other}")));
