@@ -98,7 +98,7 @@ pub(crate) async fn what_is_kept_can_be_read_by_kubectl(place: Place) {
     let object = place.leases().await.get("feed").await.unwrap();
     let spec = object.spec.unwrap();
     assert_eq!(spec.holder_identity.as_deref(), Some("me"));
-    assert_eq!((spec.lease_duration_seconds, spec.lease_transitions), (Some(61), Some(0)));
+    assert_eq!((spec.lease_duration_seconds, spec.lease_transitions), (Some(181), Some(0)));
     assert!(spec.acquire_time.unwrap().0 <= spec.renew_time.unwrap().0);
     assert!(object.metadata.annotations.unwrap()["leasehold/value"].contains(&claim.fence.to_string()));
     round(&store, "Another One").await;

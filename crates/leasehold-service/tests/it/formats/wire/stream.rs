@@ -109,7 +109,9 @@ impl Item {
         match self.tag {
             RECEIPT => body.put_u64(self.body.parse().unwrap()),
             _ => {
-                body.put_slice(self.body.replace(FILLER, &FILLER.repeat(self.filler.unwrap_or(1))).as_bytes())
+                body.put_slice(
+                    self.body.replace(FILLER, &FILLER.repeat(self.filler.unwrap_or(1))).as_bytes(),
+                );
             }
         }
         item.put_u8(self.tag);

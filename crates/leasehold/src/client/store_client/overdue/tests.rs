@@ -5,15 +5,14 @@ use crate::{client::store_client::settle::MIN_TIMEOUT, observe::event::Event};
 use leasehold_core::{
     Acquire, LeaseName, MemoryStore, ReplicaId, SharedStore, StoreErrorKind, TokioClock, Verb,
 };
-use leasehold_testkit::{
-    Fault, Faults, FaultyStore,
-    steps::{self, TTL},
-};
+use leasehold_testkit::{Fault, Faults, FaultyStore, steps};
 use std::sync::{Arc, Mutex};
 use tokio::time::sleep;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
+/// For how long a release is repeated. The bounds on its requests below are for this time.
+const TTL: Duration = Duration::from_mins(1);
 
 /// A store with a claim of `a` whose release was not confirmed.
 struct InFlight {
