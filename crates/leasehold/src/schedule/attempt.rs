@@ -101,7 +101,7 @@ pub(super) struct JobEnd {
 impl JobEnd {
     /// Records the end with `finish`. A slot that was marked already ends as under [`Promise::AtMostOnce`]: a retry would only find
     /// the mark again, and the window may have had its effect, so no later run may cover it. The job may be sound,
-    /// so the failure does not count towards a pause.
+    /// so such failures never pause the schedule.
     pub(super) fn record<T>(
         &self,
         ledger: &mut Ledger,
@@ -118,7 +118,8 @@ impl JobEnd {
         let pause_after = ledger.definition.pause_after.take();
         let failures = ledger.failures;
         let finished = finish(ledger);
-        ledger.failures = failures;
+        // Monitoring takes a schedule without a failure for healthy.
+        ledger.failures = failures.max(1);
         ledger.definition.pause_after = pause_after;
         ledger.definition.promise = promise;
         finished

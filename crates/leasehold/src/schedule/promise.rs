@@ -97,7 +97,7 @@ impl Promise for AtLeastOnce {
 /// A slot fails if its first run finds it marked already, unless that is a [backfill](super::Schedule::backfill). Usually, another
 /// environment then uses the same marks, and the effect is missing here: give each its own, and backfill as the error says. But the
 /// store may also have lost data, or the job may have repeated its own commit, and then nothing is missing. So the slot is not tried
-/// again, it does not count towards a pause, and the next [window](Run::since) begins after it. To avoid the latter cause, return the
+/// again, it never pauses the schedule, and the next [window](Run::since) begins after it. To avoid the latter cause, return the
 /// error of a commit, and let the schedule retry.
 #[derive(Debug, Clone, Copy)]
 pub struct ExactlyOnce {

@@ -103,6 +103,8 @@ async fn a_job_that_finds_its_own_mark_within_its_run_is_reported_and_neither_pa
     sleep(MINUTE).await;
 
     assert_eq!(reports(&log), [(1, "failed"), (1, "failed"), (2, "failed")]);
+    let ledger = stage.store.ledger(schedule.name()).await.unwrap().unwrap().ledger;
+    assert_eq!(ledger.failures, 1, "the program's check of schedules looks at this");
     let windows = marks.windows();
     assert!(windows.len() == 3 && windows.is_sorted_by(|a, b| a.1 == b.0), "I12: {windows:?}");
 }
