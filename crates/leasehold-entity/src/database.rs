@@ -189,9 +189,9 @@ pub(crate) enum FaultKind {
     Unknown,
     /// Nothing was changed, because of a value in the request.
     Rejected,
-    /// Nothing was changed, because another transaction has locked the row of a key.
-    #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite locks no rows"))]
-    Locked,
+    /// Nothing was changed, because another transaction has locked the row of a key, or this role may not change its history.
+    #[cfg_attr(not(feature = "postgres"), allow(dead_code, reason = "SQLite has no row locks and no roles"))]
+    Blocked,
     /// Nothing was changed, because the disk is full.
     Full,
 }

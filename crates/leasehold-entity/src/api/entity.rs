@@ -199,6 +199,9 @@ impl<E: Entity> Turn<E> {
 
     /// The id of the call: that of [`once`](crate::EntityRef::once), or else one of hexadecimal digits and a hyphen that its proxy
     /// has made. It stays the same when the call is repeated. `None` if this turn is not that of a call.
+    ///
+    /// An id of `once` is as its caller has chosen it, so calls to other keys can have it too. If you pass it on as an idempotency
+    /// key, combine it with the kind and the [key](Self::key).
     #[must_use]
     pub fn call_id(&self) -> Option<&str> {
         self.call_id.as_ref().map(CallId::shown)

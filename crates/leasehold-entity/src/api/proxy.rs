@@ -75,8 +75,8 @@ impl<P: Protocol> EntityRef<P> {
     /// Another variant of the protocol under a used id is refused as [`Malformed`](Reason::Malformed). That needs serde's
     /// default form of an enum, without `tag` or `untagged`.
     ///
-    /// Each entity has its own ids, so a handler can pass its [`call_id`](crate::Turn::call_id) on for calls to other entities. A
-    /// further call to the same entity needs another id.
+    /// Each entity has its own ids. Two calls to one entity need two ids, even if they come from different entities. Within a task,
+    /// [`Run::id`](crate::Run::id) is such an id.
     #[must_use]
     pub fn once(&self, id: impl AsRef<str>) -> Self {
         Self { id: Some(CallId::of_user(id.as_ref())), ..self.clone() }

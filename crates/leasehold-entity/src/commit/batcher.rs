@@ -215,7 +215,7 @@ impl<'a> Batcher<'a> {
         self.doubts.splice(..0, doubts);
         self.settle_next.0 = count.max(1);
         let cause = match fault {
-            FaultKind::Rejected | FaultKind::Locked => Cause::Row,
+            FaultKind::Rejected | FaultKind::Blocked => Cause::Row,
             _ if count > 0 && self.settle().await || self.probe().await.is_ok() => Cause::Unknown,
             _ => Cause::Outage,
         };

@@ -99,6 +99,11 @@ fn is_of_earlier_tables(code: &SqlState) -> bool {
     [SqlState::UNDEFINED_FUNCTION, SqlState::UNDEFINED_COLUMN].contains(code)
 }
 
+/// Whether a text ends with the name of the table of histories. The server names the table of a denied right only in its message.
+fn is_of_history(text: &str) -> bool {
+    text.ends_with(".history") || text.ends_with(" history")
+}
+
 fn invalid(error: impl ToString) -> StorageError {
     StorageError::Config(error.to_string())
 }
@@ -236,7 +241,8 @@ impl Postgres {
         if let Some(table) = first.try_get::<_, Option<&str>>("hidden").map_err(schema_fault)? {
             let why = "has row security that may hide rows from this role: give the role a policy with \
                 `USING (true)`, and no restrictive one";
-            return Err(self.obstacle(table, why).into());
+            let kind = if is_of_history(table) { FaultKind::Blocked } else { FaultKind::Unavailable };
+            return Err(Fault { kind, ..self.obstacle(table, why) }.into());
         }
         // The outer join has one row even if the function returns none.
         if matches!(first.try_get::<_, Option<i64>>(0), Ok(None))
@@ -263,7 +269,11 @@ impl Postgres {
         }
         // Bad data, a constraint, a limit, or a trigger.
         let kind = match code.get(..2) {
-            _ if code == ROW_LOCKED => FaultKind::Locked,
+            _ if code == ROW_LOCKED => FaultKind::Blocked,
+            // Only some keys need that table, so the database has no outage.
+            _ if code == SqlState::INSUFFICIENT_PRIVILEGE.code() && is_of_history(refusal.message()) => {
+                FaultKind::Blocked
+            }
             // After a panic, the server may still find the commit in its log.
             _ if code == SqlState::DISK_FULL.code() && refusal.parsed_severity() == Some(Severity::Error) => {
                 FaultKind::Full

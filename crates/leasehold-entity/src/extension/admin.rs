@@ -244,6 +244,8 @@ impl Admin {
     /// Returns for each whether it had a state just before.
     pub async fn erase(&self, kind: &str, lease: &LeaseName, keys: &[String]) -> Result<Vec<bool>> {
         const EXISTS: &str = "SELECT version FROM @state WHERE kind = $1 AND key = $2";
+        const HAS_ENTRIES: &str =
+            "SELECT sequence FROM @history WHERE kind = $1 AND key = $2 ORDER BY sequence LIMIT 1";
         // Deletes up to `$4` entries, but not the latest `$3`, or the one before these.
         const OLDEST_ENTRIES: &str = "DELETE FROM @history WHERE kind = $1 AND key = $2 AND sequence <= (SELECT max(sequence) FROM (
                 SELECT sequence FROM @history WHERE kind = $1 AND key = $2 AND sequence < (
@@ -257,9 +259,12 @@ impl Admin {
         for key in keys {
             // The commit would leave a long history to the sweep, and there may be no replica for that.
             let values = [kind, key, &share, &step];
-            while has_history
-                && self.query(OLDEST_ENTRIES, &values, |_| ()).await?.len() == ERASED_AT_ONCE as usize
-            {
+            // A key without a history needs no right to delete entries.
+            let mut has_more =
+                has_history && !self.query(HAS_ENTRIES, &[kind, key], |_| ()).await?.is_empty();
+            while has_more {
+                has_more =
+                    self.query(OLDEST_ENTRIES, &values, |_| ()).await?.len() == ERASED_AT_ONCE as usize;
             }
             had_state.push(!self.query(EXISTS, &[kind, key], |_| ()).await?.is_empty());
         }

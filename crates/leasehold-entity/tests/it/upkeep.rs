@@ -128,6 +128,12 @@ async fn a_history_that_may_only_grow_refuses_only_its_own_erasure() {
     cluster.sql("REVOKE INSERT ON @history FROM app");
     plain.tell("y", [note(1)]).await.unwrap();
     plain.tell("y", [Step::Erase]).await.unwrap();
+    assert_failed(audited.tell("x", [note(2)]).await, "permission denied");
+
+    plain.tell("z", [note(1)]).await.unwrap();
+    let admin = Admin::open(&url, false).await.unwrap();
+    let lease = admin.entity("other", "z", 1).await.unwrap().lease;
+    assert_eq!(admin.erase("other", &lease, &["z".into()]).await.unwrap(), [true]);
 }
 
 #[cfg(feature = "_all-tests")]
@@ -161,6 +167,7 @@ async fn a_policy_that_hides_entries_is_named_and_fails_only_the_work_that_needs
     cluster.sql("ALTER TABLE @history ENABLE ROW LEVEL SECURITY");
 
     plain.tell("x", [note(1)]).await.unwrap();
+    assert_failed(plain.tell("x", [Step::Erase]).await, "history has row security");
     let told = audited.all.key("y").timeout(5 * SECOND).tell(Msg::Do(vec![note(1)])).await;
     assert!(
         matches!(&told, Err(CallError::NotDelivered(Reason::Database(why))) if why.contains("history has row security")),
