@@ -208,7 +208,7 @@ async fn work_that_began_before_its_fence_was_refused_changes_nothing_and_is_end
             server.until(BLOCKED, "1").await;
             raising.commit().await.unwrap();
         };
-        let (late, ()) = within(async { tokio::join!(late, raise) }).await;
+        let (late, ()) = Box::pin(within(async { tokio::join!(late, raise) })).await;
         assert!(
             matches!(late, Err(FencedError::Stale(stale)) if stale.highest == fence(lower + 1)),
             "{late:?}"
@@ -240,7 +240,7 @@ async fn a_new_holder_reads_what_was_committed_under_the_fence_that_it_waited_fo
             server.until(BLOCKED, "1").await;
             last.commit().await.unwrap();
         };
-        let (found, ()) = within(async { tokio::join!(first, end) }).await;
+        let (found, ()) = Box::pin(within(async { tokio::join!(first, end) })).await;
         assert_eq!(found.unwrap().get::<_, i64>(0), number.cast_signed() - 6);
     }
 }
@@ -334,7 +334,7 @@ async fn a_new_holder_gets_through_though_the_old_ones_writes_never_pause(server
             first.execute("INSERT INTO invoice (fence) VALUES (7)", &[]).await.unwrap();
             first.commit().await.unwrap();
         };
-        let (raised, late, ()) = within(async { tokio::join!(raising, late, end) }).await;
+        let (raised, late, ()) = Box::pin(within(async { tokio::join!(raising, late, end) })).await;
         raised.unwrap();
         assert!(
             matches!(late, Err(FencedError::Stale(stale)) if stale.highest == fence(8)),

@@ -59,7 +59,10 @@ async fn a_slot_that_another_environment_has_marked_fails_and_can_be_backfilled(
             Ok::<_, BoxError>(marks.commit(&run))
         }
     };
-    let on_failure = move |failure| ready(failed.send(failure).unwrap());
+    let on_failure = move |failure| {
+        failed.send(failure).unwrap();
+        ready(())
+    };
     let schedule = minutely(&node, ExactlyOnce::default()).on_failure(on_failure).run(job).await.unwrap();
     sleep(MINUTE + MINUTE / 2).await;
 
