@@ -225,7 +225,8 @@ fn work_that_is_killed_again_and_again_is_never_set_aside() {
             cluster.crash(&runner).await;
             cluster.restart(&runner).await;
         }
-        until_done(&all, "innocent", 180 * SECOND).await
+        // If three kills fall into its steps, each further step waits for a second, and the second deed has 300.
+        until_done(&all, "innocent", (180 + 300) * SECOND).await
     });
 }
 
