@@ -12,8 +12,10 @@ use crate::{
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold::{
-    Fence, Leader, LeaseName, Node, ReplicaId, StoreHandle, extension::Instruments, presence::Address,
-    store::AttemptId,
+    Fence, Leader, LeaseName, Node, ReplicaId, StoreHandle,
+    extension::Instruments,
+    presence::Address,
+    store::{AttemptId, sync::AbortOnDrop},
 };
 use std::{
     collections::HashMap,
@@ -25,7 +27,7 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
-    sync::Mutex as AsyncMutex,
+    sync::{Mutex as AsyncMutex, OwnedMutexGuard, oneshot},
     time::{Instant, timeout},
 };
 
@@ -53,7 +55,10 @@ struct Peer {
 struct Endpoint {
     process: AttemptId,
     url: String,
-    connection: AsyncMutex<Option<Connection>>,
+    /// It is locked while a connection is being made.
+    connection: Arc<AsyncMutex<Option<Connection>>>,
+    /// The task that makes it.
+    dialling: Mutex<Option<AbortOnDrop>>,
     was_silent: AtomicBool,
 }
 
@@ -115,8 +120,7 @@ impl Client {
                 let patience = if endpoint.was_silent.load(Relaxed) { PATIENCE.1 } else { PATIENCE.0 };
                 let probed = timeout(patience, self.probe(&endpoint, search)).await;
                 endpoint.was_silent.store(probed.is_err(), Relaxed);
-                let silent = |_| Err(Reason::Unreachable(format!("{} does not answer", endpoint.url)));
-                (age, probed.unwrap_or_else(silent))
+                (age, probed.unwrap_or_else(|_| Err(endpoint.silence())))
             });
         }
         let mut obstacle = Reason::NoAddress(replica.clone());
@@ -196,7 +200,8 @@ impl Client {
                             Arc::new(Endpoint {
                                 process,
                                 url,
-                                connection: AsyncMutex::default(),
+                                connection: Arc::default(),
+                                dialling: Mutex::default(),
                                 was_silent: false.into(),
                             })
                         })
@@ -231,7 +236,7 @@ impl Client {
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, Reason> {
-        let mut known = endpoint.connection.lock().await;
+        let mut known = endpoint.connection.clone().lock_owned().await;
         if let Some(connection) = known.as_ref().filter(|connection| connection.is_open()) {
             return Ok(connection.clone());
         }
@@ -247,13 +252,38 @@ impl Client {
                     &self.transport,
                 )
             }
-            _ => Box::pin(Connection::dial(&self.transport, &endpoint.url)).await?,
+            _ => return self.dial(endpoint, known).await,
         };
         Ok(known.insert(connection).clone())
+    }
+
+    /// A connection is made by a task of its own, which outlasts the patience of the search that has asked. Otherwise each search
+    /// that has waited would begin it again, with too little of its own time left, and a slow connection would never be made.
+    async fn dial(
+        &self,
+        endpoint: &Endpoint,
+        mut known: OwnedMutexGuard<Option<Connection>>,
+    ) -> Result<Connection, Reason> {
+        let transport = self.transport.clone();
+        let url = endpoint.url.clone();
+        let (sender, result) = oneshot::channel();
+        let task = async move {
+            if let Ok(dialled) = timeout(PATIENCE.1, Box::pin(Connection::dial(&transport, &url))).await {
+                *known = dialled.as_ref().ok().cloned();
+                let _ = sender.send(dialled);
+            }
+        };
+        // The lock comes first, so that a task which ends at once cannot take the place of the next one.
+        lock(&endpoint.dialling).replace(self.runtime.spawn(task).into());
+        result.await.unwrap_or_else(|_| Err(endpoint.silence()))
     }
 }
 
 impl Endpoint {
+    fn silence(&self) -> Reason {
+        Reason::Unreachable(format!("{} does not answer", self.url))
+    }
+
     async fn check_process<T>(&self, answer: Result<T, Reason>) -> Result<T, Reason> {
         if let Err(Reason::WrongProcess(_)) = answer {
             // The name may lead to the right process by now.

@@ -298,3 +298,19 @@ async fn another_grpc_method_is_unimplemented() {
     let answer = within(sender.send_request(request, true).unwrap().0).await.unwrap();
     assert_eq!(answer.headers()["grpc-status"], "12");
 }
+
+/// Each search for a leader has less time than that connection and the wait for the search before it would take.
+#[tokio::test(start_paused = true)]
+async fn searches_that_take_turns_do_not_begin_a_slow_connection_again() {
+    let cluster = Cluster::new();
+    let link = Link::new(None, Duration::ZERO);
+    let _desk = link.leader(&cluster, |network| network).await;
+    let caller = link.network_of_caller(&cluster).await;
+    link.delay_connections(9 * SECOND);
+    let calls = (0..12).map(async |number| {
+        tokio::time::sleep(number * SECOND).await;
+        let jobs = caller.proxy::<Jobs>("jobs").unwrap().timeout(MINUTE);
+        call!(jobs, Jobs::Download, 1).map(|text| text.len())
+    });
+    assert_eq!(join_all(calls).await, vec![Ok(1); 12], "I19");
+}

@@ -22,7 +22,7 @@ use std::{
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split},
     sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 
 /// From the range for documentation. Nothing binds or dials them.
@@ -36,6 +36,7 @@ const SOCKET_BYTES: usize = 1 << 20;
 pub(crate) struct Link {
     /// To the leader, and back.
     directions: [Mutex<Direction>; 2],
+    time_to_connect: Mutex<Duration>,
     listeners: Mutex<HashMap<&'static str, UnboundedSender<Box<dyn Io>>>>,
 }
 
@@ -65,6 +66,10 @@ impl Link {
 
     pub(crate) fn limit_replies(&self, bytes_per_second: u32) {
         self.directions[1].lock().unwrap().bytes_per_second = Some(bytes_per_second);
+    }
+
+    pub(crate) fn delay_connections(&self, time: Duration) {
+        *self.time_to_connect.lock().unwrap() = time;
     }
 
     /// Loses all further bytes, and closes nothing.
@@ -186,7 +191,11 @@ impl Sockets for Host {
     fn dial(&self, address: &str) -> BoxFuture<'_, io::Result<Box<dyn Io>>> {
         let listener = self.link.listeners.lock().unwrap().get(address).cloned();
         let (is_remote, out) = (address != self.address, usize::from(self.address == LEADER));
+        let time_to_connect = *self.link.time_to_connect.lock().unwrap();
         Box::pin(async move {
+            if is_remote && !time_to_connect.is_zero() {
+                sleep(time_to_connect).await;
+            }
             let (own, mut accepted) = duplex(SOCKET_BYTES);
             if is_remote {
                 let (far, end) = duplex(SOCKET_BYTES);
