@@ -14,14 +14,18 @@ mod database;
 #[doc(hidden)]
 pub mod extension;
 mod faults;
+mod journal;
 mod log;
 mod network;
+mod panics;
 mod process;
 mod replay;
+mod report;
 mod round;
 mod search;
 mod subprocess;
 mod trial;
+mod watchdog;
 mod world;
 
 pub use cluster::Cluster;
@@ -33,13 +37,21 @@ use std::{convert::Infallible, ops::Range};
 /// Runs `test` once for each seed, on all cores, and returns the number of faults. Call it from an ordinary `#[test]`.
 ///
 /// With [`exact_replay!`], a seed repeats its whole run, and a failure is shrunk to the faults that it needs. Without it, a seed
-/// repeats only the plan of its faults, so a failure may need several runs to show again. With the environment variable
-/// `LEASEHOLD_SEED=N`, only the seed N runs, and a failure shows the whole log.
+/// repeats only the plan of its faults, so a failure may need several runs to show again.
+///
+/// | environment variable | effect |
+/// |---|---|
+/// | `LEASEHOLD_SEED=N` | Only the seed N runs, and a failure shows the whole log. |
+/// | `LEASEHOLD_DEBUG=1` | With `LEASEHOLD_SEED`, that seed runs in the test's own process, where a debugger sees it, and may hang. |
+/// | `LEASEHOLD_PATIENCE=N` | A run hangs if its simulated time stands still for N real seconds. The default is 60. |
 ///
 /// # Panics
-/// At the first run that returns an error or takes more than an hour of simulated time, in which a node ends by itself, or in which
-/// any task, worker or handler panics. The message has the seed, the faults in order, your own log messages and the last ones of
-/// leasehold. Also if `seeds` is empty. For a panic that is part of your test, use [`resume_unwind`](std::panic::resume_unwind).
+/// At the first run that returns an error, hangs or takes more than an hour of simulated time, in which a node ends by itself, or in
+/// which any task, worker, handler or call of `spawn_blocking` panics. With [`exact_replay!`], also if any other thread panics, or if
+/// the run's process dies. The message has the seed, the faults in order, your own log messages and some of leasehold. Also if `seeds`
+/// is empty. For a panic that is part of your test, use [`resume_unwind`](std::panic::resume_unwind).
+///
+/// Without that macro, a run that hangs prints this message and ends the whole program of tests, because nothing else ends its thread.
 #[track_caller]
 pub fn run(seeds: Range<u64>, test: impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync) -> u64 {
     let findings = search::search(seeds, search::Goal::SmallFailure, test);

@@ -1,13 +1,15 @@
 //! The faults of a run and the log messages of its replicas, in their order.
 
-use crate::faults::{Host, name};
+use crate::{
+    faults::{Host, name},
+    journal::{Journal, Line, Source, Turn},
+};
 use std::{
     cell::RefCell,
     collections::BTreeMap,
     fmt::Write,
     hash::{DefaultHasher, Hash, Hasher},
-    panic,
-    sync::Once,
+    sync::Arc,
     time::Duration,
 };
 use tracing::{
@@ -16,9 +18,7 @@ use tracing::{
     span::{Attributes, Id, Record},
 };
 
-/// How many of the libraries' last log messages a failure shows.
-const SHOWN: usize = 30;
-/// What the targets of their messages begin with.
+/// What the targets of the libraries' messages begin with.
 const LIBRARIES: [&str; 4] = ["leasehold", "ractor", "h2::", "hyper"];
 
 #[derive(Default)]
@@ -28,11 +28,8 @@ pub(crate) struct Log {
     pub(crate) host: Host,
     /// Set while a process is killed, because a real one says nothing then.
     pub(crate) is_muted: bool,
-    /// The first panic of any task.
-    pub(crate) panic: Option<String>,
     pub(crate) reached: BTreeMap<String, u64>,
-    /// Whether each is a message of a library, and its text.
-    lines: Vec<(bool, String)>,
+    pub(crate) journal: Arc<Journal>,
     digest: DefaultHasher,
 }
 
@@ -42,15 +39,32 @@ thread_local! {
 }
 
 impl Log {
-    /// Adds a line that a failure always shows.
-    pub(crate) fn note(&mut self, text: &str) {
-        self.push(false, text);
+    pub(crate) fn new(journal: Arc<Journal>) -> Self {
+        Self { journal, ..Self::default() }
     }
 
-    fn push(&mut self, is_of_library: bool, text: &str) {
+    pub(crate) fn begin_turn(&mut self, at: Duration, host: Host) {
+        self.now = at;
+        self.host = host;
+        self.is_muted = false;
+        self.journal.begin_turn(Turn { at, host });
+    }
+
+    /// Adds a line that a failure always shows.
+    pub(crate) fn note(&mut self, text: &str) {
+        self.push(Source::Test, text.into());
+    }
+
+    /// Adds the line with which a fault begins. It has a number if the seed has planned it.
+    pub(crate) fn note_fault(&mut self, number: Option<u32>, text: &str) {
+        let suffix = number.map(|number| format!(" (fault {number})")).unwrap_or_default();
+        self.push(Source::Fault(number), format!("+ {text}{suffix}"));
+    }
+
+    fn push(&mut self, source: Source, text: String) {
         if !self.is_muted {
-            self.witness(text);
-            self.lines.push((is_of_library, format!("{:8.2} s  {text}\n", self.now.as_secs_f64())));
+            self.witness(&text);
+            self.journal.push(Line { at: self.now, source, text });
         }
     }
 
@@ -66,35 +80,6 @@ impl Log {
     pub(crate) fn digest(&self) -> u64 {
         self.digest.finish()
     }
-
-    pub(crate) fn show(&self, is_whole: bool) -> String {
-        let of_libraries = self.lines.iter().filter(|(is_of_library, _)| *is_of_library && !is_whole);
-        let mut hidden = of_libraries.count().saturating_sub(SHOWN);
-        let shown = self.lines.iter().filter(|(is_of_library, _)| {
-            let is_hidden = *is_of_library && hidden > 0;
-            hidden -= usize::from(is_hidden);
-            !is_hidden
-        });
-        shown.map(|(_, text)| text.as_str()).collect()
-    }
-}
-
-/// Tokio and leasehold catch the panics of tasks and workers, so a failed assertion in one would pass in silence.
-pub(crate) fn record_panics() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        let before = panic::take_hook();
-        panic::set_hook(Box::new(move |panic| {
-            // A thread that is ending has no log, and one that writes to it cannot borrow it again.
-            let _ = LOG.try_with(|log| {
-                if let Ok(mut log) = log.try_borrow_mut() {
-                    let text = format!("{} {}", name(log.host), panic.to_string().replacen('\n', " ", 1));
-                    log.panic.get_or_insert(text);
-                }
-            });
-            before(panic);
-        }));
-    });
 }
 
 /// Takes no spans, because they would cost more time than the calls.
@@ -114,10 +99,15 @@ impl Subscriber for Recorder {
                 write!(fields, " {field}={value:?}")
             };
         });
-        let is_of_library = LIBRARIES.iter().any(|library| event.metadata().target().starts_with(library));
-        LOG.with_borrow_mut(|log| {
-            log.push(is_of_library, &format!("    {} {}{fields}", name(log.host), event.metadata().level()));
-        });
+        let level = *event.metadata().level();
+        let source = if !LIBRARIES.iter().any(|library| event.metadata().target().starts_with(library)) {
+            Source::Test
+        } else if level <= Level::WARN || fields.starts_with(" acquired") {
+            Source::Notable
+        } else {
+            Source::Library
+        };
+        LOG.with_borrow_mut(|log| log.push(source, format!("    {} {level}{fields}", name(log.host))));
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {

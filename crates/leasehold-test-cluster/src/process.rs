@@ -2,7 +2,11 @@
 //!
 //! So a pause stops all its tasks, wherever they are, and a crash drops them all.
 
-use crate::log::LOG;
+use crate::{
+    log::LOG,
+    panics::{self, Thread},
+    replay,
+};
 use futures_util::{FutureExt, StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use tokio::{
     runtime::{Builder, Runtime},
@@ -18,9 +22,16 @@ pub(crate) struct Process<'a, T> {
 
 impl<'a, T> Process<'a, T> {
     pub(crate) fn new(main: impl Future<Output = T> + 'a) -> Self {
-        // After a pause, overdue timers then fire before the news of a lost lease has got through, as in a real process.
-        let runtime =
-            Builder::new_current_thread().event_interval(3).enable_time().start_paused(true).build();
+        let journal = LOG.with_borrow(|log| log.journal.clone());
+        let runtime = Builder::new_current_thread()
+            // After a pause, overdue timers then fire before the news of a lost lease has got through, as in a real process.
+            .event_interval(3)
+            .enable_time()
+            .start_paused(true)
+            // A paused clock advances while its runtime parks, and std's clocks must follow before any task runs.
+            .on_thread_unpark(|| replay::set_time(Instant::now()))
+            .on_thread_start(move || panics::record_this_thread(&journal, Thread::Other))
+            .build();
         Self {
             main: [main.boxed_local()].into_iter().collect(),
             runtime: runtime.expect("a runtime without I/O needs no resources"),

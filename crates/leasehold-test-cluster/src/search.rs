@@ -1,21 +1,26 @@
 //! Tries seeds on all cores until one fails, and then leaves out the faults that this failure does not need.
 
 use crate::{
-    Cluster, lock, replay,
+    Cluster,
+    journal::Journal,
+    lock, replay,
+    report::{Extent, Failure, Reporter, SEED_VARIABLE},
     subprocess::{self, Launcher},
     trial::{Outcome, Trial},
+    watchdog,
 };
 use leasehold::BoxError;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt::Write,
     ops::Range,
-    sync::Mutex,
+    sync::{Arc, Mutex},
     thread,
 };
 
-const SEED_VARIABLE: &str = "LEASEHOLD_SEED";
+const DEBUG_VARIABLE: &str = "LEASEHOLD_DEBUG";
+/// The exit status of a program of tests in which one has failed.
+const TESTS_FAILED: i32 = 101;
 /// How many runs the shrinking of a failure may take.
 const SHRINKING_RUNS: usize = 40;
 
@@ -46,36 +51,100 @@ pub(crate) fn search(
 ) -> Findings {
     assert!(!seeds.is_empty(), "the range {seeds:?} has no seed");
     let findings = subprocess::serve(&test).unwrap_or_else(|| {
-        let (chosen, launcher) = (chosen_trial(), replay::is_available().then(Launcher::new));
-        let run = |trial: &Trial| match &launcher {
-            Some(launcher) => launcher.run(trial, chosen.is_some()),
-            None => trial.run(chosen.is_some(), &test),
-        };
-        let outcomes = match chosen.clone() {
-            Some(trial) => run_until_failure([trial].into_iter(), &run),
-            None => run_until_failure(seeds.map(|seed| Trial { seed, kept: None }), &run),
-        };
-        let mut findings = Findings::default();
-        for (trial, outcome) in outcomes {
-            findings.add(&trial, &outcome);
-            if outcome.failure.is_some() {
-                // Unless a run repeats, it proves nothing that it passes without a fault.
-                let shrinks = goal == Goal::SmallFailure && launcher.is_some() && chosen.is_none();
-                let struck = outcome.struck.len();
-                if shrinks {
-                    announce(&trial, &outcome);
-                }
-                let (trial, outcome) = if shrinks { shrink(trial, outcome, run) } else { (trial, outcome) };
-                findings.failure = Some(report(&trial, &outcome, struck));
-                break;
-            } else if chosen.is_some() {
-                print!("{}", outcome.output);
-            }
+        // A mistake in this setting is named here, and not by each seed.
+        watchdog::patience();
+        match chosen_trial() {
+            Some(trial) => run_chosen(trial, &test),
+            None => run_seeds(seeds, goal, &test),
         }
-        findings
     });
     subprocess::remember(&findings);
     findings
+}
+
+fn run_chosen(trial: Trial, test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync)) -> Findings {
+    let reporter = Reporter::new();
+    let is_debugged = std::env::var_os(DEBUG_VARIABLE).is_some_and(|value| !value.is_empty() && value != "0");
+    let outcome = if is_debugged && replay::is_available() {
+        subprocess::run_here(&trial, test)
+    } else if replay::is_available() {
+        Launcher::new().run(&trial)
+    } else {
+        let run = || {
+            if is_debugged {
+                trial.run(&Arc::default(), test)
+            } else {
+                run_beside_others(&trial, Extent::All, &reporter, test)
+            }
+        };
+        subprocess::on_new_thread(run)
+    };
+    let mut findings = Findings::default();
+    findings.add(&trial, &outcome);
+    if outcome.failure.is_some() {
+        findings.failure = Some(reporter.report(&Failure::new(trial, outcome, Extent::All)));
+    } else {
+        print!("{}", outcome.output);
+    }
+    findings
+}
+
+fn run_seeds(
+    seeds: Range<u64>,
+    goal: Goal,
+    test: &(impl AsyncFn(&Cluster) -> Result<(), BoxError> + Sync),
+) -> Findings {
+    let reporter = Reporter::new();
+    let launcher = replay::is_available().then(Launcher::new);
+    let run = |trial: &Trial| match &launcher {
+        Some(launcher) => launcher.run(trial),
+        None => run_beside_others(trial, Extent::Last, &reporter, test),
+    };
+    // Other seeds and the shrinking can outlast a time limit of CI.
+    let run_and_announce = |trial: &Trial| {
+        let outcome = run(trial);
+        if goal == Goal::SmallFailure
+            && let Some(failure) = &outcome.failure
+        {
+            let command = reporter.command(trial);
+            reporter.announce(&format!("seed {} has failed: {failure}\nIts report may take minutes. This runs it as it is:\n{command}", trial.seed));
+        }
+        outcome
+    };
+    let mut findings = Findings::default();
+    let mut printed = String::new();
+    for (trial, outcome) in run_until_failure(seeds.map(|seed| Trial { seed, kept: None }), &run_and_announce)
+    {
+        findings.add(&trial, &outcome);
+        if outcome.failure.is_some() {
+            // Unless a run repeats, it proves nothing that it passes without a fault. Each run that hangs takes the whole patience.
+            let shrinks = goal == Goal::SmallFailure && launcher.is_some() && !outcome.has_hung;
+            let failure = Failure::new(trial, outcome, Extent::Last);
+            findings.failure =
+                Some(reporter.report(&if shrinks { repeat_and_shrink(failure, run) } else { failure }));
+            return findings;
+        }
+        if !outcome.output.trim().is_empty() {
+            printed += &format!("seed {} has printed:\n{}\n", trial.seed, outcome.output.trim());
+        }
+    }
+    print!("{printed}");
+    findings
+}
+
+/// Runs a trial on this thread, in a process that other seeds and tests share. They all end if it hangs.
+fn run_beside_others(
+    trial: &Trial,
+    extent: Extent,
+    reporter: &Reporter,
+    test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
+) -> Outcome {
+    let journal = Arc::<Journal>::default();
+    let on_hang = |outcome| {
+        reporter.announce(&reporter.report(&Failure::new(trial.clone(), outcome, extent)));
+        std::process::exit(TESTS_FAILED)
+    };
+    watchdog::watch(&journal, on_hang, || trial.run(&journal, test))
 }
 
 fn chosen_trial() -> Option<Trial> {
@@ -108,15 +177,27 @@ fn run_until_failure(
     outcomes
 }
 
-/// Shrinking can outlast a time limit of CI. This is not printed with `eprintln!`, which the test harness would hold back.
-fn announce(trial: &Trial, outcome: &Outcome) {
-    let (test, failure) = (thread::current(), outcome.failure.as_deref().unwrap_or_default());
-    let notice = format!(
-        "{}: seed {} has failed, and is now run with fewer faults. {SEED_VARIABLE}={trial} runs it as it is.\n{failure}\n",
-        test.name().unwrap_or("a test"),
-        trial.seed
-    );
-    let _ = std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes());
+/// Runs a failure again as it is, and shrinks it if it fails in the same way.
+fn repeat_and_shrink(mut failure: Failure, run: impl Fn(&Trial) -> Outcome) -> Failure {
+    let again = run(&failure.trial);
+    let fails_alike =
+        again.failure.as_deref().map(signature) == failure.outcome.failure.as_deref().map(signature);
+    if !fails_alike || again.digest != failure.outcome.digest {
+        let difference = match again.failure {
+            None => "has passed",
+            Some(_) if fails_alike => "has failed after other events",
+            Some(_) => "has failed in another way",
+        };
+        failure.warning = Some(format!(
+            "Warning: this seed does not repeat. A second run {difference}, so the command below may not show this failure. Look for \
+             other threads, `spawn_blocking`, `rand` 0.8, `ring`, the maps of `hashbrown`, files, and values from before the call of `run`."
+        ));
+    }
+    if !fails_alike {
+        return failure;
+    }
+    let (trial, outcome) = shrink(failure.trial, failure.outcome, run);
+    Failure { trial, outcome, extent: Extent::SinceFirstFault, ..failure }
 }
 
 /// Leaves out all faults, then halves, quarters and so on, and keeps each change after which it fails in the same way.
@@ -146,18 +227,6 @@ fn shrink(mut trial: Trial, mut outcome: Outcome, run: impl Fn(&Trial) -> Outcom
 /// How a failure begins, without its numbers.
 fn signature(failure: &str) -> String {
     failure.chars().filter(char::is_ascii_alphabetic).take(40).collect()
-}
-
-fn report(trial: &Trial, outcome: &Outcome, struck_at_first: usize) -> String {
-    let mut report = format!("seed {} has failed", trial.seed);
-    if outcome.struck.len() < struck_at_first {
-        let _ = write!(report, ", also with only {} of its {struck_at_first} faults", outcome.struck.len());
-    }
-    let _ = write!(report, ":\n{}", outcome.log);
-    if !outcome.output.trim().is_empty() {
-        let _ = writeln!(report, "It has printed:\n{}", outcome.output.trim());
-    }
-    report + &format!("{SEED_VARIABLE}={trial} runs it alone")
 }
 
 impl Findings {

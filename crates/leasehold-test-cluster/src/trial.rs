@@ -2,7 +2,9 @@
 
 use crate::{
     Cluster,
-    log::{self, LOG, Recorder},
+    journal::{Journal, Line, Source},
+    log::{LOG, Log, Recorder},
+    panics::{self, Thread},
     world::World,
 };
 use leasehold::{BoxError, extension::panic_text};
@@ -10,8 +12,11 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    hash::{DefaultHasher, Hash, Hasher},
     panic::{AssertUnwindSafe, catch_unwind},
     str::FromStr,
+    sync::Arc,
+    time::Duration,
 };
 use tracing::subscriber::NoSubscriber;
 
@@ -29,39 +34,66 @@ pub(crate) struct Outcome {
     /// The numbers of the planned faults that have struck.
     pub(crate) struck: BTreeSet<u32>,
     pub(crate) failure: Option<String>,
-    /// Only after a failure.
-    pub(crate) log: String,
+    /// Whether the watchdog has ended it.
+    pub(crate) has_hung: bool,
+    /// The log, but only after a failure.
+    pub(crate) lines: Vec<Line>,
+    /// The simulated time of its last turn.
+    pub(crate) ended_at: Duration,
     /// What its process has printed, if it had its own.
     pub(crate) output: String,
     pub(crate) digest: u64,
     pub(crate) reached: BTreeMap<String, u64>,
 }
 
+impl Outcome {
+    /// The outcome of a run that has not returned, as far as its journal tells it.
+    pub(crate) fn cut_short(journal: &Journal, failure: String) -> Self {
+        let lines = journal.lines();
+        let number = |line: &Line| if let Source::Fault(number) = line.source { number } else { None };
+        let struck: BTreeSet<_> = lines.iter().filter_map(number).collect();
+        let last_line_at = lines.last().map(|line| line.at).unwrap_or_default();
+        let mut digest = DefaultHasher::new();
+        lines.hash(&mut digest);
+        Self {
+            faults: struck.len() as u64,
+            struck,
+            failure: Some(failure),
+            lines,
+            ended_at: journal.turn().map_or(last_line_at, |turn| turn.at),
+            digest: digest.finish(),
+            ..Self::default()
+        }
+    }
+}
+
 impl Trial {
     /// Runs it on this thread.
     pub(crate) fn run(
         &self,
-        shows_all: bool,
+        journal: &Arc<Journal>,
         test: impl AsyncFn(&Cluster) -> Result<(), BoxError>,
     ) -> Outcome {
-        log::record_panics();
+        LOG.set(Log::new(journal.clone()));
+        panics::record_this_thread(journal, Thread::OfRun);
         let has_subscriber = tracing::dispatcher::get_default(|current| !current.is::<NoSubscriber>());
         let _recording = (!has_subscriber).then(|| tracing::subscriber::set_default(Recorder));
         let world = World::new(self.clone());
         let result = catch_unwind(AssertUnwindSafe(|| world.run(test)));
         let log = LOG.take();
         let failure = match result {
-            Ok(result) => result.err().map(|error| error.to_string()),
+            // A destructor or a blocking call may have panicked while the processes were ended.
+            Ok(Ok(())) => journal.panic.get().cloned(),
+            Ok(Err(error)) => Some(error.to_string()),
             Err(panic) => Some(panic_text("the test", &*panic).to_string()),
         };
-        let shown = failure
-            .as_ref()
-            .map(|why| format!("{}{:8.2} s  {why}\n", log.show(shows_all), log.now.as_secs_f64()));
         Outcome {
             faults: world.faults.get(),
             struck: world.struck.take(),
+            lines: if failure.is_some() { journal.lines() } else { Vec::new() },
             failure,
-            log: shown.unwrap_or_default(),
+            has_hung: false,
+            ended_at: log.now,
             output: String::new(),
             digest: log.digest(),
             reached: log.reached,

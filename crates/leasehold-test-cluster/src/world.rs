@@ -117,12 +117,16 @@ struct HostClock {
 
 impl WallClock for HostClock {
     fn time(&self) -> SystemTime {
-        let offset = self.faults.find(self.host, |kind| {
-            if let Kind::ClockOffset { millis } = kind { Some(millis) } else { None }
-        });
-        let by = Duration::from_millis(offset.unwrap_or(0).unsigned_abs());
-        if offset > Some(0) { self.true_time.time() + by } else { self.true_time.time() - by }
+        let offset = clock_offset(&self.faults, self.host);
+        let by = Duration::from_millis(offset.unsigned_abs());
+        if offset > 0 { self.true_time.time() + by } else { self.true_time.time() - by }
     }
+}
+
+/// By how many milliseconds the time of day of a host is ahead.
+fn clock_offset(faults: &Active, host: Host) -> i64 {
+    let millis = |kind| if let Kind::ClockOffset { millis } = kind { Some(millis) } else { None };
+    faults.find(host, millis).unwrap_or(0)
 }
 
 impl World {
@@ -185,12 +189,9 @@ impl World {
         LOG.with_borrow_mut(|log| {
             log.reach(&fault.kind.name());
             moment.into_iter().for_each(|moment| log.reach(moment.name()));
-            let number =
-                if let Origin::Seed(number) = origin { format!(" (fault {number})") } else { String::new() };
-            log.note(&format!(
-                "+ {fault}{}{number}",
-                moment.map(|moment| format!(", {}", moment.name())).unwrap_or_default()
-            ));
+            let number = if let Origin::Seed(number) = origin { Some(number) } else { None };
+            let moment = moment.map(|moment| format!(", {}", moment.name())).unwrap_or_default();
+            log.note_fault(number, &format!("{fault}{moment}"));
         });
         lock(&self.active().0).push((origin, fault));
         self.on_change();
@@ -242,27 +243,31 @@ impl World {
             let _ = self.timed.set((Database::new(storage, self.active().clone()), clock));
             test(&Cluster::new(self.clone(), self.connect(CLIENT, self.node(CLIENT).await?).await?)).await
         });
-        // Ahead of real time, at which the clock of each later process begins.
-        let began = client.now() + Duration::from_hours(24 * 365);
+        // The clock of each later process begins at std's time, so the run must not fall behind that.
+        let head_start = if replay::has_begun() { Duration::ZERO } else { Duration::from_hours(24 * 365) };
+        let began = client.now() + head_start;
         let (mut now, mut replicas, mut order) = (began, Vec::new(), vec![CLIENT]);
         while now - began < LONGEST_RUN {
             while replicas.len() < self.machines.borrow().len() {
                 replicas.push((None, now));
                 order.push(replicas.len() as Host);
             }
-            replay::set_time(now - began);
             order.shuffle(&mut *self.rng.borrow_mut());
             for &host in &order {
-                LOG.with_borrow_mut(|log| (log.now, log.host, log.is_muted) = (now - began, host, false));
-                if host != CLIENT {
+                LOG.with_borrow_mut(|log| log.begin_turn(now - began, host));
+                replay::set_time(now);
+                replay::set_clock_offset(clock_offset(self.active(), host));
+                let mut result = None;
+                if host == CLIENT {
+                    result = client.run(now, now + TICK, &Notify::new());
+                } else {
                     self.supervise(host, &mut replicas[usize::from(host) - 1], now)?;
-                } else if let Some(result) = client.run(now, now + TICK, &Notify::new()) {
-                    return LOG
-                        .with_borrow_mut(|log| log.panic.take())
-                        .map_or(result, |panic| Err(panic.into()));
                 }
-                if let Some(panic) = LOG.with_borrow_mut(|log| log.panic.take()) {
+                if let Some(panic) = LOG.with_borrow(|log| log.journal.panic.get().cloned()) {
                     return Err(panic.into());
+                }
+                if let Some(result) = result {
+                    return result;
                 }
             }
             now += TICK;

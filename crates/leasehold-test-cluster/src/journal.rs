@@ -1,0 +1,146 @@
+//! What is known of a run outside of its thread, so that it has a report also if it hangs, or if its process dies.
+
+use crate::{faults::Host, lock};
+use serde::{Deserialize, Serialize};
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    path::Path,
+    sync::{Mutex, OnceLock},
+    time::Duration,
+};
+
+/// How many lines of one turn are kept. An endless loop that logs would fill the memory before the watchdog ends it.
+const MAX_LINES_OF_TURN: usize = 10_000;
+
+/// Whose tasks are running, and from which simulated time on.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Turn {
+    pub(crate) at: Duration,
+    pub(crate) host: Host,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Source {
+    /// A fault begins. It has a number if the seed has planned it.
+    Fault(Option<u32>),
+    /// The test cluster, or the user's code.
+    Test,
+    /// A library warns, or has acquired a lease. Such messages explain most failures.
+    Notable,
+    /// Any other message of a library.
+    Library,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Line {
+    pub(crate) at: Duration,
+    pub(crate) source: Source,
+    pub(crate) text: String,
+}
+
+/// What the file of a journal gets.
+#[derive(Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Detail {
+    #[default]
+    Lines,
+    /// This tells in whose turn a process has died, but costs a system call for each turn.
+    LinesAndTurns,
+}
+
+/// The file has one of these in each line, as JSON.
+#[derive(Serialize, Deserialize)]
+enum Entry {
+    Turn(Turn),
+    Line(Line),
+}
+
+#[derive(Default)]
+pub(crate) struct Journal {
+    /// The first panic of any task or thread.
+    pub(crate) panic: OnceLock<String>,
+    state: Mutex<State>,
+    file: Option<File>,
+    detail: Detail,
+}
+
+#[derive(Default)]
+struct State {
+    turn: Option<Turn>,
+    lines: Vec<Line>,
+    lines_of_turn: usize,
+}
+
+impl Journal {
+    /// A journal that is also written to a file.
+    pub(crate) fn create(path: &Path, detail: Detail) -> io::Result<Self> {
+        Ok(Self { file: Some(File::create(path)?), detail, ..Self::default() })
+    }
+
+    /// What another process has written. Its death may have cut the last entry off.
+    pub(crate) fn read(path: &Path) -> io::Result<Self> {
+        let mut state = State::default();
+        for entry in serde_json::Deserializer::from_slice(&fs::read(path)?).into_iter().map_while(Result::ok)
+        {
+            match entry {
+                Entry::Turn(turn) => state.turn = Some(turn),
+                Entry::Line(line) => state.lines.push(line),
+            }
+        }
+        Ok(Self { state: state.into(), ..Self::default() })
+    }
+
+    pub(crate) fn begin_turn(&self, turn: Turn) {
+        let mut state = lock(&self.state);
+        state.turn = Some(turn);
+        state.lines_of_turn = 0;
+        if self.detail == Detail::LinesAndTurns {
+            self.write(|| Entry::Turn(turn));
+        }
+    }
+
+    pub(crate) fn push(&self, mut line: Line) {
+        let mut state = lock(&self.state);
+        state.lines_of_turn += 1;
+        if state.lines_of_turn > MAX_LINES_OF_TURN && !matches!(line.source, Source::Fault(_)) {
+            return;
+        }
+        if state.lines_of_turn == MAX_LINES_OF_TURN {
+            line.text += " (further messages of this turn are left out)";
+        }
+        self.write(|| Entry::Line(line.clone()));
+        state.lines.push(line);
+    }
+
+    /// The turn that has begun last.
+    pub(crate) fn turn(&self) -> Option<Turn> {
+        lock(&self.state).turn
+    }
+
+    pub(crate) fn lines(&self) -> Vec<Line> {
+        lock(&self.state).lines.clone()
+    }
+
+    fn write(&self, entry: impl FnOnce() -> Entry) {
+        if let Some(mut file) = self.file.as_ref()
+            && let Ok(mut json) = serde_json::to_vec(&entry())
+        {
+            json.push(b'\n');
+            // Only the report of a death needs the file, so a full disk is no reason to fail the run.
+            let _ = file.write_all(&json);
+        }
+    }
+}
+
+#[test]
+fn a_turn_that_logs_without_end_keeps_a_limited_number_of_lines() {
+    let journal = Journal::default();
+    let line = Line { at: Duration::ZERO, source: Source::Test, text: "again".into() };
+    for _ in 0..2 * MAX_LINES_OF_TURN {
+        journal.push(line.clone());
+    }
+    assert!(journal.lines().last().unwrap().text.ends_with("are left out)"));
+    journal.begin_turn(Turn::default());
+    journal.push(line);
+    assert_eq!(journal.lines().len(), MAX_LINES_OF_TURN + 1);
+}

@@ -1,0 +1,55 @@
+//! Records the panics of a run. Tokio and leasehold catch those of tasks and workers, and nobody may join a thread, so a failed
+//! assertion in one would pass in silence.
+
+use crate::{faults::name, journal::Journal, lock};
+use std::{
+    cell::RefCell,
+    panic::{self, PanicHookInfo},
+    sync::{Arc, Mutex, Once, Weak},
+};
+
+#[derive(Clone, Copy)]
+pub(crate) enum Thread {
+    /// The one on which all tasks run.
+    OfRun,
+    Other,
+}
+
+thread_local! {
+    /// The run to which this thread belongs.
+    static OWNER: RefCell<Option<(Weak<Journal>, Thread)>> = const { RefCell::new(None) };
+}
+
+/// The run that has this process to itself.
+static SOLE_RUN: Mutex<Weak<Journal>> = Mutex::new(Weak::new());
+
+/// A panic of the calling thread now fails this run.
+pub(crate) fn record_this_thread(journal: &Arc<Journal>, thread: Thread) {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let before = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            on_panic(panic);
+            before(panic);
+        }));
+    });
+    OWNER.set(Some((Arc::downgrade(journal), thread)));
+}
+
+/// A panic of any thread of this process fails this run, once it has begun.
+pub(crate) fn record_all_threads(journal: &Arc<Journal>) {
+    *lock(&SOLE_RUN) = Arc::downgrade(journal);
+}
+
+fn on_panic(panic: &PanicHookInfo<'_>) {
+    // A thread that is ending may have lost its thread-locals.
+    let owner = OWNER.try_with(|owner| owner.borrow().clone()).ok().flatten();
+    let (journal, thread) = owner.unwrap_or_else(|| (lock(&SOLE_RUN).clone(), Thread::Other));
+    let Some(journal) = journal.upgrade() else { return };
+    let host = name(journal.turn().unwrap_or_default().host);
+    let text = panic.to_string().replacen('\n', " ", 1);
+    let _ = journal.panic.set(match thread {
+        Thread::OfRun => format!("{host} {text}"),
+        Thread::Other => format!("a thread {text} (in the turn of {host})"),
+    });
+}

@@ -1,0 +1,114 @@
+//! What is printed about a failure.
+
+use crate::{
+    journal::{Line, Source},
+    trial::{Outcome, Trial},
+};
+use std::{fmt::Write, thread, time::Duration};
+
+pub(crate) const SEED_VARIABLE: &str = "LEASEHOLD_SEED";
+/// How many of the libraries' last messages a report shows: about a screen.
+const LAST_MESSAGES: usize = 30;
+/// How many of their notable messages it shows after shrinking. The first ones are nearest to the cause.
+const NOTABLE_MESSAGES: usize = 200;
+
+/// Which messages of the libraries a report shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Last,
+    /// The last ones, and the notable ones from the first fault on. After shrinking, each fault is a part of the cause.
+    SinceFirstFault,
+    All,
+}
+
+/// A failed run, and what is known about it.
+pub(crate) struct Failure {
+    pub(crate) trial: Trial,
+    pub(crate) outcome: Outcome,
+    /// How many faults had struck before shrinking.
+    pub(crate) struck_at_first: usize,
+    pub(crate) extent: Extent,
+    pub(crate) warning: Option<String>,
+}
+
+impl Failure {
+    pub(crate) fn new(trial: Trial, outcome: Outcome, extent: Extent) -> Self {
+        Self { trial, struck_at_first: outcome.struck.len(), outcome, extent, warning: None }
+    }
+}
+
+/// Writes about the test of the thread that has made it.
+pub(crate) struct Reporter {
+    /// The test harness names a test's thread after it. A doctest has no such name.
+    test: Option<String>,
+}
+
+impl Reporter {
+    pub(crate) fn new() -> Self {
+        Self { test: thread::current().name().filter(|name| *name != "main").map(String::from) }
+    }
+
+    /// Prints at once. The test harness would hold `eprintln!` back until the test ends, which may be after a time limit of CI.
+    pub(crate) fn announce(&self, text: &str) {
+        let notice = format!("{}: {text}\n", self.test.as_deref().unwrap_or("a test"));
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), notice.as_bytes());
+    }
+
+    pub(crate) fn report(&self, failure: &Failure) -> String {
+        let Failure { trial, outcome, struck_at_first, extent, warning } = failure;
+        let mut report = format!("seed {} has failed", trial.seed);
+        if outcome.struck.len() < *struck_at_first {
+            let _ =
+                write!(report, ", also with only {} of its {struck_at_first} faults", outcome.struck.len());
+        }
+        report += ":\n";
+        let shown = select(&outcome.lines, *extent);
+        for line in &shown {
+            report += &stamp(line.at, &line.text);
+        }
+        report += &stamp(outcome.ended_at, outcome.failure.as_deref().unwrap_or_default());
+        if !outcome.output.trim().is_empty() {
+            let _ = writeln!(report, "It has printed:\n{}", outcome.output.trim());
+        }
+        if let Some(warning) = warning {
+            let _ = writeln!(report, "{warning}");
+        }
+        let more = if shown.len() < outcome.lines.len() { ", and shows the whole log" } else { "" };
+        report + &format!("This runs it alone{more}:\n{}", self.command(trial))
+    }
+
+    /// The command that runs only this trial of only this test.
+    pub(crate) fn command(&self, trial: &Trial) -> String {
+        let mut command = format!("{SEED_VARIABLE}={trial} cargo test");
+        // Cargo and nextest also set this while a test runs.
+        if let Ok(package) = std::env::var("CARGO_PKG_NAME") {
+            let _ = write!(command, " -p {package}");
+        }
+        if let Some(test) = &self.test {
+            let _ = write!(command, " -- --include-ignored --exact {test}");
+        }
+        command
+    }
+}
+
+fn stamp(at: Duration, text: &str) -> String {
+    format!("{:8.2} s  {text}\n", at.as_secs_f64())
+}
+
+fn select(lines: &[Line], extent: Extent) -> Vec<&Line> {
+    let is_of_library = |line: &Line| matches!(line.source, Source::Notable | Source::Library);
+    let first_fault = lines.iter().position(|line| matches!(line.source, Source::Fault(_))).unwrap_or(0);
+    let mut later_messages = lines.iter().filter(|line| is_of_library(line)).count();
+    let mut notable_left = if extent == Extent::SinceFirstFault { NOTABLE_MESSAGES } else { 0 };
+    let mut shown = Vec::new();
+    for (index, line) in lines.iter().enumerate() {
+        if !is_of_library(line) || extent == Extent::All || later_messages <= LAST_MESSAGES {
+            shown.push(line);
+        } else if line.source == Source::Notable && index >= first_fault && notable_left > 0 {
+            notable_left -= 1;
+            shown.push(line);
+        }
+        later_messages -= usize::from(is_of_library(line));
+    }
+    shown
+}
